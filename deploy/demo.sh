@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Evenkeel on this machine: a control plane, three member clusters with an agent each, a Deployment that is spread over
-# their zones, survives a bad image and fails over when a cluster dies, and a hosted cluster in a simulated cloud. Needs cargo,
-# and installs a C compiler, kubectl and Kubernetes where they are needed and missing.
+# their zones, survives a bad image and a Kubernetes upgrade and fails over when a cluster dies, and hosted clusters in simulated clouds.
+# Needs cargo, and installs a C compiler, kubectl and Kubernetes where they are needed and missing.
 set -euo pipefail
 
 usage() {
@@ -228,7 +228,7 @@ if [ -n "$kubeconfig" ]; then
         clusters+=("$name")
     done
 else
-    form=simulated member_flags=()
+    form=simulated member_flags=(--cloud "http://$cloud_address")
     ! $real || form=real member_flags=(--real)
     say "Starting three $form clusters in three regions"
     for place in paris:eu-west-3 frankfurt:eu-central-1 ohio:us-east-2; do
@@ -393,6 +393,8 @@ MANIFESTS
     printf '\033[2m$ evenkeel-control-plane survivability --lose region\033[0m\n'
     "$bin/evenkeel-control-plane" survivability --lose region --data-dir "$data_dir"
 fi
+
+[ -n "$kubeconfig" ] || $real || source deploy/demo-upgrade.sh
 
 say "A hosted cluster in a simulated GKE"
 hub apply -f - <<MANIFESTS

@@ -87,6 +87,15 @@ need_etcd() {
     command -v etcd >/dev/null && command -v etcdctl >/dev/null || RUNLEVEL=1 apt etcd-server etcd-client
 }
 
+# The Kubernetes before that of need_kubernetes, from which a test upgrades a member. It is exported as EVENKEEL_OLDER_KUBERNETES.
+need_older_kubernetes() {
+    export EVENKEEL_OLDER_KUBERNETES=${EVENKEEL_OLDER_KUBERNETES:-$programs/kubernetes-1.33/bin}
+    [ ! -x "$EVENKEEL_OLDER_KUBERNETES/kube-apiserver" ] || return 0
+    command -v micromamba >/dev/null || apt micromamba || return 1
+    echo "Installing kubernetes-server=1.33 into $programs"
+    micromamba create -q -y -p "$programs/kubernetes-1.33" -c conda-forge kubernetes-server=1.33 >/dev/null
+}
+
 # A real control plane for members: from PATH, or else from conda-forge.
 need_kubernetes() {
     local program

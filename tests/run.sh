@@ -62,6 +62,7 @@ need() {
     command -v faketime >/dev/null || apt faketime || missing faketime
     need_kubectl || missing kubectl
     need_kubernetes || missing kube-apiserver
+    need_older_kubernetes || missing "Kubernetes 1.33"
     need_prometheus || missing prometheus
     cargo nextest --version >/dev/null 2>&1 || conda cargo-nextest cargo-nextest || true
 }
@@ -315,14 +316,14 @@ semver() {
 # check_api BASELINE CURRENT: compares two descriptions of a crate.
 check_api() {
     cargo semver-checks --release-type minor --baseline-rustdoc "$1" --current-rustdoc "$2" >"$work/semver.log" && return
-    # The checker cannot follow an alias into another crate. control-plane/api/tests/compat.rs uses those aliases instead.
-    local findings moved='control-plane/api/src/(object/parse|object/bounds|show/jsonpath)\.rs'
+    # The checker cannot follow an alias into another crate. control-plane/api/tests/compat.rs and the tests of rollouts use those aliases instead.
+    local findings moved='control-plane/api/src/(object/parse|object/bounds|show/jsonpath)\.rs|propagation/src/rollout/strategy\.rs'
     findings=$(sed -n '/^Failed in:/,/^$/s/^  //p' "$work/semver.log")
     if [ -z "$findings" ] || grep -qvE "$moved" <<<"$findings"; then
         cat "$work/semver.log"
         return 1
     fi
-    echo "Every finding in $1 is an alias into evenkeel-shared."
+    echo "Every finding in $1 is an alias into another crate."
 }
 
 # rustdoc_json TARGET CRATE…: describes the crates' APIs in TARGET/doc.

@@ -10,6 +10,7 @@ import { hostedPage } from "./pages/hosted.js";
 import { hostedListPage, LIST_HOSTED } from "./pages/hosted-list.js";
 import { overviewPage } from "./pages/overview.js";
 import { signInPage } from "./pages/sign-in.js";
+import { LIST_UPGRADES, upgradesPage } from "./pages/upgrades.js";
 import { SIMULATE, whatIfPage } from "./pages/what-if.js";
 import { workloadPage } from "./pages/workload.js";
 import { workloadsPage } from "./pages/workloads.js";
@@ -25,6 +26,7 @@ const SECTIONS = [
   { path: "clusters", title: "Fleet", needs: LIST_CLUSTERS, open: (page, name) => (name ? clusterPage(page, name) : fleetPage(page)) },
   { path: "workloads", title: "Workloads", open: (page, scope, name) => (scope && name ? workloadPage(page, scope, name) : workloadsPage(page, scope)) },
   { path: "hosted", title: "Hosted clusters", needs: LIST_HOSTED, open: (page, name) => (name ? hostedPage(page, name) : hostedListPage(page)) },
+  { path: "upgrades", title: "Upgrades", needs: LIST_UPGRADES, open: upgradesPage },
   { path: "what-if", title: "What if", needs: SIMULATE, open: whatIfPage },
   { path: "add-cluster", title: "Add a cluster", needs: CREATE_TOKENS, open: addClusterPage },
 ];

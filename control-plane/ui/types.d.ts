@@ -226,6 +226,23 @@ interface Summary {
   staleClusters: string[];
 }
 
+interface ClusterUpgrade {
+  name: string;
+  state: string;
+  stage?: string;
+  message?: string;
+  provider?: string;
+  version?: string;
+  drained?: boolean;
+  steps?: string[];
+  blocks?: { id: string; message: string; confirmed?: boolean }[];
+}
+
+interface FleetUpgrade extends ApiObject {
+  spec: { kubernetesVersion: string; paused?: boolean };
+  status?: { phase?: string; stage?: string; message?: string; conditions?: Condition[]; clusters?: ClusterUpgrade[]; approvals?: { stage: string; user: string }[] };
+}
+
 interface Problem extends Omit<Summary, "policy" | "staleClusters"> {
   severity: "Critical" | "Warning";
   nextStep: string;

@@ -56,9 +56,15 @@ pub mod state;
 #[doc(hidden)]
 pub mod substitution;
 pub mod taint;
+#[doc(hidden)]
+pub mod time_zone;
 pub mod topology;
+#[doc(hidden)]
+pub mod upgrade;
 pub mod validate;
 pub mod well_known;
+#[doc(hidden)]
+pub mod windows;
 mod wire;
 pub mod work;
 

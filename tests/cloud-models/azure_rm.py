@@ -22,6 +22,10 @@ RESOURCES = [
     (CLUSTER, "ManagedCluster"),
     (CLUSTER + r"/agentPools/[^/]+", "AgentPool"),
     (CLUSTER + r"/listCluster(Admin|User)Credential", "CredentialResults"),
+    (
+        r"/providers/Microsoft.ContainerService/locations/[^/]+/kubernetesVersions",
+        "KubernetesVersionListResult",
+    ),
 ]
 
 
@@ -42,7 +46,8 @@ class Azure:
 
     def handles(self, exchange: Exchange) -> bool:
         # Operations and resource groups belong to Resource Manager, and are not in this model.
-        return "/providers/Microsoft.ContainerService/managedClusters" in exchange.path
+        pattern = r"/Microsoft.ContainerService/(managedClusters|.*/kubernetesVersions)"
+        return re.search(pattern, exchange.path) is not None
 
     def check(self, exchange: Exchange) -> Iterator[str]:
         path = "/" + exchange.path.split("/", 3)[3]

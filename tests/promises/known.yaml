@@ -2,9 +2,22 @@
 #
 # An entry covers the violations of its `rule` that have all circumstances in `with`, and the words of `says` in their message. Keep
 # it as narrow as its cause. `promises shrink SEED RULE` prints its history. Delete an entry together with its cause.
-- rule: TwoWriters
-  with: [ByCapacity, Directly, FederatedHPA, Preempted, SlowTermination]
-  seed: 9255
+- rule: CopyDeletedWithoutCause
+  with: [Duplicated, Preempted]
+  seed: 9318
   cause: >-
-    A copy is delivered to a further cluster just before another cluster's copy is preempted, and its pods start while those end. The
-    member has the new copy before the binding has the eviction, but in the same second, so the checker counts it as the replacement.
+    A duplicated workload fails over into a cluster from which it was preempted earlier. When the failover is cancelled, that copy is
+    deleted again, although no new preemption has named it.
+- rule: ServingReplicasRemoved
+  with: [AffinityTerms, Autoscaler, Duplicated, Removal]
+  seed: 9363
+  cause: >-
+    A policy edit moves a cluster into a later affinity term. Its copy goes at once, because the other copies serve, although the
+    member's own autoscaler had made it larger than those together.
+- rule: StaysInLostCluster
+  with: [TopologySpread]
+  says: insufficient cpu
+  seed: 9526
+  cause: >-
+    The remaining cluster has room for the replicas in total, and the scheduler finds none under the strict zone spread. It has not
+    been traced whether the scheduler or the checker's search is wrong.

@@ -18,6 +18,7 @@ pub mod client;
 pub mod clock;
 mod compat;
 pub mod deliver;
+mod deprecations;
 #[cfg(test)]
 mod fake;
 mod json;

@@ -1,4 +1,4 @@
-//! Starts the watches, API discovery, the reporters of topology and metrics, and the Work controller for one member.
+//! Starts the watches, API discovery, the reporters of topology, metrics and deprecated APIs, and the Work controller for one member.
 
 use std::{sync::Arc, time::Duration};
 
@@ -14,6 +14,7 @@ use crate::{
     autoscaling,
     client::ApiClient,
     deliver::{WorkController, works_path},
+    deprecations,
     metrics::Metrics,
     status::{
         cache::NodePodCache,
@@ -101,6 +102,11 @@ impl MemberRuntime {
         ));
         tasks.spawn(run_discovery(member.clone(), sender, Arc::clone(&discover)));
         tasks.spawn(autoscaling::run(
+            control.clone(),
+            member.clone(),
+            current.clone(),
+        ));
+        tasks.spawn(deprecations::run(
             control.clone(),
             member.clone(),
             current.clone(),

@@ -7,11 +7,12 @@ use evenkeel_shared::{
     },
     condition,
     field::FieldError,
+    time_zone,
 };
 use jiff::{Timestamp, tz::TimeZone};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
-use crate::schedule::{self, Schedule};
+use crate::schedule::Schedule;
 
 pub const DEFAULT_HISTORY_LIMIT: i32 = 3;
 const MAX_HISTORY_LIMIT: i32 = 32;
@@ -27,7 +28,7 @@ pub struct Change {
 }
 
 fn schedule_of(rule: &CronRule) -> Option<Schedule> {
-    let zone = (rule.time_zone.as_deref()).map_or(Some(TimeZone::UTC), schedule::time_zone)?;
+    let zone = (rule.time_zone.as_deref()).map_or(Some(TimeZone::UTC), time_zone::named)?;
     Schedule::parse(&rule.schedule, zone).ok()
 }
 
@@ -144,7 +145,7 @@ pub fn validate(spec: &CronSpec) -> Vec<FieldError> {
             ));
         }
         if let Some(zone) =
-            (rule.time_zone.as_deref()).filter(|zone| schedule::time_zone(zone).is_none())
+            (rule.time_zone.as_deref()).filter(|zone| time_zone::named(zone).is_none())
         {
             let why = "must be the IANA name of a time zone, such as Europe/Paris";
             errors.push(FieldError::invalid(path("timeZone"), &zone.into(), why));

@@ -18,6 +18,15 @@ const fn max_minor_skew(provider: Provider) -> u64 {
     }
 }
 
+/// Returns the name of the field that holds a node pool's Kubernetes version. It is internal.
+#[doc(hidden)]
+pub const fn pool_version_field(provider: Provider) -> &'static str {
+    match provider {
+        Provider::Aks => "orchestratorVersion",
+        Provider::Eks | Provider::Gke => "version",
+    }
+}
+
 /// The operations to run, and the changes that are blocked.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Plan {
@@ -131,11 +140,7 @@ fn skew_violation(provider: Provider, upstream: &Value, version: &str) -> Option
     let (target_minor, skew) = (minor_version(version)?, max_minor_skew(provider));
     let pools = upstream[provider.pools_field()].as_array()?;
     pools.iter().find_map(|pool| {
-        let field = match provider {
-            Provider::Aks => "orchestratorVersion",
-            Provider::Eks | Provider::Gke => "version",
-        };
-        let current = pool[field].as_str()?;
+        let current = pool[pool_version_field(provider)].as_str()?;
         (minor_version(current)? + skew < target_minor).then(|| {
             let name = pool[provider.pool_name_field()]
                 .as_str()

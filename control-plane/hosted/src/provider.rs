@@ -9,7 +9,11 @@
 //!    crash before the ID was stored), [`Cloud::find`] checks whether the cloud received the request. Only if it did not
 //!    does the reconciler plan again, from a fresh observation and with a new token.
 
-use std::{collections::BTreeMap, fmt, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    time::Duration,
+};
 
 use evenkeel_shared::hosted::Provider;
 use futures::future::BoxFuture;
@@ -88,6 +92,12 @@ pub trait Cloud: Send + Sync {
         Box::pin(std::future::ready(()))
     }
 
+    /// Returns what the cloud says about upgrades of the cluster. It is internal.
+    #[doc(hidden)]
+    fn upgrade_readiness(&self) -> BoxFuture<'_, Result<UpgradeReadiness, CloudError>> {
+        Box::pin(std::future::ready(Ok(UpgradeReadiness::default())))
+    }
+
     /// Returns the account of the credential, in the form of [`Observation::account`].
     fn account(&self) -> BoxFuture<'_, Result<String, CloudError>>;
 
@@ -121,6 +131,25 @@ pub struct Observation {
     pub endpoint: String,
     /// The zones that each pool's nodes can run in, by pool name.
     pub pool_zones: BTreeMap<String, Vec<String>>,
+}
+
+/// What a cloud says about upgrades of a cluster. It is internal.
+#[doc(hidden)]
+#[derive(Clone, Debug, Default)]
+pub struct UpgradeReadiness {
+    /// The minor versions that the cloud offers the cluster.
+    pub minors: BTreeSet<u64>,
+    pub findings: Vec<Finding>,
+}
+
+/// A cloud's objection to an upgrade. It is internal.
+#[doc(hidden)]
+#[derive(Clone, Debug)]
+pub struct Finding {
+    pub name: String,
+    pub message: String,
+    /// For a mere warning, the minor version that it is about.
+    pub warns_of: Option<u64>,
 }
 
 /// Whether the cloud is running an operation on a cluster.

@@ -15,7 +15,7 @@
 //! - [`work`], [`overrides`]: render the Work for each cluster
 //! - [`status`]: computes the status of the binding, and the reports from which the interpreter computes the template's
 //! - [`events`], [`explain`]: produce Events and PlacementExplanations
-//! - `state`, `placements`, `report`: sum a template up, record its moves, and say what runs where
+//! - `state`, `placements`, `report`, `standing`: sum a template up, record its moves, and say what runs where and how
 //!
 //! [`namespaces`] propagates a Namespace to the clusters that get its objects, and [`skipped`] lists the namespaces that are
 //! never propagated. [`affected`] determines which templates to reconcile after a cluster changes. [`simulation`] runs the
@@ -48,6 +48,8 @@ pub mod restriction;
 pub mod rollout;
 pub mod simulation;
 pub mod skipped;
+#[doc(hidden)]
+pub mod standing;
 mod state;
 pub mod status;
 pub mod template;

@@ -120,6 +120,13 @@ fn cause<'a>(
                 "Rebalanced",
                 "a user asked for a fresh placement".to_owned(),
             )
+        } else if let Some(target) = (after.clusters.iter()).find(|target| {
+            current.is_some_and(|current| crate::plan::evacuation::is_due_in(current, &target.name))
+        }) {
+            (
+                "Returned",
+                format!("{}: its drain for an upgrade has ended", target.name),
+            )
         } else if before.replica_requirements != after.replica_requirements {
             (
                 "RequestsChanged",

@@ -9,7 +9,7 @@ use evenkeel_hosted::reconcile::{deletion_id, deletion_warning, preview, shrinki
 use evenkeel_shared::{
     binding::ResourceBinding,
     hosted::{
-        Difference, GROUP, Provider,
+        Difference, Provider,
         intent::{CONFIRM, ConflictChoice, RESOLVE},
     },
 };
@@ -17,7 +17,10 @@ use evenkeel_store::{Key, Store};
 use serde::Deserialize as _;
 use serde_json::Value;
 
-use super::json::{items, text};
+use super::{
+    json::{items, text},
+    upgraded_versions::is_hosted_cluster,
+};
 use crate::{
     cache::fleet,
     clock,
@@ -67,7 +70,7 @@ impl Admission for HostedPreview {
     }
 
     fn warnings(&self, attributes: &Attributes, object: &Value) -> Vec<String> {
-        if attributes.group != GROUP {
+        if !is_hosted_cluster(attributes) {
             return Vec::new();
         }
         let is_held =
@@ -82,7 +85,7 @@ impl Admission for HostedPreview {
 
     fn deletion_warnings(&self, attributes: &Attributes, object: &Value) -> Vec<String> {
         let warning =
-            (attributes.group == GROUP).then(|| deletion_warning(object, self.confirms_deletion));
+            is_hosted_cluster(attributes).then(|| deletion_warning(object, self.confirms_deletion));
         let Some(warning) = warning.flatten() else {
             return Vec::new();
         };
@@ -102,7 +105,7 @@ impl Admission for HostedPreview {
         object: &Value,
     ) -> Vec<String> {
         let Some((provider, _)) =
-            Provider::of(&object["spec"]).filter(|_| attributes.group == GROUP)
+            Provider::of(&object["spec"]).filter(|_| is_hosted_cluster(attributes))
         else {
             return Vec::new();
         };

@@ -12,6 +12,8 @@ mod secret_references;
 mod token_secrets;
 mod undelivered;
 mod unenforced;
+mod upgrade;
+mod upgraded_versions;
 
 pub use authorship::PolicyAuthorship;
 
@@ -26,3 +28,5 @@ pub use secret_references::SecretReferences;
 pub use token_secrets::TokenSecrets;
 pub use undelivered::UndeliveredWarnings;
 pub use unenforced::UnenforcedWarnings;
+pub(crate) use upgrade::UpgradeChecks;
+pub(crate) use upgraded_versions::UpgradedVersions;

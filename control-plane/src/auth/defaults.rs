@@ -24,7 +24,7 @@ const FLEET: &[(&str, &[&str])] = &[
     ("cluster.karmada.io", &["clusters", "clusters/status"]),
     (
         "hosted.evenkeel.io",
-        &["hostedclusters", "hostedclusters/status"],
+        &["fleetupgrades", "hostedclusters", "hostedclusters/status"],
     ),
     (
         "cluster.open-cluster-management.io",
@@ -260,6 +260,7 @@ pub fn objects() -> Vec<DefaultObject> {
             &["create"],
         ),
         rules(&[(ROLLOUT_GROUP, ROLLOUTS)], READ),
+        rules(&[("hosted.evenkeel.io", &["fleetupgrades"])], READ),
     ];
     for role in [
         cluster_role("evenkeel:rollout-approver", &[], &approver.concat()),

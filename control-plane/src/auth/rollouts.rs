@@ -2,10 +2,25 @@
 //! clusters, and an edited one would pass stages without their approval.
 
 use evenkeel_api::{auth::Attributes, server::Intervention, status::StatusError};
-use evenkeel_shared::rollout::GROUP;
+use evenkeel_shared::{hosted, rollout::GROUP, upgrade};
 
-/// Rejects every request that would change a StagedRollout, a ClusterStagedRollout or a RolloutSnapshot.
+/// Rejects every request that would change a StagedRollout, a ClusterStagedRollout, a RolloutSnapshot or the status of a FleetUpgrade.
 pub fn filter(request: &Attributes) -> Option<Intervention> {
+    if ["get", "list", "watch"].contains(&request.verb.as_str()) {
+        return None;
+    }
+    if request.group == hosted::GROUP
+        && request.resource == upgrade::PLURAL
+        && request.subresource == "status"
+    {
+        let why = "only the control plane writes its status; use spec.paused, spec.confirmedBlocks or an approval";
+        return Some(Intervention::Reject(StatusError::forbidden(
+            hosted::GROUP,
+            upgrade::PLURAL,
+            &request.name,
+            why,
+        )));
+    }
     let is_state = request.group == GROUP
         && [
             "stagedrollouts",
@@ -13,7 +28,7 @@ pub fn filter(request: &Attributes) -> Option<Intervention> {
             "rolloutsnapshots",
         ]
         .contains(&request.resource.as_str());
-    (is_state && !["get", "list", "watch"].contains(&request.verb.as_str())).then(|| {
+    is_state.then(|| {
         let why = "only the control plane writes it; change the template to start another rollout, or remove rolloutStrategyName \
             from its policy to end this one";
         Intervention::Reject(StatusError::forbidden(GROUP, &request.resource, &request.name, why))

@@ -8,3 +8,4 @@ pub mod readiness;
 pub mod restrictions;
 pub mod rollouts;
 pub mod topology;
+pub(crate) mod upgrades;

@@ -15,14 +15,15 @@ use http::Method;
 use serde_json::json;
 
 use super::{
+    approve_upgrade,
     remote::{AdminClient, Connection, REQUEST_TIMEOUT, cluster_name},
     reports::{chosen_namespace, fetch, text},
 };
-use crate::reports::{status::Status, workload::WorkloadReport};
+use crate::reports::{status::Status, upgrades::NEEDS_APPROVAL, workload::WorkloadReport};
 
 #[derive(Debug, Args)]
 pub struct ApproveFlags {
-    /// The template, such as deploy/web, or the name of its rollout [default: the only one that waits]
+    /// The template, such as deploy/web, the name of its rollout, or fleetupgrade/NAME [default: the only one that waits]
     #[arg(value_name = "ROLLOUT")]
     pub rollout: Option<String>,
     /// The namespace [default: that of the context]. With --revision and --stage, a rollout's name without it is a ClusterStagedRollout
@@ -41,20 +42,28 @@ pub struct ApproveFlags {
     pub data: Connection,
 }
 
-/// Returns the namespace and the name of the only rollout that waits for an approval.
+/// Returns the namespace and the name of the only rollout that waits for an approval. An upgrade has to be named.
 async fn only_waiting(
     client: &AdminClient,
     namespace: &str,
 ) -> Result<(String, String), Box<dyn Error>> {
     let (_, status): (_, Status) = fetch(client, "status", &[("namespace", namespace)]).await?;
     let state = WorkloadState::NeedsApproval.to_string();
+    let upgrade = (status
+        .problems
+        .iter()
+        .find(|one| one.state == NEEDS_APPROVAL))
+    .map(|one| text::plain(&one.next_step));
     let waiting: Vec<_> = status
         .problems
         .into_iter()
         .filter(|one| one.state == state)
         .collect();
     match &waiting[..] {
-        [] => Err("no rollout that you may read waits for an approval".into()),
+        [] => Err(upgrade.map_or_else(
+            || "no rollout that you may read waits for an approval".into(),
+            |next| format!("no rollout waits for an approval, but an upgrade does: {next}").into(),
+        )),
         [only] => Ok((only.namespace.clone(), only.binding.clone())),
         several => {
             let names = several.iter().map(|one| {
@@ -74,12 +83,10 @@ async fn only_waiting(
     }
 }
 
-fn confirm(question: &str, revision: i64) -> Result<(), Box<dyn Error>> {
+/// Asks at the terminal. Without one, the error says `otherwise`.
+pub(super) fn confirm(question: &str, otherwise: &str) -> Result<(), Box<dyn Error>> {
     if !std::io::stdin().is_terminal() {
-        return Err(format!(
-            "nothing was decided: confirm this diff with --revision {revision}, or any with --yes"
-        )
-        .into());
+        return Err(format!("nothing was decided: {otherwise}, or any with --yes").into());
     }
     print!("{question} [y/N] ");
     std::io::stdout().flush()?;
@@ -129,7 +136,7 @@ async fn resolve(
     if flags.revision.is_none() && !flags.yes {
         confirm(
             &format!("{verb} revision {revision} of {subject} for stage {stage}?"),
-            revision,
+            &format!("confirm this diff with --revision {revision}"),
         )?;
     }
     Ok((
@@ -144,6 +151,9 @@ async fn resolve(
 
 pub async fn run(flags: &ApproveFlags, rejects: bool) -> Result<String, Box<dyn Error>> {
     let client = flags.data.open().await?;
+    if let Some(name) = flags.rollout.as_deref().and_then(approve_upgrade::named) {
+        return approve_upgrade::run(&client, name, flags, rejects).await;
+    }
     let (verb, outcome) = if rejects {
         ("Reject", "rejected")
     } else {

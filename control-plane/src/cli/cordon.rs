@@ -5,6 +5,7 @@ use std::error::Error;
 use clap::Args;
 use evenkeel_shared::{
     moves::DRAIN_FORCE,
+    upgrade::TAINTS_ANNOTATION,
     well_known::{NO_EXECUTE, NO_SCHEDULE, TAINT_DRAIN, TAINT_UNSCHEDULABLE},
 };
 use http::{Method, StatusCode};
@@ -62,10 +63,19 @@ pub(super) async fn change_taints(
     loop {
         let object = client.get(&path).await?;
         let after = changed_taints(&object, add, remove);
-        if after == changed_taints(&object, &[], &[]) {
+        // A taint that the user asks for outlasts a FleetUpgrade that has added it.
+        let of_upgrade = object["metadata"]["annotations"][TAINTS_ANNOTATION].as_str();
+        let left = of_upgrade.map(|keys| {
+            keys.split(',')
+                .filter(|key| add.iter().all(|(added, ..)| added != key))
+                .collect::<Vec<_>>()
+                .join(",")
+        });
+        if after == changed_taints(&object, &[], &[]) && left.as_deref() == of_upgrade {
             return Ok(false);
         }
-        let patch = json!({"metadata": {"resourceVersion": object["metadata"]["resourceVersion"]}, "spec": {"taints": after}});
+        let metadata = json!({"resourceVersion": object["metadata"]["resourceVersion"], "annotations": {TAINTS_ANNOTATION: left}});
+        let patch = json!({"metadata": metadata, "spec": {"taints": after}});
         match client
             .call(Method::PATCH, &path, Some(&patch), REQUEST_TIMEOUT)
             .await
@@ -92,7 +102,14 @@ pub async fn cordon(
 pub async fn uncordon(
     ClusterFlags { cluster, data }: &ClusterFlags,
 ) -> Result<String, Box<dyn Error>> {
-    let is_changed = change_taints(&data.open().await?, cluster, &[], &[CORDON, DRAIN]).await?;
+    let client = data.open().await?;
+    if client.get(&format!("{CLUSTERS}/{cluster}")).await?["metadata"]["annotations"]
+        [TAINTS_ANNOTATION]
+        .is_string()
+    {
+        return Err(format!("a FleetUpgrade keeps cluster/{cluster} drained; set its spec.evacuate to false, or delete it").into());
+    }
+    let is_changed = change_taints(&client, cluster, &[], &[CORDON, DRAIN]).await?;
     Ok(format!(
         "cluster/{cluster} {}uncordoned",
         if is_changed { "" } else { "already " }

@@ -3,6 +3,7 @@
 //! Each other command has a module. [`remote`] is their client for a running control plane.
 
 pub mod approve;
+mod approve_upgrade;
 pub mod backup;
 pub mod ca;
 pub mod cordon;

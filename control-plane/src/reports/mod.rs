@@ -5,6 +5,7 @@
 //! - [`workload`], [`application`]: what runs where, and why
 //! - [`autoscaling`]: what the autoscalers measure and decide
 //! - [`revisions`]: what changed
+//! - [`upgrades`]: what the Kubernetes upgrades wait for
 //!
 //! Any user may ask. An answer has only what RBAC lets that user read, and never a value of a Secret.
 
@@ -14,6 +15,7 @@ pub mod census;
 mod fleet;
 pub mod revisions;
 pub mod status;
+pub mod upgrades;
 pub mod workload;
 
 use std::sync::Arc;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use evenkeel_api::status::StatusError;
-use evenkeel_shared::{rollout, state::WorkloadState as State};
+use evenkeel_shared::{rollout, state::WorkloadState as State, upgrade::FleetUpgrade};
 use evenkeel_store::{Key, ListQuery, Resource, Scope};
 use http::StatusCode;
 use jiff::Timestamp;
@@ -31,7 +31,7 @@ pub enum Severity {
     Warning,
 }
 
-/// A template, an autoscaler, a Cluster, a HostedCluster or a certificate that needs a person.
+/// A template, an autoscaler, a Cluster, a HostedCluster, a FleetUpgrade or a certificate that needs a person.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Problem {
@@ -61,6 +61,8 @@ pub struct Status {
     /// The clusters that are Ready, and all clusters. Both are absent if the user may not list them.
     pub ready_clusters: Option<usize>,
     pub clusters: Option<usize>,
+    /// The FleetUpgrades that have not ended.
+    pub upgrades: Vec<FleetUpgrade>,
 }
 
 /// Returns the templates of a namespace, or of all, that a user may read or whose bindings the user may read.
@@ -185,12 +187,16 @@ pub(super) fn report(
     namespace: &str,
     now: Timestamp,
 ) -> Result<Status, StatusError> {
-    let mut status = Status::default();
+    let mut status = Status {
+        upgrades: super::upgrades::unfinished(reader),
+        ..Status::default()
+    };
     let mut problems = reader.reports.fleet.list(reader, &mut status, now);
     let mut affected = BTreeMap::<String, Vec<_>>::new();
     let templates = visible(reader, namespace, now);
     if templates.is_empty()
-        && (!namespace.is_empty() || (status.clusters.is_none() && problems.is_empty()))
+        && (!namespace.is_empty()
+            || (status.clusters.is_none() && problems.is_empty() && status.upgrades.is_empty()))
     {
         require_scope(reader, namespace)?;
     }
@@ -250,6 +256,7 @@ pub(super) fn report(
             .collect();
     }
     problems.extend(super::autoscaling::problems(reader, namespace));
+    problems.extend(status.upgrades.iter().filter_map(super::upgrades::problem));
     problems.sort_by_key(|one| (one.severity, one.state != fleet::NOT_READY));
     status.problem_count = problems.len();
     problems.truncate(MAX_PROBLEMS);

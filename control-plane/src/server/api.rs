@@ -25,7 +25,10 @@ use crate::{
     cache::{fleet::Fleet, interpreters::Interpreters, restrictions::RestrictionCache, rollouts},
     clock,
     config::Settings,
-    controllers::cluster_health::{heartbeat_column, heartbeats::Heartbeats, isolation::Isolation},
+    controllers::{
+        cluster_health::{heartbeat_column, heartbeats::Heartbeats, isolation::Isolation},
+        upgrade::Previews,
+    },
     pki::Pki,
     proxy::{self, Proxy, peers::Peers},
     reports::{
@@ -119,6 +122,12 @@ pub(super) fn build(
             store: store.clone(),
             authorizers: Arc::clone(&chains.authorizers),
             confirms_deletion: settings.hosted_confirm_deletion,
+        }))
+        .admission(Arc::new(admission::UpgradedVersions))
+        .admission(Arc::new(admission::UpgradeChecks {
+            store: store.clone(),
+            authorizers: Arc::clone(&chains.authorizers),
+            previews: Previews::new(operations.inspector.clone()),
         }))
         .redaction(auth::redaction::of_works(Arc::clone(&chains.authorizers)));
     if store.is_shared() {

@@ -16,7 +16,6 @@ use evenkeel_api::{
     lifecycle,
     loopback::Client,
 };
-use evenkeel_cloud::{clouds::Providers, transport::TrustStore};
 use evenkeel_runtime::Runtime;
 use evenkeel_store::{Fence, Store};
 use prometheus_client::{metrics::gauge::Gauge, registry::Registry as MetricsRegistry};
@@ -58,7 +57,7 @@ use crate::{
         registration::{
             ClusterIndex, bootstrap_signer, controller::Registration, signer::Lifetimes,
         },
-        token_secrets,
+        token_secrets, upgrade,
     },
     pki,
     pki::Pki,
@@ -256,24 +255,13 @@ impl ControllerContext {
             hosted,
             is_leader: leads,
         } = self.controller_metrics.clone();
-        let ca = self
-            .settings
-            .hosted_ca
-            .as_deref()
-            .map(|path| evenkeel_program::text::read(path).map(String::into_bytes));
-        let ca = ca.transpose().map_err(ServeError::HostedCa)?;
-        let clouds = Providers::new(
-            TrustStore::new(ca.as_deref())?,
-            self.settings.cloud_env.clone(),
-            clock::wall(),
-        )?;
         let hosting = HostedSetup {
             store: self.store.clone(),
             client: self.client.clone(),
             fleet: Arc::clone(&self.fleet),
             cluster_index: Arc::clone(&self.cluster_index),
-            proxy: clouds.proxy().cloned(),
-            clouds: Arc::new(clouds),
+            proxy: self.operations.cloud_proxy.clone(),
+            clouds: Arc::clone(&self.operations.inspector.clouds),
             deletion: DeletionSettings {
                 needs_confirmation: self.settings.hosted_confirm_deletion,
                 drain_timeout: self.settings.hosted_drain_timeout,
@@ -438,6 +426,8 @@ impl ControllerContext {
             self.client.clone(),
             self.kind("", "Event")?,
         ));
+        upgrade::start(&runtime, &self.client, &self.operations.inspector)
+            .map_err(ServeError::MissingKind)?;
         leads.set(1);
         Ok(())
     }

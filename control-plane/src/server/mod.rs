@@ -31,7 +31,11 @@ use std::{
 use evenkeel_api::{
     Server, crd::CrdRegistrar, kind::Registry, loopback::Client, status::StatusError,
 };
-use evenkeel_cloud::transport::{ProxyError, TrustError};
+use evenkeel_cloud::{
+    clouds::Providers,
+    transport::{Proxy, ProxyError, TrustError, TrustStore},
+};
+use evenkeel_hosted::provider::Clouds;
 use evenkeel_program::listen::listen;
 use evenkeel_shared::well_known;
 use evenkeel_store::{CommitError, OpenError, Store, engine::EngineError};
@@ -59,6 +63,7 @@ use crate::{
         autoscaling,
         cluster_health::{heartbeats::Heartbeats, isolation::Isolation, relay},
         propagation::{Scheduler, simulation::Simulations},
+        upgrade::Inspector,
     },
     pki::{Pki, PkiError, PkiOptions, shared_ca::SharedCaError},
     proxy::{
@@ -183,10 +188,14 @@ impl ControlPlane {
         .await
     }
 
-    /// Starts on an open store and without a listener, so that only [`server`](Self::server) reaches it. It is internal: the
+    /// Starts on an open store, with other clouds and without a listener, so that only [`server`](Self::server) reaches it. It is internal: the
     /// simulation uses it.
     #[doc(hidden)]
-    pub async fn start_in_process(settings: Settings, store: Store) -> Result<Self, ServeError> {
+    pub async fn start_in_process(
+        settings: Settings,
+        store: Store,
+        clouds: Arc<dyn Clouds>,
+    ) -> Result<Self, ServeError> {
         let started = (Stopwatch::start(), DirLock::acquire(&settings.data_dir)?);
         let address = settings.bind;
         Box::pin(Self::assemble(
@@ -194,7 +203,7 @@ impl ControlPlane {
             started,
             address,
             None,
-            Some(store),
+            Some((store, clouds)),
         ))
         .await
     }
@@ -204,7 +213,7 @@ impl ControlPlane {
         (stopwatch, lock): (Stopwatch, DirLock),
         address: SocketAddr,
         listener: Option<TcpListener>,
-        store: Option<Store>,
+        given: Option<(Store, Arc<dyn Clouds>)>,
     ) -> Result<Self, ServeError> {
         if settings.advertise.is_empty() && address.ip().is_unspecified() {
             tracing::warn!(
@@ -240,9 +249,11 @@ impl ControlPlane {
             .map(|(oidc, client)| Login::new(oidc, client))
             .transpose()
             .map_err(ServeError::Authentication)?;
-        let store = match store {
-            Some(store) => store,
-            None => open_store::open(&settings).await?,
+        let (store, clouds, cloud_proxy) = if let Some((store, clouds)) = given {
+            (store, clouds, None)
+        } else {
+            let (clouds, proxy) = connect_clouds(&settings)?;
+            (open_store::open(&settings).await?, clouds, proxy)
         };
         let pki = Arc::new(Pki::open(
             &PkiOptions {
@@ -297,14 +308,22 @@ impl ControlPlane {
             store: store.clone(),
             pki: Arc::clone(&pki),
         };
+        let simulations = Simulations::new(Arc::clone(&chains.authorizers));
         let operations = Operations {
+            inspector: Inspector {
+                store: store.clone(),
+                fleet: Arc::clone(&fleet),
+                simulations: simulations.clone(),
+                clouds,
+            },
+            cloud_proxy,
             metrics_reports: autoscaling::Endpoint::default(),
             revoker: Revoker {
                 store: store.clone(),
                 pki: Arc::clone(&pki),
                 index: Arc::clone(&chains.fleet),
             },
-            simulations: Simulations::new(Arc::clone(&chains.authorizers)),
+            simulations,
             ca_rotation: CaRotation::new(store.clone(), Arc::clone(&pki)),
             encryption: Encryption {
                 store: store.clone(),
@@ -503,9 +522,25 @@ impl ControlPlane {
 struct Operations {
     metrics_reports: autoscaling::Endpoint,
     simulations: Simulations,
+    inspector: Inspector,
+    cloud_proxy: Option<Proxy>,
     revoker: Revoker,
     ca_rotation: CaRotation,
     encryption: Encryption,
+}
+
+/// Returns the clients of the clouds, and the proxy through which they and their clusters are reached.
+fn connect_clouds(settings: &Settings) -> Result<(Arc<dyn Clouds>, Option<Proxy>), ServeError> {
+    let ca = (settings.hosted_ca.as_deref())
+        .map(|path| evenkeel_program::text::read(path).map(String::into_bytes));
+    let ca = ca.transpose().map_err(ServeError::HostedCa)?;
+    let clouds = Providers::new(
+        TrustStore::new(ca.as_deref())?,
+        settings.cloud_env.clone(),
+        clock::wall(),
+    )?;
+    let proxy = clouds.proxy().cloned();
+    Ok((Arc::new(clouds), proxy))
 }
 
 /// The state behind the `controllers` readiness check.

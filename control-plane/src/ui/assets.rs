@@ -14,7 +14,7 @@ const FILES: &[(&str, &str)] = files! {
     "pages/application.js" "pages/changes.js" "pages/cluster-state.js" "pages/cluster.js" "pages/copies.js" "pages/effective-spec.js"
     "pages/events.js" "pages/fleet.js" "pages/hosted-list.js" "pages/hosted.js" "pages/log.js" "pages/node-pools.js" "pages/overview.js"
     "pages/pods.js" "pages/rollout.js" "pages/sign-in.js" "pages/spread.js" "pages/state.js" "pages/survivability.js"
-    "pages/what-if.js" "pages/workload.js" "pages/workloads.js" "session.js" "style.css" "widgets.js"
+    "pages/upgrades.js" "pages/what-if.js" "pages/workload.js" "pages/workloads.js" "session.js" "style.css" "widgets.js"
 };
 
 /// Returns the file at a path below `/ui/`.

@@ -10,7 +10,8 @@ function subject(problem, mayReadClusters) {
   const { kind, namespace, name } = problem;
   // An autoscaler has no page of its own.
   const isFleet = !problem.binding && (!namespace || kind.endsWith("FederatedHPA"));
-  const own = !isFleet ? templateLink(problem) : kind === "HostedCluster" ? link(["hosted", name], name) : kind === "Cluster" && mayReadClusters ? link(["clusters", name], name) : name;
+  const page = { HostedCluster: ["hosted", name], FleetUpgrade: ["upgrades"], Cluster: mayReadClusters && ["clusters", name] }[kind];
+  const own = !isFleet ? templateLink(problem) : page ? link(page, name) : name;
   return h("strong", h("span.muted", `${kind} `), namespace && [link(["workloads", namespace], namespace), " / "], own);
 }
 

@@ -32,6 +32,11 @@ const STATES = {
   AutoscalingImpaired: ["warn", "Autoscaling impaired"],
   ScheduledScalingFailed: ["warn", "Scheduled scaling failed"],
   NotSynced: ["warn", "Not in sync"],
+  UpgradeFailed: ["bad", "Upgrade failed"],
+  UpgradeBlocked: ["warn", "Upgrade blocked"],
+  UpgradeNeedsApproval: ["warn", "Needs approval"],
+  UpgradePaused: ["warn", "Upgrade paused"],
+  UpgradeWaitsForOwner: ["warn", "Waits for a cluster's owner"],
 };
 
 /** @param {string} state */

@@ -6,10 +6,14 @@ use evenkeel_simulate::real::objects::Objects;
 use serde_json::Value;
 use tokio::sync::{mpsc, watch};
 
-use crate::history::{Behaviour, Cluster, Crash};
+use crate::{
+    cloud::Cloud,
+    history::{Behaviour, Cluster, Crash},
+};
 
 /// The collections of the control plane that the checker reads.
-pub const REPORTED: [&str; 7] = [
+pub const REPORTED: [&str; 8] = [
+    "/apis/hosted.evenkeel.io/v1alpha1/fleetupgrades",
     "/apis/cluster.karmada.io/v1alpha1/clusters",
     "/apis/work.karmada.io/v1alpha2/resourcebindings",
     "/apis/rollout.evenkeel.io/v1alpha1/stagedrollouts",
@@ -55,6 +59,8 @@ pub struct Fleet {
     pub control_plane: Objects,
     pub crashes: mpsc::UnboundedSender<Crash>,
     pub members: Vec<Member>,
+    /// The cloud of the members, if they can be upgraded.
+    pub cloud: Option<Cloud>,
     pub observations: mpsc::UnboundedReceiver<Observation>,
 }
 

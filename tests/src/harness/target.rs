@@ -8,7 +8,7 @@ use kube::api::{Api, ObjectMeta, PostParams};
 use super::{Folder, Kubectl, control_plane::client_of, rbac};
 use crate::{
     member::{Member, MemberOptions, population::Population, switches::Switches},
-    real::{Cleanup, FaultProxy, Kubernetes},
+    real::{Cleanup, FaultProxy, Kubernetes, Release},
 };
 
 /// The variable that names the kubeconfig of a cluster that the tests did not start.
@@ -85,8 +85,13 @@ impl Target {
 
     /// Starts a real member that no other test uses.
     pub async fn dedicated(name: &str) -> Self {
-        let cluster =
-            Kubernetes::start(name, &MemberOptions::small(name, "eu-west-1").population).await;
+        Self::of_release(name, Release::default()).await
+    }
+
+    /// Does the same as [`Target::dedicated`] with other servers.
+    pub async fn of_release(name: &str, release: Release) -> Self {
+        let population = MemberOptions::small(name, "eu-west-1").population;
+        let cluster = Kubernetes::start_release(name, &population, release).await;
         let path = cluster.kubeconfig.clone();
         Self::with(name, Backend::Own(Box::new(cluster)), path, Folder::new()).await
     }

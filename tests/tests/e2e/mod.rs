@@ -53,6 +53,7 @@ mod tokens;
 mod topology;
 mod trust;
 mod ui;
+mod upgrades;
 
 use std::time::Duration;
 

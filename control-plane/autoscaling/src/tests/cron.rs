@@ -2,10 +2,7 @@ use evenkeel_shared::autoscaling::cron::CronFederatedHPA;
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
-use crate::{
-    cron,
-    schedule::{Schedule, time_zone},
-};
+use crate::{cron, schedule::Schedule};
 
 fn at(time: &str) -> Timestamp {
     format!("2027-{time}:00Z").parse().unwrap()
@@ -32,7 +29,11 @@ fn reconcile(object: &mut CronFederatedHPA, time: &str, failure: Option<&str>) -
 
 #[test]
 fn daylight_saving_neither_skips_nor_repeats_a_fixed_time() {
-    let schedule = Schedule::parse("30 2 * * *", time_zone("Europe/Paris").unwrap()).unwrap();
+    let schedule = Schedule::parse(
+        "30 2 * * *",
+        evenkeel_shared::time_zone::named("Europe/Paris").unwrap(),
+    )
+    .unwrap();
     for times in [
         ["03-27T01:30", "03-28T01:00", "03-29T00:30"],
         ["10-30T00:30", "10-31T00:30", "11-01T01:30"],

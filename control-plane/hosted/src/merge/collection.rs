@@ -306,8 +306,8 @@ impl Merge<'_> {
     }
 }
 
-/// Returns whether the cloud creates and deletes a pool by itself.
-pub(super) fn is_auto_provisioned(pool: &Value) -> bool {
+/// Returns whether the cloud creates and deletes a pool by itself. It is internal.
+pub fn is_auto_provisioned(pool: &Value) -> bool {
     pool["autoscaling"]["autoprovisioned"] == true || pool["mode"] == "ManagedSystem"
 }
 

@@ -18,6 +18,8 @@ pub mod overlay;
 pub mod settle;
 mod three_way;
 
+#[doc(hidden)]
+pub use collection::is_auto_provisioned;
 use evenkeel_shared::hosted::{
     ConflictPolicy, Difference, Provider,
     intent::{ConflictChoice, Side},
@@ -313,7 +315,7 @@ impl Merge<'_> {
     fn guard_last_pool(&mut self, failed_pools: &[String]) {
         let provider = self.input.provider;
         let (failed, working): (Vec<_>, Vec<_>) = capacity::pools(provider, self.input.upstream)
-            .filter(|(_, pool)| !collection::is_auto_provisioned(pool))
+            .filter(|(_, pool)| !is_auto_provisioned(pool))
             .map(|(name, _)| name.to_owned())
             .partition(|name| failed_pools.contains(name));
         let last = if working.is_empty() { failed } else { working };

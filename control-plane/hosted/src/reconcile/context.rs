@@ -6,7 +6,7 @@ use futures::future::BoxFuture;
 use jiff::Timestamp;
 use serde_json::Value;
 
-use crate::provider::Observation;
+use crate::{operation::Operation, provider::Observation};
 
 /// The other objects of the control plane that concern one HostedCluster. The defaults are those of an empty fleet.
 #[doc(hidden)]
@@ -19,6 +19,11 @@ pub trait Fleet: Send + Sync {
 
     /// Describes the workloads that would no longer fit if pools kept at most these numbers of nodes.
     fn displaced(&self, _pools: &BTreeMap<String, u64>) -> Option<String> {
+        None
+    }
+
+    /// Returns why an operation may not start now, if it is a step of a FleetUpgrade.
+    fn withholds(&self, _operation: &Operation) -> Option<String> {
         None
     }
 

@@ -76,7 +76,7 @@ impl Reconciler<'_> {
             self.record_event("Conflict", true, message);
         }
         let provider = self.state.provider;
-        let plan = plan::plan(provider, &observation.upstream, &outcome);
+        let mut plan = plan::plan(provider, &observation.upstream, &outcome);
         let mut pending = plan.operations.clone();
         // A newer change of the same fields replaces the failed one.
         let resends = self.state.operations_to_resend(observation).into_iter();
@@ -87,6 +87,16 @@ impl Reconciler<'_> {
         }));
         // EKS accepts nothing but the deletion of a failed cluster.
         pending.retain(|_| provider != Provider::Eks || !self.state.is_failed);
+        let mut startable = Vec::new();
+        for operation in &pending {
+            let Some(why) = self.context.fleet.withholds(operation) else {
+                startable.push(operation.clone());
+                continue;
+            };
+            let paths = operation.fields(provider).into_iter();
+            plan.waiting.extend(paths.map(|path| (path, why.clone())));
+            self.outcome.again = Some(BUSY_INTERVAL);
+        }
         self.state
             .update_sync_status(&plan, &pending, observation, self.now);
         // An operation in backoff must not block the others.
@@ -95,7 +105,7 @@ impl Reconciler<'_> {
                 .remaining_backoff(one, self.now)
                 .unwrap_or_default()
         };
-        match pending.into_iter().min_by_key(wait) {
+        match startable.into_iter().min_by_key(wait) {
             Some(operation) => {
                 self.warn_of_displaced(observation, &operation);
                 self.start_operation(cloud, operation, Some(observation))

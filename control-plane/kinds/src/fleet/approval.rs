@@ -1,9 +1,9 @@
-//! RolloutApproval and ClusterRolloutApproval: requests that record an approval or a rejection in a staged rollout.
+//! RolloutApproval and ClusterRolloutApproval: requests that record an approval or a rejection in a staged rollout or a FleetUpgrade.
 
 use std::sync::Arc;
 
 use evenkeel_api::{
-    kind::{ActionHandler, Kind, KindScope, RequestContext, Storage, Strategy as _},
+    kind::{ActionHandler, Kind, KindScope, RequestContext, Storage, Strategy},
     loopback::Client,
     status::StatusError,
 };
@@ -18,6 +18,7 @@ use evenkeel_shared::{
         ClusterRolloutApproval, ClusterStagedRollout, GROUP, RolloutApproval, RolloutApprovalSpec,
         RolloutStrategy, StageApproval, StagedRollout,
     },
+    upgrade::{ApprovedKind, ClusterApprovalExtensions, FleetUpgrade},
     validate,
 };
 use futures::future::BoxFuture;
@@ -26,8 +27,9 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::{
-    extension::{Extended, Extension},
+    extension::{self, Extended, Extension},
     typed::Typed,
+    upgrade_approval,
 };
 
 /// The attempts to update a rollout that the controller writes at the same time.
@@ -40,17 +42,50 @@ const APPROVAL: Typed<RolloutApprovalSpec> = Typed {
     status: None,
 };
 
-pub const EXTENSIONS: [Extension; 1] = [Extension {
+const REJECT: Extension = Extension {
     path: &["spec"],
     shape: RolloutApprovalExtensions::shape,
     fields: &["reject"],
-}];
+};
+pub const EXTENSIONS: [Extension; 1] = [REJECT];
+pub const CLUSTER_EXTENSIONS: [Extension; 2] = [
+    REJECT,
+    Extension {
+        path: &["spec"],
+        shape: ClusterApprovalExtensions::shape,
+        fields: &["rolloutKind"],
+    },
+];
 
 const STRATEGY: Extended<RolloutApprovalSpec, RolloutApprovalExtensions> = Extended {
     released: APPROVAL,
     extensions: &EXTENSIONS,
     validate: |_| Vec::new(),
 };
+
+/// The strategy of ClusterRolloutApproval, which may name a FleetUpgrade. That has no revisions.
+struct ClusterStrategy;
+
+impl Strategy for ClusterStrategy {
+    fn prune(&self, object: &mut Value) -> Vec<String> {
+        extension::prune(&CLUSTER_EXTENSIONS, object, |object| APPROVAL.prune(object))
+    }
+
+    fn validate(&self, object: &Value) -> Vec<FieldError> {
+        let mut errors = STRATEGY.validate(object);
+        errors.retain(|error| !(is_for_upgrade(object) && error.path == "spec.revision"));
+        errors.extend(extension::one_of(
+            object,
+            "spec.rolloutKind",
+            ApprovedKind::KNOWN,
+        ));
+        errors
+    }
+}
+
+fn is_for_upgrade(approval: &Value) -> bool {
+    approval["spec"]["rolloutKind"] == FleetUpgrade::KIND
+}
 
 /// Approves or rejects the rollouts of one kind.
 #[derive(Clone, Copy)]
@@ -74,6 +109,7 @@ pub fn kinds() -> [Kind; 2] {
         ),
         Kind {
             scope: KindScope::Cluster,
+            strategy: Arc::new(ClusterStrategy),
             ..kind(
                 ClusterRolloutApproval::KIND,
                 "clusterrolloutapprovals",
@@ -93,7 +129,13 @@ impl ActionHandler for Approver {
     ) -> BoxFuture<'static, Result<Value, StatusError>> {
         let this = *self;
         Box::pin(async move {
-            let errors = STRATEGY.validate(&body);
+            // The right to approve in one namespace must not open an upgrade.
+            let is_cluster_scoped = this.kind == ClusterRolloutApproval::KIND;
+            let errors = if is_cluster_scoped {
+                ClusterStrategy.validate(&body)
+            } else {
+                STRATEGY.validate(&body)
+            };
             if !errors.is_empty() {
                 return Err(StatusError::invalid(
                     GROUP,
@@ -104,18 +146,24 @@ impl ActionHandler for Approver {
             }
             let spec: RolloutApprovalSpec = decode(&body["spec"])?;
             let (rejects, mut attempts) = (body["spec"]["reject"] == true, 1);
-            while let Err(failure) = this.approve(&client, &context, &spec, rejects).await {
-                if failure.reason != "Conflict" || attempts == MAX_ATTEMPTS {
-                    return Err(failure);
+            loop {
+                let recorded = if is_cluster_scoped && is_for_upgrade(&body) {
+                    upgrade_approval::approve(&client, &context, &spec, rejects).await
+                } else {
+                    this.approve(&client, &context, &spec, rejects).await
+                };
+                match recorded {
+                    Err(failure) if failure.reason == "Conflict" && attempts < MAX_ATTEMPTS => {
+                        attempts += 1;
+                    }
+                    recorded => return recorded.map(|()| body),
                 }
-                attempts += 1;
             }
-            Ok(body)
         })
     }
 }
 
-fn decode<T: DeserializeOwned>(value: &Value) -> Result<T, StatusError> {
+pub(super) fn decode<T: DeserializeOwned>(value: &Value) -> Result<T, StatusError> {
     T::deserialize(value).map_err(|error| StatusError::internal(error.to_string()))
 }
 

@@ -6,6 +6,10 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::typed::Typed;
+use crate::json::items;
+
+/// The step of a path that stands for each item of a list.
+pub const EACH: &str = "*";
 
 /// The fields of one struct, as part of the object at `path`.
 pub struct Extension {
@@ -15,12 +19,18 @@ pub struct Extension {
 }
 
 impl Extension {
-    fn parent<'a>(&self, object: &'a mut Value) -> Option<&'a mut serde_json::Map<String, Value>> {
-        let parent = self
-            .path
-            .iter()
-            .try_fold(object, |object, step| object.get_mut(step));
-        parent?.as_object_mut()
+    /// Returns the JSON pointers of the objects that have the fields.
+    fn parents(&self, object: &Value) -> Vec<String> {
+        let descend = |parents: Vec<String>, step: &&str| {
+            let below = |parent: String| match *step {
+                EACH => (0..items(object, &parent).len())
+                    .map(|index| format!("{parent}/{index}"))
+                    .collect(),
+                step => vec![format!("{parent}/{step}")],
+            };
+            parents.into_iter().flat_map(below).collect()
+        };
+        self.path.iter().fold(vec![String::new()], descend)
     }
 }
 
@@ -28,8 +38,10 @@ impl Extension {
 pub fn shape<T: Shape>(extensions: &[Extension]) -> Value {
     let mut shape = T::shape();
     for extension in extensions {
-        let parent =
-            (extension.path.iter()).fold(&mut shape, |shape, step| &mut shape["properties"][step]);
+        let parent = (extension.path.iter()).fold(&mut shape, |shape, step| match *step {
+            EACH => &mut shape["items"],
+            step => &mut shape["properties"][step],
+        });
         let mut added = (extension.shape)();
         for field in extension.fields {
             parent["properties"][field] = added["properties"][field].take();
@@ -46,21 +58,25 @@ pub fn prune(
 ) -> Vec<String> {
     let mut kept = Vec::new();
     for extension in extensions {
-        for field in extension.fields {
-            let value = extension
-                .parent(object)
-                .and_then(|parent| parent.remove(*field));
+        for pointer in extension.parents(object) {
+            let Some(parent) = object.pointer_mut(&pointer).and_then(Value::as_object_mut) else {
+                continue;
+            };
+            let taken = extension
+                .fields
+                .iter()
+                .filter_map(|field| parent.remove_entry(*field));
             kept.extend(
-                value
-                    .filter(|value| !value.is_null())
-                    .map(|value| (extension, *field, value)),
+                taken
+                    .filter(|(_, value)| !value.is_null())
+                    .map(|entry| (pointer.clone(), entry)),
             );
         }
     }
     let dropped = prune(object);
-    for (extension, field, value) in kept {
-        if let Some(parent) = extension.parent(object) {
-            parent.insert(field.to_owned(), value);
+    for (pointer, (field, value)) in kept {
+        if let Some(parent) = object.pointer_mut(&pointer).and_then(Value::as_object_mut) {
+            parent.insert(field, value);
         }
     }
     dropped

@@ -14,6 +14,8 @@ pub(crate) mod simulation;
 mod tenancy;
 mod topology;
 mod typed;
+mod upgrade;
+mod upgrade_approval;
 mod work;
 
 use std::sync::Arc;
@@ -41,6 +43,7 @@ use evenkeel_shared::{
         RolloutStrategy, StagedRollout,
     },
     topology::ClusterTopology,
+    upgrade::FleetUpgrade,
     work::Work,
 };
 use jiff::Timestamp;
@@ -68,6 +71,7 @@ pub fn kinds() -> Vec<Kind> {
     kinds.extend(config());
     kinds.extend(rollout::kinds());
     kinds.extend(approval::kinds());
+    kinds.push(upgrade::kind());
     for kind in &mut kinds {
         let shape = shape(kind.kind);
         kind.schema = shape.as_ref().map(TypeRef::structural);
@@ -106,10 +110,11 @@ fn shape(kind: &str) -> Option<Value> {
         RolloutStrategy::KIND => extension::shape::<RolloutStrategy>(&rollout::EXTENSIONS),
         StagedRollout::KIND => StagedRollout::shape(),
         ClusterStagedRollout::KIND => ClusterStagedRollout::shape(),
+        FleetUpgrade::KIND => FleetUpgrade::shape(),
         RolloutSnapshot::KIND => RolloutSnapshot::shape(),
         RolloutApproval::KIND => extension::shape::<RolloutApproval>(&approval::EXTENSIONS),
         ClusterRolloutApproval::KIND => {
-            extension::shape::<ClusterRolloutApproval>(&approval::EXTENSIONS)
+            extension::shape::<ClusterRolloutApproval>(&approval::CLUSTER_EXTENSIONS)
         }
         _ => return None,
     })

@@ -4,21 +4,25 @@ use std::sync::Arc;
 
 use evenkeel_api::kind::{Kind, KindScope, Strategy};
 use evenkeel_shared::{
+    decode,
     field::FieldError,
     moves::RolloutStrategyExtensions,
     openapi::Shape,
     rollout::{
-        ClusterStagedRollout, DEFAULT_PROGRESS_DEADLINE, GROUP, RolloutSnapshot, RolloutStrategy,
-        RolloutStrategySpec, StagedRollout,
+        ClusterStagedRollout, DEFAULT_PROGRESS_DEADLINE, GROUP, RolloutSnapshot, RolloutStage,
+        RolloutStrategy, RolloutStrategySpec, StagedRollout,
     },
     validate,
+    windows::{StageWindows, Window},
 };
+use evenkeel_stages::windows::Windows;
+use serde::Deserialize as _;
 use serde_json::Value;
 
 use super::{
     age_column,
     extension::{self, Extension},
-    typed::Typed,
+    typed::{self, Typed},
 };
 use crate::{
     column::{Print, shown, wide},
@@ -37,18 +41,37 @@ const STRATEGY: Typed<RolloutStrategySpec> = Typed {
 };
 
 const STAGE_FIRST_REVISION: &str = "stageFirstRevision";
-pub const EXTENSIONS: [Extension; 1] = [Extension {
-    path: &["spec"],
-    shape: RolloutStrategyExtensions::shape,
-    fields: &[STAGE_FIRST_REVISION],
-}];
+pub const EXTENSIONS: [Extension; 2] = [
+    Extension {
+        path: &["spec"],
+        shape: RolloutStrategyExtensions::shape,
+        fields: &[STAGE_FIRST_REVISION],
+    },
+    Extension {
+        path: &["spec", "stages", extension::EACH],
+        shape: StageWindows::shape,
+        fields: &["windows", "blackoutDates", "timeZone"],
+    },
+];
 
 /// The strategy of the kind RolloutStrategy.
 struct WithExtensions;
 
 impl Strategy for WithExtensions {
     fn prune(&self, object: &mut Value) -> Vec<String> {
-        extension::prune(&EXTENSIONS, object, |object| STRATEGY.prune(object))
+        let mut dropped = extension::prune(&EXTENSIONS, object, |object| STRATEGY.prune(object));
+        let stages = object
+            .pointer_mut("/spec/stages")
+            .and_then(Value::as_array_mut);
+        for (index, stage) in stages.into_iter().flatten().enumerate() {
+            let unknown = typed::prune::<Vec<Window>>(stage, "windows");
+            dropped.extend(
+                unknown
+                    .iter()
+                    .map(|path| format!("spec.stages[{index}].{path}")),
+            );
+        }
+        dropped
     }
 
     fn default(&self, object: &mut Value) {
@@ -67,27 +90,51 @@ impl Strategy for WithExtensions {
                 "must be of type boolean",
             ));
         }
+        for (index, stage) in items(object, "/spec/stages")
+            .iter()
+            .enumerate()
+            .filter(|(_, stage)| stage.is_object())
+        {
+            let path = format!("spec.stages[{index}]");
+            match decode::read::<StageWindows>(stage, &path) {
+                Ok(fields) => errors.extend(
+                    Windows::parse(&fields.value, &path)
+                        .err()
+                        .into_iter()
+                        .flatten(),
+                ),
+                Err(error) => errors.push(error),
+            }
+        }
         errors
     }
 
     fn warnings(&self, new: &Value, old: Option<&Value>) -> Vec<String> {
-        STRATEGY.warnings(new, old)
+        let (mut warnings, stages) = (STRATEGY.warnings(new, old), items(new, "/spec/stages"));
+        let has_windows = |stage: &Value| {
+            !items(stage, "/windows").is_empty() || !items(stage, "/blackoutDates").is_empty()
+        };
+        let spec = RolloutStrategySpec::deserialize(&new["spec"]).unwrap_or_default();
+        if stages.iter().any(has_windows) && !spec.stages.iter().any(selects_all) {
+            warnings.push("the clusters that no stage selects have no window; add a last stage with labelSelector {} to give them one".to_owned());
+        }
+        warnings
     }
 }
 
+fn selects_all(stage: &RolloutStage) -> bool {
+    stage.label_selector.as_ref().is_some_and(|selector| {
+        selector.match_labels.iter().flatten().count()
+            + selector.match_expressions.iter().flatten().count()
+            == 0
+    })
+}
+
 fn unreachable_stages(spec: &RolloutStrategySpec) -> Vec<String> {
-    let selects_all = spec.stages.iter().position(|stage| {
-        let selector = stage.label_selector.as_ref();
-        selector.is_some_and(|selector| {
-            selector.match_labels.iter().flatten().count()
-                + selector.match_expressions.iter().flatten().count()
-                == 0
-        })
-    });
     let warning = |first| {
         format!("spec.stages[{first}] selects all clusters, so the stages after it get none")
     };
-    selects_all
+    (spec.stages.iter().position(selects_all))
         .filter(|first| first + 1 < spec.stages.len())
         .map(warning)
         .into_iter()

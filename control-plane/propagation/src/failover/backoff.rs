@@ -37,6 +37,11 @@ pub(crate) fn avoided(binding: &ResourceBinding, now: Timestamp) -> BTreeMap<Str
     all.filter(|(_, until)| *until > now).collect()
 }
 
+/// Returns whether a workload has failed in a cluster, and has not served there since.
+pub(crate) fn has_failed_in(binding: &ResourceBinding, cluster: &str) -> bool {
+    read(binding).contains_key(cluster)
+}
+
 /// Ends all backoffs.
 pub(crate) fn forget(binding: &mut ResourceBinding) {
     binding::annotate(binding, ANNOTATION, None);

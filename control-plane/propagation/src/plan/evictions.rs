@@ -3,7 +3,7 @@
 use evenkeel_placement::decision::Decision;
 use evenkeel_shared::binding::{GracefulEvictionTask, ResourceBinding, TargetCluster};
 
-use super::{Snapshot, preemption, scheduler::Scheduler, stuck};
+use super::{Snapshot, evacuation, preemption, scheduler::Scheduler, stuck};
 use crate::{
     binding::{self, total},
     failover::{
@@ -127,6 +127,7 @@ pub(super) fn adjust(
     if snapshot.binding.is_none() {
         adjusted.inherit_purges(binding, observed);
     }
+    evacuation::record(binding, &mut adjusted, scheduler);
     surplus::record(binding, observed);
     shares::record(binding, &before);
     let backoff_ends = backoff::update(binding, observed);

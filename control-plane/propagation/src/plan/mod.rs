@@ -5,6 +5,8 @@ mod action;
 mod aggregate;
 mod autoscaled;
 pub(crate) mod capacity;
+#[doc(hidden)]
+pub mod evacuation;
 mod evictions;
 mod impaired;
 pub mod interpret;

@@ -8,7 +8,7 @@ use evenkeel_shared::{
 };
 
 use super::{
-    Hold, Priority, Snapshot, evictions,
+    Hold, Priority, Snapshot, evacuation, evictions,
     interpret::{Interpreted, MoveInputs},
     preemption, rebalance,
     rebalance::RebalanceState,
@@ -287,13 +287,17 @@ fn schedule_claimed<'a>(
     if placement_changed || has_other_pods || binding::is_reschedule_requested(&binding) {
         stuck::forget(&mut binding);
     }
+    if placement_changed || binding::is_reschedule_requested(&binding) {
+        evacuation::forget(&mut binding);
+    }
     preemption::mark(&mut binding, inputs.preemption.is_enabled);
     let rebalance = RebalanceState::read(&binding);
     rebalance.remove_surge(&mut binding);
     let scheduler = Scheduler::new(snapshot, info, hold, observed.now).with(inputs);
     let evictions = evictions::observe(&mut binding, observed, snapshot, &scheduler);
     Scheduled {
-        decision: scheduler.schedule(&binding),
+        decision: evacuation::bring_back(&binding, &scheduler)
+            .unwrap_or_else(|| scheduler.schedule(&binding)),
         binding,
         observed,
         source: Source::Policy {
@@ -344,6 +348,7 @@ fn keep_placement(
     rebalance::cancel(&mut binding);
     stuck::forget(&mut binding);
     preemption::forget(&mut binding);
+    evacuation::forget(&mut binding);
     let scheduled = snapshot.undecodable_policy.is_none() && awaited.is_none();
     let (reason, message) = match (&snapshot.undecodable_policy, awaited) {
         (None, Some(awaited)) => (imported::AWAITING_TAKEOVER, awaited),

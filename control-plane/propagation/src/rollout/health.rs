@@ -1,8 +1,4 @@
-//! The health of each cluster with its revision, and the clocks of its soak and of its progress deadline.
-//!
-//! 1. The deadline's clock runs while a cluster is unhealthy, and is reset only by a whole soak. Crashing now and then fails.
-//! 2. The soak's clock runs while a cluster is healthy, and is reset when it turns unhealthy. Scaling only pauses it.
-//! 3. Both stand still while the cluster's health is unknown, or while something other than the revision keeps it waiting.
+//! The health of each cluster with its revision.
 
 use std::collections::BTreeMap;
 
@@ -12,8 +8,8 @@ use evenkeel_shared::{
     well_known,
     work::Work,
 };
+use evenkeel_stages::clock::{self, Health};
 use jiff::Timestamp;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use super::{Draft, selection::Selector};
 use crate::{
@@ -24,17 +20,6 @@ use crate::{
     status::Delivery,
     work,
 };
-
-/// The maximum length of a cluster's message. A StagedRollout holds one for each cluster.
-const MAX_MESSAGE_BYTES: usize = 512;
-
-/// The health of a cluster with the revision that it is to run.
-enum Health {
-    Healthy,
-    Unhealthy(String),
-    /// The health is unknown, or the revision is held back for another reason.
-    Waiting(String),
-}
 
 /// One cluster that takes part in a rollout.
 pub(super) struct Participant<'a> {
@@ -60,12 +45,7 @@ impl Participant<'_> {
 
     /// Returns why the cluster is not healthy with its revision.
     pub fn problem(&self) -> Option<&str> {
-        match &self.health {
-            Health::Healthy => None,
-            Health::Unhealthy(why) | Health::Waiting(why) => {
-                Some(&why[..why.floor_char_boundary(MAX_MESSAGE_BYTES)])
-            }
-        }
+        self.health.problem()
     }
 }
 
@@ -125,7 +105,11 @@ pub(super) fn observe<'a>(
                 _ => Health::Unhealthy(format!("{object}: {}", why_unhealthy(work))),
             }
         } else if let Some(error) = delivery.errors.get(name) {
-            Health::Unhealthy(error.clone())
+            // A restriction would keep any revision out.
+            match snapshot.restrictions.forbidding(view, &binding.spec) {
+                Some(_) => waiting(error),
+                None => Health::Unhealthy(error.clone()),
+            }
         } else if work.is_some()
             && (observed.is_rolled_out(name) || observed.is_applied_without_status(name))
         {
@@ -168,7 +152,7 @@ pub(super) fn is_any_updating(snapshot: &Snapshot<'_>) -> bool {
 }
 
 /// Returns why a Work is not healthy, in the member's words if it has any. `work` is `None` if it lacks the revision.
-fn why_unhealthy(work: Option<&Work>) -> String {
+pub(crate) fn why_unhealthy(work: Option<&Work>) -> String {
     let Some((work, applied)) =
         work.and_then(|work| Some((work, work.current_condition(well_known::APPLIED)?)))
     else {
@@ -232,9 +216,9 @@ pub(super) fn update_clusters(
                 _ => cluster.revision == before.revision,
             };
             if is_watched {
-                let left = advance_clocks(
+                let left = clock::advance(
                     &mut cluster,
-                    participant,
+                    (&participant.health, participant.generation),
                     soak,
                     strategy.progress_deadline,
                     draft.now,
@@ -307,93 +291,4 @@ pub(super) fn update_clusters(
         }
     }
     draft.status.clusters = clusters;
-}
-
-/// Returns the seconds for which the clock of a cluster's state has run since it last started.
-fn elapsed(cluster: &ClusterRolloutStatus, now: Timestamp) -> i64 {
-    cluster.since.as_ref().map_or(0, |since| {
-        now.as_second().saturating_sub(since.0.as_second()).max(0)
-    })
-}
-
-/// Stops the clock of a cluster's state, and keeps its time.
-fn stop_clock(cluster: &mut ClusterRolloutStatus, now: Timestamp) {
-    let elapsed = elapsed(cluster, now);
-    cluster.since = None;
-    let total = match cluster.state {
-        Some(State::Updating) => &mut cluster.unhealthy_seconds,
-        Some(State::Soaking) => &mut cluster.healthy_seconds,
-        _ => return,
-    };
-    *total = Some(total.unwrap_or(0).saturating_add(elapsed)).filter(|total| *total > 0);
-}
-
-/// Moves a cluster to the state that its health calls for. Returns the seconds until its soak or its deadline ends.
-fn advance_clocks(
-    cluster: &mut ClusterRolloutStatus,
-    participant: &Participant<'_>,
-    soak: i64,
-    deadline: i64,
-    now: Timestamp,
-) -> Option<i64> {
-    let state = cluster.state.clone().unwrap_or(State::Updating);
-    let (next, message) = match (&participant.health, &state) {
-        (Health::Waiting(_), State::Failed | State::Updated) => return None,
-        (Health::Waiting(why), _) => {
-            stop_clock(cluster, now);
-            cluster.message.clone_from(why);
-            return None;
-        }
-        (Health::Healthy, State::Updated) => (State::Updated, ""),
-        (Health::Healthy, _) => (State::Soaking, ""),
-        (Health::Unhealthy(why), State::Soaking | State::Updated)
-            if participant.generation != cluster.healthy_generation =>
-        {
-            (State::Scaling, why.as_str())
-        }
-        (Health::Unhealthy(why), State::Soaking | State::Updated) => {
-            (State::Updating, why.as_str())
-        }
-        (Health::Unhealthy(why), _) => (state.clone(), why.as_str()),
-    };
-    message[..message.floor_char_boundary(MAX_MESSAGE_BYTES)].clone_into(&mut cluster.message);
-    if next != state {
-        stop_clock(cluster, now);
-    }
-    match next {
-        State::Soaking | State::Updated => cluster.healthy_generation = participant.generation,
-        State::Updating | State::Failed => {
-            (cluster.healthy_seconds, cluster.healthy_generation) = (None, None);
-        }
-        _ => {}
-    }
-    cluster.state = Some(next.clone());
-    let (limit, earlier, end) = match next {
-        State::Soaking => (soak, cluster.healthy_seconds, State::Updated),
-        State::Updating => (deadline, cluster.unhealthy_seconds, State::Failed),
-        State::Scaling => (deadline, None, State::Failed),
-        _ => return None,
-    };
-    // A time in the future means that the clock was set back.
-    cluster.since = Some(Time(
-        cluster.since.as_ref().map_or(now, |since| since.0.min(now)),
-    ));
-    let left = limit
-        .saturating_sub(earlier.unwrap_or(0))
-        .saturating_sub(elapsed(cluster, now));
-    if left > 0 {
-        return Some(left);
-    }
-    stop_clock(cluster, now);
-    if end == State::Updated {
-        cluster.unhealthy_seconds = None;
-    }
-    cluster.state = Some(end);
-    None
-}
-
-/// Returns when the soak of a cluster ends, if its clock is running.
-pub(super) fn soak_end(cluster: &ClusterRolloutStatus, soak: i64) -> Option<Timestamp> {
-    let left = soak.saturating_sub(cluster.healthy_seconds.unwrap_or(0));
-    Timestamp::from_second(cluster.since.as_ref()?.0.as_second().saturating_add(left)).ok()
 }

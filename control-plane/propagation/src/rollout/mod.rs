@@ -6,8 +6,9 @@
 //! - [`strategy`], [`content`]: the decoded RolloutStrategy and RolloutSnapshot
 //! - [`selection`]: the content from which each cluster's Work is rendered
 //! - `revisions`: starts a revision when something changes, and drops those that are no longer in use
-//! - `health`: the health of a cluster with its revision, and the clocks of its soak and its deadline
-//! - `stages`: opens and passes the stages, and pauses or rolls back
+//! - `health`: the health of a cluster with its revision
+//! - `stages`: opens and passes the stages
+//! - `failure`: pauses or rolls back
 //! - `coverage`: the clusters of a stage that the workload may reach later
 //! - `tombstone`: the rollout of a deleted template
 //!
@@ -23,6 +24,7 @@
 
 pub mod content;
 mod coverage;
+mod failure;
 mod health;
 mod revisions;
 pub mod selection;
@@ -49,6 +51,7 @@ use evenkeel_shared::{
 };
 use jiff::Timestamp;
 
+pub(crate) use self::health::why_unhealthy;
 use self::{content::Content, selection::Selector, strategy::Strategy};
 use crate::{
     binding,

@@ -1,31 +1,37 @@
-//! Opens and passes the stages of a rollout, and pauses it or rolls it back when too many clusters fail.
+//! Opens and passes the stages of a rollout, and finds when too many clusters have failed.
 //!
-//! 1. A stage opens when all before it have passed, and it has its approval. A stage in which nothing changes is left out,
-//!    unless it has already opened. It still needs its approval if the workload may reach further clusters of it.
+//! [`sequence`] has the order of the stages, their approvals and their windows. For a workload, these rules hold too:
+//!
+//! 1. A stage in which nothing changes is not left out if it has already opened. It still needs its approval if the workload may
+//!    reach further clusters of it.
 //! 2. A stage passes when each of its available clusters has soaked or is a tolerated failure, and at least one has soaked.
 //! 3. A cluster that is not available is skipped. It catches up later, within the concurrency of its stage. A stage without
 //!    an available cluster passes only if an earlier one has proven the revision, and no later one depends on it.
 //! 4. A cluster that becomes unavailable after it has applied the revision, and before it is healthy, still counts against the
 //!    concurrency. A revision that takes clusters down therefore cannot go from one to the next.
-//! 5. No cluster gets the revision while one of an earlier stage is unhealthy with it.
 
 use evenkeel_shared::{
     moves,
     rollout::{ClusterRolloutState as State, ClusterRolloutStatus, RolloutPhase, StageStatus},
     state::WorkloadState,
 };
+use evenkeel_stages::{
+    clock::soak_end,
+    sequence::{self, Demand, Staged, Wait},
+};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use super::{
     Draft, coverage,
-    health::{Participants, soak_end},
+    failure::{fail, watch_rollback},
+    health::Participants,
     selection::Selector,
     strategy::{Stage, Strategy},
 };
 use crate::{events::TemplateEvent, status::join_truncated};
 
-/// Precedes the clusters that are not healthy again, in the message of a rollback.
-const ROLLBACK_PENDING: &str = " The rollback is not complete in ";
+/// Timers do not follow the wall clock, so a distant window is looked at again after this long.
+const MAX_WINDOW_WAIT_SECONDS: i64 = 3600;
 
 /// A rollout in one reconcile.
 struct Progress<'a> {
@@ -82,100 +88,7 @@ pub(super) fn advance(
     }
 }
 
-/// Ends the latest revision in a stage: rolls it back if `rolls_back` and there is a stable one, and else pauses it. `verb` and `why` surround
-/// that outcome in the message.
-fn fail(draft: &mut Draft, rolls_back: bool, stage: &str, (verb, why): (&str, &str)) {
-    let status = &mut draft.status;
-    let (revision, stable, was_paused) =
-        (status.revision, status.stable_revision, status.has_failed());
-    let rolls_back = rolls_back && stable > 0;
-    let changed: Vec<_> = status
-        .clusters
-        .iter()
-        .filter(|cluster| ![0, stable].contains(&cluster.revision))
-        .map(|cluster| cluster.name.clone())
-        .collect();
-    let (phase, reason, outcome) = if rolls_back {
-        (
-            RolloutPhase::RolledBack,
-            "RolloutRolledBack",
-            format!("was rolled back to revision {stable}"),
-        )
-    } else {
-        (
-            RolloutPhase::Paused,
-            "RolloutPaused",
-            "is paused".to_owned(),
-        )
-    };
-    let why = why.trim_end_matches('.');
-    status.message = format!("Revision {revision} {verb} stage {stage} and {outcome}. {why}.");
-    stage.clone_into(&mut status.stage);
-    status.phase = Some(phase);
-    for cluster in status
-        .clusters
-        .iter_mut()
-        .filter(|cluster| rolls_back && cluster.revision > 0)
-    {
-        let has_failed = is(cluster, &State::Failed);
-        *cluster = ClusterRolloutStatus {
-            name: std::mem::take(&mut cluster.name),
-            stage: std::mem::take(&mut cluster.stage),
-            revision: stable,
-            state: Some(if has_failed {
-                State::Failed
-            } else {
-                State::Pending
-            }),
-            message: if has_failed {
-                std::mem::take(&mut cluster.message)
-            } else {
-                String::new()
-            },
-            ..ClusterRolloutStatus::default()
-        };
-    }
-    if rolls_back || !was_paused {
-        let event = TemplateEvent::warning(reason, &status.message);
-        if rolls_back {
-            status.message = format!(
-                "{}{ROLLBACK_PENDING}{}.",
-                status.message,
-                join_truncated(changed)
-            );
-        }
-        draft.record(event, "");
-    }
-}
-
-/// Names the clusters that are not healthy with the stable revision. One may have been unreachable during the rollback.
-fn watch_rollback(draft: &mut Draft, participants: &Participants<'_>) {
-    if let Some(start) = draft.status.message.find(ROLLBACK_PENDING) {
-        draft.status.message.truncate(start);
-    }
-    let watched = || {
-        participants.iter().filter(|(name, one)| {
-            one.is_available
-                && draft
-                    .status
-                    .cluster(name)
-                    .is_some_and(|cluster| cluster.revision > 0)
-        })
-    };
-    let pending: Vec<_> = watched()
-        .filter_map(|(name, one)| Some(format!("{name} ({})", one.problem()?)))
-        .collect();
-    draft.requeue_within(watched().filter_map(|(_, one)| one.untrusted_for).min());
-    if !pending.is_empty() {
-        draft.status.message = format!(
-            "{}{ROLLBACK_PENDING}{}.",
-            draft.status.message,
-            join_truncated(pending)
-        );
-    }
-}
-
-fn is(cluster: &ClusterRolloutStatus, state: &State) -> bool {
+pub(super) fn is(cluster: &ClusterRolloutStatus, state: &State) -> bool {
     cluster.state.as_ref() == Some(state)
 }
 
@@ -250,7 +163,7 @@ impl Progress<'_> {
     fn catch_up(&mut self) {
         for stage in &self.strategy.stages {
             if !self.draft.unapproved.contains(&stage.name) {
-                self.open_clusters(stage);
+                sequence::start_in_window(self, stage, self.draft.now);
             }
         }
         let status = &mut self.draft.status;
@@ -279,42 +192,23 @@ impl Progress<'_> {
             self.draft
                 .record(TemplateEvent::normal("RolloutResumed", &message), "");
         }
-        let mut unhealthy: Option<(&Stage, String)> = None;
-        let changes_anything = self
-            .draft
-            .status
-            .clusters
-            .iter()
-            .any(|cluster| !is(cluster, &State::Unchanged));
-        for stage in &self.strategy.stages {
-            if self.draft.status.has_passed(&stage.name) {
-                if unhealthy.is_none() {
-                    self.open_clusters(stage);
-                }
-            } else if unhealthy.is_some() {
-                break;
-            } else if let Some(why) = self.run_stage(stage, changes_anything) {
-                return self.wait(stage, why);
-            }
-            let clusters = describe(
-                self.provers(stage)
-                    .filter(|cluster| is(cluster, &State::Updating)),
-            );
-            unhealthy = unhealthy.or(clusters.map(|clusters| (stage, clusters)));
-        }
-        if let Some((stage, clusters)) = unhealthy {
-            return self.wait(stage, format!("Waiting for {clusters} to become healthy."));
+        let (strategy, now) = (self.strategy, self.draft.now);
+        if let Some((stage, wait)) = sequence::advance(self, strategy, now) {
+            self.draft.status.message = match wait {
+                Wait::Approval => self.await_approval(stage),
+                Wait::Window => format!("Waiting for {}.", sequence::describe_window(stage, now)),
+                Wait::Clusters(why) => why,
+            };
+            return self.draft.status.stage.clone_from(&stage.name);
         }
         if self.draft.status.clusters.is_empty() {
             self.warn_of_empty(&self.strategy.stages);
         }
-        let lacks_approval =
-            |stage: &&Stage| stage.requires_approval && self.approver(stage).is_none();
         self.draft.unapproved = self
             .strategy
             .stages
             .iter()
-            .filter(lacks_approval)
+            .filter(|stage| self.lacks_approval(stage))
             .map(|stage| stage.name.clone())
             .collect();
         let status = &mut self.draft.status;
@@ -330,98 +224,6 @@ impl Progress<'_> {
         self.catch_up();
     }
 
-    fn wait(&mut self, stage: &Stage, why: String) {
-        self.draft.status.stage.clone_from(&stage.name);
-        self.draft.status.message = why;
-    }
-
-    /// Advances a stage that has not passed yet. Returns what it waits for, or `None` if the next stage may open.
-    fn run_stage(&mut self, stage: &Stage, changes_anything: bool) -> Option<String> {
-        let (name, revision, now) = (
-            &stage.name,
-            self.draft.status.revision,
-            Time(self.draft.now),
-        );
-        let no_cluster =
-            || format!("Waiting for a cluster of stage {name} that is Ready and not suspended.");
-        let is_open = self
-            .draft
-            .status
-            .stages
-            .iter()
-            .any(|opened| opened.name == *name);
-        if self
-            .members(stage)
-            .all(|cluster| is(cluster, &State::Unchanged))
-        {
-            // The revision may be why the workload has left the stage.
-            let has_left = is_open.then(|| format!("Waiting for the workload to return to stage {name}, which it left before the revision had passed."));
-            let is_down = changes_anything
-                && self.members(stage).next().is_none()
-                && self.is_down(stage)
-                && !self.is_dispensable(stage);
-            let status = &self.draft.status;
-            // A dependency has its approval from the workloads that it follows into a cluster.
-            let may_spread = stage.requires_approval
-                && self.selector.snapshot.rollout.dependents.is_empty()
-                && coverage::allowed(self.selector, self.strategy, stage)
-                    .any(|cluster| status.cluster(&cluster.name).is_none());
-            let has_left = has_left.filter(|_| changes_anything && !is_down);
-            self.draft.obstacle = has_left.as_ref().map(|_| WorkloadState::RolloutPaused);
-            let why = is_down.then(no_cluster).or(has_left);
-            return why.or_else(|| may_spread.then(|| self.await_approval(stage))?);
-        }
-        if !is_open {
-            if let Some(why) = self.await_approval(stage) {
-                return Some(why);
-            }
-            let (stages, status) = (&self.strategy.stages, &self.draft.status);
-            let earlier = &stages[..stages.iter().position(|one| one.name == *name).unwrap_or(0)];
-            let left_out = earlier
-                .iter()
-                .rposition(|one| status.has_passed(&one.name))
-                .map_or(0, |passed| passed + 1);
-            self.warn_of_empty(&earlier[left_out..]);
-            let approver = self
-                .approver(stage)
-                .map(|user| format!(", approved by {user}"))
-                .unwrap_or_default();
-            let message = format!("Revision {revision} enters stage {name}{approver}.");
-            self.draft
-                .record(TemplateEvent::normal("RolloutStageStarted", &message), name);
-            self.draft.status.stages.push(StageStatus {
-                name: name.clone(),
-                start_time: Some(now.clone()),
-                end_time: None,
-            });
-        }
-        self.open_clusters(stage);
-        if self.provers(stage).next().is_none() && !self.is_dispensable(stage) {
-            return Some(no_cluster());
-        }
-        if let Some(why) = self.unfinished(stage) {
-            return Some(why);
-        }
-        self.warn_of_empty(std::slice::from_ref(stage));
-        for opened in self
-            .draft
-            .status
-            .stages
-            .iter_mut()
-            .filter(|opened| opened.name == *name)
-        {
-            opened.end_time = Some(now.clone());
-        }
-        self.draft.record(
-            TemplateEvent::normal(
-                "RolloutStagePassed",
-                &format!("Revision {revision} has passed stage {name}."),
-            ),
-            name,
-        );
-        None
-    }
-
     fn approver(&self, stage: &Stage) -> Option<&str> {
         let mut approvals = self.draft.status.approvals.iter();
         approvals
@@ -429,11 +231,8 @@ impl Progress<'_> {
             .map(|approval| approval.user.as_str())
     }
 
-    /// Returns what to wait for if a stage lacks its approval.
-    fn await_approval(&mut self, stage: &Stage) -> Option<String> {
-        if !stage.requires_approval || self.approver(stage).is_some() {
-            return None;
-        }
+    /// Returns the message of a stage that lacks its approval.
+    fn await_approval(&mut self, stage: &Stage) -> String {
         let why = format!(
             "Waiting for the approval of revision {} for stage {}.",
             self.draft.status.revision, stage.name
@@ -445,7 +244,7 @@ impl Progress<'_> {
                 &stage.name,
             );
         }
-        Some(why)
+        why
     }
 
     fn warn_of_empty(&mut self, stages: &[Stage]) {
@@ -496,7 +295,7 @@ impl Progress<'_> {
     }
 
     /// Returns what the available clusters of an open stage wait for.
-    fn unfinished(&self, stage: &Stage) -> Option<String> {
+    fn awaited_clusters(&self, stage: &Stage) -> Option<String> {
         let in_state = |state: State| {
             self.provers(stage)
                 .filter(move |cluster| is(cluster, &state))
@@ -605,5 +404,122 @@ impl Progress<'_> {
                     (Some(State::Updating), Some(Time(self.draft.now)));
             }
         }
+    }
+}
+
+fn no_cluster(stage: &Stage) -> String {
+    format!(
+        "Waiting for a cluster of stage {} that is Ready and not suspended.",
+        stage.name
+    )
+}
+
+impl Staged for Progress<'_> {
+    fn opened(&mut self) -> &mut Vec<StageStatus> {
+        &mut self.draft.status.stages
+    }
+
+    fn demand(&mut self, stage: &Stage, is_open: bool) -> Demand {
+        let (status, is_changed) = (&self.draft.status, |cluster| {
+            !is(cluster, &State::Unchanged)
+        });
+        if self.members(stage).any(is_changed) {
+            return Demand::Clusters;
+        }
+        if status.clusters.iter().any(is_changed) {
+            if self.members(stage).next().is_none()
+                && self.is_down(stage)
+                && !self.is_dispensable(stage)
+            {
+                return Demand::Wait(no_cluster(stage));
+            }
+            // The revision may be why the workload has left the stage.
+            if is_open {
+                self.draft.obstacle = Some(WorkloadState::RolloutPaused);
+                return Demand::Wait(format!(
+                    "Waiting for the workload to return to stage {}, which it left before the revision had passed.",
+                    stage.name
+                ));
+            }
+        }
+        // A dependency has its approval from the workloads that it follows into a cluster.
+        let may_spread = stage.requires_approval
+            && self.selector.snapshot.rollout.dependents.is_empty()
+            && coverage::allowed(self.selector, self.strategy, stage)
+                .any(|cluster| status.cluster(&cluster.name).is_none());
+        if may_spread {
+            Demand::Approval
+        } else {
+            Demand::Nothing
+        }
+    }
+
+    fn lacks_approval(&self, stage: &Stage) -> bool {
+        stage.requires_approval && self.approver(stage).is_none()
+    }
+
+    fn has_pending(&self, stage: &Stage) -> bool {
+        self.provers(stage)
+            .any(|cluster| is(cluster, &State::Pending))
+    }
+
+    fn start_clusters(&mut self, stage: &Stage) {
+        self.open_clusters(stage);
+    }
+
+    fn unfinished(&self, stage: &Stage) -> Option<String> {
+        if self.provers(stage).next().is_none() && !self.is_dispensable(stage) {
+            return Some(no_cluster(stage));
+        }
+        self.awaited_clusters(stage)
+    }
+
+    fn unhealthy(&self, stage: &Stage) -> Option<String> {
+        describe(
+            self.provers(stage)
+                .filter(|cluster| is(cluster, &State::Updating)),
+        )
+    }
+
+    fn on_open(&mut self, stage: &Stage) {
+        let (name, stages, status) = (&stage.name, &self.strategy.stages, &self.draft.status);
+        let earlier = &stages[..stages.iter().position(|one| one.name == *name).unwrap_or(0)];
+        let left_out = earlier
+            .iter()
+            .rposition(|one| status.has_passed(&one.name))
+            .map_or(0, |passed| passed + 1);
+        self.warn_of_empty(&earlier[left_out..]);
+        let approver = self
+            .approver(stage)
+            .map(|user| format!(", approved by {user}"))
+            .unwrap_or_default();
+        let message = format!(
+            "Revision {} enters stage {name}{approver}.",
+            self.draft.status.revision
+        );
+        self.draft
+            .record(TemplateEvent::normal("RolloutStageStarted", &message), name);
+    }
+
+    fn on_pass(&mut self, stage: &Stage) {
+        self.warn_of_empty(std::slice::from_ref(stage));
+        let message = format!(
+            "Revision {} has passed stage {}.",
+            self.draft.status.revision, stage.name
+        );
+        self.draft.record(
+            TemplateEvent::normal("RolloutStagePassed", &message),
+            &stage.name,
+        );
+    }
+
+    fn on_closed_window(&mut self, stage: &Stage) {
+        let now = self.draft.now;
+        let seconds = stage
+            .windows()
+            .next_opening(now)
+            .map(|at| now.duration_until(at).as_secs());
+        self.draft
+            .requeue_within(seconds.map(|seconds| seconds.min(MAX_WINDOW_WAIT_SECONDS)));
     }
 }

@@ -233,7 +233,15 @@ impl<K: Clone + Eq + Hash + Ord> Simulator<K> {
                     self.add_caveats(effect, &placed.binding, simulated.rebalances);
                     add_obstacles(effect, &obstacles_of(snapshot, &template, &placed.binding));
                 }
-                Reserve::Placed
+                // Pods that find no node take no capacity, as the next report of their cluster shows.
+                let fitting = placed.filter(|_| !overflowing.is_empty()).map(|placed| {
+                    let mut binding = Box::new(placed.binding.clone());
+                    for target in &mut binding.spec.clusters {
+                        target.replicas -= overflowing.get(&target.name).copied().unwrap_or(0);
+                    }
+                    binding
+                });
+                fitting.map_or(Reserve::Placed, Reserve::Nominated)
             },
         );
         self.reservations = reservations;

@@ -6,6 +6,8 @@ use evenkeel_propagation::{
     placements::Entry,
     report::{ClusterReport, diff::Diff},
 };
+use evenkeel_shared::upgrade::FleetUpgrade;
+use evenkeel_upgrade::summary;
 use jiff::Timestamp;
 
 use crate::{
@@ -20,6 +22,8 @@ use crate::{
 const NONE: &str = "-";
 /// The most clusters or templates that one line names.
 const MAX_NAMED: usize = 8;
+/// The most clusters that the plan of an upgrade lists.
+const MAX_PLANNED: usize = 50;
 
 /// Returns a text that cannot control the terminal. Names and messages may come from an agent or from another user.
 pub fn plain(text: &str) -> String {
@@ -79,6 +83,26 @@ fn lasted(since: Option<Timestamp>) -> String {
     })
 }
 
+fn upgrade_lines(upgrade: &FleetUpgrade) -> Vec<String> {
+    let title = format!(
+        "FleetUpgrade {} to {}",
+        upgrade.name(),
+        upgrade.spec.kubernetes_version
+    );
+    let plan = upgrade
+        .status
+        .iter()
+        .flat_map(|status| summary::of_plan(status, MAX_PLANNED));
+    [title]
+        .into_iter()
+        .chain(plan.map(|line| format!("      {line}")))
+        .collect()
+}
+
+pub fn upgrade(upgrade: &FleetUpgrade) -> String {
+    join(upgrade_lines(upgrade))
+}
+
 pub fn status(status: &Status, namespace: &str) -> String {
     let mut lines = Vec::new();
     for problem in &status.problems {
@@ -110,6 +134,9 @@ pub fn status(status: &Status, namespace: &str) -> String {
             ));
         }
         lines.extend([format!("      Next: {}", problem.next_step), String::new()]);
+    }
+    for upgrade in &status.upgrades {
+        lines.extend(upgrade_lines(upgrade).into_iter().chain([String::new()]));
     }
     let verdict = match (status.problem_count, status.problems.len()) {
         (0, _) => "Nothing needs a person.".to_owned(),

@@ -14,10 +14,14 @@ use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
 use super::install::is_paired;
-use crate::cache::fleet::Fleet;
+use crate::{cache::fleet::Fleet, controllers::maintenance::Drainer};
 
 /// On a Cluster: the keys of the taints that the deletion of its HostedCluster has added, separated by commas.
 const ADDED_TAINTS: &str = "hosted.evenkeel.io/added-taints";
+const DRAINER: Drainer = Drainer {
+    annotation: ADDED_TAINTS,
+    value: None,
+};
 
 /// The number of Clusters that are patched concurrently.
 const CONCURRENCY: usize = 8;
@@ -82,43 +86,11 @@ fn drain_patch(cluster: &Value, hosted: Option<&Value>) -> Option<Value> {
             && finalizers.any(|name| name == FINALIZER)
             && is_paired(hosted, cluster)
     });
-    let (metadata, mut taints) = (
-        &cluster["metadata"],
-        cluster["spec"]["taints"]
-            .as_array()
-            .cloned()
-            .unwrap_or_default(),
-    );
-    let added = match (metadata["annotations"][ADDED_TAINTS].as_str(), is_wanted) {
-        (None, true) => {
-            let mut added = vec![
-                (well_known::TAINT_UNSCHEDULABLE, well_known::NO_SCHEDULE),
-                (well_known::TAINT_DRAIN, well_known::NO_EXECUTE),
-            ];
-            added.retain(|(key, _)| taints.iter().all(|taint| taint["key"] != *key));
-            taints.extend(
-                added
-                    .iter()
-                    .map(|(key, effect)| json!({"key": key, "effect": effect})),
-            );
-            Some(
-                added
-                    .iter()
-                    .map(|(key, _)| *key)
-                    .collect::<Vec<_>>()
-                    .join(","),
-            )
-        }
-        (Some(added), false) if metadata["deletionTimestamp"].is_null() => {
-            taints.retain(|taint| added.split(',').all(|key| taint["key"] != key));
-            None
-        }
-        _ => return None,
-    };
-    Some(json!({
-        "metadata": {"resourceVersion": metadata["resourceVersion"], "annotations": {ADDED_TAINTS: added}},
-        "spec": {"taints": taints},
-    }))
+    match (DRAINER.added(cluster), is_wanted) {
+        (None, true) => DRAINER.drain(cluster),
+        (Some(_), false) => DRAINER.release(cluster),
+        _ => None,
+    }
 }
 
 impl evenkeel_runtime::Controller for ClusterSync {

@@ -1,9 +1,10 @@
-//! Answers a reconcile's questions about other HostedClusters, and about the Cluster of the same name.
+//! Answers a reconcile's questions about other HostedClusters, about the Cluster of the same name, and about FleetUpgrades.
 
 use std::collections::BTreeMap;
 
 use evenkeel_api::loopback::Preconditions;
 use evenkeel_hosted::{
+    operation::Operation,
     provider::Observation,
     reconcile::{Fleet, manager},
 };
@@ -12,12 +13,16 @@ use evenkeel_shared::{
     moves::{DRAINED, MAINTENANCE_ANNOTATION},
 };
 use evenkeel_store::{Key, Resource};
+use evenkeel_upgrade::{
+    gate,
+    hosted::{Hosted, edit_of, follows_from},
+};
 use futures::future::BoxFuture;
 use http::StatusCode;
 use serde_json::Value;
 
 use super::{controller::Controller, install::is_paired, workloads};
-use crate::cache::fleet;
+use crate::cache::{fleet, upgrades};
 
 /// The fleet as one HostedCluster sees it.
 pub(super) struct HostedFleet<'a> {
@@ -63,6 +68,32 @@ impl Fleet for HostedFleet<'_> {
             metadata["annotations"][MAINTENANCE_ANNOTATION] == DRAINED
                 || metadata["deletionTimestamp"].is_string()
         })
+    }
+
+    fn withholds(&self, operation: &Operation) -> Option<String> {
+        let (edit, store) = (
+            edit_of(self.object).filter(|edit| follows_from(operation, edit))?,
+            &self.controller.store,
+        );
+        let upgrade = upgrades::get(store, &edit.upgrade)
+            .filter(|upgrade| upgrade.metadata.uid.as_ref() == Some(&edit.uid));
+        // A pool that was added to the spec for its step, and deleted in the console, is not created again.
+        let is_creation = edit.adds_pool && matches!(operation, Operation::CreatePool { .. });
+        match upgrade
+            .filter(|_| !is_creation)
+            .zip(Hosted::of(self.object))
+        {
+            Some((upgrade, hosted)) => gate::closed(
+                &upgrade,
+                upgrades::strategy_of(store, &upgrade).as_deref(),
+                (self.name, &hosted),
+                (self.controller.clock)(),
+            ),
+            None => Some(format!(
+                "the step of FleetUpgrade {} is being taken back",
+                edit.upgrade
+            )),
+        }
     }
 
     fn remove_cluster(&self) -> BoxFuture<'_, Result<(), String>> {

@@ -10,7 +10,7 @@ kind: ClusterRole
 metadata:
   name: evenkeel-agent-observe
 rules:
-  - nonResourceURLs: ["/readyz", "/healthz", "/version", "/api", "/api/*", "/apis", "/apis/*"]
+  - nonResourceURLs: ["/readyz", "/healthz", "/version", "/metrics", "/api", "/api/*", "/apis", "/apis/*"]
     verbs: ["get"]
   - apiGroups: [""]
     resources: ["nodes", "pods"]

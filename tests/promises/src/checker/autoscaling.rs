@@ -54,7 +54,10 @@ impl Checker {
         }
         let copies = match self.binding(written) {
             Some(binding) if !written.active.mode.is_divided() => {
-                binding.clusters.len().try_into().ok()?
+                // A cluster that a rollout gives no revision runs no pod.
+                let running = (binding.clusters.keys())
+                    .filter(|cluster| !self.is_withheld(written, **cluster));
+                running.count().try_into().ok()?
             }
             _ => 1,
         };

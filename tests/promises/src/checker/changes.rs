@@ -14,6 +14,7 @@ use crate::history::{
     app::{Edit, Kind, Mode, Strategy},
     intent::{Intent, Written},
     manifests::DELETE_VOLUMES,
+    upgrade::is_window_open,
 };
 use crate::kubelet::Pod;
 
@@ -74,6 +75,12 @@ impl Checker {
         let Some(after) = after else { return };
         if before.is_none_or(|before| before.image != after.image) && cluster != Cluster::CANARY {
             self.check_gates(cluster, &written, after);
+        }
+        if before
+            .zip(same)
+            .is_some_and(|(before, after)| before.image.version < after.image.version)
+        {
+            self.check_window(cluster, app, horizon);
         }
         let is_repair = self.has_step(
             horizon,
@@ -323,6 +330,21 @@ impl Checker {
         }
     }
 
+    /// Promise 7: a copy after the canary gets a newer image only inside a window.
+    fn check_window(&mut self, cluster: Cluster, app: &str, horizon: Time) {
+        let is_gated = self.setup.has(Setting::Windows)
+            && cluster != Cluster::CANARY
+            && self.has_always(app, 0, |_, written| written.active.strategy.is_some());
+        if is_gated && !(horizon..=self.now + 1).any(is_window_open) {
+            self.report(
+                Rule::WindowIgnored,
+                app,
+                None,
+                format!("gets a newer image in {cluster} outside the window"),
+            );
+        }
+    }
+
     /// Promise 7: an edit of a workload's ConfigMap reaches a cluster after the canary only once it is approved.
     pub(super) fn check_config_change(&mut self, cluster: Cluster, app: &str, config: &Value) {
         let has_setting = |intent: &Intent| {
@@ -371,7 +393,7 @@ impl Checker {
             eviction.app == app
                 && eviction.is_direct
                 && eviction.cluster != cluster
-                && copy.created >= eviction.at
+                && !eviction.copies.contains(copy.uid())
                 && self.intent.always(eviction.at - DELIVERY, |intent| {
                     !intent.out_of_service.contains(&eviction.cluster)
                 })
@@ -415,6 +437,9 @@ impl Checker {
                 app: app.to_owned(),
                 cluster: *cluster,
                 is_direct: *is_direct,
+                copies: (self.members.iter())
+                    .filter_map(|held| Some(held.live(app)?.uid().clone()))
+                    .collect(),
                 reason: reason.clone(),
             });
             if reason == "Preempted" {

@@ -8,6 +8,7 @@
 //! - [`preemption`]: who may evict whom
 //! - [`autoscaling`]: what a FederatedHPA does
 //! - [`quota`]: what a team requests
+//! - [`upgrade`]: what a cloud is asked to do
 
 mod autoscaling;
 mod changes;
@@ -20,6 +21,7 @@ mod quota;
 mod search;
 mod series;
 mod settled;
+mod upgrade;
 mod violation;
 pub mod world;
 
@@ -109,9 +111,9 @@ impl Checker {
         self.steps.push((self.now, Time::MAX / 2, action.clone()));
     }
 
-    /// Records an edit by a FederatedHPA, which may come while a user's step goes on.
-    pub fn autoscaled(&mut self, action: &Action, intent: &Intent) {
-        self.note(format!("* {action}, as its FederatedHPA"));
+    /// Records what a controller does in place of a user, which may come while a user's step goes on.
+    pub fn follow(&mut self, action: &Action, intent: &Intent, controller: &str) {
+        self.note(format!("* {action}, as {controller}"));
         self.intent.push(self.now, intent.clone());
         let ended = self.steps.partition_point(|(_, end, _)| *end <= self.now);
         self.steps

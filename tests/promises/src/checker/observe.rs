@@ -44,6 +44,8 @@ impl Checker {
             (None, "clusters", _) => self.observe_cluster(name, object),
             (None, "resourcebindings", _) => self.observe_binding(name, object, *is_deleted),
             (None, "stagedrollouts", _) => self.observe_rollout(name, object, *is_deleted),
+            (None, "fleetupgrades", _) => self.observe_upgrade(current),
+            (None, crate::cloud::REQUESTS, _) => self.check_cloud_request(object),
             (None, "federatedhpas", _) => {
                 self.reported.autoscalers.remove(name);
                 (self.reported.autoscalers)

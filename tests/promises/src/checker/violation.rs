@@ -54,6 +54,10 @@ pub enum Rule {
     HeartbeatLost,
     SimulationWrong,
     ExplanationIncomplete,
+    WindowIgnored,
+    UpgradeUnfinished,
+    OperationOutsideGate,
+    CloudEditOverwritten,
 }
 
 impl Rule {
@@ -84,8 +88,11 @@ impl Rule {
             | EditUndelivered
             | DeletionUnfinished
             | RolloutUnfinished
+            | UpgradeUnfinished
             | GoodRevisionRolledBack => (6, "Progress"),
-            ApprovalSkipped | CanarySkipped | DependencyUnapproved => (7, "Gates hold"),
+            ApprovalSkipped | CanarySkipped | DependencyUnapproved | WindowIgnored => {
+                (7, "Gates hold")
+            }
             RestrictionBroken | QuotaExceeded | CapacityOverbooked => (8, "Limits hold"),
             DifferenceUnreported
             | FrozenCopyUnreported
@@ -94,10 +101,11 @@ impl Rule {
             | FightUnreported
             | HealthyWithoutPods
             | RollbackIncomplete => (9, "Status is true"),
-            MemberFieldOverwritten => (10, "Only what was written"),
+            MemberFieldOverwritten | CloudEditOverwritten => (10, "Only what was written"),
             NeverSettles | RestartChangesMember => (11, "Quiet"),
             DeliveryStarved | HeartbeatLost => (12, "Fair"),
             SimulationWrong | ExplanationIncomplete => (13, "The plan is the deed"),
+            OperationOutsideGate => (14, "Upgrades wait their turn"),
         }
     }
 }

@@ -138,6 +138,8 @@ pub struct Reported {
     pub bindings: BTreeMap<String, Binding>,
     /// The status of each StagedRollout.
     pub rollouts: BTreeMap<String, Value>,
+    /// The status of the FleetUpgrade.
+    pub upgrade: Value,
     pub warnings: Vec<Warning>,
     pub evictions: Vec<Eviction>,
     /// When each application was last seen in a move that restores its topology spread.
@@ -224,5 +226,7 @@ pub struct Eviction {
     pub app: String,
     pub cluster: Cluster,
     pub is_direct: bool,
+    /// The UIDs of the copies that the members had by then.
+    pub copies: Vec<Value>,
     pub reason: String,
 }

@@ -134,6 +134,10 @@ pub enum Setting {
     Preemption,
     /// Most applications have a FederatedHPA, and some of those a CronFederatedHPA.
     FleetAutoscalers,
+    /// Most clusters are hosted, and a FleetUpgrade takes all to a new version.
+    Upgrades,
+    /// The stage after the canary has time windows in the strategies of workloads.
+    Windows,
 }
 
 impl Setting {
@@ -152,4 +156,6 @@ impl Setting {
     pub const FIRST_SCARCE_SEED: u64 = 4000;
     /// The first seed that draws [`Self::FleetAutoscalers`].
     pub const FIRST_AUTOSCALING_SEED: u64 = 9000;
+    /// The first seed that draws [`Self::Upgrades`] and [`Self::Windows`], which only the simulation has.
+    pub const FIRST_UPGRADING_SEED: u64 = 10_000;
 }

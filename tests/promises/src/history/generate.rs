@@ -16,6 +16,7 @@ use super::{
     autoscaling,
     features::{FEATURES, FREQUENT, Feature},
     intent::Intent,
+    upgrade,
 };
 
 struct Generator {
@@ -75,6 +76,11 @@ pub fn history(seed: u64, driver: Driver) -> History {
     }
     let rejects = seed >= FIRST_REJECTING_SEED && generator.chance(30);
     let autoscales = seed >= Setting::FIRST_AUTOSCALING_SEED && generator.chance(30);
+    let has_clouds = seed >= Setting::FIRST_UPGRADING_SEED && driver == Driver::Simulated;
+    let upgrades = has_clouds && generator.chance(40);
+    setup.settings.extend(
+        (has_clouds && generator.uses(Feature::Strategies, 50)).then_some(Setting::Windows),
+    );
     let mut steps = generator.steps;
     if rejects {
         reject_every_other_revision(&mut steps);
@@ -86,6 +92,9 @@ pub fn history(seed: u64, driver: Driver) -> History {
     if autoscales {
         setup.settings.insert(Setting::FleetAutoscalers);
         steps = autoscaling::hand_over(&mut setup, steps);
+    }
+    if upgrades {
+        upgrade::add_steps(&mut generator.random, &mut setup, &mut steps);
     }
     History { seed, setup, steps }
 }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{
     Action, Behaviour, Cluster, MemberField, Program, Quota, Team,
     app::{App, Edit, Kind, Policy},
+    upgrade::Upgrade,
 };
 
 #[derive(Clone, Debug, Default)]
@@ -23,6 +24,7 @@ pub struct Intent {
     /// The pods that each application with a FederatedHPA needs.
     pub loads: BTreeMap<String, u32>,
     pub scheduled_minimums: BTreeMap<String, u32>,
+    pub upgrade: Option<Upgrade>,
 }
 
 /// An application as its user has written it.
@@ -96,6 +98,7 @@ impl Intent {
             Action::Approve(name) | Action::Reject(name) => {
                 (self.apps.get(name)).is_some_and(|written| written.app.policy.strategy.is_some())
             }
+            Action::Upgrade(step) => step.apply(&mut self.upgrade),
             Action::Rebalance(name) => kind_of(name).is_some(),
             Action::DeleteInMember(name, _) => kind_of(name) == Some(Kind::Deployment),
             Action::Bulk(team) => {

@@ -66,6 +66,9 @@ pub fn all(setup: &Setup, intent: &Intent) -> Vec<Value> {
     objects.extend(intent.apps.values().flat_map(application));
     objects.extend((intent.apps.values()).flat_map(|written| autoscalers(&written.app, intent)));
     for object in &mut objects {
+        if object["kind"] == "RolloutStrategy" && setup.has(Setting::Windows) {
+            super::upgrade::add_windows(&mut object["spec"]["stages"][1]);
+        }
         if object["kind"] == "Database" && setup.has(Setting::ManifestFinalizers) {
             object["metadata"]["finalizers"] = json!([DELETE_VOLUMES]);
         }

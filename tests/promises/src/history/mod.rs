@@ -3,6 +3,7 @@
 //! - [`app`]: an application and its policy
 //! - [`intent`]: the state that the steps lead to
 //! - [`manifests`]: that state as objects of the control plane
+//! - [`upgrade`]: Kubernetes upgrades and time windows
 //! - [`generate`]: a random history from a seed
 
 pub mod app;
@@ -11,6 +12,7 @@ mod features;
 pub mod generate;
 pub mod intent;
 pub mod manifests;
+pub mod upgrade;
 
 use std::{collections::BTreeSet, fmt};
 
@@ -130,6 +132,9 @@ impl Setup {
             flags.push(format!("--graceful-eviction-timeout={EVICTION_TIMEOUT}s"));
             flags.push(format!("--failover-toleration={FAILOVER_TOLERATION}s"));
         }
+        if self.has(Setting::Upgrades) {
+            flags.push("--hosted-refresh-interval=20s".to_owned());
+        }
         if self.has(Setting::Preemption) {
             flags.push("--preemption".to_owned());
         }
@@ -199,6 +204,7 @@ pub enum Action {
     SetInMember(String, Cluster, MemberField),
     /// Deletes an application's workload in the member, which is drift.
     DeleteInMember(String, Cluster),
+    Upgrade(upgrade::UpgradeStep),
 }
 
 /// A FederatedResourceQuota, in thousandths of a CPU.
@@ -316,6 +322,7 @@ impl fmt::Display for Action {
             }
             Self::SetInMember(app, cluster, field) => format!("{cluster} sets {field:?} on {app}"),
             Self::DeleteInMember(app, cluster) => format!("{cluster} deletes its copy of {app}"),
+            Self::Upgrade(step) => format!("A user takes the upgrade's step {step:?}"),
         };
         formatter.write_str(&text)
     }

@@ -72,6 +72,7 @@ pub async fn run(history: &History) -> Result<Outcome, Box<dyn Error>> {
         control_plane,
         crashes,
         members,
+        cloud: None,
         observations,
     };
     let outcome = play(history, fleet).await;

@@ -1,5 +1,5 @@
 //! The simulated driver: the real control plane and the real agents in one process, on one thread and in paused time. Only the
-//! [`member`]s are a model. Left out are TLS, the agents' certificates and the store's files.
+//! [`member`]s and their cloud are a model. Left out are TLS, the agents' certificates and the store's files.
 
 mod determinism;
 mod disk;
@@ -22,6 +22,7 @@ use self::{
     link::{Endpoint, Link},
 };
 use crate::{
+    cloud::{Cloud, Version},
     fleet::{self, Fleet, Observer},
     history::{Cluster, Crash, History, Nodes, Setup},
     member_admin,
@@ -61,6 +62,7 @@ pub fn run(history: &History) -> Result<Outcome, String> {
 
 async fn start(setup: &Setup, folder: &Folder) -> Result<Fleet, String> {
     let (observer, observations) = mpsc::unbounded_channel();
+    let cloud = Cloud::new(observer.clone());
     let (crashes, crashed) = mpsc::unbounded_channel();
     let (serving, endpoint) = watch::channel(None);
     let flags = [
@@ -73,17 +75,28 @@ async fn start(setup: &Setup, folder: &Folder) -> Result<Fleet, String> {
     tokio::spawn(run_control_plane(
         settings,
         Disk::new(None, observer.clone()),
+        cloud.clone(),
         serving,
         crashed,
     ));
     let mut members = Vec::new();
     for (cluster, nodes) in setup.clusters().zip(&setup.clusters) {
-        members.push(start_member(cluster, *nodes, endpoint.clone(), observer.clone()).await?);
+        members.push(
+            start_member(
+                cluster,
+                *nodes,
+                endpoint.clone(),
+                observer.clone(),
+                cloud.clone(),
+            )
+            .await?,
+        );
     }
     Ok(Fleet {
         control_plane: Objects(Link::new(endpoint, "admin", &[MASTERS]).client()),
         crashes,
         members,
+        cloud: Some(cloud),
         observations,
     })
 }
@@ -91,13 +104,18 @@ async fn start(setup: &Setup, folder: &Folder) -> Result<Fleet, String> {
 async fn run_control_plane(
     settings: Settings,
     disk: Disk,
+    cloud: Cloud,
     serving: watch::Sender<Option<Arc<evenkeel_api::Server>>>,
     mut crashes: mpsc::UnboundedReceiver<Crash>,
 ) {
     loop {
         let fuse = Fuse::default();
-        let started =
-            ControlPlane::start_in_process(settings.clone(), disk.open(fuse.clone()).await).await;
+        let started = ControlPlane::start_in_process(
+            settings.clone(),
+            disk.open(fuse.clone()).await,
+            Arc::new(cloud.clone()),
+        )
+        .await;
         let control_plane = started.expect("the control plane starts");
         serving.send_replace(Some(Arc::clone(control_plane.server())));
         let downtime = fuse.crash(&mut crashes).await;
@@ -113,11 +131,16 @@ async fn start_member(
     nodes: Nodes,
     control_plane: Endpoint,
     observer: Observer,
+    cloud: Cloud,
 ) -> Result<fleet::Member, String> {
     let (behaviours, connected) = (watch::Sender::default(), watch::Sender::new(true));
     let (agent_crashes, mut crashed) = mpsc::unbounded_channel();
-    let endpoint =
-        member::start(Disk::new(Some(cluster), observer), behaviours.subscribe()).await?;
+    let endpoint = member::start(
+        Disk::new(Some(cluster), observer),
+        behaviours.subscribe(),
+        Version(cloud, cluster),
+    )
+    .await?;
     let objects = Objects(Link::new(endpoint.clone(), "admin", &[MASTERS]).client());
     member_admin::prepare(&objects, cluster, nodes)
         .await

@@ -14,6 +14,22 @@ pub(super) fn minor(version: &str) -> Option<u32> {
     version.strip_prefix("1.")?.split('.').next()?.parse().ok()
 }
 
+/// Returns the supported minor versions, such as `1.34`.
+pub(super) fn offered() -> impl Iterator<Item = String> {
+    MINORS.map(|minor| format!("1.{minor}"))
+}
+
+/// Returns the version that a cluster's API server reports, from the cluster's state at any provider.
+pub fn of_api_server(state: &Value) -> Option<String> {
+    let pointers = [
+        "/cluster/version",
+        "/properties/currentKubernetesVersion",
+        "/currentMasterVersion",
+    ];
+    let version = pointers.iter().find_map(|at| state.pointer(at)?.as_str())?;
+    Some(format!("v{}", with_patch_version(version)))
+}
+
 /// Returns whether the version is supported.
 pub(super) fn is_known(version: &str) -> bool {
     minor(version).is_some_and(|minor| MINORS.contains(&minor))

@@ -7,6 +7,7 @@
 //! - [`population`]: the initial nodes and pods
 //! - [`front`], [`switches`]: fault injection
 //! - `logs`: the logs of pods
+//! - [`version`]: the Kubernetes version
 //! - [`webhook`]: a mutating admission webhook
 
 pub mod access;
@@ -16,6 +17,7 @@ mod logs;
 pub mod population;
 pub mod steps;
 pub mod switches;
+pub mod version;
 pub mod view;
 pub mod webhook;
 pub mod workload;
@@ -23,7 +25,7 @@ pub mod workload;
 use std::{io, net::SocketAddr, sync::Arc};
 
 use evenkeel_api::{
-    Server, VersionInfo,
+    Server,
     auth::{AUTHENTICATED, MASTERS, UserInfo, statictoken::StaticTokens},
     crd::CrdRegistrar,
     kind::Registry,
@@ -131,12 +133,7 @@ impl Member {
             .relay(Arc::new(logs::Logs {
                 cluster: options.name.clone(),
             }))
-            .version(VersionInfo {
-                major: "1".into(),
-                minor: "36".into(),
-                git_version: KUBERNETES_VERSION.into(),
-                ..Default::default()
-            });
+            .route("/version", Arc::new(version::Version(switches.clone())));
         for authenticator in access.authenticators.iter() {
             builder = builder.authenticator(Arc::clone(authenticator));
         }

@@ -35,6 +35,9 @@ pub struct State {
     pub frozen: bool,
     /// Whether an admission webhook mutates Deployments: it rewrites images to a mirror, and injects a sidecar.
     pub webhook: bool,
+    /// The version that the API server reports instead of its own, such as `v1.34.7`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub version: Option<String>,
 }
 
 /// A shared handle to the switches of one member.

@@ -24,6 +24,15 @@ const PROGRAMS: [&str; 4] = [
 ];
 const START_TIMEOUT: Duration = Duration::from_mins(3);
 
+/// The servers that a cluster runs.
+#[derive(Clone, Debug, Default)]
+pub struct Release {
+    /// The folder with Kubernetes' programs, or `None` for those on `PATH`.
+    pub programs: Option<PathBuf>,
+    /// Further flags of kube-apiserver.
+    pub flags: &'static str,
+}
+
 /// A running cluster. It stops when it is dropped.
 pub struct Kubernetes {
     kubelet: Option<AbortOnDropHandle<()>>,
@@ -34,12 +43,18 @@ pub struct Kubernetes {
     pub kubeconfig: PathBuf,
     /// The kube-apiserver port, the etcd client port and the etcd peer port.
     ports: [u16; 3],
+    release: Release,
     folder: Folder,
 }
 
 impl Kubernetes {
     /// Starts a cluster with the nodes of `population`, and returns when its controllers work. Panics if it does not start.
     pub async fn start(name: &str, population: &Population) -> Self {
+        Self::start_release(name, population, Release::default()).await
+    }
+
+    /// Does the same as [`start`](Self::start) with other servers.
+    pub async fn start_release(name: &str, population: &Population, release: Release) -> Self {
         for program in PROGRAMS {
             skip::require_program(program);
         }
@@ -63,6 +78,7 @@ impl Kubernetes {
             processes: Vec::new(),
             kubeconfig: folder.write("kubeconfig", &kubeconfig),
             ports,
+            release,
             folder,
         };
         let objects = cluster.launch().await;
@@ -112,6 +128,14 @@ impl Kubernetes {
         self.launch().await;
     }
 
+    /// Restarts the control plane with other servers, on the same data.
+    pub async fn upgrade(&mut self, release: Release) {
+        self.kubelet = None;
+        self.processes.clear();
+        self.release = release;
+        self.launch().await;
+    }
+
     fn shell(&self, script: &str) {
         let status = Command::new("sh")
             .args(["-c", script])
@@ -124,7 +148,9 @@ impl Kubernetes {
     }
 
     fn spawn(&mut self, program: &str, flags: &str) {
-        let mut command = Command::new(program);
+        let folder = (self.release.programs.as_ref()).filter(|_| program != "etcd");
+        let mut command =
+            Command::new(folder.map_or_else(|| program.into(), |folder| folder.join(program)));
         command
             .args(flags.split_whitespace())
             .current_dir(self.folder.path());
@@ -152,7 +178,8 @@ impl Kubernetes {
                  --endpoint-reconciler-type=none --tls-cert-file=server.crt --tls-private-key-file=server.key
                  --token-auth-file=tokens.csv --authorization-mode=RBAC --service-account-key-file=server.crt
                  --service-account-signing-key-file=server.key --service-account-issuer=https://127.0.0.1:{port}
-                 --service-cluster-ip-range=127.96.0.0/16 --disable-admission-plugins=TaintNodesByCondition"
+                 --service-cluster-ip-range=127.96.0.0/16 --disable-admission-plugins=TaintNodesByCondition {}",
+                self.release.flags
             ),
         );
         let client = client_of(&self.kubeconfig).await;

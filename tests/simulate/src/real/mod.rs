@@ -17,5 +17,5 @@ mod streams;
 pub mod webhook;
 
 pub use cleanup::Cleanup;
-pub use kubernetes::Kubernetes;
+pub use kubernetes::{Kubernetes, Release};
 pub use proxy::FaultProxy;

@@ -128,6 +128,40 @@ async fn a_bad_image_reaches_only_the_canary_and_is_rolled_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_closed_window_holds_a_revision_but_no_rollback_scaling_or_drain() {
+    const CLOSED: &str = "blackoutDates: ['2020-01-01/2099-01-01']";
+    let fleet = start(&[], &strategy("", CLOSED, "")).await;
+    let (hub, canary, production) = (&fleet.hub, &fleet.m[0], &fleet.m[1]);
+    hub.apply(&deployment("replicas: 2", APP)).await;
+    fleet
+        .apply_policy("apps/v1/Deployment", "m1, m2", DIVIDED, STAGED)
+        .await;
+    wait_for_rollout(&fleet).await;
+    hub.run("set image deployment/web app=second").await;
+    hub.wait_for_text(
+        ROLLOUT,
+        "the window of stage production, which opens at 2099-01-02",
+    )
+    .await;
+    hub.run("scale deployment/web --replicas=4").await;
+    production.wait_for_value(WEB, "/spec/replicas", 2).await;
+    assert_eq!(production.field(WEB, IMAGE).await, "app");
+    hub.apply(&strategy("", "", "")).await;
+    production.wait_for_value(WEB, IMAGE, "second").await;
+    wait_for_rollout(&fleet).await;
+
+    hub.run("set image deployment/web app=missing").await;
+    canary.wait_for_value(WEB, IMAGE, "missing").await;
+    hub.apply(&strategy(CLOSED, CLOSED, "progressDeadline: 8s"))
+        .await;
+    canary.wait_for_value(WEB, IMAGE, "second").await;
+    remote(&fleet.control_plane, "drain m1").await.unwrap();
+    production
+        .wait_for_value(WEB, "/status/availableReplicas", 4)
+        .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_rollback_of_a_stateful_set_replaces_its_stuck_pod() {
     let fleet = start(&[], &strategy("", "", "progressDeadline: 8s")).await;
     let rollout = "rollout.evenkeel.io/v1alpha1/stagedrollouts/db-statefulset";

@@ -65,6 +65,19 @@ async fn conflicts_are_resolved_and_a_held_operation_is_confirmed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_upgrade_is_approved_paused_and_followed_to_its_end() {
+    let member = Target::simulated("m1", "eu-west-1").await;
+    let fleet = Fleet::with_members(vec![member], &[]).await;
+    let upgrade = async |_: &str| {
+        (fleet.members[0]
+            .switches()
+            .change(|state| state.version = Some("v1.37.0".into())))
+        .unwrap()
+    };
+    run(&mut script("upgrade.js", &fleet.control_plane), upgrade).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn people_sign_in_with_openid_connect() {
     let provider = Provider::new();
     let _running = provider.start();

@@ -6,12 +6,14 @@ mod access;
 mod create;
 pub mod decode;
 mod poll;
+mod readiness;
 pub mod request;
 
 use evenkeel_hosted::{
     operation::Operation,
     provider::{
         Class, Cloud, CloudError, ClusterAccess, Observation, OperationLookup, Progress, Started,
+        UpgradeReadiness,
     },
 };
 use futures::future::BoxFuture;
@@ -258,6 +260,10 @@ impl Cloud for Aks {
         _token: &'a str,
     ) -> BoxFuture<'a, Result<OperationLookup, CloudError>> {
         Box::pin(self.find_operation(operation))
+    }
+
+    fn upgrade_readiness(&self) -> BoxFuture<'_, Result<UpgradeReadiness, CloudError>> {
+        Box::pin(self.read_readiness())
     }
 
     fn account(&self) -> BoxFuture<'_, Result<String, CloudError>> {

@@ -9,6 +9,7 @@ mod find;
 mod group;
 mod observe;
 mod poll;
+mod readiness;
 pub mod request;
 mod start;
 pub mod template;
@@ -23,6 +24,7 @@ use evenkeel_hosted::{
     operation::Operation,
     provider::{
         Class, Cloud, CloudError, ClusterAccess, Observation, OperationLookup, Progress, Started,
+        UpgradeReadiness,
     },
 };
 use futures::future::BoxFuture;
@@ -133,6 +135,10 @@ impl Cloud for Eks {
 
     fn clean_up(&self) -> BoxFuture<'_, ()> {
         Box::pin(self.delete_managed_template())
+    }
+
+    fn upgrade_readiness(&self) -> BoxFuture<'_, Result<UpgradeReadiness, CloudError>> {
+        Box::pin(self.read_readiness())
     }
 
     fn account(&self) -> BoxFuture<'_, Result<String, CloudError>> {

@@ -13,7 +13,7 @@ use crate::{
 };
 
 /// The maximum number of pages in a list. A longer list is an error and is never truncated.
-const MAX_PAGES: usize = 100;
+pub(super) const MAX_PAGES: usize = 100;
 
 impl Eks {
     pub(super) fn path(&self, rest: &str) -> String {

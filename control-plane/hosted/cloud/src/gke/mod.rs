@@ -4,6 +4,7 @@
 
 mod create;
 pub mod decode;
+mod readiness;
 pub mod request;
 
 use base64::{Engine, prelude::BASE64_STANDARD};
@@ -11,7 +12,7 @@ use evenkeel_hosted::{
     operation::Operation,
     provider::{
         Activity, Class, Cloud, CloudError, ClusterAccess, Observation, OperationLookup, Progress,
-        Started,
+        Started, UpgradeReadiness,
     },
 };
 use futures::future::BoxFuture;
@@ -423,6 +424,10 @@ impl Cloud for Gke {
         _token: &'a str,
     ) -> BoxFuture<'a, Result<OperationLookup, CloudError>> {
         Box::pin(self.find_operation(operation))
+    }
+
+    fn upgrade_readiness(&self) -> BoxFuture<'_, Result<UpgradeReadiness, CloudError>> {
+        Box::pin(self.read_readiness())
     }
 
     fn account(&self) -> BoxFuture<'_, Result<String, CloudError>> {

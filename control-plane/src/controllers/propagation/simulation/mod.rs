@@ -1,9 +1,10 @@
 //! Answers PlacementSimulations, and previews the placements of dry runs. Neither writes anything, or holds a lock of the real
 //! scheduler for longer than it takes to copy its reservations.
 //!
-//! `assumptions` overlays the stored state, and `run` schedules the affected templates.
+//! `assumptions` overlays the stored state, `run` schedules the affected templates, and `outage` answers FleetUpgrades.
 
 mod assumptions;
+mod outage;
 mod run;
 
 use std::{

@@ -13,7 +13,7 @@ mod view;
 use std::{sync::Arc, time::Duration};
 
 use evenkeel_api::{
-    Server, VersionInfo,
+    Server,
     auth::{Admission, Attributes, MASTERS, UserInfo, masters::Masters},
     crd::CrdRegistrar,
     kind::Registry,
@@ -36,6 +36,7 @@ use super::{
 };
 use crate::{
     admission::{self, Verdict},
+    cloud::Version,
     fleet::Behaviours,
     history::manifests,
 };
@@ -74,14 +75,18 @@ impl Admission for Webhook {
 }
 
 /// Starts a member, which runs until the process ends.
-pub async fn start(disk: Disk, behaviours: Behaviours) -> Result<Endpoint, String> {
+pub async fn start(
+    disk: Disk,
+    behaviours: Behaviours,
+    version: Version,
+) -> Result<Endpoint, String> {
     let registry = Arc::new(Registry::new(evenkeel_kinds::kubernetes()));
     let server = Server::builder(disk.open(Fuse::default()).await, registry)
         .authorizer(Arc::new(Masters))
         .admission(Arc::new(Webhook(behaviours.clone())))
         .namespaces(Resource::new("", "namespaces"))
         .openapi(evenkeel_kinds::definitions())
-        .version(VersionInfo::of("0.0.0"))
+        .route("/version", Arc::new(version))
         .build();
     let crds = CrdRegistrar::load(&server).ok_or("the member does not serve CRDs")?;
     tokio::spawn(crds.run(CancellationToken::new()));

@@ -183,6 +183,17 @@ pub async fn run(args: Flags) -> Result<(), CloudCommandError> {
     }
 }
 
+/// Returns the full state of a cluster.
+pub async fn state_of(console: &str, cluster: &str) -> Result<Value, CloudCommandError> {
+    send(
+        console,
+        Method::GET,
+        &format!("/console/clusters/{cluster}"),
+        &Value::Null,
+    )
+    .await
+}
+
 /// Sends a request to the console, and prints the response unless it is empty.
 async fn call_console(
     console: String,
@@ -190,6 +201,20 @@ async fn call_console(
     path: String,
     body: Value,
 ) -> Result<(), CloudCommandError> {
+    let document = send(&console, method, &path, &body).await?;
+    if !document.is_null() && document != json!({}) {
+        // The reader may have closed the pipe.
+        let _ = writeln!(std::io::stdout(), "{document:#}");
+    }
+    Ok(())
+}
+
+async fn send(
+    console: &str,
+    method: Method,
+    path: &str,
+    body: &Value,
+) -> Result<Value, CloudCommandError> {
     let http = HttpClient::new(&TrustStore::new(None)?, None, Limits::default());
     let request = Request::builder()
         .method(method)
@@ -204,9 +229,5 @@ async fn call_console(
             message,
         ));
     }
-    if !document.is_null() && document != json!({}) {
-        // The reader may have closed the pipe.
-        let _ = writeln!(std::io::stdout(), "{document:#}");
-    }
-    Ok(())
+    Ok(document)
 }

@@ -1,9 +1,10 @@
 //! `simulate member`: runs a simulated member cluster, or a real Kubernetes control plane with a fake kubelet.
 
-use std::{net::SocketAddr, path::PathBuf};
+use std::{net::SocketAddr, path::PathBuf, time::Duration};
 
 use clap::Args;
 use evenkeel_simulate::{
+    cloud::of_api_server,
     member::{Member, MemberOptions, population::Population},
     rbac,
     real::Kubernetes,
@@ -30,11 +31,14 @@ pub struct Flags {
     #[arg(long, value_name = "FILE")]
     agent_kubeconfig: Option<PathBuf>,
     /// Run etcd, kube-apiserver, kube-controller-manager and kube-scheduler from PATH, with a fake kubelet.
-    #[arg(long, conflicts_with_all = ["bind", "control", "pods"])]
+    #[arg(long, conflicts_with_all = ["bind", "cloud", "control", "pods"])]
     real: bool,
     /// Address of the fault injection endpoint, which uses plain HTTP.
     #[arg(long, value_name = "ADDRESS")]
     control: Option<SocketAddr>,
+    /// URL of a simulated cloud. The member reports the Kubernetes version of that cloud's cluster of the same name.
+    #[arg(long, value_name = "URL")]
+    cloud: Option<String>,
     /// Number of nodes.
     #[arg(long, default_value_t = 3)]
     nodes: usize,
@@ -53,6 +57,8 @@ pub struct Flags {
     #[arg(long, default_value_t = 0)]
     pods: usize,
 }
+
+const CLOUD_PERIOD: Duration = Duration::from_millis(500);
 
 type Error = Box<dyn std::error::Error>;
 
@@ -92,7 +98,18 @@ async fn serve(flags: &Flags) -> Result<(), Error> {
     if let Some(control) = member.control {
         println!("{}'s switches are at http://{control}/", member.name);
     }
-    std::future::pending().await
+    let Some(console) = &flags.cloud else {
+        return std::future::pending().await;
+    };
+    loop {
+        // The cloud may not have the cluster yet.
+        if let Ok(state) = super::cloud::state_of(console, &flags.name).await {
+            member
+                .switches
+                .change(|switches| switches.version = of_api_server(&state))?;
+        }
+        tokio::time::sleep(CLOUD_PERIOD).await;
+    }
 }
 
 /// Writes the kubeconfigs.

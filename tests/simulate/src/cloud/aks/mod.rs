@@ -128,6 +128,12 @@ impl Aks {
                 "Microsoft.ContainerService",
                 "managedClusters",
             ] => Ok(self.list(request, subscription)),
+            ["subscriptions", .., "locations", _, "kubernetesVersions"] => {
+                let values = super::version::offered().map(|version| json!({"version": version}));
+                Ok(CloudResponse::json(
+                    &json!({"values": values.collect::<Vec<_>>()}),
+                ))
+            }
             ["subscriptions", .., "operations", id] => {
                 let known = self.operations.get(*id);
                 let known = known.filter(|known| known.target == request.call.target);

@@ -103,6 +103,7 @@ impl Eks {
             addons: std::collections::BTreeMap::new(),
             updates: Vec::new(),
             fargate_profiles: Vec::new(),
+            insights: Vec::new(),
         };
         self.clusters.insert(key, cluster);
         Ok(CloudResponse::json(&json!({"cluster": document})))
@@ -148,7 +149,8 @@ impl Cluster {
             (&Method::GET, ["fargate-profiles"]) => {
                 context.page("fargateProfileNames", &self.fargate_profiles)
             }
-            (&Method::GET, ["capabilities"]) => context.page("capabilities", &[]),
+            (&Method::GET, ["capabilities"]) => context.page::<String>("capabilities", &[]),
+            (&Method::POST, ["insights"]) => context.page("insights", &self.insights),
             (_, ["node-groups", rest @ ..]) => self.groups(context, rest),
             (_, ["addons", rest @ ..]) => self.addons(context, rest),
             _ => Err(CloudResponse::error(

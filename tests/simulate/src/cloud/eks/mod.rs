@@ -11,6 +11,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use http::Method;
 use jiff::Timestamp;
+use serde::Serialize;
 use serde_json::{Map, Value, json};
 use uuid::Uuid;
 
@@ -20,6 +21,7 @@ use super::{
     call::{CloudRequest, CloudResponse, HandlerResult},
     document::set,
     signature::Scope,
+    version,
 };
 
 /// The ID of the only AWS account.
@@ -52,6 +54,8 @@ struct Cluster {
     updates: Vec<Update>,
     /// The names of the Fargate profiles. The console sets them at the pointer `/fargateProfileNames`.
     fargate_profiles: Vec<String>,
+    /// The upgrade insights. The console sets them at the pointer `/insights`.
+    insights: Vec<Value>,
 }
 
 #[derive(Clone)]
@@ -96,8 +100,13 @@ impl Context<'_> {
     }
 
     /// Returns the requested page of `names`.
-    fn page(&self, field: &str, names: &[String]) -> HandlerResult {
-        let start = match self.call.query_param("nextToken") {
+    fn page<T: Clone + Serialize>(&self, field: &str, names: &[T]) -> HandlerResult {
+        let body = self.call.json();
+        let start = match self
+            .call
+            .query_param("nextToken")
+            .or(body["nextToken"].as_str())
+        {
             Some(token) => token
                 .parse::<usize>()
                 .map_err(|_| invalid("nextToken is not valid"))?,
@@ -258,6 +267,10 @@ impl Eks {
                 let names = here.map(|(_, name)| name.clone()).collect::<Vec<_>>();
                 context.page("clusters", &names)
             }
+            (&Method::GET, ["cluster-versions"]) => {
+                let versions = version::offered().map(|version| json!({"clusterVersion": version, "versionStatus": "STANDARD_SUPPORT"}));
+                context.page("clusterVersions", &versions.collect::<Vec<_>>())
+            }
             (&Method::POST, ["clusters"]) => self.create(context),
             (_, ["clusters", name, rest @ ..]) => {
                 let key = (context.region.to_owned(), (*name).to_owned());
@@ -308,6 +321,9 @@ impl Eks {
         let mut set = edit.set.clone();
         if let Some(names) = set.remove("/fargateProfileNames") {
             cluster.fargate_profiles = serde_json::from_value(names).unwrap_or_default();
+        }
+        if let Some(insights) = set.remove("/insights") {
+            cluster.insights = serde_json::from_value(insights).unwrap_or_default();
         }
         cluster.updates.push(Update {
             document: json!({"id": Uuid::new_v4().to_string(), "status": "InProgress", "type": "ConfigUpdate", "params": [], "errors": []}),

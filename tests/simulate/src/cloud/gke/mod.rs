@@ -21,6 +21,7 @@ use super::{
     call::{CloudResponse, HandlerResult},
     document::{named_mut, set},
     token::TokenError,
+    version,
 };
 
 /// The number of operations at which the completed ones are discarded.
@@ -87,6 +88,27 @@ fn fingerprint(value: &Value) -> String {
     format!("{number:08x}")
 }
 
+/// Returns the versions on offer. The stable channel lacks the newest.
+fn server_config() -> Value {
+    let all: Vec<_> = version::offered()
+        .map(|minor| version::with_patch_version(&minor))
+        .collect();
+    let channels = [("RAPID", 0), ("REGULAR", 0), ("STABLE", 1)]
+        .map(|(channel, lag)| json!({"channel": channel, "validVersions": all[..all.len() - lag]}));
+    json!({"validMasterVersions": all, "channels": channels})
+}
+
+/// Returns why a cluster's automatic upgrades are paused. Every maintenance exclusion counts as in force.
+fn upgrade_info(cluster: &Value) -> Value {
+    let exclusions = cluster["maintenancePolicy"]["window"]["maintenanceExclusions"].as_object();
+    let scopes = (exclusions.into_iter().flatten()).map(|(_, one)| {
+        one["maintenanceExclusionOptions"]["scope"]
+            .as_str()
+            .unwrap_or("NO_UPGRADES")
+    });
+    json!({"pausedReason": scopes.map(|scope| format!("MAINTENANCE_EXCLUSION_{scope}")).collect::<Vec<_>>()})
+}
+
 impl Gke {
     pub fn handle(&mut self, request: RequestContext<'_>) -> HandlerResult {
         self.complete_due_operations(request.now);
@@ -126,6 +148,7 @@ impl Gke {
                     .map(|one| CloudResponse::json(&one.document))
                     .ok_or_else(none)
             }
+            ["serverConfig"] => Ok(CloudResponse::json(&server_config())),
             ["clusters"] if method == Method::GET => {
                 let list = self.clusters.iter().filter(|(id, _)| here(id));
                 let list = list.map(|(_, cluster)| cluster).collect::<Vec<_>>();
@@ -143,6 +166,9 @@ impl Gke {
                 };
                 let spec = match (method, verb, rest) {
                     (&Method::GET, "", []) => return Ok(CloudResponse::json(cluster)),
+                    (&Method::GET, "fetchClusterUpgradeInfo", []) => {
+                        return Ok(CloudResponse::json(&upgrade_info(cluster)));
+                    }
                     (_, _, []) => {
                         self.check_idle(&id)?;
                         change::cluster_operation(request, cluster, verb)?

@@ -3,6 +3,8 @@
 //! After its steps, a history is judged up to four times, each time once the fleet has settled: with its faults still in force,
 //! after they have ended, after a restart of all programs, and after a last step that was simulated beforehand.
 
+mod upgrade;
+
 use std::time::Duration;
 
 use evenkeel_simulate::real::objects::ObjectError;
@@ -15,7 +17,7 @@ use crate::{
     fleet::{Fleet, Observation},
     history::{
         Action, Cluster, Crash, History, Program, Setting, Setup, Team, Time, app::Edit,
-        intent::Intent, manifests,
+        intent::Intent, manifests, upgrade::LAST_OPENING,
     },
     member_admin,
 };
@@ -62,10 +64,19 @@ pub async fn play(history: &History, fleet: Fleet) -> Result<Outcome, String> {
         player.wait(step.wait.into()).await;
         player.take(&step.action).await?;
     }
+    if setup.has(Setting::Windows) {
+        player
+            .wait(LAST_OPENING + setup.quiet_period() - player.now())
+            .await;
+    }
     player.settle().await?;
     let mut has_recovered = false;
     for action in player.intent.recovery() {
         has_recovered |= player.take(&action).await?;
+    }
+    if setup.has(Setting::Upgrades) {
+        player.finish_upgrade().await?;
+        has_recovered = true;
     }
     if has_recovered {
         player.settle().await?;
@@ -88,6 +99,9 @@ impl Player<'_> {
         self.checker.advance(self.now());
         while let Ok(observation) = self.fleet.observations.try_recv() {
             self.follow_autoscaler(&observation);
+            if self.setup.has(Setting::Upgrades) {
+                self.follow_upgrade(&observation);
+            }
             self.checker.observe(&observation);
         }
     }
@@ -110,7 +124,8 @@ impl Player<'_> {
             self.checker.check_scaling(name, replicas);
             let action = Action::Edit(name.to_owned(), Edit::Replicas(replicas));
             self.intent.apply(&action);
-            self.checker.autoscaled(&action, &self.intent);
+            self.checker
+                .follow(&action, &self.intent, "its FederatedHPA");
         }
     }
 
@@ -135,6 +150,9 @@ impl Player<'_> {
         })
         .await?;
         self.apply_manifests().await?;
+        if self.setup.has(Setting::Upgrades) {
+            self.prepare_upgrades().await?;
+        }
         while !self.checker.is_fleet_ready() {
             if self.now() > START_BOUND {
                 return Err("the clusters did not become Ready".to_owned());
@@ -238,6 +256,7 @@ impl Player<'_> {
                     }
                 }
             }
+            Action::Upgrade(step) => self.take_upgrade_step(*step).await?,
             Action::Approve(name) => self.approve(name, false).await?,
             Action::Reject(name) => self.approve(name, true).await?,
             Action::Rebalance(name) => self.rebalance(name).await?,

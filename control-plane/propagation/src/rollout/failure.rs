@@ -1,0 +1,102 @@
+//! Pauses a rollout that has failed, or rolls it back and watches the rollback.
+
+use evenkeel_shared::rollout::{ClusterRolloutState as State, ClusterRolloutStatus, RolloutPhase};
+
+use super::{Draft, health::Participants, stages::is};
+use crate::{events::TemplateEvent, status::join_truncated};
+
+/// Precedes the clusters that are not healthy again, in the message of a rollback.
+const ROLLBACK_PENDING: &str = " The rollback is not complete in ";
+
+/// Ends the latest revision in a stage: rolls it back if `rolls_back` and there is a stable one, and else pauses it. `verb` and `why` surround
+/// that outcome in the message.
+pub(super) fn fail(draft: &mut Draft, rolls_back: bool, stage: &str, (verb, why): (&str, &str)) {
+    let status = &mut draft.status;
+    let (revision, stable, was_paused) =
+        (status.revision, status.stable_revision, status.has_failed());
+    let rolls_back = rolls_back && stable > 0;
+    let changed: Vec<_> = status
+        .clusters
+        .iter()
+        .filter(|cluster| ![0, stable].contains(&cluster.revision))
+        .map(|cluster| cluster.name.clone())
+        .collect();
+    let (phase, reason, outcome) = if rolls_back {
+        (
+            RolloutPhase::RolledBack,
+            "RolloutRolledBack",
+            format!("was rolled back to revision {stable}"),
+        )
+    } else {
+        (
+            RolloutPhase::Paused,
+            "RolloutPaused",
+            "is paused".to_owned(),
+        )
+    };
+    let why = why.trim_end_matches('.');
+    status.message = format!("Revision {revision} {verb} stage {stage} and {outcome}. {why}.");
+    stage.clone_into(&mut status.stage);
+    status.phase = Some(phase);
+    for cluster in status
+        .clusters
+        .iter_mut()
+        .filter(|cluster| rolls_back && cluster.revision > 0)
+    {
+        let has_failed = is(cluster, &State::Failed);
+        *cluster = ClusterRolloutStatus {
+            name: std::mem::take(&mut cluster.name),
+            stage: std::mem::take(&mut cluster.stage),
+            revision: stable,
+            state: Some(if has_failed {
+                State::Failed
+            } else {
+                State::Pending
+            }),
+            message: if has_failed {
+                std::mem::take(&mut cluster.message)
+            } else {
+                String::new()
+            },
+            ..ClusterRolloutStatus::default()
+        };
+    }
+    if rolls_back || !was_paused {
+        let event = TemplateEvent::warning(reason, &status.message);
+        if rolls_back {
+            status.message = format!(
+                "{}{ROLLBACK_PENDING}{}.",
+                status.message,
+                join_truncated(changed)
+            );
+        }
+        draft.record(event, "");
+    }
+}
+
+/// Names the clusters that are not healthy with the stable revision. One may have been unreachable during the rollback.
+pub(super) fn watch_rollback(draft: &mut Draft, participants: &Participants<'_>) {
+    if let Some(start) = draft.status.message.find(ROLLBACK_PENDING) {
+        draft.status.message.truncate(start);
+    }
+    let watched = || {
+        participants.iter().filter(|(name, one)| {
+            one.is_available
+                && draft
+                    .status
+                    .cluster(name)
+                    .is_some_and(|cluster| cluster.revision > 0)
+        })
+    };
+    let pending: Vec<_> = watched()
+        .filter_map(|(name, one)| Some(format!("{name} ({})", one.problem()?)))
+        .collect();
+    draft.requeue_within(watched().filter_map(|(_, one)| one.untrusted_for).min());
+    if !pending.is_empty() {
+        draft.status.message = format!(
+            "{}{ROLLBACK_PENDING}{}.",
+            draft.status.message,
+            join_truncated(pending)
+        );
+    }
+}

@@ -1,0 +1,46 @@
+//! How a workload stands in one cluster, as a FleetUpgrade judges it before and after. The module is internal.
+
+use evenkeel_shared::{binding::ResourceBinding, condition, well_known::SCHEDULED, work::Work};
+use evenkeel_stages::clock::Health;
+
+use crate::{
+    binding,
+    failover::{backoff, copy::CopyView},
+    plan::evacuation,
+    rollout::why_unhealthy,
+};
+
+/// Returns whether a Work's object has a health of its own, which an upgrade could harm. A Job ends by itself.
+pub fn is_workload(binding: &ResourceBinding, work: &Work) -> bool {
+    let spec = &binding.spec;
+    spec.resource.kind != "Job"
+        && spec.placement.is_some()
+        && (binding::runs_pods(spec) || !CopyView::of(work, true).is_builtin)
+}
+
+/// Returns the health of a workload in a cluster that has or had it. One that has left for a reason of its own counts as healthy.
+pub fn health(binding: &ResourceBinding, work: Option<&Work>, cluster: &str) -> Health {
+    let is_target = binding
+        .spec
+        .clusters
+        .iter()
+        .any(|target| target.name == cluster);
+    let scheduled =
+        (binding.status.as_ref()).and_then(|status| condition::find(&status.conditions, SCHEDULED));
+    let is_available = |work: &Work| work.is_applied() && CopyView::of(work, true).is_available();
+    if binding.metadata.deletion_timestamp.is_some()
+        || (is_target && work.is_some_and(is_available))
+    {
+        Health::Healthy
+    } else if is_target {
+        Health::Unhealthy(why_unhealthy(work).replace("the revision", "the manifest"))
+    } else if backoff::has_failed_in(binding, cluster) {
+        Health::Unhealthy("application failover has moved it away".to_owned())
+    } else if evacuation::is_due_in(binding, cluster) {
+        Health::Waiting("it has yet to return".to_owned())
+    } else if let Some(unscheduled) = scheduled.filter(|one| one.status != "True") {
+        Health::Unhealthy(unscheduled.message.clone())
+    } else {
+        Health::Healthy
+    }
+}

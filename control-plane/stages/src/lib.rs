@@ -1,0 +1,11 @@
+//! The stages of a RolloutStrategy, which workloads' rollouts and FleetUpgrades both pass. The crate is internal, and does no I/O.
+//!
+//! - [`strategy`]: the decoded strategy
+//! - [`windows`]: when a stage may start a change
+//! - [`sequence`]: opens and passes the stages in order
+//! - [`clock`]: the soak and the progress deadline of one cluster
+
+pub mod clock;
+pub mod sequence;
+pub mod strategy;
+pub mod windows;

@@ -1,0 +1,248 @@
+//! Puts one step at a time into the spec of a HostedCluster, from where the three-way merge takes it to the cloud.
+//!
+//! The spec manages no more after a step than before: a field or a pool that was added for it is taken out again. Otherwise the
+//! owner's file would seem to delete that pool.
+
+use evenkeel_hosted::plan::pool_version_field;
+use evenkeel_shared::{
+    hosted::Provider,
+    upgrade::{EDIT_ANNOTATION, FleetUpgrade, SpecEdit, UPGRADED_ANNOTATION, minor},
+};
+use serde_json::{Value, json};
+
+use crate::hosted::{Hosted, Step, edit_of, items, text};
+
+/// The version of a pool, or of the control plane if the name is empty, in a provider config.
+#[derive(Clone, Copy)]
+struct VersionField<'a>(Provider, &'a str);
+
+impl VersionField<'_> {
+    fn name(self) -> &'static str {
+        if self.1.is_empty() {
+            "kubernetesVersion"
+        } else {
+            pool_version_field(self.0)
+        }
+    }
+
+    fn path(self) -> String {
+        if self.1.is_empty() {
+            self.name().to_owned()
+        } else {
+            format!("{}[{}].{}", self.0.pools_field(), self.1, self.name())
+        }
+    }
+
+    fn is_pool(self, pool: &Value) -> bool {
+        pool[self.0.pool_name_field()] == self.1
+    }
+
+    /// Returns the config or the pool that has the field.
+    fn parent(self, config: &Value) -> Option<&Value> {
+        if self.1.is_empty() {
+            Some(config)
+        } else {
+            items(&config[self.0.pools_field()]).find(|pool| self.is_pool(pool))
+        }
+    }
+
+    fn get(self, config: &Value) -> &str {
+        self.parent(config)
+            .map_or("", |parent| text(&parent[self.name()]))
+    }
+
+    /// Sets the field, or removes it for an empty version. A pool that the config lacks is left out.
+    fn set(self, config: &mut Value, version: &str) {
+        let parent = match self.1 {
+            "" => Some(config),
+            _ => (config
+                .get_mut(self.0.pools_field())
+                .and_then(Value::as_array_mut))
+            .and_then(|pools| pools.iter_mut().find(|pool| self.is_pool(pool))),
+        };
+        match parent.and_then(Value::as_object_mut) {
+            Some(parent) if version.is_empty() => drop(parent.remove(self.name())),
+            Some(parent) => drop(parent.insert(self.name().to_owned(), version.into())),
+            None => {}
+        }
+    }
+
+    fn bare_pool(self, version: &str) -> Value {
+        json!({self.0.pool_name_field(): self.1, self.name(): version})
+    }
+
+    fn add_pool(self, config: &mut Value, version: &str) {
+        let list = &mut config[self.0.pools_field()];
+        *list = items(list)
+            .cloned()
+            .chain([self.bare_pool(version)])
+            .collect();
+    }
+
+    fn remove_pool(self, config: &mut Value, with_empty_list: bool) {
+        if let Some(pools) = config
+            .get_mut(self.0.pools_field())
+            .and_then(Value::as_array_mut)
+        {
+            pools.retain(|pool| !self.is_pool(pool));
+            if let Some(config) = (with_empty_list && pools.is_empty())
+                .then(|| config.as_object_mut())
+                .flatten()
+            {
+                config.remove(self.0.pools_field());
+            }
+        }
+    }
+}
+
+/// Returns a HostedCluster with its spec and status as they are to be, if they are to change. `holder` is the upgrade that is
+/// upgrading the cluster, with whether a step may start.
+pub fn next(object: &Value, holder: Option<(&FleetUpgrade, bool)>) -> Option<Value> {
+    let hosted = Hosted::of(object)?;
+    let mut next = if let Some(edit) = &hosted.edit {
+        let is_held =
+            holder.is_some_and(|(upgrade, _)| upgrade.metadata.uid.as_ref() == Some(&edit.uid));
+        release(object, &hosted, edit, is_held)?
+    } else {
+        let (upgrade, _) =
+            holder.filter(|(_, may_start)| *may_start && hosted.is_idle && !hosted.is_deleting)?;
+        let steps = hosted.steps(minor(&upgrade.spec.kubernetes_version)?)?;
+        write(object, &hosted, steps.into_iter().next()?, upgrade)?
+    };
+    if next["spec"] != object["spec"] {
+        next["metadata"]["generation"] = (object["metadata"]["generation"]
+            .as_i64()
+            .unwrap_or_default()
+            + 1)
+        .into();
+    }
+    Some(next)
+}
+
+fn write(
+    object: &Value,
+    hosted: &Hosted,
+    Step { pool, version, .. }: Step,
+    upgrade: &FleetUpgrade,
+) -> Option<Value> {
+    let (provider, mut next) = (hosted.provider, object.clone());
+    let (field, config) = (
+        VersionField(provider, &pool),
+        &mut next["spec"][provider.config_field()],
+    );
+    let (previous, adds_pool) = (field.get(config).to_owned(), field.parent(config).is_none());
+    let is_removed = adds_pool
+        && field
+            .parent(&object["status"][provider.status_field()]["syncedSpec"])
+            .is_some();
+    // The user's own edit goes first.
+    if is_removed || minor(&previous) >= minor(&version) {
+        return None;
+    }
+    let adds_list = adds_pool && config[provider.pools_field()].is_null();
+    if adds_pool {
+        field.add_pool(config, &version);
+    } else {
+        field.set(config, &version);
+    }
+    let edit = SpecEdit {
+        upgrade: upgrade.name().to_owned(),
+        uid: upgrade.metadata.uid.clone().unwrap_or_default(),
+        earlier_failures: hosted
+            .failures
+            .iter()
+            .map(|failure| failure.token.clone())
+            .collect(),
+        pool,
+        version,
+        previous,
+        adds_pool,
+        adds_list,
+    };
+    let annotations = &mut next["metadata"]["annotations"];
+    annotations[EDIT_ANNOTATION] = json!(edit).to_string().into();
+    annotations[UPGRADED_ANNOTATION] = upgrade.name().into();
+    Some(next)
+}
+
+/// Ends an edit that has reached the cloud or cannot reach it, or whose upgrade is gone. What has not reached the cloud is taken back.
+fn release(object: &Value, hosted: &Hosted, edit: &SpecEdit, is_held: bool) -> Option<Value> {
+    let (provider, status) = (hosted.provider, &object["status"]);
+    let (field, config) = (
+        VersionField(provider, &edit.pool),
+        &object["spec"][provider.config_field()],
+    );
+    let is_in_spec = field.get(config) == edit.version;
+    let conflicts =
+        hosted.is_idle && items(&status["conflicts"]).any(|one| one["path"] == field.path());
+    let (upstream, has_reached) = (hosted.version_of(&edit.pool), hosted.has_reached(edit));
+    let is_pending = is_held
+        && is_in_spec
+        && upstream.is_some()
+        && !conflicts
+        && !(has_reached && hosted.is_idle);
+    if is_pending || hosted.is_operating || !status["pendingBase"].is_null() {
+        return None;
+    }
+    let mut next = object.clone();
+    next["metadata"]["annotations"]
+        .as_object_mut()?
+        .remove(EDIT_ANNOTATION);
+    // The merge may have adopted another version for the pool.
+    let is_bare = field.parent(config) == Some(&field.bare_pool(field.get(config)));
+    if edit.adds_pool && is_bare {
+        field.remove_pool(&mut next["spec"][provider.config_field()], edit.adds_list);
+        // With its base, the pool would count as removed from the spec.
+        field.remove_pool(
+            &mut next["status"][provider.status_field()]["syncedSpec"],
+            edit.adds_list,
+        );
+    } else if is_in_spec {
+        let version = match upstream {
+            _ if edit.previous.is_empty() => "",
+            Some(upstream) if conflicts => upstream,
+            Some(upstream) if minor(upstream) == minor(&edit.version) => &edit.version,
+            _ => &edit.previous,
+        };
+        field.set(&mut next["spec"][provider.config_field()], version);
+    }
+    Some(next)
+}
+
+/// Keeps a user's write from lowering the versions of a cluster that an upgrade has raised, as an outdated file would. Returns the
+/// paths of the fields that keep their values.
+pub fn keep_versions(old: &Value, new: &mut Value) -> Vec<String> {
+    let Some(hosted) =
+        Hosted::of(old).filter(|_| old["metadata"]["annotations"][UPGRADED_ANNOTATION].is_string())
+    else {
+        return Vec::new();
+    };
+    let (provider, edit) = (hosted.provider, edit_of(old).unwrap_or_default());
+    let before = &old["spec"][provider.config_field()];
+    let Some(config) = new["spec"]
+        .get_mut(provider.config_field())
+        .filter(|config| config.is_object())
+    else {
+        return Vec::new();
+    };
+    let mut kept = Vec::new();
+    for pool in [""]
+        .into_iter()
+        .chain(hosted.pools.iter().map(|pool| pool.name.as_str()))
+    {
+        let field = VersionField(provider, pool);
+        let (had, given) = (field.get(before), minor(field.get(config)));
+        let is_step = !edit.uid.is_empty() && edit.pool == pool;
+        let is_outdated = given.is_some() && given < hosted.version_of(pool).and_then(minor);
+        if given >= minor(had) || !(is_step || is_outdated) {
+            continue;
+        }
+        let list = &config[provider.pools_field()];
+        if field.parent(config).is_none() && edit.adds_pool && (list.is_null() || list.is_array()) {
+            field.add_pool(config, had);
+        }
+        field.set(config, had);
+        kept.extend(given.map(|_| field.path()));
+    }
+    kept
+}

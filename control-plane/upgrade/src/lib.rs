@@ -1,0 +1,40 @@
+//! Plans FleetUpgrades. The crate is internal, and does no I/O. See docs/concepts/kubernetes-upgrades.md.
+//!
+//! - [`fleet`]: what the planner reads
+//! - [`hosted`]: a HostedCluster's versions, and the steps that are left
+//! - [`blocks`], `removed_apis`: what speaks against a cluster's upgrade
+//! - [`plan`]: the next status of an upgrade. `cluster` advances one cluster, `stages` starts the next, and [`summary`] words the result.
+//! - [`gate`]: whether a cloud operation may start
+//! - [`edit`]: puts a step into the spec of a HostedCluster, and takes it out again
+//! - [`events`]: the Events of a change of the status
+//!
+//! A drain or an edit follows only from a stored status, so a crash between two writes repeats a step and skips none.
+
+pub mod blocks;
+mod cluster;
+pub mod edit;
+pub mod events;
+pub mod fleet;
+pub mod gate;
+pub mod hosted;
+pub mod plan;
+mod removed_apis;
+mod stages;
+pub mod summary;
+#[cfg(test)]
+mod tests;
+
+/// The most names in a message.
+const MAX_NAMED: usize = 3;
+
+/// Formats the first of some items, and counts the others.
+fn join_truncated(items: impl IntoIterator<Item = impl AsRef<str>>) -> String {
+    let mut items = items.into_iter();
+    let named: Vec<_> = (items.by_ref().take(MAX_NAMED))
+        .map(|item| item.as_ref().to_owned())
+        .collect();
+    match items.count() {
+        0 => named.join(", "),
+        more => format!("{} and {more} more", named.join(", ")),
+    }
+}

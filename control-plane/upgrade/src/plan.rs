@@ -1,0 +1,234 @@
+//! Plans the next status of an upgrade.
+
+use std::collections::BTreeMap;
+
+use evenkeel_placement::selector::Requirements;
+use evenkeel_shared::{
+    condition,
+    upgrade::{
+        ClusterUpgrade, FleetUpgrade, FleetUpgradeStatus, UpgradePhase, UpgradeState as State,
+        minor,
+    },
+};
+use evenkeel_stages::{
+    sequence,
+    strategy::{Stage, Strategy},
+};
+use jiff::Timestamp;
+
+use crate::fleet::{CheckRequest, Fleet, Member, selection};
+
+/// The most blocks and steps that the status lists for one cluster.
+const MAX_LISTED: (usize, usize) = (6, 16);
+/// While the status names more workloads, the clusters that have passed are not watched any longer.
+pub(crate) const MAX_WORKLOADS: usize = 10_000;
+
+/// A cluster that another upgrade holds.
+#[derive(Clone, Debug)]
+pub struct Hold {
+    pub upgrade: String,
+    pub is_disrupted: bool,
+}
+
+pub struct Inputs<'a> {
+    pub upgrade: &'a FleetUpgrade,
+    /// The strategy, if it exists.
+    pub strategy: Option<&'a Strategy>,
+    pub fleet: &'a dyn Fleet,
+    pub holds: &'a BTreeMap<String, Hold>,
+    pub now: Timestamp,
+}
+
+pub struct Plan {
+    pub status: FleetUpgradeStatus,
+    /// The checks to make, by cluster.
+    pub checks: BTreeMap<String, CheckRequest>,
+}
+
+/// An upgrade in one reconcile.
+pub(crate) struct Planner<'a> {
+    pub inputs: Inputs<'a>,
+    pub target: u64,
+    pub selector: Requirements,
+    pub members: BTreeMap<String, Member>,
+    pub status: FleetUpgradeStatus,
+    pub checks: BTreeMap<String, CheckRequest>,
+}
+
+pub(crate) fn is(cluster: &ClusterUpgrade, states: &[State]) -> bool {
+    cluster
+        .state
+        .as_ref()
+        .is_some_and(|state| states.contains(state))
+}
+
+pub(crate) const WAITING: [State; 2] = [State::Pending, State::Blocked];
+pub(crate) const DISRUPTED: [State; 4] = [
+    State::Draining,
+    State::Upgrading,
+    State::Verifying,
+    State::Failed,
+];
+
+/// Returns the clusters that an upgrade holds: those that have started and have not passed.
+pub fn holds(upgrade: &FleetUpgrade) -> impl Iterator<Item = (String, Hold)> {
+    let clusters = upgrade.status.iter().flat_map(|status| &status.clusters);
+    clusters
+        .filter(|one| is(one, &DISRUPTED) || is(one, &[State::Soaking]))
+        .map(|one| {
+            (
+                one.name.clone(),
+                Hold {
+                    upgrade: upgrade.name().to_owned(),
+                    is_disrupted: is(one, &DISRUPTED),
+                },
+            )
+        })
+}
+
+pub fn has_succeeded(upgrade: &FleetUpgrade) -> bool {
+    (upgrade.status.as_ref()).is_some_and(|status| status.phase == Some(UpgradePhase::Succeeded))
+}
+
+/// Returns whether a cluster has nothing left to do in its upgrade.
+pub fn is_done(cluster: &ClusterUpgrade) -> bool {
+    is(
+        cluster,
+        &[State::Upgraded, State::Unchanged, State::Skipped],
+    )
+}
+
+pub fn plan(mut inputs: Inputs<'_>) -> Plan {
+    inputs.now = condition::whole_second(inputs.now);
+    let Inputs {
+        upgrade,
+        strategy,
+        fleet,
+        now,
+        ..
+    } = inputs;
+    let (selected, mut status) = (
+        selection(upgrade),
+        upgrade.status.clone().unwrap_or_default(),
+    );
+    status.observed_generation = upgrade.metadata.generation.unwrap_or_default();
+    let mut members = BTreeMap::new();
+    for (name, is_hosted) in (selected.hosted.iter().map(|name| (name, true)))
+        .chain(selected.others.iter().map(|name| (name, false)))
+    {
+        if status.clusters.iter().all(|known| known.name != *name) {
+            status.clusters.push(ClusterUpgrade {
+                name: name.clone(),
+                state: Some(State::Pending),
+                ..ClusterUpgrade::default()
+            });
+        }
+        // The author's rights were checked only for the HostedClusters that existed at the creation.
+        let member = fleet.member(name).map(|member| Member {
+            hosted: member.hosted.filter(|_| is_hosted),
+            ..member
+        });
+        let is_deleting = |member: &Member| {
+            member
+                .hosted
+                .as_ref()
+                .is_some_and(|hosted| hosted.is_deleting)
+        };
+        members.extend(
+            member
+                .filter(|member| !is_deleting(member))
+                .map(|member| (name.clone(), member)),
+        );
+    }
+    let mut planner = Planner {
+        target: minor(&upgrade.spec.kubernetes_version).unwrap_or_default(),
+        selector: Requirements::of_selector(
+            &upgrade.spec.cluster_selector.clone().unwrap_or_default(),
+        ),
+        inputs,
+        members,
+        status,
+        checks: BTreeMap::new(),
+    };
+    for index in 0..planner.status.clusters.len() {
+        let mut cluster = planner.status.clusters[index].clone();
+        planner.advance(&mut cluster);
+        planner.status.clusters[index] = cluster;
+    }
+    let position = |cluster: &ClusterUpgrade| {
+        strategy?
+            .stages
+            .iter()
+            .position(|stage| stage.name == cluster.stage)
+    };
+    (planner.status.clusters)
+        .sort_by_cached_key(|cluster| (position(cluster), cluster.name.clone()));
+    let wait = strategy
+        .filter(|_| !planner.is_paused())
+        .and_then(|strategy| sequence::advance(&mut planner, strategy, now));
+    planner.summarize(wait);
+    planner.finish()
+}
+
+impl<'a> Planner<'a> {
+    pub fn is_paused(&self) -> bool {
+        self.inputs.upgrade.spec.paused || self.in_state(&[State::Failed]).next().is_some()
+    }
+
+    pub fn in_state<'s>(
+        &'s self,
+        states: &'s [State],
+    ) -> impl Iterator<Item = &'s ClusterUpgrade> + Clone {
+        self.status
+            .clusters
+            .iter()
+            .filter(|cluster| is(cluster, states))
+    }
+
+    pub fn stage_of(&self, cluster: &ClusterUpgrade) -> Option<&'a Stage> {
+        self.inputs
+            .strategy?
+            .stages
+            .iter()
+            .find(|stage| stage.name == cluster.stage)
+    }
+
+    pub fn recorded_workloads(&self) -> usize {
+        self.status
+            .clusters
+            .iter()
+            .map(|one| one.workloads.len())
+            .sum()
+    }
+
+    /// Keeps the status within the size of an object.
+    fn finish(mut self) -> Plan {
+        let is_full = self.recorded_workloads() > MAX_WORKLOADS;
+        let FleetUpgradeStatus {
+            stages, clusters, ..
+        } = &mut self.status;
+        for cluster in clusters {
+            let has_passed = stages
+                .iter()
+                .any(|one| one.name == cluster.stage && one.end_time.is_some());
+            if is_done(cluster) && (has_passed || is_full) {
+                cluster.workloads.clear();
+            }
+            cluster.blocks.sort_by_key(|block| block.confirmed);
+            cluster.blocks.truncate(MAX_LISTED.0);
+            if let Some(more) = cluster
+                .steps
+                .len()
+                .checked_sub(MAX_LISTED.1)
+                .filter(|more| *more > 1)
+            {
+                cluster.steps.truncate(MAX_LISTED.1);
+                cluster.steps.push(format!("{more} more steps"));
+            }
+        }
+        Plan {
+            status: self.status,
+            checks: self.checks,
+        }
+    }
+}

@@ -1,0 +1,228 @@
+//! Starts the next cluster of a stage, and says when the stage has passed.
+//!
+//! 1. The stage of the first cluster to start needs an approval, whatever the strategy says.
+//! 2. A cluster starts only after checks that are recent, and that were made beside the clusters that are being upgraded now.
+//! 3. A cluster waits while the other copies of one of its workloads are all in clusters that are being upgraded.
+//! 4. A cluster that is not Ready is passed over, and catches up. A stage does not pass on such clusters alone.
+
+use std::collections::BTreeSet;
+
+use evenkeel_shared::{
+    rollout::StageStatus,
+    upgrade::{ClusterUpgrade, UpgradeState as State},
+};
+use evenkeel_stages::{
+    clock::Health,
+    sequence::{Demand, Staged},
+    strategy::Stage,
+};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+
+use crate::{
+    fleet::{CheckRequest, Workload},
+    join_truncated,
+    plan::{DISRUPTED, MAX_WORKLOADS, Planner, WAITING, is, is_done},
+};
+
+/// How old the checks may be when a cluster starts. A blocked cluster whose turn has come is checked that often.
+const FRESH_CHECK_SECONDS: i64 = 30;
+
+/// Formats clusters as `a (why), b`.
+pub(crate) fn describe<'a>(clusters: impl Iterator<Item = &'a ClusterUpgrade>) -> Option<String> {
+    let described = clusters.map(|cluster| {
+        let block = cluster.blocks.iter().find(|block| !block.confirmed);
+        let why = match block {
+            Some(block) => format!(
+                "block {}: {}",
+                block.id,
+                block.message.trim_end_matches('.')
+            ),
+            None if !cluster.message.is_empty() => cluster.message.clone(),
+            None if is(cluster, &[State::Soaking]) => "it is soaking".to_owned(),
+            None => return cluster.name.clone(),
+        };
+        format!("{} ({why})", cluster.name)
+    });
+    Some(join_truncated(described)).filter(|text| !text.is_empty())
+}
+
+impl Planner<'_> {
+    fn of_stage<'s>(
+        &'s self,
+        stage: &'s Stage,
+    ) -> impl Iterator<Item = &'s ClusterUpgrade> + Clone {
+        self.status
+            .clusters
+            .iter()
+            .filter(|cluster| cluster.stage == stage.name)
+    }
+
+    fn is_available(&self, cluster: &ClusterUpgrade) -> bool {
+        !is(cluster, &WAITING)
+            || (self.members.get(&cluster.name)).is_some_and(|member| member.view.ready)
+    }
+
+    /// Returns the clusters that any upgrade is disrupting, and whether this one evacuates.
+    pub fn context(&self) -> (Vec<String>, bool) {
+        let others = self
+            .inputs
+            .holds
+            .iter()
+            .filter(|(_, hold)| hold.is_disrupted)
+            .map(|(name, _)| name);
+        let all: BTreeSet<_> = (self.in_state(&DISRUPTED).map(|one| &one.name))
+            .chain(others)
+            .cloned()
+            .collect();
+        (all.into_iter().collect(), self.inputs.upgrade.spec.evacuate)
+    }
+
+    /// Starts the cluster at an index if it may start. Returns whether the clusters after it have to wait.
+    fn try_start(&mut self, index: usize) -> bool {
+        let (now, context, recorded) = (self.inputs.now, self.context(), self.recorded_workloads());
+        let cluster = &mut self.status.clusters[index];
+        let check = (self.inputs.fleet.check(&cluster.name)).filter(|check| {
+            now.duration_since(check.at).as_secs() < FRESH_CHECK_SECONDS
+                && check.request.context == context
+        });
+        if is(cluster, &[State::Blocked]) {
+            if check.is_none() {
+                self.checks
+                    .entry(cluster.name.clone())
+                    .or_insert(CheckRequest {
+                        is_thorough: false,
+                        context,
+                    });
+            }
+            return false;
+        }
+        let workloads = self.inputs.fleet.workloads(&cluster.name);
+        let has_no_other_copy = |workload: &&Workload| {
+            let mut others = workload
+                .clusters
+                .iter()
+                .filter(|name| **name != cluster.name)
+                .peekable();
+            others.peek().is_some() && others.all(|name| context.0.contains(name))
+        };
+        if let Some(workload) = workloads.iter().find(has_no_other_copy) {
+            cluster.message = format!(
+                "the other copies of {} are in clusters that are being upgraded",
+                workload.title
+            );
+            return false;
+        }
+        if !context.0.is_empty() && recorded + workloads.len() > MAX_WORKLOADS {
+            cluster.message =
+                format!("the upgrade watches at most {MAX_WORKLOADS} workloads at once");
+            return true;
+        }
+        if !check.is_some_and(|check| check.request.is_thorough) {
+            "it is being checked".clone_into(&mut cluster.message);
+            self.checks.insert(
+                cluster.name.clone(),
+                CheckRequest {
+                    is_thorough: true,
+                    context,
+                },
+            );
+            return true;
+        }
+        let healthy = workloads
+            .into_iter()
+            .filter(|workload| workload.health == Health::Healthy);
+        cluster.workloads = healthy
+            .map(|workload| workload.key)
+            .take(2 * MAX_WORKLOADS)
+            .collect();
+        (cluster.start_time, cluster.drained) = (Some(Time(now)), context.1);
+        cluster.state = Some(if cluster.drained {
+            State::Draining
+        } else {
+            State::Upgrading
+        });
+        true
+    }
+}
+
+impl Staged for Planner<'_> {
+    fn opened(&mut self) -> &mut Vec<StageStatus> {
+        &mut self.status.stages
+    }
+
+    fn demand(&mut self, stage: &Stage, is_open: bool) -> Demand {
+        let has_work = self
+            .of_stage(stage)
+            .any(|cluster| !is(cluster, &[State::Unchanged, State::Skipped]));
+        if has_work || is_open {
+            Demand::Clusters
+        } else {
+            Demand::Nothing
+        }
+    }
+
+    fn lacks_approval(&self, stage: &Stage) -> bool {
+        let is_first = self
+            .status
+            .clusters
+            .iter()
+            .all(|cluster| cluster.start_time.is_none());
+        (stage.requires_approval || is_first)
+            && self
+                .status
+                .approvals
+                .iter()
+                .all(|approval| approval.stage != stage.name)
+    }
+
+    fn has_pending(&self, stage: &Stage) -> bool {
+        let has_operation = |cluster: &ClusterUpgrade| {
+            is(cluster, &[State::Upgrading])
+                && !cluster.provider.is_empty()
+                && !cluster.steps.is_empty()
+        };
+        self.of_stage(stage).any(|cluster| {
+            (is(cluster, &WAITING) && self.is_available(cluster)) || has_operation(cluster)
+        })
+    }
+
+    fn start_clusters(&mut self, stage: &Stage) {
+        let disrupted = self
+            .of_stage(stage)
+            .filter(|cluster| is(cluster, &DISRUPTED))
+            .count();
+        if disrupted >= stage.concurrency(self.of_stage(stage).count()) {
+            return;
+        }
+        for index in 0..self.status.clusters.len() {
+            let cluster = &self.status.clusters[index];
+            // The message of a waiting cluster names an obstacle.
+            let is_next = cluster.stage == stage.name
+                && is(cluster, &WAITING)
+                && cluster.message.is_empty()
+                && !cluster.steps.is_empty();
+            if is_next && self.try_start(index) {
+                break;
+            }
+        }
+    }
+
+    fn unfinished(&self, stage: &Stage) -> Option<String> {
+        let is_proven = self
+            .of_stage(stage)
+            .any(|cluster| is(cluster, &[State::Upgraded]));
+        let mut left: Vec<_> = self
+            .of_stage(stage)
+            .filter(|cluster| !is_done(cluster) && (self.is_available(cluster) || !is_proven))
+            .collect();
+        left.sort_by_key(|cluster| (is(cluster, &WAITING), is(cluster, &[State::Pending])));
+        describe(left.into_iter()).map(|clusters| format!("Waiting for {clusters}."))
+    }
+
+    fn unhealthy(&self, stage: &Stage) -> Option<String> {
+        describe(
+            self.of_stage(stage)
+                .filter(|cluster| is(cluster, &[State::Verifying])),
+        )
+    }
+}

@@ -1,0 +1,231 @@
+use std::{collections::BTreeMap, sync::Arc};
+
+use evenkeel_placement::fleet::ClusterView;
+use evenkeel_shared::{
+    rollout::StageApproval,
+    upgrade::{Block, FleetUpgrade},
+};
+use evenkeel_stages::{clock::Health, strategy::Strategy};
+use jiff::{SignedDuration, Timestamp};
+use serde_json::{Value, json};
+
+use super::upgrade;
+use crate::{
+    events,
+    fleet::{Check, Fleet, Member, Workload},
+    plan::{Hold, Inputs, holds, plan},
+};
+
+const CLUSTERS: [&str; 3] = ["a", "b", "c"];
+
+/// Three clusters that their owners upgrade, with at most one workload.
+struct World {
+    upgrade: FleetUpgrade,
+    strategy: Strategy,
+    members: BTreeMap<String, Member>,
+    workload: Option<Workload>,
+    blocks: Vec<Block>,
+    checks: BTreeMap<String, Check>,
+    holds: BTreeMap<String, Hold>,
+    now: Timestamp,
+}
+
+impl Fleet for World {
+    fn member(&self, cluster: &str) -> Option<Member> {
+        self.members.get(cluster).cloned()
+    }
+
+    fn workloads(&self, cluster: &str) -> Vec<Workload> {
+        (self
+            .workload
+            .iter()
+            .filter(|one| one.clusters.iter().any(|name| name == cluster))
+            .cloned())
+        .collect()
+    }
+
+    fn workload(&self, _: &str, _: &str) -> Option<Workload> {
+        self.workload.clone()
+    }
+
+    fn check(&self, cluster: &str) -> Option<Check> {
+        self.checks.get(cluster).cloned()
+    }
+}
+
+impl World {
+    /// `stage` has further fields of the only stage, which is approved.
+    fn new(mut stage: Value) -> Self {
+        (stage["name"], stage["labelSelector"]) = ("all".into(), json!({}));
+        let member = |name: &str| {
+            let view = Arc::new(ClusterView {
+                name: name.into(),
+                ready: true,
+                ..ClusterView::default()
+            });
+            (
+                name.to_owned(),
+                Member {
+                    view,
+                    version: "v1.34.0".into(),
+                    is_trusted: true,
+                    ..Member::default()
+                },
+            )
+        };
+        let mut upgrade = upgrade("u", &json!({"others": CLUSTERS}));
+        (upgrade.status.get_or_insert_default().approvals).push(StageApproval {
+            stage: "all".into(),
+            ..StageApproval::default()
+        });
+        Self {
+            upgrade,
+            strategy: Strategy::decode(&json!({"stages": [stage], "progressDeadline": "60s"}))
+                .unwrap(),
+            members: CLUSTERS.map(member).into(),
+            workload: None,
+            blocks: Vec::new(),
+            checks: BTreeMap::new(),
+            holds: BTreeMap::new(),
+            now: "2027-01-04T12:00:00Z".parse().unwrap(),
+        }
+    }
+
+    fn with_workload(mut self, clusters: &[&str]) -> Self {
+        let clusters = clusters.iter().map(|name| (*name).to_owned()).collect();
+        self.workload = Some(Workload {
+            key: "shop/web".into(),
+            title: "web".into(),
+            clusters,
+            health: Health::Healthy,
+        });
+        self
+    }
+
+    /// Plans once in each of some seconds, and returns the clusters' states.
+    fn run(&mut self, seconds: usize) -> String {
+        for _ in 0..seconds {
+            self.now += SignedDuration::from_secs(1);
+            let plan = plan(Inputs {
+                upgrade: &self.upgrade,
+                strategy: Some(&self.strategy),
+                fleet: self,
+                holds: &self.holds,
+                now: self.now,
+            });
+            let checked = (plan.checks.into_iter()).map(|(name, request)| {
+                (
+                    name,
+                    Check {
+                        request,
+                        at: self.now,
+                        blocks: self.blocks.clone(),
+                    },
+                )
+            });
+            self.checks.extend(checked);
+            self.upgrade.status = Some(plan.status);
+        }
+        let clusters = self
+            .upgrade
+            .status
+            .iter()
+            .flat_map(|status| &status.clusters);
+        clusters
+            .map(|one| one.state.as_ref().unwrap().as_str())
+            .collect::<Vec<_>>()
+            .join(" ")
+    }
+
+    fn reason(&self) -> &str {
+        events::reason(self.upgrade.status.as_ref().unwrap())
+    }
+
+    fn raise(&mut self, cluster: &str) {
+        self.members.get_mut(cluster).unwrap().version = "v1.35.1".into();
+    }
+}
+
+#[test]
+fn the_first_cluster_needs_an_approval_whatever_the_strategy_says() {
+    let mut world = World::new(json!({}));
+    world.upgrade.status = None;
+    assert_eq!(world.run(10), "Pending Pending Pending");
+    assert_eq!(world.reason(), "NeedsApproval");
+}
+
+#[test]
+fn the_only_two_copies_are_never_upgraded_at_once() {
+    let mut world = World::new(json!({"maxConcurrency": 3})).with_workload(&["a", "b"]);
+    assert_eq!(world.run(10), "Upgrading Pending Upgrading");
+    world.raise("a");
+    assert_eq!(world.run(10), "Upgraded Upgrading Upgrading");
+}
+
+#[test]
+fn two_upgrades_never_hold_one_cluster_or_the_only_two_copies() {
+    let mut first = World::new(json!({}));
+    assert_eq!(first.run(10), "Upgrading Pending Pending");
+    let mut second = World::new(json!({})).with_workload(&["a", "b"]);
+    second.holds = holds(&first.upgrade).collect();
+    assert_eq!(second.run(10), "Pending Pending Upgrading");
+}
+
+#[test]
+fn a_block_that_appears_after_the_plan_holds_until_it_is_named() {
+    let mut world = World::new(json!({}));
+    assert_eq!(world.run(60), "Upgrading Pending Pending");
+    world.blocks.push(Block {
+        id: "new".into(),
+        ..Block::default()
+    });
+    world.upgrade.spec.confirmed_blocks.push("other".into());
+    world.raise("a");
+    assert_eq!(world.run(10), "Upgraded Blocked Blocked");
+    assert_eq!(world.reason(), "Blocked");
+    world.upgrade.spec.confirmed_blocks.push("new".into());
+    assert_eq!(world.run(10), "Upgraded Upgrading Pending");
+}
+
+#[test]
+fn a_workload_that_stays_unhealthy_pauses_the_upgrade() {
+    let mut world = World::new(json!({"soak": "20s"})).with_workload(&["a"]);
+    world.run(10);
+    world.raise("a");
+    world.workload.as_mut().unwrap().health = Health::Unhealthy("it crashes".into());
+    assert_eq!(world.run(50), "Verifying Pending Pending");
+    assert_eq!(world.run(20), "Failed Pending Pending");
+    assert_eq!(world.reason(), "Failed");
+    world
+        .upgrade
+        .spec
+        .confirmed_blocks
+        .push("a-unhealthy".into());
+    assert_eq!(world.run(10), "Upgraded Upgrading Pending");
+}
+
+#[test]
+fn no_cluster_starts_outside_a_window() {
+    let mut world = World::new(
+        json!({"windows": [{"startTime": "13:01", "endTime": "13:02"}], "timeZone": "Europe/Paris"}),
+    );
+    assert_eq!(world.run(55), "Pending Pending Pending");
+    assert_eq!(world.reason(), "WaitingForWindow");
+    assert_eq!(world.run(70), "Upgrading Pending Pending");
+    world.raise("a");
+    assert_eq!(world.run(10), "Upgraded Pending Pending");
+}
+
+#[test]
+fn a_pause_says_which_clusters_stay_drained() {
+    let mut world = World::new(json!({}));
+    world.upgrade.spec.evacuate = true;
+    assert_eq!(world.run(10), "Draining Pending Pending");
+    world.upgrade.spec.paused = true;
+    world.run(1);
+    let message = &world.upgrade.status.as_ref().unwrap().message;
+    assert!(
+        message.ends_with("stay drained, unless spec.evacuate is set to false: a."),
+        "{message}"
+    );
+}
