@@ -102,6 +102,9 @@ until [ "$(upgrade '{.status.phase}')" = Succeeded ]; do
     [ $SECONDS -lt $end ] || fail "timed out in the upgrade: $(upgrade '{.status.message}')"
     sleep 0.5
 done
-await 120 "two pods run in every zone again" spread 2 "${clusters[@]}"
+has_share() { [ "$(member "$1" get deployment web -n shop -o 'jsonpath={.status.replicas}/{.status.readyReplicas}')" = 4/4 ]; }
+for name in "${clusters[@]}"; do
+    await 60 "$name has its four replicas back" has_share "$name"
+done
 show hub get fleetupgrades
 show hub get clusters -o wide

@@ -36,7 +36,8 @@ class Aws:
         self.query_models = [load(packages, "ec2"), load(packages, "sts")]
 
     def handles(self, exchange: Exchange) -> bool:
-        return exchange.path.split("/")[1] in ("", "cluster-versions", "clusters", "tags")
+        roots = ("", "cluster-versions", "clusters", "tags")
+        return exchange.path.split("/")[1] in roots
 
     def check(self, exchange: Exchange) -> Iterator[str]:
         if exchange.path == "/":

@@ -36,6 +36,8 @@ pub fn health(binding: &ResourceBinding, work: Option<&Work>, cluster: &str) -> 
         Health::Unhealthy(why_unhealthy(work).replace("the revision", "the manifest"))
     } else if backoff::has_failed_in(binding, cluster) {
         Health::Unhealthy("application failover has moved it away".to_owned())
+    } else if evacuation::lacks_capacity_in(binding, cluster) {
+        Health::Unhealthy("it no longer fits into the cluster".to_owned())
     } else if evacuation::is_due_in(binding, cluster) {
         Health::Waiting("it has yet to return".to_owned())
     } else if let Some(unscheduled) = scheduled.filter(|one| one.status != "True") {

@@ -41,6 +41,17 @@ pub(super) fn problem(upgrade: &FleetUpgrade) -> Option<Problem> {
             NEEDS_APPROVAL,
             format!("kubectl evenkeel approve fleetupgrade/{name}"),
         ),
+        "Blocked"
+            if status
+                .clusters
+                .iter()
+                .all(|cluster| cluster.blocks.is_empty()) =>
+        {
+            (
+                "UpgradeBlocked",
+                "Label another cluster for the stage, or delete the FleetUpgrade".to_owned(),
+            )
+        }
         "Blocked" => ("UpgradeBlocked", confirm),
         "Failed" => ("UpgradeFailed", confirm),
         "Paused" => (

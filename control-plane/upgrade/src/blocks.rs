@@ -205,7 +205,7 @@ pub(crate) fn of_operations(cluster: &str, hosted: &Hosted, upgrade: &FleetUpgra
         .map(|time| time.0);
     let restored = hosted.restore_time.filter(|at| Some(*at) > created).map(|at| {
         let message = "The upgrade comes from a restored backup, and may have been paused or deleted since.";
-        block(BlockType::Restored, &format!("restored {}", at.strftime("%Y-%m-%d")), &[], message)
+        block(BlockType::Restored, &format!("restored {}", at.strftime("%Y-%m-%d %H%M")), &[], message)
     });
     let failed = hosted
         .failure(upgrade.metadata.uid.as_deref().unwrap_or_default())

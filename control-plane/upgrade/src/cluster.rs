@@ -58,10 +58,12 @@ impl Planner<'_> {
             return "its workloads are leaving".clone_into(&mut cluster.message);
         }
         let has_steps = is(cluster, &[State::Draining, State::Upgrading])
-            || cluster
-                .blocks
-                .iter()
-                .any(|block| block.type_ == Some(BlockType::OperationFailed));
+            || (cluster.blocks.iter()).any(|block| {
+                matches!(
+                    block.type_,
+                    Some(BlockType::OperationFailed | BlockType::Restored)
+                )
+            });
         if has_steps {
             if !(is_at_target
                 && hosted.is_none_or(|hosted| hosted.is_idle && hosted.edit.is_none()))
@@ -191,6 +193,7 @@ impl Planner<'_> {
             .updating
             .clone()
             .or(closed)
+            .or_else(|| gate::unproven(member))
             .or(hosted.unsynced.clone())
             .or(step);
         cluster.message = format!("{:.300}", message.unwrap_or_default());

@@ -10,7 +10,7 @@ use evenkeel_shared::{
 };
 use serde_json::{Value, json};
 
-use crate::hosted::{Hosted, Step, edit_of, items, text};
+use crate::hosted::{Hosted, Step, edit_of, failure_of, follows_from, items, text};
 
 /// The version of a pool, or of the control plane if the name is empty, in a provider config.
 #[derive(Clone, Copy)]
@@ -188,6 +188,7 @@ fn release(object: &Value, hosted: &Hosted, edit: &SpecEdit, is_held: bool) -> O
     next["metadata"]["annotations"]
         .as_object_mut()?
         .remove(EDIT_ANNOTATION);
+    forget_failures(&mut next["status"], edit);
     // The merge may have adopted another version for the pool.
     let is_bare = field.parent(config) == Some(&field.bare_pool(field.get(config)));
     if edit.adds_pool && is_bare {
@@ -207,6 +208,25 @@ fn release(object: &Value, hosted: &Hosted, edit: &SpecEdit, is_held: bool) -> O
         field.set(&mut next["spec"][provider.config_field()], version);
     }
     Some(next)
+}
+
+/// Removes the failed attempts at a step from a status. The hosted sync would send one again that has left an AKS resource failed.
+fn forget_failures(status: &mut Value, edit: &SpecEdit) {
+    let is_own = |record: &Value| {
+        failure_of(record).is_some_and(|failure| follows_from(&failure.operation, edit))
+    };
+    if let Some(failed) = status
+        .get_mut("failedOperations")
+        .and_then(Value::as_array_mut)
+    {
+        failed.retain(|record| !is_own(record));
+    }
+    if let Some(status) = status
+        .as_object_mut()
+        .filter(|status| status.get("operation").is_some_and(is_own))
+    {
+        status.remove("operation");
+    }
 }
 
 /// Keeps a user's write from lowering the versions of a cluster that an upgrade has raised, as an outdated file would. Returns the

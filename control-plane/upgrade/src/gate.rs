@@ -1,10 +1,12 @@
 //! Whether a step of an upgrade may start. The hosted sync asks again before each request, which may come long after the edit.
 
-use evenkeel_shared::upgrade::{ClusterUpgrade, FleetUpgrade, UpgradePhase, UpgradeState as State};
+use evenkeel_shared::upgrade::{
+    ClusterUpgrade, FleetUpgrade, UpgradePhase, UpgradeState as State, minor,
+};
 use evenkeel_stages::{sequence::describe_window, strategy::Strategy};
 use jiff::Timestamp;
 
-use crate::{blocks, hosted::Hosted};
+use crate::{blocks, fleet::Member, hosted::Hosted};
 
 /// Returns the stored entry of a cluster.
 pub fn entry<'a>(upgrade: &'a FleetUpgrade, cluster: &str) -> Option<&'a ClusterUpgrade> {
@@ -14,6 +16,15 @@ pub fn entry<'a>(upgrade: &'a FleetUpgrade, cluster: &str) -> Option<&'a Cluster
         .clusters
         .iter()
         .find(|one| one.name == cluster)
+}
+
+/// Returns why a cluster has not shown that it survived its last step, or `None` if the next may follow. Ready alone lags by the grace period.
+pub fn unproven(member: &Member) -> Option<String> {
+    if !member.view.ready {
+        return Some("it is not Ready".to_owned());
+    }
+    let is_behind = minor(&member.version) < minor(&member.hosted.as_ref()?.version);
+    is_behind.then(|| format!("its agent still reports {}", member.version))
 }
 
 /// Returns why no cloud operation of an upgrade may start in a cluster now, or `None` if one may.

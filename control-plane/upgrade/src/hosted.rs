@@ -114,7 +114,7 @@ fn pool_of(provider: Provider, pool: &Value) -> Pool {
     }
 }
 
-fn failure_of(record: &Value) -> Option<Failure> {
+pub(crate) fn failure_of(record: &Value) -> Option<Failure> {
     let operation = (record["outcome"] == "Failed")
         .then(|| Operation::deserialize(&record["request"]).ok())??;
     Some(Failure {

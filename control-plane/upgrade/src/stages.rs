@@ -3,7 +3,7 @@
 //! 1. The stage of the first cluster to start needs an approval, whatever the strategy says.
 //! 2. A cluster starts only after checks that are recent, and that were made beside the clusters that are being upgraded now.
 //! 3. A cluster waits while the other copies of one of its workloads are all in clusters that are being upgraded.
-//! 4. A cluster that is not Ready is passed over, and catches up. A stage does not pass on such clusters alone.
+//! 4. A cluster that is not Ready is passed over, and catches up. A stage does not pass on such clusters alone, or on deleted ones.
 
 use std::collections::BTreeSet;
 
@@ -55,6 +55,17 @@ impl Planner<'_> {
             .clusters
             .iter()
             .filter(|cluster| cluster.stage == stage.name)
+    }
+
+    /// Returns a cluster that was deleted after its start, if no other has passed its stage. The upgrade may be why it was deleted.
+    pub fn lost_prover<'s>(&'s self, stage: &'s Stage) -> Option<&'s ClusterUpgrade> {
+        let mut clusters = self.of_stage(stage);
+        let is_proven = clusters
+            .clone()
+            .any(|cluster| is(cluster, &[State::Upgraded]));
+        clusters.find(|cluster| {
+            !is_proven && is(cluster, &[State::Skipped]) && cluster.start_time.is_some()
+        })
     }
 
     fn is_available(&self, cluster: &ClusterUpgrade) -> bool {
@@ -216,7 +227,11 @@ impl Staged for Planner<'_> {
             .filter(|cluster| !is_done(cluster) && (self.is_available(cluster) || !is_proven))
             .collect();
         left.sort_by_key(|cluster| (is(cluster, &WAITING), is(cluster, &[State::Pending])));
-        describe(left.into_iter()).map(|clusters| format!("Waiting for {clusters}."))
+        let waiting = describe(left.into_iter()).map(|clusters| format!("Waiting for {clusters}."));
+        waiting.or_else(|| {
+            let (lost, name) = (&self.lost_prover(stage)?.name, &stage.name);
+            Some(format!("No cluster has passed stage {name}, because {lost} was deleted during its upgrade. Label another cluster for the stage."))
+        })
     }
 
     fn unhealthy(&self, stage: &Stage) -> Option<String> {

@@ -113,9 +113,7 @@ impl Planner<'_> {
         let drained: Vec<_> = (self.status.clusters.iter().filter(|one| one.drained))
             .map(|one| &one.name)
             .collect();
-        if !drained.is_empty()
-            && (is_paused || ["WaitingForWindow", "StrategyMissing"].contains(&reason))
-        {
+        if !drained.is_empty() && reason != "Progressing" {
             message = format!(
                 "{message} These clusters stay drained, unless spec.evacuate is set to false: {}.",
                 join_truncated(drained)
@@ -207,7 +205,11 @@ impl Planner<'_> {
         {
             "WaitingForOwner"
         } else if !clusters.clone().any(|cluster| is(cluster, &DISRUPTED))
-            && clusters.any(|cluster| is(cluster, &[State::Blocked]))
+            && (clusters
+                .clone()
+                .any(|cluster| is(cluster, &[State::Blocked]))
+                || (clusters.all(is_done)
+                    && stage.is_some_and(|stage| self.lost_prover(stage).is_some())))
         {
             "Blocked"
         } else {

@@ -3,7 +3,7 @@
 //! A workload that leaves by such a drain records its division. When the drain ends, it is scheduled as if it still had that division,
 //! and the difference is an ordinary move. A fresh placement would not do, because it may choose a cluster without the workload's volumes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use evenkeel_interpreter::builtin;
 use evenkeel_placement::{capacity::estimate::Estimator, decision::Decision, fleet::ClusterView};
@@ -22,9 +22,10 @@ use crate::{binding, failover::eviction::AdjustedDecision};
 pub const DRAIN_FOR_UPGRADE: &str = "upgrade";
 /// On a binding: its [`Evacuation`], as JSON.
 const ANNOTATION: &str = "placement.evenkeel.io/evacuated";
-/// For how long after the end of a drain a workload tries to return.
+/// For how long after the end of a drain a workload tries to return to a cluster that has the capacity.
 const PATIENCE: SignedDuration = SignedDuration::from_mins(5);
-const RETRY_SECONDS: i64 = 15;
+/// How often it tries in that time, and afterwards.
+const RETRY_SECONDS: (i64, i64) = (15, 60);
 
 #[derive(Default, Serialize, Deserialize)]
 struct Evacuation {
@@ -32,6 +33,9 @@ struct Evacuation {
     division: Vec<TargetCluster>,
     /// The clusters that the workload has left, each with the end of its drain.
     left: BTreeMap<String, Option<Timestamp>>,
+    /// Those of them that lack the capacity after their drain. They are not given up, because the upgrade may have broken their nodes.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    full: BTreeSet<String>,
 }
 
 fn read(binding: &ResourceBinding) -> Option<Evacuation> {
@@ -49,7 +53,25 @@ fn is_evacuated(view: &ClusterView) -> bool {
 
 /// Returns whether a workload has left a cluster for an upgrade, and has yet to return.
 pub(crate) fn is_due_in(binding: &ResourceBinding, cluster: &str) -> bool {
-    read(binding).is_some_and(|evacuation| evacuation.left.contains_key(cluster))
+    read(binding).is_some_and(|evacuation| {
+        evacuation.left.contains_key(cluster) && !evacuation.full.contains(cluster)
+    })
+}
+
+/// Returns whether a workload has left a cluster for an upgrade, and no longer fits there.
+pub(crate) fn lacks_capacity_in(binding: &ResourceBinding, cluster: &str) -> bool {
+    read(binding).is_some_and(|evacuation| evacuation.full.contains(cluster))
+}
+
+/// Returns whether a cluster has the capacity for the replicas that a workload would gain there.
+fn fits(binding: &ResourceBinding, target: &TargetCluster, scheduler: &Scheduler<'_>) -> bool {
+    let (snapshot, bounds) = (scheduler.snapshot, scheduler.bounds(binding));
+    let had = i64::from(binding::share(&binding.spec.clusters, &target.name));
+    let gain = i64::from(target.replicas.min(binding.spec.replicas)) - had;
+    let mut estimator = Estimator::new(&binding.spec, &bounds, Some(&snapshot.others));
+    gain <= 0
+        || find_cluster(snapshot.fleet, &target.name)
+            .is_some_and(|view| gain <= estimator.additional(view, (had, had), true))
 }
 
 pub(super) fn forget(binding: &mut ResourceBinding) {
@@ -58,7 +80,9 @@ pub(super) fn forget(binding: &mut ResourceBinding) {
 
 /// Returns the decision that takes a workload back to a cluster whose drain has ended, if its policy and the capacity allow that.
 pub(super) fn bring_back(binding: &ResourceBinding, scheduler: &Scheduler<'_>) -> Option<Decision> {
-    let Evacuation { mut division, left } = read(binding)?;
+    let Evacuation {
+        mut division, left, ..
+    } = read(binding)?;
     let (spec, snapshot) = (&binding.spec, scheduler.snapshot);
     let is_open = |name: &str| {
         let is_leaving = spec
@@ -73,7 +97,9 @@ pub(super) fn bring_back(binding: &ResourceBinding, scheduler: &Scheduler<'_>) -
     };
     division.retain(|target| {
         has(&spec.clusters, &target.name)
-            || (left.contains_key(&target.name) && is_open(&target.name))
+            || (left.contains_key(&target.name)
+                && is_open(&target.name)
+                && fits(binding, target, scheduler))
     });
     let is_back = |clusters: &[TargetCluster]| {
         left.keys()
@@ -83,15 +109,9 @@ pub(super) fn bring_back(binding: &ResourceBinding, scheduler: &Scheduler<'_>) -
         return None;
     }
     // The scheduler takes the replicas of a division to have their capacity.
-    let bounds = scheduler.bounds(binding);
-    let mut estimator = Estimator::new(spec, &bounds, Some(&snapshot.others));
-    let mut fits = |target: &TargetCluster| {
-        let had = i64::from(binding::share(&spec.clusters, &target.name));
-        let gain = i64::from(target.replicas) - had;
-        gain <= 0
-            || (is_open(&target.name)
-                && find_cluster(snapshot.fleet, &target.name)
-                    .is_some_and(|view| gain <= estimator.additional(view, (had, had), true)))
+    let is_possible = |target: &TargetCluster| {
+        target.replicas <= binding::share(&spec.clusters, &target.name)
+            || (is_open(&target.name) && fits(binding, target, scheduler))
     };
     let mut trial = binding.clone();
     trial.spec.clusters = division;
@@ -104,7 +124,7 @@ pub(super) fn bring_back(binding: &ResourceBinding, scheduler: &Scheduler<'_>) -
         let decision = scheduler.schedule(&trial);
         (decision.scheduled
             && is_back(&decision.clusters)
-            && decision.clusters.iter().all(&mut fits))
+            && decision.clusters.iter().all(is_possible))
         .then_some(decision)
     })
 }
@@ -112,11 +132,12 @@ pub(super) fn bring_back(binding: &ResourceBinding, scheduler: &Scheduler<'_>) -
 /// Records the clusters that a decision leaves for an upgrade, and forgets those that the workload has returned to or given up.
 pub(super) fn record(
     binding: &mut ResourceBinding,
+    before: &[TargetCluster],
     adjusted: &mut AdjustedDecision,
     scheduler: &Scheduler<'_>,
 ) {
     let (snapshot, now) = (scheduler.snapshot, condition::whole_second(scheduler.now));
-    let (before, after) = (&binding.spec.clusters, &adjusted.decision.clusters);
+    let after = &adjusted.decision.clusters;
     let is_evacuating = |name: &str| find_cluster(snapshot.fleet, name).map(is_evacuated);
     // Other built-in objects follow their workloads, and a Job must not start over once more.
     let can_return = binding.spec.resource.kind != "Job"
@@ -129,7 +150,7 @@ pub(super) fn record(
     };
     let is_new = || {
         (before.iter().any(|target| is_leaving(&target))).then(|| Evacuation {
-            division: before.clone(),
+            division: before.to_vec(),
             ..Evacuation::default()
         })
     };
@@ -143,6 +164,8 @@ pub(super) fn record(
     evacuation
         .left
         .extend(leaving.map(|target| (target.name.clone(), None)));
+    evacuation.full.clear();
+    let mut retries = Vec::new();
     evacuation.left.retain(
         |name, ended| match is_evacuating(name).filter(|_| !has(after, name)) {
             None => false,
@@ -150,11 +173,22 @@ pub(super) fn record(
                 *ended = None;
                 true
             }
-            Some(false) => now.duration_since(*ended.get_or_insert(now)) < PATIENCE,
+            Some(false) => {
+                let is_recent = now.duration_since(*ended.get_or_insert(now)) < PATIENCE;
+                let is_full = (evacuation.division.iter())
+                    .any(|target| target.name == *name && !fits(binding, target, scheduler));
+                evacuation.full.extend(is_full.then(|| name.clone()));
+                retries.extend((is_recent || is_full).then_some(if is_recent {
+                    RETRY_SECONDS.0
+                } else {
+                    RETRY_SECONDS.1
+                }));
+                is_recent || is_full
+            }
         },
     );
-    if evacuation.left.values().any(Option::is_some) {
-        adjusted.requeue_within(RETRY_SECONDS);
+    for seconds in retries {
+        adjusted.requeue_within(seconds);
     }
     let text = serde_json::to_string(&evacuation)
         .ok()

@@ -127,7 +127,7 @@ pub(super) fn adjust(
     if snapshot.binding.is_none() {
         adjusted.inherit_purges(binding, observed);
     }
-    evacuation::record(binding, &mut adjusted, scheduler);
+    evacuation::record(binding, &before, &mut adjusted, scheduler);
     surplus::record(binding, observed);
     shares::record(binding, &before);
     let backoff_ends = backoff::update(binding, observed);

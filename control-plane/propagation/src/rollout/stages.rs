@@ -10,6 +10,7 @@
 //! 4. A cluster that becomes unavailable after it has applied the revision, and before it is healthy, still counts against the
 //!    concurrency. A revision that takes clusters down therefore cannot go from one to the next.
 
+use evenkeel_placement::fleet::ClusterView;
 use evenkeel_shared::{
     moves,
     rollout::{ClusterRolloutState as State, ClusterRolloutStatus, RolloutPhase, StageStatus},
@@ -28,6 +29,7 @@ use super::{
     selection::Selector,
     strategy::{Stage, Strategy},
 };
+use crate::plan::evacuation;
 use crate::{events::TemplateEvent, status::join_truncated};
 
 /// Timers do not follow the wall clock, so a distant window is looked at again after this long.
@@ -432,6 +434,16 @@ impl Staged for Progress<'_> {
                 && !self.is_dispensable(stage)
             {
                 return Demand::Wait(no_cluster(stage));
+            }
+            let is_evacuated =
+                |view: &ClusterView| evacuation::is_due_in(self.selector.binding, &view.name);
+            if !self.is_dispensable(stage)
+                && coverage::allowed(self.selector, self.strategy, stage).any(is_evacuated)
+            {
+                return Demand::Wait(format!(
+                    "Waiting for the workload to return to stage {}, which a FleetUpgrade has drained.",
+                    stage.name
+                ));
             }
             // The revision may be why the workload has left the stage.
             if is_open {

@@ -18,7 +18,7 @@ use crate::{cache::fleet::Fleet, controllers::maintenance::Drainer};
 
 /// On a Cluster: the keys of the taints that the deletion of its HostedCluster has added, separated by commas.
 const ADDED_TAINTS: &str = "hosted.evenkeel.io/added-taints";
-const DRAINER: Drainer = Drainer {
+pub(in crate::controllers) const DRAINER: Drainer = Drainer {
     annotation: ADDED_TAINTS,
     value: None,
 };

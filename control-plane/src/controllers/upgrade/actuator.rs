@@ -1,7 +1,7 @@
 //! Drains Clusters and edits HostedClusters as the stored statuses say. What no upgrade asks for any longer is taken back, so an
 //! upgrade needs no finalizer.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use evenkeel_api::{object::encode, status::StatusError};
 use evenkeel_propagation::plan::evacuation::DRAIN_FOR_UPGRADE;
@@ -12,18 +12,23 @@ use evenkeel_shared::{
     well_known::CONTROL_PLANE_MANAGER,
 };
 use evenkeel_store::{ListQuery, Scope};
-use evenkeel_upgrade::{edit, gate, hosted::Hosted};
+use evenkeel_upgrade::{
+    edit,
+    fleet::{Fleet as _, Member},
+    gate,
+    hosted::Hosted,
+};
 use http::StatusCode;
 use serde_json::Value;
 
 use super::{
     controller::Controller,
-    view::{hosted_clusters, is_drained, read},
+    view::{View, hosted_clusters, read},
 };
 use crate::{
     cache::{fleet, upgrades},
     clock,
-    controllers::maintenance::Drainer,
+    controllers::{hosted::cluster_sync, maintenance::Drainer},
 };
 
 const DRAINER: Drainer = Drainer {
@@ -92,10 +97,11 @@ impl Controller {
             Hosted::of(&object),
             read::<Value>(store, fleet::resource(), name),
         );
-        // Workloads do not return into the last operation of a deleted upgrade, or into a cluster that is being deleted.
-        let is_unsafe = (hosted.as_ref()).is_some_and(|hosted| {
-            hosted.is_deleting || (holder.is_none() && hosted.edit.is_some())
-        });
+        // Workloads do not return into the last operation of a deleted upgrade, or into a cluster that is drained for its deletion.
+        let is_unsafe = (holder.is_none()
+            && hosted.as_ref().is_some_and(|hosted| hosted.edit.is_some()))
+            || (cluster.as_ref())
+                .is_some_and(|cluster| cluster_sync::DRAINER.added(cluster).is_some());
         let patch = cluster.and_then(|cluster| match holder {
             Some((_, entry)) if entry.drained => DRAINER.drain(&cluster),
             _ => DRAINER.release(&cluster).filter(|_| !is_unsafe),
@@ -123,13 +129,11 @@ impl Controller {
                     (name, &hosted),
                     clock::now(),
                 );
-                let is_empty = || {
-                    self.inspector
-                        .fleet
-                        .get(name)
-                        .is_some_and(|cluster| is_drained(&cluster))
+                let member = View::new(&self.inspector, HashMap::new()).member(name);
+                let is_prepared = |member: Member| {
+                    gate::unproven(&member).is_none() && (!entry.drained || member.is_drained)
                 };
-                (upgrade, closed.is_none() && (!entry.drained || is_empty()))
+                (upgrade, closed.is_none() && member.is_some_and(is_prepared))
             });
         if let Some(next) = edit::next(&object, holder) {
             self.client.put_as_is(&self.hosted, None, next).await?;

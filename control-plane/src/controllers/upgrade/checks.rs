@@ -37,6 +37,8 @@ struct OfUpgrade {
 pub(super) struct Checks {
     upgrades: Mutex<HashMap<String, OfUpgrade>>,
     queue: WorkQueue<CheckKey>,
+    /// The queue of the planner, which runs when the last check that is due has ended.
+    pub planner: WorkQueue<()>,
 }
 
 fn uid(upgrade: &FleetUpgrade) -> String {
@@ -110,6 +112,9 @@ impl evenkeel_runtime::Controller for Controller {
         if let Some((check, checks)) = check.zip(self.checks.upgrades.lock().get_mut(&uid)) {
             checks.due.retain(|_, task| *task != due);
             checks.results.insert(cluster, check);
+            self.checks
+                .planner
+                .add_all(checks.due.is_empty().then_some(()));
         }
         ReconcileResult::Done
     }

@@ -49,7 +49,7 @@ impl evenkeel_runtime::Controller for Controller {
     const CONCURRENCY: usize = 1;
 
     async fn start(self: &Arc<Self>, runtime: &Runtime) -> WorkQueue<()> {
-        let queue = WorkQueue::default();
+        let queue = self.checks.planner.clone();
         for resource in [upgrades::resource(), rollouts::strategies()] {
             let changes = queue.clone();
             runtime.watch(resource, move |_| changes.add(())).await;

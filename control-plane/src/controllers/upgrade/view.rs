@@ -73,7 +73,7 @@ pub(crate) fn is_hosted(store: &Store, name: &str) -> bool {
 }
 
 /// Returns whether all workloads that can leave a cluster for an upgrade have left.
-pub(super) fn is_drained(cluster: &ClusterSummary) -> bool {
+fn is_drained(cluster: &ClusterSummary) -> bool {
     cluster.annotations.contains_key(TAINTS_ANNOTATION)
         && cluster.taints.iter().any(|taint| taint.key == TAINT_DRAIN)
         && (cluster.annotations.get(MAINTENANCE_ANNOTATION)).is_some_and(|state| state == DRAINED)

@@ -9,10 +9,11 @@ use evenkeel_stages::{clock::Health, strategy::Strategy};
 use jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
 
-use super::upgrade;
+use super::{hosted, upgrade};
 use crate::{
     events,
     fleet::{Check, Fleet, Member, Workload},
+    hosted::Hosted,
     plan::{Hold, Inputs, holds, plan},
 };
 
@@ -202,6 +203,47 @@ fn a_workload_that_stays_unhealthy_pauses_the_upgrade() {
         .confirmed_blocks
         .push("a-unhealthy".into());
     assert_eq!(world.run(10), "Upgraded Upgrading Pending");
+}
+
+#[test]
+fn a_stage_does_not_pass_because_its_only_cluster_is_deleted() {
+    let mut world = World::new(json!({}));
+    world.strategy = Strategy::decode(
+        &json!({"stages": [{"name": "all", "labelSelector": {"matchLabels": {"ring": "canary"}}}]}),
+    )
+    .unwrap();
+    let label = |world: &mut World, name: &str| {
+        let view = Arc::make_mut(&mut world.members.get_mut(name).unwrap().view);
+        view.labels.insert("ring".into(), "canary".into());
+    };
+    label(&mut world, "a");
+    assert_eq!(world.run(10), "Upgrading Pending Pending");
+    world.members.remove("a");
+    assert_eq!(world.run(10), "Skipped Pending Pending");
+    assert_eq!(world.reason(), "Blocked");
+    label(&mut world, "b");
+    assert_eq!(world.run(10), "Skipped Upgrading Pending");
+}
+
+#[test]
+fn a_restore_holds_a_cluster_with_its_steps_until_it_is_confirmed() {
+    let mut world = World::new(json!({}));
+    world.upgrade = FleetUpgrade {
+        status: world.upgrade.status,
+        ..upgrade("u", &json!({"hosted": ["a"]}))
+    };
+    let mut object = hosted("eks", &json!({}), &json!({"kubernetesVersion": "1.34"}));
+    let set = |world: &mut World, object: &Value| {
+        world.members.get_mut("a").unwrap().hosted = Hosted::of(object).map(Arc::new);
+    };
+    set(&mut world, &object);
+    assert_eq!(world.run(10), "Upgrading");
+    object["status"]["restoreTime"] = "2027-01-04T12:00:10Z".into();
+    set(&mut world, &object);
+    assert_eq!(world.run(100), "Failed");
+    world.upgrade.spec.confirmed_blocks =
+        vec!["a-unhealthy".into(), "restored-2027-01-04-1200".into()];
+    assert_eq!(world.run(10), "Upgrading");
 }
 
 #[test]

@@ -437,6 +437,10 @@ impl Checker {
                 app: app.to_owned(),
                 cluster: *cluster,
                 is_direct: *is_direct,
+                is_first: (self.intent).always(self.now - DELIVERY, |intent| {
+                    intent.draining.iter().all(|other| other == cluster)
+                }) || !(self.reported.evictions.iter())
+                    .any(|one| one.app == app && one.at >= self.now - 10 * DELIVERY),
                 copies: (self.members.iter())
                     .filter_map(|held| Some(held.live(app)?.uid().clone()))
                     .collect(),

@@ -3,11 +3,13 @@
 use serde_json::Value;
 
 use super::{
-    Checker, Rule,
-    world::{items, text},
+    Checker, DELIVERY, Rule,
+    world::{Eviction, items, text},
 };
 use crate::history::{
     Action, Cluster, Time,
+    app::Kind,
+    intent::{Intent, Written},
     upgrade::{UpgradeStep, is_window_open},
 };
 
@@ -124,6 +126,57 @@ impl Checker {
                 intent.draining, status["message"]
             );
             self.report(Rule::UpgradeUnfinished, "the upgrade", None, message);
+        }
+    }
+
+    /// Promise 6: a workload is back in the clusters that an upgrade has drained, unless anything else has happened since.
+    pub fn check_returns(&mut self) {
+        let is_calm = |intent: &Intent| {
+            let is_plain = |Written { app, active, .. }: &Written| {
+                app.millicpus <= 250 && !app.gpu && !app.storage && !active.application_failover
+            };
+            intent.apps.values().all(is_plain)
+                && intent.behaviours.is_empty()
+                && intent.cut_off.is_empty()
+                && intent.quotas.is_empty()
+        };
+        let is_other = |step: &Action| {
+            !matches!(
+                step,
+                Action::Upgrade(_) | Action::Drain(_) | Action::Uncordon(_) | Action::Crash(..)
+            )
+        };
+        let evictions =
+            (self.reported.evictions.iter()).filter(|one| one.reason == "TaintUntolerated");
+        let undisturbed = evictions.filter(|one| {
+            self.intent.always(one.at - 2 * DELIVERY, is_calm)
+                && !self.has_step(one.at - DELIVERY, is_other)
+        });
+        let is_missed = |one: &&Eviction| {
+            // A cluster that took replicas only because another was drained does not get them back.
+            let written = (self.intent.now().apps.get(&one.app))
+                .filter(|written| one.is_first && written.app.kind != Kind::Job);
+            let is_rebalanced = self
+                .reported
+                .rebalanced
+                .get(&one.app)
+                .is_some_and(|at| *at >= one.at);
+            !is_rebalanced
+                && written
+                    .and_then(|written| self.binding(written))
+                    .is_some_and(|binding| !binding.clusters.contains_key(&one.cluster))
+        };
+        let missed: Vec<_> = undisturbed
+            .filter(is_missed)
+            .map(|one| (one.app.clone(), one.cluster))
+            .collect();
+        for (app, cluster) in missed {
+            self.report(
+                Rule::EvacuatedForGood,
+                &app,
+                Some(cluster),
+                format!("does not return to {cluster} after its upgrade"),
+            );
         }
     }
 }

@@ -56,6 +56,7 @@ pub enum Rule {
     ExplanationIncomplete,
     WindowIgnored,
     UpgradeUnfinished,
+    EvacuatedForGood,
     OperationOutsideGate,
     CloudEditOverwritten,
 }
@@ -89,6 +90,7 @@ impl Rule {
             | DeletionUnfinished
             | RolloutUnfinished
             | UpgradeUnfinished
+            | EvacuatedForGood
             | GoodRevisionRolledBack => (6, "Progress"),
             ApprovalSkipped | CanarySkipped | DependencyUnapproved | WindowIgnored => {
                 (7, "Gates hold")

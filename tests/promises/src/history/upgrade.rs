@@ -179,7 +179,7 @@ pub(super) fn add_steps(random: &mut StdRng, setup: &mut Setup, steps: &mut Vec<
         if random.random_ratio(1, 5) {
             let crash = Crash {
                 after_writes: random.random_range(0..12),
-                downtime: *[1, 15, 40].choose(random).expect("a choice"),
+                downtime: *[1, 5, 15].choose(random).expect("a choice"),
             };
             steps.insert(
                 place,

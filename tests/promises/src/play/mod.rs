@@ -81,6 +81,9 @@ pub async fn play(history: &History, fleet: Fleet) -> Result<Outcome, String> {
     if has_recovered {
         player.settle().await?;
     }
+    if setup.has(Setting::Upgrades) {
+        player.checker.check_returns();
+    }
     if setup.restart {
         player.restart_all().await?;
     }

@@ -72,7 +72,7 @@ async fn an_upgrade_is_approved_paused_and_followed_to_its_end() {
         (fleet.members[0]
             .switches()
             .change(|state| state.version = Some("v1.37.0".into())))
-        .unwrap()
+        .unwrap();
     };
     run(&mut script("upgrade.js", &fleet.control_plane), upgrade).await;
 }

@@ -9,10 +9,10 @@ use evenkeel_tests::{
 use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
 
-use super::{UPGRADE, block_ids, upgrade};
+use super::{DYNAMIC, UPGRADE, block_ids, upgrade};
 use crate::e2e::{
     JOINS,
-    delivery::fixture::{APP, ApiServer, DIVIDED, Fleet, SETTLE_TIMEOUT, WEB, deployment},
+    delivery::fixture::{APP, ApiServer, Fleet, SETTLE_TIMEOUT, WEB, deployment},
     introspection::repository,
     operations::{assert_has, remote},
     rollouts::strategy,
@@ -88,18 +88,8 @@ async fn create_clusters(hub: &ApiServer, cloud: &Cloud, clusters: &[(&str, &str
         hub.apply(&example(provider)).await;
     }
     for (name, _) in clusters {
-        let is_synced = async || {
-            let _ = cloud.finish(name);
-            let conditions = hub
-                .field(&hosted(name), "/status/conditions")
-                .await
-                .to_string();
-            conditions
-                .contains("InStep")
-                .then_some(())
-                .ok_or(conditions)
-        };
-        eventually("the cluster is created", SETTLE_TIMEOUT, is_synced).await;
+        hub.wait_for_condition(&hosted(name), "Synced", "True")
+            .await;
     }
 }
 
@@ -113,7 +103,7 @@ async fn start() -> (Fleet, Cloud) {
     fleet.hub.run("label cluster blue ring=canary").await;
     fleet.hub.apply(&deployment("replicas: 6", APP)).await;
     fleet
-        .apply_policy("apps/v1/Deployment", "blue, green, lisbon", DIVIDED, "")
+        .apply_policy("apps/v1/Deployment", "blue, green, lisbon", DYNAMIC, "")
         .await;
     fleet
         .hub
@@ -300,8 +290,70 @@ async fn findings_block_a_failure_pauses_and_a_deletion_ends_the_drain() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn no_step_follows_in_a_cluster_that_is_down_or_after_a_deletion() {
+    let (fleet, cloud) = start().await;
+    let (hub, switches) = (&fleet.hub, fleet.members[1].switches());
+    let puts = |path: &str| {
+        cloud
+            .log()
+            .iter()
+            .filter(|one| one.method == "PUT" && one.path.contains(path))
+            .count()
+    };
+    let fault = |fault: Value| cloud.fault(serde_json::from_value(fault).unwrap());
+    hub.run("delete deployment web").await;
+    // Without a channel, the pool is a step of its own.
+    hub.patch(
+        &hosted("green"),
+        json!({"spec": {"aksConfig": {"upgradeChannel": "none"}}}),
+    )
+    .await;
+    hub.wait_for_value(
+        &hosted("green"),
+        "/status/aksStatus/syncedSpec/upgradeChannel",
+        "none",
+    )
+    .await;
+    fault(json!({"kind": "late", "method": "PUT", "path": "managedClusters/green", "seconds": 15}));
+    hub.run("label cluster green env=test").await;
+    hub.apply(&upgrade("env: test", "1.35", "")).await;
+    hub.approve_upgrade("remaining").await;
+    hub.wait_for_state("green", "Upgrading").await;
+    hub.wait_for_text(&hosted("green"), "upgrade-step").await;
+    switches.fail(&["etcd"]).unwrap();
+    hub.wait_for_text(UPGRADE, "green (it is not Ready)").await;
+    hub.assert_stays(
+        UPGRADE,
+        "/status/clusters/0/steps",
+        json!(["pool system to 1.35"]),
+    )
+    .await;
+    assert_eq!(puts("agentPools"), 0);
+
+    // AKS keeps the version of a failed operation, which the hosted sync would send again.
+    fault(
+        json!({"kind": "fails", "method": "PUT", "path": "agentPools/system", "code": "DrainFailure", "message": "a pod stays"}),
+    );
+    switches.fail(&[]).unwrap();
+    hub.wait_for_upgrade("Failed").await;
+    hub.run("delete fleetupgrade next").await;
+    let released = hub
+        .wait_until(&hosted("green"), "the step is released", |object| {
+            !object.to_string().contains("upgrade-step")
+        })
+        .await;
+    assert!(
+        !released["status"]
+            .to_string()
+            .contains(r#""outcome":"Failed""#),
+        "{released}"
+    );
+    assert_eq!(puts("agentPools"), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_next_leader_goes_on_with_a_running_operation() {
-    let (etcd, (cloud, variables)) = (Etcd::start(), start_cloud(Duration::from_hours(1)).await);
+    let (etcd, (cloud, variables)) = (Etcd::start(), start_cloud(Duration::from_secs(5)).await);
     let (flags, timings) = (
         [REFRESH, &etcd.flag()],
         Timings {
@@ -342,8 +394,6 @@ async fn the_next_leader_goes_on_with_a_running_operation() {
     })
     .await;
     leader.kill();
-    cloud.finish("blue").unwrap();
-    hub.wait_for_text(UPGRADE, "returnTime").await;
     hub.wait_for_upgrade("Succeeded").await;
     assert_eq!(
         (minors(&cloud, "blue"), requests()),

@@ -4,13 +4,14 @@ use evenkeel_simulate::skip;
 use evenkeel_tests::{harness::Target, real::Release};
 use serde_json::{Value, json};
 
-use super::{UPGRADE, block_ids, upgrade};
+use super::{DYNAMIC, block_ids, upgrade};
 use crate::e2e::{
-    delivery::fixture::{APP, DIVIDED, Fleet, WEB, deployment},
+    delivery::fixture::{APP, Fleet, WEB, deployment},
     operations::{assert_has, remote},
 };
 
-const WORK: &str = "{apiVersion: work.karmada.io/v1alpha1, kind: Work, metadata: {name: policy, namespace: karmada-es-m1}, spec: {workload: {manifests: [
+const WORK: &str = "{apiVersion: work.karmada.io/v1alpha1, kind: Work, metadata: {name: policy, namespace: karmada-es-m1,
+    finalizers: [karmada.io/execution-controller]}, spec: {workload: {manifests: [
     {apiVersion: admissionregistration.k8s.io/v1beta1, kind: ValidatingAdmissionPolicy, metadata: {name: old}, spec: {validations: [{expression: 'true'}],
      matchConstraints: {resourceRules: [{apiGroups: [apps], apiVersions: [v1], operations: [CREATE], resources: [deployments]}]}}}]}}}";
 const BETA: &str = "/admissionregistration.k8s.io/v1beta1/validatingadmissionpolicies/old";
@@ -33,7 +34,7 @@ async fn a_member_is_checked_drained_upgraded_by_its_owner_and_gets_its_workload
     let hub = &fleet.hub;
     hub.apply(&deployment("replicas: 4", APP)).await;
     fleet
-        .apply_policy("apps/v1/Deployment", "m1, m2", DIVIDED, "")
+        .apply_policy("apps/v1/Deployment", "m1, m2", DYNAMIC, "")
         .await;
     hub.run("rollout status deployment/web --timeout=60s").await;
     hub.run_with("-n karmada-es-m1 create -f -", WORK).await;
@@ -75,7 +76,6 @@ async fn a_member_is_checked_drained_upgraded_by_its_owner_and_gets_its_workload
         .kubernetes()
         .upgrade(Release::default())
         .await;
-    fleet.hub.wait_for_text(UPGRADE, "returnTime").await;
     let ended = fleet.hub.wait_for_upgrade("Succeeded").await;
     assert!(
         ended["status"]["clusters"][0]["version"]

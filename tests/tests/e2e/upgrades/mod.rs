@@ -1,14 +1,21 @@
 //! FleetUpgrades: in the three simulated clouds, and of a real member.
 
 mod clouds;
+mod evacuation;
 mod input;
 mod member;
 
+use std::time::Duration;
+
+use evenkeel_tests::harness::eventually;
 use serde_json::{Value, json};
 
-use super::delivery::fixture::{ApiServer, condition};
+use super::delivery::fixture::{ApiServer, SETTLE_TIMEOUT, condition};
 
 const UPGRADE: &str = "/hosted.evenkeel.io/v1alpha1/fleetupgrades/next";
+
+/// A division that does not return by itself after a drain, as one with static weights would.
+const DYNAMIC: &str = "replicaScheduling: {replicaSchedulingType: Divided, replicaDivisionPreference: Weighted, weightPreference: {dynamicWeight: AvailableReplicas}}";
 
 /// Returns the FleetUpgrade `next`. `spec` has further fields.
 fn upgrade(selector: &str, version: &str, spec: &str) -> String {
@@ -36,13 +43,27 @@ fn block_ids(upgrade: &Value) -> Vec<&str> {
 }
 
 impl ApiServer {
-    /// Waits until the upgrade waits for something, and returns it.
+    /// Waits until the upgrade passes a check, which may take several cloud operations, and returns it.
+    async fn follow_upgrade(&self, what: &str, check: impl Fn(&Value) -> bool) -> Value {
+        eventually(what, 3 * SETTLE_TIMEOUT, async || {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+            let upgrade = self.get(UPGRADE).await;
+            if check(&upgrade) {
+                Ok(upgrade)
+            } else {
+                Err(upgrade["status"].to_string())
+            }
+        })
+        .await
+    }
+
+    /// Waits until the condition `Ready` has a reason, and returns the upgrade.
     async fn wait_for_upgrade(&self, reason: &str) -> Value {
         let is_it = |upgrade: &Value| {
             upgrade["status"]["observedGeneration"] == upgrade["metadata"]["generation"]
                 && condition(upgrade, "Ready")["reason"] == reason
         };
-        self.wait_until(UPGRADE, reason, is_it).await
+        self.follow_upgrade(reason, is_it).await
     }
 
     async fn wait_for_state(&self, cluster: &str, state: &str) {
@@ -50,7 +71,7 @@ impl ApiServer {
             items(&upgrade["status"]["clusters"])
                 .any(|one| one["name"] == cluster && one["state"] == state)
         };
-        self.wait_until(UPGRADE, &format!("{cluster} is {state}"), is_it)
+        self.follow_upgrade(&format!("{cluster} is {state}"), is_it)
             .await;
     }
 

@@ -42,6 +42,8 @@ pub(super) struct Assumptions {
     pub(super) fleet: Vec<Arc<ClusterView>>,
     /// The clusters that are lost, wholly or in part.
     pub(super) losses: Vec<SimulatedCluster>,
+    /// Whether those are drained first, while they are Ready. Their loss then holds no eviction.
+    pub(super) drains_first: bool,
     /// The templates whose placement may change.
     pub(super) affected: BTreeSet<TemplateKey>,
 }

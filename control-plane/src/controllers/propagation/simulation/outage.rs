@@ -21,6 +21,7 @@ impl Simulations {
     ) -> Option<Result<Vec<SimulatedWorkload>, String>> {
         let scheduler = self.scheduler()?;
         let mut assumed = Assumptions::new(&scheduler);
+        assumed.drains_first = is_drained;
         clusters.retain(|name| assumed.fleet.iter().any(|view| view.name == *name));
         for view in
             (assumed.fleet.iter_mut()).filter(|view| is_drained && clusters.contains(&view.name))

@@ -161,11 +161,12 @@ fn simulator(scheduler: &Scheduler, assumed: &Assumptions) -> Simulator<Template
     let lost: BTreeSet<_> = lost.map(|cluster| cluster.name.clone()).collect();
     let (ready, all) = scheduler.inputs.fleet.ready_counts();
     let was_ready = |name: &&String| {
-        scheduler
-            .inputs
-            .fleet
-            .get(name)
-            .is_some_and(|summary| summary.view.ready && !summary.terminating)
+        !assumed.drains_first
+            && scheduler
+                .inputs
+                .fleet
+                .get(name)
+                .is_some_and(|summary| summary.view.ready && !summary.terminating)
     };
     let is_unhealthy = scheduler.inputs.eviction_gate.is_unhealthy(
         ready.saturating_sub(lost.iter().filter(was_ready).count()),
