@@ -260,10 +260,17 @@ pub fn objects() -> Vec<DefaultObject> {
             &["create"],
         ),
         rules(&[(ROLLOUT_GROUP, ROLLOUTS)], READ),
+    ];
+    let upgrade_approver = [
+        rules(
+            &[(ROLLOUT_GROUP, &["clusterrolloutapprovals"])],
+            &["create"],
+        ),
         rules(&[("hosted.evenkeel.io", &["fleetupgrades"])], READ),
     ];
     for role in [
         cluster_role("evenkeel:rollout-approver", &[], &approver.concat()),
+        cluster_role("evenkeel:upgrade-approver", &[], &upgrade_approver.concat()),
         // A policy names clusters and strategies, which a RoleBinding cannot open.
         cluster_role(
             "evenkeel:policy-author",

@@ -134,6 +134,20 @@ async fn the_author_needs_the_right_to_edit_what_the_upgrade_edits() {
         r#"resource "clusters" named "hosted""#,
     );
 
+    assert_contains(
+        &hub.try_with("--as=author create -f -", &approval("remaining"))
+            .await
+            .stderr,
+        "forbidden",
+    );
+    hub.run("create clusterrolebinding approver --clusterrole=evenkeel:upgrade-approver --user=approver").await;
+    hub.run("--as=approver get fleetupgrade next").await;
+    hub.run_with(
+        "--as=approver create --dry-run=server -f -",
+        &approval("remaining"),
+    )
+    .await;
+
     // Neither a later label nor the record of the selection adds a cluster.
     hub.run("label cluster own name=hosted --overwrite").await;
     hub.run(r#"annotate fleetupgrade next --overwrite hosted.evenkeel.io/selected-clusters={"others":["own"]}"#).await;
