@@ -14,6 +14,7 @@ mod undelivered;
 mod unenforced;
 mod upgrade;
 mod upgraded_versions;
+mod work;
 
 pub use authorship::PolicyAuthorship;
 
@@ -30,3 +31,4 @@ pub use undelivered::UndeliveredWarnings;
 pub use unenforced::UnenforcedWarnings;
 pub(crate) use upgrade::UpgradeChecks;
 pub(crate) use upgraded_versions::UpgradedVersions;
+pub(crate) use work::WorkFinalizer;

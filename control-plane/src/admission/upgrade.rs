@@ -128,7 +128,7 @@ impl Admission for UpgradeChecks {
             .as_ref()
             .map_or_else(|| self.select(&upgrade), |old| Ok(selection(old)))?;
         new["metadata"]["annotations"][SELECTION_ANNOTATION] = json!(selected).to_string().into();
-        // Whoever may edit an upgrade may pause it.
+        // Any user who may edit an upgrade may pause it.
         if old.is_some_and(|old| {
             upgrade.spec
                 == FleetUpgradeSpec {

@@ -123,6 +123,7 @@ pub(super) fn build(
             authorizers: Arc::clone(&chains.authorizers),
             confirms_deletion: settings.hosted_confirm_deletion,
         }))
+        .admission(Arc::new(admission::WorkFinalizer(store.clone())))
         .admission(Arc::new(admission::UpgradedVersions))
         .admission(Arc::new(admission::UpgradeChecks {
             store: store.clone(),

@@ -98,3 +98,26 @@ async fn deleting_a_namespace_lets_the_finalizers_of_its_custom_resources_act() 
     }
     hub.wait_for_deletion("/v1/namespaces/$NS").await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_work_that_a_user_writes_without_a_finalizer_is_applied_and_removed() {
+    const MAP: &str = "v1/configmaps/own";
+    let fleet = Fleet::start(1).await;
+    let work = |value: &str| {
+        format!(
+            "{{apiVersion: work.karmada.io/v1alpha1, kind: Work, metadata: {{name: own, namespace: karmada-es-m1}}, spec: {{workload: {{
+              manifests: [{{apiVersion: v1, kind: ConfigMap, metadata: {{name: own, namespace: $NS}}, data: {{key: {value}}}}}]}}}}}}"
+        )
+    };
+    // The member gets the namespace with the first template.
+    fleet.hub.run("create secret generic first").await;
+    fleet.apply_policy("v1/Secret", "m1", "", "").await;
+    fleet.m[0].wait_for_object("v1/secrets/first").await;
+    for verb in ["create", "replace"] {
+        let arguments = format!("-n karmada-es-m1 {verb} -f -");
+        fleet.hub.run_with(&arguments, &work(verb)).await;
+        fleet.m[0].wait_for_value(MAP, "/data/key", verb).await;
+    }
+    fleet.hub.run("-n karmada-es-m1 delete work own").await;
+    fleet.m[0].wait_for_deletion(MAP).await;
+}

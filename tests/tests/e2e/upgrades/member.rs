@@ -10,8 +10,8 @@ use crate::e2e::{
     operations::{assert_has, remote},
 };
 
-const WORK: &str = "{apiVersion: work.karmada.io/v1alpha1, kind: Work, metadata: {name: policy, namespace: karmada-es-m1,
-    finalizers: [karmada.io/execution-controller]}, spec: {workload: {manifests: [
+const WORK: &str = "{apiVersion: work.karmada.io/v1alpha1, kind: Work, metadata: {name: policy, namespace: karmada-es-m1},
+    spec: {workload: {manifests: [
     {apiVersion: admissionregistration.k8s.io/v1beta1, kind: ValidatingAdmissionPolicy, metadata: {name: old}, spec: {validations: [{expression: 'true'}],
      matchConstraints: {resourceRules: [{apiGroups: [apps], apiVersions: [v1], operations: [CREATE], resources: [deployments]}]}}}]}}}";
 const BETA: &str = "/admissionregistration.k8s.io/v1beta1/validatingadmissionpolicies/old";
