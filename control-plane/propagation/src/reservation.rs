@@ -1,6 +1,6 @@
 //! The capacity that a binding reserves until its clusters report it as used.
 
-use std::{hash::Hash, sync::Arc};
+use std::{collections::BTreeSet, hash::Hash, sync::Arc};
 
 use evenkeel_placement::{
     capacity::{ReplicaRequests, requirements_of_set},
@@ -64,6 +64,15 @@ pub fn place_and_reserve<'a, K: Clone + Eq + Hash + Ord>(
             .entry(Arc::clone(cluster))
             .or_default();
         taken.add(&ReplicaRequests::new(requirements.as_ref()), -replicas);
+    }
+    let relieved: BTreeSet<_> = request.released.iter().map(|(name, ..)| name).collect();
+    for cluster in relieved {
+        if let Some(view) = plan::find_cluster(snapshot.fleet, cluster)
+            && let Some(resources) = &view.resources
+            && let Some(taken) = Arc::make_mut(&mut snapshot.others.taken).get_mut(cluster)
+        {
+            taken.yield_to_pending(resources);
+        }
     }
     let mut placed = plan::place(snapshot, template);
     let choice = choose(snapshot, placed.as_mut(), tracker);

@@ -13,6 +13,7 @@ use evenkeel_propagation::{
         Action, PlannedAction, Priority, Snapshot, dry_run, interpret::MoveInputs, place, plan,
         plan_with, steady, twins,
     },
+    quota::Quotas,
     template::TemplateInfo,
 };
 use evenkeel_shared::{
@@ -110,6 +111,7 @@ struct World {
     fleet: Vec<Arc<ClusterView>>,
     failover: FailoverState,
     priority: Priority,
+    quotas: Quotas,
     events: Vec<String>,
 }
 
@@ -127,6 +129,7 @@ impl World {
             fleet: &self.fleet,
             failover: self.failover,
             priority: self.priority.clone(),
+            quotas: self.quotas.clone(),
             ..Snapshot::default()
         }
     }
@@ -1182,6 +1185,96 @@ fn a_replacement_keeps_its_size_while_a_pod_of_the_autoscaled_copy_restarts() {
             [("a".to_owned(), 2), ("b".to_owned(), replacement)]
         );
     }
+}
+
+/// Returns a Ready cluster with so many free CPUs.
+fn with_cpus(name: &str, cpus: &str) -> Arc<ClusterView> {
+    let summary = json!({"allocatable": {"pods": "10", "cpu": cpus}});
+    let resources = Resources::new(Arc::default(), &serde_json::from_value(summary).unwrap());
+    Arc::new(ClusterView {
+        resources: Some(Arc::new(resources)),
+        ..(*cluster(name, true, false)).clone()
+    })
+}
+
+fn of_one_cpu_each(replicas: i32) -> Value {
+    let mut template = deployment(1);
+    let container = json!({"name": "app", "resources": {"requests": {"cpu": "1"}}});
+    template["spec"] =
+        json!({"replicas": replicas, "template": {"spec": {"containers": [container]}}});
+    template
+}
+
+#[test]
+fn a_strict_topology_spread_holds_back_new_replicas_and_not_those_of_a_lost_cluster() {
+    let constraint = json!({"maxSkew": 1, "topologyKey": "topology.evenkeel.io/cluster", "whenUnsatisfiable": "DoNotSchedule"});
+    let mut world = World {
+        template: Some(of_one_cpu_each(4)),
+        claim: Some(claim(&json!({"topologySpreadConstraints": [constraint]}))),
+        fleet: vec![
+            with_cpus("a", "8"),
+            with_cpus("b", "1"),
+            with_cpus("c", "1"),
+        ],
+        ..World::default()
+    };
+    world.settle();
+    world.run_agents();
+    let placed = |world: &World| -> Vec<_> {
+        let clusters = &world.binding.as_ref().unwrap().spec.clusters;
+        clusters.iter().map(|target| target.replicas).collect()
+    };
+    assert_eq!(placed(&world), [2, 1, 1]);
+
+    let taint = json!({"key": "cluster.evenkeel.io/out-of-service", "effect": "NoExecute"});
+    world.fleet[1] = with_cpus("b", "0");
+    world.fleet[2] = Arc::new(ClusterView {
+        taints: serde_json::from_value(json!([taint])).unwrap(),
+        ..(*cluster("c", false, false)).clone()
+    });
+    world.settle();
+    assert_eq!(placed(&world), [3, 1]);
+
+    world.run_agents();
+    world.settle();
+    world.template.as_mut().unwrap()["spec"]["replicas"] = json!(5);
+    world.settle();
+    assert_eq!(placed(&world), [3, 1]);
+    let (_, _, message) = world.condition("Scheduled");
+    assert!(
+        message.contains("under the topology spread constraints"),
+        "{message}"
+    );
+}
+
+#[test]
+fn a_workload_beyond_its_quota_moves_with_the_replicas_that_had_a_cluster() {
+    let in_cluster = |name: &str| {
+        let by_capacity =
+            json!({"replicaSchedulingType": "Divided", "replicaDivisionPreference": "Aggregated"});
+        Some(claim(
+            &json!({"clusterAffinity": {"clusterNames": [name]}, "replicaScheduling": by_capacity}),
+        ))
+    };
+    let mut world = World {
+        template: Some(of_one_cpu_each(5)),
+        claim: in_cluster("a"),
+        fleet: vec![with_cpus("a", "3"), with_cpus("b", "8")],
+        ..World::default()
+    };
+    world.settle();
+    world.run_agents();
+    world.fleet[0] = with_cpus("a", "0");
+    let quota = json!({"metadata": {"name": "shop"}, "spec": {"overall": {"cpu": "2"}}});
+    world.quotas.quotas = vec![serde_json::from_value(quota).unwrap()];
+    world.claim = in_cluster("b");
+    world.settle();
+    assert_eq!(shares(&world), [("a".to_owned(), 3), ("b".to_owned(), 3)]);
+    assert_eq!(world.condition("Scheduled").1, "QuotaExceeded");
+
+    world.quotas.quotas.clear();
+    world.settle();
+    assert_eq!(shares(&world)[1], ("b".to_owned(), 5));
 }
 
 #[test]

@@ -41,6 +41,12 @@ impl Amounts {
         self.set(name, (sum != 0).then_some(sum));
     }
 
+    pub fn iter(&self) -> impl Iterator<Item = (&str, i64)> {
+        let inline = [(CPU, self.cpu), (MEMORY, self.memory)].into_iter();
+        (inline.filter_map(|(name, amount)| Some((name, amount?))))
+            .chain(self.others.iter().map(|(name, amount)| (&**name, *amount)))
+    }
+
     pub fn is_empty(&self) -> bool {
         self.cpu.is_none() && self.memory.is_none() && self.others.is_empty()
     }

@@ -140,6 +140,18 @@ impl ReservedCapacity {
         }
     }
 
+    /// Takes back as much of the released capacity as a cluster's pending pods lack. They get it first, and free none if they are the
+    /// ones that go. It is internal.
+    #[doc(hidden)]
+    pub fn yield_to_pending(&mut self, resources: &Resources) {
+        for (name, free) in resources.free.iter() {
+            let shortfall = self.amount(name).max(free).min(0);
+            if name != PODS {
+                self.amounts.add(name, -shortfall);
+            }
+        }
+    }
+
     fn amount(&self, resource: &str) -> i64 {
         if resource == PODS {
             self.pods

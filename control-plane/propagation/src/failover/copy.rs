@@ -34,8 +34,20 @@ pub(crate) struct CopyView {
     /// Whether Kubernetes defines the kind, and no script interprets it.
     pub is_builtin: bool,
     pub health: Health,
+    /// See [`awaits_pods`].
+    pub awaits_pods: bool,
     /// The generation of the member's object, or 0 if it is not reported.
     pub generation: i64,
+}
+
+/// Returns whether an object is unhealthy only until pods use it: a claim may bind with its first pod, and a disruption budget is not
+/// met without any. Those pods may never come to its cluster, so moves and rollouts judge them instead of the object.
+pub(crate) fn awaits_pods(kind: &str, status: &Value) -> bool {
+    match kind {
+        "PersistentVolumeClaim" => status["phase"] == "Pending",
+        "PodDisruptionBudget" => status.is_object() && status["expectedPods"].as_i64() < Some(1),
+        _ => false,
+    }
 }
 
 impl CopyView {
@@ -54,7 +66,8 @@ impl CopyView {
         let number = |field: &str| status[field].as_i64();
         let count = |field: &str| number(field).unwrap_or(0);
         let is_applied = work.is_applied();
-        let is_healthy = is_applied && health == Health::Healthy;
+        let awaits_pods = kind.is_some_and(|kind| awaits_pods(kind, status));
+        let is_healthy = is_applied && (health == Health::Healthy || awaits_pods);
         let mut assigned = work::replicas(work).unwrap_or(1);
         let (counted, is_updating) = match kind {
             Some("DaemonSet") => {
@@ -113,6 +126,7 @@ impl CopyView {
             is_applied,
             is_builtin: kind.is_some() && !has_script,
             health,
+            awaits_pods,
             generation: count("generation"),
         }
     }
@@ -120,6 +134,7 @@ impl CopyView {
     /// Returns whether the copy has the availability that its member promises. A slow or stalled update does not lose it.
     pub fn is_available(&self) -> bool {
         self.health == Health::Healthy
+            || self.awaits_pods
             || (self.is_builtin
                 && self.has_count
                 && (self.serving >= self.wanted || self.is_updating_safely))

@@ -126,13 +126,13 @@ impl<'a> ObservedState<'a> {
         let generation = rendered_from
             .filter(|_| digest_in(work).is_some())
             .unwrap_or(self.generation);
-        reported.health == Some(Health::Healthy)
-            && work.is_applied()
+        work.is_applied()
             && rendered_from == Some(generation)
             && status_is_current(manifest, reported.status.as_ref(), generation)
-            && self
-                .copy(cluster)
-                .is_some_and(|copy| !copy.is_builtin || copy.serving >= copy.wanted)
+            && self.copy(cluster).is_some_and(|copy| {
+                (copy.health == Health::Healthy || copy.awaits_pods)
+                    && (!copy.is_builtin || copy.serving >= copy.wanted)
+            })
     }
 
     /// Returns whether the current manifest is applied in a cluster, and its object has no status that could say more.

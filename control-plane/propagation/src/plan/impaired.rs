@@ -1,8 +1,9 @@
 //! Schedules around clusters that are lost or tainted, so that such a cluster costs a workload only what ran there.
 //!
 //! 1. A cluster with an untolerated taint, or without the workload's API version, keeps what it has, gains nothing, and shrinks first.
-//! 2. While an allowed cluster is not Ready, `minGroups` is lowered as far as needed. As many replicas are placed as fit,
-//!    except that a Job is placed in part only to make up for such a cluster.
+//! 2. While an allowed cluster is not Ready, `minGroups` is lowered as far as needed, and the policy's topology spread does not
+//!    hold back the replicas that are evicted. As many replicas are placed as fit, except that a Job is placed in part only to make
+//!    up for such a cluster.
 //! 3. A placement that cannot be satisfied is kept, but never with more replicas than the template has.
 
 use std::{collections::BTreeSet, sync::Arc};
@@ -20,7 +21,7 @@ use evenkeel_shared::{
 use super::{capacity::is_indivisible, find_cluster};
 use crate::{
     binding::{self, is_divided, share, total},
-    failover::{PREEMPTION_PRODUCER, taint_eviction},
+    failover::{PREEMPTION_PRODUCER, TAINT_PRODUCER, taint_eviction},
     namespaces::is_placed_in,
     status::join_truncated,
 };
@@ -97,6 +98,26 @@ fn lower_min_groups(spec: &mut ResourceBindingSpec, count: i64) -> bool {
     is_lowered
 }
 
+/// Turns the policy's `DoNotSchedule` constraints into preferences, if evictions account for all replicas that lack a cluster. Returns
+/// whether there were any.
+fn soften_topology_spread(spec: &mut ResourceBindingSpec) -> bool {
+    let evicted: i64 = (spec.graceful_eviction_tasks.iter())
+        .filter(|task| task.producer == TAINT_PRODUCER)
+        .filter_map(|task| task.replicas.map(i64::from))
+        .sum();
+    if !(1..=evicted).contains(&(i64::from(spec.replicas) - total(&spec.clusters))) {
+        return false;
+    }
+    let constraints = (spec.placement.iter_mut())
+        .flat_map(|placement| &mut placement.topology_spread_constraints);
+    let mut is_softened = false;
+    for constraint in constraints.filter(|one| one.when_unsatisfiable == "DoNotSchedule") {
+        "ScheduleAnyway".clone_into(&mut constraint.when_unsatisfiable);
+        (constraint.min_domains, is_softened) = (None, true);
+    }
+    is_softened
+}
+
 impl Attempts<'_> {
     /// Schedules by rules 1 and 2.
     pub fn schedule(&self, spec: &ResourceBindingSpec) -> Decision {
@@ -129,11 +150,18 @@ impl Attempts<'_> {
         {
             constraint.min_groups = constraint.min_groups.map(|min| min.min(most + 1));
         }
-        while lower_min_groups(&mut relaxed, 1) {
+        loop {
+            let violated = if lower_min_groups(&mut relaxed, 1) {
+                "minGroups of spreadConstraints"
+            } else if soften_topology_spread(&mut relaxed) {
+                "maxSkew of topologySpreadConstraints"
+            } else {
+                break;
+            };
             let decision = self.around_closed(&relaxed);
             if decision.scheduled {
                 let message = format!(
-                    "{} The minGroups of spreadConstraints is violated without {lost}.",
+                    "{} The {violated} is violated without {lost}.",
                     decision.message
                 );
                 return unschedulable(decision, message);
@@ -160,7 +188,11 @@ impl Attempts<'_> {
             }
         }
         // The replicas that are placed already get the same message in every reconcile.
-        if best.is_none() && is_divided(spec) && (1..spec.replicas).contains(&fits) {
+        if best.is_none()
+            && is_divided(spec)
+            && (1..spec.replicas).contains(&fits)
+            && !strict.message.contains("under the topology spread")
+        {
             relaxed.replicas = fits;
             best = Some(self.around_closed(&relaxed)).filter(|decision| decision.scheduled);
         }

@@ -39,22 +39,18 @@ impl Hold {
 /// Schedules a template and adjusts the result for evictions. Returns `None` if the template should have no binding.
 ///
 /// 1. A placement that fits all quotas, or that needs no more than the current one, is taken.
-/// 2. Otherwise the workload is placed as it last ran, with no more than its current number of replicas, if that fits.
+/// 2. Otherwise the workload is placed as it last ran, if that fits: with no more than its current number of replicas, or else with
+///    those of them that have a cluster.
 /// 3. Otherwise only a scale-down takes effect. This is the case if a duplicated workload gains a cluster.
 pub fn place<'a>(snapshot: &Snapshot<'a>, template: &Interpreted<'a>) -> Option<Placed> {
-    let attempt = |hold| {
-        Some(adjust_for_evictions(
-            snapshot,
-            schedule(snapshot, template, hold)?,
-        ))
+    let attempt = |snapshot: &Snapshot<'_>, hold| {
+        let placed = adjust_for_evictions(snapshot, schedule(snapshot, template, hold)?);
+        Some(Placed { hold, ..placed })
     };
     if template.info().is_some_and(|info| info.error.is_some()) {
-        return attempt(Hold::Everything).map(|placed| Placed {
-            hold: Hold::Everything,
-            ..placed
-        });
+        return attempt(snapshot, Hold::Everything);
     }
-    let mut placed = attempt(Hold::Nothing)?;
+    let mut placed = attempt(snapshot, Hold::Nothing)?;
     if let Some(whole) = kept_whole(snapshot, template, &placed) {
         return place(snapshot, &whole);
     }
@@ -89,13 +85,17 @@ pub fn place<'a>(snapshot: &Snapshot<'a>, template: &Interpreted<'a>) -> Option<
     };
     let (mut usage, why) = judge(&placed);
     if let Some(why) = why {
-        placed = attempt(Hold::Growth)?;
-        placed.hold = Hold::Growth;
-        let (held_usage, still_exceeded) = judge(&placed);
-        usage = held_usage;
+        placed = attempt(snapshot, Hold::Growth)?;
+        let mut still_exceeded;
+        (usage, still_exceeded) = judge(&placed);
+        if still_exceeded.is_some()
+            && let Some(as_it_runs) = without_unplaced(snapshot)
+        {
+            placed = attempt(&as_it_runs, Hold::Growth)?;
+            (usage, still_exceeded) = judge(&placed);
+        }
         if !snapshot.binding.as_ref().is_some_and(binding::is_placed) || still_exceeded.is_some() {
-            placed = attempt(Hold::Everything)?;
-            placed.hold = Hold::Everything;
+            placed = attempt(snapshot, Hold::Everything)?;
             usage = usage_of(&placed.binding, placed.hold).0;
             // The Works show less than was granted while some are missing, or while a rollback may follow.
             let is_shown = snapshot.rollout.own.stored.is_none()
@@ -168,6 +168,16 @@ fn kept_whole<'a>(
         )
         .with(template.inputs.clone())
     })
+}
+
+/// Returns the snapshot of a divided workload that is placed in part, as if it had only the replicas that have a cluster.
+fn without_unplaced<'a>(snapshot: &Snapshot<'a>) -> Option<Snapshot<'a>> {
+    let spec = &snapshot.binding.as_ref()?.spec;
+    let placed = (i32::try_from(binding::total(&spec.clusters)).ok())
+        .filter(|placed| binding::is_divided(spec) && (1..spec.replicas).contains(placed))?;
+    let mut snapshot = snapshot.clone();
+    snapshot.binding.as_mut()?.spec.replicas = placed;
+    Some(snapshot)
 }
 
 /// Returns a binding that grows and has only some of its replicas placed, with all of them. A quota judges that one, or the result

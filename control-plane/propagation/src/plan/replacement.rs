@@ -10,6 +10,7 @@ use evenkeel_shared::{
 use super::{Interpreted, Snapshot, find_cluster, staged::StagedRenderer};
 use crate::{
     binding,
+    failover::copy::awaits_pods,
     rollout::selection::Selector,
     work::{self, Renderer, WorkParams},
 };
@@ -63,9 +64,11 @@ fn unserving(snapshot: &Snapshot<'_>, binding: &ResourceBinding) -> Option<Obsta
             .iter()
             .flat_map(|status| &status.aggregated_status);
         let copy = copies.find(|copy| copy.cluster_name == *name)?;
+        let is_unhealthy = copy.health == Some(Health::Unhealthy)
+            && !(copy.status.as_ref()).is_some_and(|one| awaits_pods(&spec.resource.kind, one));
         let why = match find_cluster(snapshot.fleet, name)?.ready {
             false if !is_divided => "is in a cluster that is not Ready",
-            true if copy.health == Some(Health::Unhealthy) => "is not healthy now",
+            true if is_unhealthy => "is not healthy now",
             _ => return None,
         };
         Some(format!("The replacement in {name} {why}."))

@@ -148,6 +148,7 @@ pub(super) fn observe<'a>(
 pub(super) fn is_any_updating(snapshot: &Snapshot<'_>) -> bool {
     (snapshot.works.values())
         .map(|work| CopyView::of(work, false))
+        .filter(|copy| !copy.awaits_pods)
         .any(|copy| copy.is_updating || copy.health == evenkeel_shared::work::Health::Unhealthy)
 }
 

@@ -1,7 +1,9 @@
 //! States the promises over observations: what users wrote, what members held, and what the control plane reported. It uses none
 //! of the product's code, and none of its types.
 //!
-//! - [`changes`]: what a single change in a member or a binding must not do
+//! - [`changes`]: what a single change in a member must not do
+//! - [`moves`]: what a change in a binding must not do
+//! - [`gates`]: stages, approvals and windows
 //! - [`lasting`]: differences that may not last
 //! - [`settled`]: what holds once the fleet has settled, judged with a [`search`] for a placement
 //! - [`prediction`]: simulations and explanations
@@ -13,7 +15,9 @@
 mod autoscaling;
 mod changes;
 mod circumstances;
+mod gates;
 mod lasting;
+mod moves;
 mod observe;
 mod prediction;
 mod preemption;
@@ -45,6 +49,8 @@ use crate::{
 
 /// How long a decision may take to reach a healthy member. It covers an agent's longest backoff.
 const DELIVERY: Time = 40;
+/// How long the control plane may take to notice what a user wrote, or what it reported itself.
+const REACTION: Time = 5;
 
 pub struct Checker {
     setup: Setup,

@@ -62,14 +62,22 @@ impl<'a> Search<'a> {
         })
     }
 
-    /// Returns the CPU and the GPUs of other applications' replicas that are placed in a cluster, and wait for their stage.
+    /// Returns the CPU and the GPUs of other applications' replicas that are placed in a cluster, and wait for their stage or for a
+    /// purge.
     fn withheld(&self, cluster: Cluster) -> (u32, u32) {
         let checker = self.checker;
         let waiting = checker.intent.now().apps.values().filter(|other| {
-            other.app.name != self.written.app.name && checker.is_withheld(other, cluster)
+            let mut evictions = checker
+                .binding(other)
+                .into_iter()
+                .flat_map(|one| &one.evictions);
+            other.app.name != self.written.app.name
+                && (checker.is_withheld(other, cluster)
+                    || evictions.any(|(_, (_, is_direct))| *is_direct))
         });
         waiting.fold((0, 0), |(millicpus, gpus), other| {
-            let replicas = checker.binding(other).map_or(0, |one| one.share(cluster));
+            let replicas = (checker.binding(other).map_or(0, |one| one.share(cluster)))
+                .saturating_sub(checker.held(cluster).count_pods(&other.app.name, |_| true));
             (
                 millicpus + replicas * other.app.millicpus,
                 gpus + replicas * u32::from(other.app.gpu),

@@ -107,7 +107,7 @@ impl Rule {
             NeverSettles | RestartChangesMember => (11, "Quiet"),
             DeliveryStarved | HeartbeatLost => (12, "Fair"),
             SimulationWrong | ExplanationIncomplete => (13, "The plan is the deed"),
-            OperationOutsideGate => (14, "Upgrades wait their turn"),
+            OperationOutsideGate => (14, "Upgrades keep to their gates"),
         }
     }
 }

@@ -142,6 +142,8 @@ pub struct Reported {
     pub upgrade: Value,
     pub warnings: Vec<Warning>,
     pub evictions: Vec<Eviction>,
+    /// The clusters that each application's placement has given up without gaining another.
+    pub unreplaced: BTreeSet<(String, Cluster)>,
     /// When each application was last seen in a move that restores its topology spread.
     pub rebalanced: BTreeMap<String, Time>,
 }

@@ -138,6 +138,8 @@ pub enum Setting {
     Upgrades,
     /// The stage after the canary has time windows in the strategies of workloads.
     Windows,
+    /// Every policy also selects a claim, which a member binds only once the application has a pod there.
+    LateClaims,
 }
 
 impl Setting {
@@ -158,4 +160,6 @@ impl Setting {
     pub const FIRST_AUTOSCALING_SEED: u64 = 9000;
     /// The first seed that draws [`Self::Upgrades`] and [`Self::Windows`], which only the simulation has.
     pub const FIRST_UPGRADING_SEED: u64 = 10_000;
+    /// The first seed that draws [`Self::LateClaims`], which only the simulation has.
+    pub const FIRST_CLAIMING_SEED: u64 = 11_000;
 }

@@ -96,6 +96,10 @@ pub fn history(seed: u64, driver: Driver) -> History {
     if upgrades {
         upgrade::add_steps(&mut generator.random, &mut setup, &mut steps);
     }
+    let has_claims = seed >= Setting::FIRST_CLAIMING_SEED && driver == Driver::Simulated;
+    if has_claims && generator.random.random_ratio(25, 100) {
+        setup.settings.insert(Setting::LateClaims);
+    }
     History { seed, setup, steps }
 }
 

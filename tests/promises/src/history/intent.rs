@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{
     Action, Behaviour, Cluster, MemberField, Program, Quota, Team,
     app::{App, Edit, Kind, Policy},
+    manifests,
     upgrade::Upgrade,
 };
 
@@ -43,7 +44,9 @@ impl Written {
     fn edit(&mut self, edit: &Edit) {
         let before = self.app.clone();
         self.app.edit(edit);
-        let edits_workload = !matches!(edit, Edit::Policy(_) | Edit::Setting) && before != self.app;
+        // A FederatedHPA writes the replicas that the manifest leaves out.
+        let edits_workload = manifests::workload(&before) != manifests::workload(&self.app)
+            || (self.app.is_fleet_autoscaled && before.replicas != self.app.replicas);
         if edits_workload || !self.app.lazy {
             self.active = self.app.policy.clone();
         }

@@ -15,6 +15,8 @@ pub const GPU: &str = "example.com/gpu";
 pub const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
 /// The finalizer with which a Database's operator deletes its volumes.
 pub const DELETE_VOLUMES: &str = "example.com/delete-volumes";
+/// The StorageClass of the claims that wait for their first consumer.
+pub const LATE_CLASS: &str = "late";
 const KARMADA_POLICY: &str = "policy.karmada.io/v1alpha1";
 const KARMADA_AUTOSCALING: &str = "autoscaling.karmada.io/v1alpha1";
 /// The `maxReplicas` of every FederatedHPA.
@@ -65,7 +67,17 @@ pub fn all(setup: &Setup, intent: &Intent) -> Vec<Value> {
     }
     objects.extend(intent.apps.values().flat_map(application));
     objects.extend((intent.apps.values()).flat_map(|written| autoscalers(&written.app, intent)));
+    if setup.has(Setting::LateClaims) {
+        objects.extend(intent.apps.values().map(|written| claim(&written.app)));
+    }
     for object in &mut objects {
+        if let Some(Value::Array(selectors)) = (object.pointer_mut("/spec/resourceSelectors"))
+            .filter(|all| all[1]["kind"] == "Service" && setup.has(Setting::LateClaims))
+        {
+            let mut claims = selectors[1].clone();
+            claims["kind"] = "PersistentVolumeClaim".into();
+            selectors.push(claims);
+        }
         if object["kind"] == "RolloutStrategy" && setup.has(Setting::Windows) {
             super::upgrade::add_windows(&mut object["spec"]["stages"][1]);
         }
@@ -198,6 +210,11 @@ fn application(Written { app, configs, .. }: &Written) -> Vec<Value> {
     }
     objects.push(workload(app));
     objects
+}
+
+fn claim(app: &App) -> Value {
+    let spec = json!({"storageClassName": LATE_CLASS, "accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}});
+    json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata(app, &app.name), "spec": spec})
 }
 
 fn autoscalers(app: &App, intent: &Intent) -> impl Iterator<Item = Value> + use<> {

@@ -1,6 +1,6 @@
 //! Protection against accidental data loss: PersistentVolumeClaims, CRDs, dependencies and deletion protection.
 
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::fixture::{
     APP, Fleet, WEB, WIDGET_CRD, binding, deployment, policy, renaming_policy, widget_crd,
@@ -38,18 +38,6 @@ async fn a_claim_is_released_by_a_cluster_that_leaves_and_deleted_with_its_templ
         .apply_policy("v1/PersistentVolumeClaim", "m1, m2", "", "")
         .await;
     let uid = fleet.m[1].wait_for_object(CLAIM).await["metadata"]["uid"].clone();
-    // An eviction waits for a healthy replacement, which needs a volume.
-    fleet.m[0].wait_for_object(CLAIM).await;
-    fleet.members[0].delete_on_drop(&fleet.hub.path("/v1/persistentvolumes/$NS"));
-    let volume = "{apiVersion: v1, kind: PersistentVolume, metadata: {name: $NS}, spec: {accessModes: [ReadWriteOnce],
-        capacity: {storage: 1Gi}, nfs: {server: nfs.invalid, path: /x}, claimRef: {namespace: $NS, name: data}}}";
-    fleet.m[0].apply(volume).await;
-    fleet.m[0]
-        .patch(
-            CLAIM,
-            json!({"spec": {"volumeName": fleet.members[0].namespace}}),
-        )
-        .await;
 
     fleet
         .apply_policy("v1/PersistentVolumeClaim", "m1, n2", "", "")

@@ -356,6 +356,48 @@ async fn a_stuck_drain_is_aborted_or_forced() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_drain_does_not_wait_for_a_claim_or_a_budget_that_no_pod_uses_yet() {
+    const CLAIM: &str = "v1/persistentvolumeclaims/data";
+    const BUDGET: &str = "policy/v1/poddisruptionbudgets/web";
+    let fleet = Fleet::start(2).await;
+    let run = async |arguments| remote(&fleet.control_plane, arguments).await;
+    let kinds = "v1/PersistentVolumeClaim policy/v1/PodDisruptionBudget";
+    let claim = "accessModes: [ReadWriteOnce], storageClassName: $NS";
+    fleet.members[0].delete_on_drop(&fleet.hub.path("/v1/persistentvolumes/$NS"));
+    fleet.m[0]
+        .apply(&format!(
+            "{{apiVersion: v1, kind: PersistentVolume, metadata: {{name: $NS}}, spec: {{{claim},
+              capacity: {{storage: 1Gi}}, nfs: {{server: nfs.invalid, path: /x}}}}}}"
+        ))
+        .await;
+    fleet
+        .hub
+        .apply(&format!(
+            "{{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {{name: data}}, spec: {{{claim}, resources: {{requests: {{storage: 1Gi}}}}}}}}"
+        ))
+        .await;
+    fleet
+        .hub
+        .run("create poddisruptionbudget web --selector=app=web --min-available=1")
+        .await;
+    fleet.apply_policy(kinds, "m1", ONE_CLUSTER, "").await;
+    fleet.m[0]
+        .wait_for_value(CLAIM, "/status/phase", "Bound")
+        .await;
+    fleet.m[0].wait_for_object(BUDGET).await;
+    fleet.apply_policy(kinds, "m1, m2", ONE_CLUSTER, "").await;
+
+    assert_has(
+        &run("drain m1 --timeout=60s").await.unwrap(),
+        &["cluster/m1 drained"],
+    );
+    fleet.m[0].wait_for_release(CLAIM).await;
+    fleet.m[0].wait_for_deletion(BUDGET).await;
+    assert_eq!(fleet.m[1].field(CLAIM, "/status/phase").await, "Pending");
+    assert_eq!(fleet.m[1].field(BUDGET, "/status/desiredHealthy").await, 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_dead_cluster_gains_no_replicas_and_fails_no_release() {
     let mut fleet = Fleet::start(2).await;
     fleet.hub.apply(&deployment("replicas: 2,", APP)).await;

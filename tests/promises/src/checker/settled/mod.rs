@@ -1,6 +1,7 @@
 //! What holds once the fleet has settled: progress, and that it has settled at all.
 
 mod content;
+mod followers;
 
 use super::{
     Checker, Rule, is_obstructing,
@@ -102,6 +103,7 @@ impl Settled<'_> {
             .extend(unfollowed.map(|why| (Rule::LoadNotFollowed, why)));
         self.check_scale_down();
         self.check_departures();
+        self.check_followers();
         if self.is_within_quota() {
             self.check_placement();
             self.check_policy();

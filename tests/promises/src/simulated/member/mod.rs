@@ -132,6 +132,7 @@ async fn run_controllers(
         stateful_set::reconcile_all(&mut view);
         job::reconcile_all(&mut view);
         pods::report_quotas(&mut view);
+        pods::bind_claims(&mut view);
         let wake_at = start + Duration::from_secs(view.wake_at.unsigned_abs());
         if server.store().commit(view.into_writes()).await.is_ok() {
             tokio::select! {

@@ -8,7 +8,7 @@ use super::view::{Stored, View, condition, wall_clock};
 use crate::{
     history::{
         Behaviour,
-        manifests::{GPU, INSTANCE_TYPE_LABEL},
+        manifests::{GPU, INSTANCE_TYPE_LABEL, LATE_CLASS},
     },
     kubelet::{self, Phase, Timers, millicpus},
 };
@@ -30,6 +30,18 @@ pub fn report_quotas(view: &mut View<'_>) {
             &quota,
             json!({"hard": quota.object["spec"]["hard"], "used": {"cpu": format!("{used}m")}}),
         );
+    }
+}
+
+/// The provisioner of a StorageClass with `WaitForFirstConsumer`.
+pub fn bind_claims(view: &mut View<'_>) {
+    for claim in view.all("persistentvolumeclaims").to_vec() {
+        let mut pods = view.all("pods").iter().filter_map(|one| one.pod.as_ref());
+        if claim.object["spec"]["storageClassName"] == LATE_CLASS
+            && pods.any(|pod| pod.runs() && pod.app == claim.key.name())
+        {
+            view.set_status(&claim, json!({"phase": "Bound"}));
+        }
     }
 }
 
