@@ -276,6 +276,13 @@ pub fn runs_pods(spec: &ResourceBindingSpec) -> bool {
     spec.replicas > 0 || !spec.components.is_empty() || KINDS.contains(&spec.resource.kind.as_str())
 }
 
+/// Returns whether a binding's template is of one of Kubernetes' kinds that have no pods. It moves only with the pods that use it.
+pub(crate) fn only_serves_pods(spec: &ResourceBindingSpec) -> bool {
+    let (version, kind) = (&spec.resource.api_version, &spec.resource.kind);
+    let resource = serde_json::json!({"apiVersion": version, "kind": kind});
+    !runs_pods(spec) && evenkeel_interpreter::builtin::kind(&resource).is_some()
+}
+
 /// Returns whether a binding has target clusters or eviction tasks.
 pub fn is_placed(binding: &ResourceBinding) -> bool {
     let spec = &binding.spec;

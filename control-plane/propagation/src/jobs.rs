@@ -9,6 +9,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use evenkeel_interpreter::builtin;
 use evenkeel_placement::{decision::Decision, division::completions};
 use evenkeel_shared::{
     binding::{AggregatedStatusItem, ResourceBinding, ResourceBindingSpec, TargetCluster},
@@ -89,9 +90,11 @@ fn share(work: &Work) -> Option<i64> {
         .or_else(|| completions::desired_completions(work.spec.workload.manifests.first()?).ok()?)
 }
 
-/// Returns whether a template is a Job that has finished.
+/// Returns whether a template is a Job that has finished, or a Pod that has succeeded.
 pub fn is_finished(template: &Value) -> bool {
-    is_job(template) && final_condition(&template["status"]).is_some()
+    let status = &template["status"];
+    (is_job(template) && final_condition(status).is_some())
+        || (builtin::kind(template) == Some("Pod") && status["phase"] == "Succeeded")
 }
 
 /// Returns whether a template is an Indexed Job.

@@ -19,7 +19,7 @@ pub(crate) struct Facts<'a> {
     pub delivery: &'a Delivery,
     pub problems: &'a Problems,
     pub rollout: Option<(State, String)>,
-    /// Whether the template is a Job that has ended.
+    /// Whether the template is a Job or a Pod that has ended.
     pub is_finished: bool,
     pub is_ready: &'a dyn Fn(&str) -> bool,
 }

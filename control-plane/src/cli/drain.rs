@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, error::Error, time::Duration};
 use clap::Args;
 use evenkeel_propagation::binding::full_name;
 use evenkeel_shared::{
-    binding::TargetCluster,
+    binding::{ResourceBinding, TargetCluster},
     moves::REPLACEMENT_BLOCKED,
     names,
     simulation::{PlacementSimulationStatus, SimulatedWorkload},
@@ -57,11 +57,11 @@ fn binding_path(work: &Value) -> Option<String> {
     })
 }
 
-/// Returns the progress of each object that is still in the cluster, by its description.
-async fn workloads(
+/// Returns the bindings of the objects that are still in the cluster.
+async fn bindings(
     client: &AdminClient,
     cluster: &str,
-) -> Result<BTreeMap<String, Progress>, AdminClientError> {
+) -> Result<Vec<ResourceBinding>, AdminClientError> {
     let works = format!(
         "/apis/work.karmada.io/v1alpha1/namespaces/{}/works",
         names::execution_namespace(cluster)
@@ -75,7 +75,7 @@ async fn workloads(
                 .and_then(|binding| serde_json::from_value(binding).ok()),
         );
     }
-    Ok(progress::of_cluster(cluster, bindings))
+    Ok(bindings)
 }
 
 /// Says what a drain would do to one object that is in the cluster.
@@ -87,7 +87,12 @@ fn describe(effect: &SimulatedWorkload, cluster: &str, is_forced: bool) -> Strin
         ..
     } = effect;
     let is_blocked = effect.reason == REPLACEMENT_BLOCKED;
-    if after.iter().any(|target| target.name == cluster) || (is_blocked && !is_forced) {
+    let stays = after.iter().any(|target| target.name == cluster);
+    // Its own placement has left the cluster, and only its dependents name that.
+    if stays && effect.reason.is_empty() && message.is_empty() {
+        return "would leave after the objects that need it".to_owned();
+    }
+    if stays || (is_blocked && (!is_forced || message.contains("purgeMode Never"))) {
         return format!("would block the drain: {message}");
     }
     if is_blocked {
@@ -149,8 +154,9 @@ async fn dry_run(
             ),
         ),
     };
-    let mut lines: BTreeMap<_, _> = workloads(client, cluster)
-        .await?
+    let bindings = bindings(client, cluster).await?;
+    let needed = progress::needed(cluster, &bindings);
+    let mut lines: BTreeMap<_, _> = progress::of_cluster(cluster, bindings)
         .into_iter()
         .map(unchanged)
         .collect();
@@ -160,14 +166,17 @@ async fn dry_run(
         .filter(|effect| effect.before.iter().any(|target| target.name == cluster))
     {
         let resource = &effect.resource;
-        lines.insert(
-            format!(
-                "{} {}",
-                resource.kind,
-                full_name((&resource.namespace, &resource.name))
-            ),
-            describe(effect, cluster, is_forced),
+        let name = format!(
+            "{} {}",
+            resource.kind,
+            full_name((&resource.namespace, &resource.name))
         );
+        let line = if needed.contains(&name) && effect.reason.is_empty() {
+            format!("would stay, because {}", progress::NEEDED)
+        } else {
+            describe(effect, cluster, is_forced)
+        };
+        lines.insert(name, line);
     }
     for (name, line) in lines {
         println!("{name}: {line}");
@@ -190,7 +199,7 @@ pub async fn run(flags: &DrainFlags) -> Result<String, Box<dyn Error>> {
     let (deadline, mut known) = (Instant::now() + flags.timeout.0, BTreeMap::new());
     loop {
         let started = Instant::now();
-        let current = workloads(&client, cluster).await?;
+        let current = progress::of_cluster(cluster, bindings(&client, cluster).await?);
         let left = current
             .values()
             .filter(|progress| !matches!(progress, Progress::Stays(_)))

@@ -163,8 +163,10 @@ pub fn due_evictions(
     evictions
 }
 
+/// Returns the policy's application failover, if it applies to the template. A Service without an address must not leave its pods.
 pub(crate) fn behavior(spec: &ResourceBindingSpec) -> Option<&ApplicationFailoverBehavior> {
-    spec.failover.as_ref()?.application.as_ref()
+    let behavior = spec.failover.as_ref()?.application.as_ref()?;
+    (!crate::binding::only_serves_pods(spec)).then_some(behavior)
 }
 
 fn toleration(behavior: &ApplicationFailoverBehavior) -> i64 {

@@ -36,6 +36,8 @@ pub(crate) struct CopyView {
     pub health: Health,
     /// See [`awaits_pods`].
     pub awaits_pods: bool,
+    /// Whether it is a CronJob with a run that has not ended.
+    has_active_jobs: bool,
     /// The generation of the member's object, or 0 if it is not reported.
     pub generation: i64,
 }
@@ -127,6 +129,7 @@ impl CopyView {
             is_builtin: kind.is_some() && !has_script,
             health,
             awaits_pods,
+            has_active_jobs: kind == Some("CronJob") && status["active"][0].is_object(),
             generation: count("generation"),
         }
     }
@@ -163,6 +166,12 @@ impl ObservedState<'_> {
     /// Returns the view of the copy in a cluster, unless that has no Work or a terminating one.
     pub(crate) fn copy(&self, cluster: &str) -> Option<CopyView> {
         Some(CopyView::of(self.work(cluster)?, self.is_fresh(cluster)))
+    }
+
+    /// Returns whether deleting the copy in a Ready cluster would end a run of a CronJob, which no other cluster repeats.
+    pub(crate) fn runs_jobs(&self, cluster: &str) -> bool {
+        self.cluster(cluster).is_some_and(|view| view.ready)
+            && self.copy(cluster).is_some_and(|copy| copy.has_active_jobs)
     }
 
     /// Returns whether the latest manifest is applied in a cluster, and the copy serves with all the replicas that it wants.

@@ -220,7 +220,7 @@ pub(crate) fn evict_replacements(
             && (observed.copy(name)).is_some_and(|copy| copy.serving > 0 || !copy.is_fresh);
         if !stays
             && observed.has_live_work(name)
-            && (needed_in.contains(name) || (may_serve && !is_restored))
+            && (needed_in.contains(name) || observed.runs_jobs(name) || (may_serve && !is_restored))
         {
             spec.clusters.push(target.clone());
             let message = "the eviction that it was the replacement for is cancelled";
@@ -306,7 +306,10 @@ impl AdjustedDecision {
             .map(|target| &target.name)
             .filter(|name| !chosen(name))
             .filter(|name| {
-                observed.has_live_work(name) && (needed_in.contains(*name) || !is_spare())
+                observed.has_live_work(name)
+                    && (needed_in.contains(*name)
+                        || !is_spare()
+                        || (!directly && observed.runs_jobs(name)))
             })
             .cloned()
             .collect();

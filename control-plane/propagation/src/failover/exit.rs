@@ -90,7 +90,28 @@ impl<'a> Moves<'a> {
     /// 3. A copy goes when its replacements serve fully, or when a user orders it.
     /// 4. After the timeout it goes if as many serve in its place as it does. If it is unreachable, one is enough.
     /// 5. A preempted copy waits only for the replacements that have found a cluster, and only until the timeout.
+    /// 6. A CronJob that could go waits for its active Jobs, unless a user orders otherwise.
     pub fn exit(&self, task: &GracefulEvictionTask) -> Result<EndReason, String> {
+        if self.awaits_only_jobs(task) {
+            return Err("its active Jobs to end".to_owned());
+        }
+        self.exit_without_jobs(task)
+    }
+
+    /// Returns whether nothing but its active Jobs keeps a CronJob's copy. It is then suspended, so that it starts no further one.
+    pub fn awaits_only_jobs(&self, task: &GracefulEvictionTask) -> bool {
+        let from = task.from_cluster.as_str();
+        self.spec.resource.kind == "CronJob"
+            && self.observed.runs_jobs(from)
+            && task.suppress_deletion.is_none()
+            && !(self.observed.cluster(from)).is_some_and(taint_eviction::is_force_drained)
+            && matches!(
+                self.exit_without_jobs(task),
+                Ok(EndReason::Replaced | EndReason::TimedOut)
+            )
+    }
+
+    fn exit_without_jobs(&self, task: &GracefulEvictionTask) -> Result<EndReason, String> {
         let (from, observed) = (task.from_cluster.as_str(), self.observed);
         let Some(cluster) = observed
             .cluster(from)
@@ -135,7 +156,7 @@ impl<'a> Moves<'a> {
         {
             return Err("a current report, because the cluster has returned".to_owned());
         }
-        if replacements.is_complete {
+        if replacements.is_complete || self.is_no_worse_elsewhere(from) {
             return Ok(EndReason::Replaced);
         }
         let is_preempted = task.producer == PREEMPTION_PRODUCER
@@ -175,6 +196,17 @@ impl<'a> Moves<'a> {
             return Ok(EndReason::TimedOut);
         }
         Err(replacements.describe())
+    }
+
+    /// Returns whether an object without pods was last reported unhealthy, as an Ingress without an address is, and is applied in
+    /// another cluster. It may never become healthy there either.
+    fn is_no_worse_elsewhere(&self, from: &str) -> bool {
+        let is_applied = |target: &TargetCluster| {
+            (self.observed.copy(&target.name)).is_some_and(|copy| copy.is_fresh && copy.is_applied)
+        };
+        (self.observed.copy(from)).is_some_and(|copy| copy.health == Health::Unhealthy)
+            && binding::only_serves_pods(self.spec)
+            && self.spec.clusters.iter().any(is_applied)
     }
 
     /// Returns whether the timeout of a task has passed, and its copy is known to serve nothing.
@@ -268,7 +300,7 @@ impl<'a> Moves<'a> {
                     raise_to(work).is_none() && work::replicas(work) >= Some(target.replicas.into())
                 })
         };
-        let lacking: BTreeMap<_, _> = targets()
+        let mut lacking: BTreeMap<_, _> = targets()
             .filter(|target| !is_bystander(target))
             .map(|target| (target.name.as_str(), self.lacking_in(target)))
             .filter(|(_, count)| *count > 0)
@@ -282,6 +314,15 @@ impl<'a> Moves<'a> {
             })
         };
         let serving: i64 = fresh().map(|(_, copy)| copy.serving).sum();
+        let source = observed.copy(&task.from_cluster);
+        // A DaemonSet that matches no node is complete without a pod.
+        if has_new
+            && serving == 0
+            && spec.resource.kind == "DaemonSet"
+            && source.as_ref().is_some_and(|copy| copy.serving > 0)
+        {
+            lacking.extend(targets().map(|target| (target.name.as_str(), 1)));
+        }
         let has_complete = fresh().any(|(target, _)| !lacking.contains_key(target.name.as_str()));
         if !is_divided {
             return Replacements {
@@ -290,7 +331,6 @@ impl<'a> Moves<'a> {
                 lacking,
             };
         }
-        let source = observed.copy(&task.from_cluster);
         // The replicas that found no cluster are lost already if the old one is not Ready.
         let is_reachable = observed
             .cluster(&task.from_cluster)

@@ -6,7 +6,6 @@ use std::{
     sync::Arc,
 };
 
-use evenkeel_interpreter::builtin;
 use evenkeel_placement::fleet::ClusterView;
 use evenkeel_shared::{
     binding::ResourceBindingSpec,
@@ -18,7 +17,6 @@ use evenkeel_shared::{
 };
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Taint, Toleration};
-use serde_json::json;
 
 use super::{FailoverRules, TAINT_PRODUCER, TAINT_REASON, observed::ObservedState};
 
@@ -142,13 +140,9 @@ pub fn schedulable_fleet<'a>(
 pub fn purge_mode(spec: &ResourceBindingSpec) -> PurgeMode {
     let failover = spec.failover.as_ref();
     let cluster = failover.and_then(|failover| failover.cluster.as_ref());
-    let is_follower = || {
-        let resource = json!({"apiVersion": spec.resource.api_version, "kind": spec.resource.kind});
-        !crate::binding::runs_pods(spec) && builtin::kind(&resource).is_some()
-    };
     cluster
         .and_then(|cluster| cluster.purge_mode.clone())
-        .filter(|mode| *mode != PurgeMode::Directly || !is_follower())
+        .filter(|mode| *mode != PurgeMode::Directly || !crate::binding::only_serves_pods(spec))
         .unwrap_or(PurgeMode::Gracefully)
 }
 
@@ -230,6 +224,8 @@ pub(crate) fn format_taint(taint: &Taint) -> String {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use std::collections::BTreeSet;
 
     use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;

@@ -12,6 +12,7 @@ mod impaired;
 pub mod interpret;
 mod keep_or_write;
 mod last_run;
+pub(crate) mod paused;
 mod place;
 #[doc(hidden)]
 pub mod preemption;
@@ -116,7 +117,7 @@ fn plan_binding(
                         .chain(marks),
                 )
             }
-            None => Plan::of(removal::remove_works(snapshot)),
+            None => removal::without_binding(snapshot, template.now),
         };
     };
     if current.metadata.deletion_timestamp.is_some() {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use evenkeel_interpreter::builtin;
 use evenkeel_shared::{
-    binding::ResourceBinding,
+    binding::{ResourceBinding, ResourceBindingStatus},
     condition,
     delivery::{AUTHORSHIP_ANNOTATION, Authorship},
     moves::{DELETION_ANNOTATION, Deletion},
@@ -175,6 +175,16 @@ pub(super) fn remove_works(snapshot: &Snapshot<'_>) -> Vec<PlannedAction> {
                 .or_else(|| remove_work(cluster, work, cause, binding))
         })
         .collect()
+}
+
+/// Returns the plan for Works that have outlived their binding, because their cluster was away. Only an event can then say that a
+/// member blocks a deletion.
+pub(super) fn without_binding(snapshot: &Snapshot<'_>, now: Timestamp) -> Plan {
+    let blocked = in_sync::update(&mut ResourceBindingStatus::default(), &snapshot.works, now);
+    Plan {
+        problem_events: Vec::from_iter(blocked),
+        ..Plan::of(remove_works(snapshot))
+    }
 }
 
 /// Returns the step that takes the finalizers out of a Work that its deleted template has lost, so that they do not act in the member.

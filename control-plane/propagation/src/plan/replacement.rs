@@ -7,7 +7,7 @@ use evenkeel_shared::{
     work::Health,
 };
 
-use super::{Interpreted, Snapshot, find_cluster, staged::StagedRenderer};
+use super::{Interpreted, Snapshot, find_cluster, paused, staged::StagedRenderer};
 use crate::{
     binding,
     failover::copy::awaits_pods,
@@ -46,7 +46,7 @@ pub(crate) fn obstacles_of(
         .collect()
 }
 
-/// Returns the copy that a drain would wait for, because it exists and does not serve. New copies are expected to serve.
+/// Returns what a drain would wait for: a user, or a copy that exists and does not serve. New copies are expected to serve.
 fn unserving(snapshot: &Snapshot<'_>, binding: &ResourceBinding) -> Option<Obstacle> {
     let spec = &binding.spec;
     let task = spec.graceful_eviction_tasks.iter().find(|task| {
@@ -56,6 +56,13 @@ fn unserving(snapshot: &Snapshot<'_>, binding: &ResourceBinding) -> Option<Obsta
         taints.any(|taint| taint.key == well_known::TAINT_DRAIN)
             && task.purge_mode != Some(PurgeMode::Directly)
     })?;
+    if task.suppress_deletion == Some(true) {
+        return Some(Obstacle {
+            is_blocking: true,
+            replicas: 0,
+            message: "With purgeMode Never, the copy stays until you set suppressDeletion: false in the binding.".to_owned(),
+        });
+    }
     let is_divided = binding::is_divided(spec);
     let fault = |TargetCluster { name, .. }: &TargetCluster| {
         // A simulation reads no Works.
@@ -73,6 +80,14 @@ fn unserving(snapshot: &Snapshot<'_>, binding: &ResourceBinding) -> Option<Obsta
         };
         Some(format!("The replacement in {name} {why}."))
     };
+    let mut copies = (binding.status.iter()).flat_map(|status| &status.aggregated_status);
+    if binding::only_serves_pods(spec)
+        && copies.any(|copy| {
+            copy.cluster_name == task.from_cluster && copy.health == Some(Health::Unhealthy)
+        })
+    {
+        return None;
+    }
     let mut faults: Vec<_> = spec.clusters.iter().filter_map(fault).collect();
     // One sound copy replaces a duplicated one.
     let is_blocked = is_divided || faults.len() == spec.clusters.len();
@@ -121,6 +136,9 @@ pub(super) fn obstacles(
             .any(|task| !task.clusters_before_failover.contains(name));
         if binding::is_suspended(spec, name) && (is_new || binding::is_divided(spec)) {
             return blocked(gain.max(0), "is suspended");
+        }
+        if share > 0 && paused::blocks(selector.template, binding, name) {
+            return blocked(share, "starts no pod until the Deployment is resumed");
         }
         if current.is_some() && gain <= 0 {
             return None;

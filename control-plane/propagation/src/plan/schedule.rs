@@ -332,7 +332,7 @@ fn follows_dependents() -> Decision {
 const UNREADABLE_POLICY: &str = "PolicyUnreadable";
 
 /// Keeps the current placement, because the policy was deleted, does not select the template or cannot be decoded, or because
-/// a Job has finished or the binding was imported. The clusters and their replica counts stay until the template is deleted or a policy claims it.
+/// a Job or a Pod has finished or the binding was imported. The clusters and their replica counts stay until the template is deleted or a policy claims it.
 fn keep_placement(
     snapshot: &Snapshot<'_>,
     info: &TemplateInfo,
@@ -359,7 +359,8 @@ fn keep_placement(
         _ if is_claimed => (
             reason::SUCCESS,
             format!(
-                "The Job has finished and is not scheduled again.{}",
+                "The {} has finished and is not scheduled again.{}",
+                info.kind,
                 describe_missed(snapshot, current)
             ),
         ),

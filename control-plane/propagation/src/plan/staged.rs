@@ -9,10 +9,13 @@ use evenkeel_shared::{
     work::Work,
 };
 
-use super::{Action, PlannedAction, Snapshot, find_cluster, step};
+use super::{Action, PlannedAction, Snapshot, find_cluster, paused, step};
 use crate::{
     binding,
-    rollout::selection::{Selection, Selector},
+    rollout::{
+        address,
+        selection::{Selection, Selector},
+    },
     template::TemplateInfo,
     work,
     work::{RenderError, Renderer, WorkParams},
@@ -90,7 +93,12 @@ impl<'a> StagedRenderer<'a> {
                 .and_then(work::template_generation);
             params.generation = kept.or(Some(content.generation));
         }
+        let current = params.current;
         let mut work = self.renderer(selection)?.render(binding, cluster, params)?;
+        paused::resume(&mut work, self.selector, binding, &cluster.name);
+        if let Some(current) = current {
+            address::mark(&mut work, current, self.selector);
+        }
         let annotations = work.metadata.annotations.get_or_insert_default();
         match selection {
             Selection::Latest(content)

@@ -19,7 +19,9 @@ use evenkeel_shared::{
 };
 use jiff::Timestamp;
 
-use super::{Action, Plan, Snapshot, aggregate::aggregate_status, volumes, works::WorksPlan};
+use super::{
+    Action, Plan, Snapshot, aggregate::aggregate_status, paused, volumes, works::WorksPlan,
+};
 use crate::{
     binding, claim_marks,
     failover::{application, eviction::AdjustedDecision, exit::FENCING_ANNOTATION, handover},
@@ -65,6 +67,7 @@ pub fn binding_after<'a>(
         && rollout.own.stored.is_none()
         && rollout.dependents.is_empty()
         && !job::is_job(template)
+        && !paused::is_paused(template)
         && !volumes::may_delete_claims(template, &snapshot.overrides)
         && claim_marks::patch(template, binding).is_none()
         && ignores_progress(binding)

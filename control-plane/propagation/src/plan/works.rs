@@ -157,6 +157,10 @@ pub(super) fn plan_works(
             .render(selection, &requested, view, params)
             .map_err(|error| error.to_string())?;
         snapshot.restrictions.limit_conflict_resolution(&mut work);
+        let mut tasks = binding.spec.graceful_eviction_tasks.iter();
+        if tasks.any(|task| task.from_cluster == view.name && moves.awaits_only_jobs(task)) {
+            work.spec.workload.manifests[0]["spec"]["suspend"] = true.into();
+        }
         let mut event = None;
         if let Some(current) = current {
             jobs::keep_manifest(&mut work, current);

@@ -5,19 +5,20 @@ use std::collections::BTreeMap;
 use evenkeel_placement::fleet::ClusterView;
 use evenkeel_shared::{
     rollout::{ClusterRolloutState as State, ClusterRolloutStatus, StagedRolloutStatus},
+    state::WorkloadState,
     well_known,
     work::Work,
 };
 use evenkeel_stages::clock::{self, Health};
 use jiff::Timestamp;
 
-use super::{Draft, selection::Selector};
+use super::{Draft, address, selection::Selector};
 use crate::{
     binding,
     events::TemplateEvent,
     failover::{APPLICATION_PRODUCER, copy::CopyView, observed::ObservedState},
-    plan::Snapshot,
-    status::Delivery,
+    plan::{Snapshot, paused::is_paused},
+    status::{Delivery, join_truncated},
     work,
 };
 
@@ -110,10 +111,16 @@ pub(super) fn observe<'a>(
                 Some(_) => waiting(error),
                 None => Health::Unhealthy(error.clone()),
             }
-        } else if work.is_some()
-            && (observed.is_rolled_out(name) || observed.is_applied_without_status(name))
-        {
+        } else if work.is_some_and(|work| {
+            observed.is_rolled_out(name)
+                || observed.is_applied_without_status(name)
+                || (address::is_excused(work) && !delivery.outdated.contains(name))
+        }) {
             Health::Healthy
+        } else if work.is_some_and(|work| {
+            work.is_applied() && work.spec.workload.manifests.iter().any(is_paused)
+        }) {
+            waiting("the Deployment is paused")
         } else {
             Health::Unhealthy(why_unhealthy(work))
         };
@@ -141,6 +148,20 @@ pub(super) fn observe<'a>(
         .into_iter()
         .filter_map(participant)
         .collect()
+}
+
+/// Returns the state of a workload whose rollout has ended, if that of another has given a shared dependency an earlier content.
+pub(super) fn set_back(participants: &Participants<'_>) -> Option<(WorkloadState, String)> {
+    let blocked = (participants.iter())
+        .filter(|(_, one)| one.is_blocked && one.is_available && one.untrusted_for.is_none());
+    let causes: Vec<_> = blocked
+        .filter_map(|(name, one)| Some(format!("{name} ({})", one.problem()?)))
+        .collect();
+    (!causes.is_empty()).then(|| {
+        let causes = join_truncated(causes);
+        let message = format!("A dependency has an earlier content than the revision in {causes}.");
+        (WorkloadState::OutOfSync, message)
+    })
 }
 
 /// Returns whether the last report of any cluster shows an update that has not ended. A cluster that is not Ready, or that the workload

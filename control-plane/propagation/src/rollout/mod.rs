@@ -7,6 +7,7 @@
 //! - [`selection`]: the content from which each cluster's Work is rendered
 //! - `revisions`: starts a revision when something changes, and drops those that are no longer in use
 //! - `health`: the health of a cluster with its revision
+//! - `address`: Services and Ingresses that had no address before
 //! - `stages`: opens and passes the stages
 //! - `failure`: pauses or rolls back
 //! - `coverage`: the clusters of a stage that the workload may reach later
@@ -22,6 +23,7 @@
 //! 4. A dependency follows the rollouts of the workloads that use it in a cluster. If those disagree, the oldest content wins.
 //! 5. A workload gets a new revision in a cluster once that revision's dependencies are applied there.
 
+pub(crate) mod address;
 pub mod content;
 mod coverage;
 mod failure;
@@ -89,7 +91,7 @@ pub struct Dependency {
     pub reference: RevisionObject,
     /// Its present content, or `None` if it does not exist.
     pub content: Option<Content>,
-    /// Its Works by cluster. They are needed only while [`Rollout::is_in_motion`].
+    /// Its Works by cluster. They are needed only while [`Rollout::is_in_motion`], or while another rollout may have set it back.
     pub works: BTreeMap<String, Work>,
     /// Whether the rollout of another workload includes it too.
     pub is_shared: bool,
@@ -383,13 +385,23 @@ pub(crate) fn plan(
         }
         Some(_) => Vec::new(),
     };
+    if draft.status.is_running()
+        && before.is_none_or(|before| before.revision != draft.status.revision)
+        && template["spec"]["updateStrategy"]["type"] == "OnDelete"
+    {
+        let message = "With updateStrategy OnDelete, a stage proves the revision only if you delete its pods during the soak.";
+        draft.record(
+            TemplateEvent::warning("RolloutUnstaged", message),
+            "OnDelete",
+        );
+    }
     stages::advance(&mut draft, &selector, strategy_name, &clusters);
     let may_have_old_pods = before.is_none_or(|before| before.revision != draft.status.revision)
         || (clusters.values()).any(|one| one.is_available && !one.is_healthy())
         || health::is_any_updating(snapshot);
     revisions::drop_unused(&mut draft.status, may_have_old_pods);
 
-    let state = draft.state();
+    let state = draft.state().or_else(|| health::set_back(&clusters));
     let Draft {
         status,
         unapproved,

@@ -33,7 +33,7 @@ pub enum Selection<'a> {
 /// Answers questions about the revisions of one template.
 pub struct Selector<'a> {
     pub(super) snapshot: &'a Snapshot<'a>,
-    pub(super) template: &'a Value,
+    pub(crate) template: &'a Value,
     pub(super) info: &'a TemplateInfo,
     pub(super) binding: &'a ResourceBinding,
     /// The stored status of the template's own rollout, if it has a strategy.

@@ -11,6 +11,7 @@ use evenkeel_shared::{
 
 use super::Simulator;
 use crate::{
+    failover::application,
     plan::{self, Placed, Snapshot, capacity, find_cluster, replacement::Obstacle},
     work,
 };
@@ -126,8 +127,7 @@ impl<K> Simulator<K> {
         rebalances: bool,
     ) {
         let (spec, rules) = (&binding.spec, self.failover.rules);
-        let may_fail_over = rules.enabled
-            && (spec.failover.as_ref()).is_some_and(|failover| failover.application.is_some());
+        let may_fail_over = rules.enabled && application::behavior(spec).is_some();
         let may_rebalance = rebalances && plan::rebalance::is_enabled(spec);
         for (applies, caveat) in [
             (may_fail_over, MAY_FAIL_OVER),

@@ -28,7 +28,7 @@ impl Progress {
 }
 
 const TOLERATED: &str = "its policy tolerates the drain";
-const NEEDED: &str = "a workload that stays may need it";
+pub(crate) const NEEDED: &str = "a workload that stays may need it";
 
 /// Returns the namespace, if any, and the name of the binding that a Work with this metadata belongs to.
 pub fn binding_of(metadata: &Value) -> Option<(Option<&str>, &str)> {
@@ -105,35 +105,43 @@ fn progress(binding: &ResourceBinding, cluster: &str) -> Option<Progress> {
     })
 }
 
+fn description(binding: &ResourceBinding) -> String {
+    let resource = &binding.spec.resource;
+    format!(
+        "{} {}",
+        resource.kind,
+        full_name((&resource.namespace, &resource.name))
+    )
+}
+
+/// Returns the descriptions of the objects without pods that stay in a cluster, because a workload that may use them tolerates its drain.
+pub(crate) fn needed(cluster: &str, bindings: &[ResourceBinding]) -> BTreeSet<String> {
+    let occupied: BTreeSet<_> = (bindings.iter())
+        .filter(|one| {
+            runs_pods(&one.spec) && progress(one, cluster) == Some(Progress::Stays(TOLERATED))
+        })
+        .flat_map(|one| [one.namespace(), ""])
+        .collect();
+    (bindings.iter())
+        .filter(|one| !runs_pods(&one.spec) && occupied.contains(one.namespace()))
+        .map(description)
+        .collect()
+}
+
 /// Returns the progress of the objects whose bindings have a Work in a cluster, by their descriptions.
 pub fn of_cluster(
     cluster: &str,
     bindings: impl IntoIterator<Item = ResourceBinding>,
 ) -> BTreeMap<String, Progress> {
-    let (mut found, mut occupied) = (Vec::new(), BTreeSet::new());
-    for binding in bindings {
-        let Some(progress) = progress(&binding, cluster) else {
-            continue;
+    let bindings = Vec::from_iter(bindings);
+    let needed = needed(cluster, &bindings);
+    let settle = |binding| {
+        let description = description(binding);
+        let progress = match progress(binding, cluster)? {
+            Progress::Follows if needed.contains(&description) => Progress::Stays(NEEDED),
+            progress => progress,
         };
-        let resource = &binding.spec.resource;
-        if progress == Progress::Stays(TOLERATED) && runs_pods(&binding.spec) {
-            occupied.extend([resource.namespace.clone(), String::new()]);
-        }
-        found.push((
-            format!(
-                "{} {}",
-                resource.kind,
-                full_name((&resource.namespace, &resource.name))
-            ),
-            resource.namespace.clone(),
-            progress,
-        ));
-    }
-    let settle = |(description, namespace, progress)| match progress {
-        Progress::Follows if occupied.contains(&namespace) => {
-            (description, Progress::Stays(NEEDED))
-        }
-        progress => (description, progress),
+        Some((description, progress))
     };
-    found.into_iter().map(settle).collect()
+    bindings.iter().filter_map(settle).collect()
 }

@@ -51,6 +51,17 @@ impl LeftBehindTracker {
     }
 }
 
+/// Returns the `apiVersion`, `kind` and `metadata` of a Work's template, for an event about one that may be gone.
+pub(super) fn template_of(work: &Work) -> Option<Value> {
+    let manifest = work.spec.workload.manifests.first()?;
+    let metadata = &manifest["metadata"];
+    Some(
+        serde_json::json!({"apiVersion": manifest["apiVersion"], "kind": manifest["kind"], "metadata": {
+        "name": metadata["name"], "namespace": metadata["namespace"],
+        "uid": metadata["annotations"][well_known::TEMPLATE_UID_ANNOTATION]}}),
+    )
+}
+
 fn left_behind(work: &Work) -> Option<LeftBehind> {
     let manifest = work.spec.workload.manifests.first()?;
     let conditions = &work.status.as_ref()?.conditions;
@@ -65,11 +76,8 @@ fn left_behind(work: &Work) -> Option<LeftBehind> {
         }
         None => return None,
     };
-    let metadata = &manifest["metadata"];
     Some(LeftBehind {
-        template: serde_json::json!({"apiVersion": api_version, "kind": kind, "metadata": {
-            "name": metadata["name"], "namespace": metadata["namespace"],
-            "uid": metadata["annotations"][well_known::TEMPLATE_UID_ANNOTATION]}}),
+        template: template_of(work)?,
         cluster: names::cluster_of_namespace(work.namespace())?.to_owned(),
         why,
         is_about_claims: released.is_some_and(|released| released.reason == CLAIMS_DETACHED),

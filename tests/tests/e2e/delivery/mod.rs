@@ -7,6 +7,7 @@ mod finalizers;
 pub mod fixture;
 mod jobs;
 mod load;
+mod moved_kinds;
 mod moves;
 mod outages;
 mod overrides;

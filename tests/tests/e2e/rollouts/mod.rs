@@ -2,6 +2,7 @@
 
 mod history;
 mod input;
+mod kinds;
 mod stages;
 
 pub const ROLLOUT: &str = "rollout.evenkeel.io/v1alpha1/stagedrollouts/web-deployment";

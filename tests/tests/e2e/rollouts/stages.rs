@@ -8,16 +8,16 @@ use crate::e2e::{
     operations::{assert_has, remote},
 };
 
-const STAGED: &str = "rolloutStrategyName: staged";
+pub(super) const STAGED: &str = "rolloutStrategyName: staged";
 
-async fn start(flags: &[&str], strategy: &str) -> Fleet {
+pub(super) async fn start(flags: &[&str], strategy: &str) -> Fleet {
     let fleet = Fleet::with_flags(2, flags).await;
     fleet.hub.run("label cluster m1 ring=canary").await;
     fleet.hub.apply(strategy).await;
     fleet
 }
 
-async fn wait_for_rollout(fleet: &Fleet) {
+pub(super) async fn wait_for_rollout(fleet: &Fleet) {
     fleet
         .hub
         .run("rollout status deployment/web --timeout=60s")

@@ -21,7 +21,7 @@ use serde_json::Value;
 use super::{
     Inputs,
     index::TemplateKey,
-    presence::{Workload, is_job, scope_of},
+    presence::{Workload, can_finish, scope_of},
 };
 
 /// Returns whether a binding's object has no move of its own. With `Directly`, a custom resource does, because it may have one writer.
@@ -95,7 +95,7 @@ impl Inputs {
                 continue;
             };
             // No event of the index marks the end of a Job, so the planner is to look again.
-            needed_in.extend(is_job(leader).then(|| cluster.to_string()));
+            needed_in.extend(can_finish(leader).then(|| cluster.to_string()));
             add_cluster(
                 required_by,
                 leader.namespace().unwrap_or_default(),
@@ -204,7 +204,7 @@ impl Inputs {
     }
 
     fn has_finished(&self, key: &TemplateKey) -> bool {
-        is_job(key)
+        can_finish(key)
             && self
                 .read_template(key)
                 .ok()

@@ -31,8 +31,9 @@ pub(crate) fn scope_of(binding: &ResourceBinding) -> Scope {
     )
 }
 
-pub(super) fn is_job(key: &TemplateKey) -> bool {
-    (key.resource.group(), key.resource.plural()) == ("batch", "jobs")
+/// Returns whether a template is a Job or a Pod, which count as Jobs here.
+pub(super) fn can_finish(key: &TemplateKey) -> bool {
+    [("batch", "jobs"), ("", "pods")].contains(&(key.resource.group(), key.resource.plural()))
 }
 
 /// Returns a scope and those that include it.
@@ -203,7 +204,7 @@ impl Members {
                 }
                 let count = self.counts.entry(Arc::clone(cluster)).or_default();
                 is_changed |= count.others == 0;
-                let counter = if is_job(key) {
+                let counter = if can_finish(key) {
                     &mut count.jobs
                 } else {
                     &mut count.others

@@ -13,7 +13,9 @@ use evenkeel_propagation::{
 };
 use evenkeel_shared::{
     binding::{ResourceBinding, TargetCluster},
+    condition,
     rollout::RevisionObject,
+    well_known,
     work::Work,
 };
 use evenkeel_store::{Key, Resource};
@@ -34,6 +36,13 @@ pub(crate) fn id_of(kind: &Kind, key: &TemplateKey) -> TemplateId {
         key.namespace().unwrap_or_default(),
         key.name(),
     )
+}
+
+/// Returns whether the clusters of a binding may lack its latest content.
+fn is_unsettled(binding: &ResourceBinding) -> bool {
+    (binding.status.iter())
+        .find_map(|status| condition::find(&status.conditions, well_known::READY))
+        .is_none_or(|ready| ready.status != "True")
 }
 
 impl Inputs {
@@ -211,15 +220,17 @@ impl Inputs {
             if snapshot.rollout.own.stored.is_none() && content.is_some() {
                 content = self.stable_content(kind, referenced)?.or(content);
             }
-            let works = snapshot
-                .rollout
-                .own
-                .is_in_motion()
-                .then(|| self.works(&self.locate(kind, referenced)?.0))
-                .transpose()?;
             let id = id_of(kind, referenced);
+            let is_shared = self.rollout_index.dependents_of(&id).len() > 1;
+            let is_in_motion = snapshot.rollout.own.is_in_motion();
+            let works = (is_in_motion || is_shared)
+                .then(|| self.locate(kind, referenced))
+                .transpose()?
+                .filter(|(_, binding)| is_in_motion || binding.as_ref().is_some_and(is_unsettled))
+                .map(|(keys, _)| self.works(&keys))
+                .transpose()?;
             dependencies.push(Dependency {
-                is_shared: self.rollout_index.dependents_of(&id).len() > 1,
+                is_shared,
                 reference: RevisionObject {
                     group: id.group,
                     kind: id.kind,

@@ -4,6 +4,7 @@
 //! `assumptions` overlays the stored state, `run` schedules the affected templates, and `outage` answers FleetUpgrades.
 
 mod assumptions;
+mod crds;
 mod outage;
 mod run;
 

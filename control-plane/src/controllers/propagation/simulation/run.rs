@@ -26,14 +26,17 @@ use evenkeel_shared::{
 };
 use serde_json::Value;
 
-use super::Assumptions;
+use super::{Assumptions, crds::assume_served};
 use crate::{
     cache::quotas,
     clock,
     clock::Stopwatch,
     controllers::propagation::{
         Scheduler, decode,
-        inputs::{Inputs, followers::is_follower, index::TemplateKey, presence::scope_of},
+        inputs::{
+            Inputs, dependents::crds, followers::is_follower, index::TemplateKey,
+            presence::scope_of,
+        },
     },
 };
 
@@ -309,7 +312,7 @@ impl Run {
         }
         let is_victim = !preemptors.is_empty();
         preemptors.extend(context.moves.preemption.preemptors.clone());
-        let template = SimulatedTemplate {
+        let simulated = SimulatedTemplate {
             key,
             stored: stored.as_ref(),
             is_retry,
@@ -324,7 +327,15 @@ impl Run {
             rebalances: inputs.eviction_gate.state().0.rules.rebalance.is_some(),
         };
         let owner = |cluster: &str, work: &str| inputs.owner_of_pods(cluster, work);
-        let (mut outcome, nomination) = self.simulator.place_with(template, snapshot, owner);
+        let (mut outcome, nomination) = self.simulator.place_with(simulated, snapshot, owner);
+        if let Some(binding) = outcome.binding.as_ref().filter(|_| key.resource == crds())
+            && let Some(resource) = assume_served(&mut self.simulator.fleet, template, binding)
+        {
+            let bound = inputs.index.bound().into_iter();
+            outcome
+                .affected
+                .extend(bound.filter(|key| key.resource == resource));
+        }
         if let Some(binding) = outcome.binding.as_mut().filter(|_| is_victim) {
             end_preemptions(binding);
             outcome.affected.push(key.clone());

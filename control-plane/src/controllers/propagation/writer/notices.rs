@@ -16,7 +16,11 @@ use serde_json::Value;
 use super::{TemplateKey, Writer};
 use crate::{
     clock,
-    controllers::{event, event::EventRecord, propagation::left_behind::LeftBehind},
+    controllers::{
+        event,
+        event::EventRecord,
+        propagation::left_behind::{LeftBehind, template_of},
+    },
 };
 
 /// The ages in seconds between which a workload without a policy gets an event. A chart creates its policy a moment later, and
@@ -75,6 +79,7 @@ impl Writer {
             let (version, kind) = (&resource["apiVersion"], &resource["kind"]);
             serde_json::json!({"apiVersion": version, "kind": kind, "metadata": resource})
         });
+        let deleted = deleted.or_else(|| template_of(snapshot.works.values().next()?));
         for object in snapshot
             .template
             .or(deleted.as_ref())

@@ -1,0 +1,33 @@
+//! A cluster that gets a CRD serves its kind from then on, which lets the custom resources follow.
+
+use std::sync::Arc;
+
+use evenkeel_placement::fleet::ClusterView;
+use evenkeel_shared::binding::ResourceBinding;
+use evenkeel_store::Resource;
+use serde_json::Value;
+
+/// Adds the served versions of a CRD to the clusters of its binding. Returns its resource if any cluster lacked one.
+pub(super) fn assume_served(
+    fleet: &mut [Arc<ClusterView>],
+    crd: &Value,
+    binding: &ResourceBinding,
+) -> Option<Resource> {
+    let (group, names) = (crd["spec"]["group"].as_str()?, &crd["spec"]["names"]);
+    let (kind, plural) = (names["kind"].as_str()?, names["plural"].as_str()?);
+    let versions = (crd["spec"]["versions"].as_array()?.iter())
+        .filter(|version| version["served"] == true)
+        .filter_map(|version| Some(format!("{group}/{}", version["name"].as_str()?)));
+    let mut is_new = false;
+    for version in versions {
+        for target in &binding.spec.clusters {
+            if let Ok(index) = fleet.binary_search_by(|view| view.name.cmp(&target.name))
+                && !fleet[index].serves(&version, kind)
+            {
+                let apis = &mut Arc::make_mut(&mut fleet[index]).apis;
+                is_new |= Arc::make_mut(apis).insert((version.clone(), kind.to_owned()));
+            }
+        }
+    }
+    is_new.then(|| Resource::new(group, plural))
+}

@@ -1,0 +1,250 @@
+//! Moves of the objects that the simulation has no model of.
+
+use serde_json::{Value, json};
+
+use super::fixture::{APP, Fleet, WEB, binding, deployment, policy, widget_crd, workload};
+use crate::e2e::operations::{assert_has, remote};
+
+const ONE_CLUSTER: &str =
+    "spreadConstraints: [{spreadByField: cluster, minGroups: 1, maxGroups: 1}]";
+
+async fn assert_waits(fleet: &Fleet, name: &str, text: &str) {
+    fleet.hub.wait_for_text(&binding(name), text).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_daemon_set_is_not_given_up_for_one_without_pods() {
+    const SET: &str = "apps/v1/daemonsets/web";
+    let fleet = Fleet::start(2).await;
+    let nowhere = "{apiVersion: policy.karmada.io/v1alpha1, kind: OverridePolicy, metadata: {name: nowhere}, spec: {
+        resourceSelectors: [{apiVersion: apps/v1, kind: DaemonSet}], overrideRules: [{targetCluster: {clusterNames: [m2]},
+        overriders: {plaintext: [{operator: add, path: /spec/template/spec/nodeSelector, value: {gpu: none}}]}}]}}";
+    fleet.hub.apply(nowhere).await;
+    fleet
+        .hub
+        .apply(&workload("DaemonSet", "web", "", APP))
+        .await;
+    fleet.apply_policy("apps/v1/DaemonSet", "m1", "", "").await;
+    fleet.hub.wait_for_text(SET, "numberAvailable").await;
+
+    fleet.apply_policy("apps/v1/DaemonSet", "m2", "", "").await;
+    fleet.m[1]
+        .wait_for_value(SET, "/status/observedGeneration", 1)
+        .await;
+    fleet.m[0].assert_stays(SET, "/metadata/name", "web").await;
+    assert_waits(&fleet, "web-daemonset", "waits for the replacement in m2").await;
+    fleet.hub.run("delete overridepolicy nowhere").await;
+    fleet.m[0].wait_for_deletion(SET).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cron_job_is_suspended_and_leaves_when_its_run_has_ended() {
+    const CRON: &str = "batch/v1/cronjobs/report";
+    let fleet = Fleet::start(2).await;
+    // A suspended Job stays active.
+    let cron = format!(
+        "{{apiVersion: batch/v1, kind: CronJob, metadata: {{name: report}}, spec: {{schedule: '0 0 29 2 *',
+          jobTemplate: {{spec: {{suspend: true, template: {{spec: {{restartPolicy: Never, {APP}}}}}}}}}}}}}"
+    );
+    fleet.hub.apply(&cron).await;
+    fleet
+        .apply_policy("batch/v1/CronJob", "m1, m2", "", "")
+        .await;
+    fleet.m[1].wait_for_object(CRON).await;
+    fleet.m[0].wait_for_object(CRON).await;
+    fleet.m[0].run("create job run --from=cronjob/report").await;
+    let job = fleet.m[0].field("batch/v1/jobs/run", "/metadata").await;
+    let active = json!({"apiVersion": "batch/v1", "kind": "Job", "name": "run", "namespace": job["namespace"], "uid": job["uid"]});
+    fleet.m[0]
+        .patch(
+            &format!("{CRON}/status"),
+            json!({"status": {"active": [active]}}),
+        )
+        .await;
+    fleet
+        .hub
+        .wait_for_value(CRON, "/status/active/0/name", "run")
+        .await;
+
+    fleet.apply_policy("batch/v1/CronJob", "m2", "", "").await;
+    assert_waits(&fleet, "report-cronjob", "waits for its active Jobs to end").await;
+    fleet.m[0].wait_for_value(CRON, "/spec/suspend", true).await;
+    assert_eq!(fleet.m[1].field(CRON, "/spec/suspend").await, false);
+    fleet.m[0].run("delete job run").await;
+    fleet.m[0].wait_for_deletion(CRON).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_paused_deployment_moves_unless_the_pause_holds_a_change_back() {
+    let fleet = Fleet::start(2).await;
+    fleet.hub.apply(&deployment("replicas: 2", APP)).await;
+    fleet.apply_policy("apps/v1/Deployment", "m1", "", "").await;
+    fleet
+        .hub
+        .wait_for_value(WEB, "/status/availableReplicas", 2)
+        .await;
+    fleet.hub.run("rollout pause deployment/web").await;
+
+    fleet.apply_policy("apps/v1/Deployment", "m2", "", "").await;
+    fleet.m[0].wait_for_deletion(WEB).await;
+    fleet.m[1].wait_for_value(WEB, "/spec/paused", true).await;
+    assert_eq!(fleet.m[1].field(WEB, "/status/availableReplicas").await, 2);
+
+    fleet
+        .hub
+        .run("set image deployment/web app=unreleased")
+        .await;
+    fleet.apply_policy("apps/v1/Deployment", "m1", "", "").await;
+    assert_waits(
+        &fleet,
+        "web-deployment",
+        "starts no pod until the Deployment is resumed",
+    )
+    .await;
+    fleet.m[0]
+        .assert_stays(WEB, "/status/replicas", Value::Null)
+        .await;
+    fleet.hub.run("rollout resume deployment/web").await;
+    fleet.m[1].wait_for_deletion(WEB).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_drain_repeats_no_pod_and_waits_for_no_address_that_was_missing_before() {
+    const POD: &str = "v1/pods/once";
+    const SERVICE: &str = "v1/services/web";
+    let fleet = Fleet::start(2).await;
+    let kinds = "v1/Pod v1/Service";
+    fleet.hub.run("run once --image=app --restart=Never").await;
+    fleet
+        .hub
+        .run("create service loadbalancer web --tcp=80")
+        .await;
+    fleet.apply_policy(kinds, "m1", ONE_CLUSTER, "").await;
+    fleet.m[0]
+        .wait_for_value(POD, "/status/phase", "Running")
+        .await;
+    fleet.m[0]
+        .patch(
+            &format!("{POD}/status"),
+            json!({"status": {"phase": "Succeeded"}}),
+        )
+        .await;
+    fleet
+        .hub
+        .wait_for_value(POD, "/status/phase", "Succeeded")
+        .await;
+    fleet.apply_policy(kinds, "m1, m2", ONE_CLUSTER, "").await;
+
+    assert_has(
+        &remote(&fleet.control_plane, "drain m1 --timeout=60s")
+            .await
+            .unwrap(),
+        &[
+            "/once: stays, because it has finished",
+            "cluster/m1 drained",
+        ],
+    );
+    assert_eq!(fleet.m[0].get(SERVICE).await, Value::Null);
+    assert_eq!(fleet.m[1].get(POD).await, Value::Null);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn application_failover_takes_no_service_from_its_pods() {
+    const SERVICE: &str = "v1/services/web";
+    let fleet = Fleet::with_flags(2, &["--failover"]).await;
+    let kinds = "apps/v1/Deployment v1/Service";
+    let failover = "propagateDeps: true, failover: {application: {decisionConditions: {tolerationSeconds: 1}, purgeMode: Directly}}";
+    fleet.hub.apply(&deployment("replicas: 1", APP)).await;
+    fleet
+        .hub
+        .run("create service loadbalancer web --tcp=80")
+        .await;
+    fleet.apply_policy(kinds, "m1", ONE_CLUSTER, "").await;
+    fleet
+        .hub
+        .wait_for_value(WEB, "/status/availableReplicas", 1)
+        .await;
+    let uid = fleet.m[0].wait_for_object(SERVICE).await["metadata"]["uid"].clone();
+
+    fleet
+        .apply_policy(kinds, "m1, m2", ONE_CLUSTER, failover)
+        .await;
+    for _ in 0..3 {
+        fleet.m[0]
+            .assert_stays(SERVICE, "/metadata/uid", uid.clone())
+            .await;
+    }
+    assert_eq!(fleet.m[1].get(SERVICE).await, Value::Null);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_dry_run_names_a_copy_that_is_never_purged() {
+    let fleet = Fleet::start(2).await;
+    let never = "failover: {cluster: {purgeMode: Never}}";
+    fleet.hub.apply(&deployment("replicas: 1", APP)).await;
+    fleet
+        .apply_policy("apps/v1/Deployment", "m1, m2", "", never)
+        .await;
+    fleet
+        .hub
+        .wait_for_value(WEB, "/status/availableReplicas", 2)
+        .await;
+    for arguments in ["drain m1 --dry-run", "drain m1 --dry-run --force"] {
+        assert_has(
+            &remote(&fleet.control_plane, arguments).await.unwrap(),
+            &["/web: would block the drain: With purgeMode Never"],
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_dry_run_follows_a_crd_and_knows_what_an_add_on_keeps() {
+    let fleet = Fleet::start(2).await;
+    let hub = &fleet.hub;
+    let run = async |arguments| remote(&fleet.control_plane, arguments).await.unwrap();
+    for member in &fleet.members {
+        member.delete_on_drop(&hub.path(super::fixture::WIDGET_CRD));
+    }
+    hub.apply(&widget_crd("")).await;
+    hub.run("wait --for=condition=Established crd/widgets.$NS.test")
+        .await;
+    hub.apply("{apiVersion: $NS.test/v1, kind: Widget, metadata: {name: one}}")
+        .await;
+    let kinds = "apiextensions.k8s.io/v1/CustomResourceDefinition $NS.test/v1/Widget";
+    let widgets = |clusters| {
+        policy(
+            "ClusterPropagationPolicy",
+            "widgets",
+            kinds,
+            clusters,
+            ONE_CLUSTER,
+            "",
+        )
+    };
+    hub.apply(&widgets("m1")).await;
+    fleet.m[0].wait_for_object("$NS.test/v1/widgets/one").await;
+    hub.apply(&widgets("m1, m2")).await;
+    assert_has(
+        &run("drain m1 --dry-run").await,
+        &[
+            "/one: would move to m2",
+            ".test: would leave after the objects that need it",
+        ],
+    );
+
+    hub.apply(&workload("DaemonSet", "web", "", APP)).await;
+    let tolerating = "clusterTolerations: [{key: cluster.evenkeel.io/drain, operator: Exists}]";
+    fleet
+        .apply_policy("apps/v1/DaemonSet", "m1", tolerating, "")
+        .await;
+    fleet.m[0].wait_for_object("apps/v1/daemonsets/web").await;
+    let stays = "because a workload that stays may need it";
+    assert_has(
+        &run("drain m1 --dry-run").await,
+        &[&format!("/one: would stay, {stays}")],
+    );
+    assert_has(
+        &run("drain m1 --timeout=60s").await,
+        &[&format!("/one: stays, {stays}")],
+    );
+}

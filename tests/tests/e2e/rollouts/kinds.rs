@@ -1,0 +1,119 @@
+//! Rollouts of objects that are paused, have no address, keep their pods or share a dependency.
+
+use super::{
+    IMAGE, ROLLOUT,
+    stages::{STAGED, start, wait_for_rollout},
+    strategy,
+};
+use crate::e2e::{
+    delivery::fixture::{APP, WEB, binding, deployment, workload},
+    operations::assert_has,
+};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_paused_edit_waits_and_a_rollback_resumes_the_stable_revision() {
+    let fleet = start(&[], &strategy("", "", "progressDeadline: 12s")).await;
+    let (hub, canary) = (&fleet.hub, &fleet.m[0]);
+    hub.apply(&deployment("replicas: 2, strategy: {type: Recreate}", APP))
+        .await;
+    fleet
+        .apply_policy("apps/v1/Deployment", "m1, m2", "", STAGED)
+        .await;
+    wait_for_rollout(&fleet).await;
+    hub.run("rollout pause deployment/web").await;
+    hub.wait_for_value(ROLLOUT, "/status/stableRevision", 2)
+        .await;
+
+    hub.run("set image deployment/web app=missing").await;
+    hub.wait_for_text(ROLLOUT, "the Deployment is paused").await;
+    hub.run("rollout resume deployment/web").await;
+    hub.wait_for_value(ROLLOUT, "/status/phase", "RolledBack")
+        .await;
+    canary.wait_for_value(WEB, IMAGE, "app").await;
+    canary
+        .wait_for_value(WEB, "/status/availableReplicas", 2)
+        .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_revision_needs_no_address_that_the_stable_one_lacked() {
+    const SERVICE: &str = "v1/services/web";
+    let rollout = "rollout.evenkeel.io/v1alpha1/stagedrollouts/web-service";
+    let fleet = start(&[], &strategy("", "", "progressDeadline: 12s")).await;
+    let hub = &fleet.hub;
+    hub.run("create service clusterip web --tcp=80").await;
+    fleet.apply_policy("v1/Service", "m1, m2", "", STAGED).await;
+    hub.wait_for_value(rollout, "/status/phase", "Succeeded")
+        .await;
+    hub.patch(
+        SERVICE,
+        serde_json::json!({"spec": {"type": "LoadBalancer"}}),
+    )
+    .await;
+    hub.wait_for_value(rollout, "/status/phase", "RolledBack")
+        .await;
+
+    hub.run("create service loadbalancer edge --tcp=80").await;
+    let edge = binding("edge-service");
+    hub.wait_for_text(&edge, "It is not healthy in m1, m2")
+        .await;
+    hub.run("label service edge renewed=yes").await;
+    fleet.m[1]
+        .wait_for_value("v1/services/edge", "/metadata/labels/renewed", "yes")
+        .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_revision_that_replaces_no_pod_is_warned_of() {
+    let fleet = start(&[], &strategy("", "", "")).await;
+    let spec = "replicas: 1, updateStrategy: {type: OnDelete}";
+    fleet
+        .hub
+        .apply(&workload("StatefulSet", "db", spec, APP))
+        .await;
+    fleet
+        .apply_policy("apps/v1/StatefulSet", "m1, m2", "", STAGED)
+        .await;
+    fleet.m[0].wait_for_object("v1/pods/db-0").await;
+    fleet.hub.run("set image statefulset/db app=missing").await;
+    fleet
+        .hub
+        .wait_for_event("StatefulSet", "RolloutUnstaged", "OnDelete")
+        .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_workload_says_when_the_rollback_of_another_sets_its_dependency_back() {
+    const MAP: &str = "v1/configmaps/shared";
+    let fleet = start(&[], &strategy("", "", "progressDeadline: 20s")).await;
+    let (hub, state) = (&fleet.hub, binding("web-deployment"));
+    let pod = "containers: [{name: app, image: app, envFrom: [{configMapRef: {name: shared}}]}]";
+    hub.run("create configmap shared --from-literal=value=1")
+        .await;
+    for name in ["other", "web"] {
+        hub.apply(&workload("Deployment", name, "replicas: 1", pod))
+            .await;
+    }
+    let spec = format!("{STAGED}, propagateDeps: true");
+    fleet
+        .apply_policy("apps/v1/Deployment", "m1", "", &spec)
+        .await;
+    wait_for_rollout(&fleet).await;
+    hub.run("rollout status deployment/other --timeout=60s")
+        .await;
+
+    hub.run("set image deployment/other app=missing").await;
+    hub.patch(MAP, serde_json::json!({"data": {"value": "2"}}))
+        .await;
+    hub.wait_for_value(ROLLOUT, "/status/stableRevision", 2)
+        .await;
+    fleet.m[0].wait_for_value(MAP, "/data/value", "1").await;
+    hub.wait_for_text(&state, "OutOfSync").await;
+    assert_has(
+        &hub.wait_for_condition(&state, "Ready", "False").await,
+        &["earlier content", "m1 (ConfigMap shared"],
+    );
+    hub.run("set image deployment/other app=fixed").await;
+    hub.wait_for_condition(&state, "Ready", "True").await;
+    assert_eq!(fleet.m[0].field(MAP, "/data/value").await, "2");
+}
