@@ -15,7 +15,7 @@ use crate::{
     plan::{Planner, WAITING, is},
 };
 
-/// How old the checks of a cluster may be while its turn has not come.
+/// How old the checks of a cluster may be while it waits to start.
 const PLAN_CHECK_SECONDS: i64 = 600;
 
 impl Planner<'_> {
@@ -53,8 +53,14 @@ impl Planner<'_> {
         if is_waiting {
             return self.await_turn(cluster, &member, is_at_target);
         }
-        if is(cluster, &[State::Draining]) && !is_at_target && cluster.drained && !member.is_drained
+        let is_idle = hosted.is_none_or(|hosted| hosted.is_idle && hosted.edit.is_none());
+        // A workload may reach the cluster just after it was found drained. The next step then waits for it.
+        if (is(cluster, &[State::Draining]) || (is(cluster, &[State::Upgrading]) && is_idle))
+            && !is_at_target
+            && cluster.drained
+            && !member.is_drained
         {
+            cluster.state = Some(State::Draining);
             return "its workloads are leaving".clone_into(&mut cluster.message);
         }
         let has_steps = is(cluster, &[State::Draining, State::Upgrading])
@@ -65,9 +71,7 @@ impl Planner<'_> {
                 )
             });
         if has_steps {
-            if !(is_at_target
-                && hosted.is_none_or(|hosted| hosted.is_idle && hosted.edit.is_none()))
-            {
+            if !(is_at_target && is_idle) {
                 return self.await_steps(cluster, &member);
             }
             cluster.state = Some(State::Verifying);

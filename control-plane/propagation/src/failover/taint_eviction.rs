@@ -224,11 +224,10 @@ pub(crate) fn format_taint(taint: &Taint) -> String {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use std::collections::BTreeSet;
 
     use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+    use serde_json::json;
 
     use super::*;
     use crate::failover::observed::RecentlyReady;

@@ -1,4 +1,4 @@
-//! A member starts no new kind of pod for a paused Deployment, not even its first. A Work therefore leaves `paused` out in two cases:
+//! A member starts no pod of a paused Deployment's new template, not even in a new copy. A Work therefore leaves `paused` out in two cases:
 //!
 //! 1. The cluster has no pods yet, and another runs exactly this template. So the pause holds no change back.
 //! 2. The template is not paused, and has been rolled back to a revision that is. The member would keep the pods that have failed.
@@ -7,7 +7,7 @@ use evenkeel_interpreter::builtin;
 use evenkeel_shared::{binding::ResourceBinding, policy::PurgeMode, work::Work};
 use serde_json::Value;
 
-use crate::rollout::selection::Selector;
+use crate::rollout::selection::{Selection, Selector};
 
 pub(crate) fn is_paused(object: &Value) -> bool {
     object["spec"]["paused"] == true && builtin::kind(object) == Some("Deployment")
@@ -29,6 +29,7 @@ fn lacks_pods(binding: &ResourceBinding, cluster: &str) -> bool {
 fn is_rolled_out(template: &Value, binding: &ResourceBinding) -> bool {
     with_pods(binding).any(|(cluster, status)| {
         status["updatedReplicas"] == status["replicas"]
+            && status["observedGeneration"] == status["generation"]
             && status["resourceTemplateGeneration"] == template["metadata"]["generation"]
             && (binding.spec.graceful_eviction_tasks.iter()).all(|task| {
                 task.from_cluster != cluster || task.purge_mode != Some(PurgeMode::Directly)
@@ -44,7 +45,7 @@ pub(super) fn blocks(template: &Value, binding: &ResourceBinding, cluster: &str)
 /// Takes `paused` out of a cluster's Work, if one of the two cases applies.
 pub(super) fn resume(
     work: &mut Work,
-    selector: &Selector<'_>,
+    (selector, selection): (&Selector<'_>, Selection<'_>),
     binding: &ResourceBinding,
     cluster: &str,
 ) {
@@ -55,7 +56,9 @@ pub(super) fn resume(
     let applies = if is_paused(template) {
         lacks_pods(binding, cluster) && is_rolled_out(template, binding)
     } else {
+        // An override that pauses one cluster stays in force.
         selector.is_rolled_back()
+            && matches!(selection, Selection::Earlier(stable) if is_paused(&stable.object))
     };
     if let Some(spec) = manifest["spec"].as_object_mut().filter(|_| applies) {
         spec.remove("paused");

@@ -70,8 +70,11 @@ pub fn place<'a>(snapshot: &Snapshot<'a>, template: &Interpreted<'a>) -> Option<
         .unwrap_or_default();
     let exceeded = |binding: &ResourceBinding,
                     (usage, uncountable): &(ResourceList, Option<String>)| {
-        let usage = Autoscaled::of(snapshot, binding).added_to(usage);
-        (uncountable.clone()).or_else(|| snapshot.quotas.exceeded(&running, &usage))
+        let autoscaled = Autoscaled::of(snapshot, binding).added_to(usage);
+        // A larger share starts no pod where an autoscaler runs more already, but it outlasts that autoscaler.
+        (uncountable.clone())
+            .or_else(|| snapshot.quotas.exceeded(&running, &autoscaled))
+            .or_else(|| snapshot.quotas.exceeded(&before, usage))
     };
     let usage_of =
         |binding: &ResourceBinding, hold| usage_of(snapshot, (object, info), binding, hold);

@@ -95,7 +95,12 @@ impl<'a> StagedRenderer<'a> {
         }
         let current = params.current;
         let mut work = self.renderer(selection)?.render(binding, cluster, params)?;
-        paused::resume(&mut work, self.selector, binding, &cluster.name);
+        paused::resume(
+            &mut work,
+            (self.selector, selection),
+            binding,
+            &cluster.name,
+        );
         if let Some(current) = current {
             address::mark(&mut work, current, self.selector);
         }
