@@ -310,7 +310,19 @@ async fn a_crd_is_delivered_again_after_its_binding_was_deleted() {
     let placed = fleet.m[0]
         .wait_for_object("$NS.test/v1/widgets/placed")
         .await;
-    fleet.hub.run("delete clusterresourcebindings --all").await;
+    // kubectl's own wait can take the next binding of the same name for the deleted one.
+    let (hub, all) = (
+        &fleet.hub,
+        "/work.karmada.io/v1alpha2/clusterresourcebindings",
+    );
+    let deleted = hub.field(all, "/items/0/metadata/uid").await;
+    hub.run("delete clusterresourcebindings --all --wait=false")
+        .await;
+    hub.wait_until(all, "the binding is created again", |list| {
+        let uid = &list["items"][0]["metadata"]["uid"];
+        uid.is_string() && *uid != deleted
+    })
+    .await;
     fleet.hub.run("label crd widgets.$NS.test edit=one").await;
     tokio::time::sleep(std::time::Duration::from_secs(30)).await;
     fleet.m[0]
