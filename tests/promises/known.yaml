@@ -9,3 +9,10 @@
   cause: >-
     A restriction sends a workload away and then back, while its old copy still runs. The scheduler counts that copy's capacity as the
     workload's own only if all replicas then fit (`with_outgoing_copies`), so a workload that fits in part does not return.
+- rule: DependencyMissing
+  with: [CutOff, Drain, Lazy, SlowImage, Strategy]
+  says: without configmaps/
+  seed: 11914
+  cause: >-
+    A canary joins the placement with the stable revision, and gets the next one a moment later. The ConfigMap that only the stable
+    revision names never reaches it, although pods of that revision were created. The code that leaves it out has not been traced.
