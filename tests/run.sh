@@ -257,7 +257,7 @@ models() {
 schedules() {
     build
     EVENKEEL_SCHEDULES=5000 counted cargo test --locked --test integration -- failover::schedules:: model::
-    EVENKEEL_SCHEDULES=500 counted cargo test --locked --test integration -- rollout::schedules::
+    EVENKEEL_SCHEDULES=500 counted cargo test --locked --test integration -- rollout::schedules:: rollout::neighbours::
     counted cargo test --locked --test integration -- "${long[@]}"
 }
 

@@ -2,17 +2,29 @@
 #
 # An entry covers the violations of its `rule` that have all circumstances in `with`, and the words of `says` in their message. Keep
 # it as narrow as its cause. `promises shrink SEED RULE` prints its history. Delete an entry together with its cause.
-- rule: FewerRunThanFit
-  with: [ByCapacity, LargePods, Restriction]
-  says: the eligible clusters hold only 0
-  seed: 11749
+- rule: ReplicasUnplaced
+  with: [AffinityGroup, ClusterSpread, Duplicated, Gpu, Preempted]
+  says: The workload was preempted
+  seed: 12510
   cause: >-
-    A restriction sends a workload away and then back, while its old copy still runs. The scheduler counts that copy's capacity as the
-    workload's own only if all replicas then fit (`with_outgoing_copies`), so a workload that fits in part does not return.
-- rule: DependencyMissing
-  with: [CutOff, Drain, Lazy, SlowImage, Strategy]
-  says: without configmaps/
-  seed: 11914
+    A preempted member of an affinity group stays without a cluster, although the checker finds one that holds its replicas. It has
+    not been traced whether the scheduler or the checker is wrong.
+- rule: ServingReplicasRemoved
+  with: [AffinityTerms, Duplicated, LosesNodes, RejectsDeletion, Removal]
+  seed: 12596
   cause: >-
-    A canary joins the placement with the stable revision, and gets the next one a moment later. The ConfigMap that only the stable
-    revision names never reaches it, although pods of that revision were created. The code that leaves it out has not been traced.
+    A cancelled failover gives up a replacement that serves nothing, and its member rejects the deletion. The copy begins to serve
+    meanwhile. The deletion is not judged again when the member allows it.
+- rule: ReplicasPending
+  with: [ByCapacity, NodeSelector, StatefulSet, TopologySpread]
+  seed: 12738
+  cause: >-
+    An edit of the node selector leaves a StatefulSet's pods pending. After a scale-down its last replica stays in a cluster where no
+    node fits, and is not moved as stuck. The code that keeps it there has not been traced.
+- rule: StaysInLostCluster
+  with: [AffinityTerms, Duplicated, Quota]
+  says: FederatedResourceQuota
+  seed: 12773
+  cause: >-
+    The next affinity term of a duplicated workload has two clusters, so a failover would double its usage. The quota holds the whole
+    move back, and does not admit one copy of the size that last ran.

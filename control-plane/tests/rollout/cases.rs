@@ -410,6 +410,36 @@ fn a_shared_dependency_changes_only_where_every_rollout_has_arrived() {
 }
 
 #[test]
+fn rollouts_that_share_a_dependency_end_and_return_together() {
+    let mut world = duplicated(json!({"requireApproval": true}), json!({}));
+    world.add_workload("other", &json!({}));
+    world.set_config("c2");
+    world.set_image("v2");
+    world.run(START + SOAK + 5);
+    assert_eq!(world.versions(WEB), "v2 v1 v1 v1");
+
+    let image = "/spec/template/spec/containers/0/image";
+    world.edit("other", image, "bad");
+    reach(&mut world, "v1 v1 v1 v1");
+    world.approve(WEB, "production");
+    world.run(1000);
+    assert_eq!(world.versions(CONFIG), "c1 c1 c1 c1");
+    assert_eq!(world.versions(WEB), "v1 v1 v1 v1");
+    assert_says(
+        &world,
+        "other, which shares ConfigMap config, is rolled back",
+    );
+
+    world.edit("other", image, "v3");
+    world.run(START + SOAK + 5);
+    assert_eq!(world.versions(WEB), "v2 v1 v1 v1");
+    world.approve("other", "production");
+    end(&mut world, "Succeeded");
+    assert_eq!(world.versions(CONFIG), "c2 c2 c2 c2");
+    assert_eq!(world.versions(WEB), "v2 v2 v2 v2");
+}
+
+#[test]
 fn changes_wait_for_a_missing_strategy_and_outlast_the_policy_and_the_binding() {
     let mut world = duplicated(json!({"requireApproval": true}), json!({}));
     let strategy = world.strategy.take();

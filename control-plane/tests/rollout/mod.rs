@@ -2,5 +2,6 @@
 
 mod approvals;
 mod cases;
+mod neighbours;
 mod schedules;
 mod world;

@@ -3,7 +3,7 @@
 //!
 //! An image or a configuration that starts with `bad` never becomes healthy.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, convert::Infallible, sync::Arc};
 
 use evenkeel_control_plane::{cache::readiness::Ready, controllers::cluster_health::conditions};
 use evenkeel_interpreter::Interpreter;
@@ -12,7 +12,7 @@ use evenkeel_propagation::{
     binding::Claim,
     failover::{FailoverRules, FailoverState, GateState, observed::RecentlyReady},
     overrides,
-    plan::{Action, Snapshot, plan},
+    plan::{Action, Snapshot, interpret::MoveInputs, place, plan_with},
     rollout::{
         Dependency, Dependent, Rollout, RolloutInputs, content::Content, strategy::Strategy,
     },
@@ -565,7 +565,14 @@ impl World {
             },
             ..Snapshot::default()
         };
-        let plan = plan(&snapshot, self.wall());
+        let others = self.templates.iter().filter(|(other, _)| *other != name);
+        let inputs = MoveInputs {
+            neighbours: others.filter_map(|(_, one)| one.rollout.clone()).collect(),
+            ..MoveInputs::default()
+        };
+        let Ok(plan) = plan_with(&snapshot, inputs, self.wall(), |snapshot, template| {
+            Ok::<_, Infallible>(place(snapshot, template))
+        });
         let next = plan
             .requeue_after
             .map(|seconds| self.now + seconds.max(1).unsigned_abs());

@@ -194,8 +194,8 @@ fn leave(
     EvictionEvent::of(&due, Transition::Started, message.to_owned())
 }
 
-/// Starts an eviction from each replacement that a cancelled eviction drops, if it serves while the `restored` placement does not, or
-/// if workloads there may use it. `before` has the clusters before the cancellation.
+/// Starts an eviction from each replacement that a cancelled eviction drops, if it serves while the `restored` placement does not, if
+/// an autoscaler has made it larger, or if workloads there may use it. `before` has the clusters before the cancellation.
 pub(crate) fn evict_replacements(
     binding: &mut ResourceBinding,
     (before, restored): (&[TargetCluster], &[TargetCluster]),
@@ -218,9 +218,12 @@ pub(crate) fn evict_replacements(
         let stays = (spec.clusters.iter().chain(restored)).any(|other| other.name == *name);
         let may_serve = observed.cluster(name).is_some_and(|view| view.ready)
             && (observed.copy(name)).is_some_and(|copy| copy.serving > 0 || !copy.is_fresh);
+        let has_grown = (observed.copy(name)).is_some_and(|copy| copy.autoscaled_surplus() > 0);
         if !stays
             && observed.has_live_work(name)
-            && (needed_in.contains(name) || observed.runs_jobs(name) || (may_serve && !is_restored))
+            && (needed_in.contains(name)
+                || observed.runs_jobs(name)
+                || (may_serve && (has_grown || !is_restored)))
         {
             spec.clusters.push(target.clone());
             let message = "the eviction that it was the replacement for is cancelled";

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use evenkeel_shared::rollout::StagedRollout;
 use jiff::Timestamp;
 use serde_json::Value;
 
@@ -21,6 +22,8 @@ pub struct MoveInputs {
     pub requires_fencing: bool,
     /// Whether the template's rollout strategy has `stageFirstRevision`.
     pub stages_first_revision: bool,
+    /// The rollouts of other workloads that include a dependency which the template's latest revision changes.
+    pub neighbours: Vec<StagedRollout>,
     /// When the hold for a fleet-wide outage last ended.
     pub hold_ended: Option<Timestamp>,
     pub preemption: PreemptionInputs,

@@ -170,7 +170,7 @@ fn plan_binding(
         (object, &info),
         current,
         &works.delivery,
-        template.inputs.stages_first_revision,
+        &template.inputs,
         template.now,
     );
     aggregate_status(

@@ -230,7 +230,8 @@ impl<'a> Scheduler<'a> {
             && let Some(returned) = self.with_outgoing_copies(binding)
         {
             let other = self.with_priorities(&returned, &fleet);
-            if other.scheduled {
+            let gains = binding::total(&other.clusters) > binding::total(&decision.clusters);
+            if other.scheduled || (gains && self.is_valid_part(returned, &other, &fleet)) {
                 decision = other;
             }
         }
@@ -300,6 +301,22 @@ impl<'a> Scheduler<'a> {
             returned.spec.clusters.sort_by(|a, b| a.name.cmp(&b.name));
             returned
         })
+    }
+
+    /// Returns whether a decision that places only some replicas would satisfy the policy if the template had no more. One that
+    /// merely keeps the binding's clusters need not.
+    fn is_valid_part(
+        &self,
+        mut binding: ResourceBinding,
+        part: &Decision,
+        fleet: &[Arc<ClusterView>],
+    ) -> bool {
+        binding.spec.replicas = i32::try_from(binding::total(&part.clusters)).unwrap_or(i32::MAX);
+        binding.spec.clusters.clone_from(&part.clusters);
+        binding::is_divided(&binding.spec) && {
+            let whole = self.with_priorities(&binding, fleet);
+            whole.scheduled && whole.clusters == part.clusters
+        }
     }
 
     /// Schedules without the clusters in which the workload has failed. They are a last resort, unless its latest eviction is for such a failure.

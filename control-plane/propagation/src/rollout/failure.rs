@@ -43,23 +43,11 @@ pub(super) fn fail(draft: &mut Draft, rolls_back: bool, stage: &str, (verb, why)
         .iter_mut()
         .filter(|cluster| rolls_back && cluster.revision > 0)
     {
-        let has_failed = is(cluster, &State::Failed);
-        *cluster = ClusterRolloutStatus {
-            name: std::mem::take(&mut cluster.name),
-            stage: std::mem::take(&mut cluster.stage),
-            revision: stable,
-            state: Some(if has_failed {
-                State::Failed
-            } else {
-                State::Pending
-            }),
-            message: if has_failed {
-                std::mem::take(&mut cluster.message)
-            } else {
-                String::new()
-            },
-            ..ClusterRolloutStatus::default()
-        };
+        let failure = is(cluster, &State::Failed).then(|| std::mem::take(&mut cluster.message));
+        return_to_stable(cluster, stable);
+        if let Some(message) = failure {
+            (cluster.state, cluster.message) = (Some(State::Failed), message);
+        }
     }
     if rolls_back || !was_paused {
         let event = TemplateEvent::warning(reason, &status.message);
@@ -72,6 +60,17 @@ pub(super) fn fail(draft: &mut Draft, rolls_back: bool, stage: &str, (verb, why)
         }
         draft.record(event, "");
     }
+}
+
+/// Gives a cluster the stable revision at once, and forgets its progress.
+pub(super) fn return_to_stable(cluster: &mut ClusterRolloutStatus, stable: i64) {
+    *cluster = ClusterRolloutStatus {
+        name: std::mem::take(&mut cluster.name),
+        stage: std::mem::take(&mut cluster.stage),
+        revision: stable,
+        state: Some(State::Pending),
+        ..ClusterRolloutStatus::default()
+    };
 }
 
 /// Names the clusters that are not healthy with the stable revision. One may have been unreachable during the rollback.

@@ -10,8 +10,10 @@
 //! - `address`: Services and Ingresses that had no address before
 //! - `stages`: opens and passes the stages
 //! - `failure`: pauses or rolls back
+//! - `neighbours`: the rollouts that share a changed dependency
 //! - `coverage`: the clusters of a stage that the workload may reach later
 //! - `tombstone`: the rollout of a deleted template
+//! - `unused`: deletes what is no longer in use
 //!
 //! The rules:
 //!
@@ -28,11 +30,14 @@ pub mod content;
 mod coverage;
 mod failure;
 mod health;
+#[doc(hidden)]
+pub mod neighbours;
 mod revisions;
 pub mod selection;
 mod stages;
 pub mod strategy;
 mod tombstone;
+mod unused;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -53,12 +58,12 @@ use evenkeel_shared::{
 };
 use jiff::Timestamp;
 
-pub(crate) use self::health::why_unhealthy;
 use self::{content::Content, selection::Selector, strategy::Strategy};
+pub(crate) use self::{health::why_unhealthy, unused::clean_up};
 use crate::{
     binding,
     events::TemplateEvent,
-    plan::{Action, Plan, PlannedAction, Snapshot, step},
+    plan::{Action, PlannedAction, Snapshot, interpret::MoveInputs, step},
     status::Delivery,
     template::{TemplateInfo, group_of},
 };
@@ -174,7 +179,8 @@ impl Rollout {
         }
     }
 
-    /// Returns a dependency as the revision of a cluster lists it, or `None` if that does not name it. It is internal.
+    /// Returns a dependency as the revision of a cluster lists it, or else as the stable one does, whose pods the cluster may have or get
+    /// back. It is internal.
     #[doc(hidden)]
     pub fn object_for(
         &self,
@@ -182,9 +188,10 @@ impl Rollout {
         dependency: &TemplateInfo,
     ) -> Option<&RevisionObject> {
         let status = self.stored.as_ref()?.status.as_ref()?;
-        status
-            .objects(self.revision_for(status, cluster))
-            .iter()
+        [self.revision_for(status, cluster), status.stable_revision]
+            .into_iter()
+            .take_while(|revision| *revision > 0)
+            .flat_map(|revision| status.objects(revision))
             .find(|object| {
                 (
                     &*object.group,
@@ -200,7 +207,7 @@ impl Rollout {
             })
     }
 
-    /// Returns the content of a dependency in the revision of a cluster.
+    /// Returns the content of the dependency that [`Self::object_for`] finds.
     pub(crate) fn content_for(
         &self,
         cluster: &ClusterView,
@@ -296,6 +303,9 @@ impl Draft {
             (RolloutPhase::RolledBack, _) => WorkloadState::RolledBack,
             (RolloutPhase::Paused, _) => WorkloadState::RolloutPaused,
             (_, Some(obstacle)) => obstacle,
+            (RolloutPhase::Progressing, None) if status.stage.is_empty() => {
+                WorkloadState::RollingOut
+            }
             (RolloutPhase::Progressing, None) => {
                 let message = format!("Revision {} is in stage {}.", status.revision, status.stage);
                 return Some((WorkloadState::RollingOut, message));
@@ -323,7 +333,7 @@ pub(crate) fn plan(
     (template, info): (&serde_json::Value, &TemplateInfo),
     binding: &ResourceBinding,
     delivery: &Delivery,
-    stages_first_revision: bool,
+    inputs: &MoveInputs,
     now: Timestamp,
 ) -> RolloutPlan {
     let own = &snapshot.rollout.own;
@@ -379,8 +389,9 @@ pub(crate) fn plan(
     // Without its script, a template's replicas cannot be told from the rest of it.
     let snapshots = match info.error {
         None => {
-            let is_staged_anew =
-                stages_first_revision && draft.status.revision == 0 && snapshot.works.is_empty();
+            let is_staged_anew = inputs.stages_first_revision
+                && draft.status.revision == 0
+                && snapshot.works.is_empty();
             revisions::update(&mut draft, &selector, is_recreated || is_staged_anew)
         }
         Some(_) => Vec::new(),
@@ -395,7 +406,14 @@ pub(crate) fn plan(
             "OnDelete",
         );
     }
-    stages::advance(&mut draft, &selector, strategy_name, &clusters);
+    neighbours::give_up_superseded(&mut draft.status, &clusters);
+    stages::advance(
+        &mut draft,
+        &selector,
+        strategy_name,
+        &clusters,
+        &inputs.neighbours,
+    );
     let may_have_old_pods = before.is_none_or(|before| before.revision != draft.status.revision)
         || (clusters.values()).any(|one| one.is_available && !one.is_healthy())
         || health::is_any_updating(snapshot);
@@ -461,50 +479,4 @@ fn write_rollout(rollout: StagedRollout, snapshots: Vec<RolloutSnapshot>) -> Pla
         Action::WriteRollout { rollout, snapshots },
         "the rollout has moved on",
     )
-}
-
-/// Returns the deletion of a StagedRollout that is no longer needed, or of the RolloutSnapshots that it does not refer to.
-/// `planned` are the other steps of the plan.
-pub(crate) fn clean_up(snapshot: &Snapshot<'_>, planned: &[PlannedAction], now: Timestamp) -> Plan {
-    let (own, mut plan) = (&snapshot.rollout.own, Plan::default());
-    if planned
-        .iter()
-        .any(|one| matches!(one.action, Action::WriteRollout { .. }))
-    {
-        return plan;
-    }
-    if let Some(stored) = &own.stored {
-        let is_own = snapshot.template.is_some_and(|template| {
-            template["metadata"]["uid"] == stored.spec.resource.uid.as_str()
-        });
-        // A binding that was deleted comes back while a policy claims the template, and must find its revisions.
-        let is_wanted = snapshot
-            .claim
-            .as_ref()
-            .is_some_and(|claim| claim.rollout_strategy.is_some())
-            || snapshot.binding.as_ref().and_then(strategy_name).is_some();
-        if !is_own {
-            plan = tombstone::plan(stored, now);
-        } else if !is_wanted {
-            plan.steps
-                .push(step(Action::DeleteRollout, "the template has no strategy"));
-        }
-        if !plan.steps.is_empty() {
-            return plan;
-        }
-    }
-    let revisions = own
-        .stored
-        .iter()
-        .flat_map(|stored| &stored.status)
-        .flat_map(|status| &status.revisions);
-    let used: BTreeSet<_> = revisions
-        .flat_map(|revision| &revision.objects)
-        .map(|object| &object.snapshot)
-        .collect();
-    let unused = own.snapshots.keys().filter(|name| !used.contains(name));
-    plan.steps.extend(
-        unused.map(|name| step(Action::DeleteSnapshot(name.clone()), "no revision uses it")),
-    );
-    plan
 }

@@ -13,7 +13,10 @@
 use evenkeel_placement::fleet::ClusterView;
 use evenkeel_shared::{
     moves,
-    rollout::{ClusterRolloutState as State, ClusterRolloutStatus, RolloutPhase, StageStatus},
+    rollout::{
+        ClusterRolloutState as State, ClusterRolloutStatus, RolloutPhase, StageStatus,
+        StagedRollout,
+    },
     state::WorkloadState,
 };
 use evenkeel_stages::{
@@ -26,6 +29,7 @@ use super::{
     Draft, coverage,
     failure::{fail, watch_rollback},
     health::Participants,
+    neighbours,
     selection::Selector,
     strategy::{Stage, Strategy},
 };
@@ -41,6 +45,7 @@ struct Progress<'a> {
     selector: &'a Selector<'a>,
     strategy: &'a Strategy,
     participants: &'a Participants<'a>,
+    neighbours: &'a [StagedRollout],
 }
 
 /// Advances a rollout as far as its clusters allow, and says what it waits for.
@@ -49,6 +54,7 @@ pub(super) fn advance(
     selector: &Selector<'_>,
     strategy_name: &str,
     participants: &Participants<'_>,
+    neighbours: &[StagedRollout],
 ) {
     if draft.status.phase == Some(RolloutPhase::RolledBack) {
         return watch_rollback(draft, participants);
@@ -74,6 +80,7 @@ pub(super) fn advance(
         selector,
         strategy,
         participants,
+        neighbours,
     };
     if !progress.draft.status.is_running() {
         progress.catch_up();
@@ -85,7 +92,9 @@ pub(super) fn advance(
             &failed.stage,
             ("failed in", &why),
         );
-    } else {
+    } else if !(strategy.stages.first())
+        .is_some_and(|first| neighbours::follow_rollback(progress.draft, neighbours, &first.name))
+    {
         progress.run();
     }
 }
@@ -203,6 +212,11 @@ impl Progress<'_> {
             };
             return self.draft.status.stage.clone_from(&stage.name);
         }
+        self.draft.status.stage.clear();
+        if let Some(why) = neighbours::awaited(&self.draft.status, self.neighbours) {
+            self.draft.status.message = why;
+            return;
+        }
         if self.draft.status.clusters.is_empty() {
             self.warn_of_empty(&self.strategy.stages);
         }
@@ -215,7 +229,6 @@ impl Progress<'_> {
             .collect();
         let status = &mut self.draft.status;
         (status.phase, status.stable_revision) = (Some(RolloutPhase::Succeeded), revision);
-        status.stage.clear();
         self.draft.record(
             TemplateEvent::normal(
                 "RolloutSucceeded",

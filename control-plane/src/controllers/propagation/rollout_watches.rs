@@ -1,10 +1,22 @@
 //! Enqueues the templates that a staged rollout affects.
 
-use evenkeel_shared::rollout::StagedRollout;
+use evenkeel_propagation::rollout::neighbours;
+use evenkeel_shared::rollout::{RevisionObject, RolloutPhase, StagedRollout, StagedRolloutStatus};
 use evenkeel_store::{Event, EventKind, Object};
 
 use super::{Scheduler, decode};
 use crate::cache::rollouts::TemplateId;
+
+/// Returns the parts of a status that the rollouts of other workloads wait for.
+fn milestone(status: &StagedRolloutStatus) -> (i64, Option<&RolloutPhase>, bool, Vec<&str>) {
+    let clusters = status.clusters.iter().map(|one| one.name.as_str());
+    (
+        status.revision,
+        status.phase.as_ref(),
+        status.stage.is_empty(),
+        clusters.collect(),
+    )
+}
 
 impl Scheduler {
     /// Enqueues the templates whose rollouts may have to take up a change of another template.
@@ -42,20 +54,30 @@ impl Scheduler {
         let Some(rollout) = read(&event.object) else {
             return;
         };
-        let phase = rollout
-            .status
-            .and_then(|status| status.phase)
-            .filter(|_| event.kind != EventKind::Deleted);
+        let status = rollout.status.filter(|_| event.kind != EventKind::Deleted);
+        let before = (event.previous.as_deref()).and_then(|object| read(object)?.status);
+        let concerns_neighbours = status.as_ref().map(milestone) != before.as_ref().map(milestone);
+        let phase = status.and_then(|status| status.phase);
         self.metrics.rollouts.set_phase(&event.object.key, phase);
         let owner = TemplateId::of(&rollout.spec.resource);
-        self.queue.add_all(
-            self.inputs.keys_of(
-                self.inputs
-                    .rollout_index
-                    .dependencies_of(&owner)
-                    .into_iter()
-                    .chain([owner]),
-            ),
-        );
+        let index = &self.inputs.rollout_index;
+        let dependencies = index.dependencies_of(&owner);
+        let is_changed = |id: &&TemplateId| {
+            let object = RevisionObject {
+                group: id.group.clone(),
+                kind: id.kind.clone(),
+                namespace: id.namespace.clone(),
+                name: id.name.clone(),
+                snapshot: String::new(),
+            };
+            (before.as_ref()).is_none_or(|before| neighbours::changes(before, &object))
+        };
+        let neighbours: Vec<_> = (dependencies.iter())
+            .filter(|_| concerns_neighbours && event.kind != EventKind::Added)
+            .filter(is_changed)
+            .flat_map(|dependency| index.dependents_of(dependency))
+            .collect();
+        let affected = dependencies.into_iter().chain([owner]).chain(neighbours);
+        self.queue.add_all(self.inputs.keys_of(affected));
     }
 }

@@ -23,6 +23,7 @@ impl Checker {
         let latest: BTreeMap<_, _> = own.map(|one| (one.cluster, one)).collect();
         let is_overlap = |eviction: &&Eviction| {
             eviction.is_direct
+                && !eviction.has_returned
                 && eviction.cluster != cluster
                 && !eviction.copies.contains(copy.uid())
                 && self.intent.always(eviction.at - DELIVERY, |intent| {
@@ -65,6 +66,10 @@ impl Checker {
                 self.reported.unreplaced.insert(key);
             }
         }
+        for eviction in (self.reported.evictions.iter_mut()).filter(|one| one.app == app) {
+            eviction.has_returned |= after.clusters.contains_key(&eviction.cluster)
+                && !before.clusters.contains_key(&eviction.cluster);
+        }
         for (cluster, (reason, is_direct)) in after
             .evictions
             .iter()
@@ -79,6 +84,7 @@ impl Checker {
                     intent.draining.iter().all(|other| other == cluster)
                 }) || !(self.reported.evictions.iter())
                     .any(|one| one.app == app && one.at >= self.now - 10 * DELIVERY),
+                has_returned: false,
                 copies: (self.members.iter())
                     .filter_map(|held| Some(held.live(app)?.uid().clone()))
                     .collect(),

@@ -230,6 +230,8 @@ pub struct Eviction {
     pub is_direct: bool,
     /// Whether the application cannot have come to the cluster because of a drain that has only just ended, or still lasts.
     pub is_first: bool,
+    /// Whether the placement has had the cluster again since.
+    pub has_returned: bool,
     /// The UIDs of the copies that the members had by then.
     pub copies: Vec<Value>,
     pub reason: String,

@@ -77,18 +77,32 @@ impl Person {
 
     /// Runs a command until it prints all of these texts.
     async fn sees(&self, arguments: &str, texts: &[&str]) -> KubectlOutput {
-        eventually(
-            &format!("{arguments} prints {texts:?}"),
-            SETTLE_TIMEOUT,
-            async || {
-                let printed = self.ask(arguments).await;
-                if texts.iter().all(|text| printed.stdout.contains(text)) {
-                    return Ok(printed);
-                }
-                tokio::time::sleep(std::time::Duration::from_millis(300)).await;
-                Err(format!("{}{}", printed.stdout, printed.stderr))
-            },
-        )
+        self.asks_until(arguments, &format!("prints {texts:?}"), |printed| {
+            texts.iter().all(|text| printed.stdout.contains(text))
+        })
+        .await
+    }
+
+    /// Runs a command until it exits with [`FOUND`].
+    async fn finds(&self, arguments: &str) -> KubectlOutput {
+        self.asks_until(arguments, "exits with 3", |printed| printed.code == FOUND)
+            .await
+    }
+
+    async fn asks_until(
+        &self,
+        arguments: &str,
+        what: &str,
+        is_done: impl Fn(&KubectlOutput) -> bool,
+    ) -> KubectlOutput {
+        eventually(&format!("{arguments} {what}"), SETTLE_TIMEOUT, async || {
+            let printed = self.ask(arguments).await;
+            if is_done(&printed) {
+                return Ok(printed);
+            }
+            tokio::time::sleep(std::time::Duration::from_millis(300)).await;
+            Err(format!("{}{}", printed.stdout, printed.stderr))
+        })
         .await
     }
 }

@@ -194,10 +194,9 @@ async fn a_dead_cluster_is_one_problem_and_its_failover_stays_in_the_history() {
             ],
         )
         .await;
-    let why = admin
-        .sees("why deploy/web -n $NS --cluster m2", &["taint"])
-        .await;
-    assert_eq!(why.code, FOUND);
+    // The template counts as being in m2 until its replacement is healthy.
+    let why = admin.finds("why deploy/web -n $NS --cluster m2").await;
+    assert_has(&why.stdout, &["taint"]);
     assert!(
         row(&fleet, "get clusters", "m2")
             .await

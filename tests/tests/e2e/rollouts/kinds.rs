@@ -5,10 +5,7 @@ use super::{
     stages::{STAGED, start, wait_for_rollout},
     strategy,
 };
-use crate::e2e::{
-    delivery::fixture::{APP, WEB, binding, deployment, workload},
-    operations::assert_has,
-};
+use crate::e2e::delivery::fixture::{APP, WEB, binding, deployment, workload};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_paused_edit_waits_and_a_rollback_resumes_the_stable_revision() {
@@ -83,7 +80,7 @@ async fn a_revision_that_replaces_no_pod_is_warned_of() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_workload_says_when_the_rollback_of_another_sets_its_dependency_back() {
+async fn a_workload_follows_the_rollback_of_another_that_shares_its_dependency() {
     const MAP: &str = "v1/configmaps/shared";
     let fleet = start(&[], &strategy("", "", "progressDeadline: 20s")).await;
     let (hub, state) = (&fleet.hub, binding("web-deployment"));
@@ -105,15 +102,18 @@ async fn a_workload_says_when_the_rollback_of_another_sets_its_dependency_back()
     hub.run("set image deployment/other app=missing").await;
     hub.patch(MAP, serde_json::json!({"data": {"value": "2"}}))
         .await;
-    hub.wait_for_value(ROLLOUT, "/status/stableRevision", 2)
+    hub.run("set image deployment/web app=app:2").await;
+    let member = &fleet.m[0];
+    member.wait_for_value(WEB, IMAGE, "app:2").await;
+    hub.wait_for_text(ROLLOUT, "waits for the rollout of Deployment other")
         .await;
-    fleet.m[0].wait_for_value(MAP, "/data/value", "1").await;
-    hub.wait_for_text(&state, "OutOfSync").await;
-    assert_has(
-        &hub.wait_for_condition(&state, "Ready", "False").await,
-        &["earlier content", "m1 (ConfigMap shared"],
-    );
+    member.wait_for_value(MAP, "/data/value", "1").await;
+    member.wait_for_value(WEB, IMAGE, "app").await;
+    hub.wait_for_text(&state, "which shares ConfigMap shared, is rolled back")
+        .await;
+    assert_eq!(hub.field(ROLLOUT, "/status/stableRevision").await, 1);
     hub.run("set image deployment/other app=fixed").await;
     hub.wait_for_condition(&state, "Ready", "True").await;
+    assert_eq!(member.field(WEB, IMAGE).await, "app:2");
     assert_eq!(fleet.m[0].field(MAP, "/data/value").await, "2");
 }

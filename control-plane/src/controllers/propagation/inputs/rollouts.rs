@@ -14,7 +14,7 @@ use evenkeel_propagation::{
 use evenkeel_shared::{
     binding::{ResourceBinding, TargetCluster},
     condition,
-    rollout::RevisionObject,
+    rollout::{RevisionObject, StagedRollout},
     well_known,
     work::Work,
 };
@@ -125,6 +125,31 @@ impl Inputs {
             }
         }
         Ok(dependents)
+    }
+
+    /// Reads the rollouts of the other workloads that include a dependency which a running rollout changes.
+    pub(super) fn read_neighbours(
+        &self,
+        rollout: &Rollout,
+    ) -> Result<Vec<StagedRollout>, StatusError> {
+        let running = (rollout.stored.as_ref()).and_then(|own| {
+            Some((
+                own,
+                own.status.as_ref().filter(|status| status.is_running())?,
+            ))
+        });
+        let Some((own, status)) = running else {
+            return Ok(Vec::new());
+        };
+        let mut owners: BTreeSet<TemplateId> = (status.objects(status.revision).iter().skip(1))
+            .filter(|one| rollout::neighbours::changes(status, one))
+            .map(|one| TemplateId::new(&one.group, &one.kind, &one.namespace, &one.name))
+            .flat_map(|id| self.rollout_index.dependents_of(&id))
+            .collect();
+        owners.remove(&TemplateId::of(&own.spec.resource));
+        (owners.iter())
+            .filter_map(|owner| owner.rollout(&self.store).map_err(undecodable).transpose())
+            .collect()
     }
 
     /// Takes from a staged workload's `clusters` those that lack a dependency, and whose revision does not name it yet.

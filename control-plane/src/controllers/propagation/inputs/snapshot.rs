@@ -183,6 +183,7 @@ impl Inputs {
             warm_up_left,
             moves: MoveInputs {
                 preemption,
+                neighbours: self.read_neighbours(&snapshot.rollout.own)?,
                 ..self.move_inputs(&snapshot)
             },
         };

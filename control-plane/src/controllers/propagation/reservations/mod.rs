@@ -233,8 +233,10 @@ impl Reservations {
         key: &TemplateKey,
         groups: Option<&WorkloadAffinityGroups>,
     ) -> OtherWorkloads {
-        self.tracker()
-            .others_of(key, key.namespace().unwrap_or_default(), groups)
+        let mut tracker = self.tracker();
+        // In a quiet fleet no placement releases what the clusters have reported since.
+        tracker.settle(self.monotonic_seconds(), |cluster| self.reported(cluster));
+        tracker.others_of(key, key.namespace().unwrap_or_default(), groups)
     }
 
     /// Returns a copy of the reservations, and the time on their clock.
