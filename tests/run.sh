@@ -210,7 +210,7 @@ counted() {
 
 # The stage "schedules" runs these tests, and the stage "test" does not.
 long=(hosted::crash::every_step_of_every_operation hosted::crash::every_step_of_creation_and_deletion hosted::load::two_thousand
-    hosted::launch_templates::template_operations_survive_a_crash_at_every_step failover::schedules::invariants_hold rollout::schedules::
+    hosted::launch_templates::template_operations_survive_a_crash_at_every_step failover::schedules::invariants_hold rollout::schedules:: rollout::neighbours::
     failover::spread::the_spread_is_restored_after_random_faults e2e::simulation::property::)
 
 run_tests() {

@@ -1278,6 +1278,30 @@ fn a_workload_beyond_its_quota_moves_with_the_replicas_that_had_a_cluster() {
 }
 
 #[test]
+fn a_duplicated_workload_beyond_its_quota_moves_with_as_many_copies_as_it_had() {
+    let in_clusters =
+        |names: &[&str]| Some(claim(&json!({"clusterAffinity": {"clusterNames": names}})));
+    let mut world = World {
+        template: Some(of_one_cpu_each(2)),
+        claim: in_clusters(&["a"]),
+        fleet: ["a", "b", "c"].map(|name| with_cpus(name, "8")).into(),
+        ..World::default()
+    };
+    let quota = json!({"metadata": {"name": "shop"}, "spec": {"overall": {"cpu": "3"}}});
+    world.quotas.quotas = vec![serde_json::from_value(quota).unwrap()];
+    world.settle();
+    world.run_agents();
+    world.claim = in_clusters(&["b", "c"]);
+    world.settle();
+    assert_eq!(shares(&world), [("a".to_owned(), 2), ("b".to_owned(), 2)]);
+    assert_eq!(world.condition("Scheduled").1, "QuotaExceeded");
+
+    world.quotas.quotas.clear();
+    world.settle();
+    assert_eq!(shares(&world).last(), Some(&("c".to_owned(), 2)));
+}
+
+#[test]
 fn a_lazy_policy_keeps_its_priority_class_until_the_template_changes() {
     let with_class = |class: Option<&str>| {
         let mut claim = claim(&json!({}));

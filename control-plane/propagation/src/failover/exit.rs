@@ -380,13 +380,15 @@ impl<'a> Moves<'a> {
             || task.producer == PREEMPTION_PRODUCER
             || self.needed_in.contains(from)
             || remaining_seconds(task, self.observed, self.rules) <= 0;
+        let can_stay = match task.purge_mode {
+            Some(PurgeMode::Never) => false,
+            // The old copy is not deleted for as long as its replacement cannot come.
+            Some(PurgeMode::Directly) => self.observed.has_live_work(from),
+            _ => self.observed.works.contains_key(from),
+        };
         is_cause_gone
             && should_stay
-            && !matches!(
-                task.purge_mode,
-                Some(PurgeMode::Directly | PurgeMode::Never)
-            )
-            && self.observed.works.contains_key(from)
+            && can_stay
             && self
                 .observed
                 .cluster(from)

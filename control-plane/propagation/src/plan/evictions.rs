@@ -1,13 +1,16 @@
 //! Adjusts a scheduling decision for evictions. An eviction begins or is cancelled only if a trial placement shows that it works.
 
 use evenkeel_placement::decision::Decision;
-use evenkeel_shared::binding::{GracefulEvictionTask, ResourceBinding, TargetCluster};
+use evenkeel_shared::{
+    binding::{GracefulEvictionTask, ResourceBinding, TargetCluster},
+    rollout::{ClusterRolloutState as State, RolloutPhase},
+};
 
-use super::{Snapshot, evacuation, preemption, scheduler::Scheduler, stuck};
+use super::{Snapshot, evacuation, find_cluster, preemption, scheduler::Scheduler, stuck};
 use crate::{
     binding::{self, total},
     failover::{
-        FailoverState, GateState, PREEMPTION_PRODUCER, application, backoff,
+        FailoverState, GateState, PREEMPTION_PRODUCER, TAINT_PRODUCER, application, backoff,
         eviction::{self, AdjustedDecision, EvictionEvent, Transition},
         exit::Moves,
         graceful_eviction,
@@ -245,6 +248,12 @@ fn start_due_evictions(
             }
             continue;
         }
+        if due.producer == TAINT_PRODUCER && proves_first_revision(scheduler.snapshot, &due.cluster)
+        {
+            let why = "the first revision has yet to pass its stage there";
+            held.push((due, why.to_owned()));
+            continue;
+        }
         match state_preservation::read_state(&binding.spec, &due, observed) {
             Ok(state) => due.state = state,
             // A victim must not be able to keep its preemptor waiting.
@@ -292,6 +301,32 @@ fn start_due_evictions(
             .push(EvictionEvent::of(&due, Transition::Held, message));
     }
     adjusted
+}
+
+/// Returns whether a Ready cluster is trying a revision that has no stable one before it. No later stage may run the workload until
+/// then, and the stage cannot pass once the workload has left it, so a move would never end. A forced drain does not wait.
+fn proves_first_revision(snapshot: &Snapshot<'_>, cluster: &str) -> bool {
+    let rollout = (snapshot.rollout.own.stored.as_ref()).and_then(|one| one.status.as_ref());
+    let is_proving = rollout.is_some_and(|status| {
+        let is_open = |stage: &str| {
+            (status.stages.iter()).any(|one| one.name == stage && one.end_time.is_none())
+        };
+        status.stable_revision == 0
+            && status.phase == Some(RolloutPhase::Progressing)
+            && status.cluster(cluster).is_some_and(|one| {
+                is_open(&one.stage)
+                    && !matches!(
+                        one.state,
+                        Some(State::Updated | State::Unchanged | State::Failed)
+                    )
+            })
+    });
+    is_proving
+        && find_cluster(snapshot.fleet, cluster).is_some_and(|view| {
+            view.ready
+                && !taint_eviction::is_force_drained(view)
+                && !taint_eviction::is_out_of_service(view)
+        })
 }
 
 /// Schedules the binding without the evicted clusters, and returns it with the decision if all replicas fit. From a cluster that is

@@ -8,6 +8,7 @@ pub(crate) mod capacity;
 #[doc(hidden)]
 pub mod evacuation;
 mod evictions;
+mod group;
 mod impaired;
 pub mod interpret;
 mod keep_or_write;

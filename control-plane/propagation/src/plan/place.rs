@@ -1,5 +1,7 @@
 //! Places a template within the quotas of its namespace.
 
+use std::collections::BTreeSet;
+
 use evenkeel_interpreter::builtin;
 use evenkeel_shared::{
     binding::{ResourceBinding, TargetCluster},
@@ -10,7 +12,7 @@ use serde_json::Value;
 
 use super::{
     Interpreted, Placed, Snapshot, adjust_for_evictions, autoscaled::Autoscaled, find_cluster,
-    last_run, rebalance, schedule,
+    last_run, rebalance, schedule::schedule_within,
 };
 use crate::{binding, jobs, quota, template::TemplateInfo, work, work::Renderer};
 
@@ -40,13 +42,15 @@ impl Hold {
 ///
 /// 1. A placement that fits all quotas, or that needs no more than the current one, is taken.
 /// 2. Otherwise the workload is placed as it last ran, if that fits: with no more than its current number of replicas, or else with
-///    those of them that have a cluster.
-/// 3. Otherwise only a scale-down takes effect. This is the case if a duplicated workload gains a cluster.
+///    those of them that have a cluster, or with no more than its current number of copies.
+/// 3. Otherwise only a scale-down takes effect.
 pub fn place<'a>(snapshot: &Snapshot<'a>, template: &Interpreted<'a>) -> Option<Placed> {
-    let attempt = |snapshot: &Snapshot<'_>, hold| {
-        let placed = adjust_for_evictions(snapshot, schedule(snapshot, template, hold)?);
+    let attempt_within = |snapshot: &Snapshot<'_>, hold, within| {
+        let scheduled = schedule_within(snapshot, template, hold, within)?;
+        let placed = adjust_for_evictions(snapshot, scheduled);
         Some(Placed { hold, ..placed })
     };
+    let attempt = |snapshot: &Snapshot<'_>, hold| attempt_within(snapshot, hold, None);
     if template.info().is_some_and(|info| info.error.is_some()) {
         return attempt(snapshot, Hold::Everything);
     }
@@ -95,6 +99,12 @@ pub fn place<'a>(snapshot: &Snapshot<'a>, template: &Interpreted<'a>) -> Option<
             && let Some(as_it_runs) = without_unplaced(snapshot)
         {
             placed = attempt(&as_it_runs, Hold::Growth)?;
+            (usage, still_exceeded) = judge(&placed);
+        }
+        if still_exceeded.is_some()
+            && let Some(clusters) = without_further_copies(snapshot, &placed.binding)
+        {
+            placed = attempt_within(snapshot, Hold::Growth, Some(clusters))?;
             (usage, still_exceeded) = judge(&placed);
         }
         if !snapshot.binding.as_ref().is_some_and(binding::is_placed) || still_exceeded.is_some() {
@@ -181,6 +191,21 @@ fn without_unplaced<'a>(snapshot: &Snapshot<'a>) -> Option<Snapshot<'a>> {
     let mut snapshot = snapshot.clone();
     snapshot.binding.as_mut()?.spec.replicas = placed;
     Some(snapshot)
+}
+
+/// For a duplicated workload that would gain copies, returns its current clusters and one new cluster for each that it leaves.
+fn without_further_copies(
+    snapshot: &Snapshot<'_>,
+    next: &ResourceBinding,
+) -> Option<BTreeSet<String>> {
+    let names = |binding: &ResourceBinding| -> BTreeSet<_> {
+        let targets = binding.spec.clusters.iter();
+        targets.map(|target| target.name.clone()).collect()
+    };
+    let (before, after) = (names(snapshot.binding.as_ref()?), names(next));
+    let replacements = (after.difference(&before)).take(before.difference(&after).count());
+    (!binding::is_divided(&next.spec) && after.len() > before.len())
+        .then(|| replacements.chain(&before).cloned().collect())
 }
 
 /// Returns a binding that grows and has only some of its replicas placed, with all of them. A quota judges that one, or the result

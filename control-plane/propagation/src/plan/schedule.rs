@@ -1,5 +1,7 @@
 //! Chooses the clusters of a binding, with failover and rebalancing.
 
+use std::collections::BTreeSet;
+
 use evenkeel_placement::decision::{self, Decision, FilterCounts, reason};
 use evenkeel_shared::{
     binding::{BindingPriority, ResourceBinding},
@@ -89,6 +91,16 @@ pub fn schedule<'a>(
     template: &'a Interpreted<'_>,
     hold: Hold,
 ) -> Option<Scheduled<'a>> {
+    schedule_within(snapshot, template, hold, None)
+}
+
+/// Schedules like [`schedule`]. If clusters are given, it chooses only among them.
+pub(super) fn schedule_within<'a>(
+    snapshot: &'a Snapshot<'a>,
+    template: &'a Interpreted<'_>,
+    hold: Hold,
+    within: Option<BTreeSet<String>>,
+) -> Option<Scheduled<'a>> {
     let info = template.info().filter(|_| template.is_schedulable)?;
     let observed = ObservedState {
         works: &snapshot.works,
@@ -118,7 +130,7 @@ pub fn schedule<'a>(
                 (info, &template.inputs),
                 claim,
                 observed,
-                hold,
+                (hold, within),
             ));
         }
         (None, None) if snapshot.required_by.is_empty() => return None,
@@ -232,7 +244,7 @@ fn schedule_claimed<'a>(
     (info, inputs): (&TemplateInfo, &'a MoveInputs),
     claim: &Claim,
     observed: ObservedState<'a>,
-    hold: Hold,
+    (hold, within): (Hold, Option<BTreeSet<String>>),
 ) -> Scheduled<'a> {
     let current = snapshot.binding.as_ref();
     let mut binding = binding::desired(info, claim, current);
@@ -293,7 +305,8 @@ fn schedule_claimed<'a>(
     preemption::mark(&mut binding, inputs.preemption.is_enabled);
     let rebalance = RebalanceState::read(&binding);
     rebalance.remove_surge(&mut binding);
-    let scheduler = Scheduler::new(snapshot, info, hold, observed.now).with(inputs);
+    let mut scheduler = Scheduler::new(snapshot, info, hold, observed.now).with(inputs);
+    scheduler.within = within;
     let evictions = evictions::observe(&mut binding, observed, snapshot, &scheduler);
     Scheduled {
         decision: evacuation::bring_back(&binding, &scheduler)

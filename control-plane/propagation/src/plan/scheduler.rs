@@ -1,6 +1,6 @@
 //! Builds the scheduling requests for one template and passes them to `evenkeel_placement`.
 
-use std::{borrow::Cow, sync::Arc};
+use std::{borrow::Cow, collections::BTreeSet, sync::Arc};
 
 use evenkeel_placement::{
     capacity::estimate::{Bounds, Estimator},
@@ -19,10 +19,7 @@ use evenkeel_shared::{
 use jiff::Timestamp;
 
 use super::{
-    Hold, Priority, Snapshot, capacity, find_cluster,
-    impaired::{self, Attempts},
-    interpret::MoveInputs,
-    stuck,
+    Hold, Priority, Snapshot, capacity, find_cluster, impaired, interpret::MoveInputs, stuck,
 };
 use crate::{
     binding,
@@ -103,6 +100,8 @@ pub struct Scheduler<'a> {
     pub(super) inputs: Cow<'a, MoveInputs>,
     /// The inputs of the capacity estimate, without the discounts that a binding has.
     pub(super) bounds: Bounds,
+    /// The only clusters that may be chosen, while a quota allows no further copy.
+    pub(super) within: Option<BTreeSet<String>>,
     /// Whether rebalancing may move the workload's replicas between clusters.
     movable: bool,
     /// Whether the binding has the number of replicas that the template asks for.
@@ -142,6 +141,7 @@ impl<'a> Scheduler<'a> {
             snapshot,
             inputs: Cow::Owned(MoveInputs::default()),
             bounds: capacity::bounds(snapshot),
+            within: None,
             now,
             may_scale_down: info.replicas.is_some()
                 && info.error.is_none()
@@ -170,7 +170,7 @@ impl<'a> Scheduler<'a> {
         bounds
     }
 
-    fn with_request<T>(
+    pub(super) fn with_request<T>(
         &self,
         binding: &ResourceBinding,
         (spec, others): (&ResourceBindingSpec, &OtherWorkloads),
@@ -202,12 +202,15 @@ impl<'a> Scheduler<'a> {
     /// Returns the fleet without the clusters that a restriction forbids, or whose taints would evict a new Work at once.
     pub(super) fn fleet(&self, binding: &ResourceBinding) -> Cow<'a, [Arc<ClusterView>]> {
         let (snapshot, spec) = (self.snapshot, &binding.spec);
-        let fleet = taint_eviction::schedulable_fleet(
+        let mut fleet = taint_eviction::schedulable_fleet(
             spec,
             snapshot.fleet,
             snapshot.failover.rules,
             self.now,
         );
+        if let Some(within) = &self.within {
+            fleet.to_mut().retain(|view| within.contains(&view.name));
+        }
         snapshot.restrictions.allowed(fleet, spec)
     }
 
@@ -271,8 +274,17 @@ impl<'a> Scheduler<'a> {
             && spec.components.is_empty()
             && decision.message.contains("capacity")
         {
-            decision.message +=
-                &capacity::describe_shortages(snapshot, binding, self.open_clusters(spec));
+            let near = (snapshot.others.near.as_ref()).filter(|near| !near.is_empty());
+            if let Some(near) = near {
+                let names = status::join_truncated(near.iter().map(ToString::to_string).collect());
+                decision.message = format!(
+                    "{} The workload's affinity group runs in {names}.",
+                    decision.message
+                );
+            }
+            let open = (self.open_clusters(spec))
+                .filter(|view| near.is_none_or(|near| near.contains(view.name.as_str())));
+            decision.message += &capacity::describe_shortages(snapshot, binding, open);
         }
         decision
     }
@@ -351,82 +363,6 @@ impl<'a> Scheduler<'a> {
             status::join_truncated(avoided.into_keys().collect())
         );
         decision
-    }
-
-    /// Schedules a workload so that its affinity group moves together. The first member that has to leave the group's clusters chooses
-    /// freely, and the others follow it.
-    fn with_group(&self, binding: &ResourceBinding, fleet: &[Arc<ClusterView>]) -> Decision {
-        let (snapshot, spec) = (self.snapshot, &binding.spec);
-        let attempt =
-            |spec: &ResourceBindingSpec, others: &OtherWorkloads, fleet: &[Arc<ClusterView>]| {
-                let allowed = || {
-                    snapshot
-                        .fleet
-                        .iter()
-                        .map(AsRef::as_ref)
-                        .filter(|view| snapshot.restrictions.forbidding(view, spec).is_none())
-                };
-                Attempts {
-                    decide: &|spec, fleet| {
-                        self.with_request(binding, (spec, others), |request| {
-                            decision::decide_within(request, &self.bounds(binding), fleet)
-                        })
-                    },
-                    fleet,
-                    loss: &|| impaired::loss(spec, allowed()),
-                }
-                .schedule(spec)
-            };
-        let Some(near) = &snapshot.others.near else {
-            return attempt(spec, &snapshot.others, fleet);
-        };
-        let lead = || {
-            // Ties between clusters are broken by this field. The choice must not depend on which member comes first.
-            let mut leader = spec.clone();
-            leader.resource.uid = (spec.workload_affinity_groups.iter())
-                .map(|groups| groups.affinity_group.as_str())
-                .collect();
-            attempt(
-                &leader,
-                &OtherWorkloads {
-                    near: None,
-                    ..snapshot.others.clone()
-                },
-                fleet,
-            )
-        };
-        let mut evictions = spec
-            .graceful_eviction_tasks
-            .iter()
-            .filter(|task| task.producer != PLACEMENT_PRODUCER);
-        if evictions.any(|task| near.is_empty() || near.contains(task.from_cluster.as_str())) {
-            return lead();
-        }
-        let is_together = spec
-            .clusters
-            .iter()
-            .any(|target| near.contains(target.name.as_str()));
-        let is_unchanged = snapshot
-            .binding
-            .as_ref()
-            .is_some_and(|stored| stored.spec.clusters == spec.clusters);
-        if !is_together && is_unchanged && !spec.clusters.is_empty() {
-            let of_group: Vec<_> = fleet
-                .iter()
-                .filter(|view| near.contains(view.name.as_str()))
-                .cloned()
-                .collect();
-            let followed = attempt(spec, &snapshot.others, &of_group);
-            if followed.scheduled {
-                return followed;
-            }
-        }
-        match attempt(spec, &snapshot.others, fleet) {
-            decision if is_together && decision.reason == decision::reason::NO_CLUSTER_FIT => {
-                lead()
-            }
-            decision => decision,
-        }
     }
 
     /// Names the clusters that match a placement, and that only a taint keeps from being chosen. The text starts with a space.

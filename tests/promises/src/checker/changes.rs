@@ -6,7 +6,7 @@
 use super::{Checker, DELIVERY, REACTION, Rule, world::Copy};
 use crate::{
     history::{
-        Action, Cluster, MemberField, Setting, Time,
+        Action, Behaviour, Cluster, MemberField, Setting, Time,
         app::{Kind, Mode},
         intent::{Intent, Written},
         manifests::DELETE_VOLUMES,
@@ -177,7 +177,12 @@ impl Checker {
         left: u32,
     ) {
         let (app, horizon) = (written.app.name.as_str(), self.horizon(cluster));
-        let serving = self.held(cluster).serving(app).min(before.replicas);
+        let mut serving = self.held(cluster).serving(app).min(before.replicas);
+        // A deletion cannot be taken back. One that the member has refused is judged by what served when it was ordered.
+        let refuses = |intent: &Intent| intent.behaves(cluster, Behaviour::RejectsDeletion);
+        if left == 0 && self.intent.ever(horizon, refuses) {
+            serving = (self.held(cluster).serving_since(app, horizon)).fold(serving, u32::min);
+        }
         if serving <= left {
             return;
         }
@@ -224,7 +229,7 @@ impl Checker {
             .sum();
         let least = self.counts_since(app, since).min().unwrap_or(0);
         // No copy grows for a duplicated one that goes without a replacement, so the template's replicas are enough.
-        let is_replaced = written.active.mode.is_divided()
+        let is_replaced = self.has_always(app, since, |_, one| one.active.mode.is_divided())
             || !self
                 .reported
                 .unreplaced

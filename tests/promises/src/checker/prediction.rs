@@ -92,8 +92,14 @@ impl Checker {
             let actual: BTreeSet<_> = binding.clusters.keys().copied().collect();
             let lacks_pods = |cluster: &&Cluster| {
                 let held = self.held(**cluster);
+                // A simulation cannot know what an autoscaler in the member will add.
+                let most = if self.intent.now().is_autoscaled(app, **cluster) {
+                    binding.share(**cluster)
+                } else {
+                    u32::MAX
+                };
                 held.live(app)
-                    .is_some_and(|copy| held.count_pods(app, Pod::runs) < copy.replicas)
+                    .is_some_and(|copy| held.count_pods(app, Pod::runs) < copy.replicas.min(most))
             };
             let message = match actual.iter().find(lacks_pods) {
                 _ if actual != *clusters => {

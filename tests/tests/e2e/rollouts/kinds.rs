@@ -82,7 +82,9 @@ async fn a_revision_that_replaces_no_pod_is_warned_of() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_workload_follows_the_rollback_of_another_that_shares_its_dependency() {
     const MAP: &str = "v1/configmaps/shared";
-    let fleet = start(&[], &strategy("", "", "progressDeadline: 20s")).await;
+    let [patient, impatient] =
+        ["progressDeadline: 10m", "progressDeadline: 5s"].map(|limit| strategy("", "", limit));
+    let fleet = start(&[], &patient).await;
     let (hub, state) = (&fleet.hub, binding("web-deployment"));
     let pod = "containers: [{name: app, image: app, envFrom: [{configMapRef: {name: shared}}]}]";
     hub.run("create configmap shared --from-literal=value=1")
@@ -107,11 +109,13 @@ async fn a_workload_follows_the_rollback_of_another_that_shares_its_dependency()
     member.wait_for_value(WEB, IMAGE, "app:2").await;
     hub.wait_for_text(ROLLOUT, "waits for the rollout of Deployment other")
         .await;
+    hub.apply(&impatient).await;
     member.wait_for_value(MAP, "/data/value", "1").await;
     member.wait_for_value(WEB, IMAGE, "app").await;
     hub.wait_for_text(&state, "which shares ConfigMap shared, is rolled back")
         .await;
     assert_eq!(hub.field(ROLLOUT, "/status/stableRevision").await, 1);
+    hub.apply(&patient).await;
     hub.run("set image deployment/other app=fixed").await;
     hub.wait_for_condition(&state, "Ready", "True").await;
     assert_eq!(member.field(WEB, IMAGE).await, "app:2");

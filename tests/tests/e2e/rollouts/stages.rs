@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::{IMAGE, ROLLOUT, SNAPSHOTS, approval, strategy};
 use crate::e2e::{
-    delivery::fixture::{APP, DIVIDED, Fleet, WEB, deployment, workload},
+    delivery::fixture::{APP, DIVIDED, Fleet, WEB, binding, deployment, workload},
     operations::{assert_has, remote},
 };
 
@@ -191,6 +191,36 @@ async fn the_rollback_of_a_stateful_set_replaces_its_stuck_pod() {
             .await,
         "app"
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_drain_waits_for_a_first_revision_and_can_be_aborted_before_its_purge() {
+    let first_revision = |soak| strategy(soak, "requireApproval: true", "stageFirstRevision: true");
+    let fleet = start(&[], &first_revision("soak: 10m")).await;
+    let (hub, web) = (&fleet.hub, binding("web-deployment"));
+    let run = async |arguments| remote(&fleet.control_plane, arguments).await;
+    let one_cluster = "spreadConstraints: [{spreadByField: cluster, minGroups: 1, maxGroups: 1}]";
+    let directly = format!("{STAGED}, failover: {{cluster: {{purgeMode: Directly}}}}");
+    run("cordon m2").await.unwrap();
+    fleet
+        .apply_policy("apps/v1/Deployment", "m1, m2", one_cluster, &directly)
+        .await;
+    hub.apply(&deployment("replicas: 1", APP)).await;
+    hub.wait_for_text(ROLLOUT, "Waiting for the soak").await;
+    let uid = fleet.m[0].field(WEB, "/metadata/uid").await;
+    run("uncordon m2").await.unwrap();
+    run("drain m1 --timeout=1s").await.unwrap_err();
+    hub.wait_for_text(&web, "the first revision has yet to pass its stage")
+        .await;
+
+    hub.apply(&first_revision("")).await;
+    hub.wait_for_text(&web, "The replacement in m2 waits for the rollout")
+        .await;
+    run("uncordon m1").await.unwrap();
+    hub.wait_for_value(&web, "/spec/gracefulEvictionTasks", Value::Null)
+        .await;
+    assert_eq!(hub.field(&web, "/spec/clusters/0/name").await, "m1");
+    assert_eq!(fleet.m[0].field(WEB, "/metadata/uid").await, uid);
 }
 
 #[tokio::test(flavor = "multi_thread")]
