@@ -31,7 +31,15 @@ async fn a_finished_job_is_never_restarted_and_is_deleted_after_its_ttl() {
     fleet.hub.run("label job task edit=one").await;
     fleet.m[0].assert_stays(JOB, "", Value::Null).await;
     fleet.apply_policy("batch/v1/Job", "m1, m2", "", "").await;
-    fleet.hub.run("delete resourcebinding task-job").await;
+    // kubectl's own wait can take the next binding of the same name for the deleted one.
+    let (hub, own) = (&fleet.hub, binding("task-job"));
+    let deleted = hub.field(&own, "/metadata/uid").await;
+    hub.run("delete resourcebinding task-job --wait=false")
+        .await;
+    hub.wait_until(&own, "the binding is deleted", |binding| {
+        binding["metadata"]["uid"] != deleted
+    })
+    .await;
     tokio::join!(
         fleet.m[0].assert_stays(JOB, "", Value::Null),
         fleet.m[1].assert_stays(JOB, "", Value::Null)
