@@ -24,6 +24,8 @@ pub struct MoveInputs {
     pub stages_first_revision: bool,
     /// The rollouts of other workloads that include a dependency which the template's latest revision changes.
     pub neighbours: Vec<StagedRollout>,
+    /// A deleted template as a workload's revision has it, if it would be propagated and has no Work.
+    pub deleted_dependency: Option<Value>,
     /// When the hold for a fleet-wide outage last ended.
     pub hold_ended: Option<Timestamp>,
     pub preemption: PreemptionInputs,

@@ -87,10 +87,12 @@ pub fn render_and_aggregate(
     placed: Option<Placed>,
 ) -> Plan {
     let now = template.now;
+    let deleted = template.inputs.deleted_dependency.as_ref();
+    let deliveries = staged::deliver_deleted(snapshot, deleted);
     let mut plan = plan_binding(snapshot, template, placed);
     let clean_up = rollout::clean_up(snapshot, &plan.steps, now);
     plan.steps.extend(clean_up.steps);
-    plan.steps.extend(staged::deliver_deleted(snapshot));
+    plan.steps.extend(deliveries);
     plan.requeue_after = plan
         .requeue_after
         .into_iter()

@@ -8,8 +8,9 @@ use evenkeel_shared::{
     binding::ResourceBinding, rollout::DIGEST_ANNOTATION, well_known::TEMPLATE_UID_ANNOTATION,
     work::Work,
 };
+use serde_json::Value;
 
-use super::{Action, PlannedAction, Snapshot, find_cluster, paused, step};
+use super::{Action, PlannedAction, Snapshot, find_cluster, paused, step, works::WorkNames};
 use crate::{
     binding,
     rollout::{
@@ -146,14 +147,18 @@ pub(super) fn awaits_delivery(snapshot: &Snapshot<'_>) -> bool {
 }
 
 /// Returns the Works that deliver a deleted dependency from its snapshot, to the clusters that a workload has joined with a revision that
-/// still names it. Another Work of the dependency shows that it is propagated.
-pub(super) fn deliver_deleted(snapshot: &Snapshot<'_>) -> Vec<PlannedAction> {
+/// still names it. Another Work of the dependency shows that it is propagated, or else `deleted` does.
+pub(super) fn deliver_deleted(
+    snapshot: &Snapshot<'_>,
+    deleted: Option<&Value>,
+) -> Vec<PlannedAction> {
     let sibling = snapshot
         .works
         .values()
         .find(|work| work.metadata.deletion_timestamp.is_none());
-    let Some((sibling, manifest)) = sibling
-        .and_then(|work| Some((work, work.spec.workload.manifests.first()?)))
+    let Some(manifest) = sibling
+        .and_then(|work| work.spec.workload.manifests.first())
+        .or(deleted)
         .filter(|_| snapshot.template.is_none())
     else {
         return Vec::new();
@@ -178,8 +183,9 @@ pub(super) fn deliver_deleted(snapshot: &Snapshot<'_>) -> Vec<PlannedAction> {
             let info = TemplateInfo::of(&object);
             let mut binding = binding::attached(&info, None);
             binding.metadata.name.clone_from(&snapshot.binding_name);
+            let names = WorkNames::of(&binding);
             let params = WorkParams {
-                name: sibling.name(),
+                name: sibling.map_or_else(|| names.for_new_work(snapshot, &view.name), Work::name),
                 completions: None,
                 generation: Some(content.generation),
                 current: None,

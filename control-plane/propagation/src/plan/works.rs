@@ -297,14 +297,14 @@ pub(super) fn plan_works(
 }
 
 /// The names that the Works of a binding can have.
-struct WorkNames {
+pub(super) struct WorkNames {
     /// The name that Karmada would give, if it is valid.
     karmada: Option<String>,
     unique: String,
 }
 
 impl WorkNames {
-    fn of(binding: &ResourceBinding) -> Self {
+    pub fn of(binding: &ResourceBinding) -> Self {
         let resource = &binding.spec.resource;
         let karmada = names::work_name(&resource.kind, &resource.name, &resource.namespace);
         let group = group_of(&resource.api_version);
@@ -314,7 +314,7 @@ impl WorkNames {
         }
     }
 
-    fn for_new_work(&self, snapshot: &Snapshot<'_>, cluster: &str) -> &str {
+    pub fn for_new_work(&self, snapshot: &Snapshot<'_>, cluster: &str) -> &str {
         let free = self
             .karmada
             .as_ref()

@@ -1,11 +1,14 @@
 //! Rollouts of objects that are paused, have no address, keep their pods or share a dependency.
 
 use super::{
-    IMAGE, ROLLOUT,
+    IMAGE, ROLLOUT, approval,
     stages::{STAGED, start, wait_for_rollout},
     strategy,
 };
-use crate::e2e::delivery::fixture::{APP, WEB, binding, deployment, workload};
+use crate::e2e::{
+    delivery::fixture::{APP, WEB, binding, deployment, workload},
+    operations::remote,
+};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_paused_edit_waits_and_a_rollback_resumes_the_stable_revision() {
@@ -30,6 +33,37 @@ async fn a_paused_edit_waits_and_a_rollback_resumes_the_stable_revision() {
     canary
         .wait_for_value(WEB, "/status/availableReplicas", 2)
         .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_workload_that_had_no_cluster_gets_the_deleted_dependency_of_its_stable_revision() {
+    let fleet = start(&[], &strategy("", "requireApproval: true", "")).await;
+    let (hub, member) = (&fleet.hub, &fleet.m[1]);
+    let using = |name: &str| {
+        let source = format!("envFrom: [{{configMapRef: {{name: {name}}}}}]");
+        let pod = format!("containers: [{{name: app, image: app, {source}}}]");
+        deployment("replicas: 1", &pod)
+    };
+    let staged = format!("{STAGED}, propagateDeps: true");
+    remote(&fleet.control_plane, "cordon m2").await.unwrap();
+    hub.run("create configmap old --from-literal=value=1").await;
+    hub.apply(&using("old")).await;
+    fleet
+        .apply_policy("apps/v1/Deployment", "m2", "", &staged)
+        .await;
+    hub.wait_for_text(ROLLOUT, r#""name":"old""#).await;
+    hub.run("create configmap new --from-literal=value=2").await;
+    hub.apply(&using("new")).await;
+    hub.wait_for_text(ROLLOUT, "Waiting for the approval").await;
+    hub.run("delete configmap old").await;
+
+    remote(&fleet.control_plane, "uncordon m2").await.unwrap();
+    member
+        .wait_for_value("v1/configmaps/old", "/data/value", "1")
+        .await;
+    hub.apply(&approval(2, "production")).await;
+    member.wait_for_object("v1/configmaps/new").await;
+    member.wait_for_deletion("v1/configmaps/old").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -9,7 +9,7 @@ use evenkeel_api::{kind::Kind, status::StatusError};
 use evenkeel_propagation::{
     plan::Snapshot,
     rollout::{self, Dependency, Dependent, Rollout, content::Content},
-    template::TemplateInfo,
+    template::{TemplateInfo, group_of},
 };
 use evenkeel_shared::{
     binding::{ResourceBinding, TargetCluster},
@@ -99,18 +99,8 @@ impl Inputs {
     ) -> Result<Vec<Dependent>, StatusError> {
         let mut dependents = Vec::new();
         for owner in self.rollout_index.dependents_of(id) {
-            let bindings = if owner.namespace().is_some() {
-                &self.kinds.bindings
-            } else {
-                &self.kinds.cluster_bindings
-            };
-            let binding = owner.find(
-                &self.store,
-                &bindings.resource(),
-                |binding: &ResourceBinding| &binding.spec.resource,
-            );
-            if let Some(binding) = binding
-                .map_err(undecodable)?
+            if let Some(binding) = self
+                .binding_of(&owner)?
                 .filter(|binding| rollout::strategy_name(binding).is_some())
             {
                 dependents.push(Dependent {
@@ -125,6 +115,51 @@ impl Inputs {
             }
         }
         Ok(dependents)
+    }
+
+    fn binding_of(&self, id: &TemplateId) -> Result<Option<ResourceBinding>, StatusError> {
+        let bindings = if id.namespace().is_some() {
+            &self.kinds.bindings
+        } else {
+            &self.kinds.cluster_bindings
+        };
+        let binding = id.find(
+            &self.store,
+            &bindings.resource(),
+            |binding: &ResourceBinding| &binding.spec.resource,
+        );
+        binding.map_err(undecodable)
+    }
+
+    /// Reads a deleted template that has no Work from the revision of a dependent, if a policy would propagate it. The dependent may
+    /// have had no cluster when the template was deleted.
+    pub(super) fn read_deleted_dependency(
+        &self,
+        id: &TemplateId,
+        snapshot: &Snapshot<'_>,
+    ) -> Result<Option<Value>, StatusError> {
+        if snapshot.template.is_some() || !snapshot.works.is_empty() {
+            return Ok(None);
+        }
+        let dependents = snapshot.rollout.dependents.iter();
+        for Dependent { rollout, .. } in dependents.filter(|one| one.has_dropped) {
+            let found = rollout.snapshots.values().find_map(|content| {
+                let info = TemplateInfo::of(&content.object);
+                let group = group_of(&info.api_version);
+                (TemplateId::new(group, &info.kind, &info.namespace, &info.name) == *id)
+                    .then_some((&content.object, info))
+            });
+            let Some(((object, info), stored)) = found.zip(rollout.stored.as_ref()) else {
+                continue;
+            };
+            let dependent = self.binding_of(&TemplateId::of(&stored.spec.resource))?;
+            if dependent.is_some_and(|binding| binding.spec.propagate_deps)
+                || self.policies.best_match(&info).is_some()
+            {
+                return Ok(Some(object.clone()));
+            }
+        }
+        Ok(None)
     }
 
     /// Reads the rollouts of the other workloads that include a dependency which a running rollout changes.

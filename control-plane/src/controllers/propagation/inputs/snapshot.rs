@@ -184,6 +184,7 @@ impl Inputs {
             moves: MoveInputs {
                 preemption,
                 neighbours: self.read_neighbours(&snapshot.rollout.own)?,
+                deleted_dependency: self.read_deleted_dependency(&id, &snapshot)?,
                 ..self.move_inputs(&snapshot)
             },
         };
