@@ -166,6 +166,28 @@ fn what_a_dead_cluster_lacks_blocks_no_drain() {
 }
 
 #[test]
+fn a_copy_that_stands_in_for_a_dead_cluster_stays() {
+    let mut world = World::new(4, 4, &divided(&["m0"], &json!({})));
+    world.rules.enabled = false;
+    world.members[1].broken_until = FOREVER;
+    for clusters in [["m0", "m1"], ["m1", "m2"]] {
+        world.claim.spec = serde_json::from_value(divided(&clusters, &json!({}))).unwrap();
+        world.dirty = true;
+        world.run(10);
+        world.members[1].dead_until = FOREVER;
+        world.run(GRACE + 5);
+    }
+    world.run(TIMED_OUT);
+    assert_eq!(world.shares(), [2, 2]);
+    assert_eq!(world.tasks(), ["m0"]);
+    assert!(world.condition("Moving").1.contains("m1 to serve"));
+
+    (world.members[1].dead_until, world.members[1].broken_until) = (0, 0);
+    world.run(120);
+    assert_eq!(world.members_with_object(), ["m1", "m2"]);
+}
+
+#[test]
 fn replicas_that_are_not_known_to_serve_stand_in_for_none() {
     let mut world = World::new(4, 8, &divided(&["m2"], &json!({})));
     world.members[1].partitioned_until = world.now + GRACE + 5;

@@ -289,7 +289,13 @@ impl<'a> Moves<'a> {
         let has_new = spec.clusters.iter().any(|target| is_new(&target));
         let targets =
             || (spec.clusters.iter()).filter(|target| is_divided || !has_new || is_new(target));
-        // What a dead cluster lacked before the move is not waited for.
+        let source = observed.copy(&task.from_cluster);
+        // What a dead cluster lacked before the move is not waited for, unless the old copy serves beyond its share in its place.
+        let mut stood_in = (source.as_ref().zip(task.replicas))
+            .filter(|(copy, _)| copy.is_fresh)
+            .map_or(0, |(copy, share)| {
+                (copy.serving.min(copy.assigned) - i64::from(share)).max(0)
+            });
         let is_bystander = |target: &&TargetCluster| {
             is_divided
                 && !is_new(target)
@@ -301,8 +307,14 @@ impl<'a> Moves<'a> {
                 })
         };
         let mut lacking: BTreeMap<_, _> = targets()
-            .filter(|target| !is_bystander(target))
-            .map(|target| (target.name.as_str(), self.lacking_in(target)))
+            .map(|target| {
+                let mut count = self.lacking_in(target);
+                if is_bystander(&target) {
+                    count = count.min(stood_in);
+                    stood_in -= count;
+                }
+                (target.name.as_str(), count)
+            })
             .filter(|(_, count)| *count > 0)
             .collect();
         let fresh = || {
@@ -314,7 +326,6 @@ impl<'a> Moves<'a> {
             })
         };
         let serving: i64 = fresh().map(|(_, copy)| copy.serving).sum();
-        let source = observed.copy(&task.from_cluster);
         // A DaemonSet that matches no node is complete without a pod.
         if has_new
             && serving == 0
