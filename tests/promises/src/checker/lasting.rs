@@ -229,7 +229,10 @@ impl Checker {
                 .iter()
                 .any(|complaint| !complaint.starts_with("FullyApplied"))
         });
-        let is_held = is_held || self.is_withheld(written, cluster);
+        // By promise 3, a replacement waits for the old pods to end.
+        let awaits_purge =
+            binding.is_some_and(|one| one.evictions.values().any(|(_, is_direct)| *is_direct));
+        let is_held = is_held || awaits_purge || self.is_withheld(written, cluster);
         if is_planned && is_stale && !is_held && app.kind.serves() && hangs(false) && !hangs(true) {
             found.push((
                 Rule::DeliveryStarved,
