@@ -1,8 +1,8 @@
 //! Makes the process deterministic by replacing two functions of the C library.
 //!
 //! Every source of randomness ends in `getrandom`: the keys of hash maps, UIDs, jitter, and the order in which tokio polls. Every
-//! wall clock ends in `clock_gettime`. The product therefore needs no hook for tests, and cannot bypass one. The state is global,
-//! so a process plays one history.
+//! wall clock ends in `clock_gettime`, and so does the processor time by which the API server finds costly requests. The product
+//! therefore needs no hook for tests. The state is global, so a process plays one history.
 
 #![expect(
     unsafe_code,
@@ -17,6 +17,7 @@ use std::{
     time::Duration,
 };
 
+use rustix::time::{ClockId, Timespec};
 use tokio::time::Instant;
 
 /// The wall-clock time at which every history starts: 2030-01-01.
@@ -35,6 +36,11 @@ pub fn seed_randomness(seed: u64) {
 /// Makes the wall clock follow the paused clock of the current runtime, and stops the clock of processor time.
 pub fn follow_paused_clock() {
     START.get_or_init(Instant::now);
+    assert_eq!(
+        rustix::time::clock_gettime(ClockId::ThreadCPUTime),
+        Timespec::default(),
+        "the product reads the real processor time, so a history depends on the machine's speed"
+    );
 }
 
 fn next_random() -> u64 {
