@@ -34,7 +34,7 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 /// The seeds that CI plays. They are few, because its build is not optimized, and were chosen to catch the most faults.
 const FIXED_SEEDS: [u64; 8] = [9, 0, 2, 19, 28, 29, 57, 81];
 /// The seeds that have shown a violation whose cause is fixed.
-const REGRESSION_SEEDS: [u64; 150] = [
+const REGRESSION_SEEDS: [u64; 155] = [
     0, 4, 5, 6, 8, 9, 10, 13, 14, 20, 22, 25, 27, 33, 38, 40, 51, 52, 55, 57, 63, 66, 71, 94, 111,
     127, 139, 143, 146, 198, 227, 235, 248, 260, 336, 339, 355, 371, 386, 517, 863, 908, 1002,
     1017, 1040, 1089, 1097, 1115, 2022, 2050, 2096, 2101, 2134, 2160, 2172, 2174, 2176, 2279, 2281,
@@ -43,7 +43,8 @@ const REGRESSION_SEEDS: [u64; 150] = [
     5214, 5251, 5257, 5303, 5305, 6050, 6195, 6196, 6260, 6288, 6350, 6366, 8004, 8010, 8081, 8112,
     8197, 8315, 8388, 8401, 8414, 8540, 8545, 8632, 9018, 9229, 9255, 9318, 9345, 9363, 9481, 9526,
     9655, 9679, 10152, 10273, 10289, 10298, 11269, 11493, 11579, 11749, 11914, 12069, 12242, 12405,
-    12510, 12596, 12738, 12773, 12875, 12928, 12943, 12945, 12958, 13013, 13477, 13783, 14335,
+    12510, 12596, 12738, 12773, 12875, 12928, 12943, 12945, 12958, 13013, 13477, 13783, 14011,
+    14165, 14335, 14523, 14582, 14826,
 ];
 
 /// Checks the promises of delivery over random histories.
@@ -175,9 +176,13 @@ async fn check(campaign: &mut Campaign) -> Result<(), String> {
     let history = generate::history(FIXED_SEEDS[0], Driver::Simulated);
     let (first, second) = tokio::try_join!(worker::simulate(&history), worker::simulate(&history))?;
     if (first.digest, &first.log) != (second.digest, &second.log) {
+        let mut lines = first.log.iter().zip(&second.log);
+        let difference = lines.find(|(one, other)| one != other);
+        let difference = difference.map(|(one, other)| format!(":\n{one}\n{other}"));
         return Err(format!(
-            "seed {} gave two histories, so the simulation is not deterministic",
-            history.seed
+            "seed {} gave two histories, so the simulation is not deterministic{}",
+            history.seed,
+            difference.unwrap_or_default()
         ));
     }
     campaign.record(history.seed, Ok(&first));

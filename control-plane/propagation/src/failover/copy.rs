@@ -168,6 +168,12 @@ impl ObservedState<'_> {
         Some(CopyView::of(self.work(cluster)?, self.is_fresh(cluster)))
     }
 
+    /// Returns the view of a copy, unless its cluster has just returned and a current report is about to replace it.
+    pub(crate) fn last_known(&self, cluster: &str) -> Option<CopyView> {
+        let is_ready = self.cluster(cluster).is_some_and(|view| view.ready);
+        self.copy(cluster).filter(|copy| copy.is_fresh || !is_ready)
+    }
+
     /// Returns whether deleting the copy in a Ready cluster would end a run of a CronJob, which no other cluster repeats.
     pub(crate) fn runs_jobs(&self, cluster: &str) -> bool {
         self.cluster(cluster).is_some_and(|view| view.ready)

@@ -47,11 +47,7 @@ struct Replacements<'a> {
 
 /// Returns the replicas that a target cluster is still to serve, if it is `due` so many.
 pub(crate) fn lacking(observed: ObservedState<'_>, cluster: &str, due: i64) -> i64 {
-    let is_ready = observed.cluster(cluster).is_some_and(|view| view.ready);
-    let copy = observed
-        .copy(cluster)
-        .filter(|copy| copy.is_fresh || !is_ready);
-    copy.map_or(due, |copy| copy.lacking(due))
+    (observed.last_known(cluster)).map_or(due, |copy| copy.lacking(due))
 }
 
 impl<'a> Moves<'a> {

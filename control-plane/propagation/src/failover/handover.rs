@@ -8,12 +8,13 @@ use std::collections::BTreeMap;
 use evenkeel_shared::{
     binding::{ResourceBindingSpec, TargetCluster},
     condition,
+    moves::raise_to,
     policy::PurgeMode,
     work::Work,
 };
 use jiff::Timestamp;
 
-use super::{FailoverRules, exit::lacking, observed::ObservedState, taint_eviction::purge_mode};
+use super::{FailoverRules, observed::ObservedState, taint_eviction::purge_mode};
 use crate::work;
 
 /// On a Work: the time since which it asks for more replicas than the binding assigns to its cluster.
@@ -136,6 +137,18 @@ pub fn handover(
         handover.requeue_after = untrusted_for.chain(handover.requeue_after).min();
     }
     handover
+}
+
+/// Returns the replicas of its share that a cluster is still to serve. What its autoscaler wants beyond that share replaces nothing,
+/// unless a move has raised the count.
+fn lacking(observed: ObservedState<'_>, cluster: &str, share: i64) -> i64 {
+    let Some(mut copy) = observed.last_known(cluster) else {
+        return share;
+    };
+    if observed.work(cluster).and_then(raise_to).is_none() {
+        copy.wanted = copy.wanted.min(share.max(copy.assigned));
+    }
+    copy.lacking(share)
 }
 
 /// Returns by how many replicas a cluster is known to serve more than its share.

@@ -306,18 +306,26 @@ impl Scheduler<'_> {
         let is_filled = is_capped
             && takes_part
             && binding::is_divided(spec)
-            && self.fill(binding, &mut decision.clusters);
+            && (self.fill(binding, &mut decision.clusters)
+                || self.spill(binding, &fleet, &mut decision));
+        if is_filled && decision.scheduled {
+            decision.message = decision.placement();
+        }
         if (is_capped && !is_filled) || (round > 0 && !decision.scheduled) {
             lack_capacity(&mut decision);
         }
         (decision, is_capped || round > 0)
     }
 
-    /// Gives the replicas that `targets` lack to those of them that have room. Returns whether all have found a place.
+    /// Gives the replicas that `targets` lack to those of them that are open and have room. Returns whether all have found a place.
     fn fill(&self, binding: &ResourceBinding, targets: &mut [TargetCluster]) -> bool {
         let mut lacking = binding.spec.replicas
             - i32::try_from(binding::total(targets)).unwrap_or(binding.spec.replicas);
-        for target in targets {
+        let is_open = |target: &&mut TargetCluster| {
+            find_cluster(self.snapshot.fleet, &target.name)
+                .is_some_and(|view| !impaired::is_closed(&binding.spec, view))
+        };
+        for target in targets.iter_mut().filter(is_open) {
             let before = target.replicas;
             target.replicas += lacking;
             let overflowing = self.overflowing(binding, std::slice::from_ref(target));
@@ -325,6 +333,36 @@ impl Scheduler<'_> {
             lacking -= target.replicas - before;
         }
         lacking == 0
+    }
+
+    /// Gives the replicas that a decision lacks to the other clusters of its affinity term, whose weights were too low for a share.
+    /// Returns whether all have found a place. Spread constraints choose the clusters themselves.
+    fn spill(
+        &self,
+        binding: &ResourceBinding,
+        fleet: &[Arc<ClusterView>],
+        decision: &mut Decision,
+    ) -> bool {
+        let is_other = |name: &str| decision.clusters.iter().all(|target| target.name != name);
+        let others: Vec<_> = (fleet.iter().filter(|view| is_other(&view.name)))
+            .cloned()
+            .collect();
+        let mut rest = binding.clone();
+        let Some(placement) = (rest.spec.placement.as_mut())
+            .filter(|placement| placement.spread_constraints.is_empty())
+            .filter(|_| (1..fleet.len()).contains(&others.len()))
+        else {
+            return false;
+        };
+        (placement.cluster_affinities).retain(|term| term.affinity_name == decision.affinity_name);
+        rest.spec.clusters.retain(|target| is_other(&target.name));
+        let placed = i32::try_from(binding::total(&decision.clusters)).unwrap_or(i32::MAX);
+        rest.spec.replicas = (rest.spec.replicas - placed).max(0);
+        let (mut spilled, _) = self.fitting_with(&rest, &others, true);
+        impaired::scale_down(&rest.spec, &mut spilled.clusters, &others);
+        (decision.clusters).extend(spilled.clusters.into_iter().filter(|one| one.replicas > 0));
+        decision.clusters.sort_by(|a, b| a.name.cmp(&b.name));
+        binding::total(&decision.clusters) == i64::from(binding.spec.replicas)
     }
 }
 

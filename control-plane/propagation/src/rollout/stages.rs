@@ -462,7 +462,7 @@ impl Staged for Progress<'_> {
             if is_open {
                 self.draft.obstacle = Some(WorkloadState::RolloutPaused);
                 return Demand::Wait(format!(
-                    "Waiting for the workload to return to stage {}, which it left before the revision had passed.",
+                    "Waiting for the workload to return to stage {}, which it left before the revision had passed. Place it there again, or edit the strategy.",
                     stage.name
                 ));
             }

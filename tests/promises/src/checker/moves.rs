@@ -26,6 +26,7 @@ impl Checker {
                 && !eviction.has_returned
                 && eviction.cluster != cluster
                 && !eviction.copies.contains(copy.uid())
+                && (eviction.shares.get(&cluster)).is_none_or(|share| copy.replicas > *share)
                 && self.intent.always(eviction.at - DELIVERY, |intent| {
                     !intent.out_of_service.contains(&eviction.cluster)
                 })
@@ -88,6 +89,7 @@ impl Checker {
                 copies: (self.members.iter())
                     .filter_map(|held| Some(held.live(app)?.uid().clone()))
                     .collect(),
+                shares: before.clusters.clone(),
                 reason: reason.clone(),
             });
             if reason == "Preempted" {

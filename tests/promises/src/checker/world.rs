@@ -234,5 +234,7 @@ pub struct Eviction {
     pub has_returned: bool,
     /// The UIDs of the copies that the members had by then.
     pub copies: Vec<Value>,
+    /// The replicas that each cluster had been assigned by then. They replace nothing.
+    pub shares: BTreeMap<Cluster, u32>,
     pub reason: String,
 }

@@ -1,11 +1,16 @@
 //! In a settled fleet, edits and rollouts have arrived.
 
+use serde_json::Value;
+
 use super::Settled;
 use crate::{
-    checker::{DELIVERY, Rule, world::text},
+    checker::{
+        DELIVERY, Rule,
+        world::{items, text},
+    },
     history::{
         Action, Behaviour, Cluster,
-        app::{Start, Strategy},
+        app::{Edit, Start, Strategy},
         intent::{Intent, Written},
         manifests::OVERRIDDEN_REGISTRY,
     },
@@ -22,6 +27,7 @@ impl Settled<'_> {
             let rule = match text(&status["phase"]) {
                 "Succeeded" => None,
                 "RolledBack" => Some(Rule::GoodRevisionRolledBack),
+                _ if self.is_paused_by_edit(status) => return,
                 _ => Some(Rule::RolloutUnfinished),
             };
             if let Some(rule) = rule {
@@ -77,6 +83,21 @@ impl Settled<'_> {
                 ));
             }
         }
+    }
+
+    /// Returns whether a user has taken the workload out of the canary while that tried a revision, and is told so. By promise 7, the
+    /// revision goes no further.
+    fn is_paused_by_edit(&self, status: &Value) -> bool {
+        let is_open = |stage: &Value| stage["endTime"].is_null();
+        let mut steps = self.checker.steps.iter().rev();
+        let last_edit = steps.find_map(|(.., step)| match step {
+            Action::Edit(own, edit) if own == self.name => Some(edit),
+            _ => None,
+        });
+        matches!(last_edit, Some(Edit::Policy(_) | Edit::Replicas(_)))
+            && items(&status["stages"]).next().is_some_and(is_open)
+            && !self.binding.clusters.contains_key(&Cluster::CANARY)
+            && self.binding.state == "RolloutPaused"
     }
 
     /// Returns whether nothing has ever been wrong with an application, and nothing that its rollout waits for is missing.

@@ -1,5 +1,7 @@
 //! Tests the planner against a model of the API server, by applying plans until one is empty.
 
+mod moves;
+
 use std::{collections::BTreeMap, sync::Arc};
 
 use evenkeel_placement::fleet::{ClusterView, Resources};
@@ -7,7 +9,7 @@ use evenkeel_propagation::{
     binding,
     binding::Claim,
     explain,
-    failover::{FailoverState, handover::ANNOTATION, observed::RecentlyReady},
+    failover::{FailoverState, observed::RecentlyReady},
     lazy, overrides,
     plan::{
         Action, PlannedAction, Priority, Snapshot, dry_run, interpret::MoveInputs, place, plan,
@@ -1099,206 +1101,6 @@ fn override_policies_apply_per_cluster() {
     world.settle();
     assert_eq!(replicas(&world), [2, 2]);
     assert!(!annotations(&world, "b").contains_key(note));
-}
-
-/// If an override policy lowers the replicas in one cluster, the others must not wait for replicas that it will never have
-/// before they scale down.
-#[test]
-fn a_share_that_an_override_policy_lowers_is_not_waited_for() {
-    for (own, requested) in [(1, [1, 1]), (9, [1, 9])] {
-        let spec = json!({"overrideRules": [{
-            "targetCluster": {"clusterNames": ["b"]},
-            "overriders": {"plaintext": [{"path": "/spec/replicas", "operator": "replace", "value": own}]},
-        }]});
-        let mut template = deployment(1);
-        template["spec"]["replicas"] = json!(4);
-        let mut world = World {
-            template: Some(template),
-            claim: Some(claim(&weighted(1, 1))),
-            fleet: vec![cluster("a", true, false), cluster("b", true, false)],
-            overrides: vec![Arc::new(overrides::Policy {
-                namespace: "shop".into(),
-                name: "differ".into(),
-                decode_error: None,
-                limited_to: None,
-                spec: serde_json::from_value(spec).unwrap(),
-            })],
-            ..World::default()
-        };
-        world.settle();
-        world.run_agents();
-        world.settle();
-        assert_eq!(shares(&world), [("a".to_owned(), 2), ("b".to_owned(), own)]);
-        world.claim = Some(claim(&weighted(1, 3)));
-        world.settle();
-        let [a, b] = requested;
-        assert_eq!(shares(&world), [("a".to_owned(), a), ("b".to_owned(), b)]);
-        let annotations = world.works["a"].metadata.annotations.as_ref().unwrap();
-        assert!(!annotations.contains_key(ANNOTATION), "{own}");
-    }
-}
-
-/// Both clusters scale down when a duplicated workload is divided, and one of them may not serve its share.
-#[test]
-fn dividing_a_workload_keeps_the_replicas_that_another_cluster_does_not_serve() {
-    let mut world = placed();
-    world.run_agents();
-    let reported = &mut world
-        .works
-        .get_mut("b")
-        .unwrap()
-        .status
-        .as_mut()
-        .unwrap()
-        .manifest_statuses[0];
-    reported.status.as_mut().unwrap()["availableReplicas"] = json!(0);
-    world.settle();
-    world.claim = Some(claim(&weighted(1, 1)));
-    world.settle();
-    assert_eq!(shares(&world), [("a".to_owned(), 2), ("b".to_owned(), 1)]);
-    world.run_agents();
-    world.settle();
-    assert_eq!(shares(&world), [("a".to_owned(), 1), ("b".to_owned(), 1)]);
-}
-
-#[test]
-fn a_replacement_keeps_its_size_while_a_pod_of_the_autoscaled_copy_restarts() {
-    let in_cluster =
-        |name: &str| Some(claim(&json!({"clusterAffinity": {"clusterNames": [name]}})));
-    let mut world = World {
-        template: Some(deployment(1)),
-        claim: in_cluster("a"),
-        fleet: vec![cluster("a", true, false), cluster("b", true, false)],
-        ..World::default()
-    };
-    world.settle();
-    world.run_agents();
-    world.claim = in_cluster("b");
-    for (wanted, serving, replacement) in [(6, 6, 6), (6, 5, 6), (4, 4, 4)] {
-        let report = world.works.get_mut("a").unwrap().status.as_mut().unwrap();
-        let status = report.manifest_statuses[0].status.as_mut().unwrap();
-        status[evenkeel_shared::moves::DESIRED_REPLICAS_FIELD] = json!(wanted);
-        status["availableReplicas"] = json!(serving);
-        world.settle();
-        assert_eq!(
-            shares(&world),
-            [("a".to_owned(), 2), ("b".to_owned(), replacement)]
-        );
-    }
-}
-
-/// Returns a Ready cluster with so many free CPUs.
-fn with_cpus(name: &str, cpus: &str) -> Arc<ClusterView> {
-    let summary = json!({"allocatable": {"pods": "10", "cpu": cpus}});
-    let resources = Resources::new(Arc::default(), &serde_json::from_value(summary).unwrap());
-    Arc::new(ClusterView {
-        resources: Some(Arc::new(resources)),
-        ..(*cluster(name, true, false)).clone()
-    })
-}
-
-fn of_one_cpu_each(replicas: i32) -> Value {
-    let mut template = deployment(1);
-    let container = json!({"name": "app", "resources": {"requests": {"cpu": "1"}}});
-    template["spec"] =
-        json!({"replicas": replicas, "template": {"spec": {"containers": [container]}}});
-    template
-}
-
-#[test]
-fn a_strict_topology_spread_holds_back_new_replicas_and_not_those_of_a_lost_cluster() {
-    let constraint = json!({"maxSkew": 1, "topologyKey": "topology.evenkeel.io/cluster", "whenUnsatisfiable": "DoNotSchedule"});
-    let mut world = World {
-        template: Some(of_one_cpu_each(4)),
-        claim: Some(claim(&json!({"topologySpreadConstraints": [constraint]}))),
-        fleet: vec![
-            with_cpus("a", "8"),
-            with_cpus("b", "1"),
-            with_cpus("c", "1"),
-        ],
-        ..World::default()
-    };
-    world.settle();
-    world.run_agents();
-    let placed = |world: &World| -> Vec<_> {
-        let clusters = &world.binding.as_ref().unwrap().spec.clusters;
-        clusters.iter().map(|target| target.replicas).collect()
-    };
-    assert_eq!(placed(&world), [2, 1, 1]);
-
-    let taint = json!({"key": "cluster.evenkeel.io/out-of-service", "effect": "NoExecute"});
-    world.fleet[1] = with_cpus("b", "0");
-    world.fleet[2] = Arc::new(ClusterView {
-        taints: serde_json::from_value(json!([taint])).unwrap(),
-        ..(*cluster("c", false, false)).clone()
-    });
-    world.settle();
-    assert_eq!(placed(&world), [3, 1]);
-
-    world.run_agents();
-    world.settle();
-    world.template.as_mut().unwrap()["spec"]["replicas"] = json!(5);
-    world.settle();
-    assert_eq!(placed(&world), [3, 1]);
-    let (_, _, message) = world.condition("Scheduled");
-    assert!(
-        message.contains("under the topology spread constraints"),
-        "{message}"
-    );
-}
-
-#[test]
-fn a_workload_beyond_its_quota_moves_with_the_replicas_that_had_a_cluster() {
-    let in_cluster = |name: &str| {
-        let by_capacity =
-            json!({"replicaSchedulingType": "Divided", "replicaDivisionPreference": "Aggregated"});
-        Some(claim(
-            &json!({"clusterAffinity": {"clusterNames": [name]}, "replicaScheduling": by_capacity}),
-        ))
-    };
-    let mut world = World {
-        template: Some(of_one_cpu_each(5)),
-        claim: in_cluster("a"),
-        fleet: vec![with_cpus("a", "3"), with_cpus("b", "8")],
-        ..World::default()
-    };
-    world.settle();
-    world.run_agents();
-    world.fleet[0] = with_cpus("a", "0");
-    let quota = json!({"metadata": {"name": "shop"}, "spec": {"overall": {"cpu": "2"}}});
-    world.quotas.quotas = vec![serde_json::from_value(quota).unwrap()];
-    world.claim = in_cluster("b");
-    world.settle();
-    assert_eq!(shares(&world), [("a".to_owned(), 3), ("b".to_owned(), 3)]);
-    assert_eq!(world.condition("Scheduled").1, "QuotaExceeded");
-
-    world.quotas.quotas.clear();
-    world.settle();
-    assert_eq!(shares(&world)[1], ("b".to_owned(), 5));
-}
-
-#[test]
-fn a_duplicated_workload_beyond_its_quota_moves_with_as_many_copies_as_it_had() {
-    let in_clusters =
-        |names: &[&str]| Some(claim(&json!({"clusterAffinity": {"clusterNames": names}})));
-    let mut world = World {
-        template: Some(of_one_cpu_each(2)),
-        claim: in_clusters(&["a"]),
-        fleet: ["a", "b", "c"].map(|name| with_cpus(name, "8")).into(),
-        ..World::default()
-    };
-    let quota = json!({"metadata": {"name": "shop"}, "spec": {"overall": {"cpu": "3"}}});
-    world.quotas.quotas = vec![serde_json::from_value(quota).unwrap()];
-    world.settle();
-    world.run_agents();
-    world.claim = in_clusters(&["b", "c"]);
-    world.settle();
-    assert_eq!(shares(&world), [("a".to_owned(), 2), ("b".to_owned(), 2)]);
-    assert_eq!(world.condition("Scheduled").1, "QuotaExceeded");
-
-    world.quotas.quotas.clear();
-    world.settle();
-    assert_eq!(shares(&world).last(), Some(&("c".to_owned(), 2)));
 }
 
 #[test]
