@@ -197,6 +197,26 @@ pub fn best_match(policies: &[Arc<Policy>], template: &TemplateInfo) -> Option<C
         .map(|policy| policy.claim())
 }
 
+/// Returns the policy that a binding names, if it is `Lazy` and propagates dependencies, whether or not it still selects the template.
+/// It is internal.
+#[doc(hidden)]
+pub fn lazy_holder(
+    policies: &[Arc<Policy>],
+    object: Option<&Value>,
+    template: &TemplateInfo,
+    current: &ResourceBinding,
+) -> Option<Claim> {
+    let holder =
+        binding::claiming_policy(current).filter(|_| binding::is_bound_to(current, template))?;
+    let policy = (policies.iter())
+        .find(|policy| (policy.namespace.as_str(), policy.name.as_str()) == holder)?;
+    (policy.lazy_since.is_some() && policy.spec.propagate_deps && !policy.terminating).then(|| {
+        let mut claim = policy.claim();
+        lazy::defer(&mut claim, object, template, current);
+        claim
+    })
+}
+
 /// Returns the policy that claims a template, with its effective settings. A `Lazy` policy that waits for the template's next
 /// change has the settings of the current binding.
 ///

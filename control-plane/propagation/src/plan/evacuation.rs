@@ -16,7 +16,10 @@ use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::{find_cluster, impaired::is_closed, scheduler::Scheduler};
-use crate::{binding, failover::eviction::AdjustedDecision};
+use crate::{
+    binding,
+    failover::{PLACEMENT_PRODUCER, eviction::AdjustedDecision},
+};
 
 /// The value of the drain taint after which workloads return.
 pub const DRAIN_FOR_UPGRADE: &str = "upgrade";
@@ -66,7 +69,11 @@ pub(crate) fn lacks_capacity_in(binding: &ResourceBinding, cluster: &str) -> boo
 /// Returns whether a cluster has the capacity for the replicas that a workload would gain there.
 fn fits(binding: &ResourceBinding, target: &TargetCluster, scheduler: &Scheduler<'_>) -> bool {
     let (snapshot, bounds) = (scheduler.snapshot, scheduler.bounds(binding));
-    let had = i64::from(binding::share(&binding.spec.clusters, &target.name));
+    // A copy that is still leaving has its capacity.
+    let outgoing = (binding.spec.graceful_eviction_tasks.iter())
+        .filter(|task| task.from_cluster == target.name && task.producer == PLACEMENT_PRODUCER)
+        .find_map(|task| task.replicas);
+    let had = i64::from(outgoing.unwrap_or(binding::share(&binding.spec.clusters, &target.name)));
     let gain = i64::from(target.replicas.min(binding.spec.replicas)) - had;
     let mut estimator = Estimator::new(&binding.spec, &bounds, Some(&snapshot.others));
     gain <= 0
@@ -85,10 +92,9 @@ pub(super) fn bring_back(binding: &ResourceBinding, scheduler: &Scheduler<'_>) -
     } = read(binding)?;
     let (spec, snapshot) = (&binding.spec, scheduler.snapshot);
     let is_open = |name: &str| {
-        let is_leaving = spec
-            .graceful_eviction_tasks
-            .iter()
-            .any(|task| task.from_cluster == name);
+        // A copy that only a change of the placement has left can be chosen again.
+        let is_leaving = (spec.graceful_eviction_tasks.iter())
+            .any(|task| task.from_cluster == name && task.producer != PLACEMENT_PRODUCER);
         // The scheduler does not apply anti-affinity to the clusters that a workload has.
         !is_leaving
             && !snapshot.others.away.contains(name)

@@ -54,9 +54,13 @@ impl Checker {
         }
         let copies = match self.binding(written) {
             Some(binding) if !written.active.mode.is_divided() => {
-                // A cluster that a rollout gives no revision runs no pod.
+                // A cluster that a rollout gives no revision runs no pod, and neither does a replacement that awaits a purge.
+                let is_purging = binding.evictions.values().any(|(_, is_direct)| *is_direct);
                 let running = (binding.clusters.keys())
-                    .filter(|cluster| !self.is_withheld(written, **cluster));
+                    .filter(|cluster| !self.is_withheld(written, **cluster))
+                    .filter(|cluster| {
+                        !is_purging || self.held(**cluster).live(&app.name).is_some()
+                    });
                 running.count().try_into().ok()?
             }
             _ => 1,

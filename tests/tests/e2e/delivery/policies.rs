@@ -333,6 +333,40 @@ async fn a_lazy_policy_waits_for_an_edit_of_the_template() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_lazy_policy_keeps_a_dependency_until_its_workload_propagates_it() {
+    const MAP: &str = "v1/configmaps/a";
+    const CLAIM: &str = "/metadata/annotations/propagationpolicy.karmada.io~1name";
+    let fleet = Fleet::start(2).await;
+    let lazy = "activationPreference: Lazy";
+    fleet.control_plane.command(&["cordon", "m2"]);
+    fleet
+        .apply_policy("apps/v1/Deployment v1/ConfigMap", "m1, m2", "", lazy)
+        .await;
+    fleet.hub.run("create configmap a").await;
+    let pod = format!("{APP}, volumes: [{{name: a, configMap: {{name: a}}}}]");
+    fleet.hub.apply(&deployment("", &pod)).await;
+    fleet.m[0].wait_for_object(MAP).await;
+    fleet.m[0].wait_for_object(WEB).await;
+
+    let spec = format!("{lazy}, propagateDeps: true");
+    fleet
+        .apply_policy("apps/v1/Deployment", "m1, m2", "", &spec)
+        .await;
+    fleet.hub.patch(MAP, json!({"data": {"k": "1"}})).await;
+    fleet.m[0].wait_for_value(MAP, "/data/k", "1").await;
+    fleet.control_plane.command(&["uncordon", "m2"]);
+    fleet.m[1].wait_for_object(WEB).await;
+    fleet.m[1].wait_for_object(MAP).await;
+
+    fleet.hub.run("label deployment web edit=one").await;
+    fleet
+        .hub
+        .wait_for_value(&binding("a-configmap"), CLAIM, Value::Null)
+        .await;
+    fleet.m[1].assert_stays(MAP, "/data/k", "1").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn only_one_of_several_concurrent_works_for_the_same_object_is_applied() {
     let mut fleet = Fleet::start(1).await;
     fleet.agents[0].kill();

@@ -143,6 +143,22 @@ impl Inputs {
         required_by.len() > count
     }
 
+    /// Returns whether a workload of a dependency's policy references it, and is not among those that propagate it.
+    pub(crate) fn is_unpropagated(
+        &self,
+        key: &TemplateKey,
+        object: &Value,
+        binding: &ResourceBinding,
+        required_by: &[BindingSnapshot],
+    ) -> bool {
+        let workloads = self.presence.workloads(&scope_of(binding));
+        object["kind"] != "Service"
+            && workloads.iter().any(|(other, workload)| {
+                required_by.iter().all(|one| *one.name != *workload.binding)
+                    && self.may_use(other, key, object)
+            })
+    }
+
     /// Returns whether a workload keeps an object without pods in a cluster. Any workload of the namespace does if it is leaving too, or
     /// if the cluster evicts. One that stays does only if it names the object.
     fn holds_back(

@@ -64,6 +64,17 @@ impl PolicyCache<policies::Policy> {
         policies::best_match(&self.in_namespace(&template.namespace), template)
     }
 
+    /// Calls [`policies::lazy_holder`] with the policies of the template's namespace.
+    pub fn lazy_holder(
+        &self,
+        object: Option<&Value>,
+        template: &TemplateInfo,
+        binding: &ResourceBinding,
+    ) -> Option<Claim> {
+        let policies = self.in_namespace(&template.namespace);
+        policies::lazy_holder(&policies, object, template, binding)
+    }
+
     /// Calls [`policies::activated`] with the policies of the template's namespace.
     pub fn activated(
         &self,

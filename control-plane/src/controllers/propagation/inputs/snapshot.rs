@@ -122,6 +122,14 @@ impl Inputs {
         {
             (claim, deferred) = (self.policies.best_match(info), None);
         }
+        // In turn, it gives a dependency up only once its workloads propagate that.
+        if let Some(((object, info), binding)) = (template.zip(info.as_ref()))
+            .zip(binding.as_ref())
+            .filter(|_| claim.is_none() && undecodable_policy.is_none() && deferred.is_none())
+        {
+            claim = (self.policies.lazy_holder(template, info, binding))
+                .filter(|_| self.is_unpropagated(key, object, binding, &dependents.required_by));
+        }
         let needed_in = self.follow_workloads(
             key,
             (template, binding.as_ref()),
