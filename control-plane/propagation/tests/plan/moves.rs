@@ -1,12 +1,18 @@
 //! The size of each copy while replicas move.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use evenkeel_placement::fleet::{ClusterView, Resources};
-use evenkeel_propagation::{failover::handover::ANNOTATION, overrides};
+use evenkeel_propagation::{
+    failover::{
+        handover::{ANNOTATION, handover},
+        observed::{ObservedState, RecentlyReady},
+    },
+    overrides,
+};
 use serde_json::{Value, json};
 
-use super::{World, claim, cluster, deployment, placed, shares, weighted};
+use super::{World, claim, cluster, deployment, now, placed, shares, weighted};
 
 /// If an override policy lowers the replicas in one cluster, the others must not wait for replicas that it will never have
 /// before they scale down.
@@ -239,6 +245,34 @@ fn a_scale_down_does_not_wait_for_what_an_autoscaler_wants_beyond_its_share() {
         "{:?}",
         shares(&world)
     );
+}
+
+#[test]
+fn a_handover_keeps_the_replicas_whose_new_cluster_is_lost() {
+    let mut world = World {
+        template: Some(of_one_cpu_each(4)),
+        claim: Some(claim(&weighted(3, 1))),
+        fleet: vec![cluster("a", true, false), cluster("b", true, false)],
+        ..World::default()
+    };
+    world.settle();
+    world.run_agents();
+    world.claim = Some(claim(&weighted(1, 3)));
+    world.settle();
+    assert_eq!(shares(&world), [("a".to_owned(), 3), ("b".to_owned(), 3)]);
+
+    let mut spec = world.binding.clone().unwrap().spec;
+    spec.clusters.retain(|target| target.name == "a");
+    let observed = ObservedState {
+        works: &world.works,
+        fleet: &world.fleet,
+        recently_ready: &RecentlyReady::default(),
+        outdated: &BTreeSet::new(),
+        generation: 1,
+        now: now(),
+    };
+    let kept = handover(&spec, observed, world.failover.rules, |_| None);
+    assert_eq!(kept.clusters.get("a"), Some(&(3, now())));
 }
 
 /// Returns the shares of a preempted workload that runs one of its three replicas in `a`, and whose weights give `b` none.

@@ -7,14 +7,16 @@ use super::{
     world::{Binding, text},
 };
 use crate::{
-    history::{Behaviour, Cluster, Team, Time, app::Start, intent::Written},
+    history::{Action, Behaviour, Cluster, Program, Team, Time, app::Start, intent::Written},
     kubelet::Pod,
 };
 
 /// The seconds between two checks.
 const PERIOD: Time = 5;
-/// How long a difference may last: the minute of promise 9, and the time that a program needs after a crash.
-const PATIENCE: Time = 80;
+/// The time that a program needs after a crash.
+const CRASH: Time = 20;
+/// How long a difference may last: the minute of promise 9, and one crash. Each further crash of the control plane adds to it.
+const PATIENCE: Time = 60 + CRASH;
 /// The writes to one object within a minute that make a fight.
 const FIGHT: usize = 6;
 
@@ -55,7 +57,11 @@ impl Checker {
         self.differences.retain(|key, _| found.contains_key(key));
         for (key, message) in found {
             let since = *self.differences.entry(key.clone()).or_insert(self.now);
-            if self.now - since >= PATIENCE {
+            let crashes = self.steps.iter().filter(|(at, _, step)| {
+                *at >= since && matches!(step, Action::Crash(Program::ControlPlane, _))
+            });
+            let further: Time = crashes.skip(1).map(|_| CRASH).sum();
+            if self.now - since >= PATIENCE + further {
                 self.report(key.0, &key.1, None, format!("{message}, since {since} s"));
             }
         }

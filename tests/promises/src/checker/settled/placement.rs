@@ -142,12 +142,21 @@ impl Settled<'_> {
             .is_some_and(|status| status["phase"] == "Paused");
             // By promise 1, a replica leaves its claim behind only if failover is on.
             let is_bound = self.written.app.kind == Kind::StatefulSet && !checker.setup.failover;
+            // A cluster in which the application has failed is avoided for longer than a history lasts.
+            let failures = (checker.reported.evictions.iter())
+                .filter(|one| one.app == name && one.reason == "ApplicationFailure");
+            let unfailed = Search {
+                excluded: failures.map(|one| one.cluster).collect(),
+                ..self.search()
+            };
+            let is_avoiding =
+                !unfailed.excluded.is_empty() && unfailed.best(wanted) != Some(wanted);
             if is_undisturbed {
                 self.found.push((
                     Rule::CapacityOverbooked,
                     format!("has {pending} pods for which no node has capacity"),
                 ));
-            } else if best == wanted && !is_paused && !is_bound {
+            } else if best == wanted && !is_paused && !is_bound && !is_avoiding {
                 self.found.push((
                     Rule::ReplicasPending,
                     format!("has {pending} pending pods, although all {wanted} fit"),
