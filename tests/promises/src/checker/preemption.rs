@@ -1,6 +1,6 @@
 //! Who may preempt whom. An administrator orders a preemption by giving a class to a team.
 
-use super::{Checker, DELIVERY, Rule};
+use super::{Checker, DELIVERY, REACTION, Rule};
 use crate::history::{Cluster, Setting, Time, intent::Written};
 
 impl Checker {
@@ -18,7 +18,8 @@ impl Checker {
         })
     }
 
-    /// Promise 2: only an application of higher priority that may use the cluster evicts a victim, and only if it lacks pods.
+    /// Promise 2: only an application of higher priority that may use the cluster evicts a victim, and only if it lacks pods. It
+    /// does not give the capacity back to evict the victim once more.
     pub(super) fn check_preemption(&mut self, victim: &str, cluster: Cluster) {
         let start = self.now - DELIVERY;
         let is_lower = !self.has_always(victim, start, |_, written| self.may_preempt(written));
@@ -41,6 +42,14 @@ impl Checker {
         if !is_lower || !has_cause {
             let message =
                 format!("is preempted in {cluster}, which no application of higher priority needs");
+            self.report(Rule::PreemptedWithoutCause, victim, None, message);
+        }
+        let undisturbed = self.reported.evictions.iter().filter(|one| {
+            (&*one.reason, &*one.app, one.cluster) == ("Preempted", victim, cluster)
+                && one.at > self.disturbed + REACTION
+        });
+        if undisturbed.count() > 1 {
+            let message = format!("is preempted in {cluster} again, although nothing has changed");
             self.report(Rule::PreemptedWithoutCause, victim, None, message);
         }
     }

@@ -20,11 +20,12 @@ use crate::{
 /// On the binding of a preemptor: the clusters in which its pods stay pending although they fit, as the keys of a JSON map.
 const IN_VAIN_ANNOTATION: &str = "placement.evenkeel.io/preempts-in-vain";
 
-/// Returns whether all replicas of a placed template have, or will get, the capacity that they need.
+/// Returns whether all replicas of a placed template have, or will get, the capacity that they need. If `placed` is a trial without
+/// some victims, `real` is its binding with them.
 pub(super) fn is_served(
     snapshot: &Snapshot<'_>,
     template: &Interpreted<'_>,
-    placed: &Placed,
+    (placed, real): (&Placed, &ResourceBinding),
     is_simulated: bool,
 ) -> bool {
     let (spec, Some(info)) = (&placed.binding.spec, template.info()) else {
@@ -53,9 +54,14 @@ pub(super) fn is_served(
         Scheduler::new(snapshot, info, Hold::Nothing, template.now),
         in_vain(snapshot, &placed.binding),
     );
+    // Nothing is reserved for a move that is not due yet, so its victims would take their capacity back.
+    let moves = |cluster: &str| {
+        stuck::will_move(&placed.binding, cluster)
+            && (placed.starts_move() || stuck::will_move(real, cluster))
+    };
     spec.clusters.iter().all(|target| {
         in_vain.contains_key(&target.name)
-            || stuck::will_move(&placed.binding, &target.name)
+            || moves(&target.name)
             || pending_pods_fit(&scheduler, &placed.binding, target) != Some(false)
     })
 }

@@ -87,6 +87,8 @@ struct Candidate<K> {
 struct Search<'a, K> {
     snapshot: &'a Snapshot<'a>,
     template: &'a Interpreted<'a>,
+    /// The preemptor's binding without any victim.
+    binding: &'a ResourceBinding,
     is_simulated: bool,
     /// The fleet without the pods that are leaving anyway.
     fleet: Vec<Arc<ClusterView>>,
@@ -113,7 +115,7 @@ pub fn nominate<K: Clone>(
         || snapshot.claim.is_none()
         || Preemptible::of(&placed.binding).is_none()
         || ![reason::SUCCESS, reason::UNSCHEDULABLE].contains(&placed.decision().reason)
-        || is_served(snapshot, template, placed, is_simulated)
+        || is_served(snapshot, template, (placed, &placed.binding), is_simulated)
     {
         return None;
     }
@@ -123,13 +125,13 @@ pub fn nominate<K: Clone>(
         snapshot.others.taken = unobserved();
     }
     let snapshot = &snapshot;
-    if place(snapshot, template)
-        .is_some_and(|placed| is_served(snapshot, template, &placed, is_simulated))
-    {
+    if place(snapshot, template).is_some_and(|placed| {
+        is_served(snapshot, template, (&placed, &placed.binding), is_simulated)
+    }) {
         return None;
     }
     let search = Search::new(snapshot, template, &placed.binding, is_simulated, owner)?;
-    let chosen = search.cheapest(&placed.binding)?;
+    let chosen = search.cheapest()?;
     let (fleet, spec) = (search.without(&chosen), &placed.binding.spec);
     let chosen = || chosen.iter().map(|at| &search.candidates[*at]);
     let cluster = |victim: &Candidate<K>| snapshot.fleet[victim.cluster].name.clone();
@@ -170,7 +172,7 @@ impl<'a, K> Search<'a, K> {
     fn new(
         snapshot: &'a Snapshot<'a>,
         template: &'a Interpreted<'a>,
-        binding: &ResourceBinding,
+        binding: &'a ResourceBinding,
         is_simulated: bool,
         owner: impl Fn(&str, &str) -> Owner<K>,
     ) -> Option<Self> {
@@ -228,6 +230,7 @@ impl<'a, K> Search<'a, K> {
         (has_leaving || !candidates.is_empty()).then(|| Self {
             snapshot,
             template,
+            binding,
             is_simulated,
             fleet,
             candidates,
@@ -261,8 +264,14 @@ impl<'a, K> Search<'a, K> {
             explain: false,
             ..self.snapshot.clone()
         };
-        place(&snapshot, self.template)
-            .filter(|placed| is_served(&snapshot, self.template, placed, self.is_simulated))
+        place(&snapshot, self.template).filter(|placed| {
+            is_served(
+                &snapshot,
+                self.template,
+                (placed, self.binding),
+                self.is_simulated,
+            )
+        })
     }
 
     fn suffices(&self, victims: &[usize]) -> bool {
@@ -285,7 +294,7 @@ impl<'a, K> Search<'a, K> {
     }
 
     /// Returns the cheapest set of candidates that suffices, in as few clusters as possible.
-    fn cheapest(&self, binding: &ResourceBinding) -> Option<Vec<usize>> {
+    fn cheapest(&self) -> Option<Vec<usize>> {
         if self.suffices(&[]) {
             return Some(Vec::new());
         }
@@ -301,7 +310,8 @@ impl<'a, K> Search<'a, K> {
         self.place_in(&emptied)?;
         // The cluster with the cheapest candidate comes first.
         clusters.sort();
-        let mut estimator = Estimator::new(&binding.spec, &bounds, Some(&self.snapshot.others));
+        let mut estimator =
+            Estimator::new(&self.binding.spec, &bounds, Some(&self.snapshot.others));
         let mut gain = |victims: &Vec<usize>| {
             let cluster = self.candidates[victims[0]].cluster;
             let [before, after] = [&self.fleet, &emptied]

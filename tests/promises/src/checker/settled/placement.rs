@@ -82,7 +82,13 @@ impl Settled<'_> {
         // By promise 7, a cluster runs nothing before its stage is reached.
         let is_gated =
             (checker.setup.clusters()).any(|cluster| checker.is_withheld(self.written, cluster));
-        if placed < best && !waits_for_purge && !is_gated {
+        // A larger share starts no pod where the member's autoscaler owns the count.
+        let is_pinned = (checker.setup.clusters())
+            .filter(|cluster| self.search().is_usable(*cluster))
+            .all(|cluster| {
+                self.intent.is_autoscaled(name, cluster) && self.binding.share(cluster) > 0
+            });
+        if placed < best && !waits_for_purge && !is_gated && !is_pinned {
             let rule = if best == wanted {
                 Rule::ReplicasUnplaced
             } else {
