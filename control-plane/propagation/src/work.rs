@@ -27,6 +27,7 @@ use super::{
     binding::{binding_annotations, id_label, is_assigned, is_suspended, permanent_id},
     claim_marks, jobs,
     overrides::{self, OverrideError, Policy},
+    plan::stuck,
     template::{TemplateInfo, is_volume},
 };
 use crate::{
@@ -342,7 +343,11 @@ impl<'a> Renderer<'a> {
             !placement.topology_spread_constraints.is_empty()
                 || placement.inherit_topology_spread_constraints
         });
-        if spreads || crate::plan::stuck::is_stuck_in(binding, cluster) {
+        // Without the agent's count, pods that it has shown to have a node would count as stuck again.
+        let is_counted = current.is_some_and(|work| {
+            stuck::cause(work).is_some() && work.status.iter().any(|one| !one.cells.is_empty())
+        });
+        if spreads || is_counted || stuck::is_stuck_in(binding, cluster) {
             work_annotations.insert(REPORT_CELLS_ANNOTATION.to_owned(), "true".to_owned());
         } else {
             work_annotations.remove(REPORT_CELLS_ANNOTATION);

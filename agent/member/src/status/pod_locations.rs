@@ -1,6 +1,6 @@
 //! An index of the Works that request pod counts per cell, with the counts that their status currently has.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use evenkeel_shared::{
     topology::REPORT_CELLS_ANNOTATION,
@@ -19,20 +19,29 @@ pub struct PodLocationRequest {
     pub told: Vec<CellPods>,
 }
 
-/// The requests by Work name. The Work controller's watch keeps them current.
+/// What the Works ask for. The Work controller's watch keeps it current.
 #[derive(Debug, Default)]
-pub struct PodLocationIndex(
-    Mutex<BTreeMap<String, PodLocationRequest>>,
-    Mutex<PreemptibleWorks>,
-);
+pub struct PodLocationIndex {
+    /// The requests by Work name.
+    requests: Mutex<BTreeMap<String, PodLocationRequest>>,
+    /// The Works that have counts and no longer request them.
+    outdated: Mutex<BTreeSet<String>>,
+    preemptible: Mutex<PreemptibleWorks>,
+}
 
 impl PodLocationIndex {
     /// Updates the index from a Work event.
     pub fn see(&self, event: &Event<Work>) {
-        self.1.lock().see(event);
-        let mut questions = self.0.lock();
+        self.preemptible.lock().see(event);
+        let (mut questions, mut outdated) = (self.requests.lock(), self.outdated.lock());
+        if let Event::Listed(work) | Event::Changed(work) | Event::Deleted(work) = event {
+            outdated.remove(work.name());
+        }
         match event {
-            Event::Restart => questions.clear(),
+            Event::Restart => {
+                questions.clear();
+                outdated.clear();
+            }
             Event::Synced => {}
             Event::Deleted(work) => {
                 questions.remove(work.name());
@@ -43,6 +52,9 @@ impl PodLocationIndex {
                 }
                 None => {
                     questions.remove(work.name());
+                    if work.status.iter().any(|status| !status.cells.is_empty()) {
+                        outdated.insert(work.name().to_owned());
+                    }
                 }
             },
         }
@@ -50,17 +62,22 @@ impl PodLocationIndex {
 
     /// Returns a snapshot of all requests.
     pub fn questions(&self) -> BTreeMap<String, PodLocationRequest> {
-        self.0.lock().clone()
+        self.requests.lock().clone()
+    }
+
+    /// Returns the Works whose counts are to be removed, because the control plane would take them for current.
+    pub(super) fn outdated(&self) -> BTreeSet<String> {
+        self.outdated.lock().clone()
     }
 
     /// Returns the Work of each preemptible workload. It is `None` for one whose Work has just been deleted.
     pub(super) fn preemptible(&self) -> HashMap<WorkloadId, Option<String>> {
-        self.1.lock().by_workload()
+        self.preemptible.lock().by_workload()
     }
 
     /// Records the value that was written to a Work's `status.cells`.
     pub fn told(&self, work: &str, cells: &[CellPods]) {
-        if let Some(request) = self.0.lock().get_mut(work) {
+        if let Some(request) = self.requests.lock().get_mut(work) {
             request.told = cells.to_vec();
         }
     }
@@ -128,7 +145,9 @@ mod tests {
         assert!(index.questions()["w"].told.is_empty());
         index.see(&Event::Changed(work(false, 1)));
         assert!(index.questions().is_empty());
+        assert!(index.outdated().contains("w"));
         index.see(&Event::Changed(work(true, 1)));
+        assert!(index.outdated().is_empty());
         index.see(&Event::Deleted(work(true, 1)));
         assert!(index.questions().is_empty());
     }

@@ -105,11 +105,12 @@ impl TopologyReporter {
                     }
                 }
             }
-            for (work, request) in requests {
+            let changed = requests.into_iter().filter_map(|(work, request)| {
                 let cells = pods.remove(&request.subject).unwrap_or_default();
-                if cells == request.told {
-                    continue;
-                }
+                (cells != request.told).then_some((work, cells))
+            });
+            let removed = self.asked.outdated().into_iter();
+            for (work, cells) in changed.chain(removed.map(|work| (work, Vec::new()))) {
                 let path = format!("{}/{work}/status", self.works);
                 let patch = json!({"status": {"cells": cells}});
                 match self.control.merge::<_, IgnoredAny>(&path, &patch).await {

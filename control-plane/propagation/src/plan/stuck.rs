@@ -113,6 +113,11 @@ fn refused_by_quota(work: &Work) -> Option<&str> {
     .then_some(&degraded.message)
 }
 
+/// Returns why a pod of a Work is stuck, in the member's words.
+pub(crate) fn cause(work: &Work) -> Option<&str> {
+    unschedulable(work).or_else(|| refused_by_quota(work))
+}
+
 /// Returns whether a pod of a Work has a node, and fails there.
 pub(crate) fn has_failing_pod(work: &Work) -> bool {
     (work.current_condition(well_known::DEGRADED)).is_some_and(|degraded| {
@@ -138,7 +143,7 @@ fn count(
     snapshot: &Snapshot<'_>,
 ) -> Option<i32> {
     let work = observed.works.get(&target.name)?;
-    let message = unschedulable(work).or_else(|| refused_by_quota(work))?;
+    let message = cause(work)?;
     // An autoscaler in the member would undo the move.
     let copy = (observed.copy(&target.name))
         .filter(|copy| copy.is_fresh && copy.is_applied && copy.wanted == copy.assigned)?;

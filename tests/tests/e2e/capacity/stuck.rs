@@ -1,9 +1,11 @@
 //! Replicas go where the member lets them run.
 
+use evenkeel_tests::harness::eventually;
 use serde_json::json;
 
 use super::{DYNAMIC, policy};
 use crate::e2e::{
+    ARRIVES,
     delivery::fixture::{APP, Fleet, WEB, binding, deployment, workload},
     trust::assert_contains,
 };
@@ -74,6 +76,42 @@ async fn stuck_replicas_move_once_if_the_policy_leaves_a_choice() {
     .await;
     m2.assert_stays(WEB, "/spec/replicas", serde_json::Value::Null)
         .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_earlier_count_of_pods_hides_no_stuck_replica() {
+    let fleet = Fleet::with_flags(2, &FLAGS).await;
+    let (hub, [m1, m2]) = (&fleet.hub, &fleet.m[..]) else {
+        unreachable!()
+    };
+    let spread = "topologySpreadConstraints: [{maxSkew: 1, topologyKey: topology.evenkeel.io/cluster, whenUnsatisfiable: DoNotSchedule}]";
+    hub.apply(&[policy("web", spread, ""), deployment("replicas: 4", APP)].join("\n---\n"))
+        .await;
+    m2.wait_for_available("web", 2).await;
+    let counts = "get works -n karmada-es-m2 -o jsonpath={.items[*].status.cells[*].pods}";
+    eventually("the agent counts both pods", ARRIVES, async || {
+        let counts = hub.try_with(counts, "").await.stdout;
+        let counts = counts.split_whitespace().flat_map(str::parse::<u32>);
+        (counts.sum::<u32>() == 2)
+            .then_some(())
+            .ok_or("it does not")
+    })
+    .await;
+
+    hub.apply(&policy("web", DYNAMIC, "")).await;
+    m2.run("create quota q --hard=pods=1").await;
+    m2.wait_for_value("v1/resourcequotas/q", "/status/used/pods", "2")
+        .await;
+    hub.wait_for_value(
+        &binding("web-deployment"),
+        "/spec/placement/topologySpreadConstraints",
+        serde_json::Value::Null,
+    )
+    .await;
+    let pods = m2.try_with("get pods -o name", "").await.stdout;
+    let first = pods.lines().next().unwrap();
+    m2.run(&format!("delete {first} --wait=false")).await;
+    m1.wait_for_available("web", 3).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
