@@ -8,3 +8,10 @@
   cause: >-
     A member's webhook hangs while many ConfigMaps of the same team wait for it. A deleted workload's copy is reported as blocked only
     after 105 s, most likely because the agent tries its deletion after those ConfigMaps.
+- rule: PreemptedWithoutCause
+  with: [Directly, Preempted]
+  says: again, although nothing has changed
+  seed: 9255
+  cause: >-
+    A victim with `Directly` is assigned to another cluster that its preemptor needs too. Most likely the preemptor gives up its
+    reservation while that replacement has no pod yet, so the victim returns, and is preempted once more.

@@ -91,6 +91,7 @@ impl Checker {
                     .collect(),
                 shares: before.clusters.clone(),
                 reason: reason.clone(),
+                message: after.messages.get(cluster).cloned(),
             });
             if reason == "Preempted" {
                 self.check_preemption(app, *cluster);

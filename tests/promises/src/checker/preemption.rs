@@ -44,8 +44,10 @@ impl Checker {
                 format!("is preempted in {cluster}, which no application of higher priority needs");
             self.report(Rule::PreemptedWithoutCause, victim, None, message);
         }
+        let cause = self.reported.evictions.last().map(|one| &one.message);
         let undisturbed = self.reported.evictions.iter().filter(|one| {
             (&*one.reason, &*one.app, one.cluster) == ("Preempted", victim, cluster)
+                && Some(&one.message) == cause
                 && one.at > self.disturbed + REACTION
         });
         if undisturbed.count() > 1 {

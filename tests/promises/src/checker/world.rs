@@ -154,6 +154,8 @@ pub struct Binding {
     pub clusters: BTreeMap<Cluster, u32>,
     /// The reason of the eviction from each cluster, and whether it is `Directly`.
     pub evictions: BTreeMap<Cluster, (String, bool)>,
+    /// The message of the eviction from each cluster, which names a preemptor.
+    pub messages: BTreeMap<Cluster, String>,
     /// The conditions that report a problem.
     pub complaints: Vec<String>,
     /// The reason of its `Ready` condition, which sums the others up.
@@ -184,6 +186,14 @@ impl Binding {
         Self {
             clusters: (items(&spec["clusters"]))
                 .filter_map(|target| Some((cluster(&target["name"])?, count(&target["replicas"]))))
+                .collect(),
+            messages: items(&spec["gracefulEvictionTasks"])
+                .filter_map(|task| {
+                    Some((
+                        cluster(&task["fromCluster"])?,
+                        text(&task["message"]).to_owned(),
+                    ))
+                })
                 .collect(),
             evictions: items(&spec["gracefulEvictionTasks"])
                 .filter_map(eviction)
@@ -237,4 +247,5 @@ pub struct Eviction {
     /// The replicas that each cluster had been assigned by then. They replace nothing.
     pub shares: BTreeMap<Cluster, u32>,
     pub reason: String,
+    pub message: Option<String>,
 }
