@@ -46,17 +46,16 @@ impl PodLocationIndex {
             Event::Deleted(work) => {
                 questions.remove(work.name());
             }
-            Event::Listed(work) | Event::Changed(work) => match request(work) {
-                Some(question) => {
+            Event::Listed(work) | Event::Changed(work) => {
+                if let Some(question) = request(work) {
                     questions.insert(work.name().to_owned(), question);
-                }
-                None => {
+                } else {
                     questions.remove(work.name());
                     if work.status.iter().any(|status| !status.cells.is_empty()) {
                         outdated.insert(work.name().to_owned());
                     }
                 }
-            },
+            }
         }
     }
 

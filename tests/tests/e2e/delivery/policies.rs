@@ -367,6 +367,35 @@ async fn a_lazy_policy_keeps_a_dependency_until_its_workload_propagates_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_dependency_stays_when_a_policy_selects_it_and_cannot_place_it() {
+    const MAP: &str = "v1/configmaps/a";
+    let fleet = Fleet::start(2).await;
+    fleet
+        .apply_policy("apps/v1/Deployment", "m1, m2", "", "propagateDeps: true")
+        .await;
+    fleet.hub.run("create configmap a").await;
+    let pod = format!("{APP}, volumes: [{{name: a, configMap: {{name: a}}}}]");
+    fleet.hub.apply(&deployment("", &pod)).await;
+    let mut uids = Vec::new();
+    for member in &fleet.m {
+        member.wait_for_object(MAP).await;
+        uids.push(member.field(MAP, "/metadata/uid").await);
+    }
+
+    let two = "spreadConstraints: [{spreadByField: cluster, minGroups: 2, maxGroups: 2}]";
+    fleet
+        .apply_policy("apps/v1/Deployment v1/ConfigMap", "m1", two, "")
+        .await;
+    fleet
+        .hub
+        .wait_for_condition(&binding("a-configmap"), "Scheduled", "False")
+        .await;
+    for (member, uid) in fleet.m.iter().zip(uids) {
+        member.assert_stays(MAP, "/metadata/uid", uid).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn only_one_of_several_concurrent_works_for_the_same_object_is_applied() {
     let mut fleet = Fleet::start(1).await;
     fleet.agents[0].kill();

@@ -28,8 +28,12 @@ use super::{
 pub(crate) fn is_follower(binding: &ResourceBinding) -> bool {
     let scheduled = (binding.status.iter())
         .find_map(|status| condition::find(&status.conditions, well_known::SCHEDULED));
-    let is_scheduled = is_placed(binding)
-        || scheduled.is_some_and(|one| one.reason == well_known::REASON_NO_CLUSTER_FIT);
+    let failures = [
+        well_known::REASON_NO_CLUSTER_FIT,
+        well_known::REASON_UNSCHEDULABLE,
+    ];
+    let is_scheduled =
+        is_placed(binding) || scheduled.is_some_and(|one| failures.contains(&&*one.reason));
     let mut tasks = binding.spec.graceful_eviction_tasks.iter();
     is_scheduled
         && !runs_pods(&binding.spec)
@@ -141,6 +145,17 @@ impl Inputs {
         }
         required_by.sort_by(|a, b| (&a.namespace, &a.name).cmp(&(&b.namespace, &b.name)));
         required_by.len() > count
+    }
+
+    /// Keeps a dependency with its workloads while a policy takes it over, until it has a placement or follows those workloads.
+    pub(crate) fn keep_until_placed(
+        &self,
+        binding: &ResourceBinding,
+        required_by: &mut Vec<BindingSnapshot>,
+    ) {
+        if !binding.spec.required_by.is_empty() && !is_placed(binding) && !is_follower(binding) {
+            self.keep_former_dependents(binding, required_by);
+        }
     }
 
     /// Returns whether a workload of a dependency's policy references it, and is not among those that propagate it.

@@ -130,6 +130,9 @@ impl Inputs {
             claim = (self.policies.lazy_holder(template, info, binding))
                 .filter(|_| self.is_unpropagated(key, object, binding, &dependents.required_by));
         }
+        if let Some(binding) = binding.as_ref().filter(|_| claim.is_some()) {
+            self.keep_until_placed(binding, &mut dependents.required_by);
+        }
         let needed_in = self.follow_workloads(
             key,
             (template, binding.as_ref()),
