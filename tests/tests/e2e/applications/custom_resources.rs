@@ -96,7 +96,7 @@ async fn a_move_keeps_the_old_object_until_the_new_one_reports_a_status() {
 async fn unknown_replicas_are_warned_of_and_a_placement_from_before_they_were_known_keeps_running()
 {
     let fleet = Fleet::start(2).await;
-    let (hub, m1) = (&fleet.hub, &fleet.m[0]);
+    let (hub, m1, m2) = (&fleet.hub, &fleet.m[0], &fleet.m[1]);
     fleet.install(&crd(STATUS)).await;
     hub.apply(&widget("size: 6")).await;
     let expected = "the replicas of Widget are unknown";
@@ -116,14 +116,20 @@ async fn unknown_replicas_are_warned_of_and_a_placement_from_before_they_were_kn
     // Without a policy nothing is scheduled, and the binding's clusters still have zero replicas.
     hub.run("delete propagationpolicy p").await;
     hub.apply(&crd(STATUS_AND_SCALE)).await;
-    for member in &fleet.m {
-        member.report(json!({"availableReplicas": 6})).await;
-    }
+    let serving = |size: i64| json!({"size": size, "availableReplicas": size});
+    m1.report(serving(6)).await;
+    let reported = "/status/aggregatedStatus/0/status/availableReplicas";
+    hub.wait_for_value(&binding("web-widget"), reported, 6)
+        .await;
     m1.assert_stays(WIDGET, "/spec/size", 6).await;
     assert_eq!(
         fleet.apply_policy(WIDGETS, "m1, m2", ONE_TO_TWO, "").await,
         ""
     );
+    // m2 serves nothing yet, so it shrinks first. m1 keeps its replicas until m2 serves its share.
+    m2.wait_for_value(WIDGET, "/spec/size", 4).await;
+    assert_eq!(m1.field(WIDGET, "/spec/size").await, 6);
+    m2.report(serving(4)).await;
     m1.wait_for_value(WIDGET, "/spec/size", 2).await;
     hub.wait_until(&binding("web-widget"), "no problem is left", |binding| {
         !binding["status"].to_string().contains("Interpreted")
