@@ -83,6 +83,7 @@ impl Checker {
             let has_rebalanced = self.reported.rebalanced.get(app) > Some(at);
             if (has_failed_over && message.contains("Application failover moves it"))
                 || (has_rebalanced && message.contains("Rebalancing moves replicas"))
+                || message.contains("the same priority preempts too")
             {
                 continue;
             }

@@ -353,3 +353,28 @@ async fn a_cluster_in_several_zones_loses_only_the_nodes_of_one() {
         &["remaining nodes of cluster c0 lack cpu=", "1 of 2 losses"],
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_workload_that_waits_for_quota_gets_what_another_one_frees() {
+    let fleet = WireFleet::start(1, &[]).await;
+    let quota = json!({"apiVersion": "policy.karmada.io/v1alpha1", "kind": "FederatedResourceQuota",
+        "metadata": {"name": "team"}, "spec": {"overall": {"cpu": "5"}}});
+    fleet
+        .put(&[quota, deployment("a", 4, "1"), policy("a", &json!({}))])
+        .await;
+    fleet.wait_for_placements(1).await;
+    fleet
+        .put(&[deployment("b", 3, "1"), policy("b", &json!({}))])
+        .await;
+    let waiting = "work.karmada.io/v1alpha2/resourcebindings/b-deployment";
+    fleet.hub.wait_for_text(waiting, "held back").await;
+
+    let status = fleet
+        .simulate(json!({"apply": [deployment("a", 2, "1")]}))
+        .await;
+    assert_eq!(
+        shares(&status["workloads"][1]["after"]),
+        [("c0".to_owned(), 3)].into(),
+        "{status}"
+    );
+}

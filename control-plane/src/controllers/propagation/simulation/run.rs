@@ -63,6 +63,9 @@ impl From<StatusError> for Failure {
 /// The most times that a template is scheduled. Members of an affinity group make each other be scheduled again.
 const MAX_ROUNDS: usize = 5;
 
+const RACES_FOR_VICTIMS: &str = "Another workload of the same priority preempts too. The one that is scheduled first chooses its \
+    victims first, so the clusters may differ.";
+
 /// A template that has been scheduled.
 #[derive(Default)]
 struct Simulated {
@@ -86,6 +89,10 @@ struct Run {
     required_by: BTreeMap<TemplateKey, BTreeMap<String, BindingSnapshot>>,
     /// The quota usage of each binding, by namespace and name.
     usage: HashMap<String, BTreeMap<String, ResourceList>>,
+    /// The namespaces in which a binding has freed quota.
+    relieved: BTreeSet<String>,
+    /// The templates that preempt, by priority.
+    preempting: BTreeMap<i32, BTreeSet<TemplateKey>>,
     /// The preemptor of each victim, by cluster.
     preemptors: BTreeMap<TemplateKey, BTreeMap<String, WorkloadName>>,
     /// Whether the time has come at which stuck replicas move.
@@ -117,6 +124,8 @@ pub(super) fn simulate(
         waiting: scheduler.reservations.waiting().into_iter().collect(),
         required_by: BTreeMap::new(),
         usage: HashMap::new(),
+        relieved: BTreeSet::new(),
+        preempting: BTreeMap::new(),
         preemptors: BTreeMap::new(),
         moves_stuck: false,
     };
@@ -125,9 +134,11 @@ pub(super) fn simulate(
     // Released capacity, released quota or a new PriorityClass may let a waiting template in.
     if !run.simulator.released.is_empty()
         || run.simulator.reservations.freed() != freed
+        || !run.relieved.is_empty()
         || has_class
     {
-        let waiting = std::mem::take(&mut run.waiting);
+        let mut waiting = std::mem::take(&mut run.waiting);
+        waiting.extend(run.held_by_freed_quota());
         run.schedule_all(waiting.into_iter().collect(), true)?;
     }
     // Stuck replicas move after a delay, so they get only what the others have left.
@@ -144,12 +155,15 @@ pub(super) fn simulate(
     }
     run.schedule_all(run.required_by.keys().cloned().collect(), true)?;
     for (victim, preemptors) in std::mem::take(&mut run.preemptors) {
-        if let Some(effect) = run
-            .simulated
-            .get_mut(&victim)
-            .and_then(|simulated| simulated.effect.as_mut())
-        {
+        if let Some(effect) = run.effect_mut(&victim) {
             mark_preempted(effect, preemptors.into_keys().collect());
+        }
+    }
+    let rivals = std::mem::take(&mut run.preempting).into_values();
+    for preemptor in rivals.filter(|rivals| rivals.len() > 1).flatten() {
+        if let Some(effect) = run.effect_mut(&preemptor) {
+            let message = format!("{} {RACES_FOR_VICTIMS}", effect.message);
+            message.trim_start().clone_into(&mut effect.message);
         }
     }
     Ok(run
@@ -199,6 +213,20 @@ fn simulator(scheduler: &Scheduler, assumed: &Assumptions) -> Simulator<Template
 }
 
 impl Run {
+    fn effect_mut(&mut self, key: &TemplateKey) -> Option<&mut SimulatedWorkload> {
+        self.simulated.get_mut(key)?.effect.as_mut()
+    }
+
+    /// Returns the templates that a quota holds in a namespace in which some has been freed.
+    fn held_by_freed_quota(&self) -> Vec<TemplateKey> {
+        let (inputs, table) = (&self.inputs, self.inputs.registry.table());
+        (self.relieved.iter())
+            .flat_map(|namespace| quotas::usage_by_binding(&inputs.store, namespace))
+            .filter(|(object, _)| decode(&object.json).is_ok_and(|one| quota::is_held(&one)))
+            .filter_map(|(object, _)| inputs.index.template_of(&object, &table))
+            .collect()
+    }
+
     fn schedule_all(&mut self, mut keys: Vec<TemplateKey>, is_retry: bool) -> Result<(), Failure> {
         let Limits { templates, time } = self.limits;
         let count = self.simulated.len()
@@ -340,6 +368,9 @@ impl Run {
             end_preemptions(binding);
             outcome.affected.push(key.clone());
         }
+        if let Some(nomination) = nomination.as_ref().filter(|one| !one.victims.is_empty()) {
+            (self.preempting.entry(nomination.priority).or_default()).insert(key.clone());
+        }
         for (nomination, (victim, cluster)) in
             (nomination.iter()).flat_map(|one| one.victims.iter().map(move |victim| (one, victim)))
         {
@@ -392,14 +423,11 @@ impl Run {
                 .insert(binding_name.to_owned(), required);
         }
         if let Some(usage) = self.usage.get_mut(namespace) {
-            usage.insert(
-                binding_name.to_owned(),
-                outcome
-                    .binding
-                    .as_ref()
-                    .map(quota::usage_of_binding)
-                    .unwrap_or_default(),
-            );
+            let used = (outcome.binding.as_ref().map(quota::usage_of_binding)).unwrap_or_default();
+            if (usage.get(binding_name)).is_some_and(|before| quota::grows(&used, before)) {
+                self.relieved.insert(namespace.to_owned());
+            }
+            usage.insert(binding_name.to_owned(), used);
         }
         if outcome.waits {
             self.waiting.insert(key.clone());
