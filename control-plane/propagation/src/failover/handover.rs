@@ -31,8 +31,8 @@ pub struct Handover {
 
 /// Returns the replicas that clusters keep for now, although the binding scales them down.
 ///
-/// 1. Together they keep as many as are not yet available in the other target clusters, or have lost their cluster since. None keeps
-///    more than it has. A cluster that may be serving gives up replicas only for those that are known to serve in another.
+/// 1. Together they keep as many as are not yet available in the other target clusters, or have no cluster. None keeps more than it
+///    has. A cluster that may be serving gives up replicas only for those that are known to serve in another.
 /// 2. After the graceful eviction timeout, only a cluster that serves more than the binding assigns to it keeps any.
 /// 3. Duplicated workloads, Jobs and policies with `purgeMode: Directly` have no handover.
 ///
@@ -77,11 +77,8 @@ pub fn handover(
                 .map_or(some, |due| lacking(observed, &target.name, due.min(share))),
         }
     };
-    let mut missing: i64 = others.iter().map(unavailable).sum();
-    // The replicas that were being handed over may have lost their new cluster.
-    if (sources.iter()).any(|one| observed.works.get(&one.name).and_then(since).is_some()) {
-        missing += i64::from(spec.replicas) - assigned;
-    }
+    let unplaced = i64::from(spec.replicas) - assigned;
+    let mut missing = others.iter().map(unavailable).sum::<i64>() + unplaced;
     // A cluster that was taking replicas over is a source too once its share is lowered, although it still lacks them.
     let is_behind = |target: &&&TargetCluster| known_surplus(observed, target) == 0;
     let mut behind: i64 = sources.iter().filter(is_behind).map(unavailable).sum();

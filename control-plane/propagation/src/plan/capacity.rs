@@ -317,7 +317,8 @@ impl Scheduler<'_> {
         (decision, is_capped || round > 0)
     }
 
-    /// Gives the replicas that `targets` lack to those of them that are open and have room. Returns whether all have found a place.
+    /// Gives the replicas that `targets` lack to those of them that are open and have room, and then to the closed ones that had them.
+    /// Returns whether all have found a place.
     fn fill(&self, binding: &ResourceBinding, targets: &mut [TargetCluster]) -> bool {
         let mut lacking = binding.spec.replicas
             - i32::try_from(binding::total(targets)).unwrap_or(binding.spec.replicas);
@@ -331,6 +332,11 @@ impl Scheduler<'_> {
             let overflowing = self.overflowing(binding, std::slice::from_ref(target));
             target.replicas = overflowing.into_values().next().unwrap_or(target.replicas);
             lacking -= target.replicas - before;
+        }
+        for target in targets {
+            let had = binding::share(&binding.spec.clusters, &target.name);
+            let kept = (had - target.replicas).min(lacking).max(0);
+            (target.replicas, lacking) = (target.replicas + kept, lacking - kept);
         }
         lacking == 0
     }

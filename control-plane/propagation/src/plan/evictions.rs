@@ -379,7 +379,8 @@ fn schedule_trial(
     }
     let fits = decision.scheduled
         || (total(before) > 0 && total(&decision.clusters) >= total(before))
-        || ((has_gain || is_ordered) && views().all(|view| !view.ready));
+        || ((has_gain || is_ordered) && views().all(|view| !view.ready))
+        || scheduler.lacks_no_further_copy(binding, &trial, &decision);
     if !fits || decision.clusters.is_empty() {
         return Err(Some(Box::new(decision)));
     }

@@ -101,7 +101,7 @@ fn a_replacement_keeps_its_size_while_a_pod_of_the_autoscaled_copy_restarts() {
 }
 
 /// Returns a Ready cluster with so many free CPUs.
-fn with_cpus(name: &str, cpus: &str) -> Arc<ClusterView> {
+pub fn with_cpus(name: &str, cpus: &str) -> Arc<ClusterView> {
     let summary = json!({"allocatable": {"pods": "10", "cpu": cpus}});
     let resources = Resources::new(Arc::default(), &serde_json::from_value(summary).unwrap());
     Arc::new(ClusterView {
@@ -110,7 +110,7 @@ fn with_cpus(name: &str, cpus: &str) -> Arc<ClusterView> {
     })
 }
 
-fn of_one_cpu_each(replicas: i32) -> Value {
+pub fn of_one_cpu_each(replicas: i32) -> Value {
     let mut template = deployment(1);
     let container = json!({"name": "app", "resources": {"requests": {"cpu": "1"}}});
     template["spec"] =
@@ -273,55 +273,4 @@ fn a_handover_keeps_the_replicas_whose_new_cluster_is_lost() {
     };
     let kept = handover(&spec, observed, world.failover.rules, |_| None);
     assert_eq!(kept.clusters.get("a"), Some(&(3, now())));
-}
-
-/// Returns the shares of a preempted workload that runs one of its three replicas in `a`, and whose weights give `b` none.
-fn shares_of_victim(fleet: Vec<Arc<ClusterView>>) -> Vec<(String, i64)> {
-    let mut placement = weighted(5, 1);
-    let weights = &mut placement["replicaScheduling"]["weightPreference"]["staticWeightList"];
-    (weights.as_array_mut().unwrap())
-        .push(json!({"targetCluster": {"clusterNames": ["c"]}, "weight": 5}));
-    let mut world = World {
-        template: Some(of_one_cpu_each(1)),
-        claim: Some(claim(&placement)),
-        fleet: vec![with_cpus("a", "8")],
-        ..World::default()
-    };
-    world.settle();
-    world.run_agents();
-    world.settle();
-    let annotations = &mut world.binding.as_mut().unwrap().metadata.annotations;
-    annotations.get_or_insert_default().insert(
-        "placement.evenkeel.io/preempted".to_owned(),
-        json!({"c": "preempted by Deployment urgent"}).to_string(),
-    );
-    world.template.as_mut().unwrap()["spec"]["replicas"] = json!(3);
-    world.fleet = fleet;
-    world.settle();
-    shares(&world)
-}
-
-#[test]
-fn a_victim_fills_a_cluster_whose_weight_gives_it_no_share() {
-    let fleet = vec![
-        with_cpus("a", "0"),
-        with_cpus("b", "8"),
-        with_cpus("c", "1"),
-    ];
-    let expected = ["a", "b", "c"].map(|name| (name.to_owned(), 1));
-    assert_eq!(shares_of_victim(fleet), expected);
-}
-
-#[test]
-fn a_victim_gains_nothing_in_a_tainted_cluster() {
-    let taint = json!({"key": "cluster.karmada.io/unreachable", "effect": "NoSchedule"});
-    let dead = ClusterView {
-        taints: serde_json::from_value(json!([taint])).unwrap(),
-        ready: false,
-        ..(*with_cpus("a", "8")).clone()
-    };
-    assert_eq!(
-        shares_of_victim(vec![Arc::new(dead), with_cpus("c", "1")]),
-        [("a".to_owned(), 1), ("c".to_owned(), 1)]
-    );
 }

@@ -3,11 +3,15 @@
 use std::{sync::Arc, time::Duration};
 
 use evenkeel_api::{kind::Kind, loopback::Client};
-use evenkeel_propagation::failover::{
-    FailoverConfig, FailoverState, GateState,
-    eviction::{EvictionEvent, RebalanceStage, Transition},
-    limiter::{EvictionLimiter, is_below_threshold},
-    observed::RecentlyReady,
+use evenkeel_propagation::{
+    failover::{
+        FailoverConfig, FailoverState, GateState,
+        eviction::{EvictionEvent, RebalanceStage, Transition},
+        graceful_eviction::EndReason,
+        limiter::{EvictionLimiter, is_below_threshold},
+        observed::RecentlyReady,
+    },
+    plan::preemption::PREEMPTED,
 };
 use evenkeel_store::Key;
 use jiff::Timestamp;
@@ -205,21 +209,16 @@ fn event_message(eviction: &EvictionEvent) -> String {
     } = eviction;
     let prefix = match eviction.transition {
         Transition::Started => "Evicting from cluster",
-        Transition::Ended(
-            evenkeel_propagation::failover::graceful_eviction::EndReason::Replaced,
-        ) => "The other clusters serve; evicted from cluster",
-        Transition::Ended(
-            evenkeel_propagation::failover::graceful_eviction::EndReason::TimedOut,
-        ) => "Grace period expired; evicted from cluster",
-        Transition::Ended(evenkeel_propagation::failover::graceful_eviction::EndReason::Purged) => {
-            "Evicted with purgeMode Directly from cluster"
+        Transition::Ended(EndReason::Replaced) => "The other clusters serve; evicted from cluster",
+        Transition::Ended(EndReason::TimedOut) => "Grace period expired; evicted from cluster",
+        Transition::Ended(EndReason::Purged) => "Evicted with purgeMode Directly from cluster",
+        Transition::Ended(EndReason::Released) if eviction.reason == PREEMPTED => {
+            "Evicted without a complete replacement from cluster"
         }
-        Transition::Ended(
-            evenkeel_propagation::failover::graceful_eviction::EndReason::Released,
-        ) => "Evicted without a complete replacement, as a user has ordered, from cluster",
-        Transition::Ended(
-            evenkeel_propagation::failover::graceful_eviction::EndReason::ClusterGone,
-        ) => "Eviction ended with the deletion of cluster",
+        Transition::Ended(EndReason::Released) => {
+            "Evicted without a complete replacement, as a user has ordered, from cluster"
+        }
+        Transition::Ended(EndReason::ClusterGone) => "Eviction ended with the deletion of cluster",
         Transition::Cancelled => "Cancelled the eviction from cluster",
         Transition::Held => "Eviction is due from cluster",
         Transition::Rebalance(RebalanceStage::Started) => "Rebalancing replicas away from",

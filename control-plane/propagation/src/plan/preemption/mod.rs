@@ -235,6 +235,12 @@ pub(super) fn cancel(binding: &mut ResourceBinding, cluster: &str) {
     binding::write_json(binding, ANNOTATION, &records);
 }
 
+fn without_records(binding: &ResourceBinding) -> ResourceBinding {
+    let mut ordinary = binding.clone();
+    binding::annotate(&mut ordinary, ANNOTATION, None);
+    ordinary
+}
+
 /// Removes the records of a victim once it is placed as it would be without them.
 pub(super) fn forget_if_placed(
     binding: &mut ResourceBinding,
@@ -249,8 +255,7 @@ pub(super) fn forget_if_placed(
     {
         return;
     }
-    let mut ordinary = binding.clone();
-    binding::annotate(&mut ordinary, ANNOTATION, None);
+    let ordinary = without_records(binding);
     if scheduler.schedule(&ordinary).clusters == decision.clusters {
         *binding = ordinary;
     }
@@ -270,6 +275,23 @@ impl Scheduler<'_> {
             decision.clusters.clear();
             capacity::lack_capacity(decision);
         }
+    }
+
+    /// Returns whether a duplicated victim waits for no more copies with the `decision` for a `trial` than it does now.
+    pub(super) fn lacks_no_further_copy(
+        &self,
+        binding: &ResourceBinding,
+        trial: &ResourceBinding,
+        decision: &Decision,
+    ) -> bool {
+        if binding::annotation(binding, ANNOTATION).is_none() || binding::is_divided(&binding.spec)
+        {
+            return false;
+        }
+        let [before, after] = [binding, trial].map(|one| self.schedule(&without_records(one)));
+        after.scheduled
+            && after.clusters.len() + binding.spec.clusters.len()
+                <= before.clusters.len() + decision.clusters.len()
     }
 
     /// Schedules a victim only where it fits, and any other workload as usual.

@@ -125,10 +125,18 @@ pub fn nominate<K: Clone>(
         snapshot.others.taken = unobserved();
     }
     let snapshot = &snapshot;
-    if place(snapshot, template).is_some_and(|placed| {
-        is_served(snapshot, template, (&placed, &placed.binding), is_simulated)
-    }) {
-        return None;
+    let served = place(snapshot, template)
+        .filter(|again| is_served(snapshot, template, (again, &again.binding), is_simulated));
+    if let Some(Placed { binding, .. }) = served {
+        // Its capacity stays reserved for that moment, or earlier victims would take it back.
+        return (binding.spec.clusters != placed.binding.spec.clusters).then(|| Nomination {
+            victims: Vec::new(),
+            preemptor: WorkloadName::of(&binding.spec),
+            priority: snapshot.priority.value(),
+            binding,
+            fleet: snapshot.fleet.to_vec(),
+            message: "It waits for the next report of the clusters' capacity.".to_owned(),
+        });
     }
     let search = Search::new(snapshot, template, &placed.binding, is_simulated, owner)?;
     let chosen = search.cheapest()?;

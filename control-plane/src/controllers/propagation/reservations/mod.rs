@@ -157,6 +157,10 @@ impl Reservations {
         if let Some(declined) = declined {
             return Err(declined);
         }
+        if let Some(nomination) = &nomination {
+            let (victims, clusters) = (&nomination.victims, &nomination.binding.spec.clusters);
+            tracing::debug!(?victims, ?clusters, "nominated victims");
+        }
         // A preemptor holds its quota too, or several could evict for the same one.
         let binding = (nomination.as_ref().map(|nomination| &nomination.binding))
             .or(placed.as_ref().map(|placed| &placed.binding));

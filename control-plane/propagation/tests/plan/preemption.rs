@@ -1,0 +1,171 @@
+//! Where victims go, and what preemptors reserve.
+
+use std::sync::Arc;
+
+use evenkeel_placement::{capacity::ReplicaRequests, fleet::ClusterView};
+use evenkeel_propagation::plan::{
+    interpret::MoveInputs,
+    place, plan_with,
+    preemption::{
+        PreemptionInputs,
+        search::{Owner, Reports, nominate},
+    },
+};
+use evenkeel_shared::well_known::TAINT_DRAIN;
+use serde_json::{Value, json};
+
+use super::{
+    World, claim,
+    moves::{of_one_cpu_each, with_cpus},
+    now, shares, weighted,
+};
+
+fn mark_preempted_in_c(world: &mut World) {
+    let annotations = &mut world.binding.as_mut().unwrap().metadata.annotations;
+    annotations.get_or_insert_default().insert(
+        "placement.evenkeel.io/preempted".to_owned(),
+        json!({"c": "preempted by Deployment urgent"}).to_string(),
+    );
+}
+
+/// Returns the shares of a preempted workload that runs one of its three replicas in `a`, and whose weights give `b` none.
+fn shares_of_victim(fleet: Vec<Arc<ClusterView>>) -> Vec<(String, i64)> {
+    let mut placement = weighted(5, 1);
+    let weights = &mut placement["replicaScheduling"]["weightPreference"]["staticWeightList"];
+    (weights.as_array_mut().unwrap())
+        .push(json!({"targetCluster": {"clusterNames": ["c"]}, "weight": 5}));
+    let mut world = World {
+        template: Some(of_one_cpu_each(1)),
+        claim: Some(claim(&placement)),
+        fleet: vec![with_cpus("a", "8")],
+        ..World::default()
+    };
+    world.settle();
+    world.run_agents();
+    world.settle();
+    mark_preempted_in_c(&mut world);
+    world.template.as_mut().unwrap()["spec"]["replicas"] = json!(3);
+    world.fleet = fleet;
+    world.settle();
+    shares(&world)
+}
+
+#[test]
+fn a_victim_fills_a_cluster_whose_weight_gives_it_no_share() {
+    let fleet = vec![
+        with_cpus("a", "0"),
+        with_cpus("b", "8"),
+        with_cpus("c", "1"),
+    ];
+    let expected = ["a", "b", "c"].map(|name| (name.to_owned(), 1));
+    assert_eq!(shares_of_victim(fleet), expected);
+}
+
+#[test]
+fn a_victim_gains_nothing_in_a_tainted_cluster() {
+    let taint = json!({"key": "cluster.karmada.io/unreachable", "effect": "NoSchedule"});
+    let dead = ClusterView {
+        taints: serde_json::from_value(json!([taint])).unwrap(),
+        ready: false,
+        ..(*with_cpus("a", "8")).clone()
+    };
+    assert_eq!(
+        shares_of_victim(vec![Arc::new(dead), with_cpus("c", "1")]),
+        [("a".to_owned(), 1), ("c".to_owned(), 1)]
+    );
+}
+
+/// Drains `b`, while a duplicated workload runs in `a` and `b` and waits to return to `c`. Returns the clusters that it has then.
+fn drain_victim(placement: &Value) -> Vec<String> {
+    let mut world = World {
+        template: Some(of_one_cpu_each(2)),
+        claim: Some(claim(&json!({}))),
+        fleet: vec![with_cpus("a", "8"), with_cpus("b", "8")],
+        ..World::default()
+    };
+    world.settle();
+    world.run_agents();
+    world.settle();
+    mark_preempted_in_c(&mut world);
+    world.claim = Some(claim(placement));
+    world.fleet.push(with_cpus("c", "0"));
+    world.settle();
+    assert_eq!(world.condition("Scheduled").1, "Unschedulable");
+
+    let taints = json!([{"key": TAINT_DRAIN, "effect": "NoExecute"}]);
+    Arc::make_mut(&mut world.fleet[1]).taints = serde_json::from_value(taints).unwrap();
+    world.settle();
+    let clusters = world.binding.unwrap().spec.clusters;
+    clusters.into_iter().map(|target| target.name).collect()
+}
+
+#[test]
+fn a_duplicated_victim_is_drained_unless_it_needs_a_replacement() {
+    assert_eq!(drain_victim(&json!({})), ["a"]);
+    let three = json!({"spreadByField": "cluster", "minGroups": 3, "maxGroups": 3});
+    assert_eq!(
+        drain_victim(&json!({"spreadConstraints": [three]})),
+        ["a", "b"]
+    );
+}
+
+#[test]
+fn a_preemptor_reserves_the_capacity_that_only_pods_counted_twice_keep_from_it() {
+    let by_capacity =
+        json!({"replicaSchedulingType": "Divided", "replicaDivisionPreference": "Aggregated"});
+    let world = World {
+        template: Some(of_one_cpu_each(3)),
+        claim: Some(claim(&json!({"replicaScheduling": by_capacity}))),
+        fleet: vec![with_cpus("a", "3")],
+        ..World::default()
+    };
+    let mut snapshot = world.snapshot();
+    let requirements = serde_json::from_value(json!({"resourceRequest": {"cpu": "1"}})).unwrap();
+    let taken = Arc::make_mut(&mut snapshot.others.taken);
+    (taken.entry("a".into()).or_default()).add(&ReplicaRequests::new(Some(&requirements)), 1);
+    let inputs = MoveInputs {
+        preemption: PreemptionInputs {
+            is_enabled: true,
+            may_preempt: true,
+            ..PreemptionInputs::default()
+        },
+        ..MoveInputs::default()
+    };
+    let nominated = plan_with(snapshot, inputs, now(), |snapshot, template| {
+        let placed = place(snapshot, template).unwrap();
+        assert!(!placed.decision().scheduled);
+        let all_observed = Reports::Real(&Arc::default);
+        let owner = |_: &str, _: &str| Owner::<()>::Protected;
+        let nomination = nominate(snapshot, template, &placed, all_observed, owner).unwrap();
+        Err((
+            nomination.victims,
+            nomination.binding.spec.clusters[0].replicas,
+        ))
+    });
+    assert_eq!(nominated.err(), Some((Vec::new(), 3)));
+}
+
+#[test]
+fn a_victim_keeps_the_replicas_beyond_its_weight_in_a_cordoned_cluster() {
+    let mut world = World {
+        template: Some(of_one_cpu_each(1)),
+        claim: Some(claim(&weighted(1, 1))),
+        fleet: vec![with_cpus("b", "8")],
+        ..World::default()
+    };
+    world.settle();
+    mark_preempted_in_c(&mut world);
+    world.template.as_mut().unwrap()["spec"]["replicas"] = json!(6);
+    world.fleet = vec![with_cpus("a", "1"), with_cpus("b", "5")];
+    world.settle();
+    world.run_agents();
+    world.fleet = vec![with_cpus("a", "0"), with_cpus("b", "0")];
+    world.settle();
+    let before = world.binding.clone().unwrap().spec.clusters;
+    assert_eq!((before[0].replicas, before[1].replicas), (1, 5));
+
+    let taints = json!([{"key": "cluster.karmada.io/unschedulable", "effect": "NoSchedule"}]);
+    Arc::make_mut(&mut world.fleet[1]).taints = serde_json::from_value(taints).unwrap();
+    world.settle();
+    assert_eq!(world.binding.unwrap().spec.clusters, before);
+}
