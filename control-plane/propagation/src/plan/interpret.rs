@@ -22,6 +22,8 @@ pub struct MoveInputs {
     pub requires_fencing: bool,
     /// Whether the template's rollout strategy has `stageFirstRevision`.
     pub stages_first_revision: bool,
+    /// While the template has no stable revision: a Service of its pods that a rollout keeps from a cluster, by cluster.
+    pub withheld_services: BTreeMap<String, String>,
     /// The rollouts of other workloads that include a dependency which the template's latest revision changes.
     pub neighbours: Vec<StagedRollout>,
     /// A deleted template as a workload's revision has it, if it would be propagated and has no Work.

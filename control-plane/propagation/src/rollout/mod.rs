@@ -19,7 +19,7 @@
 //!
 //! 1. Works are rendered from the stored StagedRollout only. A crash between two writes therefore gives no cluster a revision early.
 //! 2. The first revision of a template that is new to the fleet goes to all clusters at once, unless the strategy forbids that.
-//!    Otherwise it is staged from revision 0, with which a cluster has no Work.
+//!    Otherwise it is staged from revision 0, with which a cluster has no Work. A stage then opens a cluster after the workload's Services.
 //! 3. A cluster that joins the placement gets the latest revision if its stage has passed, and else the stable one. It gets revision 0
 //!    if its stage lacks the approval of that.
 //! 4. A dependency follows the rollouts of the workloads that use it in a cluster. If those disagree, the oldest content wins.
@@ -407,13 +407,7 @@ pub(crate) fn plan(
         );
     }
     neighbours::give_up_superseded(&mut draft.status, &clusters);
-    stages::advance(
-        &mut draft,
-        &selector,
-        strategy_name,
-        &clusters,
-        &inputs.neighbours,
-    );
+    stages::advance(&mut draft, &selector, strategy_name, &clusters, inputs);
     let may_have_old_pods = before.is_none_or(|before| before.revision != draft.status.revision)
         || (clusters.values()).any(|one| one.is_available && !one.is_healthy())
         || health::is_any_updating(snapshot);

@@ -13,10 +13,7 @@
 use evenkeel_placement::fleet::ClusterView;
 use evenkeel_shared::{
     moves,
-    rollout::{
-        ClusterRolloutState as State, ClusterRolloutStatus, RolloutPhase, StageStatus,
-        StagedRollout,
-    },
+    rollout::{ClusterRolloutState as State, ClusterRolloutStatus, RolloutPhase, StageStatus},
     state::WorkloadState,
 };
 use evenkeel_stages::{
@@ -33,11 +30,13 @@ use super::{
     selection::Selector,
     strategy::{Stage, Strategy},
 };
-use crate::plan::evacuation;
+use crate::plan::{evacuation, interpret::MoveInputs};
 use crate::{events::TemplateEvent, status::join_truncated};
 
 /// Timers do not follow the wall clock, so a distant window is looked at again after this long.
 const MAX_WINDOW_WAIT_SECONDS: i64 = 3600;
+/// No event of a workload marks the arrival of its Service, so that is looked for this often.
+const SERVICE_CHECK_SECONDS: i64 = 5;
 
 /// A rollout in one reconcile.
 struct Progress<'a> {
@@ -45,7 +44,7 @@ struct Progress<'a> {
     selector: &'a Selector<'a>,
     strategy: &'a Strategy,
     participants: &'a Participants<'a>,
-    neighbours: &'a [StagedRollout],
+    inputs: &'a MoveInputs,
 }
 
 /// Advances a rollout as far as its clusters allow, and says what it waits for.
@@ -54,7 +53,7 @@ pub(super) fn advance(
     selector: &Selector<'_>,
     strategy_name: &str,
     participants: &Participants<'_>,
-    neighbours: &[StagedRollout],
+    inputs: &MoveInputs,
 ) {
     if draft.status.phase == Some(RolloutPhase::RolledBack) {
         return watch_rollback(draft, participants);
@@ -80,7 +79,7 @@ pub(super) fn advance(
         selector,
         strategy,
         participants,
-        neighbours,
+        inputs,
     };
     if !progress.draft.status.is_running() {
         progress.catch_up();
@@ -92,9 +91,9 @@ pub(super) fn advance(
             &failed.stage,
             ("failed in", &why),
         );
-    } else if !(strategy.stages.first())
-        .is_some_and(|first| neighbours::follow_rollback(progress.draft, neighbours, &first.name))
-    {
+    } else if !(strategy.stages.first()).is_some_and(|first| {
+        neighbours::follow_rollback(progress.draft, &inputs.neighbours, &first.name)
+    }) {
         progress.run();
     }
 }
@@ -213,7 +212,7 @@ impl Progress<'_> {
             return self.draft.status.stage.clone_from(&stage.name);
         }
         self.draft.status.stage.clear();
-        if let Some(why) = neighbours::awaited(&self.draft.status, self.neighbours) {
+        if let Some(why) = neighbours::awaited(&self.draft.status, &self.inputs.neighbours) {
             self.draft.status.message = why;
             return;
         }
@@ -322,6 +321,14 @@ impl Progress<'_> {
         if let Some(clusters) = describe(updating.chain(in_state(State::Scaling))) {
             return Some(format!("Waiting for {clusters} to become healthy."));
         }
+        let mut pending = in_state(State::Pending).map(|cluster| &cluster.name);
+        if let Some((cluster, service)) =
+            pending.find_map(|name| self.inputs.withheld_services.get_key_value(name))
+        {
+            return Some(format!(
+                "Waiting for the rollout of Service {service} to reach {cluster}."
+            ));
+        }
         let paused = in_state(State::Soaking).filter(|cluster| cluster.since.is_none());
         if let Some(clusters) = describe(in_state(State::Pending).chain(paused)) {
             return Some(format!("Waiting for a current report from {clusters}."));
@@ -399,6 +406,10 @@ impl Progress<'_> {
             waiting.sort_by_key(|(current, participant)| {
                 (*current == stable, participant.is_healthy())
             });
+        }
+        if !self.inputs.withheld_services.is_empty() {
+            waiting.retain(|(_, one)| !self.inputs.withheld_services.contains_key(&one.view.name));
+            self.draft.requeue_within(Some(SERVICE_CHECK_SECONDS));
         }
         for (_, participant) in waiting.into_iter().take(free) {
             if participant.untrusted_for.is_some() {

@@ -224,6 +224,47 @@ async fn a_drain_waits_for_a_first_revision_and_can_be_aborted_before_its_purge(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_first_revision_of_a_workload_waits_for_that_of_its_service() {
+    let first_revision = strategy("", "requireApproval: true", "stageFirstRevision: true");
+    let fleet = start(&[], &first_revision).await;
+    let (hub, m2) = (&fleet.hub, &fleet.m[1]);
+    fleet
+        .apply_policy("apps/v1/Deployment v1/Service", "m1, m2", "", STAGED)
+        .await;
+    let service = |name: &str| {
+        format!(
+            "{{apiVersion: v1, kind: Service, metadata: {{name: {name}}}, spec: {{selector: {{app: {name}}}, ports: [{{port: 80}}]}}}}"
+        )
+    };
+    for manifest in [
+        service("web"),
+        service("other"),
+        deployment("replicas: 1", APP),
+    ] {
+        hub.apply(&manifest).await;
+    }
+    let of_service = ROLLOUT.replace("web-deployment", "web-service");
+    hub.wait_for_text(&of_service, "Waiting for the approval")
+        .await;
+    approve(&fleet, 1).await;
+    hub.wait_for_text(
+        ROLLOUT,
+        "Waiting for the rollout of Service web to reach m2.",
+    )
+    .await;
+    assert_eq!(m2.get(WEB).await, Value::Null);
+
+    hub.apply(
+        &approval(1, "production")
+            .replace("web-deployment", "web-service")
+            .replace("name: web", "name: service"),
+    )
+    .await;
+    wait_for_rollout(&fleet).await;
+    m2.wait_for_object("v1/services/web").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn neither_creating_nor_replacing_a_template_leads_round_an_approval() {
     let fleet = start(
         &[],

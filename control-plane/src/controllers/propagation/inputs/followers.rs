@@ -1,13 +1,16 @@
 //! Keeps applications whole. An object without pods is wherever a workload of its policy is, and leaves a cluster only after the
 //! workloads that may use it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use evenkeel_placement::selector::Requirements;
 use evenkeel_propagation::{
     binding::{is_placed, runs_pods},
     failover::taint_eviction::purge_mode,
-    jobs, template,
+    jobs,
+    plan::Snapshot,
+    rollout::strategy_name,
+    template,
 };
 use evenkeel_shared::{
     binding::{BindingSnapshot, ResourceBinding, TargetCluster},
@@ -174,6 +177,38 @@ impl Inputs {
             })
     }
 
+    /// Returns, by cluster, a Service that a workload with a staged first revision has to wait for. It is of the same policy, selects
+    /// the workload's pods, and has no Work in a cluster in which the workload has none either.
+    pub(super) fn withheld_services(
+        &self,
+        key: &TemplateKey,
+        snapshot: &Snapshot<'_>,
+    ) -> BTreeMap<String, String> {
+        let mut withheld = BTreeMap::new();
+        let status = (snapshot.rollout.own.stored.as_ref()).and_then(|one| one.status.as_ref());
+        let Some(binding) = (snapshot.binding.as_ref()).filter(|binding| {
+            runs_pods(&binding.spec)
+                && strategy_name(binding).is_some()
+                && status.map_or(snapshot.works.is_empty(), |one| one.stable_revision == 0)
+        }) else {
+            return withheld;
+        };
+        let selects_pods = |service: &TemplateKey| {
+            (service.resource.group(), service.resource.plural()) == ("", "services")
+                && service.namespace() == key.namespace()
+                && (self.read_template(service).ok().flatten())
+                    .is_some_and(|object| self.may_use(key, service, &object))
+        };
+        let followers = self.presence.followers(&scope_of(binding));
+        for service in followers.into_iter().filter(selects_pods) {
+            let lacking = (binding.spec.clusters.iter()).filter(|target| {
+                !snapshot.works.contains_key(&target.name) && !self.has_work(&service, &target.name)
+            });
+            withheld.extend(lacking.map(|one| (one.name.clone(), service.name().to_owned())));
+        }
+        withheld
+    }
+
     /// Returns whether a workload keeps an object without pods in a cluster. Any workload of the namespace does if it is leaving too, or
     /// if the cluster evicts. One that stays does only if it names the object.
     fn holds_back(
@@ -227,8 +262,7 @@ impl Inputs {
         if object["kind"] != "Service" {
             return self.may_reference(&self.interpreter(&kind, &workload).1, &workload, key);
         }
-        let selector = std::collections::BTreeMap::deserialize(&object["spec"]["selector"])
-            .unwrap_or_default();
+        let selector = BTreeMap::deserialize(&object["spec"]["selector"]).unwrap_or_default();
         !selector.is_empty()
             && template::pod(&workload)
                 .is_some_and(|pod| Requirements::of_pairs(&selector).matches(&pod.labels))

@@ -195,6 +195,7 @@ impl Inputs {
             moves: MoveInputs {
                 preemption,
                 neighbours: self.read_neighbours(&snapshot.rollout.own)?,
+                withheld_services: self.withheld_services(subject.key, &snapshot),
                 deleted_dependency: self.read_deleted_dependency(&id, &snapshot)?,
                 ..self.move_inputs(&snapshot)
             },
