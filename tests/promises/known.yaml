@@ -2,9 +2,4 @@
 #
 # An entry covers the violations of its `rule` that have all circumstances in `with`, and the words of `says` in their message. Keep
 # it as narrow as its cause. `promises shrink SEED RULE` prints its history. Delete an entry together with its cause.
-- rule: RemainingCopyUnreported
-  with: [Deleted, Hangs]
-  seed: 14116
-  cause: >-
-    A member's webhook hangs while many ConfigMaps of the same team wait for it. A deleted workload's copy is reported as blocked only
-    after 105 s, most likely because the agent tries its deletion after those ConfigMaps.
+[]

@@ -11,17 +11,46 @@ use evenkeel_shared::{
 };
 use jiff::Timestamp;
 
-use crate::{events::TemplateEvent, status::join_truncated};
+use crate::{
+    events::TemplateEvent,
+    plan::{Snapshot, find_cluster},
+    status::join_truncated,
+};
 
-/// Sets or removes the condition of a binding, and returns an event if it has a new message.
+/// The seconds after which a deletion counts as blocked without a report. An agent that has tried it reports the cause earlier.
+const OVERDUE_SECONDS: i64 = 45;
+
+/// Returns the seconds until the deletion of a Work is overdue, for each terminating Work of a Ready cluster.
+pub(crate) fn deletion_deadlines<'a>(
+    snapshot: &'a Snapshot<'_>,
+    now: Timestamp,
+) -> BTreeMap<&'a str, i64> {
+    let deadline = |(cluster, work): (&'a String, &Work)| {
+        find_cluster(snapshot.fleet, cluster).filter(|view| view.ready)?;
+        let since = work.metadata.deletion_timestamp.as_ref()?.0;
+        let left = OVERDUE_SECONDS - (now.as_second() - since.as_second());
+        let returning = snapshot.recently_ready.remaining_seconds(cluster);
+        Some((cluster.as_str(), left.max(returning.unwrap_or(0))))
+    };
+    snapshot.works.iter().filter_map(deadline).collect()
+}
+
+/// Sets or removes the condition of a binding, and returns an event if it has a new message. `deadlines` are those of
+/// [`deletion_deadlines`], if nothing else says that a copy remains.
 pub(crate) fn update(
     status: &mut ResourceBindingStatus,
     works: &BTreeMap<String, Work>,
+    deadlines: &BTreeMap<&str, i64>,
     now: Timestamp,
 ) -> Option<TemplateEvent> {
+    let why = "the agent has neither deleted the object nor reported a cause";
+    let overdue = condition::new(IN_SYNC, "False", DELETION_BLOCKED, why, now);
     let differences: Vec<_> = works
         .iter()
-        .filter_map(|(cluster, work)| Some((cluster, work.current_condition(IN_SYNC)?)))
+        .filter_map(|(cluster, work)| {
+            let unreported = (deadlines.get(cluster.as_str()) == Some(&0)).then_some(&overdue);
+            Some((cluster, work.current_condition(IN_SYNC).or(unreported)?))
+        })
         .collect();
     let Some((_, first)) = differences.first() else {
         status.conditions.retain(|one| one.type_ != IN_SYNC);

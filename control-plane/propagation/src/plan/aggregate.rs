@@ -1,6 +1,6 @@
 //! Turns a placed binding and its Works into a plan, with the status of the binding and of the template.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use evenkeel_interpreter::{Aggregation, Interpreter, builtin};
 use evenkeel_placement::{
@@ -221,8 +221,12 @@ pub(super) fn aggregate_status(
     status::set_moving(&mut status, moving, now);
     plan.problem_events = events::problem_events(before, &status, &problems);
     plan.problem_events.extend(detached);
-    plan.problem_events
-        .extend(in_sync::update(&mut status, &snapshot.works, now));
+    plan.problem_events.extend(in_sync::update(
+        &mut status,
+        &snapshot.works,
+        &BTreeMap::new(),
+        now,
+    ));
     let facts = state::Facts {
         delivery: &delivery,
         problems: &problems,

@@ -1,6 +1,6 @@
 //! Removes Works and bindings. [`preserves`] tells the agent, through the Work, whether the member's object stays.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use evenkeel_interpreter::builtin;
 use evenkeel_shared::{
@@ -180,7 +180,12 @@ pub(super) fn remove_works(snapshot: &Snapshot<'_>) -> Vec<PlannedAction> {
 /// Returns the plan for Works that have outlived their binding, because their cluster was away. Only an event can then say that a
 /// member blocks a deletion.
 pub(super) fn without_binding(snapshot: &Snapshot<'_>, now: Timestamp) -> Plan {
-    let blocked = in_sync::update(&mut ResourceBindingStatus::default(), &snapshot.works, now);
+    let blocked = in_sync::update(
+        &mut ResourceBindingStatus::default(),
+        &snapshot.works,
+        &BTreeMap::new(),
+        now,
+    );
     Plan {
         problem_events: Vec::from_iter(blocked),
         ..Plan::of(remove_works(snapshot))
@@ -243,10 +248,12 @@ pub(super) fn terminating(
     let info = snapshot.template.map(TemplateInfo::of);
     let is_name_needed = info.is_some_and(|info| !info.terminating);
     if !plan.steps.is_empty() || (!is_name_needed && snapshot.works.keys().any(is_ready)) {
+        let deadlines = in_sync::deletion_deadlines(snapshot, now);
+        plan.requeue_after = deadlines.values().copied().filter(|left| *left > 0).min();
         let event = binding
             .status
             .as_mut()
-            .and_then(|status| in_sync::update(status, &snapshot.works, now));
+            .and_then(|status| in_sync::update(status, &snapshot.works, &deadlines, now));
         if let Some((status, event)) = binding.status.as_mut().zip(event.as_ref()) {
             state::set(status, WorkloadState::OutOfSync, &event.message, now);
         }

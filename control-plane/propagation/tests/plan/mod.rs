@@ -3,7 +3,7 @@
 mod moves;
 mod preemption;
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use evenkeel_placement::fleet::{ClusterView, Resources};
 use evenkeel_propagation::{
@@ -450,6 +450,11 @@ fn a_work_stays_until_its_agent_removes_the_object() {
     assert!(world.binding.is_some(), "waits for the agents");
     let is_terminating = |work: &Work| work.metadata.deletion_timestamp.is_some();
     assert!(world.works.values().all(is_terminating));
+    assert_eq!(plan(&world.snapshot(), now()).requeue_after, Some(45));
+    let overdue = plan(&world.snapshot(), now() + Duration::from_secs(45));
+    let warning = &overdue.problem_events[0];
+    assert_eq!(warning.reason, "DeletionBlocked");
+    assert!(warning.message.contains("a (the agent has neither deleted"));
     world.run_agents();
     world.settle();
     assert!(world.binding.is_none());
