@@ -54,12 +54,15 @@ impl Checker {
         }
         let copies = match self.binding(written) {
             Some(binding) if !written.active.mode.is_divided() => {
-                // A cluster that a rollout gives no revision runs no pod, and neither does a replacement that awaits a purge.
+                // A cluster that a rollout gives no revision runs no pod. Nor does a replacement that awaits a purge, or a copy whose
+                // pods its member refuses.
                 let is_purging = binding.evictions.values().any(|(_, is_direct)| *is_direct);
                 let running = (binding.clusters.keys())
                     .filter(|cluster| !self.is_withheld(written, **cluster))
                     .filter(|cluster| {
-                        !is_purging || self.held(**cluster).live(&app.name).is_some()
+                        let held = self.held(**cluster);
+                        held.live(&app.name)
+                            .map_or(!is_purging, |_| held.pods_of(&app.name).next().is_some())
                     });
                 running.count().try_into().ok()?
             }

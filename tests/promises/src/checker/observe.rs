@@ -226,6 +226,11 @@ impl Checker {
         if text(rebalancing).contains("\"moving\"") {
             self.reported.rebalanced.insert(app.to_owned(), self.now);
         }
+        let stuck = text(&object["metadata"]["annotations"]["placement.evenkeel.io/stuck"]);
+        let stuck: Value = serde_json::from_str(stuck).unwrap_or_default();
+        let left =
+            (self.setup.clusters()).filter(|one| stuck[one.to_string()]["until"].is_string());
+        (self.reported.left_stuck).extend(left.map(|cluster| (app.to_owned(), cluster)));
         let is_routine = |complaint: &str| {
             ["Work not created", "the agent"]
                 .iter()

@@ -146,6 +146,8 @@ pub struct Reported {
     pub unreplaced: BTreeSet<(String, Cluster)>,
     /// When each application was last seen in a move that restores its topology spread.
     pub rebalanced: BTreeMap<String, Time>,
+    /// The clusters that each application's stuck replicas have left.
+    pub left_stuck: BTreeSet<(String, Cluster)>,
 }
 
 #[derive(Clone, Default, PartialEq, Eq)]

@@ -148,11 +148,14 @@ impl Settled<'_> {
             .is_some_and(|status| status["phase"] == "Paused");
             // By promise 1, a replica leaves its claim behind only if failover is on.
             let is_bound = self.written.app.kind == Kind::StatefulSet && !checker.setup.failover;
-            // A cluster in which the application has failed is avoided for longer than a history lasts.
+            // A cluster in which the application has failed, or was stuck as a whole, is avoided for longer than a history lasts.
+            let left = (checker.reported.left_stuck.iter())
+                .filter(|(app, cluster)| app == name && self.binding.share(*cluster) == 0)
+                .map(|(_, cluster)| *cluster);
             let failures = (checker.reported.evictions.iter())
                 .filter(|one| one.app == name && one.reason == "ApplicationFailure");
             let unfailed = Search {
-                excluded: failures.map(|one| one.cluster).collect(),
+                excluded: failures.map(|one| one.cluster).chain(left).collect(),
                 ..self.search()
             };
             let is_avoiding =
