@@ -85,6 +85,7 @@ impl Settled<'_> {
         // A larger share starts no pod where the member's autoscaler owns the count.
         let is_pinned = (checker.setup.clusters())
             .filter(|cluster| self.search().is_usable(*cluster))
+            .filter(|cluster| !policy.mode.uses_capacity() || self.search().capacity(*cluster) > 0)
             .all(|cluster| {
                 self.intent.is_autoscaled(name, cluster) && self.binding.share(cluster) > 0
             });
@@ -186,9 +187,15 @@ impl Settled<'_> {
             .iter()
             .copied()
             .find(|cluster| self.binding.share(*cluster) > 0);
+        // A duplicated copy leaves only for another one.
+        let has_replacement = checker.setup.clusters().any(|cluster| {
+            !self.binding.clusters.contains_key(&cluster)
+                && elsewhere.is_usable(cluster)
+                && elsewhere.capacity(cluster) >= wanted
+        });
         if let Some(cluster) =
             stays_in.filter(|_| policy.application_failover && self.can_fail_over())
-            && (policy.mode.is_divided() || policy.spread.is_some())
+            && (policy.mode.is_divided() || (policy.spread.is_some() && has_replacement))
             && self.written.app.image.start == Start::Fast
             && elsewhere.best(wanted) == Some(wanted)
         {
