@@ -124,6 +124,9 @@ pub(super) fn adjust(
     stuck::adjust(binding, &mut adjusted, observed, scheduler);
     preemption::need::record(binding, scheduler);
     preemption::forget_if_placed(binding, &adjusted.decision, scheduler);
+    if !scheduler.barred(binding).is_empty() {
+        adjusted.requeue_within(preemption::RETURN_CHECK_SECONDS);
+    }
     adjusted.events.splice(..0, pending.finished);
     adjusted.cancel_if_chosen_again(binding);
     adjusted.evict_dropped_clusters(binding, observed, &snapshot.needed_in);

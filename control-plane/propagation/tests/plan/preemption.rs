@@ -169,3 +169,29 @@ fn a_victim_keeps_the_replicas_beyond_its_weight_in_a_cordoned_cluster() {
     world.settle();
     assert_eq!(world.binding.unwrap().spec.clusters, before);
 }
+
+#[test]
+fn a_victim_does_not_return_while_its_preemptor_waits() {
+    let mut world = World {
+        template: Some(of_one_cpu_each(2)),
+        claim: Some(claim(&json!({}))),
+        fleet: vec![with_cpus("a", "8")],
+        ..World::default()
+    };
+    world.settle();
+    mark_preempted_in_c(&mut world);
+    world.fleet.push(with_cpus("c", "2"));
+    for (contested, clusters) in [("c", 1), ("a", 2)] {
+        let mut inputs = MoveInputs::default();
+        inputs.preemption.contested.insert(contested.to_owned());
+        let placed = plan_with(world.snapshot(), inputs, now(), |snapshot, template| {
+            Err(place(snapshot, template)
+                .unwrap()
+                .binding
+                .spec
+                .clusters
+                .len())
+        });
+        assert_eq!(placed.err(), Some(clusters), "{contested}");
+    }
+}

@@ -41,6 +41,8 @@ use crate::{
 pub const PREEMPTED: &str = "Preempted";
 /// On the binding of a victim that is not yet placed as it would be otherwise: its preemptor by cluster, as JSON.
 const ANNOTATION: &str = "placement.evenkeel.io/preempted";
+/// No event of a victim marks the end of its preemptor's wait, so it looks again this often.
+pub(super) const RETURN_CHECK_SECONDS: i64 = 10;
 
 /// What the planner needs to know about preemption for one template.
 #[derive(Clone, Debug, Default)]
@@ -53,6 +55,8 @@ pub struct PreemptionInputs {
     pub denied_class: Option<String>,
     /// The workloads that need the template's capacity, by cluster.
     pub preemptors: BTreeMap<String, WorkloadName>,
+    /// The clusters in which workloads of higher priority still wait for the capacity of their victims.
+    pub contested: BTreeSet<String>,
 }
 
 /// A workload as messages name it.
@@ -294,6 +298,17 @@ impl Scheduler<'_> {
                 <= before.clusters.len() + decision.clusters.len()
     }
 
+    /// Returns the clusters that a victim has left and does not return to yet. A preemptor's pending pods have no reservation, and the
+    /// victim may fit into the gaps that are too small for them.
+    pub(super) fn barred(&self, binding: &ResourceBinding) -> BTreeSet<String> {
+        let is_left = |name: &&String| {
+            is_preempted_in(binding, name)
+                && (binding.spec.clusters.iter()).all(|target| target.name != **name)
+        };
+        let contested = self.inputs.preemption.contested.iter();
+        contested.filter(is_left).cloned().collect()
+    }
+
     /// Schedules a victim only where it fits, and any other workload as usual.
     pub(super) fn with_priorities(
         &self,
@@ -307,9 +322,15 @@ impl Scheduler<'_> {
         if records.is_empty() {
             return self.avoiding_failures(binding, fleet);
         }
-        let (mut decision, is_limited) = self.fitting(binding, fleet);
+        let barred = self.barred(binding);
+        let mut open = fleet.to_vec();
+        open.retain(|view| !barred.contains(&view.name));
+        let (mut decision, is_limited) = self.fitting(binding, &open);
+        if !barred.is_empty() && decision.reason == reason::NO_CLUSTER_FIT {
+            capacity::lack_capacity(&mut decision);
+        }
         // A duplicated workload waits for a cluster that no other has replaced.
-        if is_limited
+        if (is_limited || !barred.is_empty())
             && !binding::is_divided(spec)
             && decision.clusters.len() < self.avoiding_failures(binding, fleet).clusters.len()
         {

@@ -3,7 +3,7 @@
 //! A nomination is only a cache: the preemptor derives it in every reconcile, and a victim's eviction is stored in its binding.
 
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, BTreeSet, HashMap},
     sync::Arc,
     time::Duration,
 };
@@ -23,6 +23,8 @@ const LIFETIME: Duration = Duration::from_secs(3 * RENEWAL_SECONDS.unsigned_abs(
 
 struct Nominated {
     victims: Vec<(TemplateKey, String)>,
+    /// The clusters that the preemptor will have, for as long as it waits.
+    clusters: Vec<String>,
     preemptor: WorkloadName,
     priority: i32,
     at: Instant,
@@ -58,14 +60,16 @@ impl Preemptions {
     ) -> Vec<TemplateKey> {
         let mut nominations = self.nominations.write();
         // The entry of a preemptor that has no victims any longer stays until it expires.
-        let earlier = nominations
-            .get_mut(key)
-            .map(|earlier| (std::mem::take(&mut earlier.victims), earlier.is_current()));
+        let earlier = nominations.get_mut(key).map(|earlier| {
+            earlier.clusters.clear();
+            (std::mem::take(&mut earlier.victims), earlier.is_current())
+        });
         let (mut affected, is_current) = earlier.unwrap_or_default();
         if let Some(Nomination {
             victims,
             preemptor,
             priority,
+            binding,
             ..
         }) = nomination
         {
@@ -79,6 +83,9 @@ impl Preemptions {
                 key.clone(),
                 Nominated {
                     victims,
+                    clusters: (binding.spec.clusters.into_iter())
+                        .map(|target| target.name)
+                        .collect(),
                     preemptor,
                     priority,
                     at: Instant::now(),
@@ -94,6 +101,14 @@ impl Preemptions {
             .read()
             .get(key)
             .is_some_and(Nominated::is_current)
+    }
+
+    /// Returns the clusters in which preemptors above a priority wait.
+    pub(super) fn contested(&self, priority: i32) -> BTreeSet<String> {
+        (self.nominations.read().values())
+            .filter(|one| one.priority > priority && one.is_current())
+            .flat_map(|one| one.clusters.iter().cloned())
+            .collect()
     }
 
     /// Returns the preemptors that have nominated a template of this priority, by cluster.

@@ -62,6 +62,7 @@ impl Inputs {
             Priority::Value(if is_given { value } else { value.min(0) })
         });
         inputs.preemptors = self.preemptions.preemptors(key, priority.value());
+        inputs.contested = self.preemptions.contested(priority.value());
         (priority, inputs)
     }
 
