@@ -16,6 +16,7 @@ use crate::{
 /// What a PlacementSimulation says of one application.
 pub struct Prediction {
     app: String,
+    before: BTreeSet<Cluster>,
     clusters: BTreeSet<Cluster>,
     has_unplaced_replicas: bool,
     waits_for_quota: bool,
@@ -57,6 +58,7 @@ impl Checker {
             });
             (is_settled && written.app.kind.serves()).then(|| Prediction {
                 app: name.clone(),
+                before: binding.clusters.keys().copied().collect(),
                 waits_for_quota: binding.waits_for_quota,
                 at: self.now,
                 message: workload.map_or("", |one| text(&one["message"])).to_owned(),
@@ -76,6 +78,7 @@ impl Checker {
             waits_for_quota,
             at,
             message,
+            ..
         } in predictions
         {
             let has_failed_over = (self.reported.evictions.iter())
@@ -93,7 +96,18 @@ impl Checker {
             let actual: BTreeSet<_> = binding.clusters.keys().copied().collect();
             let lacks_pods = |cluster: &&Cluster| {
                 let held = self.held(**cluster);
-                // A simulation cannot know what an autoscaler in the member will add.
+                // A simulation cannot know what an autoscaler in the member will add, to this application or to one that arrives too.
+                let has_grown = |other: &Prediction| {
+                    let copy = held.live(&other.app).map_or(0, |copy| copy.replicas);
+                    let binding = self.written(&other.app).and_then(|one| self.binding(one));
+                    other.app != *app
+                        && !other.before.contains(cluster)
+                        && self.intent.now().is_autoscaled(&other.app, **cluster)
+                        && binding.is_some_and(|binding| copy > binding.share(**cluster))
+                };
+                if predictions.iter().any(has_grown) {
+                    return false;
+                }
                 let most = if self.intent.now().is_autoscaled(app, **cluster) {
                     binding.share(**cluster)
                 } else {
