@@ -14,6 +14,7 @@ use evenkeel_shared::binding::{ReplicaRequirements, ResourceBinding};
 use crate::{
     binding,
     failover::copy::CopyView,
+    jobs,
     plan::{self, Interpreted, Placed, Snapshot},
     status,
 };
@@ -118,9 +119,15 @@ fn reserve<K: Clone + Eq + Hash + Ord>(
     })
 }
 
-/// Returns a copy without the replicas that will not be created: those that an autoscaler in its member does not want, and those that a
-/// StatefulSet holds back behind a pod that fails.
+/// Returns a copy without the replicas that will not be created: those of a finished Job, those that an autoscaler in its member does
+/// not want, and those that a StatefulSet holds back behind a pod that fails.
 fn to_be_created<'a>(copy: ClusterReplicas<'a>, snapshot: &Snapshot<'_>) -> ClusterReplicas<'a> {
+    if snapshot.template.is_some_and(jobs::is_finished) {
+        return ClusterReplicas {
+            replicas: copy.replicas.min(copy.seen),
+            ..copy
+        };
+    }
     let Some(work) = (snapshot.works.get(copy.cluster)).filter(|_| copy.seen < copy.replicas)
     else {
         return copy;

@@ -155,6 +155,26 @@ async fn a_preemptor_evicts_the_cheapest_victims_and_only_if_it_then_fits() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn pending_pods_preempt_although_their_application_failover_is_on_hold() {
+    let fleet = start().await;
+    let (hub, m1) = (&fleet.hub, &fleet.m[0]);
+    set_gpus(&fleet, 0, 1, Some(2)).await;
+    hub.apply(&app("copy", (1, 2), IN_M1, "")).await;
+    m1.wait_for_available("copy", 1).await;
+    let urgent = |name: &str| {
+        let failover = "failover: {application: {decisionConditions: {tolerationSeconds: 1}}}";
+        let spec = format!("propagateDeps: true, {failover}, {}", class(name));
+        app("urgent", (1, 2), IN_M1, &spec)
+    };
+    hub.apply(&urgent("polite")).await;
+    hub.wait_for_text(&binding("urgent-deployment"), "is on hold")
+        .await;
+    hub.apply(&urgent("high")).await;
+    m1.wait_for_available("urgent", 1).await;
+    set_gpus(&fleet, 0, 1, None).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn nothing_is_evicted_beyond_a_quota_or_again_in_vain() {
     let fleet = start().await;
     let (hub, m1) = (&fleet.hub, &fleet.m[0]);

@@ -5,12 +5,12 @@
 
 use std::collections::BTreeMap;
 
-use evenkeel_placement::capacity::estimate::Estimator;
+use evenkeel_placement::{capacity::estimate::Estimator, decision::reason};
 use evenkeel_shared::binding::{ResourceBinding, TargetCluster};
 
 use crate::{
     binding,
-    failover::copy::CopyView,
+    failover::{APPLICATION_REASON, copy::CopyView, eviction::Transition},
     plan::{
         Hold, Interpreted, Placed, Snapshot, find_cluster, impaired, scheduler::Scheduler, stuck,
     },
@@ -43,6 +43,7 @@ pub(super) fn is_served(
         .sum();
     if placed.hold != Hold::Nothing
         || !(placed.decision().scheduled
+            || cannot_fail_over(placed)
             || (binding::is_divided(spec) && open >= spec.replicas.into()))
     {
         return false;
@@ -64,6 +65,14 @@ pub(super) fn is_served(
             || moves(&target.name)
             || pending_pods_fit(&scheduler, &placed.binding, target) != Some(false)
     })
+}
+
+/// Returns whether an application failover is on hold, because the policy allows no other cluster. The pods may be failing only for
+/// lack of a node, so they can still preempt where they are.
+pub(super) fn cannot_fail_over(placed: &Placed) -> bool {
+    placed.decision().reason == reason::NO_CLUSTER_FIT
+        && (placed.adjusted.events.iter())
+            .any(|one| one.transition == Transition::Held && one.reason == APPLICATION_REASON)
 }
 
 /// Returns whether the estimate has room for the pods that find no node in a cluster, or `None` if there are none.
@@ -94,7 +103,10 @@ fn pending_pods_fit(
         .map_or(ready, |(_, pods)| pods.max(ready));
     let pending = (wanted.min(target.replicas.into()) - located).max(copy.is_updating.into());
     let mut estimator = Estimator::new(spec, &scheduler.bounds, Some(&snapshot.others));
-    (pending > 0).then(|| pending <= estimator.additional(cluster, (located, located), false))
+    // The estimate would take the pods that the report may lack for further ones, but those are among the pending ones.
+    let unreported = snapshot.others.unreported.get(target.name.as_str());
+    let seen = located + unreported.copied().unwrap_or(0);
+    (pending > 0).then(|| pending <= estimator.additional(cluster, (located, seen), false))
 }
 
 /// Returns the recorded clusters in which the same pods are still pending.

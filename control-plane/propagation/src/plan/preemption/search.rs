@@ -18,7 +18,10 @@ use evenkeel_placement::{
 };
 use evenkeel_shared::binding::ResourceBinding;
 
-use super::{Preemptible, WorkloadName, need::is_served};
+use super::{
+    Preemptible, WorkloadName,
+    need::{cannot_fail_over, is_served},
+};
 use crate::{
     plan::{Hold, Interpreted, Placed, Snapshot, place, scheduler::Scheduler},
     status::join_truncated,
@@ -114,7 +117,8 @@ pub fn nominate<K: Clone>(
     if !template.inputs.preemption.may_preempt
         || snapshot.claim.is_none()
         || Preemptible::of(&placed.binding).is_none()
-        || ![reason::SUCCESS, reason::UNSCHEDULABLE].contains(&placed.decision().reason)
+        || !([reason::SUCCESS, reason::UNSCHEDULABLE].contains(&placed.decision().reason)
+            || cannot_fail_over(placed))
         || is_served(snapshot, template, (placed, &placed.binding), is_simulated)
     {
         return None;
