@@ -53,7 +53,8 @@ impl Settled<'_> {
         };
         let preempting = Search {
             preempts: true,
-            ..beside_group
+            excluded: self.apart_from_group(),
+            ..self.search()
         };
         if checker.may_preempt(self.written) && preempting.best(wanted) == Some(wanted) {
             best = wanted;
@@ -89,7 +90,16 @@ impl Settled<'_> {
             .all(|cluster| {
                 self.intent.is_autoscaled(name, cluster) && self.binding.share(cluster) > 0
             });
-        if placed < best && !waits_for_purge && !is_gated && !is_pinned {
+        // While not all replicas fit, a copy that is evicted stays for lack of a replacement, and what fits there runs in it.
+        let staying: u32 = (self.binding.evictions.keys())
+            .filter(|cluster| best < wanted && beside_group.is_usable(**cluster))
+            .map(|cluster| {
+                checker
+                    .held(*cluster)
+                    .count_pods(name, crate::kubelet::Pod::serves)
+            })
+            .sum();
+        if placed + staying < best && !waits_for_purge && !is_gated && !is_pinned {
             let rule = if best == wanted {
                 Rule::ReplicasUnplaced
             } else {
