@@ -83,8 +83,11 @@ impl Checker {
                 is_direct: *is_direct,
                 is_first: (self.intent).always(self.now - DELIVERY, |intent| {
                     intent.draining.iter().all(|other| other == cluster)
-                }) || !(self.reported.evictions.iter())
-                    .any(|one| one.app == app && one.at >= self.now - 10 * DELIVERY),
+                }) || !(self.reported.evictions.iter()).any(|one| {
+                    let is_out = one.cluster != *cluster
+                        && self.intent.now().draining.contains(&one.cluster);
+                    one.app == app && (one.at >= self.now - 10 * DELIVERY || is_out)
+                }),
                 has_returned: false,
                 copies: (self.members.iter())
                     .filter_map(|held| Some(held.live(app)?.uid().clone()))
