@@ -18,7 +18,7 @@ use super::{
     observed::ObservedState,
     shares, surplus, taint_eviction,
 };
-use crate::{binding, overrides, status::join_truncated, work};
+use crate::{binding, overrides, plan::stuck, status::join_truncated, work};
 
 /// On a binding: its policy has `fencing: Required`.
 pub(crate) const FENCING_ANNOTATION: &str = "failover.evenkeel.io/fencing";
@@ -131,8 +131,12 @@ impl<'a> Moves<'a> {
                 || self
                     .binding
                     .is_some_and(|binding| surplus::read(binding).contains_key(from));
-            // The task would keep a victim from returning.
-            let is_over = task.producer == PREEMPTION_PRODUCER
+            // The task would keep a victim from returning, or a replacement at a size that does not fit.
+            let is_stuck = |name: &&str| observed.work(name).and_then(stuck::cause).is_some();
+            let is_too_large = task.preserved_label_state.is_empty()
+                && !replacements.lacking.is_empty()
+                && replacements.lacking.keys().all(is_stuck);
+            let is_over = (task.producer == PREEMPTION_PRODUCER || is_too_large)
                 && remaining_seconds(task, observed, self.rules) <= 0;
             return match self.awaited_purge(task) {
                 Some(why) => Err(why),

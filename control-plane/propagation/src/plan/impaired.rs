@@ -1,9 +1,9 @@
 //! Schedules around clusters that are lost or tainted, so that such a cluster costs a workload only what ran there.
 //!
 //! 1. A cluster with an untolerated taint, or without the workload's API version, keeps what it has, gains nothing, and shrinks first.
-//! 2. While an allowed cluster is not Ready, `minGroups` is lowered as far as needed, and the policy's topology spread does not
-//!    hold back the replicas that are evicted. As many replicas are placed as fit, except that a Job is placed in part only to make
-//!    up for such a cluster.
+//! 2. While an allowed or a current cluster is not Ready, `minGroups` is lowered as far as needed, and the policy's topology spread
+//!    does not hold back the replicas that are evicted. As many replicas are placed as fit, except that a Job is placed in part only
+//!    to make up for such a cluster.
 //! 3. A placement that cannot be satisfied is kept, but never with more replicas than the template has.
 
 use std::{collections::BTreeSet, sync::Arc};
@@ -52,7 +52,7 @@ pub(super) fn is_closed(spec: &ResourceBindingSpec, cluster: &ClusterView) -> bo
             && !cluster.serves(&spec.resource.api_version, &spec.resource.kind))
 }
 
-/// Names the clusters that a placed workload could use and that are not Ready, or that a forced drain takes from it.
+/// Names the clusters that a placed workload has or could use, and that are not Ready or that a forced drain takes from it.
 pub(super) fn loss<'a>(
     spec: &ResourceBindingSpec,
     allowed: impl Iterator<Item = &'a ClusterView>,
@@ -61,10 +61,14 @@ pub(super) fn loss<'a>(
     if spec.clusters.is_empty() && spec.graceful_eviction_tasks.is_empty() {
         return None;
     }
+    let has = |name: &str| {
+        spec.clusters.iter().any(|target| target.name == name)
+            || (spec.graceful_eviction_tasks.iter()).any(|task| task.from_cluster == name)
+    };
     let is_lost = |cluster: &&ClusterView| {
         (!cluster.ready || taint_eviction::is_force_drained(cluster))
             && !cluster.terminating
-            && is_placed_in(placement, cluster)
+            && (is_placed_in(placement, cluster) || has(&cluster.name))
     };
     let lost: Vec<_> = allowed
         .filter(is_lost)

@@ -274,3 +274,26 @@ fn a_handover_keeps_the_replicas_whose_new_cluster_is_lost() {
     let kept = handover(&spec, observed, world.failover.rules, |_| None);
     assert_eq!(kept.clusters.get("a"), Some(&(3, now())));
 }
+
+#[test]
+fn a_workload_leaves_a_lost_cluster_that_its_unsatisfiable_policy_no_longer_allows() {
+    let mut world = World {
+        template: Some(deployment(1)),
+        claim: Some(claim(&json!({"clusterAffinity": {"clusterNames": ["a"]}}))),
+        fleet: vec![cluster("a", true, false), cluster("b", true, false)],
+        ..World::default()
+    };
+    world.settle();
+    world.run_agents();
+    let two = json!({"spreadByField": "cluster", "minGroups": 2, "maxGroups": 2});
+    world.claim = Some(claim(
+        &json!({"clusterAffinity": {"clusterNames": ["b"]}, "spreadConstraints": [two]}),
+    ));
+    world.settle();
+    assert!(!world.works.contains_key("b"));
+
+    world.fleet[0] = cluster("a", false, false);
+    world.settle();
+    assert!(world.works.contains_key("b"));
+    assert_eq!(world.condition("Scheduled").0, "False");
+}

@@ -55,7 +55,7 @@ pub struct PreemptionInputs {
     pub denied_class: Option<String>,
     /// The workloads that need the template's capacity, by cluster.
     pub preemptors: BTreeMap<String, WorkloadName>,
-    /// The clusters in which workloads of higher priority still wait for the capacity of their victims.
+    /// The clusters in which workloads of higher priority wait for the capacity of their victims, or have just got it.
     pub contested: BTreeSet<String>,
 }
 

@@ -20,11 +20,15 @@ use super::{Inputs, index::TemplateKey};
 
 /// A nomination that has not been renewed for this long is void. It may be from an earlier term of the leader.
 const LIFETIME: Duration = Duration::from_secs(3 * RENEWAL_SECONDS.unsigned_abs());
+/// The time in which a preemptor's pods get their nodes before its victims return. A member would schedule both in any order.
+const HEAD_START: Duration = Duration::from_secs(10);
 
 struct Nominated {
     victims: Vec<(TemplateKey, String)>,
-    /// The clusters that the preemptor will have, for as long as it waits.
+    /// The clusters that the preemptor will have.
     clusters: Vec<String>,
+    /// When it stopped waiting.
+    ended: Option<Instant>,
     preemptor: WorkloadName,
     priority: i32,
     at: Instant,
@@ -61,7 +65,7 @@ impl Preemptions {
         let mut nominations = self.nominations.write();
         // The entry of a preemptor that has no victims any longer stays until it expires.
         let earlier = nominations.get_mut(key).map(|earlier| {
-            earlier.clusters.clear();
+            earlier.ended.get_or_insert_with(Instant::now);
             (std::mem::take(&mut earlier.victims), earlier.is_current())
         });
         let (mut affected, is_current) = earlier.unwrap_or_default();
@@ -86,6 +90,7 @@ impl Preemptions {
                     clusters: (binding.spec.clusters.into_iter())
                         .map(|target| target.name)
                         .collect(),
+                    ended: None,
                     preemptor,
                     priority,
                     at: Instant::now(),
@@ -103,10 +108,11 @@ impl Preemptions {
             .is_some_and(Nominated::is_current)
     }
 
-    /// Returns the clusters in which preemptors above a priority wait.
+    /// Returns the clusters in which preemptors above a priority wait, or have just been placed.
     pub(super) fn contested(&self, priority: i32) -> BTreeSet<String> {
         (self.nominations.read().values())
             .filter(|one| one.priority > priority && one.is_current())
+            .filter(|one| one.ended.is_none_or(|at| at.elapsed() < HEAD_START))
             .flat_map(|one| one.clusters.iter().cloned())
             .collect()
     }
