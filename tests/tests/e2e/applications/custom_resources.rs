@@ -151,6 +151,7 @@ async fn replicas_that_become_known_delete_nothing_until_an_edit() {
     hub.wait_for_text(&binding("web-widget"), "DivisionPending")
         .await;
     fleet.m[0].assert_stays(WIDGET, "/spec/size", 1).await;
+    assert_eq!(fleet.m[1].field(WIDGET, "/spec/size").await, 1);
     hub.apply(&widget("size: 3")).await;
     fleet.m[1].wait_for_value(WIDGET, "/spec/size", 2).await;
 }
