@@ -30,6 +30,8 @@ pub const DESIRED_REPLICAS_FIELD: &str = "desiredReplicas";
 pub const RAISE_ANNOTATION: &str = "work.evenkeel.io/raise-replicas-to";
 /// On the Work of a binding: how the agent deletes its object, as a [`Deletion`]. Without it, the object's claims are detached.
 pub const DELETION_ANNOTATION: &str = "work.evenkeel.io/deletion";
+/// On a Work whose deletion a member has refused: the replicas that serve in other clusters. A copy that serves more is not deleted.
+pub const SERVING_ELSEWHERE_ANNOTATION: &str = "work.evenkeel.io/serving-elsewhere";
 /// The reason of a Work's `Released` condition, and of the event, when the claims of a workload stay in a member.
 pub const CLAIMS_DETACHED: &str = "ClaimsDetached";
 

@@ -340,6 +340,8 @@ impl ControllerState {
                     || Rules::of(&before) != Rules::of(work)
                     || before.metadata.generation != work.metadata.generation
                     || before.metadata.deletion_timestamp != work.metadata.deletion_timestamp
+                    || (work.metadata.deletion_timestamp.is_some()
+                        && before.metadata.annotations != work.metadata.annotations)
                 {
                     entry.backoff.reset();
                     entry.diagnosis_backoff.reset();

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, time::Duration};
 use evenkeel_shared::{
     condition,
     delivery::{Authorship, DELETION_BLOCKED},
-    moves::{CLAIMS_DETACHED, DELETION_ANNOTATION, Deletion},
+    moves::{CLAIMS_DETACHED, DELETION_ANNOTATION, Deletion, SERVING_ELSEWHERE_ANNOTATION},
     well_known::{
         BINDING_NAME_ANNOTATION, CLUSTER_BINDING_NAME_ANNOTATION, EXECUTION_FINALIZER, RELEASED,
         TEMPLATE_UID_ANNOTATION, WORK_NAMESPACE_ANNOTATION,
@@ -37,6 +37,7 @@ const FINALIZER_WAIT_SECONDS: i64 = 10;
 const PODS_WAIT_SECONDS: i64 = 35;
 const FINALIZERS: &str = "its finalizers";
 const PODS_END: &str = "its pods to end";
+const REPLACEMENTS: &str = "its replacements to serve";
 const VOLUME_KINDS: [&str; 2] = ["PersistentVolumeClaim", "PersistentVolume"];
 
 /// The reason for which an object is to be removed.
@@ -107,6 +108,13 @@ impl<'a> RemovalCause<'a> {
         names
     }
 
+    /// Returns whether the object serves more replicas than the control plane knows of in other clusters.
+    fn is_unreplaced(self, live: &Value) -> bool {
+        (self.annotation(SERVING_ELSEWHERE_ANNOTATION))
+            .and_then(|text| text.parse::<i64>().ok())
+            .is_some_and(|elsewhere| serving(live) > elsewhere)
+    }
+
     fn has_lasted(self, seconds: i64) -> bool {
         let Self::WorkDeleted(work) = self else {
             return false;
@@ -146,6 +154,7 @@ enum Removal {
 /// 4. The Work has `preserveResourcesOnDeletion`. The control plane sets it as the policy asks, on every Namespace, and on
 ///    every PersistentVolumeClaim and PersistentVolume until its template is deleted.
 /// 5. The object is a CRD with custom resources, which Kubernetes would delete with it.
+/// 6. The member has refused the deletion before, and the object's replacements have failed since.
 fn decide(cause: RemovalCause<'_>, cluster: &str, live: &Value, instances: Instances) -> Removal {
     let is_covered = match cause {
         RemovalCause::WorkDeleted(work) | RemovalCause::ManifestDropped(work) => {
@@ -180,8 +189,16 @@ fn decide(cause: RemovalCause<'_>, cluster: &str, live: &Value, instances: Insta
         }
         (_, Instances::Unmanaged) => Removal::Release,
         (_, Instances::Managed) => Removal::Wait("its custom resources to be deleted"),
+        (_, Instances::None) if cause.is_unreplaced(live) => Removal::Wait(REPLACEMENTS),
         (_, Instances::None) => Removal::Delete,
     }
+}
+
+fn serving(live: &Value) -> i64 {
+    ["availableReplicas", "numberAvailable", "readyReplicas"]
+        .iter()
+        .find_map(|field| live["status"][field].as_i64())
+        .unwrap_or(0)
 }
 
 fn wait_for_end(live: &Value) -> Removal {
@@ -363,6 +380,12 @@ impl Reconciler {
                 reconciled.blocked_deletion = Some(format!(
                     "{key} is being deleted, and waits for the finalizers {}",
                     finalizers::of(&live).join(", ")
+                ));
+            }
+            Removal::Wait(REPLACEMENTS) => {
+                reconciled.blocked_deletion = Some(format!(
+                    "{key} serves {} replicas, and is deleted once as many serve elsewhere",
+                    serving(&live)
                 ));
             }
             Removal::Wait(what) if cause.has_lasted(PODS_WAIT_SECONDS) => {

@@ -18,6 +18,7 @@ mod place;
 #[doc(hidden)]
 pub mod preemption;
 pub mod rebalance;
+mod refused;
 mod removal;
 pub(crate) mod replacement;
 pub mod schedule;

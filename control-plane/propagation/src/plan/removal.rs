@@ -15,7 +15,7 @@ use evenkeel_shared::{
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
-use super::{Action, Plan, PlannedAction, Snapshot, find_cluster, staged, step};
+use super::{Action, Plan, PlannedAction, Snapshot, find_cluster, refused, staged, step};
 use crate::{
     binding,
     binding::{annotate, annotation, finalizer},
@@ -126,7 +126,7 @@ pub(super) fn remove_work(
     binding: Option<&ResourceBinding>,
 ) -> Option<PlannedAction> {
     if existing.metadata.deletion_timestamp.is_some() {
-        return None;
+        return refused::limit_deletion(cluster, existing, None);
     }
     let is_still_used =
         binding.is_some_and(|binding| preserved_in(binding).any(|name| name == cluster));

@@ -19,6 +19,7 @@ use serde_json::Value;
 use super::{
     Action, Hold, PlannedAction, Snapshot, find_cluster, impaired,
     keep_or_write::{Keep, WorkRules},
+    refused,
     removal::{self, RemovalCause},
     replacement,
     staged::StagedRenderer,
@@ -116,7 +117,9 @@ pub(super) fn plan_works(
     let (mut outdated, mut held, mut staged) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
     let mut obstacles = replacement::obstacles(snapshot, binding, &selector, &renderer);
     obstacles.retain(|obstacle| obstacle.is_blocking);
-    for (cluster, current) in &snapshot.works {
+    let (refused, others): (BTreeMap<_, _>, BTreeMap<_, _>) =
+        (snapshot.works.iter()).partition(|(_, work)| refused::is_refused(binding, work));
+    for (cluster, current) in others {
         let mut tasks = binding.spec.graceful_eviction_tasks.iter();
         // `purgeMode: Directly` would delete a copy for a replacement that cannot come.
         let is_kept = !obstacles.is_empty()
@@ -183,6 +186,18 @@ pub(super) fn plan_works(
         surplus::mark_gain(&mut work, binding, &view.name, observed);
         Ok((work, event))
     };
+    steps.extend(refused.into_iter().filter_map(|(cluster, current)| {
+        let is_chosen_again = find_cluster(snapshot.fleet, cluster).is_some_and(|view| {
+            let selection = selector.select(view);
+            let next = || Ok(render(selection, view, None)?.0);
+            rules.keep_or_write(view, None, selection, next).is_ok()
+        });
+        let cancelled = is_chosen_again.then(|| refused::cancel_deletion(cluster, current));
+        cancelled.flatten().or_else(|| {
+            let limit = refused::too_few_elsewhere(binding, observed, cluster);
+            refused::limit_deletion(cluster, current, limit)
+        })
+    }));
     let has_twins = abbreviates_twins
         && hold == Hold::Nothing
         && snapshot.overrides.is_empty()
@@ -202,7 +217,7 @@ pub(super) fn plan_works(
         let variant = (has_twins && current.is_none() && matches!(selection, Selection::Unstaged))
             .then(|| twins.variant(name, names.for_new_work(snapshot, name)));
         let mut event = None;
-        let verdict = rules.keep_or_write(view, selection, || {
+        let verdict = rules.keep_or_write(view, current, selection, || {
             if let Some(twin) = variant.and_then(|variant| twins.abbreviated(variant, name)) {
                 return Ok(twin);
             }

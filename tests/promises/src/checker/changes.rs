@@ -6,7 +6,9 @@
 use super::{Checker, DELIVERY, REACTION, Rule, world::Copy};
 use crate::{
     history::{
-        Action, Behaviour, Cluster, MemberField, Setting, Time,
+        Action,
+        Behaviour::RejectsDeletion,
+        Cluster, MemberField, Setting, Time,
         app::{Kind, Mode},
         intent::{Intent, Written},
         manifests::DELETE_VOLUMES,
@@ -177,12 +179,7 @@ impl Checker {
         left: u32,
     ) {
         let (app, horizon) = (written.app.name.as_str(), self.horizon(cluster));
-        let mut serving = self.held(cluster).serving(app).min(before.replicas);
-        // A deletion cannot be taken back. One that the member has refused is judged by what served when it was ordered.
-        let refuses = |intent: &Intent| intent.behaves(cluster, Behaviour::RejectsDeletion);
-        if left == 0 && self.intent.ever(horizon, refuses) {
-            serving = (self.held(cluster).serving_since(app, horizon)).fold(serving, u32::min);
-        }
+        let serving = self.held(cluster).serving(app).min(before.replicas);
         if serving <= left {
             return;
         }
@@ -217,16 +214,16 @@ impl Checker {
         if is_ordered || was_unreachable || (is_autoscaled && left > 0) {
             return;
         }
-        let others = self.setup.clusters().filter(|other| *other != cluster);
+        let others = Vec::from_iter(self.setup.clusters().filter(|other| *other != cluster));
         // The control plane knows of another cluster what that one last reported.
-        let elsewhere: u32 = others
-            .map(|other| {
-                self.held(other)
-                    .serving_since(app, horizon.min(self.horizon(other)))
-                    .max()
-                    .unwrap_or(0)
-            })
-            .sum();
+        let elsewhere_since = |start: Time| -> u32 {
+            let most = |other: Cluster| {
+                let since = start.min(self.horizon(other));
+                self.held(other).serving_since(app, since).max()
+            };
+            others.iter().copied().filter_map(most).sum()
+        };
+        let mut elsewhere = elsewhere_since(horizon);
         let least = self.counts_since(app, since).min().unwrap_or(0);
         // No copy grows for a duplicated one that goes without a replacement, so the template's replicas are enough.
         let is_replaced = self.has_always(app, since, |_, one| one.active.mode.is_divided())
@@ -239,6 +236,11 @@ impl Checker {
         } else {
             (serving - left).min(least.saturating_sub(left))
         };
+        // A deletion that the member has only refused is decided again when the member allows it.
+        let recently = elsewhere_since(self.horizon_despite(cluster, Some(&RejectsDeletion)));
+        if left == 0 && recently < least {
+            elsewhere = recently;
+        }
         if elsewhere < needed {
             let message = format!(
                 "goes from {serving} serving replicas to {left} in {cluster}, while {elsewhere} serve elsewhere"

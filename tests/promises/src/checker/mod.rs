@@ -238,8 +238,15 @@ impl Checker {
     /// Returns the time of the oldest decision that may reach a member only now: [`DELIVERY`] ago, or as long before the outages,
     /// crashes and obstacles that have delayed it.
     fn horizon(&self, cluster: Cluster) -> Time {
-        let delays =
-            |intent: &Intent| intent.cut_off.contains(&cluster) || is_obstructing(intent, cluster);
+        self.horizon_despite(cluster, None)
+    }
+
+    /// Returns the horizon as if one behaviour of the member delayed nothing.
+    fn horizon_despite(&self, cluster: Cluster, ignored: Option<&Behaviour>) -> Time {
+        let delays = |intent: &Intent| {
+            intent.cut_off.contains(&cluster)
+                || obstacles(intent, cluster).any(|one| Some(one) != ignored)
+        };
         let crashes = self
             .steps
             .iter()
@@ -272,12 +279,16 @@ impl Checker {
 
 /// Returns whether a member keeps some of the agent's writes from taking effect.
 fn is_obstructing(intent: &Intent, cluster: Cluster) -> bool {
+    obstacles(intent, cluster).next().is_some()
+}
+
+fn obstacles(intent: &Intent, cluster: Cluster) -> impl Iterator<Item = &Behaviour> {
     use Behaviour::{DropsVersion, Hangs, HoldsFinalizer, RejectsDeletion, RejectsNamespaceLabel};
-    (intent.behaviours.iter()).any(|(other, behaviour)| {
-        *other == cluster
-            && matches!(
-                behaviour,
-                Hangs(_) | RejectsDeletion | RejectsNamespaceLabel | HoldsFinalizer | DropsVersion
-            )
+    (intent.behaviours.iter()).filter_map(move |(other, behaviour)| {
+        let delays = matches!(
+            behaviour,
+            Hangs(_) | RejectsDeletion | RejectsNamespaceLabel | HoldsFinalizer | DropsVersion
+        );
+        (*other == cluster && delays).then_some(behaviour)
     })
 }

@@ -13,6 +13,7 @@ mod outages;
 mod overrides;
 mod ownership;
 mod policies;
+mod refused_deletions;
 mod round_trip;
 mod status;
 mod takeover;

@@ -13,7 +13,7 @@ const ONE_CLUSTER: &str =
     "spreadConstraints: [{spreadByField: cluster, minGroups: 1, maxGroups: 1}]";
 
 /// Returns an OverridePolicy with which no pod of a Deployment starts in a cluster.
-fn broken_in(cluster: &str) -> String {
+pub(super) fn broken_in(cluster: &str) -> String {
     replacing(cluster, "/spec/template/spec/containers/0/image", "missing")
 }
 

@@ -1,0 +1,75 @@
+//! Moves out of a member whose webhook refuses the deletion of the old copy.
+
+use serde_json::{Value, json};
+
+use super::{
+    fixture::{APP, Fleet, WEB, binding, deployment},
+    moves::broken_in,
+};
+
+/// Returns a fleet in which `web` has moved from m1 to m2 and fails there, while m1 still refuses to delete its copy, and that copy's UID.
+async fn moved_and_failing() -> (Fleet, Value) {
+    let fleet = Fleet::start(2).await;
+    fleet.install_webhook(|request| async move {
+        let is_frozen = request["oldObject"]["metadata"]["labels"]["frozen"].is_string();
+        json!({"allowed": request["operation"] != "DELETE" || !is_frozen, "status": {"message": "change freeze"}})
+    }).await;
+    let hub = &fleet.hub;
+    let spec = "replicas: 2, strategy: {type: Recreate}";
+    hub.apply(&deployment(spec, APP)).await;
+    fleet.apply_policy("apps/v1/Deployment", "m1", "", "").await;
+    hub.wait_for_value(WEB, "/status/availableReplicas", 2)
+        .await;
+    fleet.m[0].run("label deployment web frozen=yes").await;
+    fleet.apply_policy("apps/v1/Deployment", "m2", "", "").await;
+    hub.wait_for_event("Deployment", "DeletionBlocked", "change freeze")
+        .await;
+    hub.apply(&broken_in("m2")).await;
+    hub.wait_until(WEB, "no replica is available", |web| {
+        web["status"]["availableReplicas"].as_i64() < Some(1)
+    })
+    .await;
+    let uid = fleet.m[0].field(WEB, "/metadata/uid").await;
+    (fleet, uid)
+}
+
+async fn held() -> Fleet {
+    let (fleet, uid) = moved_and_failing().await;
+    let why = "serves 2 replicas, and is deleted once as many serve elsewhere";
+    (fleet.hub.wait_for_text(&binding("web-deployment"), why)).await;
+    fleet.m[0].run("label deployment web frozen-").await;
+    fleet.m[0].assert_stays(WEB, "/metadata/uid", uid).await;
+    fleet
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_refused_deletion_waits_until_the_replacement_serves_again() {
+    let fleet = held().await;
+    fleet.hub.run("delete overridepolicy broken").await;
+    fleet.m[0].wait_for_deletion(WEB).await;
+    let available = fleet.m[1].field(WEB, "/status/availableReplicas").await;
+    assert_eq!(available, 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn deleting_the_template_ends_the_wait_of_a_refused_deletion() {
+    let fleet = held().await;
+    fleet.hub.run("delete deployment web").await;
+    fleet.m[0].wait_for_deletion(WEB).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_refused_deletion_is_cancelled_when_the_workload_returns() {
+    let (fleet, uid) = moved_and_failing().await;
+    let member = &fleet.m[0];
+    fleet.apply_policy("apps/v1/Deployment", "m1", "", "").await;
+    fleet.hub.run("scale deployment web --replicas=3").await;
+    member
+        .wait_for_value(WEB, "/status/availableReplicas", 3)
+        .await;
+    member.run("label deployment web frozen-").await;
+    fleet.m[1].wait_for_deletion(WEB).await;
+    member.assert_stays(WEB, "/metadata/uid", uid).await;
+    fleet.hub.run("delete deployment web").await;
+    member.wait_for_deletion(WEB).await;
+}
