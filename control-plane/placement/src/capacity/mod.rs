@@ -8,6 +8,8 @@ mod amounts;
 #[doc(hidden)]
 pub mod estimate;
 pub(crate) mod fit;
+#[doc(hidden)]
+pub mod gaps;
 mod member_quota;
 pub mod models;
 #[doc(hidden)]

@@ -6,6 +6,7 @@ use evenkeel_placement::{
     capacity::{
         ReplicaRequests,
         estimate::{Bounds, Estimator},
+        gaps::depend_on_nodes,
         nodes::NodeCapacity,
     },
     fleet::ClusterView,
@@ -86,6 +87,24 @@ fn nodes_totals_and_own_grades_each_give_an_estimate() {
             .each_ref()
             .map(|cluster| estimate(cluster, "", &requirements, &OtherWorkloads::default()));
         assert_eq!(found, expected, "{requirements}");
+    }
+}
+
+#[test]
+fn small_pods_endanger_only_the_large_ones_that_have_no_place_to_spare() {
+    let cluster = cluster(true, &json!([]));
+    for (gains, expected) in [
+        ([("1", 4), ("7", 4)], [false, true]),
+        ([("1", 2), ("7", 2)], [false, false]),
+        ([("4", 4), ("4", 4)], [false, false]),
+        ([("10m", 100), ("1", 28)], [false, false]),
+        ([("10m", 100), ("1", 29)], [false, true]),
+    ] {
+        let specs: [ResourceBindingSpec; 2] = gains.map(|(cpu, _)| {
+            from_value(json!({"replicaRequirements": {"resourceRequest": {"cpu": cpu}}})).unwrap()
+        });
+        let both = [(&specs[0], gains[0].1), (&specs[1], gains[1].1)];
+        assert_eq!(depend_on_nodes(&cluster, &both), expected, "{gains:?}");
     }
 }
 

@@ -55,6 +55,37 @@ async fn set_gpus(fleet: &Fleet, member: usize, node: usize, gpus: Option<u32>) 
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_simulation_says_when_small_pods_may_leave_no_node_for_a_large_one() {
+    let fleet = Fleet::start(1).await;
+    for (node, gpus) in [(0, 4), (1, 5)] {
+        set_gpus(&fleet, 0, node, Some(gpus)).await;
+    }
+    for (replicas, is_uncertain) in [(1, false), (2, true)] {
+        let objects = [("small", 1), ("large", 3)]
+            .map(|(name, gpus)| app(name, (replicas, gpus), IN_M1, ""))
+            .join(",")
+            .replace("\n---\n", ",")
+            .replace("metadata: {name:", "metadata: {namespace: $NS, name:");
+        let simulation = format!(
+            "{{apiVersion: placement.evenkeel.io/v1alpha1, kind: PlacementSimulation, spec: {{apply: [{objects}]}}}}"
+        );
+        let printed = fleet.hub.try_with("create -o json -f -", &simulation).await;
+        let answer: Value = serde_json::from_str(&printed.stdout).expect(&printed.stderr);
+        let warned = |index: usize| {
+            let workload = &answer["status"]["workloads"][index];
+            assert_eq!(workload["unplacedReplicas"], 0, "{workload}");
+            workload["message"]
+                .to_string()
+                .contains("may be stuck in m1")
+        };
+        assert_eq!([warned(0), warned(1)], [is_uncertain, false]);
+    }
+    for node in 0..2 {
+        set_gpus(&fleet, 0, node, None).await;
+    }
+}
+
 async fn start() -> Fleet {
     start_with("--failover-interval=100ms").await
 }

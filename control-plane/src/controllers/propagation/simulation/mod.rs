@@ -5,6 +5,7 @@
 
 mod assumptions;
 mod crds;
+mod gaps;
 mod outage;
 mod run;
 

@@ -26,7 +26,7 @@ use evenkeel_shared::{
 };
 use serde_json::Value;
 
-use super::{Assumptions, crds::assume_served};
+use super::{Assumptions, crds::assume_served, gaps};
 use crate::{
     cache::quotas,
     clock,
@@ -162,15 +162,25 @@ pub(super) fn simulate(
     let rivals = std::mem::take(&mut run.preempting).into_values();
     for preemptor in rivals.filter(|rivals| rivals.len() > 1).flatten() {
         if let Some(effect) = run.effect_mut(&preemptor) {
-            let message = format!("{} {RACES_FOR_VICTIMS}", effect.message);
-            message.trim_start().clone_into(&mut effect.message);
+            add_caveat(effect, RACES_FOR_VICTIMS);
         }
+    }
+    let mut changed: Vec<_> = (run.simulated.values_mut())
+        .filter_map(|one| one.binding.as_ref().zip(one.effect.as_mut()))
+        .collect();
+    for (index, caveat) in gaps::caveats(&run.simulator.fleet, &changed) {
+        add_caveat(changed[index].1, &caveat);
     }
     Ok(run
         .simulated
         .into_iter()
         .filter_map(|(key, simulated)| Some((key, simulated.effect?)))
         .collect())
+}
+
+fn add_caveat(effect: &mut SimulatedWorkload, caveat: &str) {
+    let message = format!("{} {caveat}", effect.message);
+    message.trim_start().clone_into(&mut effect.message);
 }
 
 fn simulator(scheduler: &Scheduler, assumed: &Assumptions) -> Simulator<TemplateKey> {

@@ -1,0 +1,42 @@
+//! Says which workloads may not fit where a simulation puts them, because the members choose the nodes.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use evenkeel_placement::{capacity::gaps::depend_on_nodes, fleet::ClusterView};
+use evenkeel_propagation::binding::share;
+use evenkeel_shared::{binding::ResourceBinding, simulation::SimulatedWorkload};
+
+/// Returns a sentence for each of the workloads that is predicted to fit and may not, by its index.
+pub(super) fn caveats(
+    fleet: &[Arc<ClusterView>],
+    workloads: &[(&ResourceBinding, &mut SimulatedWorkload)],
+) -> BTreeMap<usize, String> {
+    let mut by_cluster = BTreeMap::<&str, (Vec<_>, Vec<_>)>::new();
+    for (index, (binding, effect)) in workloads.iter().enumerate() {
+        for target in &effect.after {
+            let gain = target.replicas - share(&effect.before, &target.name);
+            if gain > 0 {
+                let (indexes, gains) = by_cluster.entry(&target.name).or_default();
+                indexes.push(index);
+                gains.push((&binding.spec, i64::from(gain)));
+            }
+        }
+    }
+    let mut caveats = BTreeMap::new();
+    for cluster in fleet {
+        let Some((indexes, gains)) = by_cluster.get(cluster.name.as_str()) else {
+            continue;
+        };
+        for (index, is_uncertain) in indexes.iter().zip(depend_on_nodes(cluster, gains)) {
+            if is_uncertain && workloads[*index].1.unplaced_replicas == 0 {
+                caveats.entry(*index).or_insert_with(|| {
+                    format!(
+                        "Its pods may be stuck in {}, depending on the nodes that the new pods of other workloads get.",
+                        cluster.name
+                    )
+                });
+            }
+        }
+    }
+    caveats
+}
