@@ -50,10 +50,11 @@ pub(super) fn observe(
     let moves = Moves::of(binding, observed, rules, needed_in);
     let preemption = &scheduler.inputs.preemption;
     let has_cause = |task: &GracefulEvictionTask| match task.producer.as_str() {
-        // After a start, the preemptor may not have been reconciled yet.
+        // After a start, the preemptor may not have been reconciled yet. It also names no victim while other pods are not yet reported.
         PREEMPTION_PRODUCER => {
             snapshot.failover.gate == GateState::WarmingUp
                 || preemption.preemptors.contains_key(&task.from_cluster)
+                || preemption.contested.contains(&task.from_cluster)
         }
         _ => timers.contains_key(&task.from_cluster),
     };

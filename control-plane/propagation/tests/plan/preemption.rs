@@ -7,7 +7,7 @@ use evenkeel_propagation::plan::{
     interpret::MoveInputs,
     place, plan_with,
     preemption::{
-        PreemptionInputs,
+        PreemptionInputs, WorkloadName,
         search::{Owner, Reports, nominate},
     },
 };
@@ -194,4 +194,54 @@ fn a_victim_does_not_return_while_its_preemptor_waits() {
         });
         assert_eq!(placed.err(), Some(clusters), "{contested}");
     }
+}
+
+#[test]
+fn a_preemption_is_not_cancelled_while_its_cluster_is_contested() {
+    let mut world = World {
+        template: Some(of_one_cpu_each(2)),
+        claim: Some(claim(&weighted(1, 1))),
+        fleet: vec![with_cpus("a", "8"), with_cpus("b", "8")],
+        ..World::default()
+    };
+    world.settle();
+    world.run_agents();
+    world.settle();
+    let mut tasks_after = |edit: &dyn Fn(&mut PreemptionInputs, WorkloadName)| {
+        let mut inputs = MoveInputs::default();
+        inputs.preemption.is_enabled = true;
+        let name = WorkloadName::of(&world.binding.as_ref().unwrap().spec);
+        edit(&mut inputs.preemption, name);
+        let placed = plan_with(world.snapshot(), inputs, now(), |snapshot, template| {
+            Err(place(snapshot, template).unwrap().binding)
+        });
+        let binding = world.binding.insert(placed.unwrap_err());
+        binding.spec.graceful_eviction_tasks.len()
+    };
+    let nominated = tasks_after(&|inputs, name| drop(inputs.preemptors.insert("b".into(), name)));
+    let contested = tasks_after(&|inputs, _| inputs.contested.extend(["b".to_owned()]));
+    assert_eq!([nominated, contested, tasks_after(&|_, _| ())], [1, 1, 0]);
+}
+
+#[test]
+fn a_victim_stays_one_while_a_cluster_that_is_not_ready_fixes_its_shares() {
+    let mut world = World {
+        template: Some(of_one_cpu_each(1)),
+        claim: Some(claim(&weighted(1, 1))),
+        fleet: vec![with_cpus("b", "8")],
+        ..World::default()
+    };
+    world.settle();
+    mark_preempted_in_c(&mut world);
+    world.template.as_mut().unwrap()["spec"]["replicas"] = json!(6);
+    world.fleet = vec![with_cpus("a", "5"), with_cpus("b", "1")];
+    world.settle();
+    world.run_agents();
+    world.fleet = vec![with_cpus("a", "0"), with_cpus("b", "0")];
+    let taints = json!([{"key": "cluster.karmada.io/unreachable", "effect": "NoSchedule"}]);
+    let dead = Arc::make_mut(&mut world.fleet[1]);
+    (dead.ready, dead.taints) = (false, serde_json::from_value(taints).unwrap());
+    world.settle();
+    let annotations = world.binding.unwrap().metadata.annotations.unwrap();
+    assert!(annotations.contains_key("placement.evenkeel.io/preempted"));
 }

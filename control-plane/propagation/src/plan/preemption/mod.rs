@@ -27,7 +27,7 @@ use evenkeel_shared::{
     well_known,
 };
 
-use super::{capacity, impaired, scheduler::Scheduler, stuck};
+use super::{capacity, find_cluster, impaired, scheduler::Scheduler, stuck};
 use crate::{
     binding,
     failover::{
@@ -245,14 +245,17 @@ fn without_records(binding: &ResourceBinding) -> ResourceBinding {
     ordinary
 }
 
-/// Removes the records of a victim once it is placed as it would be without them.
+/// Removes the records of a victim once it is placed as it would be without them. A cluster that is not Ready keeps whatever share it
+/// has, so the two placements may then be equal by chance.
 pub(super) fn forget_if_placed(
     binding: &mut ResourceBinding,
     decision: &Decision,
     scheduler: &Scheduler<'_>,
 ) {
-    let spec = &binding.spec;
+    let (spec, fleet) = (&binding.spec, scheduler.snapshot.fleet);
     if binding::annotation(binding, ANNOTATION).is_none()
+        || (spec.clusters.iter())
+            .any(|one| find_cluster(fleet, &one.name).is_some_and(|view| !view.ready))
         || !decision.scheduled
         || decision.clusters != spec.clusters
         || (spec.graceful_eviction_tasks.iter()).any(|task| task.producer == PREEMPTION_PRODUCER)
