@@ -142,7 +142,7 @@ pub(super) fn is_indivisible(spec: &ResourceBindingSpec) -> bool {
 }
 
 /// Returns the replicas that each cluster has last reported.
-pub(super) fn seen_replicas(binding: &ResourceBinding) -> BTreeMap<&str, i64> {
+pub(crate) fn seen_replicas(binding: &ResourceBinding) -> BTreeMap<&str, i64> {
     binding
         .status
         .iter()
@@ -271,6 +271,7 @@ impl Scheduler<'_> {
             let is_excluded = |name: &str| {
                 let is_contested = || {
                     !binding::is_divided(spec)
+                        && !self.inputs.assumes_pods_have_nodes
                         && (self.snapshot.others.taken.get(name))
                             .is_some_and(|taken| taken.pods() > 0)
                 };

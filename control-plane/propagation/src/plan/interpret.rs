@@ -33,6 +33,8 @@ pub struct MoveInputs {
     pub preemption: PreemptionInputs,
     /// The replicas that a simulation predicts to be stuck, by cluster.
     pub assumed_stuck: BTreeMap<String, i32>,
+    /// Whether a simulation has reached the time at which the pods that others have reserved capacity for have their nodes.
+    pub assumes_pods_have_nodes: bool,
     /// Whether the caller can write [abbreviated Works](super::twins).
     pub abbreviates_twins: bool,
 }

@@ -51,10 +51,10 @@ impl WorkRules<'_> {
     pub fn keep_or_write(
         &self,
         cluster: &ClusterView,
-        current: Option<&Work>,
         selection: Selection<'_>,
         render: impl FnOnce() -> Result<Work, String>,
     ) -> Result<Work, Keep> {
+        let current = self.snapshot.works.get(&cluster.name);
         if !self.desired.contains(cluster.name.as_str()) {
             return Err(Keep::Evicting);
         }

@@ -25,10 +25,14 @@ pub(crate) fn overflow(
         return BTreeMap::new();
     }
     let (bounds, mut others) = (capacity::bounds(snapshot), snapshot.others.clone());
+    let ran = stored.map(capacity::seen_replicas).unwrap_or_default();
     with_placement(next, |placement| {
         let copies = || {
-            (placement.copies.iter())
-                .filter(|copy| is_changed || copy.replicas > had(copy.cluster).into())
+            placement.copies.iter().filter(|copy| {
+                // A victim's pods have been taken off their nodes.
+                let has_returned = copy.seen == 0 && ran.get(copy.cluster) > Some(&0);
+                is_changed || has_returned || copy.replicas > had(copy.cluster).into()
+            })
         };
         // Changed pods replace those that run.
         for copy in copies().filter(|copy| is_changed && copy.seen > 0) {

@@ -95,6 +95,8 @@ struct Run {
     preempting: BTreeMap<i32, BTreeSet<TemplateKey>>,
     /// The preemptor of each victim, by cluster.
     preemptors: BTreeMap<TemplateKey, BTreeMap<String, WorkloadName>>,
+    /// Whether the time has come at which the new pods have their nodes.
+    have_nodes: bool,
     /// Whether the time has come at which stuck replicas move.
     moves_stuck: bool,
 }
@@ -127,6 +129,7 @@ pub(super) fn simulate(
         relieved: BTreeSet::new(),
         preempting: BTreeMap::new(),
         preemptors: BTreeMap::new(),
+        have_nodes: false,
         moves_stuck: false,
     };
     let freed = run.simulator.reservations.freed();
@@ -141,17 +144,13 @@ pub(super) fn simulate(
         waiting.extend(run.held_by_freed_quota());
         run.schedule_all(waiting.into_iter().collect(), true)?;
     }
+    // A duplicated victim that fits nowhere as a whole then takes what is left.
+    run.have_nodes = true;
+    run.schedule_all(run.short(|effect| effect.after.is_empty()), true)?;
     // Stuck replicas move after a delay, so they get only what the others have left.
     if run.inputs.eviction_gate.state().0.rules.rebalance.is_some() {
-        let is_short = |simulated: &Simulated| {
-            (simulated.effect.as_ref()).is_some_and(|effect| effect.unplaced_replicas > 0)
-        };
-        let short = (run.simulated.iter())
-            .filter(|(_, simulated)| is_short(simulated))
-            .map(|(key, _)| key.clone())
-            .collect();
         run.moves_stuck = true;
-        run.schedule_all(short, true)?;
+        run.schedule_all(run.short(|_| true), true)?;
     }
     run.schedule_all(run.required_by.keys().cloned().collect(), true)?;
     for (victim, preemptors) in std::mem::take(&mut run.preemptors) {
@@ -225,6 +224,16 @@ fn simulator(scheduler: &Scheduler, assumed: &Assumptions) -> Simulator<Template
 impl Run {
     fn effect_mut(&mut self, key: &TemplateKey) -> Option<&mut SimulatedWorkload> {
         self.simulated.get_mut(key)?.effect.as_mut()
+    }
+
+    /// Returns the templates with unplaced replicas whose effect `is_wanted`.
+    fn short(&self, is_wanted: fn(&SimulatedWorkload) -> bool) -> Vec<TemplateKey> {
+        let is_short =
+            |effect: &SimulatedWorkload| effect.unplaced_replicas > 0 && is_wanted(effect);
+        (self.simulated.iter())
+            .filter(|(_, simulated)| simulated.effect.as_ref().is_some_and(is_short))
+            .map(|(key, _)| key.clone())
+            .collect()
     }
 
     /// Returns the templates that a quota holds in a namespace in which some has been freed.
@@ -359,6 +368,7 @@ impl Run {
                     preemptors,
                     ..context.moves.preemption
                 },
+                assumes_pods_have_nodes: self.have_nodes,
                 ..MoveInputs::default()
             },
             moves_stuck: self.moves_stuck,
