@@ -53,6 +53,7 @@ pub enum Action {
     UpdateBinding(ResourceBinding),
     UpdateBindingStatus(ResourceBinding),
     DeleteBinding,
+    /// If the cluster has a terminating Work, the writer first removes its finalizer, so that its object passes to the new one.
     CreateWork {
         cluster: String,
         work: Work,

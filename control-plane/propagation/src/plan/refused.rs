@@ -8,11 +8,16 @@ use evenkeel_shared::{
     well_known::{EXECUTION_FINALIZER, TEMPLATE_UID_ANNOTATION},
     work::Work,
 };
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
 use super::{Action, PlannedAction, preemption::is_preempted_in, step};
-use crate::failover::{
-    observed::ObservedState,
-    taint_eviction::{is_force_drained, purge_mode},
+use crate::{
+    binding::total,
+    failover::{
+        observed::ObservedState,
+        taint_eviction::{is_force_drained, purge_mode},
+    },
+    work::desired_clusters,
 };
 
 /// Returns whether a Work of the binding's template is terminating, and its agent reports that the object cannot be deleted.
@@ -27,72 +32,108 @@ pub(super) fn is_refused(binding: &ResourceBinding, work: &Work) -> bool {
         })
 }
 
-/// Returns the replicas that serve in other clusters, if they are too few for the copy in `cluster` to go whatever it serves.
-pub(super) fn too_few_elsewhere(
+/// Returns the seconds until the reports of all clusters count again.
+pub(super) fn reports_count_in(observed: ObservedState<'_>) -> Option<i64> {
+    (observed.works.keys())
+        .filter_map(|name| observed.recently_ready.remaining_seconds(name))
+        .max()
+}
+
+/// Returns the next step for a Work that [`is_refused`].
+///
+/// 1. If its cluster is chosen again, an equal Work replaces it and owns its object. Later plans change that like any other.
+/// 2. Otherwise the agent is told how many replicas serve elsewhere, if those are too few. That number is not revised while some
+///    report may be out of date.
+pub(super) fn revise(
     binding: &ResourceBinding,
     observed: ObservedState<'_>,
     cluster: &str,
-) -> Option<i64> {
-    let (spec, view) = (&binding.spec, observed.cluster(cluster)?);
-    let is_ordered = view.terminating
-        || is_force_drained(view)
-        || purge_mode(spec) == PurgeMode::Directly
-        || is_preempted_in(binding, cluster);
+    existing: &Work,
+) -> Option<PlannedAction> {
+    let metadata = &existing.metadata;
+    // Another finalizer would keep the next Work from being created.
+    if desired_clusters(&binding.spec).contains(cluster)
+        && (observed.cluster(cluster)).is_some_and(|view| !view.terminating)
+        && (metadata.finalizers.as_ref()).is_some_and(|all| *all == [EXECUTION_FINALIZER])
+    {
+        let mut work = Work {
+            metadata: ObjectMeta {
+                name: metadata.name.clone(),
+                namespace: metadata.namespace.clone(),
+                labels: metadata.labels.clone(),
+                annotations: metadata.annotations.clone(),
+                finalizers: metadata.finalizers.clone(),
+                ..ObjectMeta::default()
+            },
+            status: None,
+            ..existing.clone()
+        };
+        set_limit(&mut work, None);
+        let cluster = cluster.to_owned();
+        let reason = "the cluster is chosen again";
+        return Some(step(Action::CreateWork { cluster, work }, reason));
+    }
+    if is_ordered(binding, observed, cluster) {
+        return limit_deletion(cluster, existing, None);
+    }
+    if limit(existing).is_some() && reports_count_in(observed).is_some() {
+        return None;
+    }
+    limit_deletion(cluster, existing, too_few_elsewhere(binding, observed))
+}
+
+/// Returns whether the copy in a cluster has to go whatever it serves.
+fn is_ordered(binding: &ResourceBinding, observed: ObservedState<'_>, cluster: &str) -> bool {
+    let mut tasks = binding.spec.graceful_eviction_tasks.iter();
+    (observed.cluster(cluster)).is_none_or(|view| view.terminating || is_force_drained(view))
+        || purge_mode(&binding.spec) == PurgeMode::Directly
+        || tasks.any(|task| task.purge_mode == Some(PurgeMode::Directly))
+        || is_preempted_in(binding, cluster)
+}
+
+/// Returns the replicas that serve in Ready clusters, if they are fewer than the template has and than the placement asks for.
+fn too_few_elsewhere(binding: &ResourceBinding, observed: ObservedState<'_>) -> Option<i64> {
+    let spec = &binding.spec;
     let serving: i64 = (observed.works.keys())
         .filter(|name| observed.cluster(name).is_some_and(|view| view.ready))
         .filter_map(|name| Some(observed.copy(name)?.serving))
         .sum();
-    let due = spec
-        .replicas
-        .max((spec.resource.kind == "DaemonSet").into());
-    (!is_ordered && serving < due.into()).then_some(serving)
+    let due = (spec.replicas).max((spec.resource.kind == "DaemonSet").into());
+    let is_complete = total(&spec.clusters) >= spec.replicas.into()
+        && !spec.clusters.is_empty()
+        && (spec.clusters.iter()).all(|target| observed.serves_fully(&target.name));
+    (!is_complete && serving < due.into()).then_some(serving)
+}
+
+fn limit(work: &Work) -> Option<i64> {
+    let annotations = work.metadata.annotations.as_ref()?;
+    annotations.get(SERVING_ELSEWHERE_ANNOTATION)?.parse().ok()
+}
+
+fn set_limit(work: &mut Work, limit: Option<i64>) {
+    let annotations = work.metadata.annotations.get_or_insert_default();
+    match limit {
+        Some(limit) => annotations.insert(SERVING_ELSEWHERE_ANNOTATION.into(), limit.to_string()),
+        None => annotations.remove(SERVING_ELSEWHERE_ANNOTATION),
+    };
 }
 
 /// Returns the step that tells the agent how many replicas the copy of a terminating Work may serve and still be deleted.
 pub(super) fn limit_deletion(
     cluster: &str,
     existing: &Work,
-    limit: Option<i64>,
+    next: Option<i64>,
 ) -> Option<PlannedAction> {
-    let key = SERVING_ELSEWHERE_ANNOTATION;
-    let limit = limit.map(|count| count.to_string());
-    if (existing.metadata.annotations.as_ref()).and_then(|all| all.get(key)) == limit.as_ref() {
-        return None;
-    }
-    Some(update(
-        cluster,
-        existing,
-        "its replacements changed",
-        |work| {
-            let annotations = work.metadata.annotations.get_or_insert_default();
-            annotations.remove(key);
-            annotations.extend(limit.map(|limit| (key.to_owned(), limit)));
-        },
-    ))
-}
-
-/// Returns the step that lets a terminating Work go without its object, which the next Work of that name then owns.
-pub(super) fn cancel_deletion(cluster: &str, existing: &Work) -> Option<PlannedAction> {
-    let finalizers = existing.metadata.finalizers.as_ref()?;
-    // Another finalizer would keep the next Work from being created.
-    (*finalizers == [EXECUTION_FINALIZER]).then(|| {
-        update(cluster, existing, "the cluster is chosen again", |work| {
-            work.metadata.finalizers = None;
-        })
+    (limit(existing) != next).then(|| {
+        let mut work = Work {
+            status: None,
+            ..existing.clone()
+        };
+        set_limit(&mut work, next);
+        let cluster = cluster.to_owned();
+        step(
+            Action::UpdateWork { cluster, work },
+            "its replacements changed",
+        )
     })
-}
-
-fn update(
-    cluster: &str,
-    existing: &Work,
-    reason: &'static str,
-    edit: impl FnOnce(&mut Work),
-) -> PlannedAction {
-    let mut work = Work {
-        status: None,
-        ..existing.clone()
-    };
-    edit(&mut work);
-    let cluster = cluster.to_owned();
-    step(Action::UpdateWork { cluster, work }, reason)
 }

@@ -117,9 +117,16 @@ pub(super) fn plan_works(
     let (mut outdated, mut held, mut staged) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
     let mut obstacles = replacement::obstacles(snapshot, binding, &selector, &renderer);
     obstacles.retain(|obstacle| obstacle.is_blocking);
-    let (refused, others): (BTreeMap<_, _>, BTreeMap<_, _>) =
-        (snapshot.works.iter()).partition(|(_, work)| refused::is_refused(binding, work));
-    for (cluster, current) in others {
+    let mut requeue_after = pending_handover.requeue_after;
+    for (cluster, current) in &snapshot.works {
+        if refused::is_refused(binding, current) {
+            steps.extend(refused::revise(binding, observed, cluster, current));
+            requeue_after = (refused::reports_count_in(observed)
+                .into_iter()
+                .chain(requeue_after))
+            .min();
+            continue;
+        }
         let mut tasks = binding.spec.graceful_eviction_tasks.iter();
         // `purgeMode: Directly` would delete a copy for a replacement that cannot come.
         let is_kept = !obstacles.is_empty()
@@ -186,18 +193,6 @@ pub(super) fn plan_works(
         surplus::mark_gain(&mut work, binding, &view.name, observed);
         Ok((work, event))
     };
-    steps.extend(refused.into_iter().filter_map(|(cluster, current)| {
-        let is_chosen_again = find_cluster(snapshot.fleet, cluster).is_some_and(|view| {
-            let selection = selector.select(view);
-            let next = || Ok(render(selection, view, None)?.0);
-            rules.keep_or_write(view, None, selection, next).is_ok()
-        });
-        let cancelled = is_chosen_again.then(|| refused::cancel_deletion(cluster, current));
-        cancelled.flatten().or_else(|| {
-            let limit = refused::too_few_elsewhere(binding, observed, cluster);
-            refused::limit_deletion(cluster, current, limit)
-        })
-    }));
     let has_twins = abbreviates_twins
         && hold == Hold::Nothing
         && snapshot.overrides.is_empty()
@@ -217,7 +212,7 @@ pub(super) fn plan_works(
         let variant = (has_twins && current.is_none() && matches!(selection, Selection::Unstaged))
             .then(|| twins.variant(name, names.for_new_work(snapshot, name)));
         let mut event = None;
-        let verdict = rules.keep_or_write(view, current, selection, || {
+        let verdict = rules.keep_or_write(view, selection, || {
             if let Some(twin) = variant.and_then(|variant| twins.abbreviated(variant, name)) {
                 return Ok(twin);
             }
@@ -307,7 +302,7 @@ pub(super) fn plan_works(
         delivery,
         events,
         moving,
-        requeue_after: pending_handover.requeue_after,
+        requeue_after,
     }
 }
 

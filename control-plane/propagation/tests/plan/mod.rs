@@ -7,6 +7,7 @@ mod moves;
 mod overriding;
 mod policies;
 mod preemption;
+mod refused_deletions;
 
 use std::{collections::BTreeMap, sync::Arc};
 

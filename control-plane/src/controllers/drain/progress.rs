@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use evenkeel_propagation::binding::{full_name, runs_pods};
-use evenkeel_shared::{binding::ResourceBinding, condition, moves::MOVING, taint, well_known};
+use evenkeel_shared::{
+    binding::ResourceBinding, condition, delivery::IN_SYNC, moves::MOVING, taint, well_known,
+};
 use k8s_openapi::api::core::v1::Taint;
 use serde_json::Value;
 
@@ -91,6 +93,9 @@ fn progress(binding: &ResourceBinding, cluster: &str) -> Option<Progress> {
         (Some(awaited), _) => leaving(&format!("waiting for {awaited}")),
         _ if is_evicted => leaving("waiting for its replacement"),
         _ if is_required && !is_target => Progress::Follows,
+        _ if !is_target && message(IN_SYNC).contains(&format!(" {cluster} (")) => leaving(
+            &format!("waiting for the agent to delete it. {}", message(IN_SYNC)),
+        ),
         _ if !is_target => leaving("waiting for the agent to delete it"),
         _ if scheduled.contains("has finished") => Progress::Stays("it has finished"),
         (_, Some(None)) => Progress::Stays(TOLERATED),

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::{
-    fixture::{APP, Fleet, WEB, binding, deployment},
+    fixture::{APP, DIVIDED, Fleet, WEB, binding, deployment},
     moves::broken_in,
 };
 
@@ -62,6 +62,11 @@ async fn deleting_the_template_ends_the_wait_of_a_refused_deletion() {
 async fn a_refused_deletion_is_cancelled_when_the_workload_returns() {
     let (fleet, uid) = moved_and_failing().await;
     let member = &fleet.m[0];
+    (fleet.apply_policy("apps/v1/Deployment", "m1, m2", DIVIDED, "")).await;
+    let rb = binding("web-deployment");
+    fleet.hub.wait_for_text(&rb, "m1 keeps 2 replicas").await;
+    member.assert_stays(WEB, "/spec/replicas", 2).await;
+
     fleet.apply_policy("apps/v1/Deployment", "m1", "", "").await;
     fleet.hub.run("scale deployment web --replicas=3").await;
     member

@@ -234,10 +234,20 @@ impl Inputs {
                         .any(|taint| taint.effect == well_known::NO_EXECUTE)
                     || may_use()
             }
-            // The agent is still deleting the workload.
-            None => summary.view.ready && self.has_work(key, cluster),
+            // The agent is still deleting the workload, or the member refused that before it went away.
+            None => {
+                self.has_work(key, cluster) && (summary.view.ready || self.has_status(key, cluster))
+            }
         };
         holds && !self.has_finished(key)
+    }
+
+    /// Returns whether the status of a template's binding lists a cluster.
+    fn has_status(&self, key: &TemplateKey, cluster: &str) -> bool {
+        let binding = (self.kind_of(key)).and_then(|kind| self.locate(&kind, key).ok()?.1);
+        (binding.iter().flat_map(|binding| &binding.status))
+            .flat_map(|status| &status.aggregated_status)
+            .any(|item| item.cluster_name == cluster)
     }
 
     fn has_work(&self, key: &TemplateKey, cluster: &str) -> bool {

@@ -45,7 +45,7 @@ impl Writer {
         action: Action,
         last: &mut LastStencil,
     ) -> BoxFuture<'a, Applied> {
-        let Action::CreateWork { work, .. } = action else {
+        let Action::CreateWork { cluster, work } = action else {
             return self.apply_any_action(kind, keys, snapshot, action).boxed();
         };
         let identity = Identity::of(&work);
@@ -54,7 +54,28 @@ impl Writer {
             _ => last.insert(self.stencil(work).map(Arc::new)),
         };
         let stencil = stencil.clone();
-        async move { self.create_work(&*stencil?, &identity).await }.boxed()
+        let terminating = snapshot.works.get(&cluster);
+        async move {
+            let stencil = stencil?;
+            if let Some(work) = terminating {
+                Box::pin(self.remove_finalizer(work)).await?;
+            }
+            self.create_work(&stencil, &identity).await
+        }
+        .boxed()
+    }
+
+    /// Lets a terminating Work go without its object, which its successor then owns.
+    async fn remove_finalizer(&self, work: &Work) -> Result<(), StatusError> {
+        let mut work = work.clone();
+        work.metadata.finalizers = None;
+        (self.client)
+            .replace(
+                &self.inputs.kinds.works,
+                Some(work.namespace()),
+                encode(&work)?,
+            )
+            .await
     }
 
     async fn apply_any_action(

@@ -1,0 +1,84 @@
+//! What the agent is told about a deletion that its member has refused.
+
+use std::sync::Arc;
+
+use evenkeel_propagation::plan::{Action, plan};
+use evenkeel_shared::moves::{DESIRED_REPLICAS_FIELD, SERVING_ELSEWHERE_ANNOTATION};
+use serde_json::{Value, json};
+
+use super::{World, claim, cluster, deployment, now};
+
+/// Returns a workload of two replicas that has moved from `a` to `b`, while `a` refuses to delete it.
+fn refused() -> World {
+    let in_cluster =
+        |name: &str| Some(claim(&json!({"clusterAffinity": {"clusterNames": [name]}})));
+    let mut world = World {
+        template: Some(deployment(1)),
+        fleet: vec![cluster("a", true, false), cluster("b", true, false)],
+        ..World::default()
+    };
+    for name in ["a", "b"] {
+        world.claim = in_cluster(name);
+        world.settle();
+        world.run_agents();
+        world.settle();
+    }
+    let blocked = json!({"type": "InSync", "status": "False", "reason": "DeletionBlocked",
+        "message": "", "lastTransitionTime": "2026-01-02T03:04:05Z"});
+    let status = world.works.get_mut("a").unwrap().status.as_mut().unwrap();
+    (status.conditions).push(serde_json::from_value(blocked).unwrap());
+    world
+}
+
+fn report(world: &mut World, wanted: i64, serving: i64) {
+    let report = world.works.get_mut("b").unwrap().status.as_mut().unwrap();
+    let status = report.manifest_statuses[0].status.as_mut().unwrap();
+    status[DESIRED_REPLICAS_FIELD] = json!(wanted);
+    status["availableReplicas"] = json!(serving);
+}
+
+fn limit(world: &mut World) -> Value {
+    world.settle();
+    json!(world.works["a"].metadata.annotations)[SERVING_ELSEWHERE_ANNOTATION].take()
+}
+
+#[test]
+fn the_old_copy_waits_only_while_the_replacement_lacks_what_it_wants() {
+    let mut world = refused();
+    for (wanted, serving, expected) in [
+        (2, 2, Value::Null),
+        (2, 1, json!("1")),
+        (1, 1, Value::Null),
+        (1, 0, json!("0")),
+    ] {
+        report(&mut world, wanted, serving);
+        assert_eq!(limit(&mut world), expected, "{serving} of {wanted}");
+    }
+}
+
+#[test]
+fn a_replacement_that_waits_for_the_purge_is_not_waited_for() {
+    let mut world = refused();
+    report(&mut world, 2, 0);
+    assert_eq!(limit(&mut world), "0");
+    let task = json!({"fromCluster": "a", "purgeMode": "Directly", "reason": "ApplicationFailure",
+        "producer": "resource-binding-application-failover-controller", "creationTimestamp": "2026-01-02T03:04:05Z"});
+    let tasks = &mut world.binding.as_mut().unwrap().spec.graceful_eviction_tasks;
+    tasks.push(serde_json::from_value(task).unwrap());
+    assert_eq!(limit(&mut world), Value::Null);
+}
+
+#[test]
+fn the_last_report_of_a_cluster_that_has_just_returned_ends_no_wait() {
+    let mut world = refused();
+    Arc::make_mut(&mut world.fleet[1]).ready = false;
+    assert_eq!(limit(&mut world), "0");
+    Arc::make_mut(&mut world.fleet[1]).ready = true;
+    let mut snapshot = world.snapshot();
+    snapshot.recently_ready.clusters.insert("b".into(), 30);
+    let plan = plan(&snapshot, now());
+    let mut actions = plan.steps.iter().map(|step| &step.action);
+    assert!(!actions.any(|action| matches!(action, Action::UpdateWork { .. })));
+    assert_eq!(plan.requeue_after, Some(30));
+    assert_eq!(limit(&mut world), Value::Null);
+}
