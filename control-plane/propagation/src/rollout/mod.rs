@@ -411,7 +411,7 @@ pub(crate) fn plan(
     let may_have_old_pods = before.is_none_or(|before| before.revision != draft.status.revision)
         || (clusters.values()).any(|one| one.is_available && !one.is_healthy())
         || health::is_any_updating(snapshot);
-    revisions::drop_unused(&mut draft.status, may_have_old_pods);
+    revisions::drop_unused(&mut draft.status, &selector, may_have_old_pods);
 
     let state = draft.state().or_else(|| health::set_back(&clusters));
     let Draft {

@@ -271,9 +271,25 @@ impl Comparison<'_> {
     }
 }
 
-/// Drops the revisions that are neither the latest, nor the stable one, nor in a cluster. While a cluster may have old pods, a recent
-/// revision stays too if it names a dependency that the latest does not.
-pub(super) fn drop_unused(status: &mut StagedRolloutStatus, may_have_old_pods: bool) {
+/// Drops the revisions that are neither the latest, nor the stable one, nor in a cluster. One that names a dependency which the latest
+/// does not stays too: if it is recent and a cluster may have old pods, or if a cluster that the workload is leaving runs it.
+pub(super) fn drop_unused(
+    status: &mut StagedRolloutStatus,
+    selector: &Selector<'_>,
+    may_have_old_pods: bool,
+) {
+    let snapshot = selector.snapshot;
+    let leaving = snapshot.works.iter().filter(|(name, work)| {
+        status.cluster(name).is_none()
+            && (work.metadata.deletion_timestamp.is_none()
+                || find_cluster(snapshot.fleet, name).is_some_and(|view| view.ready))
+    });
+    let leaving: Vec<_> = leaving.map(|(_, work)| work).collect();
+    let is_leaving = |objects: &[RevisionObject]| {
+        (objects.first())
+            .and_then(|template| selector.own().snapshots.get(&template.snapshot))
+            .is_some_and(|content| leaving.iter().any(|work| content.is_in(work)))
+    };
     let (clusters, kept) = (&status.clusters, [status.revision, status.stable_revision]);
     let (latest, oldest) = (
         status.objects(status.revision).to_vec(),
@@ -283,7 +299,8 @@ pub(super) fn drop_unused(status: &mut StagedRolloutStatus, may_have_old_pods: b
         |object: &RevisionObject| !latest.iter().any(|other| other.is_same_object(object));
     status.revisions.retain(|Revision { number, objects }| {
         kept.contains(number)
-            || (may_have_old_pods && *number >= oldest && objects.iter().any(is_dropped))
+            || (((may_have_old_pods && *number >= oldest) || is_leaving(objects))
+                && objects.iter().any(is_dropped))
             || clusters
                 .iter()
                 .any(|one| one.revision == *number || one.previous_revision == Some(*number))

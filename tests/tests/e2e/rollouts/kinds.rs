@@ -1,5 +1,7 @@
 //! Rollouts of objects that are paused, have no address, keep their pods or share a dependency.
 
+use evenkeel_shared::well_known::TAINT_DRAIN;
+
 use super::{
     IMAGE, ROLLOUT, approval,
     stages::{STAGED, start, wait_for_rollout},
@@ -9,6 +11,13 @@ use crate::e2e::{
     delivery::fixture::{APP, WEB, binding, deployment, workload},
     operations::remote,
 };
+
+/// Returns a Deployment whose pod reads a ConfigMap.
+fn using(name: &str) -> String {
+    let source = format!("envFrom: [{{configMapRef: {{name: {name}}}}}]");
+    let pod = format!("containers: [{{name: app, image: app, {source}}}]");
+    deployment("replicas: 1", &pod)
+}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_paused_edit_waits_and_a_rollback_resumes_the_stable_revision() {
@@ -39,11 +48,6 @@ async fn a_paused_edit_waits_and_a_rollback_resumes_the_stable_revision() {
 async fn a_workload_that_had_no_cluster_gets_the_deleted_dependency_of_its_stable_revision() {
     let fleet = start(&[], &strategy("", "requireApproval: true", "")).await;
     let (hub, member) = (&fleet.hub, &fleet.m[1]);
-    let using = |name: &str| {
-        let source = format!("envFrom: [{{configMapRef: {{name: {name}}}}}]");
-        let pod = format!("containers: [{{name: app, image: app, {source}}}]");
-        deployment("replicas: 1", &pod)
-    };
     let staged = format!("{STAGED}, propagateDeps: true");
     remote(&fleet.control_plane, "cordon m2").await.unwrap();
     hub.run("create configmap old --from-literal=value=1").await;
@@ -64,6 +68,39 @@ async fn a_workload_that_had_no_cluster_gets_the_deleted_dependency_of_its_stabl
     hub.apply(&approval(2, "production")).await;
     member.wait_for_object("v1/configmaps/new").await;
     member.wait_for_deletion("v1/configmaps/old").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_copy_that_is_leaving_keeps_the_deleted_dependency_of_its_superseded_revision() {
+    const SECOND: &str = "v1/configmaps/second";
+    let fleet = start(&[], &strategy("", "requireApproval: true", "")).await;
+    let (hub, canary) = (&fleet.hub, &fleet.m[0]);
+    let staged = format!("{STAGED}, propagateDeps: true");
+    for name in ["first", "second", "third"] {
+        hub.run(&format!("create configmap {name}")).await;
+    }
+    hub.apply(&using("first")).await;
+    (fleet.apply_policy("apps/v1/Deployment", "m1, m2", "", &staged)).await;
+    wait_for_rollout(&fleet).await;
+    hub.apply(&using("second")).await;
+    hub.wait_for_text(ROLLOUT, "Waiting for the approval").await;
+
+    let kept = format!("{staged}, failover: {{cluster: {{purgeMode: Never}}}}");
+    (fleet.apply_policy("apps/v1/Deployment", "m1, m2", "", &kept)).await;
+    let drain =
+        serde_json::json!({"spec": {"taints": [{"key": TAINT_DRAIN, "effect": "NoExecute"}]}});
+    hub.patch("/cluster.karmada.io/v1alpha1/clusters/m1", drain)
+        .await;
+    (hub.wait_for_text(&binding("web-deployment"), "suppressDeletion: false")).await;
+    hub.apply(&using("third")).await;
+    hub.wait_for_value(ROLLOUT, "/status/revision", 3).await;
+    hub.run("delete configmap second").await;
+    canary
+        .assert_stays(SECOND, "/metadata/name", "second")
+        .await;
+
+    hub.run("delete deployment web").await;
+    canary.wait_for_deletion(SECOND).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
