@@ -71,10 +71,11 @@ impl Placed {
         &self.adjusted.decision
     }
 
-    /// Returns whether an eviction or a rebalancing move starts. It is internal.
+    /// Returns whether an eviction or a rebalancing move starts that has to wait for its turn. An object that only serves pods does
+    /// not, because a team's ConfigMaps would delay the failover of every workload. It is internal.
     #[doc(hidden)]
     pub fn starts_move(&self) -> bool {
-        self.adjusted.started > 0
+        self.adjusted.started > 0 && !binding::only_serves_pods(&self.binding.spec)
     }
 
     /// Returns whether the placement or its message may change when other workloads free quota. It is internal.

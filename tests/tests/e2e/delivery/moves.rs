@@ -102,6 +102,27 @@ async fn the_claims_of_a_stateful_set_go_only_with_its_template() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn objects_without_pods_take_no_turn_from_a_workload() {
+    let fleet = Fleet::with_flags(2, &["--failover", "--failover-interval=10m"]).await;
+    let (hub, old) = (&fleet.hub, &fleet.m[0]);
+    for name in ["a", "b"] {
+        hub.run(&format!("create configmap {name}")).await;
+    }
+    hub.apply(&deployment("", APP)).await;
+    (fleet.apply_policy("apps/v1/Deployment v1/ConfigMap", "m1, m2", "", "")).await;
+    let all = [WEB, "v1/configmaps/a", "v1/configmaps/b"];
+    for address in all {
+        old.wait_for_object(address).await;
+    }
+    let taint = json!({"key": "cluster.evenkeel.io/drain", "effect": "NoExecute"});
+    let drain = json!({"spec": {"taints": [taint]}});
+    (hub.patch("/cluster.karmada.io/v1alpha1/clusters/m1", drain)).await;
+    for address in all {
+        old.wait_for_deletion(address).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn directly_waits_until_the_old_pods_have_ended() {
     let fleet = Fleet::start(2).await;
     let directly =
