@@ -179,7 +179,9 @@ impl Checker {
         left: u32,
     ) {
         let (app, horizon) = (written.app.name.as_str(), self.horizon(cluster));
-        let serving = self.held(cluster).serving(app).min(before.replicas);
+        // No report can have told of a pod that has only just become Ready.
+        let reported = self.held(cluster).serving_since(app, self.now - 1).min();
+        let serving = reported.unwrap_or(0).min(before.replicas);
         if serving <= left {
             return;
         }
