@@ -233,7 +233,8 @@ pub(super) fn plan_works(
         );
         let is_behind = matches!(selection, Selection::Earlier(_))
             || selector.is_behind(name)
-            || selector.is_withheld(view);
+            || selector.is_withheld(view)
+            || (matches!(verdict, Err(Keep::RolloutUndecided)) && selector.is_left_over(view));
         if is_dispatched && is_behind {
             staged.insert(cluster.clone());
         }

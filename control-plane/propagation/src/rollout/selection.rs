@@ -8,7 +8,11 @@ use evenkeel_shared::{
 };
 use serde_json::Value;
 
-use super::{Dependency, Dependent, Rollout, content::Content, strategy_name};
+use super::{
+    Dependency, Dependent, Rollout,
+    content::{Content, digest_in},
+    strategy_name,
+};
 use crate::{
     namespaces::is_placed_in,
     plan::Snapshot,
@@ -24,7 +28,7 @@ pub enum Selection<'a> {
     Latest(&'a Content),
     /// The cluster's revision has an earlier state of the template.
     Earlier(&'a Content),
-    /// The rollout is not stored yet. An existing Work stays as it is, and none is created.
+    /// The rollout is not stored yet, or has no content for the cluster. An existing Work stays as it is, and none is created.
     Undecided(&'a Content),
     /// The RolloutSnapshot of the cluster's revision is gone.
     Missing,
@@ -114,7 +118,7 @@ impl<'a> Selector<'a> {
             (None, Some(status)) => {
                 self.content_of(status, self.effective_revision(status, cluster))
             }
-            (None, None) if strategy_name(self.binding).is_some() => {
+            (None, None) if strategy_name(self.binding).is_some() || self.is_left_over(cluster) => {
                 return Selection::Undecided(latest);
             }
             (None, None) => return Selection::Unstaged,
@@ -159,6 +163,22 @@ impl<'a> Selector<'a> {
                 .is_some_and(|latest| latest.digest == content.digest)
         };
         wanted.min_by_key(|content| content.map(|content| (is_latest(content), content.stored_at)))
+    }
+
+    /// Returns whether a cluster got the template with a revision of a dependent, and has returned to one that does not name it. Pods of
+    /// that revision may remain, so an edit waits for the next.
+    pub(crate) fn is_left_over(&self, cluster: &ClusterView) -> bool {
+        let names_it = |dependent: &Dependent| {
+            let status = (dependent.rollout.stored.iter()).flat_map(|stored| &stored.status);
+            dependent.clusters.contains(&cluster.name)
+                && status
+                    .flat_map(|status| status.objects(status.revision))
+                    .any(|object| object.is_same_object(&self.reference))
+        };
+        self.snapshot.rollout.dependents.iter().any(names_it)
+            && (self.snapshot.works.get(&cluster.name))
+                .is_some_and(|work| digest_in(work).is_some())
+            && !self.follows_dependents(cluster)
     }
 
     /// Returns whether a cluster follows the rollout of a dependent, and therefore not the template's own.

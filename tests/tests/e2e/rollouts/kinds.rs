@@ -104,6 +104,33 @@ async fn a_copy_that_is_leaving_keeps_the_deleted_dependency_of_its_superseded_r
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_dependency_of_a_revision_that_was_rolled_back_gets_no_unapproved_edit() {
+    const SECOND: &str = "v1/configmaps/second";
+    let gated = strategy("requireApproval: true", "", "progressDeadline: 5s");
+    let fleet = start(&[], &gated).await;
+    let (hub, canary) = (&fleet.hub, &fleet.m[0]);
+    let staged = format!("{STAGED}, propagateDeps: true");
+    for name in ["first", "second"] {
+        (hub.run(&format!("create configmap {name} --from-literal=value=1"))).await;
+    }
+    hub.apply(&using("first")).await;
+    (fleet.apply_policy("apps/v1/Deployment", "m1", "", &staged)).await;
+    wait_for_rollout(&fleet).await;
+    (hub.apply(&using("second").replace("image: app", "image: missing"))).await;
+    hub.wait_for_text(ROLLOUT, "Waiting for the approval").await;
+    hub.apply(&approval(2, "canary")).await;
+    (hub.wait_for_value(ROLLOUT, "/status/phase", "RolledBack")).await;
+    canary.wait_for_value(WEB, IMAGE, "app").await;
+
+    (hub.patch(SECOND, serde_json::json!({"data": {"value": "2"}}))).await;
+    let why = "a staged rollout keeps an earlier revision there";
+    hub.wait_for_text(&binding("second-configmap"), why).await;
+    canary.assert_stays(SECOND, "/data/value", "1").await;
+    hub.apply(&approval(3, "canary")).await;
+    canary.wait_for_value(SECOND, "/data/value", "2").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_revision_needs_no_address_that_the_stable_one_lacked() {
     const SERVICE: &str = "v1/services/web";
     let rollout = "rollout.evenkeel.io/v1alpha1/stagedrollouts/web-service";
