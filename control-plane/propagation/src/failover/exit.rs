@@ -305,6 +305,9 @@ impl<'a> Moves<'a> {
                 && observed.work(&target.name).is_some_and(|work| {
                     raise_to(work).is_none() && work::replicas(work) >= Some(target.replicas.into())
                 })
+                && !self
+                    .binding
+                    .is_some_and(|binding| shares::has_grown(binding, target))
         };
         let mut lacking: BTreeMap<_, _> = targets()
             .map(|target| {

@@ -297,3 +297,36 @@ fn a_workload_leaves_a_lost_cluster_that_its_unsatisfiable_policy_no_longer_allo
     assert!(world.works.contains_key("b"));
     assert_eq!(world.condition("Scheduled").0, "False");
 }
+
+#[test]
+fn a_dead_cluster_that_gets_its_first_work_in_a_move_is_waited_for() {
+    let among = |names: &[&str]| {
+        let divided =
+            json!({"replicaSchedulingType": "Divided", "replicaDivisionPreference": "Weighted"});
+        Some(claim(
+            &json!({"clusterAffinity": {"clusterNames": names}, "replicaScheduling": divided}),
+        ))
+    };
+    let mut world = World {
+        template: Some(of_one_cpu_each(6)),
+        claim: among(&["a", "b", "c"]),
+        fleet: ["a", "b", "c"]
+            .map(|name| cluster(name, true, false))
+            .into(),
+        ..World::default()
+    };
+    world.settle();
+    world.run_agents();
+    world.settle();
+    world.claim = among(&["b", "c"]);
+    world.step();
+    world.works.remove("c");
+    world.fleet[2] = cluster("c", false, false);
+    world.settle();
+    let unreported = world.works["c"].clone();
+    world.run_agents();
+    world.works.insert("c".to_owned(), unreported);
+    world.settle();
+    let awaited = "The copy in a waits for the replacement in c to serve.";
+    assert_eq!(world.condition("Moving").2, awaited);
+}
