@@ -7,7 +7,7 @@ use std::{
 
 use evenkeel_api::status::StatusError;
 use evenkeel_interpreter::builtin;
-use evenkeel_propagation::{binding::Claim, policies::Policy};
+use evenkeel_propagation::{binding::Claim, policies::Policy, status::created_replicas};
 use evenkeel_shared::{
     binding::ResourceBinding,
     placement::Placement,
@@ -89,7 +89,19 @@ impl Inputs {
             || claim.is_some_and(|claim| claim.spec.failover.is_some());
         let is_plain = builtin::kind(template)
             .is_some_and(|kind| !["Job", "CustomResourceDefinition"].contains(&kind));
-        if has_failover || !is_plain || !binding.spec.graceful_eviction_tasks.is_empty() {
+        // Only its Work says whether the pods that a copy lacks are still to come.
+        let lacks_pods = binding.status.as_ref().is_some_and(|status| {
+            let created = created_replicas(&binding.spec.resource.kind, status);
+            binding.spec.clusters.iter().any(|target| {
+                (created.get(target.name.as_str()).copied().flatten())
+                    .is_some_and(|count| count < target.replicas.into())
+            })
+        });
+        if has_failover
+            || !is_plain
+            || lacks_pods
+            || !binding.spec.graceful_eviction_tasks.is_empty()
+        {
             return self.works(keys);
         }
         let spreads = |placement: &Placement| {
