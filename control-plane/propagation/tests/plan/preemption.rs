@@ -213,9 +213,9 @@ fn a_preemption_is_not_cancelled_while_its_cluster_is_contested() {
         let name = WorkloadName::of(&world.binding.as_ref().unwrap().spec);
         edit(&mut inputs.preemption, name);
         let placed = plan_with(world.snapshot(), inputs, now(), |snapshot, template| {
-            Err(place(snapshot, template).unwrap().binding)
+            Err(Box::new(place(snapshot, template).unwrap().binding))
         });
-        let binding = world.binding.insert(placed.unwrap_err());
+        let binding = world.binding.insert(*placed.unwrap_err());
         binding.spec.graceful_eviction_tasks.len()
     };
     let nominated = tasks_after(&|inputs, name| drop(inputs.preemptors.insert("b".into(), name)));

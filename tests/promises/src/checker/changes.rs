@@ -216,14 +216,14 @@ impl Checker {
         if is_ordered || was_unreachable || (is_autoscaled && left > 0) {
             return;
         }
-        let others = Vec::from_iter(self.setup.clusters().filter(|other| *other != cluster));
+        let others = || self.setup.clusters().filter(|other| *other != cluster);
         // The control plane knows of another cluster what that one last reported.
         let elsewhere_since = |start: Time| -> u32 {
             let most = |other: Cluster| {
                 let since = start.min(self.horizon(other));
                 self.held(other).serving_since(app, since).max()
             };
-            others.iter().copied().filter_map(most).sum()
+            others().filter_map(most).sum()
         };
         let mut elsewhere = elsewhere_since(horizon);
         let least = self.counts_since(app, since).min().unwrap_or(0);
