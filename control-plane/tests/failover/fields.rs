@@ -25,7 +25,7 @@ const AFFINITY: (&str, &str) = (
 );
 const CELLS: &str = "control-plane/placement/tests/rules/cells.rs";
 const DECISION: &str = "control-plane/placement/tests/rules/decision.rs";
-const PROPAGATION: &str = "control-plane/propagation/tests/plan/mod.rs";
+const PROPAGATION: &str = "control-plane/propagation/tests/plan/policies.rs";
 
 fn placed(placement: &Value) -> Value {
     json!({ "placement": placement })
