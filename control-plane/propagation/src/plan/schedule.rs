@@ -71,8 +71,8 @@ impl Placed {
         &self.adjusted.decision
     }
 
-    /// Returns whether an eviction or a rebalancing move starts that has to wait for its turn. An object that only serves pods does
-    /// not, because a team's ConfigMaps would delay the failover of every workload. It is internal.
+    /// Returns whether an eviction or a rebalancing move starts that counts against the rate limit. An object that only serves pods
+    /// does not, because a team's ConfigMaps would delay the failover of every workload. It is internal.
     #[doc(hidden)]
     pub fn starts_move(&self) -> bool {
         self.adjusted.started > 0 && !binding::only_serves_pods(&self.binding.spec)

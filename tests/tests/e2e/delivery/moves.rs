@@ -102,7 +102,7 @@ async fn the_claims_of_a_stateful_set_go_only_with_its_template() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn objects_without_pods_take_no_turn_from_a_workload() {
+async fn objects_without_pods_are_exempt_from_the_eviction_rate_limit() {
     let fleet = Fleet::with_flags(2, &["--failover", "--failover-interval=10m"]).await;
     let (hub, old) = (&fleet.hub, &fleet.m[0]);
     for name in ["a", "b"] {
