@@ -12,6 +12,9 @@ use serde_json::Value;
 use super::observed::ObservedState;
 use crate::work;
 
+/// On a Work: it replaces one whose deletion was cancelled, so its object may serve before the agent has first reported.
+pub(crate) const SUCCESSOR_ANNOTATION: &str = "work.evenkeel.io/successor";
+
 /// A copy as its agent last reported it. An object without replicas counts as one, which serves while the object is Healthy.
 #[derive(Clone, Debug)]
 pub(crate) struct CopyView {
@@ -110,11 +113,10 @@ impl CopyView {
             .unwrap_or(assigned);
         let has_minimum = (status["conditions"].as_array().into_iter().flatten())
             .any(|one| one["type"] == "Available" && one["status"] == "True");
-        let has_script = work
-            .metadata
-            .annotations
-            .as_ref()
-            .is_some_and(|all| all.contains_key(RULES_ANNOTATION));
+        let has = |key: &str| {
+            (work.metadata.annotations.as_ref()).is_some_and(|all| all.contains_key(key))
+        };
+        let is_reported = (work.status.as_ref()).is_some_and(|one| !one.conditions.is_empty());
         Self {
             assigned,
             wanted,
@@ -124,9 +126,9 @@ impl CopyView {
             is_updating_safely: is_updating
                 && serving > 0
                 && (has_minimum || serving >= wanted - (wanted / 4).max(1)),
-            is_fresh,
+            is_fresh: is_fresh && (is_reported || !has(SUCCESSOR_ANNOTATION)),
             is_applied,
-            is_builtin: kind.is_some() && !has_script,
+            is_builtin: kind.is_some() && !has(RULES_ANNOTATION),
             health,
             awaits_pods,
             has_active_jobs: kind == Some("CronJob") && status["active"][0].is_object(),

@@ -14,6 +14,7 @@ use super::{Action, PlannedAction, preemption::is_preempted_in, step};
 use crate::{
     binding::total,
     failover::{
+        copy::SUCCESSOR_ANNOTATION,
         observed::ObservedState,
         taint_eviction::{is_force_drained, purge_mode},
     },
@@ -69,6 +70,8 @@ pub(super) fn revise(
             ..existing.clone()
         };
         set_limit(&mut work, None);
+        (work.metadata.annotations.get_or_insert_default())
+            .insert(SUCCESSOR_ANNOTATION.into(), "true".into());
         let cluster = cluster.to_owned();
         let reason = "the cluster is chosen again";
         return Some(step(Action::CreateWork { cluster, work }, reason));

@@ -214,7 +214,8 @@ impl World {
             }
             Action::CreateWork { cluster, mut work } => {
                 work.metadata.generation = Some(1);
-                assert!(self.works.insert(cluster, work).is_none());
+                let replaced = self.works.insert(cluster, work);
+                assert!(replaced.is_none_or(|old| old.metadata.deletion_timestamp.is_some()));
             }
             Action::UpdateWork { cluster, mut work } => {
                 let old = self.works.get(&cluster).expect("it exists");

@@ -6,7 +6,7 @@ use evenkeel_propagation::plan::{Action, plan};
 use evenkeel_shared::moves::{DESIRED_REPLICAS_FIELD, SERVING_ELSEWHERE_ANNOTATION};
 use serde_json::{Value, json};
 
-use super::{World, claim, cluster, deployment, now};
+use super::{World, claim, cluster, deployment, now, weighted};
 
 /// Returns a workload of two replicas that has moved from `a` to `b`, while `a` refuses to delete it.
 fn refused() -> World {
@@ -81,4 +81,15 @@ fn the_last_report_of_a_cluster_that_has_just_returned_ends_no_wait() {
     assert!(!actions.any(|action| matches!(action, Action::UpdateWork { .. })));
     assert_eq!(plan.requeue_after, Some(30));
     assert_eq!(limit(&mut world), Value::Null);
+}
+
+#[test]
+fn a_copy_that_is_taken_back_does_not_shrink_before_its_agent_has_reported() {
+    let mut world = refused();
+    report(&mut world, 2, 0);
+    world.claim = Some(claim(&weighted(1, 1)));
+    world.settle();
+    assert_eq!(world.works["a"].status, None);
+    let manifest = &world.works["a"].spec.workload.manifests[0];
+    assert_eq!(manifest["spec"]["replicas"], 2);
 }

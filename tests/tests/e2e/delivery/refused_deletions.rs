@@ -25,6 +25,7 @@ async fn moved_and_failing() -> (Fleet, Value) {
     hub.wait_for_event("Deployment", "DeletionBlocked", "change freeze")
         .await;
     hub.apply(&broken_in("m2")).await;
+    (hub.wait_for_text(&binding("web-deployment"), "ImagePullBackOff")).await;
     hub.wait_until(WEB, "no replica is available", |web| {
         web["status"]["availableReplicas"].as_i64() < Some(1)
     })
