@@ -69,6 +69,32 @@ fn apportion(total: u64, weights: &[u64]) -> Vec<u64> {
     parts
 }
 
+/// Divides `total` among cells so that those with the fewest replicas get it first. No cell gets more than it has `free`.
+fn level_up(total: u64, replicas: &[u64], free: &[u64]) -> Vec<u64> {
+    let parts = |level: u64| {
+        (replicas.iter().zip(free)).map(move |(has, free)| level.saturating_sub(*has).min(*free))
+    };
+    let most = replicas.iter().copied().max().unwrap_or(0);
+    // The search ends at the highest level that `total` fills.
+    let (mut level, mut highest) = (0, most.saturating_add(total));
+    while level < highest {
+        let middle = level + (highest - level).div_ceil(2);
+        if parts(middle).fold(0, u64::saturating_add) <= total {
+            level = middle;
+        } else {
+            highest = middle - 1;
+        }
+    }
+    let mut left = total - parts(level).sum::<u64>();
+    (parts(level).zip(parts(level.saturating_add(1))))
+        .map(|(part, next)| {
+            let more = left.min(next - part);
+            left -= more;
+            part + more
+        })
+        .collect()
+}
+
 /// Assigns a cluster's `own` replicas to cells: first as reported in `seen`, and the rest evenly to the `open` cells, or to
 /// all cells if none is open.
 fn locate_replicas(own: u64, seen: &[u64], open: &[bool]) -> Vec<u64> {
@@ -254,7 +280,7 @@ impl CellTable {
             sum.saturating_add(free_capacity)
         });
         if whole > fresh {
-            free_capacities = apportion(fresh, &free_capacities);
+            free_capacities = level_up(fresh, &previous, &free_capacities);
         }
         for (at, (cell, _)) in cells.iter().enumerate() {
             self.push(cluster, Some(&cell.name), &cell.labels, labels);
@@ -273,6 +299,18 @@ impl CellTable {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn capacity_goes_to_the_cells_with_the_fewest_replicas() {
+        for (total, replicas, free, expected) in [
+            (0, [0, 0, 0], [9, 9, 9], [0, 0, 0]),
+            (4, [0, 0, 0], [9, 9, 9], [2, 1, 1]),
+            (3, [2, 0, 1], [9, 9, 9], [0, 2, 1]),
+            (8, [2, 0, 1], [9, 1, 0], [7, 1, 0]),
+        ] {
+            assert_eq!(level_up(total, &replicas, &free), expected, "{total}");
+        }
+    }
 
     #[test]
     fn replicas_are_located_as_reported_and_the_rest_evenly_in_open_cells() {

@@ -271,6 +271,31 @@ fn match_label_keys_select_the_counted_pods() {
 }
 
 #[test]
+fn the_last_replica_that_a_cluster_admits_goes_to_its_emptiest_zone() {
+    let summary = json!({"allocatable": {"pods": "2"}, "allocated": {"pods": "1"}});
+    let summary = serde_json::from_value(summary).unwrap();
+    let limited = ClusterView {
+        resources: Some(Arc::new(Resources::new(Arc::default(), &summary))),
+        ..cluster("m", &["a:9", "b:9"])
+    };
+    let fleet = [limited, cluster("n", &["c:9"])];
+    let binding = binding(4, &over_zones(&json!({})), &[("m", 1), ("n", 1)]);
+    for cell in ["a", "b"] {
+        let seen = [CellPods {
+            cell: cell.into(),
+            pods: 1,
+        }];
+        let requested = SchedulingRequest {
+            held: &[("m", &seen)],
+            seen: &[("m", 1), ("n", 1)],
+            ..request(&binding)
+        };
+        let placed = shares(&decide(requested, &fleet).clusters);
+        assert_eq!(placed, "m=2 n=2", "the first pod runs in {cell}");
+    }
+}
+
+#[test]
 fn scaling_uses_reported_pod_locations() {
     let fleet = [cluster("m", &["a:9", "b:9"]), cluster("n", &["c:9"])];
     let binding = binding(6, &over_zones(&json!({})), &[("m", 4), ("n", 1)]);

@@ -233,6 +233,22 @@ impl Scheduler<'_> {
         targets.iter().filter_map(overflow).collect()
     }
 
+    /// Returns whether a cluster has no capacity for a replica beyond those of a decision.
+    pub(super) fn is_full(
+        &self,
+        binding: &ResourceBinding,
+        decision: &Decision,
+        cluster: &ClusterView,
+    ) -> bool {
+        let own = (decision.clusters.iter()).find(|target| target.name == cluster.name);
+        let larger = TargetCluster {
+            name: cluster.name.clone(),
+            replicas: own.map_or(0, |own| own.replicas).saturating_add(1),
+            ..TargetCluster::default()
+        };
+        !self.overflowing(binding, &[larger]).is_empty()
+    }
+
     /// Schedules so that no cluster gets more than fits, even if the policy does not look at capacity. Also returns whether that
     /// has left out a cluster or a replica.
     pub(super) fn fitting(

@@ -282,8 +282,11 @@ impl<'a> Scheduler<'a> {
                     decision.message
                 );
             }
+            // A cluster that only the skew keeps from growing lacks nothing.
+            let is_skewed = decision.message.contains("would exceed maxSkew");
             let open = (self.open_clusters(spec))
-                .filter(|view| near.is_none_or(|near| near.contains(view.name.as_str())));
+                .filter(|view| near.is_none_or(|near| near.contains(view.name.as_str())))
+                .filter(|view| !is_skewed || self.is_full(binding, &decision, view));
             decision.message += &capacity::describe_shortages(snapshot, binding, open);
         }
         decision

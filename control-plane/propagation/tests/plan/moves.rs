@@ -155,7 +155,8 @@ fn a_strict_topology_spread_holds_back_new_replicas_and_not_those_of_a_lost_clus
     assert_eq!(placed(&world), [3, 1]);
     let (_, _, message) = world.condition("Scheduled");
     assert!(
-        message.contains("under the topology spread constraints"),
+        message.contains("under the topology spread constraints")
+            && message.contains(" In b: insufficient cpu"),
         "{message}"
     );
 }

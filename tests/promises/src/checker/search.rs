@@ -1,6 +1,6 @@
 //! Searches for a placement by brute force: every set of clusters within every affinity term.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use super::Checker;
 use crate::history::{
@@ -235,9 +235,7 @@ impl<'a> Search<'a> {
         let fitting = match policy.mode {
             Mode::Duplicated | Mode::Weighted(_) if !self.must_fit => wanted,
             Mode::Duplicated | Mode::Weighted(_) => capacities().min()?,
-            Mode::Zones { strict: true } if !self.is_relaxed => {
-                self.within_skew(term, set).min(capacities().sum())
-            }
+            Mode::Zones { strict: true } if !self.is_relaxed => self.within_skew(term, set),
             _ => capacities().sum(),
         };
         Some(fitting.min(wanted))
@@ -245,16 +243,32 @@ impl<'a> Search<'a> {
 
     /// Returns the replicas that fit with a skew of 1 over all zones of a term, also those without a usable cluster.
     fn within_skew(&self, term: &BTreeSet<Cluster>, set: &[Cluster]) -> u32 {
-        let mut zones = BTreeMap::<String, u32>::new();
-        for cluster in term {
-            for (zone, replicas) in self.nodes(*cluster) {
-                *zones.entry(zone).or_default() += if set.contains(cluster) { replicas } else { 0 };
-            }
-        }
-        let least = zones.values().copied().min().unwrap_or(0);
-        zones
-            .values()
-            .map(|replicas| (least + 1).min(*replicas))
-            .sum()
+        let nodes = term.iter().flat_map(|cluster| self.nodes(*cluster));
+        let zones = Vec::from_iter(nodes.map(|(zone, _)| zone).collect::<BTreeSet<_>>());
+        // Each number stands for the zones whose bits it has.
+        let subsets = || 1..1_u32 << zones.len();
+        let clusters: Vec<_> = (set.iter())
+            .map(|cluster| (self.nodes(*cluster), self.capacity(*cluster)))
+            .collect();
+        // A static assignment limits the zones of a cluster together.
+        let fitting = |subset: u32| -> u32 {
+            let has =
+                |zone: &String| (zones.binary_search(zone)).is_ok_and(|at| subset >> at & 1 == 1);
+            let in_cluster = |(nodes, capacity): &(Vec<(String, u32)>, u32)| {
+                let nodes = nodes.iter().filter(|(zone, _)| has(zone));
+                nodes.map(|(_, fits)| fits).sum::<u32>().min(*capacity)
+            };
+            clusters.iter().map(in_cluster).sum()
+        };
+        let least = (subsets().map(|subset| fitting(subset) / subset.count_ones()))
+            .min()
+            .unwrap_or(0);
+        let is_possible = |fuller: &u32| {
+            subsets().all(|subset| {
+                least * subset.count_ones() + (subset & fuller).count_ones() <= fitting(subset)
+            })
+        };
+        let fuller = subsets().filter(is_possible).map(u32::count_ones).max();
+        zones.iter().map(|_| least).sum::<u32>() + fuller.unwrap_or(0)
     }
 }
