@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use crate::history::{
     Behaviour, Time,
     app::{Image, Start},
-    manifests::GPU,
+    manifests::{GPU, INSTANCE_TYPE_LABEL},
 };
 
 /// The node that a member never loses.
@@ -32,6 +32,8 @@ pub struct Pod {
     pub config: String,
     pub millicpus: u32,
     pub has_gpu: bool,
+    /// The instance type that its node selector asks for.
+    pub instance_type: Option<usize>,
     pub node: Option<String>,
     pub is_of_job: bool,
     pub is_terminating: bool,
@@ -69,6 +71,8 @@ impl Pod {
                 .to_owned(),
             millicpus: millicpus(&container["resources"]["requests"]["cpu"]),
             has_gpu: !container["resources"]["requests"][GPU].is_null(),
+            instance_type: (spec["nodeSelector"][INSTANCE_TYPE_LABEL].as_str())
+                .and_then(|name| name.strip_prefix('t')?.parse().ok()),
             node: spec["nodeName"].as_str().map(str::to_owned),
             is_of_job: spec["restartPolicy"] == "Never",
             is_terminating: !metadata["deletionTimestamp"].is_null(),

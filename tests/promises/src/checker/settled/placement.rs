@@ -134,9 +134,19 @@ impl Settled<'_> {
             .iter()
             .any(|cluster| self.intent.is_autoscaled(name, *cluster));
         let pending = count(|pod| pod.node.is_none());
+        // Kubernetes does not replace a StatefulSet's pod that has never started, even if a later edit has removed the cause.
+        let app = &self.written.app;
+        let awaits_user = app.kind == Kind::StatefulSet
+            && (self.live.iter()).any(|cluster| {
+                checker.held(*cluster).pods_of(name).any(|pod| {
+                    pod.node.is_none()
+                        && (pod.millicpus, pod.instance_type) != (app.millicpus, app.instance_type)
+                })
+            });
         if policy.mode.uses_capacity()
             && !is_autoscaled
             && pending > 0
+            && !awaits_user
             && count(crate::kubelet::Pod::runs) < wanted
         {
             let is_undisturbed = checker.has_always(name, 0, |_, other| {
