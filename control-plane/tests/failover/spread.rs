@@ -166,6 +166,17 @@ fn a_move_to_a_cluster_that_just_joined_ends_when_its_report_counts() {
 }
 
 #[test]
+fn a_move_to_a_lost_cluster_is_cancelled_although_evictions_are_on_hold() {
+    let mut world = moving();
+    for at in 0..3 {
+        world.members[at].partitioned_until = world.now + 1000;
+    }
+    world.run(900);
+    assert_eq!(stages(&world).last(), Some(&RebalanceStage::Cancelled));
+    assert_eq!(world.regions(), [0, 8]);
+}
+
+#[test]
 fn a_template_change_cancels_a_move() {
     let mut world = moving();
     world.scale(4);

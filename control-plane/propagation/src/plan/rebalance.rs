@@ -4,7 +4,7 @@
 //!    application failover it waits for the backoff, because a move could bring about the next failure.
 //! 2. The constraints have to stay violated for `--rebalance-after`.
 //! 3. Few replicas move at a time. The target clusters scale up first, and the sources scale down once those are healthy.
-//! 4. Any other change of the placement cancels the move, and so does the deletion of a target cluster.
+//! 4. Any other change of the placement cancels the move, and so do the deletion of a target cluster and the loss of all that gain.
 //! 5. The next move starts only if the last one improved the spread. Otherwise, or if no improving move is found, nothing moves
 //!    until the template or the fleet's nodes change. This prevents oscillation.
 //!
@@ -211,11 +211,16 @@ pub(super) fn adjust(
     state.clamp_to(condition::whole_second(observed.now));
     if let Some(moving) = state.moving.take() {
         let stays = |name: &str| observed.cluster(name).is_some_and(|view| !view.terminating);
-        if delay.is_none() || !is_stable || !moving.to.keys().all(|name| stays(name)) {
-            let why = "the placement changed during the move".to_owned();
+        let is_ready = |name: &str| observed.cluster(name).is_some_and(|view| view.ready);
+        let why = if delay.is_none() || !is_stable || !moving.to.keys().all(|name| stays(name)) {
+            Some("the placement changed during the move")
+        } else {
+            (!moving.gaining().any(is_ready)).then_some("no cluster that gains replicas is Ready")
+        };
+        if let Some(why) = why {
             adjusted
                 .events
-                .push(moving.event(RebalanceStage::Cancelled, why));
+                .push(moving.event(RebalanceStage::Cancelled, why.to_owned()));
             state = RebalanceState::default();
         } else {
             continue_move(&mut state, moving, &mut adjusted, observed, failover);
