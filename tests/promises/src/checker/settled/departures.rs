@@ -111,9 +111,19 @@ impl Settled<'_> {
         let namespace = self.written.app.team().to_string();
         let mut copies = self.checker.held(cluster).copies.values();
         self.written.app.kind == Kind::Database
-            && copies.any(|copy| {
+            && (self.awaits_teammate(cluster) || copies.any(|copy| {
                 copy.kind != Kind::Database
                     && copy.object["metadata"]["namespace"] == namespace.as_str()
-            })
+            }))
+    }
+
+    /// Returns whether a workload of the namespace is placed in a cluster, and arrives there once its stage is open.
+    pub(super) fn awaits_teammate(&self, cluster: Cluster) -> bool {
+        let checker = self.checker;
+        self.intent.apps.values().any(|other| {
+            other.app.team == self.written.app.team
+                && (checker.binding(other)).is_some_and(|binding| binding.share(cluster) > 0)
+                && checker.is_withheld(other, cluster)
+        })
     }
 }

@@ -22,6 +22,7 @@ impl Settled<'_> {
             let stays_in = binding.evictions.keys().find(|cluster| {
                 let mut copies = checker.held(**cluster).copies.values();
                 self.live.contains(cluster)
+                    && !self.awaits_teammate(**cluster)
                     && copies.all(|copy| copy.object["metadata"]["namespace"] != *namespace)
             });
             if let Some(cluster) = stays_in.filter(|_| is_replaced) {
