@@ -113,6 +113,23 @@ fn a_cluster_in_which_the_application_failed_is_avoided_for_longer_each_time() {
 }
 
 #[test]
+fn a_workload_does_not_return_to_where_it_failed_only_to_satisfy_min_groups() {
+    let mut spec = divided(&["m0", "m1", "m2"], &json!({}));
+    spec["placement"]["spreadConstraints"] =
+        json!([{"spreadByField": "cluster", "minGroups": 2, "maxGroups": 3}]);
+    spec["failover"] = json!({"application": {"decisionConditions": {"tolerationSeconds": 30}}});
+    let mut world = World::new(4, 4, &spec);
+    world.members[2].dead_until = FOREVER;
+    world.run(EVICTED);
+    world.members[1].broken_until = FOREVER;
+    world.run(20 * 60);
+    let history = world.eviction_history();
+    let evictions = history.iter().filter(|event| *event == "Evicting m1");
+    assert_eq!(evictions.count(), 1, "{history:?}");
+    assert_eq!(world.placement(), ["m0"]);
+}
+
+#[test]
 fn no_timeout_gives_up_serving_replicas_for_none() {
     for clusters in [&["m0", "m1"][..], &["m1"]] {
         let mut world = World::new(4, 4, &divided(&["m0"], &json!({})));

@@ -26,6 +26,8 @@ use crate::{
     status::join_truncated,
 };
 
+const VIOLATED_WITHOUT: &str = "is violated without";
+
 /// Asks the placement crate about variants of one binding.
 pub(super) struct Attempts<'a> {
     pub decide: &'a dyn Fn(&ResourceBindingSpec, &[Arc<ClusterView>]) -> Decision,
@@ -43,6 +45,11 @@ pub(super) fn has_tried(decision: &Decision) -> bool {
         reason::NO_CLUSTER_FIT,
     ]
     .contains(&decision.reason)
+}
+
+/// Returns whether a decision places the whole workload, and breaks only a constraint that rule 2 gives up.
+pub(super) fn is_relaxed(decision: &Decision) -> bool {
+    decision.message.contains(VIOLATED_WITHOUT)
 }
 
 /// Returns whether a taint or a missing API version keeps new replicas of a binding away from a cluster.
@@ -165,7 +172,7 @@ impl Attempts<'_> {
             let decision = self.around_closed(&relaxed);
             if decision.scheduled {
                 let message = format!(
-                    "{} The {violated} is violated without {lost}.",
+                    "{} The {violated} {VIOLATED_WITHOUT} {lost}.",
                     decision.message
                 );
                 return unschedulable(decision, message);

@@ -334,7 +334,8 @@ impl<'a> Scheduler<'a> {
         }
     }
 
-    /// Schedules without the clusters in which the workload has failed. They are a last resort, unless its latest eviction is for such a failure.
+    /// Schedules without the clusters in which the workload has failed. They are a last resort for replicas that find no other, unless
+    /// its latest eviction is for such a failure.
     pub(super) fn avoiding_failures(
         &self,
         binding: &ResourceBinding,
@@ -357,7 +358,9 @@ impl<'a> Scheduler<'a> {
         }
         let latest =
             (spec.graceful_eviction_tasks.iter()).rfind(|task| task.producer != PLACEMENT_PRODUCER);
-        if latest.is_none_or(|task| task.producer != APPLICATION_PRODUCER) {
+        if latest.is_none_or(|task| task.producer != APPLICATION_PRODUCER)
+            && !impaired::is_relaxed(&decision)
+        {
             return self.with_group(binding, fleet);
         }
         decision.message = format!(

@@ -111,10 +111,11 @@ impl Settled<'_> {
         let namespace = self.written.app.team().to_string();
         let mut copies = self.checker.held(cluster).copies.values();
         self.written.app.kind == Kind::Database
-            && (self.awaits_teammate(cluster) || copies.any(|copy| {
-                copy.kind != Kind::Database
-                    && copy.object["metadata"]["namespace"] == namespace.as_str()
-            }))
+            && (self.awaits_teammate(cluster)
+                || copies.any(|copy| {
+                    copy.kind != Kind::Database
+                        && copy.object["metadata"]["namespace"] == namespace.as_str()
+                }))
     }
 
     /// Returns whether a workload of the namespace is placed in a cluster, and arrives there once its stage is open.

@@ -135,11 +135,14 @@ impl Settled<'_> {
         // By promise 10, a count that neither a user nor a FederatedHPA has written stays as the member's autoscaler has left it.
         let is_left = || {
             let (checker, name) = (self.checker, self.name);
-            checker.has_always(name, 0, |_, one| one.app.is_fleet_autoscaled && one.app.replicas == 1)
-                && !(checker.intent).always(0, |intent| !intent.is_autoscaled(name, cluster))
+            checker.has_always(name, 0, |_, one| {
+                one.app.is_fleet_autoscaled && one.app.replicas == 1
+            }) && !(checker.intent).always(0, |intent| !intent.is_autoscaled(name, cluster))
         };
         match self.checker.held(cluster).live(self.name) {
-            Some(_) if self.intent.is_autoscaled(self.name, cluster) || is_left() => self.binding.share(cluster),
+            Some(_) if self.intent.is_autoscaled(self.name, cluster) || is_left() => {
+                self.binding.share(cluster)
+            }
             copy => copy.map_or(0, |copy| copy.replicas),
         }
     }
