@@ -262,12 +262,23 @@ impl Scheduler<'_> {
         if whole.0.scheduled || !may_run_in_part {
             return whole;
         }
-        let partial = self.fitting_with(binding, fleet, true);
-        if binding::total(&partial.0.clusters) > binding::total(&whole.0.clusters) {
-            partial
-        } else {
-            whole
+        let larger = |best: (Decision, bool), fleet: &[Arc<ClusterView>]| {
+            let other = self.fitting_with(binding, fleet, true);
+            if binding::total(&other.0.clusters) > binding::total(&best.0.clusters) {
+                other
+            } else {
+                best
+            }
+        };
+        let best = larger(whole, fleet);
+        let has_terms = (spec.placement.iter()).any(|one| one.cluster_affinities.len() > 1);
+        if best.0.scheduled || !has_terms || !binding::is_divided(spec) {
+            return best;
         }
+        // Static weights stay in their affinity term for as long as one replica fits there.
+        let mut others = fleet.to_vec();
+        others.retain(|view| binding::share(&best.0.clusters, &view.name) == 0);
+        larger(best, &others)
     }
 
     /// Leaves out each further cluster that cannot hold its share, or with `takes_part` each that holds no replica. A duplicated
@@ -367,7 +378,7 @@ impl Scheduler<'_> {
         decision: &mut Decision,
     ) -> bool {
         let is_other = |name: &str| decision.clusters.iter().all(|target| target.name != name);
-        let others: Vec<_> = (fleet.iter().filter(|view| is_other(&view.name)))
+        let mut others: Vec<_> = (fleet.iter().filter(|view| is_other(&view.name)))
             .cloned()
             .collect();
         let mut rest = binding.clone();
@@ -378,6 +389,8 @@ impl Scheduler<'_> {
             return false;
         };
         (placement.cluster_affinities).retain(|term| term.affinity_name == decision.affinity_name);
+        // A cluster of another term would keep what it has.
+        others.retain(|view| is_placed_in(placement, view));
         rest.spec.clusters.retain(|target| is_other(&target.name));
         let placed = i32::try_from(binding::total(&decision.clusters)).unwrap_or(i32::MAX);
         rest.spec.replicas = (rest.spec.replicas - placed).max(0);

@@ -62,6 +62,31 @@ fn a_victim_fills_a_cluster_whose_weight_gives_it_no_share() {
 }
 
 #[test]
+fn a_victim_runs_in_the_affinity_term_that_holds_most_of_it() {
+    let mut placement = json!({"replicaScheduling": {"replicaSchedulingType": "Divided", "replicaDivisionPreference": "Weighted"}});
+    placement["clusterAffinities"] = json!([
+        {"affinityName": "first", "clusterNames": ["c"]}, {"affinityName": "second", "clusterNames": ["a"]}]);
+    for (cpus, expected) in [("1", ("a", 1)), ("2", ("c", 2))] {
+        let mut world = World {
+            template: Some(of_one_cpu_each(1)),
+            claim: Some(claim(&placement)),
+            fleet: vec![with_cpus("a", "8")],
+            ..World::default()
+        };
+        world.settle();
+        world.run_agents();
+        world.settle();
+        mark_preempted_in_c(&mut world);
+        world.template.as_mut().unwrap()["spec"]["replicas"] = json!(3);
+        world.fleet = vec![with_cpus("a", "0"), with_cpus("c", cpus)];
+        world.settle();
+        let clusters = &world.binding.as_ref().unwrap().spec.clusters;
+        let placed = clusters.iter().map(|one| (one.name.as_str(), one.replicas));
+        assert_eq!(placed.collect::<Vec<_>>(), [expected]);
+    }
+}
+
+#[test]
 fn a_victim_gains_nothing_in_a_tainted_cluster() {
     let taint = json!({"key": "cluster.karmada.io/unreachable", "effect": "NoSchedule"});
     let dead = ClusterView {
