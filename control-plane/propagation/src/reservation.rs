@@ -120,7 +120,7 @@ fn reserve<K: Clone + Eq + Hash + Ord>(
 }
 
 /// Returns a copy without the replicas that will not be created: those of a finished Job, those that an autoscaler in its member does
-/// not want, and those that a StatefulSet holds back behind a pod that fails.
+/// not want, those that a quota there refuses, and those that a StatefulSet holds back behind a pod that fails.
 fn to_be_created<'a>(copy: ClusterReplicas<'a>, snapshot: &Snapshot<'_>) -> ClusterReplicas<'a> {
     if snapshot.template.is_some_and(jobs::is_finished) {
         return ClusterReplicas {
@@ -135,7 +135,7 @@ fn to_be_created<'a>(copy: ClusterReplicas<'a>, snapshot: &Snapshot<'_>) -> Clus
     let view = CopyView::of(work, true);
     let wanted = if !view.is_applied || !view.has_count || view.assigned != copy.replicas {
         copy.replicas
-    } else if plan::stuck::has_failing_pod(work) {
+    } else if plan::stuck::has_failing_pod(work) || plan::stuck::refused_by_quota(work).is_some() {
         view.wanted.min(copy.seen)
     } else {
         view.wanted

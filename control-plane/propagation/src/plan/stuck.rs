@@ -105,7 +105,7 @@ pub(super) fn unschedulable(work: &Work) -> Option<&str> {
     (degraded.status == "True" && degraded.reason == "Unschedulable").then_some(&degraded.message)
 }
 
-fn refused_by_quota(work: &Work) -> Option<&str> {
+pub(crate) fn refused_by_quota(work: &Work) -> Option<&str> {
     let degraded = work.current_condition(well_known::DEGRADED)?;
     (degraded.status == "True"
         && degraded.reason == "FailedCreate"

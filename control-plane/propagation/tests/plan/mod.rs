@@ -8,6 +8,7 @@ mod overriding;
 mod policies;
 mod preemption;
 mod refused_deletions;
+mod reservations;
 
 use std::{collections::BTreeMap, sync::Arc};
 

@@ -1,0 +1,50 @@
+//! The capacity that a placed workload keeps from others.
+
+use evenkeel_placement::{capacity::ReservedCapacity, reservations::{ReservationTracker, WorkloadReservations}};
+use evenkeel_propagation::reservation::{ReservationRequest, observe};
+use serde_json::json;
+
+use super::{
+    World, claim,
+    moves::{of_one_cpu_each, with_cpus},
+};
+
+/// Returns the pods that are reserved in `a`, after its agent has reported that one of three is not created.
+fn reserved(message: &str) -> i64 {
+    let mut world = World {
+        template: Some(of_one_cpu_each(3)),
+        claim: Some(claim(&json!({}))),
+        fleet: vec![with_cpus("a", "8")],
+        ..World::default()
+    };
+    world.settle();
+    world.run_agents();
+    let report = world.works.get_mut("a").unwrap().status.as_mut().unwrap();
+    let status = report.manifest_statuses[0].status.as_mut().unwrap();
+    status["replicas"] = json!(2);
+    status["availableReplicas"] = json!(2);
+    let degraded = json!({"type": "Degraded", "status": "True", "reason": "FailedCreate",
+        "message": message, "lastTransitionTime": "2026-01-02T03:04:05Z"});
+    (report.conditions).push(serde_json::from_value(degraded).unwrap());
+    world.settle();
+
+    let mut tracker = ReservationTracker::default();
+    let request = ReservationRequest {
+        key: &"web",
+        moment: 0,
+        released: &[],
+    };
+    let binding = world.binding.as_ref().unwrap();
+    observe(&mut tracker, &request, binding, &world.snapshot());
+    tracker.settle(1, |_| Some(1));
+    let others = tracker.others(&WorkloadReservations::default(), "other", None);
+    others.taken.get("a").map_or(0, ReservedCapacity::pods)
+}
+
+#[test]
+fn a_replica_that_the_members_quota_refuses_reserves_nothing() {
+    assert_eq!(
+        reserved("a webhook has timed out") - reserved("exceeded quota: compute"),
+        1
+    );
+}
