@@ -16,6 +16,7 @@ use evenkeel_placement::{
     reservations::{OtherWorkloads, REPORT_DELAY_SECONDS, ReservationTracker},
 };
 use evenkeel_propagation::{
+    failover::GateState,
     plan::{
         Interpreted, Placed, Snapshot,
         preemption::{
@@ -154,6 +155,11 @@ impl Reservations {
                 })
             },
         );
+        if matches!(declined, Some(Declined::RateLimited(_)))
+            || snapshot.failover.gate == GateState::RateLimited
+        {
+            self.waiting.lock().hold(key);
+        }
         if let Some(declined) = declined {
             return Err(declined);
         }

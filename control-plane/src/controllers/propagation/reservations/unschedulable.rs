@@ -33,6 +33,8 @@ struct Waiter {
     priority: i32,
     /// The epoch of the template's last reconcile.
     seen_epoch: CapacityEpoch,
+    /// Whether it has found capacity, and the rate limit of evictions keeps it from taking that.
+    is_held: bool,
 }
 
 /// The templates that wait, by key.
@@ -60,9 +62,10 @@ impl<K: Clone + Eq + Hash + Ord> WaitList<K> {
             let wait = Waiter {
                 priority,
                 seen_epoch,
+                is_held: false,
             };
             self.waits.entry(key.clone()).or_insert(wait).priority = priority;
-        } else {
+        } else if self.waits.get(key).is_some_and(|wait| !wait.is_held) {
             self.waits.remove(key);
         }
     }
@@ -78,7 +81,7 @@ impl<K: Clone + Eq + Hash + Ord> WaitList<K> {
     ) -> bool {
         let (needed, since) = self.yielded.get(key).copied().unwrap_or((epoch, now));
         let is_behind = self.waits.iter().any(|(other, wait)| {
-            wait.priority > priority && !wait.seen_epoch.includes(needed) && other != key
+            wait.priority > priority && (wait.is_held || !wait.seen_epoch.includes(needed)) && other != key
         });
         if is_behind && now.saturating_sub(since) < MAX_YIELD {
             self.yielded.insert(key.clone(), (needed, since));
@@ -91,7 +94,14 @@ impl<K: Clone + Eq + Hash + Ord> WaitList<K> {
     /// Records the epoch that a template's reconcile sees.
     pub fn observe(&mut self, key: &K, epoch: CapacityEpoch) {
         if let Some(wait) = self.waits.get_mut(key) {
-            wait.seen_epoch = epoch;
+            (wait.seen_epoch, wait.is_held) = (epoch, false);
+        }
+    }
+
+    /// Records that the rate limit holds a waiting template's move. Lower priorities yield to it until its next reconcile.
+    pub fn hold(&mut self, key: &K) {
+        if let Some(wait) = self.waits.get_mut(key) {
+            wait.is_held = true;
         }
     }
 
@@ -154,6 +164,18 @@ mod tests {
         assert!(waiting.may_take(&"plain", 0, epoch(9), NOW));
         waiting.set_waiting(&"golden", 1000, false);
         assert!(waiting.may_take(&"new", 5, epoch(9), NOW));
+        assert_eq!(waiting.all(), ["plain"]);
+    }
+
+    #[test]
+    fn a_move_that_the_rate_limit_holds_keeps_its_precedence() {
+        let mut waiting = waiting();
+        waiting.hold(&"golden");
+        waiting.set_waiting(&"golden", 1000, false);
+        assert!(!waiting.may_take(&"plain", 0, epoch(7), NOW));
+        waiting.observe(&"golden", epoch(7));
+        assert!(waiting.may_take(&"plain", 0, epoch(7), NOW));
+        waiting.set_waiting(&"golden", 1000, false);
         assert_eq!(waiting.all(), ["plain"]);
     }
 
