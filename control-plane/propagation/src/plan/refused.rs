@@ -42,7 +42,8 @@ pub(super) fn reports_count_in(observed: ObservedState<'_>) -> Option<i64> {
 
 /// Returns the next step for a Work that [`is_refused`].
 ///
-/// 1. If its cluster is chosen again, an equal Work replaces it and owns its object. Later plans change that like any other.
+/// 1. If its cluster is chosen again, an equal Work replaces it and owns its object. Later plans change that like any other. That
+///    waits for a purge, because the object may be gone by then, and the Work would start new pods.
 /// 2. Otherwise the agent is told how many replicas serve elsewhere, if those are too few. That number is not revised while some
 ///    report may be out of date.
 pub(super) fn revise(
@@ -50,10 +51,12 @@ pub(super) fn revise(
     observed: ObservedState<'_>,
     cluster: &str,
     existing: &Work,
+    awaits_purge: bool,
 ) -> Option<PlannedAction> {
     let metadata = &existing.metadata;
     // Another finalizer would keep the next Work from being created.
     if desired_clusters(&binding.spec).contains(cluster)
+        && !awaits_purge
         && (observed.cluster(cluster)).is_some_and(|view| !view.terminating)
         && (metadata.finalizers.as_ref()).is_some_and(|all| *all == [EXECUTION_FINALIZER])
     {

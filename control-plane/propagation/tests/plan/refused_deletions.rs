@@ -84,6 +84,21 @@ fn the_last_report_of_a_cluster_that_has_just_returned_ends_no_wait() {
 }
 
 #[test]
+fn a_copy_is_not_taken_back_before_the_purge_of_another_has_ended() {
+    let mut world = refused();
+    let mut back = claim(&json!({"clusterAffinity": {"clusterNames": ["a"]}}));
+    let failover = json!({"cluster": {"purgeMode": "Directly"}});
+    back.spec.failover = serde_json::from_value(failover).unwrap();
+    world.claim = Some(back);
+    let is_terminating = |world: &World| world.works["a"].metadata.deletion_timestamp.is_some();
+    world.settle();
+    assert!(is_terminating(&world));
+    world.works.remove("b");
+    world.settle();
+    assert!(!is_terminating(&world));
+}
+
+#[test]
 fn a_copy_that_is_taken_back_does_not_shrink_before_its_agent_has_reported() {
     let mut world = refused();
     report(&mut world, 2, 0);
