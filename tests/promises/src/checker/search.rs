@@ -149,7 +149,7 @@ impl<'a> Search<'a> {
         nodes
     }
 
-    /// Returns the pods beyond its share with which a broken update occupies nodes for good, if the next one finds no node.
+    /// Returns the pods beyond its share with which a broken update occupies nodes for good.
     fn stalled_surge(&self, cluster: Cluster) -> u32 {
         let (app, held) = (&self.written.app, self.checker.held(cluster));
         let own = || held.pods.values().filter(|pod| pod.app == app.name);
@@ -157,7 +157,7 @@ impl<'a> Search<'a> {
             .checker
             .binding(self.written)
             .map_or(0, |one| one.share(cluster));
-        if app.image.start != Start::Never || share == 0 || own().all(|pod| pod.node.is_some()) {
+        if app.image.start != Start::Never || share == 0 {
             return 0;
         }
         own()
