@@ -120,7 +120,13 @@ pub(super) fn plan_works(
     let mut requeue_after = pending_handover.requeue_after;
     for (cluster, current) in &snapshot.works {
         if refused::is_refused(binding, current) {
-            steps.extend(refused::revise(binding, observed, cluster, current, moves.awaits_purge()));
+            steps.extend(refused::revise(
+                binding,
+                observed,
+                cluster,
+                current,
+                moves.awaits_purge(),
+            ));
             requeue_after = (refused::reports_count_in(observed)
                 .into_iter()
                 .chain(requeue_after))

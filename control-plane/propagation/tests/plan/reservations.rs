@@ -1,6 +1,9 @@
 //! The capacity that a placed workload keeps from others.
 
-use evenkeel_placement::{capacity::ReservedCapacity, reservations::{ReservationTracker, WorkloadReservations}};
+use evenkeel_placement::{
+    capacity::ReservedCapacity,
+    reservations::{ReservationTracker, WorkloadReservations},
+};
 use evenkeel_propagation::reservation::{ReservationRequest, observe};
 use serde_json::json;
 

@@ -81,7 +81,9 @@ impl<K: Clone + Eq + Hash + Ord> WaitList<K> {
     ) -> bool {
         let (needed, since) = self.yielded.get(key).copied().unwrap_or((epoch, now));
         let is_behind = self.waits.iter().any(|(other, wait)| {
-            wait.priority > priority && (wait.is_held || !wait.seen_epoch.includes(needed)) && other != key
+            wait.priority > priority
+                && (wait.is_held || !wait.seen_epoch.includes(needed))
+                && other != key
         });
         if is_behind && now.saturating_sub(since) < MAX_YIELD {
             self.yielded.insert(key.clone(), (needed, since));
