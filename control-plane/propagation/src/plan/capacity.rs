@@ -233,20 +233,19 @@ impl Scheduler<'_> {
         targets.iter().filter_map(overflow).collect()
     }
 
-    /// Returns whether a cluster has no capacity for a replica beyond those of a decision.
-    pub(super) fn is_full(
+    /// Returns the open clusters that have no capacity for a replica beyond those of a decision, each with the replicas that fit.
+    pub(super) fn full_clusters(
         &self,
         binding: &ResourceBinding,
         decision: &Decision,
-        cluster: &ClusterView,
-    ) -> bool {
-        let own = (decision.clusters.iter()).find(|target| target.name == cluster.name);
-        let larger = TargetCluster {
-            name: cluster.name.clone(),
-            replicas: own.map_or(0, |own| own.replicas).saturating_add(1),
+    ) -> BTreeMap<String, i32> {
+        let larger = |view: &ClusterView| TargetCluster {
+            name: view.name.clone(),
+            replicas: binding::share(&decision.clusters, &view.name).saturating_add(1),
             ..TargetCluster::default()
         };
-        !self.overflowing(binding, &[larger]).is_empty()
+        let targets: Vec<_> = self.open_clusters(&binding.spec).map(larger).collect();
+        self.overflowing(binding, &targets)
     }
 
     /// Schedules so that no cluster gets more than fits, even if the policy does not look at capacity. Also returns whether that

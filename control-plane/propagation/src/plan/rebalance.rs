@@ -102,6 +102,11 @@ impl ActiveMove {
             .map(|(name, _)| name.as_str())
     }
 
+    /// Returns whether a cluster that gains replicas is Ready.
+    fn can_proceed(&self, observed: ObservedState<'_>) -> bool {
+        (self.gaining()).any(|name| observed.cluster(name).is_some_and(|view| view.ready))
+    }
+
     fn source_names(&self) -> String {
         let gets = |name: &String| self.to.get(name).copied().unwrap_or(0);
         let source_names = self.from.iter();
@@ -211,11 +216,10 @@ pub(super) fn adjust(
     state.clamp_to(condition::whole_second(observed.now));
     if let Some(moving) = state.moving.take() {
         let stays = |name: &str| observed.cluster(name).is_some_and(|view| !view.terminating);
-        let is_ready = |name: &str| observed.cluster(name).is_some_and(|view| view.ready);
         let why = if delay.is_none() || !is_stable || !moving.to.keys().all(|name| stays(name)) {
             Some("the placement changed during the move")
         } else {
-            (!moving.gaining().any(is_ready)).then_some("no cluster that gains replicas is Ready")
+            (!moving.can_proceed(observed)).then_some("no cluster that gains replicas is Ready")
         };
         if let Some(why) = why {
             adjusted
@@ -372,6 +376,9 @@ fn start_move(
         to: shares(&better),
         tried,
     };
+    if !moving.can_proceed(observed) {
+        return;
+    }
     adjusted.decision.clusters = targets(&moving.surge());
     adjusted
         .events

@@ -283,10 +283,14 @@ impl<'a> Scheduler<'a> {
                 );
             }
             // A cluster that only the skew keeps from growing lacks nothing.
-            let is_skewed = decision.message.contains("would exceed maxSkew");
+            let full = (decision.message.contains("would exceed maxSkew"))
+                .then(|| self.full_clusters(binding, &decision));
             let open = (self.open_clusters(spec))
                 .filter(|view| near.is_none_or(|near| near.contains(view.name.as_str())))
-                .filter(|view| !is_skewed || self.is_full(binding, &decision, view));
+                .filter(|view| {
+                    full.as_ref()
+                        .is_none_or(|full| full.contains_key(&view.name))
+                });
             decision.message += &capacity::describe_shortages(snapshot, binding, open);
         }
         decision
