@@ -271,12 +271,17 @@ fn start_due_evictions(
     }
     let mut failed = None;
     // Try all evictions together first, then one by one in case only some fit.
-    match schedule_trial(binding, &admitted, observed, scheduler) {
+    let mut before = binding.spec.clusters.clone();
+    match schedule_trial(binding, &before, &admitted, observed, scheduler) {
         Ok(trial) => adjusted.accept_trial(binding, trial, &admitted),
         Err(_) => {
             for due in admitted {
-                match schedule_trial(binding, std::slice::from_ref(&due), observed, scheduler) {
-                    Ok(trial) => adjusted.accept_trial(binding, trial, std::slice::from_ref(&due)),
+                let alone = std::slice::from_ref(&due);
+                match schedule_trial(binding, &before, alone, observed, scheduler) {
+                    Ok(trial) => {
+                        adjusted.accept_trial(binding, trial, alone);
+                        before.clone_from(&adjusted.decision.clusters);
+                    }
                     Err(Some(decision)) => {
                         failed = Some(decision.reason);
                         held.push((due, decision.message.trim_end_matches('.').to_owned()));
@@ -334,9 +339,11 @@ fn proves_first_revision(snapshot: &Snapshot<'_>, cluster: &str) -> bool {
 }
 
 /// Schedules the binding without the evicted clusters, and returns it with the decision if all replicas fit. From a cluster that is
-/// not Ready, as many move as fit. `Err(None)` means that no cluster would join the placement or gain replicas.
+/// not Ready, as many move as fit. `before` is the placement with the replacements of the evictions that have just begun. `Err(None)`
+/// means that no cluster would join it or gain replicas.
 fn schedule_trial(
     binding: &ResourceBinding,
+    before: &[TargetCluster],
     evictions: &[DueEviction],
     observed: ObservedState<'_>,
     scheduler: &Scheduler<'_>,
@@ -350,7 +357,6 @@ fn schedule_trial(
     }
     preemption::record(&mut trial);
     let decision = scheduler.schedule(&trial);
-    let before = &binding.spec.clusters;
     let is_gain = |target: &TargetCluster| {
         let had = before.iter().find(|had| had.name == target.name);
         had.is_none_or(|had| had.replicas < target.replicas)

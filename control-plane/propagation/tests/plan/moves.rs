@@ -10,6 +10,7 @@ use evenkeel_propagation::{
     },
     overrides,
 };
+use evenkeel_shared::well_known::TAINT_DRAIN;
 use serde_json::{Value, json};
 
 use super::{World, claim, cluster, deployment, now, placed, shares, weighted};
@@ -330,4 +331,28 @@ fn a_dead_cluster_that_gets_its_first_work_in_a_move_is_waited_for() {
     world.settle();
     let awaited = "The copy in a waits for the replacement in c to serve.";
     assert_eq!(world.condition("Moving").2, awaited);
+}
+
+#[test]
+fn two_drains_do_not_count_on_the_same_replacement() {
+    let by_capacity =
+        json!({"replicaSchedulingType": "Divided", "replicaDivisionPreference": "Aggregated"});
+    let mut world = World {
+        template: Some(of_one_cpu_each(3)),
+        claim: Some(claim(&json!({"replicaScheduling": by_capacity}))),
+        fleet: vec![with_cpus("a", "1"), with_cpus("b", "2")],
+        ..World::default()
+    };
+    world.settle();
+    world.run_agents();
+    world.settle();
+    let taints = json!([{"key": TAINT_DRAIN, "effect": "NoExecute"}]);
+    for view in &mut world.fleet {
+        Arc::make_mut(view).taints = serde_json::from_value(taints.clone()).unwrap();
+    }
+    world.fleet.push(with_cpus("c", "2"));
+    world.settle();
+    let clusters = &world.binding.as_ref().unwrap().spec.clusters;
+    let placed: Vec<_> = (clusters.iter().map(|one| (&*one.name, one.replicas))).collect();
+    assert_eq!(placed, [("b", 2), ("c", 1)]);
 }

@@ -35,7 +35,16 @@ impl Checker {
         } else {
             self.members.len()
         };
-        let written = written.app.replicas.max(1) * u32::try_from(clusters).unwrap_or(u32::MAX);
+        // What a member's autoscaler has added does not make up for replicas in other clusters.
+        let added: u32 = (self.setup.clusters())
+            .filter(|cluster| self.intent.now().is_autoscaled(name, *cluster))
+            .filter_map(|cluster| {
+                let share = self.binding(written)?.share(cluster);
+                self.held(cluster).live(name)?.replicas.checked_sub(share)
+            })
+            .sum();
+        let written =
+            written.app.replicas.max(1) * u32::try_from(clusters).unwrap_or(u32::MAX) + added;
         let held: u32 = self
             .members
             .iter()

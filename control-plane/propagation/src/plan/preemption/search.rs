@@ -32,6 +32,8 @@ const TRIAL_BUDGET: isize = 100_000;
 const TRIALS: std::ops::RangeInclusive<isize> = 100..=2000;
 /// The further trials that may be spent on sparing the victims of a set that suffices.
 const SPARING_TRIALS: isize = 500;
+/// The reconciles that one trial looks ahead.
+const MAX_MOVES: usize = 3;
 /// Of how many candidates all subsets are tried.
 const MAX_EXHAUSTIVE: usize = 10;
 /// The seconds after which a preemptor confirms its victims.
@@ -268,22 +270,28 @@ impl<'a, K> Search<'a, K> {
         fleet
     }
 
-    /// Places the preemptor in a fleet, if all of it fits.
+    /// Places the preemptor in a fleet, if all of it fits. Stuck replicas do not move in the reconcile that starts another move, so a
+    /// trial goes on while moves start.
     fn place_in(&self, fleet: &[Arc<ClusterView>]) -> Option<Placed> {
-        self.trials.set(self.trials.get().saturating_sub(1));
-        let snapshot = Snapshot {
+        let mut snapshot = Snapshot {
             fleet,
             explain: false,
             ..self.snapshot.clone()
         };
-        place(&snapshot, self.template).filter(|placed| {
-            is_served(
-                &snapshot,
-                self.template,
-                (placed, self.binding),
-                self.is_simulated,
-            )
-        })
+        for _ in 0..MAX_MOVES {
+            self.trials.set(self.trials.get().saturating_sub(1));
+            let placed = place(&snapshot, self.template)?;
+            let bindings = (&placed, self.binding);
+            if is_served(&snapshot, self.template, bindings, self.is_simulated) {
+                return Some(placed);
+            }
+            // A simulation predicts pending pods from the binding before the trial.
+            if self.is_simulated || !placed.starts_move() {
+                break;
+            }
+            snapshot.binding = Some(placed.binding);
+        }
+        None
     }
 
     fn suffices(&self, victims: &[usize]) -> bool {
