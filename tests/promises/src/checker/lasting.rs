@@ -114,6 +114,11 @@ impl Checker {
                 })
             };
             needed.retain(|(resource, object)| *resource != "configmaps" || is_kept(object));
+            // By promise 7, an object that a policy has stopped selecting keeps its gates, although the policy has dropped them.
+            needed.retain(|(resource, object)| {
+                let binding = format!("{object}-{}", resource.trim_end_matches('s'));
+                written.active.strategy.is_some() || !self.is_binding_withheld(&binding, cluster)
+            });
             let lacks =
                 |(resource, object): &&(&'static str, &str)| held.get(resource, object).is_none();
             found.extend(needed.iter().find(lacks).map(|(resource, object)| {

@@ -199,8 +199,11 @@ impl Checker {
 
     /// Returns whether a rollout gives a cluster no revision yet, as promise 7 demands.
     fn is_withheld(&self, written: &Written, cluster: Cluster) -> bool {
-        let rollout = self.reported.rollouts.get(&written.app.binding_name());
-        rollout.is_some_and(|status| {
+        self.is_binding_withheld(&written.app.binding_name(), cluster)
+    }
+
+    fn is_binding_withheld(&self, binding: &str, cluster: Cluster) -> bool {
+        self.reported.rollouts.get(binding).is_some_and(|status| {
             world::items(&status["clusters"])
                 .any(|one| one["name"] == cluster.to_string().as_str() && one["revision"] == 0)
         })
