@@ -15,6 +15,7 @@ use super::{
     SchedulingRequest,
     cell_capacity::CellTable,
     choice::{Assignment, AssignmentError},
+    cluster_limits::top_up,
     eligible_nodes::NodeFilter,
     explanation::TermResult,
 };
@@ -252,7 +253,7 @@ pub fn spread(
         reasons,
         gave_up,
     };
-    let plan = match plan(spread_request) {
+    let mut plan = match plan(spread_request) {
         Ok(plan) => plan,
         Err(PlanError::TooMuch(_) | PlanError::Places) => {
             return Err(AssignmentError::Spread(short(
@@ -261,6 +262,27 @@ pub fn spread(
                 true,
             )));
         }
+    };
+    let capacity = (plan.unplaced > 0).then(|| {
+        let unlimited = |candidate| Candidate {
+            available: i64::MAX,
+            ..candidate
+        };
+        // The cells of a cluster without a topology are only assumed, and have no capacity of their own.
+        let candidates: Vec<_> = (chosen.iter().copied())
+            .map(|one| {
+                one.cluster
+                    .topology
+                    .as_ref()
+                    .map_or(one, |_| unlimited(one))
+            })
+            .collect();
+        let on_nodes = CellLayout::new(demand, &candidates, constraints, request).cell_table;
+        top_up(spread_request, &on_nodes, &mut plan)
+    });
+    let spread_request = SpreadRequest {
+        capacity: capacity.as_deref().unwrap_or(spread_request.capacity),
+        ..spread_request
     };
     if let Some(term_explanation) = term_explanation {
         let reported = Plan {

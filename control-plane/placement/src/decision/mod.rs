@@ -2,6 +2,7 @@
 //!
 //! - [`choice`]: selection among the eligible clusters, then replica division or topology spread
 //! - [`cells`]: topology spread constraints across clusters; [`cell_capacity`]: the cells of those clusters
+//! - `cluster_limits`: topology spread in clusters that admit fewer replicas than their nodes would
 //! - [`balance`]: checks the spread of running pods and proposes moves
 //! - [`eligible_nodes`]: the nodes of a cluster that the pods can run on
 //! - [`outcome`]: the decision and its messages; [`explanation`]: the outcome for every cluster
@@ -10,6 +11,7 @@ pub mod balance;
 pub mod cell_capacity;
 pub mod cells;
 pub mod choice;
+mod cluster_limits;
 pub mod eligible_nodes;
 pub mod explanation;
 pub mod outcome;

@@ -1,5 +1,6 @@
 //! Table and property tests of decisions, group selection, replica division and capacity.
 
+mod balance;
 mod capacity;
 mod cells;
 mod contention;
