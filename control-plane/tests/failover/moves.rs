@@ -243,3 +243,34 @@ fn cancelling_an_eviction_keeps_a_replacement_that_alone_serves() {
     assert_eq!(world.members_with_object(), ["m0", "m1"]);
     world.converge();
 }
+
+#[test]
+fn one_replacement_does_not_stand_in_for_two_duplicated_copies() {
+    let two = json!([{"spreadByField": "cluster", "minGroups": 2, "maxGroups": 2}]);
+    let mut world = World::new(4, 3, &json!({"placement": {"spreadConstraints": two}}));
+    world.members[3].broken_until = FOREVER;
+    drain(&mut world, 0);
+    drain(&mut world, 1);
+    world.run(TIMED_OUT);
+    assert_eq!(world.placement(), ["m2", "m3"]);
+    assert!(world.serving() >= 2);
+    world.members[3].broken_until = 0;
+    world.run(60);
+    assert_eq!(world.members_with_object(), ["m2", "m3"]);
+}
+
+#[test]
+fn no_timeout_purges_an_unreachable_copy_whose_replacement_cannot_be_sent() {
+    let one = json!([{"spreadByField": "cluster", "minGroups": 1, "maxGroups": 1}]);
+    let spec = json!({
+        "placement": {"spreadConstraints": one},
+        "failover": {"cluster": {"purgeMode": "Directly"}},
+        "suspension": {"dispatchingOnClusters": {"clusterNames": ["m1", "m2", "m3"]}},
+    });
+    let mut world = World::new(4, 1, &spec);
+    world.members[0].partitioned_until = world.now + EVICTED + TIMED_OUT;
+    world.run(EVICTED + TIMED_OUT - 1);
+    assert!(world.works["m0"].metadata.deletion_timestamp.is_none());
+    world.run(120);
+    assert_eq!(world.placement(), ["m0"]);
+}

@@ -325,6 +325,7 @@ impl World {
                     self.log_line(format!("m{at} deletes its object"));
                     return;
                 }
+                Some(work) if work.spec.suspend_dispatching => {}
                 Some(work) => {
                     let manifest = &work.spec.workload.manifests[0];
                     let replicas = manifest["spec"]["replicas"].as_i64().unwrap();

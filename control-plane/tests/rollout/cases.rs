@@ -7,12 +7,12 @@ use serde_json::{Value, json};
 
 use super::world::{CONFIG, GRACE, START, WEB, World};
 
-const SOAK: u64 = 60;
+pub const SOAK: u64 = 60;
 const DEADLINE: u64 = 100;
 const RINGS: [&str; 4] = ["canary", "production", "production", "production"];
 
 /// Returns a strategy with a canary stage that soaks. `production` has further fields of the second stage, and `limits` of the spec.
-fn strategy(production: Value, mut limits: Value) -> Value {
+pub fn strategy(production: Value, mut limits: Value) -> Value {
     let mut production = production;
     (production["name"], production["labelSelector"]) = ("production".into(), json!({}));
     limits["stages"] = json!([{"name": "canary", "labelSelector": {"matchLabels": {"ring": "canary"}}, "soak": format!("{SOAK}s")}, production]);
@@ -20,7 +20,7 @@ fn strategy(production: Value, mut limits: Value) -> Value {
     limits
 }
 
-fn duplicated(production: Value, limits: Value) -> World {
+pub fn duplicated(production: Value, limits: Value) -> World {
     World::new(&RINGS, strategy(production, limits), &json!({}))
 }
 
@@ -37,18 +37,18 @@ fn replicas(world: &World) -> Vec<i64> {
 }
 
 #[track_caller]
-fn reach(world: &mut World, versions: &str) -> u64 {
+pub fn reach(world: &mut World, versions: &str) -> u64 {
     world.run_until(versions, |world| world.versions(WEB) == versions)
 }
 
 #[track_caller]
-fn end(world: &mut World, phase: &str) -> u64 {
+pub fn end(world: &mut World, phase: &str) -> u64 {
     world.run(1);
     world.run_until(phase, |world| world.phase() == phase) + 1
 }
 
 #[track_caller]
-fn assert_says(world: &World, text: &str) {
+pub fn assert_says(world: &World, text: &str) {
     world.check(world.status().message.contains(text), || {
         format!("{:?} lacks {text:?}", world.status().message)
     });
@@ -372,74 +372,6 @@ fn an_override_is_staged_only_where_it_changes_something() {
 }
 
 #[test]
-fn a_shared_dependency_changes_only_where_every_rollout_has_arrived() {
-    let mut world = duplicated(
-        json!({"requireApproval": true, "maxConcurrency": 3}),
-        json!({}),
-    );
-    world.add_workload(
-        "other",
-        &json!({"placement": {"clusterAffinity": {"clusterNames": ["m0", "m1"]}}}),
-    );
-    world.set_config("c2");
-    world.set_image("v2");
-    world.run(START + SOAK + 5);
-    world.approve(WEB, "production");
-    world.run(1000);
-    // The new image waits for its configuration, and that waiting is no failure.
-    assert_eq!(
-        (
-            world.versions(CONFIG).as_str(),
-            world.versions(WEB).as_str()
-        ),
-        ("c2 c1 c2 c2", "v2 v1 v2 v2")
-    );
-    assert_says(
-        &world,
-        "m1 (ConfigMap config follows the rollout of another workload too)",
-    );
-    world.approve("other", "production");
-    end(&mut world, "Succeeded");
-    assert_eq!(
-        (
-            world.versions(CONFIG).as_str(),
-            world.versions(WEB).as_str()
-        ),
-        ("c2 c2 c2 c2", "v2 v2 v2 v2")
-    );
-}
-
-#[test]
-fn rollouts_that_share_a_dependency_end_and_return_together() {
-    let mut world = duplicated(json!({"requireApproval": true}), json!({}));
-    world.add_workload("other", &json!({}));
-    world.set_config("c2");
-    world.set_image("v2");
-    world.run(START + SOAK + 5);
-    assert_eq!(world.versions(WEB), "v2 v1 v1 v1");
-
-    let image = "/spec/template/spec/containers/0/image";
-    world.edit("other", image, "bad");
-    reach(&mut world, "v1 v1 v1 v1");
-    world.approve(WEB, "production");
-    world.run(1000);
-    assert_eq!(world.versions(CONFIG), "c1 c1 c1 c1");
-    assert_eq!(world.versions(WEB), "v1 v1 v1 v1");
-    assert_says(
-        &world,
-        "other, which shares ConfigMap config, is rolled back",
-    );
-
-    world.edit("other", image, "v3");
-    world.run(START + SOAK + 5);
-    assert_eq!(world.versions(WEB), "v2 v1 v1 v1");
-    world.approve("other", "production");
-    end(&mut world, "Succeeded");
-    assert_eq!(world.versions(CONFIG), "c2 c2 c2 c2");
-    assert_eq!(world.versions(WEB), "v2 v2 v2 v2");
-}
-
-#[test]
 fn changes_wait_for_a_missing_strategy_and_outlast_the_policy_and_the_binding() {
     let mut world = duplicated(json!({"requireApproval": true}), json!({}));
     let strategy = world.strategy.take();
@@ -486,36 +418,6 @@ fn a_stage_that_the_workload_leaves_before_it_has_passed_is_not_left_out() {
     world.run(1000);
     assert_eq!(world.versions(WEB), "- v1 v1 v1");
     assert_says(&world, "Waiting for the workload to return to stage canary");
-}
-
-#[test]
-fn rollouts_that_share_a_dependency_do_not_wait_for_each_other_in_different_clusters() {
-    let mut world = duplicated(json!({"requireApproval": true}), json!({}));
-    world.add_workload("other", &json!({}));
-    world.member("m1").dead_until = world.now + 200;
-    world.set_config("c2");
-    world.run(150);
-    // One rollout begins in m2 while m1 is down, and the other in m1 once it is back.
-    world.approve(WEB, "production");
-    world.run(100);
-    world.approve("other", "production");
-    world.run_until("all clusters have the change", |world| {
-        world.versions(CONFIG) == "c2 c2 c2 c2"
-    });
-}
-
-#[test]
-fn failover_finds_no_unproven_dependency_in_a_cluster_without_the_workload() {
-    let one = json!({"placement": {"spreadConstraints": [{"spreadByField": "cluster", "minGroups": 1, "maxGroups": 1}]}});
-    let mut world = World::new(&["canary"; 2], strategy(json!({}), json!({})), &one);
-    let mut everywhere = world.templates[WEB].claim.clone().unwrap();
-    (everywhere.spec, everywhere.rollout_strategy) =
-        (evenkeel_shared::policy::PropagationSpec::default(), None);
-    world.template(CONFIG).claim = Some(everywhere);
-    world.run(2);
-    world.set_config("bad");
-    end(&mut world, "RolledBack");
-    assert_eq!(world.versions(CONFIG), "c1 c1");
 }
 
 /// `kubectl rollout undo` and `kubectl replace` drop the claim marks, and the controller puts them back.

@@ -2,6 +2,7 @@
 
 mod approvals;
 mod cases;
+mod dependencies;
 mod neighbours;
 mod schedules;
 mod world;

@@ -143,6 +143,10 @@ impl<'a> Moves<'a> {
                 None if is_needed && !is_over && !replacements.is_complete => {
                     Err(replacements.describe())
                 }
+                // The copy is kept for as long as its replacement cannot come, and only its task does that.
+                None if observed.has_live_work(from) && replacements.gained <= 0 => {
+                    Err(replacements.describe())
+                }
                 None => Ok(EndReason::Purged),
             };
         }
@@ -172,7 +176,7 @@ impl<'a> Moves<'a> {
         let is_expendable = match observed.copy(from) {
             None => true,
             Some(copy) if copy.is_fresh && copy.has_count => {
-                copy.serving <= replacements.gained.max(0)
+                copy.serving <= (replacements.gained - self.serving_beside(task)).max(0)
             }
             Some(copy) if copy.is_fresh && copy.is_builtin && copy.health == Health::Unhealthy => {
                 true
@@ -196,6 +200,19 @@ impl<'a> Moves<'a> {
             return Ok(EndReason::TimedOut);
         }
         Err(replacements.describe())
+    }
+
+    /// Returns what the other duplicated copies serve that are leaving. They count on the same replacements.
+    fn serving_beside(&self, task: &GracefulEvictionTask) -> i64 {
+        let others = (self.spec.graceful_eviction_tasks.iter()).filter(|other| {
+            other.from_cluster != task.from_cluster
+                && other.suppress_deletion != Some(true)
+                && !binding::is_divided(self.spec)
+        });
+        (others.filter_map(|other| self.observed.copy(&other.from_cluster)))
+            .filter(|copy| copy.is_fresh)
+            .map(|copy| copy.serving)
+            .sum()
     }
 
     /// Returns whether an object without pods was last reported unhealthy, as an Ingress without an address is, and is applied in

@@ -137,7 +137,7 @@ pub(super) fn obstacles(
         if binding::is_suspended(spec, name) && (is_new || binding::is_divided(spec)) {
             return blocked(gain.max(0), "is suspended");
         }
-        if share > 0 && paused::blocks(selector.template, binding, name) {
+        if share > 0 && paused::blocks(selector, selector.select(view), name) {
             return blocked(share, "starts no pod until the Deployment is resumed");
         }
         if current.is_some() && gain <= 0 {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use evenkeel_interpreter::script::ScriptError;
+use evenkeel_interpreter::{builtin, script::ScriptError};
 use evenkeel_placement::fleet::ClusterView;
 use evenkeel_shared::{
     binding::ResourceBinding, rollout::DIGEST_ANNOTATION, well_known::TEMPLATE_UID_ANNOTATION,
@@ -15,6 +15,7 @@ use crate::{
     binding,
     rollout::{
         address,
+        content::digest_in,
         selection::{Selection, Selector},
     },
     template::TemplateInfo,
@@ -96,13 +97,9 @@ impl<'a> StagedRenderer<'a> {
         }
         let current = params.current;
         let mut work = self.renderer(selection)?.render(binding, cluster, params)?;
-        paused::resume(
-            &mut work,
-            (self.selector, selection),
-            binding,
-            &cluster.name,
-        );
+        paused::resume(&mut work, self.selector, selection, &cluster.name);
         if let Some(current) = current {
+            paused::mark_unchanged_pods(&mut work, current);
             address::mark(&mut work, current, self.selector);
         }
         let annotations = work.metadata.annotations.get_or_insert_default();
@@ -116,6 +113,22 @@ impl<'a> StagedRenderer<'a> {
         };
         Ok(work)
     }
+}
+
+/// Returns whether the `next` revision of a Secret or a ConfigMap changes what a member does not let change. Its user has created the
+/// template again, and a cluster that waits for its stage has got the old content back.
+pub(super) fn needs_recreation(current: &Work, next: &Work) -> bool {
+    let manifests =
+        (current.spec.workload.manifests.first()).zip(next.spec.workload.manifests.first());
+    let digests = digest_in(current).zip(digest_in(next));
+    digests.is_some_and(|(before, after)| before != after)
+        && manifests.is_some_and(|(before, after)| {
+            let differs = |field: &str| before[field] != after[field];
+            matches!(builtin::kind(before), Some("Secret" | "ConfigMap"))
+                && (differs("type")
+                    || (before["immutable"] == true
+                        && ["data", "binaryData", "immutable"].into_iter().any(differs)))
+        })
 }
 
 /// Returns whether a deleted dependency has yet to be delivered to a cluster. Its other Works stay until then, because

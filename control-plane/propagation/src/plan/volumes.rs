@@ -16,12 +16,12 @@ pub(super) fn may_delete_claims<T>(template: &Value, overrides: &[T]) -> bool {
 }
 
 /// Replaces `whenScaled: Delete` with `Retain` while a move shrinks a StatefulSet, and returns an event that names the claims.
-/// `others_gain` says that another cluster is getting replicas. Only a user's scale-down deletes claims.
+/// `may_be_move` is asked about a shrink that the two Works do not show to be one. Only a user's scale-down deletes claims.
 pub(super) fn retain_claims(
     next: &mut Work,
     current: &Work,
     cluster: &str,
-    others_gain: impl FnOnce() -> bool,
+    may_be_move: impl FnOnce() -> bool,
 ) -> Option<TemplateEvent> {
     let policy = |work: &Work| {
         work.spec
@@ -43,7 +43,7 @@ pub(super) fn retain_claims(
     let is_moved = after < before
         && (was_handing_over
             || work::template_generation(next) == work::template_generation(current)
-            || others_gain());
+            || may_be_move());
     let reported = current
         .status
         .as_ref()

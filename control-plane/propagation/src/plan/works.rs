@@ -22,7 +22,7 @@ use super::{
     refused,
     removal::{self, RemovalCause},
     replacement,
-    staged::StagedRenderer,
+    staged::{self, StagedRenderer},
     step,
     twins::{self, Twins},
     volumes,
@@ -156,6 +156,13 @@ pub(super) fn plan_works(
         hold,
     };
     let names = WorkNames::of(binding);
+    // The Works of a held edit have an earlier generation, so they do not tell a move from a scale-down.
+    let may_be_move = || {
+        let gains = |target: &TargetCluster| {
+            observed.desired_replicas(&target.name) < Some(target.replicas.into())
+        };
+        hold != Hold::Nothing || binding.spec.clusters.iter().any(gains)
+    };
     let render = |selection: Selection<'_>,
                   view: &ClusterView,
                   current: Option<&Work>|
@@ -180,12 +187,7 @@ pub(super) fn plan_works(
         let mut event = None;
         if let Some(current) = current {
             jobs::keep_manifest(&mut work, current);
-            let gains = |target: &TargetCluster| {
-                observed.desired_replicas(&target.name) < Some(target.replicas.into())
-            };
-            event = volumes::retain_claims(&mut work, current, &view.name, || {
-                binding.spec.clusters.iter().any(gains)
-            });
+            event = volumes::retain_claims(&mut work, current, &view.name, may_be_move);
             work.metadata
                 .annotations
                 .get_or_insert_default()
@@ -218,7 +220,7 @@ pub(super) fn plan_works(
         let variant = (has_twins && current.is_none() && matches!(selection, Selection::Unstaged))
             .then(|| twins.variant(name, names.for_new_work(snapshot, name)));
         let mut event = None;
-        let verdict = rules.keep_or_write(view, selection, || {
+        let mut verdict = rules.keep_or_write(view, selection, || {
             if let Some(twin) = variant.and_then(|variant| twins.abbreviated(variant, name)) {
                 return Ok(twin);
             }
@@ -226,6 +228,10 @@ pub(super) fn plan_works(
             (work, event) = render(selection, view, current)?;
             Ok(work)
         });
+        // A hold or a restriction may have brought an earlier manifest back.
+        if let (Ok(work), Some(current)) = (&mut verdict, current) {
+            event = volumes::retain_claims(work, current, name, may_be_move).or(event);
+        }
         if let (Ok(work), Ok(renderer)) = (&verdict, renderer.renderer(selection)) {
             events.extend(event);
             let skipped = renderer
@@ -240,7 +246,8 @@ pub(super) fn plan_works(
         let is_behind = matches!(selection, Selection::Earlier(_))
             || selector.is_behind(name)
             || selector.is_withheld(view)
-            || (matches!(verdict, Err(Keep::RolloutUndecided)) && selector.is_left_over(view));
+            || (matches!(verdict, Err(Keep::RolloutUndecided))
+                && (selector.is_left_over(view) || selector.is_frozen(view)));
         if is_dispatched && is_behind {
             staged.insert(cluster.clone());
         }
@@ -254,6 +261,11 @@ pub(super) fn plan_works(
                     replicas
                 };
                 created.insert(cluster, replicas);
+            }
+            (Ok(work), Some(current)) if staged::needs_recreation(current, &work) => {
+                let cause = RemovalCause::TemplateDeleted;
+                steps.extend(removal::remove_work(name, current, cause, Some(binding)));
+                outdated.insert(cluster);
             }
             (Ok(work), Some(current)) => {
                 outdated.extend((work.spec != current.spec).then(|| cluster.clone()));

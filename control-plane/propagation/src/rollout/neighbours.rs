@@ -1,4 +1,5 @@
 //! Keeps together the rollouts of workloads that share a changed dependency. A cluster has one content of it for all of them.
+//! The neighbours of a neighbour are neighbours too.
 //!
 //! 1. A revision does not become stable before its neighbours have passed their stages too, because a rollback of theirs sets the
 //!    dependency back.
@@ -6,6 +7,8 @@
 //!    begin again when the neighbour goes on.
 //! 3. A cluster gives up a superseded revision that it was still waiting for. The content of that would otherwise arrive as the oldest,
 //!    although no neighbour's stage was ever opened for it.
+
+use std::collections::VecDeque;
 
 use evenkeel_shared::{
     rollout::{
@@ -17,6 +20,8 @@ use evenkeel_shared::{
 
 use super::{Draft, failure::return_to_stable, health::Participants, stages::is};
 use crate::events::TemplateEvent;
+
+const WHICH_SHARES: &str = ", which shares ";
 
 /// Returns whether the latest revision has another content of a dependency than the stable one. It is internal.
 #[doc(hidden)]
@@ -30,24 +35,46 @@ pub fn changes(status: &StagedRolloutStatus, dependency: &RevisionObject) -> boo
         .is_some_and(|(latest, stable)| latest != stable)
 }
 
-/// Describes the first of `others` that changes a dependency in a cluster together with `own`, and whose status satisfies `matches`.
+/// Returns the message of a rollout that waits for a neighbour. Its own neighbours may be waiting for the same one. It is internal.
+#[doc(hidden)]
+pub fn wait_of(status: &StagedRolloutStatus) -> Option<&str> {
+    Some(&*status.message).filter(|message| message.contains(WHICH_SHARES))
+}
+
+/// Returns a dependency that two rollouts both change, if they have a cluster in common.
+fn shared<'a>(
+    own: &'a StagedRolloutStatus,
+    other: &StagedRolloutStatus,
+) -> Option<&'a RevisionObject> {
+    let mut dependencies = own.objects(own.revision).iter().skip(1);
+    (dependencies.find(|one| changes(own, one) && changes(other, one)))
+        .filter(|_| (other.clusters.iter()).any(|one| own.cluster(&one.name).is_some()))
+}
+
+/// Describes the nearest neighbour of `own` among `others` whose status satisfies `matches`.
 fn find(
     own: &StagedRolloutStatus,
     others: &[StagedRollout],
     matches: impl Fn(&StagedRolloutStatus) -> bool,
 ) -> Option<String> {
-    others.iter().find_map(|other| {
-        let status = other.status.as_ref().filter(|status| {
-            matches(status) && (status.clusters.iter()).any(|one| own.cluster(&one.name).is_some())
-        })?;
-        let mut dependencies = own.objects(own.revision).iter().skip(1);
-        let shared = dependencies.find(|one| changes(own, one) && changes(status, one))?;
-        let workload = &other.spec.resource;
-        Some(format!(
-            "{} {}, which shares {} {}",
-            workload.kind, workload.name, shared.kind, shared.name
-        ))
-    })
+    let mut unseen: Vec<_> = (others.iter())
+        .filter_map(|other| Some((&other.spec.resource, other.status.as_ref()?)))
+        .collect();
+    let mut reached = VecDeque::from([(String::new(), own)]);
+    while let Some((with, from)) = reached.pop_front() {
+        for (workload, status) in unseen.extract_if(.., |(_, one)| shared(from, one).is_some()) {
+            let name = format!("{} {}", workload.kind, workload.name);
+            if matches(status) {
+                let object = shared(from, status)?;
+                return Some(format!(
+                    "{name}{WHICH_SHARES}{} {}{with}",
+                    object.kind, object.name
+                ));
+            }
+            reached.push_back((format!(" with {name}"), status));
+        }
+    }
+    None
 }
 
 /// Returns what a revision that has passed its stages waits for by rule 1. Its status names no stage meanwhile.

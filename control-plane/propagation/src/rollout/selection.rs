@@ -36,10 +36,10 @@ pub enum Selection<'a> {
 
 /// Answers questions about the revisions of one template.
 pub struct Selector<'a> {
-    pub(super) snapshot: &'a Snapshot<'a>,
+    pub(crate) snapshot: &'a Snapshot<'a>,
     pub(crate) template: &'a Value,
-    pub(super) info: &'a TemplateInfo,
-    pub(super) binding: &'a ResourceBinding,
+    pub(crate) info: &'a TemplateInfo,
+    pub(crate) binding: &'a ResourceBinding,
     /// The stored status of the template's own rollout, if it has a strategy.
     pub(super) stored: Option<&'a StagedRolloutStatus>,
     /// The template's present content, if any rollout concerns it.
@@ -78,7 +78,7 @@ impl<'a> Selector<'a> {
         }
     }
 
-    pub(super) fn own(&self) -> &'a Rollout {
+    pub(crate) fn own(&self) -> &'a Rollout {
         &self.snapshot.rollout.own
     }
 
@@ -114,6 +114,7 @@ impl<'a> Selector<'a> {
             return Selection::Unstaged;
         };
         let content = match (self.for_dependents(cluster), self.stored) {
+            (Some(_), _) if self.is_frozen(cluster) => return Selection::Undecided(latest),
             (Some(content), _) => content,
             (None, Some(status)) => {
                 self.content_of(status, self.effective_revision(status, cluster))
@@ -137,7 +138,6 @@ impl<'a> Selector<'a> {
         reason = "both levels are documented, and the function is private"
     )]
     fn for_dependents(&self, cluster: &ClusterView) -> Option<Option<&'a Content>> {
-        let dependents = self.snapshot.rollout.dependents.iter();
         // Failover must not find an unproven state of the dependency in a cluster, unless the dependency's own rollout proved it.
         let may_get = |dependent: &Dependent| {
             strategy_name(self.binding).is_none()
@@ -146,23 +146,43 @@ impl<'a> Selector<'a> {
                     .as_ref()
                     .is_some_and(|placement| is_placed_in(placement, cluster))
         };
-        let wanted = dependents
-            .filter(|one| one.clusters.contains(&cluster.name) || may_get(one))
-            .filter_map(|dependent| {
-                let rollout = &dependent.rollout;
-                let status = rollout.stored.as_ref()?.status.as_ref()?;
-                let objects = status.objects(rollout.revision_for(status, cluster));
-                let object = objects
-                    .iter()
-                    .find(|object| object.is_same_object(&self.reference))?;
-                (!object.snapshot.is_empty()).then(|| rollout.snapshots.get(&object.snapshot))
-            });
+        let wanted = |dependent: &'a Dependent| {
+            let rollout = &dependent.rollout;
+            let status = rollout.stored.as_ref()?.status.as_ref()?;
+            let objects = status.objects(rollout.revision_for(status, cluster));
+            let object = objects
+                .iter()
+                .find(|object| object.is_same_object(&self.reference))?;
+            (!object.snapshot.is_empty()).then(|| rollout.snapshots.get(&object.snapshot))
+        };
         let is_latest = |content: &Content| {
             self.latest
                 .as_ref()
                 .is_some_and(|latest| latest.digest == content.digest)
         };
-        wanted.min_by_key(|content| content.map(|content| (is_latest(content), content.stored_at)))
+        let oldest = |counts: &dyn Fn(&Dependent) -> bool| {
+            let dependents = self.snapshot.rollout.dependents.iter();
+            (dependents.filter(|one| counts(one)).filter_map(wanted))
+                .min_by_key(|content| content.map(|one| (is_latest(one), one.stored_at)))
+        };
+        // The rollout of an absent workload never opens the cluster, so it would keep those that are there waiting for ever.
+        oldest(&|one| one.clusters.contains(&cluster.name)).or_else(|| oldest(&may_get))
+    }
+
+    /// Returns whether a cluster has the template only for copies that leave it while their rollouts run. Those get no revision, so the
+    /// template stays as it is too.
+    pub(crate) fn is_frozen(&self, cluster: &ClusterView) -> bool {
+        let is_leaving = |dependent: &Dependent| {
+            (dependent.rollout.stored.iter().flat_map(|one| &one.status))
+                .any(|status| status.is_running() && status.cluster(&cluster.name).is_none())
+        };
+        let dependents = self.snapshot.rollout.dependents.iter();
+        let mut present =
+            (dependents.filter(|one| one.clusters.contains(&cluster.name))).peekable();
+        present.peek().is_some()
+            && present.all(is_leaving)
+            && (self.snapshot.works.get(&cluster.name))
+                .is_some_and(|work| digest_in(work).is_some())
     }
 
     /// Returns whether a cluster got the template with a revision of a dependent, and has returned to one that does not name it. Pods of

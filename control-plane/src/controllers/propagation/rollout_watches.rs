@@ -1,20 +1,21 @@
 //! Enqueues the templates that a staged rollout affects.
 
 use evenkeel_propagation::rollout::neighbours;
-use evenkeel_shared::rollout::{RevisionObject, RolloutPhase, StagedRollout, StagedRolloutStatus};
+use evenkeel_shared::rollout::{RevisionObject, StagedRollout, StagedRolloutStatus};
 use evenkeel_store::{Event, EventKind, Object};
 
 use super::{Scheduler, decode};
 use crate::cache::rollouts::TemplateId;
 
 /// Returns the parts of a status that the rollouts of other workloads wait for.
-fn milestone(status: &StagedRolloutStatus) -> (i64, Option<&RolloutPhase>, bool, Vec<&str>) {
+fn milestone(status: &StagedRolloutStatus) -> impl PartialEq {
     let clusters = status.clusters.iter().map(|one| one.name.as_str());
     (
         status.revision,
         status.phase.as_ref(),
         status.stage.is_empty(),
-        clusters.collect(),
+        clusters.collect::<Vec<_>>(),
+        neighbours::wait_of(status),
     )
 }
 

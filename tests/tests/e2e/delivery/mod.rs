@@ -2,9 +2,11 @@
 
 mod admission;
 mod authorship;
+mod claims;
 mod data;
 mod finalizers;
 pub mod fixture;
+mod followers;
 mod jobs;
 mod load;
 mod moved_kinds;

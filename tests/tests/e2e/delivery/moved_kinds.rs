@@ -248,3 +248,18 @@ async fn a_dry_run_follows_a_crd_and_knows_what_an_add_on_keeps() {
         &[&format!("/one: stays, {stays}")],
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_deployment_that_is_paused_and_scaled_leaves_a_dead_cluster() {
+    let mut fleet = Fleet::start(2).await;
+    fleet.hub.apply(&deployment("replicas: 1", APP)).await;
+    fleet.apply_policy("apps/v1/Deployment", "m1", "", "").await;
+    (fleet.hub.run("rollout status deployment/web --timeout=60s")).await;
+    fleet.agents[0].kill();
+    fleet.hub.run("rollout pause deployment/web").await;
+    fleet.hub.run("scale deployment web --replicas=2").await;
+
+    fleet.apply_policy("apps/v1/Deployment", "m2", "", "").await;
+    (fleet.m[1].wait_for_value(WEB, "/status/availableReplicas", 2)).await;
+    fleet.m[1].wait_for_value(WEB, "/spec/paused", true).await;
+}

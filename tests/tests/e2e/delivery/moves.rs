@@ -1,4 +1,4 @@
-//! Moves between real members: what the member's own controllers do to claims, pods and replicas.
+//! Moves between real members: what the member's own controllers do to pods and replicas.
 
 use serde_json::{Value, json};
 
@@ -24,81 +24,6 @@ fn replacing(cluster: &str, path: &str, value: &str) -> String {
           resourceSelectors: [{{apiVersion: apps/v1, kind: Deployment}}], overrideRules: [{{targetCluster: {{clusterNames: [{cluster}]}},
           overriders: {{plaintext: [{{operator: replace, path: {path}, value: {value}}}]}}}}]}}}}"
     )
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn the_claims_of_a_stateful_set_go_only_with_its_template() {
-    let fleet = Fleet::start(2).await;
-    // The members have no provisioner, and a pod does not start before its claim is bound.
-    for (member, api) in fleet.members.iter().zip(&fleet.m) {
-        for index in 0..2 {
-            member.delete_on_drop(
-                &fleet
-                    .hub
-                    .path(&format!("/v1/persistentvolumes/$NS-{index}")),
-            );
-            api.apply(&format!(
-                "{{apiVersion: v1, kind: PersistentVolume, metadata: {{name: $NS-{index}}}, spec: {{accessModes: [ReadWriteOnce],
-                  storageClassName: $NS, capacity: {{storage: 1Gi}}, nfs: {{server: nfs.invalid, path: /x}}}}}}"
-            ))
-            .await;
-        }
-    }
-    let spec = "replicas: 2, persistentVolumeClaimRetentionPolicy: {whenDeleted: Delete, whenScaled: Delete}, volumeClaimTemplates: [
-        {metadata: {name: data}, spec: {accessModes: [ReadWriteOnce], storageClassName: $NS, resources: {requests: {storage: 1Gi}}}}]";
-    let claim = |ordinal: u8| format!("v1/persistentvolumeclaims/data-db-{ordinal}");
-    fleet
-        .hub
-        .apply(&workload("StatefulSet", "db", spec, APP))
-        .await;
-    fleet.apply_policy(STATEFUL_SET, "m1", DIVIDED, "").await;
-    fleet
-        .hub
-        .wait_for_value(DB, "/status/readyReplicas", 2)
-        .await;
-
-    fleet
-        .apply_policy(STATEFUL_SET, "m1, m2", DIVIDED, "")
-        .await;
-    fleet.m[0].wait_for_deletion("v1/pods/db-1").await;
-    fleet
-        .hub
-        .wait_for_event(
-            "StatefulSet",
-            "ClaimsDetached",
-            "data-db-1 stay in cluster m1",
-        )
-        .await;
-    fleet.m[0]
-        .wait_for_value(
-            DB,
-            "/spec/persistentVolumeClaimRetentionPolicy/whenScaled",
-            "Delete",
-        )
-        .await;
-
-    fleet.apply_policy(STATEFUL_SET, "m2", DIVIDED, "").await;
-    fleet.m[0].wait_for_deletion("v1/pods/db-0").await;
-    fleet
-        .hub
-        .wait_for_event(
-            "StatefulSet",
-            "ClaimsDetached",
-            "data-db-0, data-db-1 stay in cluster m1",
-        )
-        .await;
-
-    fleet.hub.run("delete statefulset db").await;
-    fleet.m[1].wait_for_deletion(&claim(0)).await;
-    for ordinal in 0..2 {
-        let metadata = fleet.m[0].field(&claim(ordinal), "/metadata").await;
-        assert!(
-            metadata.is_object()
-                && metadata["deletionTimestamp"].is_null()
-                && metadata["ownerReferences"].is_null(),
-            "{metadata}"
-        );
-    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

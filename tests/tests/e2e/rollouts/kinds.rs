@@ -1,23 +1,11 @@
-//! Rollouts of objects that are paused, have no address, keep their pods or share a dependency.
-
-use evenkeel_shared::well_known::TAINT_DRAIN;
+//! Rollouts of objects that are paused, have no address or keep their pods.
 
 use super::{
-    IMAGE, ROLLOUT, approval,
+    IMAGE, ROLLOUT,
     stages::{STAGED, start, wait_for_rollout},
     strategy,
 };
-use crate::e2e::{
-    delivery::fixture::{APP, WEB, binding, deployment, workload},
-    operations::remote,
-};
-
-/// Returns a Deployment whose pod reads a ConfigMap.
-fn using(name: &str) -> String {
-    let source = format!("envFrom: [{{configMapRef: {{name: {name}}}}}]");
-    let pod = format!("containers: [{{name: app, image: app, {source}}}]");
-    deployment("replicas: 1", &pod)
-}
+use crate::e2e::delivery::fixture::{APP, WEB, binding, deployment, workload};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_paused_edit_waits_and_a_rollback_resumes_the_stable_revision() {
@@ -45,89 +33,22 @@ async fn a_paused_edit_waits_and_a_rollback_resumes_the_stable_revision() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_workload_that_had_no_cluster_gets_the_deleted_dependency_of_its_stable_revision() {
-    let fleet = start(&[], &strategy("", "requireApproval: true", "")).await;
-    let (hub, member) = (&fleet.hub, &fleet.m[1]);
-    let staged = format!("{STAGED}, propagateDeps: true");
-    remote(&fleet.control_plane, "cordon m2").await.unwrap();
-    hub.run("create configmap old --from-literal=value=1").await;
-    hub.apply(&using("old")).await;
-    fleet
-        .apply_policy("apps/v1/Deployment", "m2", "", &staged)
-        .await;
-    hub.wait_for_text(ROLLOUT, r#""name":"old""#).await;
-    hub.run("create configmap new --from-literal=value=2").await;
-    hub.apply(&using("new")).await;
-    hub.wait_for_text(ROLLOUT, "Waiting for the approval").await;
-    hub.run("delete configmap old").await;
-
-    remote(&fleet.control_plane, "uncordon m2").await.unwrap();
-    member
-        .wait_for_value("v1/configmaps/old", "/data/value", "1")
-        .await;
-    hub.apply(&approval(2, "production")).await;
-    member.wait_for_object("v1/configmaps/new").await;
-    member.wait_for_deletion("v1/configmaps/old").await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_copy_that_is_leaving_keeps_the_deleted_dependency_of_its_superseded_revision() {
-    const SECOND: &str = "v1/configmaps/second";
-    let fleet = start(&[], &strategy("", "requireApproval: true", "")).await;
-    let (hub, canary) = (&fleet.hub, &fleet.m[0]);
-    let staged = format!("{STAGED}, propagateDeps: true");
-    for name in ["first", "second", "third"] {
-        hub.run(&format!("create configmap {name}")).await;
-    }
-    hub.apply(&using("first")).await;
-    (fleet.apply_policy("apps/v1/Deployment", "m1, m2", "", &staged)).await;
+async fn a_new_cluster_starts_the_pods_of_a_stable_revision_that_is_paused() {
+    let fleet = start(&[], &strategy("", "", "")).await;
+    let hub = &fleet.hub;
+    hub.apply(&deployment("replicas: 1", APP)).await;
+    (fleet.apply_policy("apps/v1/Deployment", "m1", "", STAGED)).await;
     wait_for_rollout(&fleet).await;
-    hub.apply(&using("second")).await;
+    hub.run("rollout pause deployment/web").await;
+    hub.wait_for_text(ROLLOUT, "\"stableRevision\":2").await;
+    hub.apply(&strategy("requireApproval: true", "", "")).await;
+    hub.run("set image deployment/web app=next").await;
+    hub.run("rollout resume deployment/web").await;
     hub.wait_for_text(ROLLOUT, "Waiting for the approval").await;
 
-    let kept = format!("{staged}, failover: {{cluster: {{purgeMode: Never}}}}");
-    (fleet.apply_policy("apps/v1/Deployment", "m1, m2", "", &kept)).await;
-    let drain =
-        serde_json::json!({"spec": {"taints": [{"key": TAINT_DRAIN, "effect": "NoExecute"}]}});
-    hub.patch("/cluster.karmada.io/v1alpha1/clusters/m1", drain)
-        .await;
-    (hub.wait_for_text(&binding("web-deployment"), "suppressDeletion: false")).await;
-    hub.apply(&using("third")).await;
-    hub.wait_for_value(ROLLOUT, "/status/revision", 3).await;
-    hub.run("delete configmap second").await;
-    canary
-        .assert_stays(SECOND, "/metadata/name", "second")
-        .await;
-
-    hub.run("delete deployment web").await;
-    canary.wait_for_deletion(SECOND).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn the_dependency_of_a_revision_that_was_rolled_back_gets_no_unapproved_edit() {
-    const SECOND: &str = "v1/configmaps/second";
-    let gated = strategy("requireApproval: true", "", "progressDeadline: 5s");
-    let fleet = start(&[], &gated).await;
-    let (hub, canary) = (&fleet.hub, &fleet.m[0]);
-    let staged = format!("{STAGED}, propagateDeps: true");
-    for name in ["first", "second"] {
-        (hub.run(&format!("create configmap {name} --from-literal=value=1"))).await;
-    }
-    hub.apply(&using("first")).await;
-    (fleet.apply_policy("apps/v1/Deployment", "m1", "", &staged)).await;
-    wait_for_rollout(&fleet).await;
-    (hub.apply(&using("second").replace("image: app", "image: missing"))).await;
-    hub.wait_for_text(ROLLOUT, "Waiting for the approval").await;
-    hub.apply(&approval(2, "canary")).await;
-    (hub.wait_for_value(ROLLOUT, "/status/phase", "RolledBack")).await;
-    canary.wait_for_value(WEB, IMAGE, "app").await;
-
-    (hub.patch(SECOND, serde_json::json!({"data": {"value": "2"}}))).await;
-    let why = "a staged rollout keeps an earlier revision there";
-    hub.wait_for_text(&binding("second-configmap"), why).await;
-    canary.assert_stays(SECOND, "/data/value", "1").await;
-    hub.apply(&approval(3, "canary")).await;
-    canary.wait_for_value(SECOND, "/data/value", "2").await;
+    (fleet.apply_policy("apps/v1/Deployment", "m1, m2", "", STAGED)).await;
+    (fleet.m[1].wait_for_value(WEB, "/status/availableReplicas", 1)).await;
+    assert_eq!(fleet.m[1].field(WEB, IMAGE).await, "app");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -175,47 +96,4 @@ async fn a_revision_that_replaces_no_pod_is_warned_of() {
         .hub
         .wait_for_event("StatefulSet", "RolloutUnstaged", "OnDelete")
         .await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_workload_follows_the_rollback_of_another_that_shares_its_dependency() {
-    const MAP: &str = "v1/configmaps/shared";
-    let [patient, impatient] =
-        ["progressDeadline: 10m", "progressDeadline: 5s"].map(|limit| strategy("", "", limit));
-    let fleet = start(&[], &patient).await;
-    let (hub, state) = (&fleet.hub, binding("web-deployment"));
-    let pod = "containers: [{name: app, image: app, envFrom: [{configMapRef: {name: shared}}]}]";
-    hub.run("create configmap shared --from-literal=value=1")
-        .await;
-    for name in ["other", "web"] {
-        hub.apply(&workload("Deployment", name, "replicas: 1", pod))
-            .await;
-    }
-    let spec = format!("{STAGED}, propagateDeps: true");
-    fleet
-        .apply_policy("apps/v1/Deployment", "m1", "", &spec)
-        .await;
-    wait_for_rollout(&fleet).await;
-    hub.run("rollout status deployment/other --timeout=60s")
-        .await;
-
-    hub.run("set image deployment/other app=missing").await;
-    hub.patch(MAP, serde_json::json!({"data": {"value": "2"}}))
-        .await;
-    hub.run("set image deployment/web app=app:2").await;
-    let member = &fleet.m[0];
-    member.wait_for_value(WEB, IMAGE, "app:2").await;
-    hub.wait_for_text(ROLLOUT, "waits for the rollout of Deployment other")
-        .await;
-    hub.apply(&impatient).await;
-    member.wait_for_value(MAP, "/data/value", "1").await;
-    member.wait_for_value(WEB, IMAGE, "app").await;
-    hub.wait_for_text(&state, "which shares ConfigMap shared, is rolled back")
-        .await;
-    assert_eq!(hub.field(ROLLOUT, "/status/stableRevision").await, 1);
-    hub.apply(&patient).await;
-    hub.run("set image deployment/other app=fixed").await;
-    hub.wait_for_condition(&state, "Ready", "True").await;
-    assert_eq!(member.field(WEB, IMAGE).await, "app:2");
-    assert_eq!(fleet.m[0].field(MAP, "/data/value").await, "2");
 }

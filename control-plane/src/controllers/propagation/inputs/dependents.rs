@@ -112,7 +112,17 @@ impl Inputs {
             if may_have_former_users {
                 let before = listed.iter().filter(|known| known.name == binding.name());
                 let before: Vec<_> = before.flat_map(|known| &known.clusters).collect();
-                for (name, work) in self.works(&keys)?.own {
+                let works = self.works(&keys)?.own;
+                // A cluster has no Work for a moment while a refused deletion is cancelled.
+                let replaced = (others.into_iter()).filter(|target| {
+                    !works.contains_key(&target.name)
+                        && before.iter().any(|had| had.name == target.name)
+                });
+                for target in replaced {
+                    clusters.push(target);
+                    found.rollouts.insert(dependent.clone());
+                }
+                for (name, work) in works {
                     let had = before.iter().copied().find(|had| had.name == name);
                     let names_it = |manifest: &Value| {
                         self.may_reference(

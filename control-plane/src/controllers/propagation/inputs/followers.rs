@@ -87,7 +87,8 @@ impl Inputs {
             self.fleet.get(cluster).is_some_and(|one| {
                 !one.terminating
                     && (!one.view.apis_complete
-                        || one.view.serves(&resource.api_version, &resource.kind))
+                        || one.view.serves(&resource.api_version, &resource.kind)
+                        || self.has_work(key, cluster))
             })
         });
         let workloads = if lacking.is_empty() {
@@ -111,20 +112,31 @@ impl Inputs {
             );
         }
 
-        let tasks = &binding.spec.graceful_eviction_tasks;
-        for (other, workload) in if tasks.is_empty() {
+        let tasks = binding.spec.graceful_eviction_tasks.iter();
+        let evicted: BTreeSet<_> = tasks.map(|task| &task.from_cluster).collect();
+        // A cluster that the object has only followed a workload to gets no eviction task.
+        let followed = (binding.spec.required_by.iter())
+            .flat_map(|one| one.clusters.iter().map(|target| &target.name))
+            .filter(|cluster| {
+                !own.contains(cluster.as_str()) && !names_cluster(required_by, cluster)
+            });
+        let leaving: BTreeSet<_> = followed.chain(evicted.iter().copied()).collect();
+        for (other, workload) in if leaving.is_empty() {
             Vec::new()
         } else {
             Vec::from_iter(self.presence.workloads(&neighbours))
         } {
-            for task in tasks {
-                let cluster = &task.from_cluster;
+            for &cluster in &leaving {
                 let may_use =
                     || !names_cluster(required_by, cluster) && self.may_use(&other, key, template);
                 if !needed_in.contains(cluster)
                     && self.holds_back(&other, &workload, cluster, may_use)
                 {
                     needed_in.insert(cluster.clone());
+                    if !evicted.contains(cluster) {
+                        let namespace = other.namespace().unwrap_or_default();
+                        add_cluster(required_by, namespace, &workload.binding, cluster);
+                    }
                 }
             }
         }

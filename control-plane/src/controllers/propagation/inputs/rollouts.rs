@@ -14,7 +14,7 @@ use evenkeel_propagation::{
 use evenkeel_shared::{
     binding::{ResourceBinding, TargetCluster},
     condition,
-    rollout::{RevisionObject, StagedRollout},
+    rollout::{RevisionObject, StagedRollout, StagedRolloutStatus},
     well_known,
     work::Work,
 };
@@ -162,7 +162,7 @@ impl Inputs {
         Ok(None)
     }
 
-    /// Reads the rollouts of the other workloads that include a dependency which a running rollout changes.
+    /// Reads the rollouts of the other workloads that include a dependency which a running rollout changes, and so on for those.
     pub(super) fn read_neighbours(
         &self,
         rollout: &Rollout,
@@ -176,15 +176,28 @@ impl Inputs {
         let Some((own, status)) = running else {
             return Ok(Vec::new());
         };
-        let mut owners: BTreeSet<TemplateId> = (status.objects(status.revision).iter().skip(1))
-            .filter(|one| rollout::neighbours::changes(status, one))
-            .map(|one| TemplateId::new(&one.group, &one.kind, &one.namespace, &one.name))
-            .flat_map(|id| self.rollout_index.dependents_of(&id))
-            .collect();
-        owners.remove(&TemplateId::of(&own.spec.resource));
-        (owners.iter())
-            .filter_map(|owner| owner.rollout(&self.store).map_err(undecodable).transpose())
-            .collect()
+        let changed = |status: &StagedRolloutStatus| -> Vec<_> {
+            (status.objects(status.revision).iter().skip(1))
+                .filter(|one| rollout::neighbours::changes(status, one))
+                .map(|one| TemplateId::new(&one.group, &one.kind, &one.namespace, &one.name))
+                .collect()
+        };
+        let mut owners = BTreeSet::from([TemplateId::of(&own.spec.resource)]);
+        let (mut unread, mut read, mut found) = (changed(status), BTreeSet::new(), Vec::new());
+        while let Some(dependency) = unread.pop() {
+            if !read.insert(dependency.clone()) {
+                continue;
+            }
+            for owner in self.rollout_index.dependents_of(&dependency) {
+                if owners.insert(owner.clone())
+                    && let Some(other) = owner.rollout(&self.store).map_err(undecodable)?
+                {
+                    unread.extend(other.status.iter().flat_map(changed));
+                    found.push(other);
+                }
+            }
+        }
+        Ok(found)
     }
 
     /// Takes from a staged workload's `clusters` those that lack a dependency, and whose revision does not name it yet.

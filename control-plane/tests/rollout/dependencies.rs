@@ -1,0 +1,134 @@
+//! The content of a dependency in each cluster.
+
+use serde_json::json;
+
+use super::{
+    cases::{SOAK, assert_says, duplicated, end, reach, strategy},
+    world::{CONFIG, START, WEB, World},
+};
+
+#[test]
+fn a_shared_dependency_changes_only_where_every_rollout_has_arrived() {
+    let mut world = duplicated(
+        json!({"requireApproval": true, "maxConcurrency": 3}),
+        json!({}),
+    );
+    world.add_workload(
+        "other",
+        &json!({"placement": {"clusterAffinity": {"clusterNames": ["m0", "m1"]}}}),
+    );
+    world.set_config("c2");
+    world.set_image("v2");
+    world.run(START + SOAK + 5);
+    world.approve(WEB, "production");
+    world.run(1000);
+    // The new image waits for its configuration, and that waiting is no failure.
+    assert_eq!(
+        (
+            world.versions(CONFIG).as_str(),
+            world.versions(WEB).as_str()
+        ),
+        ("c2 c1 c2 c2", "v2 v1 v2 v2")
+    );
+    assert_says(
+        &world,
+        "m1 (ConfigMap config follows the rollout of another workload too)",
+    );
+    world.approve("other", "production");
+    end(&mut world, "Succeeded");
+    assert_eq!(
+        (
+            world.versions(CONFIG).as_str(),
+            world.versions(WEB).as_str()
+        ),
+        ("c2 c2 c2 c2", "v2 v2 v2 v2")
+    );
+}
+
+#[test]
+fn rollouts_that_share_a_dependency_end_and_return_together() {
+    let mut world = duplicated(json!({"requireApproval": true}), json!({}));
+    world.add_workload("other", &json!({}));
+    world.set_config("c2");
+    world.set_image("v2");
+    world.run(START + SOAK + 5);
+    assert_eq!(world.versions(WEB), "v2 v1 v1 v1");
+
+    let image = "/spec/template/spec/containers/0/image";
+    world.edit("other", image, "bad");
+    reach(&mut world, "v1 v1 v1 v1");
+    world.approve(WEB, "production");
+    world.run(1000);
+    assert_eq!(world.versions(CONFIG), "c1 c1 c1 c1");
+    assert_eq!(world.versions(WEB), "v1 v1 v1 v1");
+    assert_says(
+        &world,
+        "other, which shares ConfigMap config, is rolled back",
+    );
+
+    world.edit("other", image, "v3");
+    world.run(START + SOAK + 5);
+    assert_eq!(world.versions(WEB), "v2 v1 v1 v1");
+    world.approve("other", "production");
+    end(&mut world, "Succeeded");
+    assert_eq!(world.versions(CONFIG), "c2 c2 c2 c2");
+    assert_eq!(world.versions(WEB), "v2 v2 v2 v2");
+}
+
+#[test]
+fn rollouts_that_share_a_dependency_do_not_wait_for_each_other_in_different_clusters() {
+    let mut world = duplicated(json!({"requireApproval": true}), json!({}));
+    world.add_workload("other", &json!({}));
+    world.member("m1").dead_until = world.now + 200;
+    world.set_config("c2");
+    world.run(150);
+    // One rollout begins in m2 while m1 is down, and the other in m1 once it is back.
+    world.approve(WEB, "production");
+    world.run(100);
+    world.approve("other", "production");
+    world.run_until("all clusters have the change", |world| {
+        world.versions(CONFIG) == "c2 c2 c2 c2"
+    });
+}
+
+#[test]
+fn failover_finds_no_unproven_dependency_in_a_cluster_without_the_workload() {
+    let one = json!({"placement": {"spreadConstraints": [{"spreadByField": "cluster", "minGroups": 1, "maxGroups": 1}]}});
+    let mut world = World::new(&["canary"; 2], strategy(json!({}), json!({})), &one);
+    let mut everywhere = world.templates[WEB].claim.clone().unwrap();
+    (everywhere.spec, everywhere.rollout_strategy) =
+        (evenkeel_shared::policy::PropagationSpec::default(), None);
+    world.template(CONFIG).claim = Some(everywhere);
+    world.run(2);
+    world.set_config("bad");
+    end(&mut world, "RolledBack");
+    assert_eq!(world.versions(CONFIG), "c1 c1");
+}
+
+#[test]
+fn a_workload_holds_no_shared_dependency_back_in_a_cluster_that_only_may_get_it() {
+    let mut world = duplicated(json!({}), json!({}));
+    let terms = json!([{"affinityName": "first", "clusterNames": ["m1"]}, {"affinityName": "any"}]);
+    world.add_workload("other", &json!({"placement": {"clusterAffinities": terms}}));
+    world.set_config("c2");
+    end(&mut world, "Succeeded");
+    assert_eq!(world.versions(CONFIG), "c2 c2 c2 c2");
+}
+
+#[test]
+fn a_copy_that_is_leaving_during_a_rollout_keeps_its_configuration() {
+    let mut world = duplicated(json!({"requireApproval": true}), json!({}));
+    world.set_config("c2");
+    world.set_image("v2");
+    reach(&mut world, "v2 v1 v1 v1");
+    world.run(START + 2);
+    for name in ["m1", "m2", "m3"] {
+        world.member(name).broken_until = world.now + 100;
+    }
+    world.run(1);
+    let placement = &mut world.template(WEB).claim.as_mut().unwrap().spec.placement;
+    placement.cluster_affinity = serde_json::from_value(json!({"exclude": ["m0"]})).unwrap();
+    world.run(5);
+    assert_eq!(world.versions(WEB), "v2 v1 v1 v1");
+    assert_eq!(world.versions(CONFIG), "c2 c1 c1 c1");
+}

@@ -1,0 +1,119 @@
+//! The claims of a StatefulSet that moves between real members.
+
+use super::fixture::{DIVIDED, Fleet, binding, workload};
+
+const STATEFUL_SET: &str = "apps/v1/StatefulSet";
+const DB: &str = "apps/v1/statefulsets/db";
+
+fn claim(ordinal: u8) -> String {
+    format!("v1/persistentvolumeclaims/data-db-{ordinal}")
+}
+
+fn stateful_set(cpu: &str) -> String {
+    let spec = "replicas: 2, persistentVolumeClaimRetentionPolicy: {whenDeleted: Delete, whenScaled: Delete}, volumeClaimTemplates: [
+        {metadata: {name: data}, spec: {accessModes: [ReadWriteOnce], storageClassName: $NS, resources: {requests: {storage: 1Gi}}}}]";
+    let pod =
+        format!("containers: [{{name: app, image: app, resources: {{requests: {{cpu: {cpu}}}}}}}]");
+    workload("StatefulSet", "db", spec, &pod)
+}
+
+/// Starts a fleet in which `m1` runs both replicas of a StatefulSet that deletes its claims.
+async fn start() -> Fleet {
+    let fleet = Fleet::start(2).await;
+    // The members have no provisioner, and a pod does not start before its claim is bound.
+    for (member, api) in fleet.members.iter().zip(&fleet.m) {
+        for index in 0..2 {
+            member.delete_on_drop(
+                &fleet
+                    .hub
+                    .path(&format!("/v1/persistentvolumes/$NS-{index}")),
+            );
+            api.apply(&format!(
+                "{{apiVersion: v1, kind: PersistentVolume, metadata: {{name: $NS-{index}}}, spec: {{accessModes: [ReadWriteOnce],
+                  storageClassName: $NS, capacity: {{storage: 1Gi}}, nfs: {{server: nfs.invalid, path: /x}}}}}}"
+            ))
+            .await;
+        }
+    }
+    fleet.hub.apply(&stateful_set("10m")).await;
+    fleet.apply_policy(STATEFUL_SET, "m1", DIVIDED, "").await;
+    fleet
+        .hub
+        .wait_for_value(DB, "/status/readyReplicas", 2)
+        .await;
+    fleet
+}
+
+async fn assert_stays(fleet: &Fleet, ordinal: u8) {
+    let (member, address) = (&fleet.m[0], claim(ordinal));
+    member
+        .assert_stays(&address, "/status/phase", "Bound")
+        .await;
+    assert!(
+        member
+            .field(&address, "/metadata/deletionTimestamp")
+            .await
+            .is_null()
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_claims_of_a_stateful_set_go_only_with_its_template() {
+    let fleet = start().await;
+    fleet
+        .apply_policy(STATEFUL_SET, "m1, m2", DIVIDED, "")
+        .await;
+    fleet.m[0].wait_for_deletion("v1/pods/db-1").await;
+    fleet
+        .hub
+        .wait_for_event(
+            "StatefulSet",
+            "ClaimsDetached",
+            "data-db-1 stay in cluster m1",
+        )
+        .await;
+    fleet.m[0]
+        .wait_for_value(
+            DB,
+            "/spec/persistentVolumeClaimRetentionPolicy/whenScaled",
+            "Delete",
+        )
+        .await;
+
+    fleet.apply_policy(STATEFUL_SET, "m2", DIVIDED, "").await;
+    fleet.m[0].wait_for_deletion("v1/pods/db-0").await;
+    fleet
+        .hub
+        .wait_for_event(
+            "StatefulSet",
+            "ClaimsDetached",
+            "data-db-0, data-db-1 stay in cluster m1",
+        )
+        .await;
+
+    fleet.hub.run("delete statefulset db").await;
+    fleet.m[1].wait_for_deletion(&claim(0)).await;
+    for ordinal in 0..2 {
+        let metadata = fleet.m[0].field(&claim(ordinal), "/metadata").await;
+        assert!(
+            metadata.is_object()
+                && metadata["deletionTimestamp"].is_null()
+                && metadata["ownerReferences"].is_null(),
+            "{metadata}"
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_move_keeps_the_claims_while_a_quota_holds_an_edit() {
+    let fleet = start().await;
+    let hub = &fleet.hub;
+    hub.apply("{apiVersion: policy.karmada.io/v1alpha1, kind: FederatedResourceQuota, metadata: {name: team}, spec: {overall: {cpu: 50m}}}").await;
+    hub.apply(&stateful_set("100m")).await;
+    (hub.wait_for_text(&binding("db-statefulset"), "QuotaExceeded")).await;
+
+    (fleet.apply_policy(STATEFUL_SET, "m1, m2", DIVIDED, "")).await;
+    fleet.m[0].wait_for_deletion("v1/pods/db-1").await;
+    assert_stays(&fleet, 1).await;
+    (hub.wait_for_event("StatefulSet", "ClaimsDetached", "data-db-1 stay")).await;
+}

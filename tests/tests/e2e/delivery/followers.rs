@@ -1,0 +1,82 @@
+//! Objects without pods in a cluster that they have only because a workload of their policy is there.
+
+use serde_json::json;
+
+use super::fixture::{
+    APP, Fleet, WEB, WIDGET_CRD, binding, deployment, policy, widget_crd, workload,
+};
+use crate::e2e::operations::remote;
+
+/// Places the object `manifest` of `kind` in `m1`, and a Deployment of the same policy in `m2`. The object follows it there.
+async fn place_apart(fleet: &Fleet, kind: &str, (manifest, address): (&str, &str)) {
+    let run = async |arguments| remote(&fleet.control_plane, arguments).await.unwrap();
+    let one = "spreadConstraints: [{spreadByField: cluster, minGroups: 1, maxGroups: 1}]";
+    let kinds = format!("apps/v1/Deployment {kind}");
+    run("cordon m2").await;
+    fleet.hub.apply(manifest).await;
+    fleet.apply_policy(&kinds, "m1, m2", one, "").await;
+    fleet.m[0].wait_for_object(address).await;
+    run("cordon m1").await;
+    run("uncordon m2").await;
+    fleet.hub.apply(&deployment("replicas: 1", APP)).await;
+    fleet.m[1].wait_for_object(address).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_stays_for_a_workload_of_another_policy_that_names_it() {
+    const MAP: &str = "v1/configmaps/a";
+    let fleet = Fleet::start(2).await;
+    let (hub, member) = (&fleet.hub, &fleet.m[1]);
+    let map = "{apiVersion: v1, kind: ConfigMap, metadata: {name: a}}";
+    place_apart(&fleet, "v1/ConfigMap", (map, MAP)).await;
+    let pod = "containers: [{name: app, image: app, envFrom: [{configMapRef: {name: a}}]}]";
+    (hub.apply(&workload("StatefulSet", "db", "replicas: 1", pod))).await;
+    let kind = "apps/v1/StatefulSet";
+    (hub.apply(&policy("PropagationPolicy", "q", kind, "m2", "", ""))).await;
+    member.wait_for_object("apps/v1/statefulsets/db").await;
+
+    let uid = member.field(MAP, "/metadata/uid").await;
+    hub.run("delete deployment web").await;
+    member.wait_for_deletion(WEB).await;
+    member.assert_stays(MAP, "/metadata/uid", uid).await;
+    hub.run("delete statefulset db").await;
+    member.wait_for_deletion(MAP).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_stays_when_the_member_stops_serving_its_version() {
+    const WIDGET: &str = "$NS.test/v1beta1/widgets/w";
+    let mut fleet = Fleet::start(2).await;
+    let crd = widget_crd("size: {type: integer}");
+    for member in &fleet.members {
+        member.delete_on_drop(&fleet.hub.path(WIDGET_CRD));
+    }
+    for api in fleet.m.iter().chain([&fleet.hub]) {
+        api.apply(&crd).await;
+        (api.wait_for_condition(WIDGET_CRD, "Established", "True")).await;
+    }
+    // Restarting an agent avoids the wait for its next discovery.
+    for agent in &mut fleet.agents {
+        agent.restart();
+    }
+    let widget = "{apiVersion: $NS.test/v1, kind: Widget, metadata: {name: w}}";
+    place_apart(&fleet, "$NS.test/v1/Widget", (widget, WIDGET)).await;
+
+    let uid = fleet.m[1].field(WIDGET, "/metadata/uid").await;
+    let mut versions = fleet.m[1].field(WIDGET_CRD, "/spec/versions").await;
+    versions[1]["served"] = false.into();
+    (fleet.m[1].patch(WIDGET_CRD, json!({"spec": {"versions": versions}}))).await;
+    fleet.agents[1].restart();
+    let version = fleet.hub.path("/$NS.test/v1/x");
+    let version = format!(
+        "\"{}\"",
+        &version["/apis/".len()..version.len() - "/x".len()]
+    );
+    let is_reported = |cluster: &serde_json::Value| !cluster.to_string().contains(&version);
+    let cluster = "/cluster.karmada.io/v1alpha1/clusters/m2";
+    (fleet.hub.wait_until(cluster, "v1 is gone", is_reported)).await;
+    fleet.hub.run("scale deployment web --replicas=2").await;
+    fleet.m[1].wait_for_value(WEB, "/spec/replicas", 2).await;
+    (fleet.m[1].assert_stays(WIDGET, "/metadata/uid", uid)).await;
+    fleet.hub.wait_for_text(&binding("w-widget"), "m2").await;
+}
