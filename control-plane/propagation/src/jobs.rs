@@ -207,6 +207,20 @@ pub struct Assignment {
     pub unassigned: i64,
 }
 
+impl Assignment {
+    /// Gives up the parts that are kept in some clusters.
+    pub(crate) fn give_up(&mut self, is_lost: impl Fn(&str) -> bool) {
+        for name in self.kept.extract_if(.., |name| is_lost(name)) {
+            self.unassigned += self.completions.get(&name).copied().unwrap_or(0);
+        }
+    }
+}
+
+/// Returns whether the part of a Job in a cluster is recorded as finished.
+pub(crate) fn has_finished_in(binding: &ResourceBinding, cluster: &str) -> bool {
+    outcomes(binding).contains_key(cluster)
+}
+
 /// Assigns the parts of a Job to clusters. `works` are the binding's, by cluster.
 pub fn assign(
     template: &Value,

@@ -133,10 +133,11 @@ fn run_stage(
         Demand::Wait(why) => return Some(Wait::Clusters(why)),
         Demand::Clusters => {}
     }
+    // The strategy may have got its gate after the stage had opened.
+    if change.lacks_approval(stage) && (!is_open || change.has_pending(stage)) {
+        return Some(Wait::Approval);
+    }
     if !is_open {
-        if change.lacks_approval(stage) {
-            return Some(Wait::Approval);
-        }
         if awaits_window(change, stage, now) {
             return Some(Wait::Window);
         }

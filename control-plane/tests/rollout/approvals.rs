@@ -1,8 +1,11 @@
-//! Clusters that join a placement after a revision has succeeded without the approval of their stage.
+//! The paths that could lead round an approval, or ask for one without need.
 
 use serde_json::{Value, json};
 
-use super::world::{WEB, World};
+use super::{
+    cases::{duplicated, end, override_image, reach},
+    world::{WEB, World},
+};
 
 fn policy(clusters: &[&str]) -> Value {
     json!({"propagateDeps": true, "failover": {"cluster": {"purgeMode": "Directly"}},
@@ -45,4 +48,38 @@ fn deleting_the_strategy_approves_nothing() {
     world.strategy = None;
     place_in(&mut world, &["m0", "m1"]);
     assert_eq!(world.versions(WEB), "v2 -");
+}
+
+#[test]
+fn renaming_a_stage_approves_nothing() {
+    let mut world = unapproved();
+    world.strategy.as_mut().unwrap()["stages"][1]["name"] = "prod".into();
+    place_in(&mut world, &["m0", "m1"]);
+    assert_eq!(world.versions(WEB), "v2 -");
+    world.approve(WEB, "prod");
+    reach(&mut world, "v2 v2");
+}
+
+#[test]
+fn a_gate_that_is_added_to_an_open_stage_holds_its_other_clusters() {
+    let mut world = duplicated(json!({}), json!({}));
+    world.set_image("v2");
+    reach(&mut world, "v2 v2 v1 v1");
+    world.strategy.as_mut().unwrap()["stages"][1]["requireApproval"] = true.into();
+    world.run(500);
+    assert_eq!(world.versions(WEB), "v2 v2 v1 v1");
+    world.approve(WEB, "production");
+    reach(&mut world, "v2 v2 v2 v2");
+}
+
+#[test]
+fn only_a_cluster_that_a_revision_left_unchanged_returns_without_an_approval() {
+    let mut world = duplicated(json!({"requireApproval": true}), json!({}));
+    place_in(&mut world, &["m0", "m1"]);
+    override_image(&mut world, "m0", "v2");
+    end(&mut world, "Succeeded");
+    place_in(&mut world, &["m0"]);
+    assert_eq!(world.versions(WEB), "v2 - - -");
+    place_in(&mut world, &["m0", "m1", "m2"]);
+    assert_eq!(world.versions(WEB), "v2 v1 - -");
 }

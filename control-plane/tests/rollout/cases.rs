@@ -54,7 +54,7 @@ pub fn assert_says(world: &World, text: &str) {
     });
 }
 
-fn override_image(world: &mut World, cluster: &str, image: &str) {
+pub fn override_image(world: &mut World, cluster: &str, image: &str) {
     let policy = json!({"spec": {"overrideRules": [{"targetCluster": {"clusterNames": [cluster]},
         "overriders": {"plaintext": [{"operator": "replace", "path": "/spec/template/spec/containers/0/image", "value": image}]}}]}});
     world.template(WEB).overrides = vec![Arc::new(Policy::decode(
@@ -444,4 +444,19 @@ fn claim_marks_start_no_revision() {
         digest(json!({applied: "{}"})),
         digest(json!({"team": "shop"}))
     );
+}
+
+#[test]
+fn scaling_to_zero_does_not_prove_a_revision() {
+    for (on_failure, seconds) in [("Pause", 2 * DEADLINE), ("Rollback", 5)] {
+        let mut world = duplicated(json!({}), json!({"onFailure": on_failure}));
+        world.set_image("bad");
+        world.run(seconds);
+        world.edit(WEB, "/spec/replicas", 0);
+        world.run(1000);
+        assert_eq!(world.versions(WEB), "bad v1 v1 v1", "{on_failure}");
+        world.edit(WEB, "/spec/replicas", 2);
+        world.run(1000);
+        assert_eq!(world.status().stable_revision, 1, "{on_failure}");
+    }
 }

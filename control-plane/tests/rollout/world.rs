@@ -266,7 +266,11 @@ impl World {
                 self.now >= *from && !version(object).starts_with("bad")
             })
         };
-        name == CONFIG || (is_good(name) && is_good(CONFIG) && self.now >= member.broken_until)
+        let is_stopped =
+            (member.objects.get(name)).is_some_and(|(one, _)| one["spec"]["replicas"] == 0);
+        name == CONFIG
+            || is_stopped
+            || (is_good(name) && is_good(CONFIG) && self.now >= member.broken_until)
     }
 
     pub fn note(&mut self, what: impl AsRef<str>) {

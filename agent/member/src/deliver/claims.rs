@@ -1,23 +1,28 @@
 //! Detaches the PersistentVolumeClaims that a workload owns, so that the member's garbage collector leaves them when the workload moves.
 
+use std::collections::{BTreeSet, HashMap};
+
 use evenkeel_interpreter::builtin;
 use serde_json::{Value, json};
 
-use super::manifest::ObjectKey;
+use super::{manifest::ObjectKey, member::RestMapping};
 use crate::{
     client::{ApiClient, RequestError},
+    status::apis::DiscoveredApis,
     watcher::escape,
 };
 
 const WHEN_DELETED: &str = "/spec/persistentVolumeClaimRetentionPolicy/whenDeleted";
+/// The most objects between a claim and the custom resource that it belongs to.
+const MAX_DEPTH: usize = 4;
 
 /// The claims that would be deleted with an object.
 #[derive(Default)]
 pub struct OwnedClaims {
-    /// The claims, each with the uid of its owner.
-    claims: Vec<(Value, Value)>,
+    /// The claims, each with the uids of the owners through which it belongs to the object.
+    claims: Vec<(Value, Vec<Value>)>,
     /// The paths of the StatefulSets that would make themselves the owners again.
-    stateful_sets: Vec<String>,
+    stateful_sets: BTreeSet<String>,
     /// Whether the StatefulSet controller has yet to see the object's latest spec.
     is_unobserved: bool,
 }
@@ -29,6 +34,10 @@ fn owners(object: &Value) -> impl Iterator<Item = &Value> {
 
 fn name(object: &Value) -> &str {
     object["metadata"]["name"].as_str().unwrap_or_default()
+}
+
+fn namespace(object: &Value) -> &str {
+    object["metadata"]["namespace"].as_str().unwrap_or_default()
 }
 
 /// Returns whether the controller of a StatefulSet may still make it the owner of its claims.
@@ -58,59 +67,123 @@ async fn list(member: &ApiClient, path: &str) -> Result<Vec<Value>, RequestError
 }
 
 fn claims_path(namespace: &str) -> String {
-    format!(
-        "/api/v1/namespaces/{}/persistentvolumeclaims",
-        escape(namespace)
-    )
+    let claims = RestMapping {
+        api_version: "v1".to_owned(),
+        kind: "PersistentVolumeClaim".to_owned(),
+        plural: "persistentvolumeclaims".to_owned(),
+        namespaced: true,
+    };
+    claims.collection(namespace)
+}
+
+/// Follows owner references upwards. It lists each kind of owner once, in one namespace or in all.
+struct Ancestors<'a> {
+    member: &'a ApiClient,
+    catalogue: &'a DiscoveredApis,
+    namespace: &'a str,
+    by_kind: HashMap<RestMapping, Vec<Value>>,
+}
+
+impl Ancestors<'_> {
+    /// Returns the object that an owner reference names, with its path. A pod does not count, because its claims are ephemeral.
+    async fn read(&mut self, owner: &Value) -> Result<Option<(Value, String)>, RequestError> {
+        let text = |field: &str| owner[field].as_str().unwrap_or_default().to_owned();
+        let mut key = ObjectKey {
+            api_version: text("apiVersion"),
+            kind: text("kind"),
+            namespace: self.namespace.to_owned(),
+            name: text("name"),
+        };
+        let Some(mapping) = RestMapping::locate(self.catalogue, &key)
+            .ok()
+            .flatten()
+            .filter(|_| key.kind != "Pod")
+        else {
+            return Ok(None);
+        };
+        if !self.by_kind.contains_key(&mapping) {
+            let objects = list(self.member, &mapping.collection(self.namespace)).await?;
+            self.by_kind.insert(mapping.clone(), objects);
+        }
+        let found =
+            (self.by_kind[&mapping].iter()).find(|one| one["metadata"]["uid"] == owner["uid"]);
+        Ok(found.map(|object| {
+            namespace(object).clone_into(&mut key.namespace);
+            (object.clone(), mapping.path(&key))
+        }))
+    }
+
+    /// Returns the objects between an owner reference and the object `uid`, or `None` if the reference does not lead there.
+    async fn up_to(
+        &mut self,
+        owner: &Value,
+        uid: &Value,
+    ) -> Result<Option<Vec<(Value, String)>>, RequestError> {
+        let mut unread = vec![(owner.clone(), Vec::new())];
+        while let Some((owner, mut between)) = unread.pop() {
+            if owner["uid"] == *uid {
+                return Ok(Some(between));
+            }
+            if between.len() < MAX_DEPTH
+                && let Some((object, path)) = self.read(&owner).await?
+            {
+                between.push((object.clone(), path));
+                unread.extend(owners(&object).map(|next| (next.clone(), between.clone())));
+            }
+        }
+        Ok(None)
+    }
 }
 
 impl OwnedClaims {
-    /// Finds the claims of a StatefulSet, or of a custom resource and the StatefulSets that it owns. `path` is that of `live`.
+    /// Finds the claims of a StatefulSet, or of a custom resource and all that it owns. `path` is that of `live`.
     pub async fn find(
         member: &ApiClient,
-        key: &ObjectKey,
+        catalogue: &DiscoveredApis,
         path: &str,
         live: &Value,
     ) -> Result<Self, RequestError> {
-        let (kind, mut found) = (builtin::kind(live), Self::default());
-        if key.namespace.is_empty() || !matches!(kind, None | Some("StatefulSet")) {
+        let (kind, uid, mut found) = (
+            builtin::kind(live),
+            &live["metadata"]["uid"],
+            Self::default(),
+        );
+        if !matches!(kind, None | Some("StatefulSet")) {
             return Ok(found);
         }
-        let claims = list(member, &claims_path(&key.namespace)).await?;
-        let mut uids = vec![live["metadata"]["uid"].clone()];
-        found
-            .stateful_sets
-            .extend(deletes_claims(live).then(|| path.to_owned()));
-        if kind.is_none()
-            && claims
-                .iter()
-                .flat_map(owners)
-                .any(|owner| owner["kind"] == "StatefulSet")
-        {
-            let sets = format!(
-                "/apis/apps/v1/namespaces/{}/statefulsets",
-                escape(&key.namespace)
-            );
-            for set in list(member, &sets).await? {
-                if owners(&set).any(|owner| owner["uid"] == uids[0]) {
-                    uids.push(set["metadata"]["uid"].clone());
-                    found.is_unobserved |= may_adopt_claims(&set);
-                    found.stateful_sets.extend(
-                        deletes_claims(&set).then(|| format!("{sets}/{}", escape(name(&set)))),
-                    );
+        if kind.is_some() {
+            found.add_stateful_set(live, path);
+        }
+        let mut ancestors = Ancestors {
+            member,
+            catalogue,
+            namespace: namespace(live),
+            by_kind: HashMap::new(),
+        };
+        for claim in list(member, &claims_path(namespace(live))).await? {
+            let mut uids = Vec::new();
+            for owner in owners(&claim).filter(|owner| kind.is_none() || owner["uid"] == *uid) {
+                let Some(between) = ancestors.up_to(owner, uid).await? else {
+                    continue;
+                };
+                uids.push(owner["uid"].clone());
+                if let Some((set, path)) =
+                    between.first().filter(|_| owner["kind"] == "StatefulSet")
+                {
+                    found.add_stateful_set(set, path);
                 }
             }
-        }
-        for claim in claims {
-            let owner = uids
-                .iter()
-                .find(|uid| owners(&claim).any(|owner| owner["uid"] == **uid));
             found
                 .claims
-                .extend(owner.cloned().map(|owner| (claim, owner)));
+                .extend((!uids.is_empty()).then_some((claim, uids)));
         }
-        found.is_unobserved |= kind.is_some() && may_adopt_claims(live);
         Ok(found)
+    }
+
+    fn add_stateful_set(&mut self, set: &Value, path: &str) {
+        self.is_unobserved |= may_adopt_claims(set);
+        self.stateful_sets
+            .extend(deletes_claims(set).then(|| path.to_owned()));
     }
 
     pub fn names(&self) -> Vec<&str> {
@@ -118,7 +191,7 @@ impl OwnedClaims {
     }
 
     /// Detaches the claims. Returns `false` if it has to be repeated once the StatefulSet controller has seen the policy `Retain`.
-    pub async fn detach(self, member: &ApiClient, namespace: &str) -> Result<bool, RequestError> {
+    pub async fn detach(self, member: &ApiClient) -> Result<bool, RequestError> {
         for path in &self.stateful_sets {
             let patch = json!({"spec": {"persistentVolumeClaimRetentionPolicy": {"whenDeleted": "Retain"}}});
             member.merge::<_, Value>(path, &patch).await?;
@@ -126,10 +199,12 @@ impl OwnedClaims {
         if self.is_unobserved {
             return Ok(false);
         }
-        for (claim, uid) in &self.claims {
-            let others: Vec<_> = owners(claim).filter(|owner| owner["uid"] != *uid).collect();
+        for (claim, uids) in &self.claims {
+            let others: Vec<_> = owners(claim)
+                .filter(|owner| !uids.contains(&owner["uid"]))
+                .collect();
             let patch = json!({"metadata": {"resourceVersion": claim["metadata"]["resourceVersion"], "ownerReferences": others}});
-            let path = format!("{}/{}", claims_path(namespace), escape(name(claim)));
+            let path = format!("{}/{}", claims_path(namespace(claim)), escape(name(claim)));
             member.merge::<_, Value>(&path, &patch).await?;
         }
         Ok(true)

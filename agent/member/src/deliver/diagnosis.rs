@@ -128,7 +128,16 @@ fn is_stuck(pod: &Value, workload: &Value) -> bool {
         &pod["metadata"]["labels"]["controller-revision-hash"],
     );
     // With a partition, or without this field, the controller would create the pod with its old revision again.
-    let gets_update = workload["spec"]["updateStrategy"]["rollingUpdate"]["partition"] == 0;
+    let partition = workload["spec"]["updateStrategy"]["rollingUpdate"]["partition"].as_i64();
+    let gets_update = partition == Some(0);
+    // A rollback that raises the partition again leaves the pods below it as they are.
+    let first = workload["spec"]["ordinals"]["start"].as_i64().unwrap_or(0);
+    let index = (pod["metadata"]["name"].as_str())
+        .and_then(|name| name.rsplit('-').next()?.parse::<i64>().ok())
+        .map(|ordinal| ordinal.saturating_sub(first));
+    let is_below = index
+        .zip(partition)
+        .is_some_and(|(index, partition)| index < partition);
     workload["kind"] == "StatefulSet"
         && workload["spec"]["updateStrategy"]["type"] != "OnDelete"
         && status["observedGeneration"] == workload["metadata"]["generation"]
@@ -137,8 +146,12 @@ fn is_stuck(pod: &Value, workload: &Value) -> bool {
         && pod["metadata"]["deletionTimestamp"].is_null()
         && condition(pod, "Ready", "True").is_none()
         && revision.is_string()
-        && *revision != status["updateRevision"]
-        && (*revision != status["currentRevision"] || (gets_update && diagnose_pod(pod).is_some()))
+        && match ["currentRevision", "updateRevision"].map(|field| *revision == status[field]) {
+            [false, false] => true,
+            [true, false] => gets_update && diagnose_pod(pod).is_some(),
+            [false, true] => is_below && diagnose_pod(pod).is_some(),
+            [true, true] => false,
+        }
 }
 
 fn items(list: &Value) -> impl Iterator<Item = &Value> {

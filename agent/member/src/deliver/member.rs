@@ -81,14 +81,16 @@ impl RestMapping {
 
     /// Returns the API path of an object. The key must come from [`RestMapping::normalize_key`].
     pub fn path(&self, key: &ObjectKey) -> String {
-        let (root, plural, name) = (self.root(), &self.plural, escape(&key.name));
-        if self.namespaced {
-            format!(
-                "{root}/namespaces/{}/{plural}/{name}",
-                escape(&key.namespace)
-            )
+        format!("{}/{}", self.collection(&key.namespace), escape(&key.name))
+    }
+
+    /// Returns the API path of the objects in a namespace, or in all if that is empty.
+    pub fn collection(&self, namespace: &str) -> String {
+        let (root, plural) = (self.root(), &self.plural);
+        if self.namespaced && !namespace.is_empty() {
+            format!("{root}/namespaces/{}/{plural}", escape(namespace))
         } else {
-            format!("{root}/{plural}/{name}")
+            format!("{root}/{plural}")
         }
     }
 

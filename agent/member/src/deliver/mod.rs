@@ -15,7 +15,7 @@
 //! | Drift detection | [`observations`], [`projection`], [`lost_field`], [`fight`] |
 //! | Applying only what differs, and all of that | [`record`], [`aliases`] |
 //! | Fairness, and Namespaces before their workloads | [`queue`], [`namespace`] |
-//! | Status reporting | [`interpreter`], [`diagnosis`], [`redact`] |
+//! | Status reporting | [`interpreter`], [`diagnosis`], [`redact`], [`suspended`] |
 
 mod abridged;
 mod aliases;
@@ -47,6 +47,7 @@ mod record;
 mod redact;
 mod removal;
 mod status;
+mod suspended;
 #[cfg(test)]
 mod tests;
 mod tombstone;

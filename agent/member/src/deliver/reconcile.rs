@@ -204,16 +204,7 @@ impl Reconciler {
             return self.finalize(&work, cached).await;
         }
         if work.spec.suspend_dispatching {
-            let unchanged = work.spec.workload.manifests.iter().all(|manifest| {
-                let desired = digest(&with_tracking_metadata(manifest, &work));
-                cached
-                    .values()
-                    .any(|applied| applied.manifest_hash == desired)
-            });
-            let mut reconciled = ReconcileOutcome::new(cached);
-            let status = status::suspended(&work, unchanged, clock::now());
-            self.write_status(&work, &status, &mut reconciled).await;
-            return reconciled;
+            return self.observe_suspended(&work, cached).await;
         }
         if work.spec.workload.manifests.is_empty() {
             // An empty manifest list removes nothing. The objects stay until the Work is deleted.

@@ -401,9 +401,10 @@ impl Reconciler {
                 let foreground = cause.asks_for(&Deletion::Foreground);
                 let mut options = member::delete_options(&live, foreground);
                 if cause.keeps_data() {
-                    let claims = OwnedClaims::find(&self.member, &key, &path, &live).await?;
+                    let claims =
+                        OwnedClaims::find(&self.member, &self.catalogue, &path, &live).await?;
                     self.report_claims(cause, &claims.names(), reconciled).await;
-                    if !claims.detach(&self.member, &key.namespace).await? {
+                    if !claims.detach(&self.member).await? {
                         return Ok(Removal::Wait("its claims to be detached"));
                     }
                 }

@@ -10,7 +10,7 @@ use evenkeel_shared::{
 use serde_json::Value;
 
 use super::observed::ObservedState;
-use crate::work;
+use crate::{plan::stuck::reported_status, work};
 
 /// On a Work: it replaces one whose deletion was cancelled, so its object may serve before the agent has first reported.
 pub(crate) const SUCCESSOR_ANNOTATION: &str = "work.evenkeel.io/successor";
@@ -41,6 +41,8 @@ pub(crate) struct CopyView {
     pub awaits_pods: bool,
     /// Whether it is a CronJob with a run that has not ended.
     has_active_jobs: bool,
+    /// The Ready pods of a Job. For an agent that does not report them, the active ones count.
+    pub job_pods: Option<i64>,
     /// The generation of the member's object, or 0 if it is not reported.
     pub generation: i64,
 }
@@ -53,6 +55,11 @@ pub(crate) fn awaits_pods(kind: &str, status: &Value) -> bool {
         "PodDisruptionBudget" => status.is_object() && status["expectedPods"].as_i64() < Some(1),
         _ => false,
     }
+}
+
+/// Returns the replicas that serve according to the status of a custom resource.
+fn ready_count(status: Option<&Value>) -> Option<i64> {
+    (status?["availableReplicas"].as_i64()).or(status?["readyReplicas"].as_i64())
 }
 
 impl CopyView {
@@ -92,12 +99,18 @@ impl CopyView {
                 status["currentRevision"] != status["updateRevision"],
             ),
             Some(_) => (None, false),
-            None => (
-                number("availableReplicas").or(number("readyReplicas")),
-                false,
-            ),
+            None => (ready_count(Some(status)), false),
         };
-        let serving = counted.unwrap_or(if is_healthy { assigned } else { 0 });
+        let job_pods = (kind == Some("Job")).then(|| number("ready").unwrap_or(count("active")));
+        // A Job is healthy before it has a pod.
+        let is_starting = job_pods == Some(0)
+            && count("succeeded") == 0
+            && work.spec.workload.manifests[0]["spec"]["suspend"] != true;
+        let serving = counted.unwrap_or(if is_healthy && !is_starting {
+            assigned
+        } else {
+            0
+        });
         // Earlier agents do not report the member's number, and neither do custom resources. A settled object runs that number.
         let names_generation = (work.status.iter())
             .filter_map(|status| condition::find(&status.conditions, well_known::APPLIED))
@@ -110,6 +123,8 @@ impl CopyView {
             .filter(|_| is_applied && kind.is_some())
             .or((is_settled && serving == count("replicas")).then_some(serving))
             .or(raise_to(work).filter(|_| !is_applied))
+            // While dispatching is suspended, a person may have stopped the copy.
+            .filter(|wanted| *wanted > assigned || !work.spec.suspend_dispatching)
             .unwrap_or(assigned);
         let has_minimum = (status["conditions"].as_array().into_iter().flatten())
             .any(|one| one["type"] == "Available" && one["status"] == "True");
@@ -132,6 +147,7 @@ impl CopyView {
             health,
             awaits_pods,
             has_active_jobs: kind == Some("CronJob") && status["active"][0].is_object(),
+            job_pods,
             generation: count("generation"),
         }
     }
@@ -167,7 +183,27 @@ impl CopyView {
 impl ObservedState<'_> {
     /// Returns the view of the copy in a cluster, unless that has no Work or a terminating one.
     pub(crate) fn copy(&self, cluster: &str) -> Option<CopyView> {
-        Some(CopyView::of(self.work(cluster)?, self.is_fresh(cluster)))
+        let work = self.work(cluster)?;
+        let mut copy = CopyView::of(work, self.is_fresh(cluster));
+        // Many controllers leave a counter out while it is zero.
+        let is_custom = work
+            .spec
+            .workload
+            .manifests
+            .first()
+            .and_then(builtin::kind)
+            .is_none();
+        if is_custom
+            && !copy.has_count
+            && reported_status(work).is_some_and(|status| status["replicas"].as_i64() > Some(0))
+            && self
+                .works
+                .values()
+                .any(|other| ready_count(reported_status(other)).is_some())
+        {
+            (copy.serving, copy.has_count) = (0, true);
+        }
+        Some(copy)
     }
 
     /// Returns the view of a copy, unless its cluster has just returned and a current report is about to replace it.

@@ -309,7 +309,10 @@ impl AdjustedDecision {
             .map(|target| &target.name)
             .filter(|name| !chosen(name))
             .filter(|name| {
-                observed.has_live_work(name)
+                let is_ending = directly
+                    && observed.works.contains_key(*name)
+                    && (observed.cluster(name)).is_some_and(|view| view.terminating && view.ready);
+                (observed.has_live_work(name) || is_ending)
                     && (needed_in.contains(*name)
                         || !is_spare()
                         || (!directly && observed.runs_jobs(name)))

@@ -14,11 +14,12 @@ use evenkeel_shared::{
 
 use super::{
     FailoverRules, PREEMPTION_PRODUCER, TAINT_PRODUCER,
+    copy::CopyView,
     graceful_eviction::{EndReason, remaining_seconds},
     observed::ObservedState,
     shares, surplus, taint_eviction,
 };
-use crate::{binding, overrides, plan::stuck, status::join_truncated, work};
+use crate::{binding, jobs, overrides, plan::stuck, status::join_truncated, work};
 
 /// On a binding: its policy has `fencing: Required`.
 pub(crate) const FENCING_ANNOTATION: &str = "failover.evenkeel.io/fencing";
@@ -111,7 +112,7 @@ impl<'a> Moves<'a> {
         let (from, observed) = (task.from_cluster.as_str(), self.observed);
         let Some(cluster) = observed
             .cluster(from)
-            .filter(|cluster| !cluster.terminating)
+            .filter(|cluster| !cluster.terminating || self.awaited_purge(task).is_some())
         else {
             return Ok(EndReason::ClusterGone);
         };
@@ -160,7 +161,8 @@ impl<'a> Moves<'a> {
         {
             return Err("a current report, because the cluster has returned".to_owned());
         }
-        if replacements.is_complete || self.is_no_worse_elsewhere(from) {
+        let has_finished = (self.binding).is_some_and(|one| jobs::has_finished_in(one, from));
+        if replacements.is_complete || has_finished || self.is_no_worse_elsewhere(from) {
             return Ok(EndReason::Replaced);
         }
         let is_preempted = task.producer == PREEMPTION_PRODUCER
@@ -178,6 +180,11 @@ impl<'a> Moves<'a> {
             Some(copy) if copy.is_fresh && copy.has_count => {
                 copy.serving <= (replacements.gained - self.serving_beside(task)).max(0)
             }
+            Some(CopyView {
+                is_fresh: true,
+                job_pods: Some(pods),
+                ..
+            }) => pods == 0 || replacements.gained > 0,
             Some(copy) if copy.is_fresh && copy.is_builtin && copy.health == Health::Unhealthy => {
                 true
             }
@@ -247,7 +254,8 @@ impl<'a> Moves<'a> {
         if task.purge_mode != Some(PurgeMode::Directly) || !self.observed.works.contains_key(from) {
             return None;
         }
-        let cluster = self.observed.cluster(from)?;
+        // The objects of a deleted cluster that is not Ready are given up.
+        let cluster = (self.observed.cluster(from)).filter(|one| one.ready || !one.terminating)?;
         let fence = format!("the cluster to return, or for its taint {TAINT_OUT_OF_SERVICE}");
         let mut required = self.spec.required_by.iter().flat_map(|one| &one.clusters);
         if cluster.ready && required.any(|target| target.name == from) {

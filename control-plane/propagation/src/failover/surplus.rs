@@ -25,10 +25,11 @@ pub(crate) fn record(binding: &mut ResourceBinding, observed: ObservedState<'_>)
     let tasks = (binding.spec.graceful_eviction_tasks.iter())
         .filter(|task| task.suppress_deletion != Some(true));
     let current = tasks.filter_map(|task| {
-        let surplus = match observed
-            .copy(&task.from_cluster)
-            .filter(|copy| copy.is_applied)
-        {
+        let copy = (observed.copy(&task.from_cluster)).filter(|copy| copy.is_applied);
+        // Scaling to zero ends a surplus, unless the member has applied that and runs pods all the same.
+        let is_stopped =
+            binding.spec.replicas == 0 && copy.as_ref().is_none_or(|copy| copy.assigned > 0);
+        let surplus = match copy {
             // A pod that restarts must not shrink the replacement for as long as the autoscaler still wants it.
             Some(copy) => {
                 let before = i64::from(known.get(&task.from_cluster).copied().unwrap_or(0));
@@ -39,7 +40,7 @@ pub(crate) fn record(binding: &mut ResourceBinding, observed: ObservedState<'_>)
             }
             None => *known.get(&task.from_cluster)?,
         };
-        (surplus > 0 && binding.spec.replicas > 0).then(|| (task.from_cluster.clone(), surplus))
+        (surplus > 0 && !is_stopped).then(|| (task.from_cluster.clone(), surplus))
     });
     let current: BTreeMap<String, i32> = current.collect();
     binding::write_json(binding, ANNOTATION, &current);

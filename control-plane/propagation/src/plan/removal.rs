@@ -19,6 +19,7 @@ use super::{Action, Plan, PlannedAction, Snapshot, find_cluster, refused, staged
 use crate::{
     binding,
     binding::{annotate, annotation, finalizer},
+    failover::taint_eviction::purge_mode,
     in_sync,
     render_inputs::RenderInputs,
     state,
@@ -116,6 +117,19 @@ fn deletion(
     tasks
         .any(|task| task.from_cluster == cluster && task.purge_mode == Some(PurgeMode::Directly))
         .then_some(Deletion::Foreground)
+}
+
+/// Says in a Work that stays how the agent is to delete its object if the cluster is deleted. That takes the Work without a plan.
+pub(super) fn mark_live(work: &mut Work, binding: &ResourceBinding) {
+    let annotations = work.metadata.annotations.get_or_insert_default();
+    if purge_mode(&binding.spec) == PurgeMode::Directly {
+        annotations.insert(
+            DELETION_ANNOTATION.to_owned(),
+            Deletion::Foreground.to_string(),
+        );
+    } else {
+        annotations.remove(DELETION_ANNOTATION);
+    }
 }
 
 /// Returns the next step of removing a Work: first an update that tells the agent how, if needed, and then the deletion.

@@ -10,7 +10,8 @@ use evenkeel_shared::{
 use super::{Interpreted, Snapshot, find_cluster, paused, staged::StagedRenderer};
 use crate::{
     binding,
-    failover::copy::awaits_pods,
+    failover::{PREEMPTION_PRODUCER, copy::awaits_pods},
+    jobs,
     rollout::selection::Selector,
     work::{self, Renderer, WorkParams},
 };
@@ -115,6 +116,14 @@ pub(super) fn obstacles(
     if spec.graceful_eviction_tasks.is_empty() {
         return Vec::new();
     }
+    let keeps_part = spec.resource.kind == "Job"
+        && binding::is_divided(spec)
+        && spec.graceful_eviction_tasks.iter().all(|task| {
+            task.producer != PREEMPTION_PRODUCER
+                && !jobs::has_finished_in(binding, &task.from_cluster)
+                && (spec.clusters.iter())
+                    .all(|one| task.clusters_before_failover.contains(&one.name))
+        });
     let obstacle = |TargetCluster { name, replicas, .. }: &TargetCluster| {
         let (view, current) = (
             find_cluster(snapshot.fleet, name)?,
@@ -129,6 +138,9 @@ pub(super) fn obstacles(
         };
         if selector.is_withheld(view) {
             return blocked(0, "waits for the rollout");
+        }
+        if keeps_part {
+            return blocked(0, "takes over no part of the Job, because it has one");
         }
         let share = i64::from(*replicas);
         let gain = share - current.and_then(work::replicas).unwrap_or(0);

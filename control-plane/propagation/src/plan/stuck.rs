@@ -126,7 +126,7 @@ pub(crate) fn has_failing_pod(work: &Work) -> bool {
 }
 
 /// Returns the reported status of a Work's object.
-pub(super) fn reported_status(work: &Work) -> Option<&Value> {
+pub(crate) fn reported_status(work: &Work) -> Option<&Value> {
     work.status
         .as_ref()?
         .manifest_statuses

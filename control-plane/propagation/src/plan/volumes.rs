@@ -1,6 +1,10 @@
 //! Keeps the claims of a StatefulSet that a move shrinks. The agent keeps those of a workload that leaves.
 
-use evenkeel_shared::{moves::CLAIMS_DETACHED, work::Work};
+use evenkeel_shared::{
+    moves::CLAIMS_DETACHED,
+    well_known::{CONFLICT_OVERWRITE, CONFLICT_RESOLUTION_ANNOTATION},
+    work::Work,
+};
 use serde_json::Value;
 
 use crate::{events::TemplateEvent, failover::handover, status::join_truncated, work};
@@ -13,6 +17,22 @@ const MAX_COUNTED_REPLICAS: usize = 10_000;
 pub(super) fn may_delete_claims<T>(template: &Value, overrides: &[T]) -> bool {
     (template.pointer(WHEN_SCALED))
         .is_some_and(|policy| policy == "Delete" || !overrides.is_empty())
+}
+
+/// Gives the first Work of a divided StatefulSet `whenScaled: Retain`, if it may take over an object that has more replicas.
+pub(super) fn retain_claims_of_takeover(first: &mut Work, total: i32) {
+    let is_part = work::replicas(first) < Some(total.into());
+    if let Some(manifest) = first
+        .spec
+        .workload
+        .manifests
+        .first_mut()
+        .filter(|_| is_part)
+        && manifest["metadata"]["annotations"][CONFLICT_RESOLUTION_ANNOTATION] == CONFLICT_OVERWRITE
+        && let Some(policy) = manifest.pointer_mut(WHEN_SCALED)
+    {
+        *policy = "Retain".into();
+    }
 }
 
 /// Replaces `whenScaled: Delete` with `Retain` while a move shrinks a StatefulSet, and returns an event that names the claims.
@@ -48,8 +68,12 @@ pub(super) fn retain_claims(
         .status
         .as_ref()
         .and_then(|status| status.manifest_statuses.first()?.status.as_ref());
+    // A pod that is not Ready keeps the controller from creating the next one, so the count may include one that has yet to end.
     let has_surplus_pods = !current.is_applied()
-        || reported.is_some_and(|status| status["replicas"].as_i64() > Some(after));
+        || reported.is_some_and(|status| {
+            let count = |field: &str| status[field].as_i64().unwrap_or(0);
+            count("replicas") > after.min(count("readyReplicas"))
+        });
     let is_shrinking = has_surplus_pods && policy(current).is_some_and(|policy| policy == "Retain");
     if !is_moved && !is_shrinking {
         return None;

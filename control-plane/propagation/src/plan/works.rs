@@ -8,7 +8,6 @@ use std::{
 use evenkeel_placement::fleet::ClusterView;
 use evenkeel_shared::{
     binding::{ResourceBinding, TargetCluster},
-    moves::DELETION_ANNOTATION,
     names,
     policy::PurgeMode,
     work::Work,
@@ -103,7 +102,8 @@ pub(super) fn plan_works(
             target.replicas = target.replicas.min(size.unwrap_or(i32::MAX));
         }
     }
-    let job = jobs::assign(template, binding, &snapshot.works);
+    let mut job = jobs::assign(template, binding, &snapshot.works);
+    job.give_up(|name| observed.cluster(name).is_some_and(is_force_drained));
     let (mut targets, mut desired) = (
         work::targets(&binding.spec),
         work::desired_clusters(&binding.spec),
@@ -188,11 +188,10 @@ pub(super) fn plan_works(
         if let Some(current) = current {
             jobs::keep_manifest(&mut work, current);
             event = volumes::retain_claims(&mut work, current, &view.name, may_be_move);
-            work.metadata
-                .annotations
-                .get_or_insert_default()
-                .remove(DELETION_ANNOTATION);
+        } else {
+            volumes::retain_claims_of_takeover(&mut work, binding.spec.replicas);
         }
+        removal::mark_live(&mut work, binding);
         let since = pending_handover
             .clusters
             .get(&view.name)

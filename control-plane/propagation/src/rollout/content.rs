@@ -66,6 +66,18 @@ impl Content {
         }
     }
 
+    /// Returns whether two contents differ at most in which values count as defaults. `kubectl rollout undo` writes former defaults.
+    pub(crate) fn is_like(&self, other: &Self, interpreter: &Interpreter) -> bool {
+        let digest = |content: &Self| {
+            let mut object = content.object.clone();
+            let mut inputs = RenderInputs::detach(&mut object);
+            inputs.authorship.defaults.clear();
+            inputs.attach(&mut object);
+            Self::of(&object, interpreter, &content.overrides).digest
+        };
+        digest(self) == digest(other)
+    }
+
     /// Reads a stored RolloutSnapshot.
     pub fn from_snapshot(RolloutSnapshot { metadata, spec }: RolloutSnapshot) -> Self {
         let policy = |copy: OverrideSnapshot| Policy {

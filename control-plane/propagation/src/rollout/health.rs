@@ -12,7 +12,7 @@ use evenkeel_shared::{
 use evenkeel_stages::clock::{self, Health};
 use jiff::Timestamp;
 
-use super::{Draft, address, selection::Selector};
+use super::{Draft, address, content::Content, selection::Selector};
 use crate::{
     binding,
     events::TemplateEvent,
@@ -94,6 +94,8 @@ pub(super) fn observe<'a>(
             waiting("the cluster's reports may be out of date")
         } else if delivery.held.contains(name) {
             waiting("a quota holds the revision back")
+        } else if is_unproven(selector, status, name) {
+            waiting("the workload was scaled to zero before the revision was proven")
         } else if let Some((dependency, work)) = awaited {
             let object = format!(
                 "{} {}",
@@ -148,6 +150,25 @@ pub(super) fn observe<'a>(
         .into_iter()
         .filter_map(participant)
         .collect()
+}
+
+/// Returns whether a cluster is healthy only because the workload was scaled to zero: the revision has failed there, or began with
+/// replicas and has passed no stage.
+fn is_unproven(selector: &Selector<'_>, status: &StagedRolloutStatus, cluster: &str) -> bool {
+    let had_replicas = |content: &Content| {
+        let replicas = selector.snapshot.interpreter.replicas(&content.object);
+        replicas.ok().flatten().is_some_and(|one| one.count > 0)
+    };
+    selector.info.replicas == Some(0)
+        && status.is_running()
+        && status.cluster(cluster).is_some_and(|one| {
+            one.state == Some(State::Failed)
+                || (one.revision == status.revision
+                    && status.stages.iter().all(|stage| stage.end_time.is_none())
+                    && selector
+                        .content_of(status, status.revision)
+                        .is_some_and(had_replicas))
+        })
 }
 
 /// Returns the state of a workload whose rollout has ended, if that of another has given a shared dependency an earlier content.

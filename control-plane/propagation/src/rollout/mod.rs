@@ -68,6 +68,9 @@ use crate::{
     template::{TemplateInfo, group_of},
 };
 
+/// On a StagedRollout: the clusters, separated by commas, whose stage is unapproved, and in which the stable revision changed nothing.
+const UNCHANGED_ANNOTATION: &str = "rollout.evenkeel.io/unchanged-clusters";
+
 /// A template's StagedRollout, with the objects that it refers to.
 #[derive(Clone, Debug, Default)]
 pub struct Rollout {
@@ -146,16 +149,21 @@ impl Rollout {
         revisions.filter_map(|revision| self.snapshots.get(&revision.objects.first()?.snapshot))
     }
 
-    /// Returns the stages that require an approval, and have none for the stable revision.
+    /// Returns the names in an annotation of the StagedRollout.
+    fn listed(&self, annotation: &str) -> impl Iterator<Item = &str> + use<'_> {
+        let names = (self.stored.as_ref())
+            .and_then(|stored| stored.metadata.annotations.as_ref()?.get(annotation));
+        names.into_iter().flat_map(|names| names.split(','))
+    }
+
+    /// Returns the stages that require an approval, and have none for the stable revision. One that the strategy has lost may have been
+    /// renamed, so it stands for every stage with a gate.
     fn unapproved(&self) -> impl Iterator<Item = &str> {
-        let stages = self.stored.as_ref().and_then(|stored| {
-            stored
-                .metadata
-                .annotations
-                .as_ref()?
-                .get(UNAPPROVED_ANNOTATION)
-        });
-        stages.into_iter().flat_map(|stages| stages.split(','))
+        let stages = || self.strategy.iter().flat_map(|strategy| &strategy.stages);
+        let is_lost = (self.listed(UNAPPROVED_ANNOTATION))
+            .any(|name| stages().all(|stage| stage.name != name));
+        let gated = stages().filter(move |stage| is_lost && stage.requires_approval);
+        (self.listed(UNAPPROVED_ANNOTATION)).chain(gated.map(|stage| stage.name.as_str()))
     }
 
     /// Returns the revision that a cluster is to run according to `status`.
@@ -172,6 +180,12 @@ impl Rollout {
                 if status.phase == Some(RolloutPhase::Progressing) && status.has_passed(stage) =>
             {
                 status.revision
+            }
+            _ if self
+                .listed(UNCHANGED_ANNOTATION)
+                .any(|name| name == cluster.name) =>
+            {
+                status.stable_revision
             }
             Some(stage) if self.unapproved().any(|name| name == stage) => 0,
             None if self.unapproved().next().is_some() => 0,
@@ -287,6 +301,8 @@ struct Draft {
     status: StagedRolloutStatus,
     /// The stages that require an approval, and have none for the stable revision.
     unapproved: BTreeSet<String>,
+    /// See [`UNCHANGED_ANNOTATION`].
+    unchanged: BTreeSet<String>,
     /// What keeps the rollout from going on without a person, apart from a failure.
     obstacle: Option<WorkloadState>,
     events: Vec<RolloutEvent>,
@@ -378,6 +394,10 @@ pub(crate) fn plan(
             .filter(|stage| !is_approved(stage))
             .map(str::to_owned)
             .collect(),
+        unchanged: own
+            .listed(UNCHANGED_ANNOTATION)
+            .map(str::to_owned)
+            .collect(),
         status,
         obstacle: None,
         events: Vec::new(),
@@ -417,6 +437,7 @@ pub(crate) fn plan(
     let Draft {
         status,
         unapproved,
+        unchanged,
         events,
         requeue_after,
         ..
@@ -441,9 +462,13 @@ pub(crate) fn plan(
     if status.revision == 0 {
         return RolloutPlan::default();
     }
+    let lists = [
+        (UNAPPROVED_ANNOTATION, unapproved),
+        (UNCHANGED_ANNOTATION, unchanged),
+    ];
     if before != Some(&status)
         || own.stored.as_ref().is_none_or(|stored| stored.spec != spec)
-        || !own.unapproved().eq(&unapproved)
+        || lists.iter().any(|(key, names)| !own.listed(key).eq(names))
     {
         let mut rollout = own
             .stored
@@ -454,12 +479,12 @@ pub(crate) fn plan(
             .namespace
             .clone_from(&binding.metadata.namespace);
         let mut annotations = rollout.metadata.annotations.take().unwrap_or_default();
-        annotations.retain(|key, _| key != tombstone::ANNOTATION && key != UNAPPROVED_ANNOTATION);
-        if !unapproved.is_empty() {
-            annotations.insert(
-                UNAPPROVED_ANNOTATION.to_owned(),
-                Vec::from_iter(unapproved).join(","),
-            );
+        annotations.remove(tombstone::ANNOTATION);
+        for (key, names) in lists {
+            annotations.remove(key);
+            if !names.is_empty() {
+                annotations.insert(key.to_owned(), Vec::from_iter(names).join(","));
+            }
         }
         rollout.metadata.annotations = (!annotations.is_empty()).then_some(annotations);
         (rollout.spec, rollout.status) = (spec, Some(status));

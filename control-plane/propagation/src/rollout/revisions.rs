@@ -155,10 +155,19 @@ impl Comparison<'_> {
     fn start(&mut self, draft: &mut Draft, changed: Vec<String>, is_staged_anew: bool) {
         let status = &mut draft.status;
         let is_first = status.revision == 0 && !is_staged_anew;
-        let is_stable = is_first
-            || self
-                .differences(status.objects(status.stable_revision))
-                .is_empty();
+        let stable_objects = status.objects(status.stable_revision);
+        let is_undo = || {
+            let contents = self
+                .content_in(stable_objects, &self.selector.reference)
+                .zip(self.present[0].1);
+            status.revision != status.stable_revision
+                && contents.is_some_and(|(stable, present)| {
+                    stable.digest != present.digest
+                        && stable.is_like(present, &self.selector.snapshot.interpreter)
+                })
+        };
+        let differences = self.differences(stable_objects).len();
+        let is_stable = is_first || differences == 0 || (differences == 1 && is_undo());
         if is_staged_anew && !is_stable {
             status.stable_revision = 0;
             draft.unapproved.clear();

@@ -15,7 +15,7 @@ use super::{
 };
 use crate::{
     namespaces::is_placed_in,
-    plan::Snapshot,
+    plan::{Snapshot, find_cluster},
     template::{TemplateInfo, group_of},
 };
 
@@ -252,6 +252,18 @@ impl<'a> Selector<'a> {
         cluster: &str,
     ) -> Option<(&'a Dependency, Option<&'a Work>)> {
         let objects = status.objects(revision);
+        // A revision has the dependencies of all clusters, and overrides may make those differ.
+        let is_named = |object: &RevisionObject| {
+            let content =
+                (self.content_of(status, revision)).filter(|one| !one.overrides.is_empty());
+            let manifest =
+                content.and_then(|one| one.overridden(find_cluster(self.snapshot.fleet, cluster)?));
+            let named = manifest.and_then(|one| self.snapshot.interpreter.dependencies(&one).ok());
+            named.is_none_or(|named| {
+                (named.iter())
+                    .any(|one| one.kind == object.kind && ["", &object.name].contains(&&*one.name))
+            })
+        };
         self.snapshot
             .rollout
             .dependencies
@@ -266,7 +278,9 @@ impl<'a> Selector<'a> {
                     .get(cluster)
                     .filter(|work| work.metadata.deletion_timestamp.is_none());
                 if work.is_none()
-                    && !(self.binding.spec.propagate_deps && self.own().is_in_motion())
+                    && !(self.binding.spec.propagate_deps
+                        && self.own().is_in_motion()
+                        && is_named(object))
                 {
                     return None;
                 }

@@ -227,6 +227,10 @@ impl Progress<'_> {
             .map(|stage| stage.name.clone())
             .collect();
         let status = &mut self.draft.status;
+        self.draft.unchanged = (status.clusters.iter())
+            .filter(|one| is(one, &State::Unchanged) && self.draft.unapproved.contains(&one.stage))
+            .map(|one| one.name.clone())
+            .collect();
         (status.phase, status.stable_revision) = (Some(RolloutPhase::Succeeded), revision);
         self.draft.record(
             TemplateEvent::normal(

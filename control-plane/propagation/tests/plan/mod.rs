@@ -1,6 +1,7 @@
 //! Tests the planner against a model of the API server, by applying plans until one is empty.
 
 mod convergence;
+mod copies;
 mod jobs;
 mod lifecycle;
 mod moves;

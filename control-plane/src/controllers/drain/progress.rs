@@ -93,6 +93,9 @@ fn progress(binding: &ResourceBinding, cluster: &str) -> Option<Progress> {
         (Some(awaited), _) => leaving(&format!("waiting for {awaited}")),
         _ if is_evicted => leaving("waiting for its replacement"),
         _ if is_required && !is_target => Progress::Follows,
+        _ if !is_target && message(well_known::FULLY_APPLIED).contains("No cluster takes over") => {
+            leaving("cannot move: no cluster takes over its part of the Job")
+        }
         _ if !is_target && message(IN_SYNC).contains(&format!(" {cluster} (")) => leaving(
             &format!("waiting for the agent to delete it. {}", message(IN_SYNC)),
         ),

@@ -1,4 +1,4 @@
-//! The claims of a StatefulSet that moves between real members.
+//! The claims of workloads that move between real members.
 
 use super::fixture::{DIVIDED, Fleet, binding, workload};
 
@@ -17,8 +17,8 @@ fn stateful_set(cpu: &str) -> String {
     workload("StatefulSet", "db", spec, &pod)
 }
 
-/// Starts a fleet in which `m1` runs both replicas of a StatefulSet that deletes its claims.
-async fn start() -> Fleet {
+/// Starts a fleet with volumes for two replicas in each member.
+async fn with_volumes() -> Fleet {
     let fleet = Fleet::start(2).await;
     // The members have no provisioner, and a pod does not start before its claim is bound.
     for (member, api) in fleet.members.iter().zip(&fleet.m) {
@@ -35,6 +35,12 @@ async fn start() -> Fleet {
             .await;
         }
     }
+    fleet
+}
+
+/// Starts a fleet in which `m1` runs both replicas of a StatefulSet that deletes its claims.
+async fn start() -> Fleet {
+    let fleet = with_volumes().await;
     fleet.hub.apply(&stateful_set("10m")).await;
     fleet.apply_policy(STATEFUL_SET, "m1", DIVIDED, "").await;
     fleet
@@ -116,4 +122,54 @@ async fn a_move_keeps_the_claims_while_a_quota_holds_an_edit() {
     fleet.m[0].wait_for_deletion("v1/pods/db-1").await;
     assert_stays(&fleet, 1).await;
     (hub.wait_for_event("StatefulSet", "ClaimsDetached", "data-db-1 stay")).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_takeover_that_divides_a_stateful_set_keeps_its_claims() {
+    let fleet = with_volumes().await;
+    let member = &fleet.m[0];
+    member.run("create namespace $NS").await;
+    member.apply(&stateful_set("10m")).await;
+    member.wait_for_value(DB, "/status/readyReplicas", 2).await;
+
+    fleet.hub.apply(&stateful_set("10m")).await;
+    let overwrite = "conflictResolution: Overwrite";
+    (fleet.apply_policy(STATEFUL_SET, "m1, m2", DIVIDED, overwrite)).await;
+    member.wait_for_deletion("v1/pods/db-1").await;
+    assert_stays(&fleet, 1).await;
+    let policy = "/spec/persistentVolumeClaimRetentionPolicy/whenScaled";
+    member.wait_for_value(DB, policy, "Delete").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_move_detaches_a_claim_that_a_custom_resource_owns_through_another_object() {
+    const WIDGET: &str = "$NS.test/v1/widgets/w";
+    const CLAIM: &str = "v1/persistentvolumeclaims/disk";
+    let mut fleet = Fleet::start(2).await;
+    fleet.install_widgets().await;
+    let widget = "{apiVersion: $NS.test/v1, kind: Widget, metadata: {name: w}}";
+    fleet.hub.apply(widget).await;
+    fleet.apply_policy("$NS.test/v1/Widget", "m1", "", "").await;
+    let member = &fleet.m[0];
+    let metadata = async |name: &str, owner: &str| {
+        let owner = member.wait_for_object(owner).await;
+        let (version, kind, of) = (&owner["apiVersion"], &owner["kind"], &owner["metadata"]);
+        format!(
+            "metadata: {{name: {name}, ownerReferences: [{{apiVersion: {version}, kind: {kind}, name: {}, uid: {}}}]}}",
+            of["name"], of["uid"]
+        )
+    };
+    let child = metadata("child", WIDGET).await;
+    (member.apply(&format!("{{apiVersion: v1, kind: ConfigMap, {child}}}"))).await;
+    let disk = metadata("disk", "v1/configmaps/child").await;
+    let spec = "spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}";
+    (member.apply(&format!(
+        "{{apiVersion: v1, kind: PersistentVolumeClaim, {disk}, {spec}}}"
+    )))
+    .await;
+
+    fleet.apply_policy("$NS.test/v1/Widget", "m2", "", "").await;
+    member.wait_for_deletion(WIDGET).await;
+    (member.wait_for_value(CLAIM, "/metadata/ownerReferences", serde_json::Value::Null)).await;
+    (fleet.hub.wait_for_event("Widget", "ClaimsDetached", "disk")).await;
 }

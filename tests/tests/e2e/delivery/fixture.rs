@@ -270,6 +270,8 @@ pub fn widget_crd(properties: &str) -> String {
 }
 
 pub const WIDGET_CRD: &str = "/apiextensions.k8s.io/v1/customresourcedefinitions/widgets.$NS.test";
+pub const ONE_CLUSTER: &str =
+    "spreadConstraints: [{spreadByField: cluster, minGroups: 1, maxGroups: 1}]";
 pub const WEB: &str = "apps/v1/deployments/web";
 pub const APP: &str = "containers: [{name: app, image: app}]";
 
@@ -401,6 +403,22 @@ impl Fleet {
               spec: {{syncMode: Push, apiEndpoint: {}, secretRef: {{namespace: $NS, name: {name}}}}}}}",
             server["certificate-authority-data"], server["server"]
         )).await;
+    }
+
+    /// Creates the CRD of [`widget_crd`] in the control plane and in all members.
+    pub async fn install_widgets(&mut self) {
+        let crd = widget_crd("size: {type: integer}");
+        for member in &self.members {
+            member.delete_on_drop(&self.hub.path(WIDGET_CRD));
+        }
+        for api in self.m.iter().chain([&self.hub]) {
+            api.apply(&crd).await;
+            (api.wait_for_condition(WIDGET_CRD, "Established", "True")).await;
+        }
+        // Restarting an agent avoids the wait for its next discovery.
+        for agent in &mut self.agents {
+            agent.restart();
+        }
     }
 
     /// Applies the PropagationPolicy `p`, and returns the warnings. `kinds` are `API_VERSION/KIND`, separated by spaces.

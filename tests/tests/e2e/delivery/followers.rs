@@ -3,18 +3,17 @@
 use serde_json::json;
 
 use super::fixture::{
-    APP, Fleet, WEB, WIDGET_CRD, binding, deployment, policy, widget_crd, workload,
+    APP, Fleet, ONE_CLUSTER, WEB, WIDGET_CRD, binding, deployment, policy, workload,
 };
 use crate::e2e::operations::remote;
 
 /// Places the object `manifest` of `kind` in `m1`, and a Deployment of the same policy in `m2`. The object follows it there.
 async fn place_apart(fleet: &Fleet, kind: &str, (manifest, address): (&str, &str)) {
     let run = async |arguments| remote(&fleet.control_plane, arguments).await.unwrap();
-    let one = "spreadConstraints: [{spreadByField: cluster, minGroups: 1, maxGroups: 1}]";
     let kinds = format!("apps/v1/Deployment {kind}");
     run("cordon m2").await;
     fleet.hub.apply(manifest).await;
-    fleet.apply_policy(&kinds, "m1, m2", one, "").await;
+    fleet.apply_policy(&kinds, "m1, m2", ONE_CLUSTER, "").await;
     fleet.m[0].wait_for_object(address).await;
     run("cordon m1").await;
     run("uncordon m2").await;
@@ -47,18 +46,7 @@ async fn a_follower_stays_for_a_workload_of_another_policy_that_names_it() {
 async fn a_follower_stays_when_the_member_stops_serving_its_version() {
     const WIDGET: &str = "$NS.test/v1beta1/widgets/w";
     let mut fleet = Fleet::start(2).await;
-    let crd = widget_crd("size: {type: integer}");
-    for member in &fleet.members {
-        member.delete_on_drop(&fleet.hub.path(WIDGET_CRD));
-    }
-    for api in fleet.m.iter().chain([&fleet.hub]) {
-        api.apply(&crd).await;
-        (api.wait_for_condition(WIDGET_CRD, "Established", "True")).await;
-    }
-    // Restarting an agent avoids the wait for its next discovery.
-    for agent in &mut fleet.agents {
-        agent.restart();
-    }
+    fleet.install_widgets().await;
     let widget = "{apiVersion: $NS.test/v1, kind: Widget, metadata: {name: w}}";
     place_apart(&fleet, "$NS.test/v1/Widget", (widget, WIDGET)).await;
 
@@ -79,4 +67,42 @@ async fn a_follower_stays_when_the_member_stops_serving_its_version() {
     fleet.m[1].wait_for_value(WEB, "/spec/replicas", 2).await;
     (fleet.m[1].assert_stays(WIDGET, "/metadata/uid", uid)).await;
     fleet.hub.wait_for_text(&binding("w-widget"), "m2").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_stays_with_its_workload_when_their_policy_is_deleted() {
+    const ROLE: &str = "rbac.authorization.k8s.io/v1/roles/a";
+    let fleet = Fleet::start(2).await;
+    let (hub, member) = (&fleet.hub, &fleet.m[1]);
+    let role = "{apiVersion: rbac.authorization.k8s.io/v1, kind: Role, metadata: {name: a}}";
+    place_apart(&fleet, "rbac.authorization.k8s.io/v1/Role", (role, ROLE)).await;
+
+    let uid = member.field(ROLE, "/metadata/uid").await;
+    hub.run("delete propagationpolicy p").await;
+    (hub.wait_for_text(&binding("a-role"), "No policy claims")).await;
+    member.assert_stays(ROLE, "/metadata/uid", uid).await;
+    hub.run("delete deployment web").await;
+    member.wait_for_deletion(ROLE).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn objects_follow_a_custom_resource_that_has_one_writer() {
+    const SECRET: &str = "v1/secrets/a";
+    let mut fleet = Fleet::start(2).await;
+    fleet.install_widgets().await;
+    let run = async |arguments| remote(&fleet.control_plane, arguments).await.unwrap();
+    let directly = "failover: {cluster: {purgeMode: Directly}}";
+    run("cordon m2").await;
+    fleet.hub.run("create secret generic a").await;
+    let kinds = "$NS.test/v1/Widget v1/Secret";
+    (fleet.apply_policy(kinds, "m1, m2", ONE_CLUSTER, directly)).await;
+    fleet.m[0].wait_for_object(SECRET).await;
+    run("cordon m1").await;
+    run("uncordon m2").await;
+    (fleet
+        .hub
+        .apply("{apiVersion: $NS.test/v1, kind: Widget, metadata: {name: w}}"))
+    .await;
+    fleet.m[1].wait_for_object("$NS.test/v1/widgets/w").await;
+    fleet.m[1].wait_for_object(SECRET).await;
 }

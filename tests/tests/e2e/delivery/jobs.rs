@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use super::fixture::{ApiServer, DIVIDED, Fleet, binding, renaming_policy};
+use crate::e2e::operations::{assert_has, remote};
 
 const JOB: &str = "batch/v1/jobs/task";
 
@@ -233,4 +234,25 @@ async fn a_job_says_that_it_is_suspended_and_which_cluster_it_has_missed() {
     fleet.control_plane.command(&["uncordon", "m2"]);
     hub.wait_for_text(&binding("task-job"), "It did not run in m2")
         .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_drain_says_that_it_cannot_move_the_part_of_a_job() {
+    let fleet = Fleet::start(2).await;
+    let run = async |arguments| remote(&fleet.control_plane, arguments).await;
+    (fleet
+        .hub
+        .apply(&job("parallelism: 2, completions: 2", "endless")))
+    .await;
+    (fleet.apply_policy("batch/v1/Job", "m1, m2", DIVIDED, "")).await;
+    (fleet.hub.wait_for_value(JOB, "/status/active", 2)).await;
+
+    let why = "takes over";
+    assert_has(
+        &run("drain m1 --dry-run").await.unwrap(),
+        &["would block", why],
+    );
+    assert_has(&run("drain m1 --timeout=5s").await.unwrap_err(), &[why]);
+    run("drain m1 --force").await.unwrap();
+    fleet.m[0].wait_for_deletion(JOB).await;
 }

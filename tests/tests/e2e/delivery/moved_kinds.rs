@@ -2,11 +2,10 @@
 
 use serde_json::{Value, json};
 
-use super::fixture::{APP, Fleet, WEB, binding, deployment, policy, widget_crd, workload};
+use super::fixture::{
+    APP, Fleet, ONE_CLUSTER, WEB, binding, deployment, policy, widget_crd, workload,
+};
 use crate::e2e::operations::{assert_has, remote};
-
-const ONE_CLUSTER: &str =
-    "spreadConstraints: [{spreadByField: cluster, minGroups: 1, maxGroups: 1}]";
 
 async fn assert_waits(fleet: &Fleet, name: &str, text: &str) {
     fleet.hub.wait_for_text(&binding(name), text).await;

@@ -2,15 +2,13 @@
 
 use serde_json::{Value, json};
 
-use super::fixture::{APP, DIVIDED, Fleet, WEB, binding, deployment, workload};
+use super::fixture::{APP, DIVIDED, Fleet, ONE_CLUSTER, WEB, binding, deployment, workload};
 use crate::e2e::operations::{assert_has, remote};
 
 const STATEFUL_SET: &str = "apps/v1/StatefulSet";
 const DB: &str = "apps/v1/statefulsets/db";
 const SERVICE: &str = "v1/services/web";
 const SECRET: &str = "v1/secrets/registry";
-const ONE_CLUSTER: &str =
-    "spreadConstraints: [{spreadByField: cluster, minGroups: 1, maxGroups: 1}]";
 
 /// Returns an OverridePolicy with which no pod of a Deployment starts in a cluster.
 pub(super) fn broken_in(cluster: &str) -> String {
@@ -386,4 +384,68 @@ async fn a_dead_cluster_gains_no_replicas_and_fails_no_release() {
     fleet.m[0]
         .wait_for_value(WEB, "/status/availableReplicas", 4)
         .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn directly_waits_for_the_pods_of_a_cluster_that_is_deleted() {
+    const POD: &str = "v1/pods/db-0";
+    let fleet = Fleet::start(2).await;
+    let directly = "failover: {cluster: {purgeMode: Directly}}";
+    (fleet
+        .hub
+        .apply(&workload("StatefulSet", "db", "replicas: 1,", APP)))
+    .await;
+    (fleet.apply_policy(STATEFUL_SET, "m1", ONE_CLUSTER, directly)).await;
+    fleet.m[0].wait_for_object(POD).await;
+    let finalizers = |names: Value| json!({"metadata": {"finalizers": names}});
+    (fleet.m[0].patch(POD, finalizers(json!(["example.com/slow"])))).await;
+    (fleet.apply_policy(STATEFUL_SET, "m1, m2", ONE_CLUSTER, directly)).await;
+
+    fleet.hub.run("delete cluster m1 --wait=false").await;
+    fleet.m[0].wait_for_text(POD, "deletionTimestamp").await;
+    (fleet.m[1].assert_stays(DB, "/metadata/name", Value::Null)).await;
+    fleet.m[0].patch(POD, finalizers(Value::Null)).await;
+    fleet.m[1].wait_for_object(POD).await;
+    (fleet
+        .hub
+        .wait_for_deletion("/cluster.karmada.io/v1alpha1/clusters/m1"))
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_suspended_copy_that_has_stopped_serving_replaces_no_other() {
+    let mut fleet = Fleet::start(2).await;
+    let (kind, state) = ("apps/v1/Deployment", binding("web-deployment"));
+    let suspended = "suspension: {dispatchingOnClusters: {clusterNames: [m2]}}";
+    fleet.hub.apply(&deployment("replicas: 1", APP)).await;
+    fleet.apply_policy(kind, "m1, m2", "", "").await;
+    (fleet
+        .hub
+        .wait_for_value(WEB, "/status/availableReplicas", 2))
+    .await;
+    fleet.apply_policy(kind, "m1, m2", "", suspended).await;
+    let works = "/work.karmada.io/v1alpha1/namespaces/karmada-es-m2/works";
+    fleet.hub.wait_for_text(works, "in a suspended state").await;
+
+    for (replicas, available) in [(2, 3), (3, 4), (0, 1)] {
+        (fleet.m[1].run(&format!("scale deployment web --replicas={replicas}"))).await;
+        (fleet
+            .hub
+            .wait_for_value(WEB, "/status/availableReplicas", available))
+        .await;
+        if replicas == 2 {
+            fleet.agents[1].restart();
+        }
+    }
+    fleet.apply_policy(kind, "m2", "", suspended).await;
+    fleet
+        .hub
+        .wait_for_text(&state, "The copy in m1 waits")
+        .await;
+    fleet.m[0]
+        .assert_stays(WEB, "/status/availableReplicas", 1)
+        .await;
+    fleet.apply_policy(kind, "m2", "", "").await;
+    fleet.m[0].wait_for_deletion(WEB).await;
+    assert_eq!(fleet.m[1].field(WEB, "/status/availableReplicas").await, 1);
 }

@@ -211,3 +211,21 @@ async fn an_immutable_dependency_is_replaced_stage_by_stage() {
     (hub.apply(&approval(revision.as_i64().unwrap(), "production"))).await;
     fleet.m[1].wait_for_value(MAP, "/data/v", "new").await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_waits_for_no_dependency_that_an_override_names_elsewhere() {
+    let fleet = start(&[], &strategy("", "", "")).await;
+    let hub = &fleet.hub;
+    hub.run("create secret generic mirror").await;
+    hub.apply("{apiVersion: policy.karmada.io/v1alpha1, kind: OverridePolicy, metadata: {name: mirror}, spec: {
+        resourceSelectors: [{apiVersion: apps/v1, kind: Deployment}], overrideRules: [{targetCluster: {clusterNames: [m2]},
+        overriders: {plaintext: [{operator: add, path: /spec/template/spec/imagePullSecrets, value: [{name: mirror}]}]}}]}}").await;
+    hub.run("create configmap a").await;
+    hub.apply(&using("a")).await;
+    let spec = format!("{STAGED}, propagateDeps: true");
+    (fleet.apply_policy("apps/v1/Deployment", "m1, m2", "", &spec)).await;
+    wait_for_rollout(&fleet).await;
+    hub.run("set image deployment/web app=next").await;
+    fleet.m[1].wait_for_value(WEB, IMAGE, "next").await;
+    assert!(fleet.m[0].get("v1/secrets/mirror").await.is_null());
+}

@@ -97,3 +97,50 @@ async fn a_revision_that_replaces_no_pod_is_warned_of() {
         .wait_for_event("StatefulSet", "RolloutUnstaged", "OnDelete")
         .await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_rollback_of_a_lowered_partition_replaces_the_failing_pod() {
+    const POD: &str = "v1/pods/db-1";
+    let fleet = start(&[], &strategy("", "", "progressDeadline: 8s")).await;
+    let (hub, member) = (&fleet.hub, &fleet.m[0]);
+    let rollout = "rollout.evenkeel.io/v1alpha1/stagedrollouts/db-statefulset";
+    let db = |partition: u8, image: &str| {
+        let spec =
+            format!("replicas: 2, updateStrategy: {{rollingUpdate: {{partition: {partition}}}}}");
+        workload(
+            "StatefulSet",
+            "db",
+            &spec,
+            &APP.replace("image: app", image),
+        )
+    };
+    hub.apply(&db(2, "image: app")).await;
+    (fleet.apply_policy("apps/v1/StatefulSet", "m1", "", STAGED)).await;
+    (hub.wait_for_value("apps/v1/statefulsets/db", "/status/readyReplicas", 2)).await;
+    hub.apply(&db(2, "image: missing")).await;
+    (hub.wait_for_value(rollout, "/status/stableRevision", 2)).await;
+
+    hub.apply(&db(1, "image: missing")).await;
+    (member.wait_for_value(POD, "/spec/containers/0/image", "missing")).await;
+    (member.wait_for_value(POD, "/spec/containers/0/image", "app")).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_undo_that_writes_former_defaults_returns_to_the_stable_revision_at_once() {
+    let fleet = start(&[], &strategy("", "requireApproval: true", "")).await;
+    let hub = &fleet.hub;
+    let web = |port: u16| {
+        let pod =
+            format!("containers: [{{name: app, image: app, ports: [{{containerPort: {port}}}]}}]");
+        deployment("replicas: 1", &pod)
+    };
+    hub.apply(&web(8080)).await;
+    (fleet.apply_policy("apps/v1/Deployment", "m1, m2", "", STAGED)).await;
+    wait_for_rollout(&fleet).await;
+    hub.apply(&web(9090)).await;
+    hub.wait_for_text(ROLLOUT, "Waiting for the approval").await;
+    hub.run("rollout undo deployment/web").await;
+    let text = "equals the stable revision";
+    hub.wait_for_event("Deployment", "RolloutStarted", text)
+        .await;
+}

@@ -1,16 +1,18 @@
 //! Keeps applications whole. An object without pods is wherever a workload of its policy is, and leaves a cluster only after the
 //! workloads that may use it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    slice,
+};
 
 use evenkeel_placement::selector::Requirements;
 use evenkeel_propagation::{
     binding::{is_placed, runs_pods},
-    failover::taint_eviction::purge_mode,
     jobs,
     plan::Snapshot,
     rollout::strategy_name,
-    template,
+    template::{self, TemplateInfo},
 };
 use evenkeel_shared::{
     binding::{BindingSnapshot, ResourceBinding, TargetCluster},
@@ -24,10 +26,10 @@ use serde_json::Value;
 use super::{
     Inputs,
     index::TemplateKey,
-    presence::{Workload, can_finish, scope_of},
+    presence::{Workload, can_finish, is_leader, scope_of},
 };
 
-/// Returns whether a binding's object has no move of its own. With `Directly`, a custom resource does, because it may have one writer.
+/// Returns whether a binding's object has no move of its own.
 pub(crate) fn is_follower(binding: &ResourceBinding) -> bool {
     let scheduled = (binding.status.iter())
         .find_map(|status| condition::find(&status.conditions, well_known::SCHEDULED));
@@ -39,8 +41,7 @@ pub(crate) fn is_follower(binding: &ResourceBinding) -> bool {
         is_placed(binding) || scheduled.is_some_and(|one| failures.contains(&&*one.reason));
     let mut tasks = binding.spec.graceful_eviction_tasks.iter();
     is_scheduled
-        && !runs_pods(&binding.spec)
-        && purge_mode(&binding.spec) != PurgeMode::Directly
+        && !is_leader(&binding.spec)
         && tasks.all(|task| task.purge_mode != Some(PurgeMode::Directly))
 }
 
@@ -127,8 +128,15 @@ impl Inputs {
             Vec::from_iter(self.presence.workloads(&neighbours))
         } {
             for &cluster in &leaving {
-                let may_use =
-                    || !names_cluster(required_by, cluster) && self.may_use(&other, key, template);
+                let is_listed = |one: &BindingSnapshot| {
+                    *one.name == *workload.binding && names_cluster(slice::from_ref(one), cluster)
+                };
+                let may_use = || {
+                    !names_cluster(required_by, cluster)
+                        && (self.may_use(&other, key, template)
+                            || (binding.spec.required_by.iter().any(is_listed)
+                                && self.stays_together(&other, template)))
+                };
                 if !needed_in.contains(cluster)
                     && self.holds_back(&other, &workload, cluster, may_use)
                 {
@@ -252,6 +260,13 @@ impl Inputs {
             }
         };
         holds && !self.has_finished(key)
+    }
+
+    /// Returns whether no policy takes a workload apart from an object that has followed it: theirs is deleted, or is being replaced.
+    fn stays_together(&self, workload: &TemplateKey, object: &Value) -> bool {
+        let policy = |object: &Value| Some(self.policies.best_match(&TemplateInfo::of(object))?.id);
+        (self.read_template(workload).ok().flatten())
+            .is_some_and(|workload| policy(&workload).is_none_or(|id| Some(id) == policy(object)))
     }
 
     /// Returns whether the status of a template's binding lists a cluster.

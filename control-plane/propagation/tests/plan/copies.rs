@@ -1,0 +1,127 @@
+//! What counts as serving in the reports of copies that are not ordinary Deployments.
+
+use std::sync::Arc;
+
+use evenkeel_shared::moves::DESIRED_REPLICAS_FIELD;
+use serde_json::{Value, json};
+
+use super::{World, claim, cluster, deployment, shares, weighted};
+
+fn template(api_version: &str, kind: &str, spec: Value) -> Value {
+    let mut template = deployment(1);
+    (template["apiVersion"], template["kind"]) = (api_version.into(), kind.into());
+    template["spec"] = spec;
+    template
+}
+
+/// Runs a template in `a`, which reports `status`.
+fn running(template: Value, status: &Value) -> World {
+    let api = ["apiVersion", "kind"].map(|field| template[field].as_str().unwrap().to_owned());
+    let mut world = World {
+        template: Some(template),
+        fleet: vec![cluster("a", true, false), cluster("b", true, false)],
+        ..World::default()
+    };
+    for view in &mut world.fleet {
+        Arc::make_mut(view).apis = Arc::new([api.clone().into()].into());
+    }
+    place_in(&mut world, "a");
+    report(&mut world, &[("a", status)]);
+    world
+}
+
+fn place_in(world: &mut World, name: &str) {
+    world.claim = Some(claim(&json!({"clusterAffinity": {"clusterNames": [name]}})));
+    world.settle();
+}
+
+/// Reports all Works as applied and healthy, and those of some clusters with a status.
+fn report(world: &mut World, statuses: &[(&str, &Value)]) {
+    world.run_agents();
+    for (cluster, status) in statuses {
+        let work = world.works.get_mut(*cluster).unwrap();
+        work.status.as_mut().unwrap().manifest_statuses[0].status = Some((*status).clone());
+    }
+    world.settle();
+}
+
+fn is_kept(world: &World) -> bool {
+    world.works["a"].metadata.deletion_timestamp.is_none()
+}
+
+#[test]
+fn a_replacement_without_a_ready_pod_does_not_serve() {
+    let table = [
+        (
+            template("batch/v1", "Job", json!({"parallelism": 1, "template": {}})),
+            json!({"active": 1, "ready": 1}),
+            json!({"active": 1, "ready": 0}),
+        ),
+        (
+            template("example.com/v1", "Cache", json!({"replicas": 3})),
+            json!({"replicas": 3, "readyReplicas": 3}),
+            json!({"replicas": 3}),
+        ),
+    ];
+    for (template, serving, starting) in table {
+        let mut world = running(template, &serving);
+        place_in(&mut world, "b");
+        report(&mut world, &[("a", &serving), ("b", &starting)]);
+        assert!(is_kept(&world), "{starting}");
+        report(&mut world, &[("a", &serving), ("b", &serving)]);
+        assert!(!is_kept(&world), "{serving}");
+    }
+}
+
+#[test]
+fn a_replacement_starts_at_the_size_to_which_a_member_has_scaled_from_zero() {
+    let spec = json!({"replicas": 0, "template": {}});
+    let status = json!({"replicas": 5, "availableReplicas": 5, DESIRED_REPLICAS_FIELD: 5});
+    let mut world = running(template("apps/v1", "Deployment", spec), &status);
+    place_in(&mut world, "b");
+    assert_eq!(shares(&world), [("a".to_owned(), 0), ("b".to_owned(), 5)]);
+}
+
+#[test]
+fn claims_are_retained_while_a_pod_that_is_not_ready_keeps_the_last_one_from_ending() {
+    let policy = json!({"whenScaled": "Delete"});
+    let spec =
+        json!({"replicas": 3, "template": {}, "persistentVolumeClaimRetentionPolicy": policy});
+    let status = |pods: i64, ready: i64| json!({"replicas": pods, "readyReplicas": ready, "availableReplicas": ready});
+    let mut world = running(template("apps/v1", "StatefulSet", spec), &status(3, 3));
+    world.claim = Some(claim(&weighted(2, 1)));
+    world.settle();
+    for (ready, expected) in [(1, "Retain"), (1, "Retain"), (2, "Delete")] {
+        report(&mut world, &[("a", &status(2, ready))]);
+        let spec = &world.works["a"].spec.workload.manifests[0]["spec"];
+        assert_eq!(
+            spec["persistentVolumeClaimRetentionPolicy"]["whenScaled"],
+            expected
+        );
+    }
+}
+
+#[test]
+fn the_finished_part_of_a_job_waits_for_no_replacement() {
+    let job = template("batch/v1", "Job", json!({"parallelism": 1, "template": {}}));
+    let running_status = json!({"active": 1, "ready": 1});
+    let mut world = running(job, &running_status);
+    world
+        .fleet
+        .push(Arc::new(evenkeel_placement::fleet::ClusterView {
+            name: "c".into(),
+            ..(*world.fleet[0]).clone()
+        }));
+    let both = |first: &str| {
+        Some(claim(
+            &json!({"clusterAffinity": {"clusterNames": [first, "b"]}}),
+        ))
+    };
+    world.claim = both("a");
+    world.settle();
+    let done = json!({"succeeded": 1, "conditions": [{"type": "Complete", "status": "True"}]});
+    report(&mut world, &[("a", &done), ("b", &running_status)]);
+    world.claim = both("c");
+    world.settle();
+    assert!(!is_kept(&world) && !world.works.contains_key("c"));
+}
