@@ -132,6 +132,9 @@ pub struct WorkloadReservations {
     clusters: BTreeSet<Arc<str>>,
     /// The value of [`ReservationTracker::moves`] when the workload last left a cluster, or 0.
     moved_at: u64,
+    /// Whether it is an object without pods. It follows the workloads of its affinity group, and does not confine them.
+    #[doc(hidden)]
+    pub only_serves_pods: bool,
 }
 
 impl WorkloadReservations {
@@ -231,13 +234,18 @@ impl<K: Clone + Eq + Hash + Ord> ReservationTracker<K> {
         }
         let mut leader = held;
         for group in groups(namespace, affinity_groups) {
-            for member in self.members.get(&group).into_iter().flatten() {
-                let Some(member) = self.workloads.get(member) else {
-                    continue;
-                };
+            let members = (self.members.get(&group).into_iter().flatten())
+                .filter_map(|member| self.workloads.get(member));
+            let only_workloads_count = !held.only_serves_pods
+                || members
+                    .clone()
+                    .any(|one| !one.only_serves_pods && !one.clusters.is_empty());
+            for member in members {
                 if group.2 {
                     others.away.extend(member.clusters.iter().cloned());
-                } else if !member.clusters.is_empty() {
+                } else if !(member.clusters.is_empty()
+                    || (member.only_serves_pods && only_workloads_count))
+                {
                     let near = match others.near.take() {
                         None => member.clusters.clone(),
                         Some(near) => near.intersection(&member.clusters).cloned().collect(),
@@ -317,12 +325,14 @@ impl<K: Clone + Eq + Hash + Ord> ReservationTracker<K> {
             clusters: was,
             groups: had,
             moved_at,
+            only_serves_pods,
             ..
         } = before;
         let mut held = WorkloadReservations {
             namespace: placement.namespace.into(),
             requirements: placement.requirements.cloned(),
             groups: groups(placement.namespace, placement.groups),
+            only_serves_pods,
             ..WorkloadReservations::default()
         };
         let mut scaled_down = false;

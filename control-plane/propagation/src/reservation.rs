@@ -59,6 +59,8 @@ pub fn place_and_reserve<'a, K: Clone + Eq + Hash + Ord>(
             held.observe(placement.copies, request.moment);
         });
     }
+    held.only_serves_pods = (template.info().filter(|_| groups.is_some()))
+        .is_some_and(|info| binding::only_serves_pods(&binding::attached(info, None).spec));
     snapshot.others = tracker.others(&held, namespace, groups.as_ref());
     for (cluster, requirements, replicas) in request.released {
         let taken = Arc::make_mut(&mut snapshot.others.taken)
@@ -98,6 +100,21 @@ pub fn observe<K: Clone + Eq + Hash + Ord>(
 ) -> Vec<K> {
     let held = tracker.withdraw(request.key);
     reserve(tracker, request, held, binding, snapshot)
+}
+
+/// Sets a template's reservation to that of its stored binding. It is internal.
+#[doc(hidden)]
+pub fn set<K: Clone + Eq + Hash + Ord>(
+    tracker: &mut ReservationTracker<K>,
+    key: &K,
+    binding: &ResourceBinding,
+    moment: i64,
+) {
+    let mut held = tracker.withdraw(key);
+    held.only_serves_pods = binding::only_serves_pods(&binding.spec);
+    with_placement(binding, |placement| {
+        tracker.put(key, held, placement, moment)
+    });
 }
 
 fn reserve<K: Clone + Eq + Hash + Ord>(

@@ -282,7 +282,7 @@ impl Fleet {
     }
 
     /// Replaces a cluster's summary and attaches its current topology. With `None`, only the topology is updated.
-    fn update(&self, name: &Arc<str>, summary: Option<ClusterSummary>) {
+    pub(crate) fn update(&self, name: &Arc<str>, summary: Option<ClusterSummary>) {
         let (before, summary, is_alike, capacity_changed) = {
             let mut clusters = self.clusters.write();
             let current = || Some(ClusterSummary::clone(clusters.get(name)?));

@@ -132,3 +132,13 @@ fn a_copy_that_is_leaving_during_a_rollout_keeps_its_configuration() {
     assert_eq!(world.versions(WEB), "v2 v1 v1 v1");
     assert_eq!(world.versions(CONFIG), "c2 c1 c1 c1");
 }
+
+#[test]
+fn a_workload_without_replicas_holds_no_change_of_its_configuration_back() {
+    let mut world = duplicated(json!({}), json!({}));
+    world.edit(WEB, "/spec/replicas", 0);
+    world.run(START);
+    world.set_config("c2");
+    end(&mut world, "Succeeded");
+    assert_eq!(world.versions(CONFIG), "c2 c2 c2 c2");
+}

@@ -81,7 +81,8 @@ struct Ancestors<'a> {
     member: &'a ApiClient,
     catalogue: &'a DiscoveredApis,
     namespace: &'a str,
-    by_kind: HashMap<RestMapping, Vec<Value>>,
+    /// The owners by their uids.
+    by_kind: HashMap<RestMapping, HashMap<Value, Value>>,
 }
 
 impl Ancestors<'_> {
@@ -103,10 +104,12 @@ impl Ancestors<'_> {
         };
         if !self.by_kind.contains_key(&mapping) {
             let objects = list(self.member, &mapping.collection(self.namespace)).await?;
-            self.by_kind.insert(mapping.clone(), objects);
+            let by_uid = objects
+                .into_iter()
+                .map(|one| (one["metadata"]["uid"].clone(), one));
+            self.by_kind.insert(mapping.clone(), by_uid.collect());
         }
-        let found =
-            (self.by_kind[&mapping].iter()).find(|one| one["metadata"]["uid"] == owner["uid"]);
+        let found = self.by_kind[&mapping].get(&owner["uid"]);
         Ok(found.map(|object| {
             namespace(object).clone_into(&mut key.namespace);
             (object.clone(), mapping.path(&key))

@@ -328,7 +328,10 @@ pub fn balance_within(
         &chosen.constraints,
         &request,
     );
-    let keep_last_replica = !placement.spread_constraints.is_empty();
+    // Rebalancing starts the new replicas first, and `Directly` forbids that order for a whole copy.
+    let is_direct = (binding.failover.iter().flat_map(|all| &all.cluster))
+        .any(|one| one.purge_mode == Some(evenkeel_shared::policy::PurgeMode::Directly));
+    let keep_last_replica = is_direct || !placement.spread_constraints.is_empty();
     balance::balance(&layout, &chosen.clusters, max_moves, keep_last_replica)
 }
 

@@ -176,3 +176,28 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn with_directly_no_cluster_gives_up_its_last_replica() {
+    let fleet = [
+        cluster("m", &["a:9"]),
+        cluster("n", &["a:9"]),
+        cluster("o", &["b:9"]),
+    ];
+    let mut binding = binding(2, &over_zones(&json!({})), &[("m", 1), ("n", 1)]);
+    let seen = [CellPods {
+        cell: "a".into(),
+        pods: 1,
+    }];
+    for (mode, moves) in [("Gracefully", true), ("Directly", false)] {
+        binding.failover = serde_json::from_value(json!({"cluster": {"purgeMode": mode}})).unwrap();
+        let requested = SchedulingRequest {
+            held: &[("m", &seen), ("n", &seen)],
+            ..request(&binding)
+        };
+        let Balance::Violated(found) = balance(requested, &fleet, 1) else {
+            panic!("expected a violation");
+        };
+        assert_eq!(found.better.is_some(), moves, "{mode}");
+    }
+}

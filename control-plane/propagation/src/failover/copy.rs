@@ -14,6 +14,8 @@ use crate::{plan::stuck::reported_status, work};
 
 /// On a Work: it replaces one whose deletion was cancelled, so its object may serve before the agent has first reported.
 pub(crate) const SUCCESSOR_ANNOTATION: &str = "work.evenkeel.io/successor";
+/// Of how many copies the reports are searched for a counter that another one lacks.
+const COMPARED_COPIES: usize = 32;
 
 /// A copy as its agent last reported it. An object without replicas counts as one, which serves while the object is Healthy.
 #[derive(Clone, Debug)]
@@ -199,6 +201,7 @@ impl ObservedState<'_> {
             && self
                 .works
                 .values()
+                .take(COMPARED_COPIES)
                 .any(|other| ready_count(reported_status(other)).is_some())
         {
             (copy.serving, copy.has_count) = (0, true);

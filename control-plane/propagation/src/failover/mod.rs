@@ -38,6 +38,10 @@ pub mod state_preservation;
 pub(crate) mod surplus;
 pub mod taint_eviction;
 
+use evenkeel_shared::{binding::ResourceBindingSpec, policy::PurgeMode};
+
+use crate::binding;
+
 use std::time::Duration;
 
 /// The `producer` of eviction tasks for taints, as in Karmada.
@@ -113,4 +117,14 @@ pub struct FailoverConfig {
     pub interval: Duration,
     /// How long health reports are ignored after the control plane starts or a cluster becomes Ready.
     pub warm_up: Duration,
+}
+
+/// Returns whether objects without pods follow a binding's object. With `Directly`, a custom resource has a move of its own, because
+/// it may have one writer. It is internal.
+#[doc(hidden)]
+pub fn is_leader(spec: &ResourceBindingSpec) -> bool {
+    let application = application::behavior(spec).and_then(|rules| rules.purge_mode.clone());
+    let modes = [Some(taint_eviction::purge_mode(spec)), application];
+    binding::runs_pods(spec)
+        || (modes.contains(&Some(PurgeMode::Directly)) && !binding::only_serves_pods(spec))
 }

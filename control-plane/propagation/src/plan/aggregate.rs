@@ -13,6 +13,7 @@ use evenkeel_shared::{
     delivery::IN_SYNC,
     job,
     moves::WORST_READY,
+    policy::PurgeMode,
     policy::StatusAggregation,
     well_known,
     work::Work,
@@ -146,6 +147,8 @@ pub(super) fn aggregate_status(
     let staying = items.iter().filter(|item| counted(item)).cloned();
     let mut staying = staying.collect::<Vec<_>>();
     let has_work = |cluster: &String| items.iter().any(|item| item.cluster_name == *cluster);
+    let is_purging = (current.spec.graceful_eviction_tasks.iter())
+        .any(|task| task.purge_mode == Some(PurgeMode::Directly));
     if job::is_job(object) {
         let is_undelivered = delivery.job.unassigned > 0 || !delivery.targets.iter().all(has_work);
         jobs::complete_reports(&mut staying, current, is_undelivered);
@@ -156,6 +159,7 @@ pub(super) fn aggregate_status(
             .keys()
             .chain(&delivery.held)
             .chain(&delivery.staged)
+            .chain(delivery.targets.iter().filter(|_| is_purging))
             .filter(|cluster| !has_work(cluster));
         staying.extend(blocked.collect::<BTreeSet<_>>().into_iter().map(|cluster| {
             AggregatedStatusItem {
@@ -184,6 +188,12 @@ pub(super) fn aggregate_status(
     for report in &mut reports {
         if let Some(replicas) = created.get(&report.item.cluster_name) {
             report.desired_replicas = *replicas;
+        }
+        // No cluster gets more replicas until the old pods have ended, and those are missing.
+        let share = is_purging
+            .then(|| binding::share(&current.spec.clusters, &report.item.cluster_name).into());
+        if share > report.desired_replicas.max(Some(0)) && !job::is_job(object) {
+            (report.desired_replicas, report.item.health) = (share, None);
         }
     }
     let aggregated = snapshot.interpreter.aggregate_status(

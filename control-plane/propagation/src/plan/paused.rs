@@ -28,6 +28,15 @@ fn with_pods(binding: &ResourceBinding) -> impl Iterator<Item = (&str, &Value)> 
         .filter(|(_, status)| status["replicas"].as_i64() > Some(0))
 }
 
+/// Leaves out the copies that are purged first, because their reports go with them.
+fn staying(binding: &ResourceBinding) -> impl Iterator<Item = (&str, &Value)> {
+    with_pods(binding).filter(|(cluster, _)| {
+        (binding.spec.graceful_eviction_tasks.iter()).all(|task| {
+            task.from_cluster != *cluster || task.purge_mode != Some(PurgeMode::Directly)
+        })
+    })
+}
+
 fn lacks_pods(binding: &ResourceBinding, cluster: &str) -> bool {
     with_pods(binding).all(|(name, _)| name != cluster)
 }
@@ -55,10 +64,10 @@ pub(super) fn mark_unchanged_pods(next: &mut Work, current: &Work) {
     };
 }
 
-/// Returns whether all pods of some copy have the template. One that is purged first does not count, because its report goes with it.
+/// Returns whether all pods of some copy have the template.
 fn is_rolled_out(selector: &Selector<'_>) -> bool {
     let (binding, generation) = (selector.binding, selector.info.generation);
-    with_pods(binding).any(|(cluster, status)| {
+    staying(binding).any(|(cluster, status)| {
         let since = (selector.snapshot.works.get(cluster))
             .filter(|work| template_generation(work) == Some(generation))
             .and_then(same_pods_since);
@@ -66,9 +75,6 @@ fn is_rolled_out(selector: &Selector<'_>) -> bool {
             && status["observedGeneration"] == status["generation"]
             && (status["resourceTemplateGeneration"].as_i64()).is_some_and(|reported| {
                 (since.unwrap_or(generation)..=generation).contains(&reported)
-            })
-            && (binding.spec.graceful_eviction_tasks.iter()).all(|task| {
-                task.from_cluster != cluster || task.purge_mode != Some(PurgeMode::Directly)
             })
     })
 }
@@ -82,7 +88,7 @@ fn is_resumed(selector: &Selector<'_>, selection: Selection<'_>, cluster: &str) 
     is_paused(&content.object).then(|| {
         let stable = selector.own().stable_content(&selector.info.uid);
         let has_run = stable.is_some_and(|stable| stable.digest == content.digest)
-            && with_pods(selector.binding).next().is_some();
+            && staying(selector.binding).next().is_some();
         (is_new && has_run) || (selector.is_rolled_back() && !is_paused(selector.template))
     })
 }

@@ -108,8 +108,7 @@ fn deletion(
 ) -> Option<Deletion> {
     if cause == RemovalCause::TemplateDeleted {
         let manifest = work.spec.workload.manifests.first()?;
-        let may_own_claims = manifest["metadata"]["namespace"].is_string()
-            && matches!(builtin::kind(manifest), None | Some("StatefulSet"));
+        let may_own_claims = matches!(builtin::kind(manifest), None | Some("StatefulSet"));
         let has_finalizers = !Authorship::of(manifest).finalizers.is_empty();
         return (may_own_claims || has_finalizers).then_some(Deletion::WithClaims);
     }

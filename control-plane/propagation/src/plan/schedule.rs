@@ -359,6 +359,10 @@ fn keep_placement(
     if let Some(claim) = &snapshot.claim {
         binding.spec.preserve_resources_on_deletion = claim.spec.preserve_resources_on_deletion;
     }
+    // A finished Job cannot follow its group, and would keep it from moving.
+    if snapshot.template.is_some_and(jobs::is_finished) {
+        binding.spec.workload_affinity_groups = None;
+    }
     rebalance::cancel(&mut binding);
     stuck::forget(&mut binding);
     preemption::forget(&mut binding);

@@ -10,7 +10,12 @@ use evenkeel_shared::{
 };
 use serde_json::Value;
 
-use super::{Action, PlannedAction, Snapshot, find_cluster, paused, step, works::WorkNames};
+use super::{
+    Action, PlannedAction, Snapshot, find_cluster, paused,
+    removal::{self, RemovalCause},
+    step,
+    works::WorkNames,
+};
 use crate::{
     binding,
     rollout::{
@@ -129,6 +134,36 @@ pub(super) fn needs_recreation(current: &Work, next: &Work) -> bool {
                     || (before["immutable"] == true
                         && ["data", "binaryData", "immutable"].into_iter().any(differs)))
         })
+}
+
+/// Returns the next step for a Work that [`needs_recreation`]. It stays as it is while dispatching is suspended, because the member
+/// would not get the object back.
+pub(super) fn recreate(
+    cluster: &str,
+    current: &Work,
+    next: &Work,
+    binding: &ResourceBinding,
+) -> Option<PlannedAction> {
+    if !next.spec.suspend_dispatching {
+        return removal::remove_work(
+            cluster,
+            current,
+            RemovalCause::TemplateDeleted,
+            Some(binding),
+        );
+    }
+    (!current.spec.suspend_dispatching).then(|| {
+        let mut work = Work {
+            status: None,
+            ..current.clone()
+        };
+        work.spec.suspend_dispatching = true;
+        let cluster = cluster.to_owned();
+        step(
+            Action::UpdateWork { cluster, work },
+            "dispatching is suspended",
+        )
+    })
 }
 
 /// Returns whether a deleted dependency has yet to be delivered to a cluster. Its other Works stay until then, because

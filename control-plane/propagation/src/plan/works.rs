@@ -262,8 +262,7 @@ pub(super) fn plan_works(
                 created.insert(cluster, replicas);
             }
             (Ok(work), Some(current)) if staged::needs_recreation(current, &work) => {
-                let cause = RemovalCause::TemplateDeleted;
-                steps.extend(removal::remove_work(name, current, cause, Some(binding)));
+                steps.extend(staged::recreate(name, current, &work, binding));
                 outdated.insert(cluster);
             }
             (Ok(work), Some(current)) => {

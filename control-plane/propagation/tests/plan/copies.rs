@@ -125,3 +125,47 @@ fn the_finished_part_of_a_job_waits_for_no_replacement() {
     world.settle();
     assert!(!is_kept(&world) && !world.works.contains_key("c"));
 }
+
+#[test]
+fn a_deployment_is_not_available_without_a_ready_cluster() {
+    let conditions = json!([{"type": "Available", "status": "True"}]);
+    let status = json!({"replicas": 2, "availableReplicas": 2, "conditions": conditions});
+    let mut world = running(deployment(1), &status);
+    let available = |world: &World| {
+        world.template.as_ref().unwrap()["status"]["conditions"][0]["status"].clone()
+    };
+    assert_eq!(available(&world), "True");
+    Arc::make_mut(&mut world.fleet[0]).ready = false;
+    world.settle();
+    assert_ne!(available(&world), "True");
+}
+
+#[test]
+fn replicas_that_wait_for_a_purge_are_missing_in_the_status() {
+    for next in [&["b", "c"][..], &["b"]] {
+        let divided = |names: &[&str]| {
+            let mut claim = claim(&json!({"clusterAffinity": {"clusterNames": names},
+                "replicaScheduling": {"replicaSchedulingType": "Divided", "replicaDivisionPreference": "Weighted"}}));
+            claim.spec.failover =
+                serde_json::from_value(json!({"cluster": {"purgeMode": "Directly"}})).unwrap();
+            claim.status_aggregation = serde_json::from_value(json!("Worst")).unwrap();
+            Some(claim)
+        };
+        let mut world = World {
+            template: Some(deployment(1)),
+            claim: divided(&["a", "b"]),
+            fleet: ["a", "b", "c"]
+                .map(|name| cluster(name, true, false))
+                .into(),
+            ..World::default()
+        };
+        let ready =
+            |world: &World| world.template.as_ref().unwrap()["status"]["readyReplicas"].clone();
+        world.settle();
+        report(&mut world, &[]);
+        assert_eq!(ready(&world), 2);
+        world.claim = divided(next);
+        world.settle();
+        assert_eq!(ready(&world), 1, "{next:?}");
+    }
+}

@@ -1,6 +1,9 @@
 //! The stateful part of failover: the warm-up after a start, the unhealthy-fleet threshold, the rate limit, and Events.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
 use evenkeel_api::{kind::Kind, loopback::Client};
 use evenkeel_propagation::{
@@ -19,7 +22,12 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::eviction_metrics::Metrics;
-use crate::{cache::fleet::Fleet, clock, clock::Stopwatch, controllers::event::EventRecord};
+use crate::{
+    cache::{fleet::Fleet, readiness::Ready},
+    clock,
+    clock::Stopwatch,
+    controllers::event::EventRecord,
+};
 
 /// The number of Ready clusters that take one eviction per interval, unless `--failover-interval` is set.
 const CLUSTERS_PER_EVICTION: usize = 10;
@@ -42,11 +50,26 @@ pub struct EvictionGate {
     scales_with_fleet: bool,
     /// Whether evictions were held when the fleet was last looked at, and when the last hold ended.
     hold: Mutex<(bool, Option<Timestamp>)>,
+    earlier_hold_end: OnceLock<Option<Timestamp>>,
     fleet: Arc<Fleet>,
     limiter: Mutex<EvictionLimiter<Key>>,
     /// The time since the controllers started.
     stopwatch: Stopwatch,
     metrics: Metrics,
+}
+
+/// Returns when a hold ended before this process led, as far as the Ready conditions show it: when the cluster returned without which,
+/// and without those that returned later, too few are Ready.
+fn last_hold_end(fleet: &Fleet, min_ready_percent: usize) -> Option<Timestamp> {
+    let mut returns: Vec<_> = (fleet.names().iter())
+        .filter_map(|name| fleet.get(name))
+        .filter(|one| !one.terminating && one.readiness() == Ready::True)
+        .filter_map(|one| Some(one.ready.as_ref()?.last_transition_time.0))
+        .collect();
+    returns.sort_unstable();
+    let (_, all) = fleet.ready_counts();
+    let needed = (0..=all).find(|ready| !is_below_threshold(*ready, all, min_ready_percent))?;
+    returns.get(needed.checked_sub(1)?).copied()
 }
 
 impl EvictionGate {
@@ -63,6 +86,7 @@ impl EvictionGate {
             min_ready_percent,
             scales_with_fleet,
             hold: Mutex::default(),
+            earlier_hold_end: OnceLock::new(),
             fleet,
             limiter: Mutex::new(EvictionLimiter::new(config.interval)),
             stopwatch: Stopwatch::start(),
@@ -98,9 +122,12 @@ impl EvictionGate {
         is_below_threshold(ready, all, self.min_ready_percent)
     }
 
-    /// Returns when [`Self::state`] last found that a hold had ended. Tolerations start anew then.
+    /// Returns when the last hold ended. Tolerations start anew then.
     pub fn hold_ended(&self) -> Option<Timestamp> {
-        self.hold.lock().1.map(|ended| ended.min(clock::now()))
+        let earlier = (self.earlier_hold_end)
+            .get_or_init(|| last_hold_end(&self.fleet, self.min_ready_percent));
+        let ended = self.hold.lock().1.or(*earlier);
+        ended.map(|ended| ended.min(clock::now()))
     }
 
     /// Returns those of the clusters whose health reports do not count yet.
@@ -232,6 +259,30 @@ fn event_message(eviction: &EvictionEvent) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_end_of_a_hold_outlasts_a_restart() {
+        let fleet = Fleet::default();
+        let conditions = [
+            ("True", 1),
+            ("True", 7),
+            ("True", 5),
+            ("True", 9),
+            ("Unknown", 2),
+        ];
+        let time = |hour: u8| format!("2026-01-01T0{hour}:00:00Z");
+        for (status, hour) in conditions {
+            let ready = serde_json::json!({"type": "Ready", "status": status, "reason": "", "message": "",
+                "lastTransitionTime": time(hour)});
+            let name = format!("m{hour}");
+            let cluster =
+                serde_json::json!({"metadata": {"name": name}, "status": {"conditions": [ready]}});
+            let summary = fleet.summarize(cluster.to_string().as_bytes()).unwrap();
+            fleet.update(&name.into(), Some(summary));
+        }
+        assert_eq!(last_hold_end(&fleet, 55), time(7).parse().ok());
+        assert_eq!(last_hold_end(&fleet, 0), None);
+    }
 
     #[test]
     fn evictions_are_paced_by_the_clusters_that_take_over() {

@@ -87,11 +87,20 @@ async fn a_follower_stays_with_its_workload_when_their_policy_is_deleted() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn objects_follow_a_custom_resource_that_has_one_writer() {
+    follow_a_custom_resource("failover: {cluster: {purgeMode: Directly}}").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn objects_follow_a_custom_resource_whose_application_failover_has_one_writer() {
+    let failover = "failover: {application: {decisionConditions: {}, purgeMode: Directly}}";
+    follow_a_custom_resource(&format!("propagateDeps: true, {failover}")).await;
+}
+
+async fn follow_a_custom_resource(directly: &str) {
     const SECRET: &str = "v1/secrets/a";
     let mut fleet = Fleet::start(2).await;
     fleet.install_widgets().await;
     let run = async |arguments| remote(&fleet.control_plane, arguments).await.unwrap();
-    let directly = "failover: {cluster: {purgeMode: Directly}}";
     run("cordon m2").await;
     fleet.hub.run("create secret generic a").await;
     let kinds = "$NS.test/v1/Widget v1/Secret";

@@ -7,6 +7,7 @@ mod data;
 mod finalizers;
 pub mod fixture;
 mod followers;
+mod groups;
 mod jobs;
 mod load;
 mod moved_kinds;

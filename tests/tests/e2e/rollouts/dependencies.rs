@@ -9,7 +9,7 @@ use super::{
     strategy,
 };
 use crate::e2e::{
-    delivery::fixture::{WEB, binding, deployment, workload},
+    delivery::fixture::{WEB, binding, deployment, policy, workload},
     operations::remote,
 };
 
@@ -206,6 +206,24 @@ async fn an_immutable_dependency_is_replaced_stage_by_stage() {
     hub.apply(&map("new")).await;
     fleet.m[0].wait_for_value(MAP, "/data/v", "new").await;
     fleet.m[1].wait_for_value(MAP, "/data/v", "old").await;
+    hub.wait_for_text(ROLLOUT, "Waiting for the approval").await;
+
+    // A cluster whose dispatching is suspended would not get the object back.
+    let uid = fleet.m[0].field(MAP, "/metadata/uid").await;
+    let suspended = "suspension: {dispatchingOnClusters: {clusterNames: [m1]}}";
+    let own = |spec| policy("PropagationPolicy", "q", "v1/ConfigMap", "m1, m2", "", spec);
+    hub.apply(&own(suspended)).await;
+    let works = "/work.karmada.io/v1alpha1/namespaces/karmada-es-m1/works";
+    hub.wait_for_text(works, "in a suspended state").await;
+    let revision = hub.field(ROLLOUT, "/status/revision").await;
+    let rejection = approval(revision.as_i64().unwrap(), "production, reject: true");
+    hub.apply(&rejection).await;
+    (hub.wait_for_value(ROLLOUT, "/status/phase", "RolledBack")).await;
+    fleet.m[0].assert_stays(MAP, "/metadata/uid", uid).await;
+    hub.apply(&own("")).await;
+    fleet.m[0].wait_for_value(MAP, "/data/v", "old").await;
+
+    hub.run("set image deployment/web app=next").await;
     hub.wait_for_text(ROLLOUT, "Waiting for the approval").await;
     let revision = hub.field(ROLLOUT, "/status/revision").await;
     (hub.apply(&approval(revision.as_i64().unwrap(), "production"))).await;

@@ -9,6 +9,7 @@ use std::{
 use evenkeel_placement::selector::Requirements;
 use evenkeel_propagation::{
     binding::{is_placed, runs_pods},
+    failover::is_leader,
     jobs,
     plan::Snapshot,
     rollout::strategy_name,
@@ -26,7 +27,7 @@ use serde_json::Value;
 use super::{
     Inputs,
     index::TemplateKey,
-    presence::{Workload, can_finish, is_leader, scope_of},
+    presence::{Workload, can_finish, scope_of},
 };
 
 /// Returns whether a binding's object has no move of its own.
@@ -127,6 +128,10 @@ impl Inputs {
         } else {
             Vec::from_iter(self.presence.workloads(&neighbours))
         } {
+            // With `Directly`, a custom resource waits for those that depend on it.
+            if self.dependencies.dependencies_of(key).contains(&other) {
+                continue;
+            }
             for &cluster in &leaving {
                 let is_listed = |one: &BindingSnapshot| {
                     *one.name == *workload.binding && names_cluster(slice::from_ref(one), cluster)

@@ -5,12 +5,8 @@ use std::{
     sync::Arc,
 };
 
-use evenkeel_propagation::{binding::runs_pods, failover::taint_eviction::purge_mode};
-use evenkeel_shared::{
-    binding::{ResourceBinding, ResourceBindingSpec},
-    policy::PurgeMode,
-    well_known,
-};
+use evenkeel_propagation::failover::is_leader;
+use evenkeel_shared::{binding::ResourceBinding, well_known};
 use parking_lot::RwLock;
 
 use super::index::TemplateKey;
@@ -33,12 +29,6 @@ pub(crate) fn scope_of(binding: &ResourceBinding) -> Scope {
         policy.unwrap_or_default().into(),
         binding.namespace().into(),
     )
-}
-
-/// Returns whether objects without pods follow a binding's object. With `Directly`, a custom resource has a move of its own, because
-/// it may have one writer.
-pub(super) fn is_leader(spec: &ResourceBindingSpec) -> bool {
-    runs_pods(spec) || purge_mode(spec) == PurgeMode::Directly
 }
 
 /// Returns whether a template is a Job or a Pod, which count as Jobs here.

@@ -25,7 +25,7 @@ use evenkeel_propagation::{
         },
         scheduler,
     },
-    reservation::{self, ReservationRequest, Reserve, place_and_reserve, with_placement},
+    reservation::{self, ReservationRequest, Reserve, place_and_reserve},
 };
 use evenkeel_runtime::off_worker_thread;
 use evenkeel_shared::{
@@ -203,11 +203,7 @@ impl Reservations {
             self.queue.add_all(tracker.remove(key));
             return;
         };
-        let held = tracker.withdraw(key);
-        let moment = self.monotonic_seconds();
-        with_placement(binding, |placement| {
-            tracker.put(key, held, placement, moment)
-        });
+        reservation::set(&mut tracker, key, binding, self.monotonic_seconds());
     }
 
     /// Takes note of the replicas that the clusters of a steady template have created. `binding` has its new status.
