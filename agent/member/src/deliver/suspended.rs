@@ -79,7 +79,7 @@ impl Reconciler {
             }
             // The status of a Job is the record that it ran.
             None if !job::is_job(&key) => {
-                (reported.status, reported.health) = (None, Some(Health::Unknown))
+                (reported.status, reported.health) = (None, Some(Health::Unknown));
             }
             _ => {}
         }
