@@ -251,7 +251,9 @@ impl<K: Clone + Eq + Hash + Ord> ReservationTracker<K> {
                         Some(near) => near.intersection(&member.clusters).cloned().collect(),
                     };
                     others.near = Some(near);
-                    if member.moved_at > leader.moved_at {
+                    if member.moved_at > leader.moved_at
+                        || (leader.only_serves_pods && only_workloads_count)
+                    {
                         leader = member;
                     }
                 }
@@ -371,7 +373,7 @@ impl<K: Clone + Eq + Hash + Ord> ReservationTracker<K> {
         held.moved_at = if has_left { self.moves } else { moved_at };
         let moved = held.clusters != was || held.groups != had;
         let mut affected = BTreeSet::new();
-        for group in held.groups.iter().filter(|_| moved) {
+        for group in held.groups.iter().chain(&had).filter(|_| moved) {
             let members = self.members.get(group);
             affected.extend(members.into_iter().flatten().cloned());
         }

@@ -60,7 +60,7 @@ pub fn place_and_reserve<'a, K: Clone + Eq + Hash + Ord>(
         });
     }
     held.only_serves_pods = (template.info().filter(|_| groups.is_some()))
-        .is_some_and(|info| binding::only_serves_pods(&binding::attached(info, None).spec));
+        .is_some_and(|info| follows_group(&binding::attached(info, None)));
     snapshot.others = tracker.others(&held, namespace, groups.as_ref());
     for (cluster, requirements, replicas) in request.released {
         let taken = Arc::make_mut(&mut snapshot.others.taken)
@@ -111,10 +111,17 @@ pub fn set<K: Clone + Eq + Hash + Ord>(
     moment: i64,
 ) {
     let mut held = tracker.withdraw(key);
-    held.only_serves_pods = binding::only_serves_pods(&binding.spec);
+    held.only_serves_pods = follows_group(binding);
     with_placement(binding, |placement| {
         tracker.put(key, held, placement, moment)
     });
+}
+
+/// Returns whether an object follows the workloads of its affinity group. A volume does not, because its data would stay behind.
+fn follows_group(binding: &ResourceBinding) -> bool {
+    let resource = &binding.spec.resource;
+    binding::only_serves_pods(&binding.spec)
+        && !crate::template::is_volume(&resource.api_version, &resource.kind)
 }
 
 fn reserve<K: Clone + Eq + Hash + Ord>(

@@ -448,13 +448,25 @@ fn claim_marks_start_no_revision() {
 
 #[test]
 fn scaling_to_zero_does_not_prove_a_revision() {
-    for (on_failure, seconds) in [("Pause", 2 * DEADLINE), ("Rollback", 5)] {
+    let table = [
+        ("Pause", 2 * DEADLINE, WEB),
+        ("Rollback", 5, WEB),
+        ("Rollback", 5, CONFIG),
+    ];
+    for (on_failure, seconds, broken) in table {
         let mut world = duplicated(json!({}), json!({"onFailure": on_failure}));
-        world.set_image("bad");
+        match broken {
+            WEB => world.set_image("bad"),
+            _ => world.set_config("bad"),
+        }
         world.run(seconds);
         world.edit(WEB, "/spec/replicas", 0);
         world.run(1000);
-        assert_eq!(world.versions(WEB), "bad v1 v1 v1", "{on_failure}");
+        assert_eq!(
+            world.versions(broken).matches("bad").count(),
+            1,
+            "{on_failure} {broken}"
+        );
         world.edit(WEB, "/spec/replicas", 2);
         world.run(1000);
         assert_eq!(world.status().stable_revision, 1, "{on_failure}");

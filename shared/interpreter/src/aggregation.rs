@@ -145,7 +145,7 @@ impl Interpreter {
 /// Prepares a report for the built-in rules and the conventions.
 ///
 /// - For a built-in rule, values that cannot be true are removed.
-/// - A stale report contributes no ready or available replicas, and no conditions.
+/// - A stale report contributes no ready or available replicas, and no condition but that it is not available.
 /// - For a duplicated workload, the sum reaches the template's replicas long before the last cluster is done, which
 ///   `kubectl rollout status` would take for success. Its new generation therefore counts as observed only once every member
 ///   object is healthy or has exceeded its progress deadline.
@@ -177,7 +177,18 @@ fn prepare(
         });
     }
     if *is_stale {
+        let mut conditions = status
+            .get("conditions")
+            .and_then(Value::as_array)
+            .into_iter()
+            .flatten();
+        let had_availability = has_rule && conditions.any(|one| one["type"] == "Available");
         status.retain(|field, _| !DROPPED_WHEN_STALE.contains(&field.as_str()));
+        // Without any such condition, a Deployment would keep the one that it has.
+        if had_availability {
+            let unavailable = serde_json::json!([{"type": "Available", "status": "False"}]);
+            status.insert("conditions".to_owned(), unavailable);
+        }
     }
 }
 

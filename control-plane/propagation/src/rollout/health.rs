@@ -12,7 +12,7 @@ use evenkeel_shared::{
 use evenkeel_stages::clock::{self, Health};
 use jiff::Timestamp;
 
-use super::{Draft, address, content::Content, selection::Selector};
+use super::{Draft, address, selection::Selector};
 use crate::{
     binding,
     events::TemplateEvent,
@@ -152,25 +152,16 @@ pub(super) fn observe<'a>(
         .collect()
 }
 
-/// Returns whether a cluster is healthy only because the workload was scaled to zero: the revision has failed there, or has changed
-/// a template with replicas and has passed no stage.
+/// Returns whether a cluster is healthy only because the workload was scaled to zero: the revision has failed there, or has had
+/// replicas and has passed no stage.
 fn is_unproven(selector: &Selector<'_>, status: &StagedRolloutStatus, cluster: &str) -> bool {
-    let had_replicas = |content: &Content| {
-        let replicas = selector.snapshot.interpreter.replicas(&content.object);
-        replicas.ok().flatten().is_some_and(|one| one.count > 0)
-    };
-    // The snapshot of an unchanged template has the replicas of an earlier time.
-    let template = |revision: i64| status.objects(revision).first();
     selector.info.replicas == Some(0)
         && status.is_running()
         && status.cluster(cluster).is_some_and(|one| {
             one.state == Some(State::Failed)
                 || (one.revision == status.revision
-                    && template(status.revision) != template(status.stable_revision)
-                    && status.stages.iter().all(|stage| stage.end_time.is_none())
-                    && selector
-                        .content_of(status, status.revision)
-                        .is_some_and(had_replicas))
+                    && selector.own().had_replicas(status.revision)
+                    && status.stages.iter().all(|stage| stage.end_time.is_none()))
         })
 }
 

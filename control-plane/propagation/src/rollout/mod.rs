@@ -71,6 +71,9 @@ use crate::{
 /// On a StagedRollout: the clusters, separated by commas, whose stage is unapproved, and in which the stable revision changed nothing.
 const UNCHANGED_ANNOTATION: &str = "rollout.evenkeel.io/unchanged-clusters";
 
+/// On a StagedRollout: the running revision, if the template has had replicas since that began.
+const WITH_REPLICAS_ANNOTATION: &str = "rollout.evenkeel.io/revision-with-replicas";
+
 /// A template's StagedRollout, with the objects that it refers to.
 #[derive(Clone, Debug, Default)]
 pub struct Rollout {
@@ -154,6 +157,10 @@ impl Rollout {
         let names = (self.stored.as_ref())
             .and_then(|stored| stored.metadata.annotations.as_ref()?.get(annotation));
         names.into_iter().flat_map(|names| names.split(','))
+    }
+
+    fn had_replicas(&self, revision: i64) -> bool {
+        (self.listed(WITH_REPLICAS_ANNOTATION)).any(|number| number.parse() == Ok(revision))
     }
 
     /// Returns the stages that require an approval, and have none for the stable revision. One that the strategy has lost may have been
@@ -462,7 +469,14 @@ pub(crate) fn plan(
     if status.revision == 0 {
         return RolloutPlan::default();
     }
+    let with_replicas = (status.is_running()
+        && (info.replicas > Some(0) || own.had_replicas(status.revision)))
+    .then(|| status.revision.to_string());
     let lists = [
+        (
+            WITH_REPLICAS_ANNOTATION,
+            with_replicas.into_iter().collect(),
+        ),
         (UNAPPROVED_ANNOTATION, unapproved),
         (UNCHANGED_ANNOTATION, unchanged),
     ];

@@ -128,8 +128,8 @@ impl Inputs {
         } else {
             Vec::from_iter(self.presence.workloads(&neighbours))
         } {
-            // With `Directly`, a custom resource waits for those that depend on it.
-            if self.dependencies.dependencies_of(key).contains(&other) {
+            // With `Directly`, a custom resource waits for those that depend on it, so no dependent may wait for one.
+            if !workload.runs_pods && !self.dependencies.dependencies_of(key).is_empty() {
                 continue;
             }
             for &cluster in &leaving {

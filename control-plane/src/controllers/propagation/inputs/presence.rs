@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use evenkeel_propagation::failover::is_leader;
+use evenkeel_propagation::{binding::runs_pods, failover::is_leader};
 use evenkeel_shared::{binding::ResourceBinding, well_known};
 use parking_lot::RwLock;
 
@@ -54,6 +54,7 @@ fn enclosing(scope @ (policy, namespace): &Scope) -> BTreeSet<Scope> {
 /// The clusters of one workload, each with whether the workload is leaving it. They are sorted by name.
 pub(crate) struct Workload {
     pub binding: Box<str>,
+    pub runs_pods: bool,
     clusters: Box<[(Arc<str>, bool)]>,
 }
 
@@ -123,6 +124,7 @@ impl Presence {
                     .collect();
                 Arc::new(Workload {
                     binding: binding.name().into(),
+                    runs_pods: runs_pods(&binding.spec),
                     clusters: clusters.into_iter().collect(),
                 })
             });

@@ -76,20 +76,16 @@ fn progressing(items: &[AggregatedStatusItem], generation: i64) -> ConditionFiel
     ("True", "ReplicaSetUpdated", message)
 }
 
-/// Aggregates a Deployment's `Available` and `Progressing` conditions. There are none until a member reports `Available`.
+/// Aggregates a Deployment's `Available` and `Progressing` conditions. Changes nothing until a member reports `Available`.
 pub fn conditions(
     status: &mut Map<String, Value>,
     metadata: &Value,
     items: &[AggregatedStatusItem],
     now: Timestamp,
 ) {
-    let mut known = status
-        .get("conditions")
-        .and_then(Value::as_array)
-        .into_iter()
-        .flatten();
-    if !known.any(|one| one["type"] == "Available")
-        && (items.iter()).all(|item| condition_status(item, "Available").is_none())
+    if !items
+        .iter()
+        .any(|item| condition_status(item, "Available").is_some())
     {
         return;
     }
