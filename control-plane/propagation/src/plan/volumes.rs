@@ -73,6 +73,7 @@ pub(super) fn retain_claims(
         || reported.is_some_and(|status| {
             let count = |field: &str| status[field].as_i64().unwrap_or(0);
             count("replicas") > after.min(count("readyReplicas"))
+                || count("observedGeneration") < count("generation")
         });
     let is_shrinking = has_surplus_pods && policy(current).is_some_and(|policy| policy == "Retain");
     if !is_moved && !is_shrinking {

@@ -83,7 +83,7 @@ fn a_replacement_starts_at_the_size_to_which_a_member_has_scaled_from_zero() {
 }
 
 #[test]
-fn claims_are_retained_while_a_pod_that_is_not_ready_keeps_the_last_one_from_ending() {
+fn claims_are_retained_until_the_status_shows_that_the_last_pod_has_ended() {
     let policy = json!({"whenScaled": "Delete"});
     let spec =
         json!({"replicas": 3, "template": {}, "persistentVolumeClaimRetentionPolicy": policy});
@@ -91,8 +91,16 @@ fn claims_are_retained_while_a_pod_that_is_not_ready_keeps_the_last_one_from_end
     let mut world = running(template("apps/v1", "StatefulSet", spec), &status(3, 3));
     world.claim = Some(claim(&weighted(2, 1)));
     world.settle();
-    for (ready, expected) in [(1, "Retain"), (1, "Retain"), (2, "Delete")] {
-        report(&mut world, &[("a", &status(2, ready))]);
+    let table = [
+        (1, 2, "Retain"),
+        (1, 2, "Retain"),
+        (2, 1, "Retain"),
+        (2, 2, "Delete"),
+    ];
+    for (ready, observed, expected) in table {
+        let mut status = status(2, ready);
+        (status["generation"], status["observedGeneration"]) = (2.into(), observed.into());
+        report(&mut world, &[("a", &status)]);
         let spec = &world.works["a"].spec.workload.manifests[0]["spec"];
         assert_eq!(
             spec["persistentVolumeClaimRetentionPolicy"]["whenScaled"],

@@ -1,7 +1,7 @@
 //! Watches the inputs of propagation, and enqueues the templates that a change affects.
 
 use std::{
-    collections::{HashMap, HashSet},
+    collections::{BTreeSet, HashMap, HashSet},
     sync::{Arc, atomic::Ordering},
     time::Duration,
 };
@@ -446,21 +446,22 @@ impl Scheduler {
                     .overrides
                     .any(|policy| policy.options.substitute);
             self.queue.add_unindexed();
-            for name in names {
+            let names = BTreeSet::from_iter(names);
+            for name in &names {
                 let view = self
                     .inputs
                     .fleet
-                    .get(&name)
+                    .get(name)
                     .map(|summary| Arc::clone(&summary.view));
                 let before = match &view {
-                    Some(view) => known.insert(Arc::clone(&name), Arc::clone(view)),
-                    None => known.remove(&name),
+                    Some(view) => known.insert(Arc::clone(name), Arc::clone(view)),
+                    None => known.remove(name),
                 };
                 match affected_templates(before.as_deref(), view.as_deref()) {
                     AffectedTemplates::All => affects_all = true,
                     AffectedTemplates::PlacedInCluster => {
                         self.queue
-                            .add_all(self.inputs.index.templates_in_cluster(&name));
+                            .add_all(self.inputs.index.templates_in_cluster(name));
                     }
                 }
             }
@@ -475,6 +476,8 @@ impl Scheduler {
                     self.enqueue_namespaces();
                 }
             } else {
+                // A workload has no Work in a cluster while it waits for its stage or for a purge.
+                self.queue.add_all(self.inputs.presence.placed_in(&names));
                 // Spread constraints may become satisfiable when a cluster stops counting.
                 self.enqueue_waiting();
             }

@@ -164,6 +164,16 @@ impl Presence {
         all.filter(|cluster| select(cluster)).cloned().collect()
     }
 
+    /// Returns the workloads whose bindings name one of some clusters.
+    pub fn placed_in(&self, clusters: &BTreeSet<Arc<str>>) -> Vec<TemplateKey> {
+        let inner = self.0.read();
+        let all = inner.scopes.get(&Scope::default());
+        (all.into_iter().flat_map(|members| &members.workloads))
+            .filter(|(_, one)| one.clusters.iter().any(|(name, _)| clusters.contains(name)))
+            .map(|(key, _)| key.clone())
+            .collect()
+    }
+
     pub fn workloads(&self, scope: &Scope) -> BTreeMap<TemplateKey, Arc<Workload>> {
         self.0
             .read()
