@@ -32,6 +32,8 @@ pub const RAISE_ANNOTATION: &str = "work.evenkeel.io/raise-replicas-to";
 pub const DELETION_ANNOTATION: &str = "work.evenkeel.io/deletion";
 /// On a Work whose deletion a member has refused: the replicas that serve in other clusters. A copy that serves more is not deleted.
 pub const SERVING_ELSEWHERE_ANNOTATION: &str = "work.evenkeel.io/serving-elsewhere";
+/// On the Work of a StatefulSet: a move has caused its last shrink, or it is the first Work of a part. Its claims then stay.
+pub const MOVED_ANNOTATION: &str = "work.evenkeel.io/shrunk-by-move";
 /// The reason of a Work's `Released` condition, and of the event, when the claims of a workload stay in a member.
 pub const CLAIMS_DETACHED: &str = "ClaimsDetached";
 

@@ -153,10 +153,18 @@ impl ApiClient {
         path: &str,
         body: &B,
     ) -> Result<T, RequestError> {
-        let path = format!(
-            "{path}?fieldManager={}",
-            evenkeel_shared::well_known::AGENT_MANAGER
-        );
+        self.merge_as(evenkeel_shared::well_known::AGENT_MANAGER, path, body)
+            .await
+    }
+
+    /// Sends a merge patch as another field manager.
+    pub(crate) async fn merge_as<B: Serialize, T: DeserializeOwned>(
+        &self,
+        manager: &str,
+        path: &str,
+        body: &B,
+    ) -> Result<T, RequestError> {
+        let path = format!("{path}?fieldManager={manager}");
         let kind = "application/merge-patch+json";
         self.send(Method::PATCH, &path, kind, encode(body)?).await
     }

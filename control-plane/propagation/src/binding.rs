@@ -66,7 +66,7 @@ pub fn status_aggregation(binding: &ResourceBinding) -> Option<StatusAggregation
 }
 
 /// On a binding: its policy's `rolloutStrategyName`. It outlives the policy, so that deleting that releases no change.
-const ROLLOUT_STRATEGY_ANNOTATION: &str = "policy.evenkeel.io/rollout-strategy";
+pub(crate) const ROLLOUT_STRATEGY_ANNOTATION: &str = "policy.evenkeel.io/rollout-strategy";
 
 /// Returns the `rolloutStrategyName` that a binding has from its policy.
 pub fn rollout_strategy(binding: &ResourceBinding) -> Option<&str> {

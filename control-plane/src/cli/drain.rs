@@ -1,17 +1,23 @@
 //! The `drain` command. It taints the cluster, and watches the control plane move the workloads.
 
-use std::{collections::BTreeMap, error::Error, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    error::Error,
+    time::Duration,
+};
 
 use clap::Args;
-use evenkeel_propagation::binding::full_name;
+use evenkeel_propagation::{binding::full_name, failover::taint_eviction::purge_mode};
 use evenkeel_shared::{
     binding::{ResourceBinding, TargetCluster},
-    moves::REPLACEMENT_BLOCKED,
+    moves::{REPLACEMENT_BLOCKED, TAINT_OUT_OF_SERVICE},
     names,
+    policy::PurgeMode,
     simulation::{PlacementSimulationStatus, SimulatedWorkload},
     well_known,
 };
 use http::Method;
+use serde::Deserialize as _;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
@@ -22,7 +28,7 @@ use super::{
 };
 use crate::{
     config::value::Span,
-    controllers::drain::progress::{self, Progress},
+    controllers::drain::progress::{self, Drain, Progress},
 };
 
 const WORK_API: &str = "/apis/work.karmada.io/v1alpha2";
@@ -46,6 +52,12 @@ pub struct DrainFlags {
     /// Delete the workloads in the cluster at once, even those whose replacement does not serve or that no other cluster can take
     #[arg(long, env = "EVENKEEL_DRAIN_FORCE")]
     pub force: bool,
+}
+
+/// Returns the drain taint of a Cluster, or null.
+fn drain_taint(cluster: &Value) -> &Value {
+    let mut taints = cluster["spec"]["taints"].as_array().into_iter().flatten();
+    (taints.find(|taint| taint["key"] == DRAIN.0)).unwrap_or(&Value::Null)
 }
 
 fn binding_path(work: &Value) -> Option<String> {
@@ -78,8 +90,27 @@ async fn bindings(
     Ok(bindings)
 }
 
-/// Says what a drain would do to one object that is in the cluster.
-fn describe(effect: &SimulatedWorkload, cluster: &str, is_forced: bool) -> String {
+/// Returns the progress of the objects in the cluster. Once none has to leave, it also looks for workloads that have yet to arrive.
+async fn progress_of(
+    client: &AdminClient,
+    drain @ (cluster, _): Drain<'_>,
+) -> Result<BTreeMap<String, Progress>, AdminClientError> {
+    let mut found = progress::of_cluster(drain, bindings(client, cluster).await?);
+    if found.values().all(|one| matches!(one, Progress::Stays(_))) {
+        let is_due = |binding: &Value| {
+            (ResourceBinding::deserialize(binding).ok())
+                .filter(|one| progress::is_due_in(one, cluster))
+        };
+        for plural in ["resourcebindings", "clusterresourcebindings"] {
+            let due = client.list(&format!("{WORK_API}/{plural}"), is_due).await?;
+            found.extend(progress::of_cluster(drain, due));
+        }
+    }
+    Ok(found)
+}
+
+/// Says what a drain would do to one object that is in the cluster. With `is_direct`, the object does not wait for its replacement.
+fn describe(effect: &SimulatedWorkload, cluster: &str, is_forced: bool, is_direct: bool) -> String {
     let SimulatedWorkload {
         before,
         after,
@@ -92,7 +123,9 @@ fn describe(effect: &SimulatedWorkload, cluster: &str, is_forced: bool) -> Strin
     if stays && effect.reason.is_empty() && message.is_empty() {
         return "would leave after the objects that need it".to_owned();
     }
-    if stays || (is_blocked && (!is_forced || message.contains("purgeMode Never"))) {
+    let resists_force =
+        message.contains("purgeMode Never") || message.contains(TAINT_OUT_OF_SERVICE);
+    if stays || (is_blocked && (!is_forced || resists_force)) {
         return format!("would block the drain: {message}");
     }
     if is_blocked {
@@ -114,6 +147,9 @@ fn describe(effect: &SimulatedWorkload, cluster: &str, is_forced: bool) -> Strin
             after.len()
         ),
         (gaining, 0) => format!("would move to {gaining}"),
+        _ if effect.reason == "InsufficientCapacity" && !is_forced && !is_direct => {
+            format!("would block the drain: {message}")
+        }
         (gaining, unplaced) => {
             format!("would move to {gaining}, and lose {unplaced} replica(s): {message}")
         }
@@ -155,8 +191,13 @@ async fn dry_run(
         ),
     };
     let bindings = bindings(client, cluster).await?;
-    let needed = progress::needed(cluster, &bindings);
-    let mut lines: BTreeMap<_, _> = progress::of_cluster(cluster, bindings)
+    let drain = (cluster, drain_taint(&object)["value"].as_str());
+    let needed = progress::needed(drain, &bindings);
+    let direct: BTreeSet<_> = (bindings.iter())
+        .filter(|one| purge_mode(&one.spec) == PurgeMode::Directly)
+        .map(progress::description)
+        .collect();
+    let mut lines: BTreeMap<_, _> = progress::of_cluster(drain, bindings)
         .into_iter()
         .map(unchanged)
         .collect();
@@ -174,12 +215,17 @@ async fn dry_run(
         let line = if needed.contains(&name) && effect.reason.is_empty() {
             format!("would stay, because {}", progress::NEEDED)
         } else {
-            describe(effect, cluster, is_forced)
+            describe(effect, cluster, is_forced, direct.contains(&name))
         };
         lines.insert(name, line);
     }
     for (name, line) in lines {
         println!("{name}: {line}");
+    }
+    if condition(&object, well_known::READY)["status"] != "True" {
+        println!(
+            "The cluster is not Ready. Nothing is deleted there, and the drain does not end, until it returns."
+        );
     }
     if simulated.partial {
         println!("You may not read all workloads, so this list may be incomplete.");
@@ -199,7 +245,9 @@ pub async fn run(flags: &DrainFlags) -> Result<String, Box<dyn Error>> {
     let (deadline, mut known) = (Instant::now() + flags.timeout.0, BTreeMap::new());
     loop {
         let started = Instant::now();
-        let current = progress::of_cluster(cluster, bindings(&client, cluster).await?);
+        let object = client.get(&format!("{CLUSTERS}/{cluster}")).await?;
+        let drain = (cluster.as_str(), drain_taint(&object)["value"].as_str());
+        let current = progress_of(&client, drain).await?;
         let left = current
             .values()
             .filter(|progress| !matches!(progress, Progress::Stays(_)))
@@ -221,13 +269,7 @@ pub async fn run(flags: &DrainFlags) -> Result<String, Box<dyn Error>> {
         if left == 0 {
             return Ok(format!("cluster/{cluster} drained"));
         }
-        let object = client.get(&format!("{CLUSTERS}/{cluster}")).await?;
-        if !object["spec"]["taints"]
-            .as_array()
-            .into_iter()
-            .flatten()
-            .any(|taint| taint["key"] == DRAIN.0)
-        {
+        if drain_taint(&object).is_null() {
             return Err(
                 format!("the cluster {cluster} was uncordoned before it was drained").into(),
             );

@@ -290,7 +290,7 @@ pub struct ServeFlags {
     pub cluster_startup_grace_period: Option<Span>,
 
     /// How long the agent of a deleted Cluster may take to clean up its member. After that its credentials are revoked, and the
-    /// remaining objects stay [default: 1m]
+    /// remaining objects stay. The deletion of a Ready cluster waits longer for a move with `purgeMode: Directly` [default: 1m]
     #[arg(
         long,
         env = "EVENKEEL_CLUSTER_REMOVAL_TIMEOUT",

@@ -3,7 +3,7 @@
 pub(crate) mod autoscaling;
 pub mod cluster;
 pub mod cluster_health;
-pub mod drain;
+pub(crate) mod drain;
 pub mod event;
 pub mod event_ttl;
 pub mod history;

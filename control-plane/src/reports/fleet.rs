@@ -232,7 +232,7 @@ fn of_drain(reader: &Reader<'_>, cluster: &Head, now: Timestamp) -> Option<Probl
     let is_overdue =
         since.is_some_and(|since| now.as_second() - since.as_second() >= STUCK_SECONDS);
     let objects = progress::of_cluster(
-        name,
+        (name, taint.value.as_deref()),
         drain::bindings_in(&reader.reports.census.store, name)?,
     );
     let blockers: Vec<_> = (objects.iter())

@@ -84,6 +84,10 @@ pub fn advance<'a>(
         let record = change.opened().iter().find(|one| one.name == stage.name);
         match record.map(|record| record.end_time.is_some()) {
             Some(true) if unhealthy.is_none() => {
+                // The strategy may have got its gate after the stage had passed.
+                if change.lacks_approval(stage) && change.has_pending(stage) {
+                    return Some((stage, Wait::Approval));
+                }
                 start_in_window(change, stage, now);
             }
             Some(true) => {}

@@ -83,3 +83,25 @@ fn only_a_cluster_that_a_revision_left_unchanged_returns_without_an_approval() {
     place_in(&mut world, &["m0", "m1", "m2"]);
     assert_eq!(world.versions(WEB), "v2 v1 - -");
 }
+
+#[test]
+fn a_gate_that_is_added_to_a_passed_stage_holds_the_clusters_that_come_later() {
+    let stage =
+        |ring: &str| json!({"name": ring, "labelSelector": {"matchLabels": {"ring": ring}}});
+    let mut strategy = json!({"stages": [stage("staging"), stage("production")]});
+    strategy["stages"][1]["requireApproval"] = true.into();
+    let rings = ["staging", "staging", "staging", "production"];
+    let mut world = World::new(&rings, strategy, &policy(&["m0", "m1", "m3"]));
+    world.member("m1").dead_until = world.now + 300;
+    world.run(100);
+    world.set_image("v2");
+    world.run(100);
+    assert_eq!(world.versions(WEB), "v2 v1 - v1");
+
+    world.strategy.as_mut().unwrap()["stages"][0]["requireApproval"] = true.into();
+    place_in(&mut world, &["m0", "m1", "m2", "m3"]);
+    world.run(500);
+    assert_eq!(world.versions(WEB), "v2 v1 v1 v1");
+    world.approve(WEB, "staging");
+    reach(&mut world, "v2 v2 v2 v1");
+}

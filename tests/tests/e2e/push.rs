@@ -3,7 +3,7 @@
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use evenkeel_tests::{
     fleet::objects::CLUSTERS,
-    harness::{ControlPlane, InvariantChecker, Limits, Target, eventually},
+    harness::{ControlPlane, InvariantChecker, Limits, Target, Timings, eventually},
     member::front::Network,
 };
 use http::{Method, StatusCode};
@@ -132,6 +132,24 @@ async fn the_control_plane_probes_the_health_of_a_push_mode_cluster() {
 
     let log = control_plane.process().log();
     assert!(!log.contains(target.access().token), "{log}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_that_has_recovered_during_an_outage_of_the_control_plane_is_ready_at_once() {
+    let timings = Timings {
+        threshold: std::time::Duration::from_hours(1),
+        ..Timings::SHORT
+    };
+    let mut control_plane = ControlPlane::start_with(timings, &[]).await;
+    let target = Target::real(NAME, 0).await.with_proxy().await;
+    target.switches().fail(&["etcd"]).unwrap();
+    create(&control_plane, SECRETS, &secret(&target)).await;
+    create(&control_plane, CLUSTERS, &cluster(&target)).await;
+    (control_plane.wait_for_ready_status(NAME, "False", JOINS)).await;
+    control_plane.kill();
+    target.switches().fail(&[]).unwrap();
+    control_plane.restart().await;
+    (control_plane.wait_for_ready_status(NAME, "True", JOINS)).await;
 }
 
 /// The control plane does the agent's job for a push-mode cluster: it reports the topology, applies Works, corrects drift and

@@ -24,6 +24,7 @@ use super::{
     reconcile::{AppliedObject, ReconcileOutcome, Reconciler},
     record::{self, Record},
     redact::redact_secret_error,
+    shrink,
     status::ApplyOutcome,
     tombstone,
 };
@@ -107,9 +108,14 @@ impl Reconciler {
                 )
                 .await
             {
-                Ok(applied) => {
+                Ok((applied, retains_claims)) => {
+                    if retains_claims {
+                        reconciled.fail(format!(
+                            "{key} retains its claims until the pods that move have ended"
+                        ));
+                    }
                     return Ok(AppliedObject {
-                        manifest_hash: digest(desired),
+                        manifest_hash: if retains_claims { 0 } else { digest(desired) },
                         shared,
                         ..AppliedObject::from_live(mapping.clone(), rules, &manifest, &applied)
                     });
@@ -203,7 +209,8 @@ impl Reconciler {
         }))
     }
 
-    /// Writes a manifest, makes the agent the only owner of its fields, and returns the stored object. `retained` is the result of a `Retain` script.
+    /// Writes a manifest, makes the agent the only owner of its fields, and returns the stored object, with whether it
+    /// [retains claims](shrink) for now. `retained` is the result of a `Retain` script.
     async fn write(
         &self,
         (work, trusts_status): (&Work, bool),
@@ -212,14 +219,17 @@ impl Reconciler {
         (manifest, retained): (&Value, Option<Value>),
         live: Option<&Value>,
         claim: &Ownership,
-    ) -> Result<Value, RequestError> {
+    ) -> Result<(Value, bool), RequestError> {
         if *claim == Ownership::Shared {
             let manager = namespace::shared_manager(live, &self.cluster_uid);
             return match live
                 .filter(|live| trusts_status && work.is_applied() && has_all(manifest, live))
             {
-                Some(live) => Ok(live.clone()),
-                None => namespace::apply_shared(&self.member, &manager, path, manifest).await,
+                Some(live) => Ok((live.clone(), false)),
+                None => Ok((
+                    namespace::apply_shared(&self.member, &manager, path, manifest).await?,
+                    false,
+                )),
             };
         }
         let resolution = &manifest["metadata"]["annotations"][CONFLICT_RESOLUTION_ANNOTATION];
@@ -237,6 +247,7 @@ impl Reconciler {
             Record::new(&self.cluster_uid, work, manifest),
             live.cloned(),
         );
+        let mut retains_claims = false;
         if let Some(found) = live.take() {
             // An object of karmada-agent has the managed label, and is adopted without Overwrite.
             let takeover = *claim == Ownership::Adopt || !managed_fields::was_applied(&found);
@@ -252,8 +263,10 @@ impl Reconciler {
                     inherited["metadata"]["resourceVersion"].clone();
             }
             self.retain(work, key, &mut sent, &inherited).await?;
+            retains_claims =
+                shrink::retain_claims(&self.member, (work, path), &mut sent, &inherited).await?;
             if !takeover && record.holds(&sent, &inherited, trusts_status.then_some(work)) {
-                return Ok(inherited);
+                return Ok((inherited, retains_claims));
             }
             live = Some(self.release_rolling_update(path, &sent, inherited).await?);
         }
@@ -288,7 +301,8 @@ impl Reconciler {
         let entries = managed_fields::inherit(&stored, &sent, false);
         let stored = member::set_managed_fields(&self.member, path, stored, entries).await?;
         let entries = managed_fields::disown_others(&stored, overwrite);
-        member::set_managed_fields(&self.member, path, stored, entries).await
+        let stored = member::set_managed_fields(&self.member, path, stored, entries).await?;
+        Ok((stored, retains_claims))
     }
 
     /// Makes the next apply remove a `rollingUpdate` that the member has defaulted and that the manifest's strategy forbids. An apply

@@ -12,6 +12,8 @@ use crate::{
     watcher::escape,
 };
 
+const CLAIMS: &str = "persistentvolumeclaims";
+const NAMESPACES: &str = "namespaces";
 const WHEN_DELETED: &str = "/spec/persistentVolumeClaimRetentionPolicy/whenDeleted";
 /// The most objects between a claim and the custom resource that it belongs to.
 const MAX_DEPTH: usize = 4;
@@ -19,12 +21,21 @@ const MAX_DEPTH: usize = 4;
 /// The claims that would be deleted with an object.
 #[derive(Default)]
 pub struct OwnedClaims {
-    /// The claims, each with the uids of the owners through which it belongs to the object.
-    claims: Vec<(Value, Vec<Value>)>,
+    /// The claims, and the Namespaces and volumes that would take data with them.
+    claims: Vec<Owned>,
     /// The paths of the StatefulSets that would make themselves the owners again.
     stateful_sets: BTreeSet<String>,
     /// Whether the StatefulSet controller has yet to see the object's latest spec.
     is_unobserved: bool,
+    /// A pod that only the deletion of one of those Namespaces would end.
+    pub surviving_pod: Option<String>,
+}
+
+struct Owned {
+    object: Value,
+    plural: &'static str,
+    /// The uids of the owners through which it belongs to the object.
+    uids: Vec<Value>,
 }
 
 fn owners(object: &Value) -> impl Iterator<Item = &Value> {
@@ -55,7 +66,7 @@ fn deletes_claims(object: &Value) -> bool {
 }
 
 /// Lists objects. An agent whose role does not allow that finds none.
-async fn list(member: &ApiClient, path: &str) -> Result<Vec<Value>, RequestError> {
+pub(super) async fn list(member: &ApiClient, path: &str) -> Result<Vec<Value>, RequestError> {
     match member.get::<Value>(path).await {
         Ok(mut list) => Ok(list["items"]
             .as_array_mut()
@@ -66,14 +77,30 @@ async fn list(member: &ApiClient, path: &str) -> Result<Vec<Value>, RequestError
     }
 }
 
-fn claims_path(namespace: &str) -> String {
-    let claims = RestMapping {
-        api_version: "v1".to_owned(),
-        kind: "PersistentVolumeClaim".to_owned(),
-        plural: "persistentvolumeclaims".to_owned(),
-        namespaced: true,
-    };
-    claims.collection(namespace)
+fn collection(plural: &str, namespace: &str) -> String {
+    match namespace {
+        "" => format!("/api/v1/{plural}"),
+        _ => format!("/api/v1/namespaces/{}/{plural}", escape(namespace)),
+    }
+}
+
+/// Lists the claims of a namespace. Without one, it lists all claims, the Namespaces that hold some, and the volumes.
+async fn list_data(
+    member: &ApiClient,
+    scope: &str,
+) -> Result<Vec<(&'static str, Value)>, RequestError> {
+    let claims = list(member, &collection(CLAIMS, scope)).await?;
+    let mut found = Vec::new();
+    if scope.is_empty() {
+        let occupied: BTreeSet<_> = claims.iter().map(namespace).collect();
+        for plural in [NAMESPACES, "persistentvolumes"] {
+            let mut objects = list(member, &collection(plural, "")).await?;
+            objects.retain(|one| plural != NAMESPACES || occupied.contains(name(one)));
+            found.extend(objects.into_iter().map(|one| (plural, one)));
+        }
+    }
+    found.extend(claims.into_iter().map(|one| (CLAIMS, one)));
+    Ok(found)
 }
 
 /// Follows owner references upwards. It lists each kind of owner once, in one namespace or in all.
@@ -114,6 +141,27 @@ impl Ancestors<'_> {
             namespace(object).clone_into(&mut key.namespace);
             (object.clone(), mapping.path(&key))
         }))
+    }
+
+    /// Returns a pod of a namespace that has not ended, and does not belong to the object `uid`.
+    async fn unowned_pod(
+        &mut self,
+        namespace: &str,
+        uid: &Value,
+    ) -> Result<Option<String>, RequestError> {
+        for pod in list(self.member, &collection("pods", namespace)).await? {
+            let mut is_harmless = matches!(
+                pod["status"]["phase"].as_str(),
+                Some("Succeeded" | "Failed")
+            );
+            for owner in owners(&pod) {
+                is_harmless = is_harmless || self.up_to(owner, uid).await?.is_some();
+            }
+            if !is_harmless {
+                return Ok(Some(format!("{namespace}/{}", name(&pod))));
+            }
+        }
+        Ok(None)
     }
 
     /// Returns the objects between an owner reference and the object `uid`, or `None` if the reference does not lead there.
@@ -163,7 +211,7 @@ impl OwnedClaims {
             namespace: namespace(live),
             by_kind: HashMap::new(),
         };
-        for claim in list(member, &claims_path(namespace(live))).await? {
+        for (plural, claim) in list_data(member, namespace(live)).await? {
             let mut uids = Vec::new();
             for owner in owners(&claim).filter(|owner| kind.is_none() || owner["uid"] == *uid) {
                 let Some(between) = ancestors.up_to(owner, uid).await? else {
@@ -176,9 +224,14 @@ impl OwnedClaims {
                     found.add_stateful_set(set, path);
                 }
             }
-            found
-                .claims
-                .extend((!uids.is_empty()).then_some((claim, uids)));
+            if plural == NAMESPACES && !uids.is_empty() && found.surviving_pod.is_none() {
+                found.surviving_pod = ancestors.unowned_pod(name(&claim), uid).await?;
+            }
+            found.claims.extend((!uids.is_empty()).then_some(Owned {
+                object: claim,
+                plural,
+                uids,
+            }));
         }
         Ok(found)
     }
@@ -189,8 +242,12 @@ impl OwnedClaims {
             .extend(deletes_claims(set).then(|| path.to_owned()));
     }
 
-    pub fn names(&self) -> Vec<&str> {
-        self.claims.iter().map(|(claim, _)| name(claim)).collect()
+    pub fn names(&self) -> Vec<String> {
+        let describe = |Owned { object, plural, .. }: &Owned| match *plural {
+            CLAIMS => name(object).to_owned(),
+            _ => format!("of {plural}/{}", name(object)),
+        };
+        self.claims.iter().map(describe).collect()
     }
 
     /// Detaches the claims. Returns `false` if it has to be repeated once the StatefulSet controller has seen the policy `Retain`.
@@ -202,12 +259,21 @@ impl OwnedClaims {
         if self.is_unobserved {
             return Ok(false);
         }
-        for (claim, uids) in &self.claims {
+        for Owned {
+            object: claim,
+            plural,
+            uids,
+        } in &self.claims
+        {
             let others: Vec<_> = owners(claim)
                 .filter(|owner| !uids.contains(&owner["uid"]))
                 .collect();
             let patch = json!({"metadata": {"resourceVersion": claim["metadata"]["resourceVersion"], "ownerReferences": others}});
-            let path = format!("{}/{}", claims_path(namespace(claim)), escape(name(claim)));
+            let path = format!(
+                "{}/{}",
+                collection(plural, namespace(claim)),
+                escape(name(claim))
+            );
             member.merge::<_, Value>(&path, &patch).await?;
         }
         Ok(true)

@@ -181,7 +181,7 @@ fn diagnose_pod(pod: &Value) -> Option<Cause> {
 }
 
 /// Returns the selector of a workload's pods in the syntax of a query.
-fn pod_selector(workload: &Value) -> Option<String> {
+pub(super) fn pod_selector(workload: &Value) -> Option<String> {
     let selector = &workload["spec"]["selector"];
     let labels = match workload["kind"].as_str() {
         Some("ReplicationController") => selector,

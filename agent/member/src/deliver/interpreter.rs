@@ -72,6 +72,11 @@ impl Rules {
                 live["spec"]["replicas"].clone(),
             );
         }
+        // The interpreter leaves a zero out, and the control plane would take that for an agent that does not count Ready pods.
+        let is_unready = live["apiVersion"] == "batch/v1" && live["status"]["ready"] == 0;
+        if let Some(Value::Object(status)) = result.status.as_mut().filter(|_| is_unready) {
+            status.insert("ready".to_owned(), 0.into());
+        }
         Interpretation { error, ..result }
     }
 

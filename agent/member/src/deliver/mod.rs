@@ -9,7 +9,7 @@
 //! | Object and field ownership | [`ownership`], [`conflict`], [`managed_fields`] |
 //! | Fields that the member controls | [`interpreter`], [`autoscaler`] |
 //! | Manifests that server-side apply rejects | [`duplicate_keys`] |
-//! | Keeping the volumes of a workload that moves | [`claims`], [`finalizers`] |
+//! | Keeping the volumes of a workload that moves | [`claims`], [`shrink`], [`finalizers`] |
 //! | Running a Job only once | [`job`] |
 //! | Keeping many and large Works | [`cached_work`], [`abridged`], [`census`] |
 //! | Drift detection | [`observations`], [`projection`], [`lost_field`], [`fight`] |
@@ -46,6 +46,7 @@ mod reconcile;
 mod record;
 mod redact;
 mod removal;
+mod shrink;
 mod status;
 mod suspended;
 #[cfg(test)]

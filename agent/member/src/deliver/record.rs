@@ -13,7 +13,7 @@ use sha2::{Digest as _, Sha256};
 use super::{
     interpreter::Rules,
     lost_field::{LostField, has_all},
-    managed_fields,
+    managed_fields, shrink,
 };
 
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -92,8 +92,9 @@ impl Record {
         };
         was_applied
             && has_same(PLACED_BY_ANNOTATION)
-            // Retention decides on the replicas anew, whatever the manifest.
+            // Retention decides on the replicas and on their claims anew, whatever the manifest.
             && has_all(&sent["spec"]["replicas"], &live["spec"]["replicas"])
+            && shrink::policy(sent).is_none_or(|policy| shrink::policy(live) == Some(policy))
             && LostField::find(sent, live).is_none()
     }
 }

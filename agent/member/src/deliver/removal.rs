@@ -403,6 +403,12 @@ impl Reconciler {
                 if cause.keeps_data() {
                     let claims =
                         OwnedClaims::find(&self.member, &self.catalogue, &path, &live).await?;
+                    if let Some(pod) = claims.surviving_pod.as_ref().filter(|_| foreground) {
+                        reconciled.blocked_deletion = Some(format!(
+                            "{key} owns a Namespace with claims, which stays. Stop its pod {pod}, which would run beside the replacement"
+                        ));
+                        return Ok(Removal::Wait(PODS_END));
+                    }
                     self.report_claims(cause, &claims.names(), reconciled).await;
                     if !claims.detach(&self.member).await? {
                         return Ok(Removal::Wait("its claims to be detached"));
@@ -437,7 +443,7 @@ impl Reconciler {
     async fn report_claims(
         &self,
         cause: RemovalCause<'_>,
-        claims: &[&str],
+        claims: &[String],
         reconciled: &mut ReconcileOutcome,
     ) {
         let RemovalCause::WorkDeleted(work) = cause else {

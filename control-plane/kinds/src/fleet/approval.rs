@@ -198,10 +198,27 @@ impl Approver {
             .annotations
             .as_ref()
             .and_then(|all| all.get(UNAPPROVED_ANNOTATION));
-        let was_left_out =
-            unapproved.is_some_and(|stages| stages.split(',').any(|stage| stage == spec.stage));
+        let (left_out, others): (Vec<_>, Vec<_>) =
+            (unapproved.iter().flat_map(|stages| stages.split(',')))
+                .partition(|stage| *stage == spec.stage);
+        let (was_left_out, others) = (!left_out.is_empty(), others.join(","));
         let rejection = moves::rejection(&rollout);
         let status = rollout.status.get_or_insert_default();
+        // `status.approvals` are those of the latest revision.
+        if was_left_out
+            && !rejects
+            && spec.revision == status.stable_revision
+            && spec.revision != status.revision
+        {
+            let annotations = rollout.metadata.annotations.get_or_insert_default();
+            annotations.remove(UNAPPROVED_ANNOTATION);
+            annotations
+                .extend((!others.is_empty()).then(|| (UNAPPROVED_ANNOTATION.to_owned(), others)));
+            if !context.dry_run {
+                client.replace(rollouts, namespace, json!(rollout)).await?;
+            }
+            return Ok(());
+        }
         let is_open = status.is_running()
             || (was_left_out && status.revision == status.stable_revision && !rejects);
         let gated = strategy

@@ -121,9 +121,15 @@ impl CopyView {
             && names_generation
             && counted.is_some()
             && number("observedGeneration").is_some();
+        let is_autoscaled = kind == Some("Deployment")
+            && is_applied
+            && !is_updating
+            && count("replicas") > assigned;
+        let inferred = (is_autoscaled || (is_settled && serving == count("replicas")))
+            .then(|| count("replicas"));
         let wanted = number(DESIRED_REPLICAS_FIELD)
             .filter(|_| is_applied && kind.is_some())
-            .or((is_settled && serving == count("replicas")).then_some(serving))
+            .or(inferred)
             .or(raise_to(work).filter(|_| !is_applied))
             // While dispatching is suspended, a person may have stopped the copy.
             .filter(|wanted| *wanted > assigned || !work.spec.suspend_dispatching)

@@ -414,13 +414,14 @@ impl<'a> Moves<'a> {
             super::APPLICATION_PRODUCER | PREEMPTION_PRODUCER => !is_failing,
             _ => false,
         };
+        let was_drained = task.message.contains(well_known::TAINT_DRAIN);
         let should_stay = self.observed.availability(from) == Some(Health::Healthy)
-            || task.message.contains(well_known::TAINT_DRAIN)
+            || was_drained
             || task.producer == PREEMPTION_PRODUCER
             || self.needed_in.contains(from)
             || remaining_seconds(task, self.observed, self.rules) <= 0;
         let can_stay = match task.purge_mode {
-            Some(PurgeMode::Never) => false,
+            Some(PurgeMode::Never) => was_drained && self.observed.has_live_work(from),
             // The old copy is not deleted for as long as its replacement cannot come.
             Some(PurgeMode::Directly) => self.observed.has_live_work(from),
             _ => self.observed.works.contains_key(from),

@@ -2,6 +2,7 @@
 
 use evenkeel_shared::{
     binding::{ResourceBinding, TargetCluster},
+    moves::TAINT_OUT_OF_SERVICE,
     policy::PurgeMode,
     well_known,
     work::Health,
@@ -10,7 +11,10 @@ use evenkeel_shared::{
 use super::{Interpreted, Snapshot, find_cluster, paused, staged::StagedRenderer};
 use crate::{
     binding,
-    failover::{PREEMPTION_PRODUCER, copy::awaits_pods},
+    failover::{
+        PREEMPTION_PRODUCER, copy::awaits_pods, exit::FENCING_ANNOTATION,
+        taint_eviction::is_out_of_service,
+    },
     jobs,
     rollout::selection::Selector,
     work::{self, Renderer, WorkParams},
@@ -55,8 +59,18 @@ fn unserving(snapshot: &Snapshot<'_>, binding: &ResourceBinding) -> Option<Obsta
             .into_iter()
             .flat_map(|view| &view.taints);
         taints.any(|taint| taint.key == well_known::TAINT_DRAIN)
-            && task.purge_mode != Some(PurgeMode::Directly)
     })?;
+    if task.purge_mode == Some(PurgeMode::Directly) {
+        let source = find_cluster(snapshot.fleet, &task.from_cluster)?;
+        let is_fenced = !source.ready
+            && !is_out_of_service(source)
+            && binding::annotation(binding, FENCING_ANNOTATION).is_some();
+        return is_fenced.then(|| Obstacle {
+            is_blocking: true,
+            replicas: 0,
+            message: format!("With fencing: Required, the replacement waits for the cluster to return, or for its taint {TAINT_OUT_OF_SERVICE}."),
+        });
+    }
     if task.suppress_deletion == Some(true) {
         return Some(Obstacle {
             is_blocking: true,

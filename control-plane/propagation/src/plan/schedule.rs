@@ -249,6 +249,7 @@ fn schedule_claimed<'a>(
 ) -> Scheduled<'a> {
     let current = snapshot.binding.as_ref();
     let mut binding = binding::desired(info, claim, current);
+    crate::rollout::inheritance::inherit(&mut binding, snapshot);
     if let Some(current) =
         current.filter(|current| hold != Hold::Nothing && binding::is_placed(current))
     {

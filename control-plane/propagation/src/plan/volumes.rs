@@ -1,7 +1,8 @@
 //! Keeps the claims of a StatefulSet that a move shrinks. The agent keeps those of a workload that leaves.
 
+use evenkeel_interpreter::builtin;
 use evenkeel_shared::{
-    moves::CLAIMS_DETACHED,
+    moves::{CLAIMS_DETACHED, MOVED_ANNOTATION},
     well_known::{CONFLICT_OVERWRITE, CONFLICT_RESOLUTION_ANNOTATION},
     work::Work,
 };
@@ -10,6 +11,8 @@ use serde_json::Value;
 use crate::{events::TemplateEvent, failover::handover, status::join_truncated, work};
 
 const WHEN_SCALED: &str = "/spec/persistentVolumeClaimRetentionPolicy/whenScaled";
+/// On the Work of a StatefulSet: the replicas of its template. A shrink beyond their decrease is a move.
+const TOTAL_ANNOTATION: &str = "work.evenkeel.io/template-replicas";
 /// The most replicas whose claims an event counts.
 const MAX_COUNTED_REPLICAS: usize = 10_000;
 
@@ -19,9 +22,25 @@ pub(super) fn may_delete_claims<T>(template: &Value, overrides: &[T]) -> bool {
         .is_some_and(|policy| policy == "Delete" || !overrides.is_empty())
 }
 
-/// Gives the first Work of a divided StatefulSet `whenScaled: Retain`, if it may take over an object that has more replicas.
+fn annotation<'a>(work: &'a Work, key: &str) -> Option<&'a String> {
+    work.metadata.annotations.as_ref()?.get(key)
+}
+
+/// Records the template's replicas in the Work of a StatefulSet, and whether the agent is to keep the claims of a shrink.
+fn mark(work: &mut Work, total: i32, is_moved: bool) {
+    if work.spec.workload.manifests.first().and_then(builtin::kind) == Some("StatefulSet") {
+        let annotations = work.metadata.annotations.get_or_insert_default();
+        annotations.insert(TOTAL_ANNOTATION.to_owned(), total.to_string());
+        annotations.remove(MOVED_ANNOTATION);
+        annotations.extend(is_moved.then(|| (MOVED_ANNOTATION.to_owned(), "true".to_owned())));
+    }
+}
+
+/// Marks the first Work of a divided StatefulSet, because it may adopt an object that has more replicas. For earlier agents, which
+/// ignore the mark, a takeover also gets `whenScaled: Retain`.
 pub(super) fn retain_claims_of_takeover(first: &mut Work, total: i32) {
     let is_part = work::replicas(first) < Some(total.into());
+    mark(first, total, is_part);
     if let Some(manifest) = first
         .spec
         .workload
@@ -40,7 +59,7 @@ pub(super) fn retain_claims_of_takeover(first: &mut Work, total: i32) {
 pub(super) fn retain_claims(
     next: &mut Work,
     current: &Work,
-    cluster: &str,
+    (cluster, total): (&str, i32),
     may_be_move: impl FnOnce() -> bool,
 ) -> Option<TemplateEvent> {
     let policy = |work: &Work| {
@@ -51,19 +70,20 @@ pub(super) fn retain_claims(
             .pointer(WHEN_SCALED)
             .cloned()
     };
+    let (before, after) = (work::replicas(current)?, work::replicas(next)?);
+    let ordered = annotation(current, TOTAL_ANNOTATION)
+        .and_then(|earlier| earlier.parse::<i64>().ok())
+        .map_or(0, |earlier| earlier.saturating_sub(total.into()));
+    let is_moved = after < before
+        && (before - after > ordered
+            || annotation(current, handover::ANNOTATION).is_some()
+            || may_be_move());
+    let stays_marked = annotation(current, MOVED_ANNOTATION).is_some()
+        && (after == before || !current.is_applied());
+    mark(next, total, is_moved || stays_marked);
     if policy(next)? != "Delete" {
         return None;
     }
-    let (before, after) = (work::replicas(current)?, work::replicas(next)?);
-    let was_handing_over = current
-        .metadata
-        .annotations
-        .as_ref()
-        .is_some_and(|all| all.contains_key(handover::ANNOTATION));
-    let is_moved = after < before
-        && (was_handing_over
-            || work::template_generation(next) == work::template_generation(current)
-            || may_be_move());
     let reported = current
         .status
         .as_ref()

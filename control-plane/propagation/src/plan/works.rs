@@ -155,8 +155,8 @@ pub(super) fn plan_works(
         awaits_purge: moves.awaits_purge(),
         hold,
     };
-    let names = WorkNames::of(binding);
-    // The Works of a held edit have an earlier generation, so they do not tell a move from a scale-down.
+    let (names, total) = (WorkNames::of(binding), binding.spec.replicas);
+    // A move may coincide with a scale-down, or with one that a quota holds.
     let may_be_move = || {
         let gains = |target: &TargetCluster| {
             observed.desired_replicas(&target.name) < Some(target.replicas.into())
@@ -187,9 +187,9 @@ pub(super) fn plan_works(
         let mut event = None;
         if let Some(current) = current {
             jobs::keep_manifest(&mut work, current);
-            event = volumes::retain_claims(&mut work, current, &view.name, may_be_move);
+            event = volumes::retain_claims(&mut work, current, (&view.name, total), may_be_move);
         } else {
-            volumes::retain_claims_of_takeover(&mut work, binding.spec.replicas);
+            volumes::retain_claims_of_takeover(&mut work, total);
         }
         removal::mark_live(&mut work, binding);
         let since = pending_handover
@@ -229,7 +229,7 @@ pub(super) fn plan_works(
         });
         // A hold or a restriction may have brought an earlier manifest back.
         if let (Ok(work), Some(current)) = (&mut verdict, current) {
-            event = volumes::retain_claims(work, current, name, may_be_move).or(event);
+            event = volumes::retain_claims(work, current, (name, total), may_be_move).or(event);
         }
         if let (Ok(work), Ok(renderer)) = (&verdict, renderer.renderer(selection)) {
             events.extend(event);

@@ -87,8 +87,18 @@ pub(super) fn watch_rollback(draft: &mut Draft, participants: &Participants<'_>)
                     .is_some_and(|cluster| cluster.revision > 0)
         })
     };
+    let stable = draft.status.stable_revision;
+    let withheld = (draft.status.clusters.iter())
+        .filter(|one| one.revision == 0 && draft.unapproved.contains(&one.stage))
+        .map(|one| {
+            format!(
+                "{} (approve revision {stable} for stage {})",
+                one.name, one.stage
+            )
+        });
     let pending: Vec<_> = watched()
         .filter_map(|(name, one)| Some(format!("{name} ({})", one.problem()?)))
+        .chain(withheld)
         .collect();
     draft.requeue_within(watched().filter_map(|(_, one)| one.untrusted_for).min());
     if !pending.is_empty() {

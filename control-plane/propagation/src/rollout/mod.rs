@@ -12,6 +12,7 @@
 //! - `failure`: pauses or rolls back
 //! - `neighbours`: the rollouts that share a changed dependency
 //! - `coverage`: the clusters of a stage that the workload may reach later
+//! - `inheritance`: the strategy of a template that another policy claims during a rollout
 //! - `tombstone`: the rollout of a deleted template
 //! - `unused`: deletes what is no longer in use
 //!
@@ -30,6 +31,7 @@ pub mod content;
 mod coverage;
 mod failure;
 mod health;
+pub(crate) mod inheritance;
 #[doc(hidden)]
 pub mod neighbours;
 mod revisions;
@@ -58,7 +60,11 @@ use evenkeel_shared::{
 };
 use jiff::Timestamp;
 
-use self::{content::Content, selection::Selector, strategy::Strategy};
+use self::{
+    content::Content,
+    selection::Selector,
+    strategy::{Stage, Strategy},
+};
 pub(crate) use self::{health::why_unhealthy, unused::clean_up};
 use crate::{
     binding,
@@ -73,6 +79,9 @@ const UNCHANGED_ANNOTATION: &str = "rollout.evenkeel.io/unchanged-clusters";
 
 /// On a StagedRollout: the running revision, if the template has had replicas since that began.
 const WITH_REPLICAS_ANNOTATION: &str = "rollout.evenkeel.io/revision-with-replicas";
+
+/// The creation of a strategy wakes only the templates that have a rollout, so the others look for it this often.
+const STRATEGY_CHECK_SECONDS: i64 = 5;
 
 /// A template's StagedRollout, with the objects that it refers to.
 #[derive(Clone, Debug, Default)]
@@ -178,14 +187,14 @@ impl Rollout {
         if let Some(known) = status.cluster(&cluster.name) {
             return known.revision;
         }
-        match self
-            .strategy
-            .as_ref()
-            .map(|strategy| strategy.stage_of(cluster).name.as_str())
-        {
-            Some(stage)
-                if status.phase == Some(RolloutPhase::Progressing) && status.has_passed(stage) =>
-            {
+        let stage = (self.strategy.as_ref()).map(|strategy| strategy.stage_of(cluster));
+        let is_open = |stage: &Stage| {
+            status.has_passed(&stage.name)
+                && (!stage.requires_approval
+                    || status.approvals.iter().any(|one| one.stage == stage.name))
+        };
+        match stage {
+            Some(stage) if status.phase == Some(RolloutPhase::Progressing) && is_open(stage) => {
                 status.revision
             }
             _ if self
@@ -194,7 +203,7 @@ impl Rollout {
             {
                 status.stable_revision
             }
-            Some(stage) if self.unapproved().any(|name| name == stage) => 0,
+            Some(stage) if self.unapproved().any(|name| name == stage.name) => 0,
             None if self.unapproved().next().is_some() => 0,
             _ => status.stable_revision,
         }
@@ -303,6 +312,20 @@ pub(crate) struct RolloutPlan {
     pub state: Option<(WorkloadState, String)>,
 }
 
+impl RolloutPlan {
+    /// Returns the plan of a new template whose strategy does not exist. That may stage the first revision.
+    fn awaiting(strategy: &str) -> Self {
+        let message =
+            format!("The first revision waits for RolloutStrategy {strategy} to be created.");
+        Self {
+            requeue_after: Some(STRATEGY_CHECK_SECONDS),
+            is_unfinished: true,
+            state: Some((WorkloadState::RolloutPaused, message)),
+            ..Self::default()
+        }
+    }
+}
+
 /// The status of a rollout while it is being advanced.
 struct Draft {
     status: StagedRolloutStatus,
@@ -375,6 +398,9 @@ pub(crate) fn plan(
     let Some(strategy_name) = strategy_name(binding).filter(|_| can_begin) else {
         return RolloutPlan::default();
     };
+    if own.strategy.is_none() && own.stored.is_none() && snapshot.works.is_empty() {
+        return RolloutPlan::awaiting(strategy_name);
+    }
     let selector = Selector::new(snapshot, template, info, binding);
     let status = own
         .stored

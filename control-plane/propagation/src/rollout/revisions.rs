@@ -180,8 +180,20 @@ impl Comparison<'_> {
         let mut objects = Vec::new();
         for (reference, content) in self.present.clone() {
             let snapshot = content.map(|content| self.snapshot_of(status, reference, content));
+            // A revision is not stable without its dependencies, so creating an absent one with another content is a change.
+            let stable = || {
+                let mut objects = status.objects(status.stable_revision).iter();
+                Some(
+                    objects
+                        .find(|one| one.is_same_object(reference))?
+                        .snapshot
+                        .clone(),
+                )
+            };
             objects.push(RevisionObject {
-                snapshot: snapshot.unwrap_or_default(),
+                snapshot: snapshot
+                    .or_else(|| stable().filter(|_| is_stable))
+                    .unwrap_or_default(),
                 ..reference.clone()
             });
         }

@@ -177,3 +177,46 @@ fn replicas_that_wait_for_a_purge_are_missing_in_the_status() {
         assert_eq!(ready(&world), 1, "{next:?}");
     }
 }
+
+#[test]
+fn only_a_shrink_within_the_decrease_of_the_template_deletes_claims() {
+    for (replicas, expected) in [(4, "Retain"), (3, "Retain"), (2, "Delete")] {
+        let policy = json!({"whenScaled": "Delete"});
+        let spec =
+            json!({"replicas": 4, "template": {}, "persistentVolumeClaimRetentionPolicy": policy});
+        let status = json!({"replicas": 4, "readyReplicas": 4, "availableReplicas": 4});
+        let mut world = running(template("apps/v1", "StatefulSet", spec), &status);
+        // The receiver has its replicas already, and the Work of the source is behind the template.
+        let behind = world.works["a"].clone();
+        let template = world.template.as_mut().unwrap();
+        (
+            template["spec"]["replicas"],
+            template["metadata"]["generation"],
+        ) = (replicas.into(), 2.into());
+        world.claim = Some(claim(&weighted(1, 1)));
+        for _ in 0..3 {
+            world.settle();
+            world.run_agents();
+        }
+        let share = evenkeel_propagation::work::replicas(&world.works["a"]).unwrap();
+        let mut stale = world.works["a"].clone();
+        (stale.spec, stale.metadata.annotations) = (behind.spec, behind.metadata.annotations);
+        stale.status = behind.status;
+        stale.spec.workload.manifests[0]["spec"]["replicas"] = (share + 2).into();
+        world.works.insert("a".to_owned(), stale);
+        world.settle();
+        let spec = &world.works["a"].spec.workload.manifests[0]["spec"];
+        assert_eq!(
+            spec["persistentVolumeClaimRetentionPolicy"]["whenScaled"], expected,
+            "{replicas}"
+        );
+    }
+}
+
+#[test]
+fn the_size_of_an_autoscaled_copy_is_inferred_for_an_earlier_agent() {
+    let status = json!({"replicas": 6, "updatedReplicas": 6, "availableReplicas": 5});
+    let mut world = running(deployment(1), &status);
+    place_in(&mut world, "b");
+    assert_eq!(shares(&world), [("a".to_owned(), 2), ("b".to_owned(), 5)]);
+}

@@ -14,6 +14,7 @@ use evenkeel_api::{
 use evenkeel_runtime::{ReconcileResult, Runtime, WorkQueue};
 use evenkeel_shared::{
     cluster::Cluster,
+    moves::TAINT_OUT_OF_SERVICE,
     names,
     policy::{ClusterTaintPolicy, ClusterTaintPolicySpec},
     well_known,
@@ -34,6 +35,7 @@ use crate::{
     cache::{
         fleet,
         fleet::{ClusterSummary, Fleet},
+        readiness::Ready,
     },
     clock,
     clock::Stopwatch,
@@ -254,13 +256,15 @@ impl Controller {
         if let Some(since) = self.deletion_times.lock().get(name).copied() {
             state.is_overdue = since
                 .checked_add(self.removal_timeout)
-                .is_ok_and(|deadline| clock::now() > deadline);
+                .is_ok_and(|deadline| clock::now() > deadline)
+                && !self.awaits_purge(name, summary);
             let removal = self.cluster_index.removals().of(name);
             state.is_revoked = removal.is_some_and(|removal| removal.asked >= since);
         }
         if summary.terminating {
             state.works = self.works(&namespace);
-            state.bound = self.is_bound(name);
+            state.bound =
+                self.any_binding(|spec| spec.clusters.iter().any(|target| target.name == name));
             state.leftovers = self.leftovers(name);
         }
         state
@@ -305,19 +309,22 @@ impl Controller {
             .collect()
     }
 
-    /// Returns whether any binding still lists the cluster in `spec.clusters`.
-    fn is_bound(&self, name: &str) -> bool {
+    /// Returns whether replacements wait for pods to end in a cluster, with `purgeMode: Directly`. Giving its Works up would start them.
+    fn awaits_purge(&self, name: &str, summary: &ClusterSummary) -> bool {
+        let is_direct =
+            |task: &Value| task["fromCluster"] == name && task["purgeMode"] == "Directly";
+        summary.readiness() == Ready::True
+            && (summary.taints.iter()).all(|taint| taint.key != TAINT_OUT_OF_SERVICE)
+            && self.any_binding(|spec| spec.graceful_eviction_tasks.iter().any(is_direct))
+    }
+
+    fn any_binding(&self, holds: impl Fn(&PartialBindingSpec) -> bool) -> bool {
         [&self.kinds.bindings, &self.kinds.cluster_bindings]
             .iter()
             .flat_map(|kind| self.objects(&Scope::all(kind.resource())))
             .any(|object| {
-                serde_json::from_slice::<PartialBinding>(&object.json).is_ok_and(|binding| {
-                    binding
-                        .spec
-                        .clusters
-                        .iter()
-                        .any(|target| target.name == name)
-                })
+                serde_json::from_slice::<PartialBinding>(&object.json)
+                    .is_ok_and(|binding| holds(&binding.spec))
             })
     }
 
@@ -536,9 +543,10 @@ struct PartialBinding {
 }
 
 #[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
 struct PartialBindingSpec {
-    #[serde(default)]
     clusters: Vec<PartialTarget>,
+    graceful_eviction_tasks: Vec<Value>,
 }
 
 #[derive(Deserialize)]

@@ -13,17 +13,19 @@ use evenkeel_shared::{
     names,
     well_known::{TAINT_DRAIN, TAINT_UNSCHEDULABLE},
 };
-use evenkeel_store::{Key, ListQuery, Resource, Scope, Store};
+use evenkeel_store::{Key, ListQuery, Object, Resource, Scope, Store};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use self::progress::Progress;
+use self::progress::{Drain, Progress};
 use super::{cluster::controller::Kinds, event::EventRecord};
 use crate::{cache::fleet::Fleet, clock};
 
 const DRAINING: &str = "Draining";
 /// How often a draining cluster is looked at. One with many Works is looked at less often.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
+/// How often a drained cluster is looked at. A workload there may lose its toleration.
+const DRAINED_POLL_INTERVAL: Duration = Duration::from_secs(10);
 
 pub struct Controller {
     pub store: Store,
@@ -46,18 +48,18 @@ impl evenkeel_runtime::Controller for Controller {
         let Some(cluster) = self.fleet.get(&name).filter(|cluster| !cluster.terminating) else {
             return ReconcileResult::Done;
         };
-        let (started, has_taint) = (Instant::now(), |key: &str| {
-            cluster.taints.iter().any(|taint| taint.key == key)
-        });
-        let state = match (has_taint(TAINT_DRAIN), has_taint(TAINT_UNSCHEDULABLE)) {
-            (true, _) if self.is_drained(&name) => Some(DRAINED),
-            (true, _) => Some(DRAINING),
-            (false, is_cordoned) => is_cordoned.then_some("Cordoned"),
+        let started = Instant::now();
+        let taint = |key: &str| cluster.taints.iter().find(|taint| taint.key == key);
+        let (state, interval) = match taint(TAINT_DRAIN) {
+            Some(drain) if self.is_drained((&name, drain.value.as_deref())) => {
+                (Some(DRAINED), Some(DRAINED_POLL_INTERVAL))
+            }
+            Some(_) => (Some(DRAINING), Some(POLL_INTERVAL)),
+            None => (taint(TAINT_UNSCHEDULABLE).map(|_| "Cordoned"), None),
         };
-        let interval = POLL_INTERVAL.max(started.elapsed() * 10);
+        let interval = interval.map(|least| least.max(started.elapsed() * 10));
         match self.record(&name, state).await {
-            Ok(()) if state == Some(DRAINING) => ReconcileResult::RequeueAfter(interval),
-            Ok(()) => ReconcileResult::Done,
+            Ok(()) => interval.map_or(ReconcileResult::Done, ReconcileResult::RequeueAfter),
             Err(failure) => {
                 tracing::warn!(cluster = &*name, error = %failure.message, "failed to record the maintenance state of a cluster");
                 ReconcileResult::Failed
@@ -85,22 +87,44 @@ pub fn bindings_in(store: &Store, cluster: &str) -> Option<Vec<ResourceBinding>>
     Some(bindings.collect())
 }
 
+/// Returns the bindings of the workloads that are placed in a cluster, with or without a Work.
+fn due_in(store: &Store, cluster: &str) -> Option<Vec<ResourceBinding>> {
+    let (mut found, quoted) = (Vec::new(), format!("\"{cluster}\""));
+    let names_it =
+        |one: &Object| std::str::from_utf8(&one.json).is_ok_and(|json| json.contains(&quoted));
+    for plural in ["resourcebindings", "clusterresourcebindings"] {
+        let scope = Scope::all(Resource::new("work.karmada.io", plural));
+        let listed = store.list(&scope, &ListQuery::default(), &names_it).ok()?;
+        let bindings =
+            (listed.objects.iter()).filter_map(|one| serde_json::from_slice(&one.json).ok());
+        found.extend(bindings.filter(|one| progress::is_due_in(one, cluster)));
+    }
+    Some(found)
+}
+
 impl Controller {
-    fn is_drained(&self, cluster: &str) -> bool {
-        bindings_in(&self.store, cluster).is_some_and(|bindings| {
-            let progress = progress::of_cluster(cluster, bindings);
-            progress
-                .values()
-                .all(|one| matches!(one, Progress::Stays(_)))
-        })
+    fn is_drained(&self, drain @ (cluster, _): Drain<'_>) -> bool {
+        let stay = |bindings: Vec<ResourceBinding>| {
+            let progress = progress::of_cluster(drain, bindings);
+            (progress.values()).all(|one| matches!(one, Progress::Stays(_)))
+        };
+        let was_drained = (self.metadata(cluster))
+            .is_some_and(|one| one["annotations"][MAINTENANCE_ANNOTATION] == DRAINED);
+        // Reading all bindings is costly, and a drained cluster gains none that does not tolerate it.
+        bindings_in(&self.store, cluster).is_some_and(stay)
+            && (was_drained || due_in(&self.store, cluster).is_some_and(stay))
+    }
+
+    fn metadata(&self, cluster: &str) -> Option<Value> {
+        let key = Key::new(self.kinds.clusters.resource(), None, cluster);
+        encode::metadata(&self.store.get(&key)?.json)
     }
 
     /// Writes the state and records an event, if the state has changed.
     async fn record(&self, name: &str, state: Option<&str>) -> Result<(), StatusError> {
         let clusters = &self.kinds.clusters;
-        let stored = self.store.get(&Key::new(clusters.resource(), None, name));
-        let metadata = stored.and_then(|cluster| encode::metadata::<Value>(&cluster.json));
-        let Some(metadata) = metadata
+        let Some(metadata) = self
+            .metadata(name)
             .filter(|metadata| metadata["annotations"][MAINTENANCE_ANNOTATION].as_str() != state)
         else {
             return Ok(());

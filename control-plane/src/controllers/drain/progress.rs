@@ -2,9 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use evenkeel_propagation::binding::{full_name, runs_pods};
+use evenkeel_propagation::{binding::full_name, failover::is_leader};
 use evenkeel_shared::{
-    binding::ResourceBinding, condition, delivery::IN_SYNC, moves::MOVING, taint, well_known,
+    binding::{BindingSnapshot, ResourceBinding},
+    condition,
+    delivery::IN_SYNC,
+    moves::MOVING,
+    taint, well_known,
 };
 use k8s_openapi::api::core::v1::Taint;
 use serde_json::Value;
@@ -44,12 +48,21 @@ pub fn binding_of(metadata: &Value) -> Option<(Option<&str>, &str)> {
     }
 }
 
-/// Returns the progress of a binding that has a Work in the cluster, or `None` for a dependency, which follows its workloads.
-fn progress(binding: &ResourceBinding, cluster: &str) -> Option<Progress> {
+/// A draining cluster's name, and the value of its drain taint.
+pub type Drain<'a> = (&'a str, Option<&'a str>);
+
+/// Returns whether a workload is placed in a cluster. It may get its Work there only later.
+pub fn is_due_in(binding: &ResourceBinding, cluster: &str) -> bool {
+    is_leader(&binding.spec) && binding.spec.clusters.iter().any(|one| one.name == cluster)
+}
+
+/// Returns the progress of a binding in the cluster, or `None` for a dependency, which follows its workloads.
+fn progress(binding: &ResourceBinding, (cluster, value): Drain<'_>) -> Option<Progress> {
     let spec = &binding.spec;
     let drain = Taint {
         key: well_known::TAINT_DRAIN.to_owned(),
         effect: well_known::NO_EXECUTE.to_owned(),
+        value: value.map(str::to_owned),
         ..Taint::default()
     };
     let mut tolerations = spec.placement.as_ref()?.cluster_tolerations.iter();
@@ -113,7 +126,7 @@ fn progress(binding: &ResourceBinding, cluster: &str) -> Option<Progress> {
     })
 }
 
-fn description(binding: &ResourceBinding) -> String {
+pub fn description(binding: &ResourceBinding) -> String {
     let resource = &binding.spec.resource;
     format!(
         "{} {}",
@@ -122,30 +135,41 @@ fn description(binding: &ResourceBinding) -> String {
     )
 }
 
-/// Returns the descriptions of the objects without pods that stay in a cluster, because a workload that may use them tolerates its drain.
-pub(crate) fn needed(cluster: &str, bindings: &[ResourceBinding]) -> BTreeSet<String> {
-    let occupied: BTreeSet<_> = (bindings.iter())
-        .filter(|one| {
-            runs_pods(&one.spec) && progress(one, cluster) == Some(Progress::Stays(TOLERATED))
-        })
-        .flat_map(|one| [one.namespace(), ""])
-        .collect();
+/// Returns the descriptions of the objects that stay in a cluster, because a workload that may use them tolerates its drain, or because
+/// an object that depends on them stays.
+pub(crate) fn needed(drain: Drain<'_>, bindings: &[ResourceBinding]) -> BTreeSet<String> {
+    let (mut occupied, mut staying) = (BTreeSet::new(), BTreeSet::new());
+    for one in bindings {
+        if let Some(Progress::Stays(why)) = progress(one, drain) {
+            staying.insert((one.namespace(), one.name()));
+            if why == TOLERATED && is_leader(&one.spec) {
+                occupied.extend([one.namespace(), ""]);
+            }
+        }
+    }
+    let holds = |dependent: &BindingSnapshot| {
+        staying.contains(&(&*dependent.namespace, &*dependent.name))
+            && dependent.clusters.iter().any(|one| one.name == drain.0)
+    };
     (bindings.iter())
-        .filter(|one| !runs_pods(&one.spec) && occupied.contains(one.namespace()))
+        .filter(|one| {
+            (!is_leader(&one.spec) && occupied.contains(one.namespace()))
+                || one.spec.required_by.iter().any(holds)
+        })
         .map(description)
         .collect()
 }
 
-/// Returns the progress of the objects whose bindings have a Work in a cluster, by their descriptions.
+/// Returns the progress of the objects in a cluster, by their descriptions.
 pub fn of_cluster(
-    cluster: &str,
+    drain: Drain<'_>,
     bindings: impl IntoIterator<Item = ResourceBinding>,
 ) -> BTreeMap<String, Progress> {
     let bindings = Vec::from_iter(bindings);
-    let needed = needed(cluster, &bindings);
+    let needed = needed(drain, &bindings);
     let settle = |binding| {
         let description = description(binding);
-        let progress = match progress(binding, cluster)? {
+        let progress = match progress(binding, drain)? {
             Progress::Follows if needed.contains(&description) => Progress::Stays(NEEDED),
             progress => progress,
         };

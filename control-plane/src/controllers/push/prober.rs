@@ -114,6 +114,9 @@ struct ProbeState {
     /// The time of the last probe and the connection settings that it used.
     probed: Option<(Instant, Result<ConnectionConfig, ConnectionError>)>,
     connection: Option<Connection>,
+    /// Whether this process has observed the cluster. One that is healthy at first sight has recovered during an outage of the control
+    /// plane, and would be evicted if it had to wait for the success threshold.
+    is_observed: bool,
 }
 
 /// A client and the settings from which it was built.
@@ -149,6 +152,7 @@ impl ProbeState {
             before,
             probed: None,
             connection: None,
+            is_observed: false,
         }
     }
 }
@@ -345,11 +349,12 @@ impl Prober {
         state: &mut ProbeState,
     ) -> Result<(), StatusError> {
         let current = cluster.condition(READY);
+        let was_observed = std::mem::replace(&mut state.is_observed, true);
         let decision = state.debounce.observe(
             observation,
             current.map(Published::of),
             Thresholds {
-                success: self.config.success_threshold,
+                success: self.config.success_threshold * u32::from(was_observed),
                 failure: self.config.failure_threshold,
             },
             state.before + state.since.elapsed(),

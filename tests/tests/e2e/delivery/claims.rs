@@ -1,9 +1,13 @@
 //! The claims of workloads that move between real members.
 
-use super::fixture::{DIVIDED, Fleet, binding, workload};
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use serde_json::{Value, json};
+
+use super::fixture::{DIVIDED, Fleet, binding, policy, widget_crd, workload};
 
 const STATEFUL_SET: &str = "apps/v1/StatefulSet";
 const DB: &str = "apps/v1/statefulsets/db";
+const WHEN_SCALED: &str = "/spec/persistentVolumeClaimRetentionPolicy/whenScaled";
 
 fn claim(ordinal: u8) -> String {
     format!("v1/persistentvolumeclaims/data-db-{ordinal}")
@@ -78,13 +82,7 @@ async fn the_claims_of_a_stateful_set_go_only_with_its_template() {
             "data-db-1 stay in cluster m1",
         )
         .await;
-    fleet.m[0]
-        .wait_for_value(
-            DB,
-            "/spec/persistentVolumeClaimRetentionPolicy/whenScaled",
-            "Delete",
-        )
-        .await;
+    fleet.m[0].wait_for_value(DB, WHEN_SCALED, "Delete").await;
 
     fleet.apply_policy(STATEFUL_SET, "m2", DIVIDED, "").await;
     fleet.m[0].wait_for_deletion("v1/pods/db-0").await;
@@ -137,8 +135,7 @@ async fn a_takeover_that_divides_a_stateful_set_keeps_its_claims() {
     (fleet.apply_policy(STATEFUL_SET, "m1, m2", DIVIDED, overwrite)).await;
     member.wait_for_deletion("v1/pods/db-1").await;
     assert_stays(&fleet, 1).await;
-    let policy = "/spec/persistentVolumeClaimRetentionPolicy/whenScaled";
-    member.wait_for_value(DB, policy, "Delete").await;
+    member.wait_for_value(DB, WHEN_SCALED, "Delete").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -170,6 +167,121 @@ async fn a_move_detaches_a_claim_that_a_custom_resource_owns_through_another_obj
 
     fleet.apply_policy("$NS.test/v1/Widget", "m2", "", "").await;
     member.wait_for_deletion(WIDGET).await;
-    (member.wait_for_value(CLAIM, "/metadata/ownerReferences", serde_json::Value::Null)).await;
+    (member.wait_for_value(CLAIM, "/metadata/ownerReferences", Value::Null)).await;
     (fleet.hub.wait_for_event("Widget", "ClaimsDetached", "disk")).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn adopting_a_managed_stateful_set_with_a_smaller_share_keeps_its_claims() {
+    let fleet = with_volumes().await;
+    let member = &fleet.m[0];
+    member.run("create namespace $NS").await;
+    member.apply(&stateful_set("10m")).await;
+    member.wait_for_value(DB, "/status/readyReplicas", 2).await;
+    (member.run("label statefulset db karmada.io/managed=true")).await;
+
+    fleet.hub.apply(&stateful_set("10m")).await;
+    (fleet.apply_policy(STATEFUL_SET, "m1, m2", DIVIDED, "")).await;
+    member.wait_for_deletion("v1/pods/db-1").await;
+    assert_stays(&fleet, 1).await;
+    member.wait_for_value(DB, WHEN_SCALED, "Delete").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_move_keeps_the_claims_although_the_member_has_set_the_policy() {
+    let fleet = with_volumes().await;
+    let (hub, member) = (&fleet.hub, &fleet.m[0]);
+    (hub.apply(&stateful_set("10m").replace(", whenScaled: Delete", ""))).await;
+    fleet.apply_policy(STATEFUL_SET, "m1", DIVIDED, "").await;
+    hub.wait_for_value(DB, "/status/readyReplicas", 2).await;
+    let policy = json!({"persistentVolumeClaimRetentionPolicy": {"whenScaled": "Delete"}});
+    member.patch(DB, json!({"spec": policy})).await;
+
+    (fleet.apply_policy(STATEFUL_SET, "m1, m2", DIVIDED, "")).await;
+    member.wait_for_deletion("v1/pods/db-1").await;
+    assert_stays(&fleet, 1).await;
+    member.wait_for_value(DB, WHEN_SCALED, "Delete").await;
+
+    hub.run("scale statefulset db --replicas=0").await;
+    member.wait_for_deletion(&claim(0)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn claims_are_retained_while_a_moved_pod_waits_for_a_missing_one() {
+    let fleet = start().await;
+    let (hub, member) = (&fleet.hub, &fleet.m[0]);
+    let quota = "v1/resourcequotas/full";
+    member.run("create quota full --hard=pods=1").await;
+    member.wait_for_value(quota, "/status/used/pods", "2").await;
+    member.run("delete pod db-0").await;
+    member.wait_for_value(DB, "/status/replicas", 1).await;
+
+    (fleet.apply_policy(STATEFUL_SET, "m1, m2", DIVIDED, "")).await;
+    let works = "/work.karmada.io/v1alpha1/namespaces/karmada-es-m1/works";
+    member.wait_for_value(DB, "/spec/replicas", 1).await;
+    (hub.wait_for_text(works, r#""whenScaled":"Delete""#)).await;
+    member.assert_stays(DB, WHEN_SCALED, "Retain").await;
+
+    member.run("delete quota full").await;
+    member.run("annotate statefulset db retry=now").await;
+    member.wait_for_deletion("v1/pods/db-1").await;
+    member.wait_for_value(DB, WHEN_SCALED, "Delete").await;
+    assert_stays(&fleet, 1).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_move_detaches_a_namespace_with_claims_from_its_custom_resource() {
+    const WIDGET: &str = "/$NS.test/v1/widgets/w";
+    const NAMESPACE: &str = "/v1/namespaces/$NS";
+    let mut fleet = Fleet::start(2).await;
+    (fleet.install_crd(&widget_crd("").replace("Namespaced", "Cluster"))).await;
+    let (hub, member) = (&fleet.hub, &fleet.m[0]);
+    let place_in = async |cluster| {
+        let kind = "$NS.test/v1/Widget";
+        (hub.apply(&policy(
+            "ClusterPropagationPolicy",
+            "p",
+            kind,
+            cluster,
+            "",
+            "failover: {cluster: {purgeMode: Directly}}",
+        )))
+        .await
+    };
+    (hub.apply("{apiVersion: $NS.test/v1, kind: Widget, metadata: {name: w}}")).await;
+    place_in("m1").await;
+    let widget = member.wait_for_object(WIDGET).await;
+    member.run("create namespace $NS").await;
+    let owner = json!({"apiVersion": widget["apiVersion"], "kind": "Widget", "name": "w", "uid": widget["metadata"]["uid"]});
+    (member.patch(NAMESPACE, json!({"metadata": {"ownerReferences": [owner]}}))).await;
+    member.apply("{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: disk}, spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}").await;
+
+    member.wait_for_object("v1/serviceaccounts/default").await;
+    member.run("run notebook --image=app").await;
+
+    place_in("m2").await;
+    let state = "/work.karmada.io/v1alpha2/clusterresourcebindings/w-widget";
+    hub.wait_for_text(state, "Stop its pod").await;
+    assert_eq!(fleet.m[1].get(WIDGET).await, Value::Null);
+    member.run("delete pod notebook").await;
+    member.wait_for_deletion(WIDGET).await;
+    (member.assert_stays(NAMESPACE, "/metadata/ownerReferences", Value::Null)).await;
+    assert_eq!(member.field(NAMESPACE, "/status/phase").await, "Active");
+    (hub.wait_for_event("Widget", "ClaimsDetached", "of namespaces/")).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stateful_set_does_not_shrink_while_a_webhook_insists_on_deleting_its_claims() {
+    let fleet = start().await;
+    let insist = |_| async {
+        let patch = json!([{"op": "add", "path": WHEN_SCALED, "value": "Delete"}]);
+        json!({"allowed": true, "patchType": "JSONPatch", "patch": STANDARD.encode(patch.to_string())})
+    };
+    fleet.install_webhook(insist).await;
+    (fleet.apply_policy(STATEFUL_SET, "m1, m2", DIVIDED, "")).await;
+    (fleet
+        .hub
+        .wait_for_text(&binding("db-statefulset"), "whenScaled at Delete"))
+    .await;
+    assert_stays(&fleet, 1).await;
 }

@@ -363,7 +363,7 @@ impl Fleet {
             "(has(request.namespace) ? request.namespace : has(request.name) ? request.name : '') == '{name}'"
         );
         let judge = move |request: Value| async move {
-            if request["dryRun"] == true {
+            if request["dryRun"] == true && request["kind"]["kind"] == "Namespace" {
                 json!({"allowed": false})
             } else {
                 judge(request).await
@@ -407,12 +407,16 @@ impl Fleet {
 
     /// Creates the CRD of [`widget_crd`] in the control plane and in all members.
     pub async fn install_widgets(&mut self) {
-        let crd = widget_crd("size: {type: integer}");
+        self.install_crd(&widget_crd("size: {type: integer}")).await;
+    }
+
+    /// Creates a variant of that CRD everywhere.
+    pub async fn install_crd(&mut self, crd: &str) {
         for member in &self.members {
             member.delete_on_drop(&self.hub.path(WIDGET_CRD));
         }
         for api in self.m.iter().chain([&self.hub]) {
-            api.apply(&crd).await;
+            api.apply(crd).await;
             (api.wait_for_condition(WIDGET_CRD, "Established", "True")).await;
         }
         // Restarting an agent avoids the wait for its next discovery.

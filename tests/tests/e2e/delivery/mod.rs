@@ -4,6 +4,7 @@ mod admission;
 mod authorship;
 mod claims;
 mod data;
+mod drains;
 mod finalizers;
 pub mod fixture;
 mod followers;

@@ -262,3 +262,22 @@ async fn a_deployment_that_is_paused_and_scaled_leaves_a_dead_cluster() {
     (fleet.m[1].wait_for_value(WEB, "/status/availableReplicas", 2)).await;
     fleet.m[1].wait_for_value(WEB, "/spec/paused", true).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_running_job_is_not_given_up_for_one_whose_pod_is_pending() {
+    const JOB: &str = "batch/v1/jobs/train";
+    let fleet = Fleet::start(2).await;
+    let hub = &fleet.hub;
+    hub.apply("{apiVersion: policy.karmada.io/v1alpha1, kind: OverridePolicy, metadata: {name: broken}, spec: {
+        resourceSelectors: [{apiVersion: batch/v1, kind: Job}], overrideRules: [{targetCluster: {clusterNames: [m2]},
+        overriders: {plaintext: [{operator: replace, path: /spec/template/spec/containers/0/image, value: missing}]}}]}}").await;
+    hub.run("create job train --image=endless").await;
+    fleet.apply_policy("batch/v1/Job", "m1", "", "").await;
+    hub.wait_for_value(JOB, "/status/active", 1).await;
+    fleet.m[0].wait_for_value(JOB, "/status/ready", 1).await;
+
+    fleet.apply_policy("batch/v1/Job", "m2", "", "").await;
+    fleet.m[1].wait_for_value(JOB, "/status/active", 1).await;
+    (fleet.m[0].assert_stays(JOB, "/metadata/name", "train")).await;
+    assert_waits(&fleet, "train-job", "waits for the replacement in m2").await;
+}

@@ -389,7 +389,7 @@ async fn a_dead_cluster_gains_no_replicas_and_fails_no_release() {
 #[tokio::test(flavor = "multi_thread")]
 async fn directly_waits_for_the_pods_of_a_cluster_that_is_deleted() {
     const POD: &str = "v1/pods/db-0";
-    let fleet = Fleet::start(2).await;
+    let fleet = Fleet::with_flags(2, &["--cluster-removal-timeout=1s"]).await;
     let directly = "failover: {cluster: {purgeMode: Directly}}";
     (fleet
         .hub

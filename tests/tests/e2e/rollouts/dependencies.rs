@@ -14,7 +14,7 @@ use crate::e2e::{
 };
 
 /// Returns a Deployment whose pod reads a ConfigMap.
-fn using(name: &str) -> String {
+pub(super) fn using(name: &str) -> String {
     let source = format!("envFrom: [{{configMapRef: {{name: {name}}}}}]");
     let pod = format!("containers: [{{name: app, image: app, {source}}}]");
     deployment("replicas: 1", &pod)

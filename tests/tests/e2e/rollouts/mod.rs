@@ -1,6 +1,7 @@
 //! Staged rollouts and the history of workloads, on real members.
 
 mod dependencies;
+mod gates;
 mod history;
 mod input;
 mod kinds;

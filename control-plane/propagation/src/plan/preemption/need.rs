@@ -86,8 +86,12 @@ fn pending_pods_fit(
     let cluster = find_cluster(snapshot.fleet, &target.name).filter(|view| view.ready)?;
     stuck::unschedulable(work)?;
     let (copy, status) = (CopyView::of(work, true), stuck::reported_status(work)?);
-    // The estimate is for the stable revision, and a rollout judges its new one itself.
-    if copy.is_updating && binding::rollout_strategy(binding).is_some() {
+    // The estimate is for the stable revision, and a rollout judges its new one itself. An update whose pods fail where they have a node
+    // would not end with more capacity either.
+    if copy.is_updating
+        && (binding::rollout_strategy(binding).is_some()
+            || snapshot.works.values().any(stuck::has_failing_pod))
+    {
         return None;
     }
     let (wanted, ready) = match spec.resource.kind.as_str() {

@@ -128,8 +128,8 @@ impl Inputs {
         } else {
             Vec::from_iter(self.presence.workloads(&neighbours))
         } {
-            // With `Directly`, a custom resource waits for those that depend on it, so no dependent may wait for one.
-            if !workload.runs_pods && !self.dependencies.dependencies_of(key).is_empty() {
+            // With `Directly`, a custom resource waits for those that depend on it, so none of them may wait for it.
+            if !workload.runs_pods && self.depends_on(key, &other) {
                 continue;
             }
             for &cluster in &leaving {
@@ -265,6 +265,16 @@ impl Inputs {
             }
         };
         holds && !self.has_finished(key)
+    }
+
+    /// Returns whether a template depends on another, directly or through further ones.
+    fn depends_on(&self, dependent: &TemplateKey, dependency: &TemplateKey) -> bool {
+        let (mut seen, mut unread) = (BTreeSet::new(), vec![dependent.clone()]);
+        while let Some(next) = unread.pop() {
+            let found = self.dependencies.dependencies_of(&next).into_iter();
+            unread.extend(found.filter(|one| seen.insert(one.clone())));
+        }
+        seen.contains(dependency)
     }
 
     /// Returns whether no policy takes a workload apart from an object that has followed it: theirs is deleted, or is being replaced.

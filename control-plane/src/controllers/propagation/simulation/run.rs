@@ -364,6 +364,7 @@ impl Run {
             stored: stored.as_ref(),
             is_retry,
             inputs: MoveInputs {
+                requires_fencing: context.moves.requires_fencing,
                 preemption: PreemptionInputs {
                     preemptors,
                     ..context.moves.preemption
