@@ -24,11 +24,12 @@ pub const REPORTED: [&str; 8] = [
 ];
 
 /// The collections of a member that the checker reads.
-pub const HELD: [&str; 10] = [
+pub const HELD: [&str; 11] = [
     "/api/v1/namespaces",
     "/api/v1/pods",
     "/api/v1/services",
     "/api/v1/configmaps",
+    "/api/v1/secrets",
     "/api/v1/serviceaccounts",
     "/api/v1/persistentvolumeclaims",
     "/apis/apps/v1/deployments",

@@ -117,7 +117,8 @@ impl Checker {
         created: Time,
     ) {
         let start = created.min(self.horizon(cluster)) - DELIVERY;
-        let is_scaled = self.setup.has(Setting::ScalingDeletesClaims)
+        let is_scaled = (self.setup.has(Setting::ScalingDeletesClaims)
+            || self.setup.has(Setting::MembersDeleteClaims))
             && (self.was_scaled_down(app, start)
                 || self
                     .intent

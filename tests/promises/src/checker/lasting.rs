@@ -7,7 +7,11 @@ use super::{
     world::{Binding, text},
 };
 use crate::{
-    history::{Action, Behaviour, Cluster, Program, Team, Time, app::Start, intent::Written},
+    history::{
+        Action, Behaviour, Cluster, Program, Setting, Team, Time,
+        app::Start,
+        intent::{Intent, Written},
+    },
     kubelet::Pod,
 };
 
@@ -89,6 +93,8 @@ impl Checker {
         let copy = held.live(name);
         let is_stale = copy.is_none_or(|copy| copy.image != app.image && !is_staged);
 
+        let team = app.team().to_string();
+
         // Promise 4.
         if exists && !is_obstructing(intent, cluster) && app.kind.serves() {
             let mut needed: Vec<_> = held
@@ -98,6 +104,12 @@ impl Checker {
                 .collect();
             if !needed.is_empty() {
                 needed.push(("serviceaccounts", name));
+                let propagates = |_: &Intent, one: &Written| {
+                    !one.active.selects_dependencies || one.active.application_failover
+                };
+                if self.setup.has(Setting::SharedSecrets) && self.has_always(name, 0, propagates) {
+                    needed.push(("secrets", &team));
+                }
                 if app.has_service && held.get("services", name).is_none() {
                     found.push((
                         Rule::ServiceMissing,
@@ -162,7 +174,6 @@ impl Checker {
                 format!("is still in {cluster}, and nothing says so"),
             ));
         }
-        let team = app.team().to_string();
         let lacks_label = held
             .get("namespaces", &team)
             .is_some_and(|namespace| namespace["metadata"]["labels"]["env"].is_null());

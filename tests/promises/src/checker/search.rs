@@ -190,7 +190,8 @@ impl<'a> Search<'a> {
             .map(|(_, copy)| copy.replicas * copy.millicpus)
             .sum();
         assigned.map_or(on_nodes, |assigned| {
-            on_nodes.min(assigned.saturating_sub(used) / self.millicpus)
+            let allowed = assigned.saturating_sub(used) / self.millicpus;
+            on_nodes.min(allowed.saturating_sub(self.stalled_surge(cluster)))
         })
     }
 

@@ -140,6 +140,10 @@ pub enum Setting {
     Windows,
     /// Every policy also selects a claim, which a member binds only once the application has a pod there.
     LateClaims,
+    /// The pods of all applications of a team read one Secret, which only `propagateDeps` places.
+    SharedSecrets,
+    /// Members give their copies of StatefulSets `whenScaled: Delete`.
+    MembersDeleteClaims,
 }
 
 impl Setting {
@@ -162,4 +166,6 @@ impl Setting {
     pub const FIRST_UPGRADING_SEED: u64 = 10_000;
     /// The first seed that draws [`Self::LateClaims`], which only the simulation has.
     pub const FIRST_CLAIMING_SEED: u64 = 11_000;
+    /// The first seed that draws [`Self::SharedSecrets`] and [`Self::MembersDeleteClaims`].
+    pub const FIRST_SHARING_SEED: u64 = 30_000;
 }

@@ -100,7 +100,38 @@ pub fn history(seed: u64, driver: Driver) -> History {
     if has_claims && generator.random.random_ratio(25, 100) {
         setup.settings.insert(Setting::LateClaims);
     }
+    if seed >= Setting::FIRST_SHARING_SEED {
+        let drawn = [Setting::SharedSecrets, Setting::MembersDeleteClaims];
+        (setup.settings).extend(
+            drawn
+                .into_iter()
+                .filter(|_| generator.random.random_ratio(40, 100)),
+        );
+    }
+    if setup.has(Setting::MembersDeleteClaims) {
+        let_members_delete_claims(&setup, &mut steps);
+    }
     History { seed, setup, steps }
+}
+
+/// Has all members set the policy on the first StatefulSets, once those have arrived.
+fn let_members_delete_claims(setup: &Setup, steps: &mut Vec<Step>) {
+    let first = steps.iter().take_while(|step| step.wait == 0).count();
+    let sets = steps[..first].iter().filter_map(|step| match &step.action {
+        Action::Create(app) if app.kind == Kind::StatefulSet => Some(&app.name),
+        _ => None,
+    });
+    let mut added: Vec<_> = (sets
+        .flat_map(|name| setup.clusters().map(move |cluster| (name, cluster))))
+    .map(|(name, cluster)| Step {
+        wait: 0,
+        action: Action::SetInMember(name.clone(), cluster, MemberField::WhenScaled),
+    })
+    .collect();
+    if let Some(step) = added.first_mut() {
+        step.wait = 20;
+    }
+    steps.splice(first..first, added);
 }
 
 /// The first seed whose users reject revisions. The earlier ones keep the histories in which they found faults.

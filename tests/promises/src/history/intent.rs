@@ -142,6 +142,7 @@ impl Intent {
                 MemberField::Annotation => true,
                 MemberField::HistoryLimit => kind.serves(),
                 MemberField::Suspend => kind == Kind::Job,
+                MemberField::WhenScaled => kind == Kind::StatefulSet,
             }),
         }
     }

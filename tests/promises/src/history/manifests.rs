@@ -51,6 +51,10 @@ pub fn all(setup: &Setup, intent: &Intent) -> Vec<Value> {
         let labels = json!({"team": team.to_string(), "env": "production"});
         objects.push(json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": team.to_string(), "labels": labels}}));
         objects.extend(limits(setup, intent, team));
+        if setup.has(Setting::SharedSecrets) {
+            let metadata = json!({"name": team.to_string(), "namespace": team.to_string()});
+            objects.push(json!({"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "data": {"key": "dmFsdWU="}}));
+        }
         objects.extend(
             intent
                 .bulk
@@ -77,6 +81,12 @@ pub fn all(setup: &Setup, intent: &Intent) -> Vec<Value> {
             let mut claims = selectors[1].clone();
             claims["kind"] = "PersistentVolumeClaim".into();
             selectors.push(claims);
+        }
+        let team = object["metadata"]["namespace"].clone();
+        if let Some(container) = (object.pointer_mut("/spec/template/spec/containers/0"))
+            .filter(|_| setup.has(Setting::SharedSecrets))
+        {
+            container["envFrom"] = json!([{"secretRef": {"name": team}}]);
         }
         if object["kind"] == "RolloutStrategy" && setup.has(Setting::Windows) {
             super::upgrade::add_windows(&mut object["spec"]["stages"][1]);

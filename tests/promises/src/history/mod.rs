@@ -261,6 +261,8 @@ pub enum MemberField {
     HistoryLimit,
     /// A field of Jobs that the control plane defaults, and that a queue sets.
     Suspend,
+    /// `whenScaled: Delete` of a StatefulSet. A move holds it back for a while, so it is not among [`Self::ALL`].
+    WhenScaled,
 }
 
 impl MemberField {
@@ -272,6 +274,9 @@ impl MemberField {
             Self::Annotation => json!({"metadata": {"annotations": {"note": "member"}}}),
             Self::HistoryLimit => json!({"spec": {"revisionHistoryLimit": 3}}),
             Self::Suspend => json!({"spec": {"suspend": true}}),
+            Self::WhenScaled => {
+                json!({"spec": {"persistentVolumeClaimRetentionPolicy": {"whenScaled": "Delete"}}})
+            }
         }
     }
 
@@ -280,6 +285,9 @@ impl MemberField {
             Self::Annotation => object["metadata"]["annotations"]["note"] == "member",
             Self::HistoryLimit => object["spec"]["revisionHistoryLimit"] == 3,
             Self::Suspend => object["spec"]["suspend"] == true,
+            Self::WhenScaled => {
+                object["spec"]["persistentVolumeClaimRetentionPolicy"]["whenScaled"] == "Delete"
+            }
         }
     }
 }

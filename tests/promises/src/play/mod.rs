@@ -428,7 +428,10 @@ impl Player<'_> {
             _ if !intent.apply(action) => return Ok(()),
             Action::CutOff(cluster) => json!({"without": {"clusters": [cluster.to_string()]}}),
             Action::Edit(name, _) => {
-                json!({"apply": [manifests::workload(&intent.apps[name].app)]})
+                let path = manifests::path(&manifests::workload(&intent.apps[name].app));
+                let mut edited = manifests::all(self.setup, &intent);
+                edited.retain(|object| manifests::path(object) == path);
+                json!({"apply": edited})
             }
             _ => return Err(format!("this step cannot be simulated: {action}")),
         };
