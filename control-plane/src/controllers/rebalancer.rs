@@ -148,7 +148,7 @@ impl Controller {
         let mut results = Vec::new();
         let mut seen = BTreeSet::new();
         for workload in remaining(&request) {
-            let binding = names::binding_name(&workload.kind, &workload.name);
+            let binding = self.binding_of(workload);
             if !seen.insert((workload.namespace.clone(), binding.clone())) {
                 continue;
             }
@@ -196,6 +196,25 @@ impl Controller {
         }
     }
 
+    fn key(&self, workload: &RebalancedWorkload, binding: &str) -> (&Arc<Kind>, Key) {
+        let namespace = Some(workload.namespace.as_str()).filter(|name| !name.is_empty());
+        let kind = namespace.map_or(&self.cluster_bindings, |_| &self.bindings);
+        (kind, Key::new(kind.resource(), namespace, binding))
+    }
+
+    /// Returns the name of a workload's binding. It is not Karmada's if that is too long, or if a kind of another group has taken it.
+    fn binding_of(&self, workload: &RebalancedWorkload) -> String {
+        let group = workload
+            .api_version
+            .split_once('/')
+            .map_or("", |(group, _)| group);
+        let unique = names::unique_name(group, &workload.kind, &workload.namespace, &workload.name);
+        match self.store.get(&self.key(workload, &unique).1) {
+            Some(_) => unique,
+            None => names::binding_name(&workload.kind, &workload.name),
+        }
+    }
+
     /// Sets a binding's `rescheduleTriggeredAt` to the request's creation time, unless it is already that late. Returns whether
     /// the binding exists.
     async fn trigger_reschedule(
@@ -204,12 +223,8 @@ impl Controller {
         workload: &RebalancedWorkload,
         name: &str,
     ) -> Result<bool, StatusError> {
-        let namespace = Some(workload.namespace.as_str()).filter(|name| !name.is_empty());
-        let kind = match namespace {
-            Some(_) => &self.bindings,
-            None => &self.cluster_bindings,
-        };
-        let Some(object) = self.store.get(&Key::new(kind.resource(), namespace, name)) else {
+        let (kind, key) = self.key(workload, name);
+        let Some(object) = self.store.get(&key) else {
             return Ok(false);
         };
         let mut binding: ResourceBinding = decode(&object.json)?;
@@ -217,7 +232,7 @@ impl Controller {
         if binding.spec.reschedule_triggered_at < requested_at {
             binding.spec.reschedule_triggered_at = requested_at;
             self.client
-                .update(kind, namespace, encode(&binding)?)
+                .update(kind, key.namespace(), encode(&binding)?)
                 .await?;
         }
         Ok(true)

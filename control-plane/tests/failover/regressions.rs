@@ -388,6 +388,14 @@ fn preserved_state_survives_a_direct_purge() {
     world.run(2 * START);
     assert_eq!(world.eviction_history(), ["Evicting m0", "Purged m0"]);
 
+    // So does the replacement that an edit of the policy chooses.
+    let mut world = World::new(4, 3, &spec);
+    let placement = &mut world.claim.spec.placement;
+    placement.cluster_affinity = serde_json::from_value(json!({"clusterNames": ["m1"]})).unwrap();
+    world.dirty = true;
+    world.run(5);
+    assert_eq!(label(&world), json!("3"));
+
     // If the old cluster is dead, the replacement starts after the grace period and gets the state too.
     let mut world = World::new(4, 3, &spec);
     world.members[0].dead_until = FOREVER;

@@ -28,7 +28,9 @@ pub(crate) struct CopyView {
     pub serving: i64,
     /// Whether `serving` counts pods.
     pub has_count: bool,
-    /// Whether pods of an earlier revision exist.
+    /// Whether pods of an earlier revision may exist.
+    pub has_old_pods: bool,
+    /// Whether the member is replacing them.
     pub is_updating: bool,
     /// Whether a rolling update runs, and has taken away no more replicas than it may.
     is_updating_safely: bool,
@@ -64,6 +66,16 @@ fn ready_count(status: Option<&Value>) -> Option<i64> {
     (status?["availableReplicas"].as_i64()).or(status?["readyReplicas"].as_i64())
 }
 
+/// Returns whether a workload's update strategy replaces no further pod. A StatefulSet's `currentRevision` then stays behind for good.
+fn keeps_old_pods(manifest: &Value, status: &Value) -> bool {
+    let strategy = &manifest["spec"]["updateStrategy"];
+    let count = |field: &str| status[field].as_i64().unwrap_or(0);
+    let partition = strategy["rollingUpdate"]["partition"].as_i64().unwrap_or(0);
+    strategy["type"] == "OnDelete"
+        || (partition > 0
+            && count("updatedReplicas").saturating_add(partition) >= count("replicas"))
+}
+
 impl CopyView {
     pub fn of(work: &Work, is_fresh: bool) -> Self {
         let reported = work
@@ -83,7 +95,7 @@ impl CopyView {
         let awaits_pods = kind.is_some_and(|kind| awaits_pods(kind, status));
         let is_healthy = is_applied && (health == Health::Healthy || awaits_pods);
         let mut assigned = work::replicas(work).unwrap_or(1);
-        let (counted, is_updating) = match kind {
+        let (counted, has_old_pods) = match kind {
             Some("DaemonSet") => {
                 // Until its controller has seen it, a DaemonSet reports that it wants no pods.
                 assigned = count("desiredNumberScheduled").max((!is_healthy).into());
@@ -103,11 +115,12 @@ impl CopyView {
             Some(_) => (None, false),
             None => (ready_count(Some(status)), false),
         };
+        let manifest = work.spec.workload.manifests.first().unwrap_or(&Value::Null);
+        let is_updating = has_old_pods && !keeps_old_pods(manifest, status);
         let job_pods = (kind == Some("Job")).then(|| number("ready").unwrap_or(count("active")));
         // A Job is healthy before it has a pod.
-        let is_starting = job_pods == Some(0)
-            && count("succeeded") == 0
-            && work.spec.workload.manifests[0]["spec"]["suspend"] != true;
+        let is_starting =
+            job_pods == Some(0) && count("succeeded") == 0 && manifest["spec"]["suspend"] != true;
         let serving = counted.unwrap_or(if is_healthy && !is_starting {
             assigned
         } else {
@@ -128,14 +141,19 @@ impl CopyView {
         let inferred = (is_autoscaled || (is_settled && serving == count("replicas")))
             .then(|| count("replicas"));
         let wanted = number(DESIRED_REPLICAS_FIELD)
-            .filter(|_| is_applied && kind.is_some())
+            // An autoscaler has a field of that name too.
+            .filter(|_| is_applied && manifest["apiVersion"] == "apps/v1")
             .or(inferred)
             .or(raise_to(work).filter(|_| !is_applied))
             // While dispatching is suspended, a person may have stopped the copy.
             .filter(|wanted| *wanted > assigned || !work.spec.suspend_dispatching)
             .unwrap_or(assigned);
-        let has_minimum = (status["conditions"].as_array().into_iter().flatten())
-            .any(|one| one["type"] == "Available" && one["status"] == "True");
+        let conditions = || status["conditions"].as_array().into_iter().flatten();
+        let has_minimum =
+            conditions().any(|one| one["type"] == "Available" && one["status"] == "True");
+        // The last new pod of a Deployment starts when no old one is left.
+        let is_finishing =
+            has_minimum && conditions().any(|one| one["reason"] == "ReplicaSetUpdated");
         let has = |key: &str| {
             (work.metadata.annotations.as_ref()).is_some_and(|all| all.contains_key(key))
         };
@@ -145,8 +163,9 @@ impl CopyView {
             wanted,
             serving,
             has_count: counted.is_some(),
+            has_old_pods,
             is_updating,
-            is_updating_safely: is_updating
+            is_updating_safely: (is_updating || is_finishing)
                 && serving > 0
                 && (has_minimum || serving >= wanted - (wanted / 4).max(1)),
             is_fresh: is_fresh && (is_reported || !has(SUCCESSOR_ANNOTATION)),
@@ -193,26 +212,21 @@ impl ObservedState<'_> {
     pub(crate) fn copy(&self, cluster: &str) -> Option<CopyView> {
         let work = self.work(cluster)?;
         let mut copy = CopyView::of(work, self.is_fresh(cluster));
-        // Many controllers leave a counter out while it is zero.
-        let is_custom = work
-            .spec
-            .workload
-            .manifests
-            .first()
-            .and_then(builtin::kind)
-            .is_none();
-        if is_custom
-            && !copy.has_count
-            && reported_status(work).is_some_and(|status| status["replicas"].as_i64() > Some(0))
-            && self
-                .works
-                .values()
-                .take(COMPARED_COPIES)
-                .any(|other| ready_count(reported_status(other)).is_some())
-        {
-            (copy.serving, copy.has_count) = (0, true);
+        if self.omits_zero(work) {
+            (copy.serving, copy.has_count, copy.health) = (0, true, Health::Unhealthy);
         }
         Some(copy)
+    }
+
+    /// Returns whether a custom resource has pods, and lacks the count of Ready ones that another copy has. Many controllers leave a
+    /// counter out while it is zero.
+    pub(super) fn omits_zero(&self, work: &Work) -> bool {
+        let status = reported_status(work);
+        (work.spec.workload.manifests.first().and_then(builtin::kind)).is_none()
+            && ready_count(status).is_none()
+            && status.is_some_and(|status| status["replicas"].as_i64() > Some(0))
+            && (self.works.values().take(COMPARED_COPIES))
+                .any(|other| ready_count(reported_status(other)).is_some())
     }
 
     /// Returns the view of a copy, unless its cluster has just returned and a current report is about to replace it.

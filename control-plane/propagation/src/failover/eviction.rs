@@ -180,7 +180,7 @@ fn leave(
     message: &str,
     observed: ObservedState<'_>,
 ) -> EvictionEvent {
-    let due = DueEviction {
+    let mut due = DueEviction {
         cluster,
         reason: PLACEMENT_REASON,
         message: message.to_owned(),
@@ -190,8 +190,13 @@ fn leave(
         state: BTreeMap::new(),
         is_forced: true,
     };
+    // The placement has changed already, so a missing state cannot hold the move.
+    match super::state_preservation::read_state(spec, &due, observed) {
+        Ok(state) => due.state = state,
+        Err(error) => due.message = format!("{message}; {error}"),
+    }
     graceful_eviction::start(spec, &due, observed);
-    EvictionEvent::of(&due, Transition::Started, message.to_owned())
+    EvictionEvent::of(&due, Transition::Started, due.message.clone())
 }
 
 /// Starts an eviction from each replacement that a cancelled eviction drops, if it serves while the `restored` placement does not, if

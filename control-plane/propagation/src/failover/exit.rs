@@ -233,11 +233,15 @@ impl<'a> Moves<'a> {
             && self.spec.clusters.iter().any(is_applied)
     }
 
-    /// Returns whether the timeout of a task has passed, and its copy is known to serve nothing.
-    pub fn has_idled_out(&self, task: &GracefulEvictionTask) -> bool {
-        let copy = self.observed.copy(&task.from_cluster);
-        copy.is_some_and(|copy| copy.is_fresh && copy.has_count && copy.serving == 0)
-            && remaining_seconds(task, self.observed, self.rules) <= 0
+    /// Returns whether a copy has stopped waiting for a replacement that cannot come: after the timeout, if it is known to serve nothing
+    /// or is preempted. A preempted Job does not wait at all.
+    pub fn has_given_up(&self, task: &GracefulEvictionTask) -> bool {
+        let is_preempted = task.producer == PREEMPTION_PRODUCER;
+        let is_idle = (self.observed.copy(&task.from_cluster))
+            .is_some_and(|copy| copy.is_fresh && copy.has_count && copy.serving == 0);
+        (is_preempted && self.spec.resource.kind == "Job")
+            || ((is_preempted || is_idle)
+                && remaining_seconds(task, self.observed, self.rules) <= 0)
     }
 
     /// Returns whether the binding tolerates the taints of a cluster for now.
@@ -270,7 +274,11 @@ impl<'a> Moves<'a> {
         {
             Some(fence)
         } else {
-            (remaining_seconds(task, self.observed, self.rules) > 0)
+            // The grace period of a victim is shortened for the sake of its preemptor, and proves nothing about its pods.
+            let mut task = task.clone();
+            task.grace_period_seconds
+                .take_if(|_| task.producer == PREEMPTION_PRODUCER);
+            (remaining_seconds(&task, self.observed, self.rules) > 0)
                 .then(|| format!("{fence}, until the eviction timeout"))
         }
     }

@@ -99,9 +99,9 @@ impl<'a> ObservedState<'a> {
     /// Returns the workload's health, or `None` without a Work. It is Unknown while the cluster is not Ready, and shortly after.
     pub fn health(&self, cluster: &str) -> Option<Health> {
         self.work(cluster)?;
-        let health = self
-            .reported(cluster)
-            .and_then(|(_, reported)| reported.health.clone());
+        let health = self.reported(cluster).and_then(|(work, reported)| {
+            (self.omits_zero(work).then_some(Health::Unhealthy)).or_else(|| reported.health.clone())
+        });
         Some(health.unwrap_or(Health::Unknown))
     }
 

@@ -24,6 +24,8 @@ use crate::{
 pub(crate) struct Obstacle {
     /// Whether the move waits for it.
     pub is_blocking: bool,
+    /// Whether a replacement does not even start.
+    pub keeps_from_starting: bool,
     /// The replicas that will not run.
     pub replicas: i64,
     pub message: String,
@@ -45,10 +47,26 @@ pub(crate) fn obstacles_of(
         .filter_map(|target| find_cluster(snapshot.fleet, &target.name));
     let renderer = StagedRenderer::new(&selector, latest, views);
     let found = obstacles(snapshot, binding, &selector, &renderer);
-    unserving(snapshot, binding)
-        .into_iter()
+    (unserving(snapshot, binding).into_iter())
+        .chain(fence(snapshot, binding))
         .chain(found)
         .collect()
+}
+
+/// Returns the obstacle of a move with `fencing: Required` from a cluster that is not Ready.
+fn fence(snapshot: &Snapshot<'_>, binding: &ResourceBinding) -> Option<Obstacle> {
+    binding::annotation(binding, FENCING_ANNOTATION)?;
+    let is_fenced = binding.spec.graceful_eviction_tasks.iter().any(|task| {
+        task.purge_mode == Some(PurgeMode::Directly)
+            && find_cluster(snapshot.fleet, &task.from_cluster)
+                .is_some_and(|source| !source.ready && !is_out_of_service(source))
+    });
+    is_fenced.then(|| Obstacle {
+        is_blocking: true,
+        keeps_from_starting: true,
+        replicas: 0,
+        message: format!("With fencing: Required, the replacement waits for the cluster to return, or for its taint {TAINT_OUT_OF_SERVICE}."),
+    })
 }
 
 /// Returns what a drain would wait for: a user, or a copy that exists and does not serve. New copies are expected to serve.
@@ -59,22 +77,12 @@ fn unserving(snapshot: &Snapshot<'_>, binding: &ResourceBinding) -> Option<Obsta
             .into_iter()
             .flat_map(|view| &view.taints);
         taints.any(|taint| taint.key == well_known::TAINT_DRAIN)
+            && task.purge_mode != Some(PurgeMode::Directly)
     })?;
-    if task.purge_mode == Some(PurgeMode::Directly) {
-        let source = find_cluster(snapshot.fleet, &task.from_cluster)?;
-        let is_fenced = !source.ready
-            && !is_out_of_service(source)
-            && binding::annotation(binding, FENCING_ANNOTATION).is_some();
-        return is_fenced.then(|| Obstacle {
-            is_blocking: true,
-            replicas: 0,
-            message: format!("With fencing: Required, the replacement waits for the cluster to return, or for its taint {TAINT_OUT_OF_SERVICE}."),
-        });
-    }
     if task.suppress_deletion == Some(true) {
         return Some(Obstacle {
             is_blocking: true,
-            replicas: 0,
+            keeps_from_starting: false, replicas: 0,
             message: "With purgeMode Never, the copy stays until you set suppressDeletion: false in the binding.".to_owned(),
         });
     }
@@ -115,6 +123,7 @@ fn unserving(snapshot: &Snapshot<'_>, binding: &ResourceBinding) -> Option<Obsta
         .filter(|_| is_blocked && is_leaving)
         .map(|message| Obstacle {
             is_blocking: true,
+            keeps_from_starting: false,
             replicas: 0,
             message,
         })
@@ -146,6 +155,7 @@ pub(super) fn obstacles(
         let blocked = |replicas, why: &str| {
             Some(Obstacle {
                 is_blocking: true,
+                keeps_from_starting: true,
                 replicas,
                 message: format!("The replacement in {name} {why}."),
             })
@@ -185,6 +195,7 @@ pub(super) fn obstacles(
         let runs = renderer.overridden_replicas(binding, view)?;
         (binding::is_divided(spec) && runs < share).then(|| Obstacle {
             is_blocking: false,
+            keeps_from_starting: false,
             replicas: share - runs,
             message: format!("An override lowers the replicas in {name} from {share} to {runs}."),
         })

@@ -164,6 +164,11 @@ pub fn adjust_for_evictions(snapshot: &Snapshot<'_>, scheduled: Scheduled<'_>) -
         } if decision.scheduled => Some(has_custom_replicas),
         _ => None,
     };
+    let has_scheduled = match source {
+        Source::Policy { .. } => super::impaired::has_tried(&decision),
+        Source::Dependents => true,
+        Source::Unchanged => false,
+    };
     let mut adjusted = match source {
         Source::Policy {
             scheduler,
@@ -232,7 +237,9 @@ pub fn adjust_for_evictions(snapshot: &Snapshot<'_>, scheduled: Scheduled<'_>) -
         binding.metadata.name =
             Some(name.unwrap_or_else(|| names::binding_name(&resource.kind, &resource.name)));
     }
-    binding::mark_rescheduled(&mut binding);
+    if has_scheduled {
+        binding::mark_rescheduled(&mut binding);
+    }
     Placed {
         binding,
         hold: Hold::Nothing,
@@ -304,7 +311,10 @@ fn schedule_claimed<'a>(
     if placement_changed || binding::is_reschedule_requested(&binding) {
         evacuation::forget(&mut binding);
     }
-    preemption::mark(&mut binding, inputs.preemption.is_enabled);
+    // A victim that cannot be scheduled would get no replacement.
+    let can_be_victim =
+        inputs.preemption.is_enabled && super::scheduler::blocker(snapshot).is_none();
+    preemption::mark(&mut binding, can_be_victim);
     let rebalance = RebalanceState::read(&binding);
     rebalance.remove_surge(&mut binding);
     let mut scheduler = Scheduler::new(snapshot, info, hold, observed.now).with(inputs);

@@ -36,7 +36,7 @@ pub const AWAITING_OVERRIDES: &str = "AwaitingOverrides";
 pub const AWAITING_PRIORITY: &str = "AwaitingPriorityClass";
 
 /// Returns the reason and the message if the policy names a missing object. Nothing new is scheduled until it exists.
-fn blocker(snapshot: &Snapshot<'_>) -> Option<(&'static str, String)> {
+pub(super) fn blocker(snapshot: &Snapshot<'_>) -> Option<(&'static str, String)> {
     if !snapshot.missing_overrides.is_empty() {
         let names = snapshot.missing_overrides.join(", ");
         let why = format!(

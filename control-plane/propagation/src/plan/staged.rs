@@ -19,7 +19,7 @@ use super::{
 use crate::{
     binding,
     rollout::{
-        address,
+        baseline,
         content::digest_in,
         selection::{Selection, Selector},
     },
@@ -105,7 +105,7 @@ impl<'a> StagedRenderer<'a> {
         paused::resume(&mut work, self.selector, selection, &cluster.name);
         if let Some(current) = current {
             paused::mark_unchanged_pods(&mut work, current);
-            address::mark(&mut work, current, self.selector);
+            baseline::mark(&mut work, current, self.selector);
         }
         let annotations = work.metadata.annotations.get_or_insert_default();
         match selection {

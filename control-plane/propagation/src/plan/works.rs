@@ -136,7 +136,7 @@ pub(super) fn plan_works(
         let mut tasks = binding.spec.graceful_eviction_tasks.iter();
         // `purgeMode: Directly` would delete a copy for a replacement that cannot come.
         let is_kept = !obstacles.is_empty()
-            && tasks.any(|task| task.from_cluster == *cluster && !moves.has_idled_out(task))
+            && tasks.any(|task| task.from_cluster == *cluster && !moves.has_given_up(task))
             && !observed.cluster(cluster).is_some_and(is_force_drained);
         if !targets.contains(cluster.as_str()) && !is_kept {
             let cause = match find_cluster(snapshot.fleet, cluster) {

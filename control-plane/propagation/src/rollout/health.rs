@@ -12,7 +12,7 @@ use evenkeel_shared::{
 use evenkeel_stages::clock::{self, Health};
 use jiff::Timestamp;
 
-use super::{Draft, address, selection::Selector};
+use super::{Draft, baseline, selection::Selector};
 use crate::{
     binding,
     events::TemplateEvent,
@@ -113,10 +113,15 @@ pub(super) fn observe<'a>(
                 Some(_) => waiting(error),
                 None => Health::Unhealthy(error.clone()),
             }
+        } else if status.is_running()
+            && status.stages.iter().all(|stage| stage.end_time.is_none())
+            && work.is_some_and(baseline::has_lost_all_pods)
+        {
+            Health::Unhealthy("the DaemonSet matches no node with this revision".to_owned())
         } else if work.is_some_and(|work| {
             observed.is_rolled_out(name)
                 || observed.is_applied_without_status(name)
-                || (address::is_excused(work) && !delivery.outdated.contains(name))
+                || (baseline::is_excused(work) && !delivery.outdated.contains(name))
         }) {
             Health::Healthy
         } else if work.is_some_and(|work| {
@@ -185,7 +190,7 @@ pub(super) fn is_any_updating(snapshot: &Snapshot<'_>) -> bool {
     (snapshot.works.values())
         .map(|work| CopyView::of(work, false))
         .filter(|copy| !copy.awaits_pods)
-        .any(|copy| copy.is_updating || copy.health == evenkeel_shared::work::Health::Unhealthy)
+        .any(|copy| copy.has_old_pods || copy.health == evenkeel_shared::work::Health::Unhealthy)
 }
 
 /// Returns why a Work is not healthy, in the member's words if it has any. `work` is `None` if it lacks the revision.

@@ -7,7 +7,7 @@
 //! - [`selection`]: the content from which each cluster's Work is rendered
 //! - `revisions`: starts a revision when something changes, and drops those that are no longer in use
 //! - `health`: the health of a cluster with its revision
-//! - `address`: Services and Ingresses that had no address before
+//! - `baseline`: how an object fared with the stable revision
 //! - `stages`: opens and passes the stages
 //! - `failure`: pauses or rolls back
 //! - `neighbours`: the rollouts that share a changed dependency
@@ -26,7 +26,7 @@
 //! 4. A dependency follows the rollouts of the workloads that use it in a cluster. If those disagree, the oldest content wins.
 //! 5. A workload gets a new revision in a cluster once that revision's dependencies are applied there.
 
-pub(crate) mod address;
+pub(crate) mod baseline;
 pub mod content;
 mod coverage;
 mod failure;

@@ -4,13 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use evenkeel_placement::decision::reason;
 use evenkeel_shared::{
-    binding::{ResourceBinding, TargetCluster},
+    binding::{AggregatedStatusItem, ResourceBinding, TargetCluster},
     moves::REPLACEMENT_BLOCKED,
     simulation::SimulatedWorkload,
 };
 
 use super::Simulator;
 use crate::{
+    binding::is_divided,
     failover::application,
     plan::{self, Placed, Snapshot, capacity, find_cluster, replacement::Obstacle},
     work,
@@ -142,6 +143,26 @@ impl<K> Simulator<K> {
         }
     }
 
+    /// Returns the replicas of lost clusters that stay down if their replacements do not start. A duplicated workload lacks none while it
+    /// has another copy.
+    pub(super) fn stranded(&self, binding: &ResourceBinding) -> i64 {
+        let spec = &binding.spec;
+        let tasks = spec.graceful_eviction_tasks.iter();
+        let lost = (tasks.filter(|task| self.lost.contains(&task.from_cluster)))
+            .map(|task| i64::from(task.replicas.unwrap_or(spec.replicas).max(1)));
+        let runs = |target: &TargetCluster| {
+            !self.lost.contains(&target.name)
+                && report(binding, &target.name).is_some_and(was_delivered)
+        };
+        if is_divided(spec) {
+            lost.sum()
+        } else {
+            lost.max()
+                .filter(|_| !spec.clusters.iter().any(runs))
+                .unwrap_or(0)
+        }
+    }
+
     /// Returns how many of `wanted` replicas are in no cluster that is left. A duplicated workload needs one such cluster.
     fn missing(&self, binding: &ResourceBinding, wanted: i32, lost: &BTreeSet<String>) -> i64 {
         let left = binding
@@ -159,7 +180,9 @@ impl<K> Simulator<K> {
         } else {
             let runs = |target: &&TargetCluster| {
                 self.lost.contains(&target.name)
-                    || find_cluster(&self.fleet, &target.name).is_some_and(|cluster| cluster.ready)
+                    || (find_cluster(&self.fleet, &target.name)
+                        .is_some_and(|cluster| cluster.ready)
+                        && report(binding, &target.name).is_none_or(was_delivered))
             };
             left.filter(runs)
                 .map(|target| i64::from(target.replicas))
@@ -170,12 +193,25 @@ impl<K> Simulator<K> {
     }
 }
 
-/// Adds what keeps the replacements of a move from running.
-pub(super) fn add_obstacles(effect: &mut SimulatedWorkload, obstacles: &[Obstacle]) {
+fn report<'a>(binding: &'a ResourceBinding, cluster: &str) -> Option<&'a AggregatedStatusItem> {
+    let mut items = binding.status.as_ref()?.aggregated_status.iter();
+    items.find(|item| item.cluster_name == cluster)
+}
+
+/// Returns whether a cluster has any revision of the object.
+fn was_delivered(item: &AggregatedStatusItem) -> bool {
+    item.applied || item.status.is_some()
+}
+
+/// Adds what keeps the replacements of a move from running. `stranded` replicas do not run anywhere without them.
+pub(super) fn add_obstacles(effect: &mut SimulatedWorkload, obstacles: &[Obstacle], stranded: i64) {
     let Some(worst) = obstacles.iter().max_by_key(|one| one.is_blocking) else {
         return;
     };
-    let replicas = obstacles.iter().map(|one| one.replicas).sum();
+    let replicas = match obstacles.iter().map(|one| one.replicas).sum() {
+        0 if obstacles.iter().any(|one| one.keeps_from_starting) => stranded,
+        replicas => replicas,
+    };
     effect.unplaced_replicas = effect.unplaced_replicas.max(replicas);
     let reason = if worst.is_blocking {
         REPLACEMENT_BLOCKED

@@ -223,7 +223,8 @@ impl<K: Clone + Eq + Hash + Ord> Simulator<K> {
                 );
                 if let Some((effect, placed)) = effect.as_mut().zip(placed) {
                     self.add_caveats(effect, &placed.binding, simulated.rebalances);
-                    add_obstacles(effect, &obstacles_of(snapshot, &template, &placed.binding));
+                    let obstacles = obstacles_of(snapshot, &template, &placed.binding);
+                    add_obstacles(effect, &obstacles, self.stranded(&placed.binding));
                 }
                 // Pods that find no node take no capacity, as the next report of their cluster shows.
                 let fitting = placed.filter(|_| !overflowing.is_empty()).map(|placed| {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use evenkeel_shared::moves::DESIRED_REPLICAS_FIELD;
+use evenkeel_shared::{moves::DESIRED_REPLICAS_FIELD, work::Health};
 use serde_json::{Value, json};
 
 use super::{World, claim, cluster, deployment, shares, weighted};
@@ -219,4 +219,88 @@ fn the_size_of_an_autoscaled_copy_is_inferred_for_an_earlier_agent() {
     let mut world = running(deployment(1), &status);
     place_in(&mut world, "b");
     assert_eq!(shares(&world), [("a".to_owned(), 2), ("b".to_owned(), 5)]);
+}
+
+#[test]
+fn the_replicas_that_an_autoscaler_desires_are_not_its_own() {
+    let status = json!({"desiredReplicas": 3});
+    let autoscaler = template("autoscaling/v2", "HorizontalPodAutoscaler", json!({}));
+    let mut world = running(autoscaler, &status);
+    place_in(&mut world, "b");
+    report(&mut world, &[("a", &status), ("b", &status)]);
+    assert!(!is_kept(&world));
+}
+
+/// Returns whether application failover counts the copy in `a` as unavailable, while that in `b` reports `other`.
+fn is_unavailable(template: Value, (status, health): (&Value, Health), other: &Value) -> bool {
+    let mut world = running(template, other);
+    let mut both = claim(&json!({}));
+    both.spec.failover = serde_json::from_value(
+        json!({"application": {"decisionConditions": {"tolerationSeconds": 60}}}),
+    )
+    .unwrap();
+    (world.claim, world.failover.rules.enabled) = (Some(both), true);
+    world.settle();
+    report(&mut world, &[("a", status), ("b", other)]);
+    let reported = world.works.get_mut("a").unwrap().status.as_mut().unwrap();
+    reported.manifest_statuses[0].health = Some(health);
+    world.settle();
+    let annotations = world.binding.unwrap().metadata.annotations.unwrap();
+    annotations.contains_key("failover.evenkeel.io/unhealthy")
+}
+
+#[test]
+fn a_custom_resource_that_omits_its_ready_count_is_unavailable() {
+    let cache = template("example.com/v1", "Cache", json!({"replicas": 3}));
+    let serving = json!({"replicas": 3, "readyReplicas": 3});
+    assert!(is_unavailable(
+        cache,
+        (&json!({"replicas": 3}), Health::Healthy),
+        &serving
+    ));
+}
+
+#[test]
+fn a_stateful_set_that_keeps_its_old_pods_is_not_being_updated() {
+    let status = json!({"replicas": 3, "availableReplicas": 2, "updatedReplicas": 1, "currentRevision": "a", "updateRevision": "b"});
+    let table = [
+        (json!({"type": "OnDelete"}), true),
+        (json!({"rollingUpdate": {"partition": 2}}), true),
+        (json!({"rollingUpdate": {"partition": 1}}), false),
+    ];
+    for (strategy, expected) in table {
+        let set = template(
+            "apps/v1",
+            "StatefulSet",
+            json!({"replicas": 3, "template": {}, "updateStrategy": strategy}),
+        );
+        let serving = json!({"replicas": 3, "availableReplicas": 3});
+        assert_eq!(
+            is_unavailable(set, (&status, Health::Unhealthy), &serving),
+            expected,
+            "{strategy}"
+        );
+    }
+}
+
+#[test]
+fn the_last_pod_of_a_rolling_update_does_not_make_a_deployment_unavailable() {
+    for (reason, expected) in [
+        ("ReplicaSetUpdated", false),
+        ("NewReplicaSetAvailable", true),
+    ] {
+        let conditions = json!([{"type": "Available", "status": "True"}, {"type": "Progressing", "status": "True", "reason": reason}]);
+        let status = json!({"replicas": 7, "updatedReplicas": 7, "availableReplicas": 6, "conditions": conditions});
+        let web = template(
+            "apps/v1",
+            "Deployment",
+            json!({"replicas": 7, "template": {}}),
+        );
+        let serving = json!({"replicas": 7, "updatedReplicas": 7, "availableReplicas": 7});
+        assert_eq!(
+            is_unavailable(web, (&status, Health::Unhealthy), &serving),
+            expected,
+            "{reason}"
+        );
+    }
 }

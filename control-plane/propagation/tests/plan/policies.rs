@@ -444,6 +444,14 @@ fn a_requested_rescheduling_happens_once() {
     let requested = "2026-01-02T03:00:00Z";
     let spec = &mut world.binding.as_mut().unwrap().spec;
     spec.reschedule_triggered_at = Some(Time(requested.parse().unwrap()));
+    let claim = world.claim.take();
+    world.settle();
+    let is_waiting = evenkeel_propagation::binding::is_reschedule_requested;
+    assert!(
+        is_waiting(world.binding.as_ref().unwrap()),
+        "no policy, no scheduling"
+    );
+    world.claim = claim;
     world.settle();
     let binding = world.binding.as_ref().unwrap();
     let annotations = binding.metadata.annotations.as_ref().unwrap();

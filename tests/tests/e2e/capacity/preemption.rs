@@ -321,3 +321,55 @@ async fn a_victim_moves_before_a_job_takes_its_nodes_as_a_whole() {
         set_gpus(&fleet, member, 1, None).await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nothing_is_evicted_for_a_suspended_preemptor_or_from_a_victim_that_cannot_be_scheduled() {
+    const VICTIM: &str = "apps/v1/deployments/victim";
+    let fleet = start().await;
+    let (hub, m1) = (&fleet.hub, &fleet.m[0]);
+    set_gpus(&fleet, 0, 0, Some(2)).await;
+    let placement = format!("{IN_M1}, {DYNAMIC}");
+    hub.apply(&app("victim", (1, 2), &placement, &class("low")))
+        .await;
+    hub.wait_for_value(VICTIM, "/status/availableReplicas", 1)
+        .await;
+    let stays = async || {
+        for _ in 0..3 {
+            m1.assert_stays(VICTIM, "/metadata/name", "victim").await;
+        }
+    };
+
+    let suspended = format!("{}, suspension: {{dispatching: true}}", class("high"));
+    hub.apply(&app("urgent", (1, 2), &placement, &suspended))
+        .await;
+    stays().await;
+    hub.run("delete priorityclass low").await;
+    (hub.wait_for_text(&binding("victim-deployment"), "AwaitingPriorityClass")).await;
+    hub.apply(&app("urgent", (1, 2), &placement, &class("high")))
+        .await;
+    stays().await;
+    hub.run("create priorityclass low --value=10").await;
+    m1.wait_for_deletion(VICTIM).await;
+    set_gpus(&fleet, 0, 0, None).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_victim_whose_replacement_cannot_come_leaves_after_the_timeout() {
+    const VICTIM: &str = "apps/v1/deployments/victim";
+    let fleet = start_with("--graceful-eviction-timeout=5s").await;
+    let hub = &fleet.hub;
+    set_gpus(&fleet, 0, 0, Some(2)).await;
+    let blocked = "failover: {cluster: {purgeMode: Directly}}, suspension: {dispatchingOnClusters: {clusterNames: [m2]}}";
+    hub.apply(&app("victim", (1, 2), DYNAMIC, blocked)).await;
+    hub.wait_for_value(VICTIM, "/status/availableReplicas", 1)
+        .await;
+    set_gpus(&fleet, 1, 0, Some(2)).await;
+
+    let placement = format!("{IN_M1}, {DYNAMIC}");
+    hub.apply(&app("urgent", (1, 2), &placement, &class("high")))
+        .await;
+    fleet.m[0].wait_for_deletion(VICTIM).await;
+    for member in 0..2 {
+        set_gpus(&fleet, member, 0, None).await;
+    }
+}

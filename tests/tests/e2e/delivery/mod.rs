@@ -20,4 +20,5 @@ mod policies;
 mod refused_deletions;
 mod round_trip;
 mod status;
+mod survival;
 mod takeover;

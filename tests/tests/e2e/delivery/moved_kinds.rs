@@ -281,3 +281,18 @@ async fn a_running_job_is_not_given_up_for_one_whose_pod_is_pending() {
     (fleet.m[0].assert_stays(JOB, "/metadata/name", "train")).await;
     assert_waits(&fleet, "train-job", "waits for the replacement in m2").await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rebalancer_finds_a_workload_with_a_long_name() {
+    let fleet = Fleet::start(1).await;
+    let (hub, name) = (&fleet.hub, "a".repeat(250));
+    hub.run(&format!("create configmap {name}")).await;
+    fleet.apply_policy("v1/ConfigMap", "m1", "", "").await;
+    (fleet.m[0].wait_for_object(&format!("v1/configmaps/{name}"))).await;
+    hub.apply(&format!(
+        "{{apiVersion: apps.karmada.io/v1alpha1, kind: WorkloadRebalancer, metadata: {{name: again}},
+          spec: {{workloads: [{{apiVersion: v1, kind: ConfigMap, namespace: $NS, name: {name}}}]}}}}"
+    )).await;
+    let request = "/apps.karmada.io/v1alpha1/workloadrebalancers/again";
+    (hub.wait_for_value(request, "/status/observedWorkloads/0/result", "Successful")).await;
+}

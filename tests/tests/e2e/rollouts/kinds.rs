@@ -144,3 +144,19 @@ async fn an_undo_that_writes_former_defaults_returns_to_the_stable_revision_at_o
     hub.wait_for_event("Deployment", "RolloutStarted", text)
         .await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_revision_that_takes_all_pods_from_a_daemon_set_is_rolled_back() {
+    const SET: &str = "apps/v1/daemonsets/web";
+    let rollout = "rollout.evenkeel.io/v1alpha1/stagedrollouts/web-daemonset";
+    let fleet = start(&[], &strategy("", "", "progressDeadline: 8s")).await;
+    let hub = &fleet.hub;
+    hub.apply(&workload("DaemonSet", "web", "", APP)).await;
+    (fleet.apply_policy("apps/v1/DaemonSet", "m1, m2", "", STAGED)).await;
+    hub.run("rollout status daemonset/web --timeout=60s").await;
+    let typo = format!("{APP}, nodeSelector: {{gpu: none}}");
+    hub.apply(&workload("DaemonSet", "web", "", &typo)).await;
+    hub.wait_for_value(rollout, "/status/phase", "RolledBack")
+        .await;
+    assert_eq!(fleet.m[1].field(SET, "/metadata/generation").await, 1);
+}

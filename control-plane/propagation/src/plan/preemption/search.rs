@@ -23,7 +23,9 @@ use super::{
     need::{cannot_fail_over, is_served},
 };
 use crate::{
-    plan::{Hold, Interpreted, Placed, Snapshot, place, scheduler::Scheduler},
+    binding::is_suspended,
+    plan::{Hold, Interpreted, Placed, Snapshot, paused, place, scheduler::Scheduler},
+    rollout::selection::Selector,
     status::join_truncated,
 };
 
@@ -182,7 +184,7 @@ fn without_works(cluster: &mut Arc<ClusterView>, leaves: impl Fn(&str) -> bool) 
 }
 
 impl<'a, K> Search<'a, K> {
-    /// Finds the candidates in the clusters that the preemptor may use. Returns `None` if no pod can leave there.
+    /// Finds the candidates in the clusters in which the preemptor can start pods. Returns `None` if no pod can leave there.
     fn new(
         snapshot: &'a Snapshot<'a>,
         template: &'a Interpreted<'a>,
@@ -194,10 +196,14 @@ impl<'a, K> Search<'a, K> {
         let (mut fleet, mut candidates, mut has_leaving) =
             (snapshot.fleet.to_vec(), Vec::new(), false);
         let group = Preemptible::of(binding)?.group;
-        for view in scheduler
-            .open_clusters(&binding.spec)
-            .filter(|view| view.ready)
-        {
+        let (object, info) = template.template.as_ref()?;
+        let selector = Selector::new(snapshot, object, info, binding);
+        let can_start = |view: &&ClusterView| {
+            view.ready
+                && !is_suspended(&binding.spec, &view.name)
+                && !paused::blocks(&selector, selector.select(view), &view.name)
+        };
+        for view in scheduler.open_clusters(&binding.spec).filter(can_start) {
             let cluster = snapshot
                 .fleet
                 .partition_point(|other| other.name < view.name);

@@ -97,7 +97,10 @@ impl Inputs {
                     .is_some_and(|count| count < target.replicas.into())
             })
         });
+        // Only the Works turn an edit of the policy into a move, which a suspension may block.
+        let is_suspended = claim.is_some_and(|claim| claim.spec.suspension.is_some());
         if has_failover
+            || is_suspended
             || !is_plain
             || lacks_pods
             || !binding.spec.graceful_eviction_tasks.is_empty()

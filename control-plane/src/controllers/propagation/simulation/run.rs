@@ -99,6 +99,8 @@ struct Run {
     have_nodes: bool,
     /// Whether the time has come at which stuck replicas move.
     moves_stuck: bool,
+    /// Whether the lost clusters are drained while they are still Ready.
+    drains_first: bool,
 }
 
 /// Returns the effect on each template that has one.
@@ -131,6 +133,7 @@ pub(super) fn simulate(
         preemptors: BTreeMap::new(),
         have_nodes: false,
         moves_stuck: false,
+        drains_first: assumed.drains_first,
     };
     let freed = run.simulator.reservations.freed();
     run.schedule_all(assumed.affected.iter().cloned().collect(), false)?;
@@ -364,7 +367,7 @@ impl Run {
             stored: stored.as_ref(),
             is_retry,
             inputs: MoveInputs {
-                requires_fencing: context.moves.requires_fencing,
+                requires_fencing: context.moves.requires_fencing && !self.drains_first,
                 preemption: PreemptionInputs {
                     preemptors,
                     ..context.moves.preemption
