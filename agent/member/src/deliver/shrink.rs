@@ -7,7 +7,7 @@ use evenkeel_shared::{moves::MOVED_ANNOTATION, work::Work};
 use kube::core::Status;
 use serde_json::{Value, json};
 
-use super::{claims::list, diagnosis::pod_selector, managed_fields};
+use super::{claims::list, diagnosis::pod_selector, duplicate_keys::deduplicated, managed_fields};
 use crate::{
     client::{ApiClient, RequestError},
     watcher::escape,
@@ -55,7 +55,11 @@ pub(super) async fn retain_claims(
             sent["spec"][POLICY]["whenScaled"] = wanted.into();
         }
         if is_moved && policy(live) == Some("Delete") {
-            result = member.dry_run_apply(path, sent, true).await.ok();
+            result = Some(
+                member
+                    .dry_run_apply(path, &deduplicated(sent), true)
+                    .await?,
+            );
         }
     } else if deletes && (policy(live) != Some(wanted) || was_held != holds) {
         let patch = json!({

@@ -1,12 +1,13 @@
 //! The one view of a copy, which is a workload's object in one member. Moves, application failover and rollouts all read it.
 
-use evenkeel_interpreter::{RULES_ANNOTATION, builtin};
+use evenkeel_interpreter::{Interpreter, RULES_ANNOTATION, builtin, script::Operation};
 use evenkeel_shared::{
     condition,
     moves::{DESIRED_REPLICAS_FIELD, raise_to},
     well_known,
     work::{Health, Work},
 };
+use jiff::Timestamp;
 use serde_json::Value;
 
 use super::observed::ObservedState;
@@ -74,6 +75,16 @@ fn keeps_old_pods(manifest: &Value, status: &Value) -> bool {
     strategy["type"] == "OnDelete"
         || (partition > 0
             && count("updatedReplicas").saturating_add(partition) >= count("replicas"))
+}
+
+/// Returns whether no script and no condition decides on the health of a custom resource.
+pub(super) fn is_judged_by_counters(work: &Work) -> bool {
+    let rules = (work.metadata.annotations.as_ref()).and_then(|all| all.get(RULES_ANNOTATION));
+    let conditions = reported_status(work).and_then(|status| status["conditions"].as_array());
+    (conditions.into_iter().flatten())
+        .all(|one| one["type"] != "Ready" && one["type"] != "Available")
+        && Interpreter::from_agent_rules(rules.map(String::as_str), Timestamp::UNIX_EPOCH)
+            .is_ok_and(|rules| !rules.has_script(Operation::InterpretHealth))
 }
 
 impl CopyView {
@@ -213,7 +224,12 @@ impl ObservedState<'_> {
         let work = self.work(cluster)?;
         let mut copy = CopyView::of(work, self.is_fresh(cluster));
         if self.omits_zero(work) {
-            (copy.serving, copy.has_count, copy.health) = (0, true, Health::Unhealthy);
+            (copy.serving, copy.has_count) = (0, true);
+            copy.health = if is_judged_by_counters(work) {
+                Health::Unhealthy
+            } else {
+                copy.health
+            };
         }
         Some(copy)
     }

@@ -15,7 +15,7 @@ use evenkeel_shared::{
 use super::{
     FailoverRules, PREEMPTION_PRODUCER, TAINT_PRODUCER,
     copy::CopyView,
-    graceful_eviction::{EndReason, remaining_seconds},
+    graceful_eviction::{self, EndReason, remaining_seconds},
     observed::ObservedState,
     shares, surplus, taint_eviction,
 };
@@ -274,11 +274,7 @@ impl<'a> Moves<'a> {
         {
             Some(fence)
         } else {
-            // The grace period of a victim is shortened for the sake of its preemptor, and proves nothing about its pods.
-            let mut task = task.clone();
-            task.grace_period_seconds
-                .take_if(|_| task.producer == PREEMPTION_PRODUCER);
-            (remaining_seconds(&task, self.observed, self.rules) > 0)
+            (graceful_eviction::fenced_seconds(task, self.observed, self.rules) > 0)
                 .then(|| format!("{fence}, until the eviction timeout"))
         }
     }

@@ -162,6 +162,20 @@ pub fn cancel(spec: &mut ResourceBindingSpec, cluster: &str) {
     }
 }
 
+/// Returns the seconds for which `purgeMode: Directly` still waits for an unreachable cluster. The grace period of a victim is shortened
+/// for the sake of its preemptor, and proves nothing about its pods.
+pub(super) fn fenced_seconds(
+    task: &GracefulEvictionTask,
+    observed: ObservedState<'_>,
+    rules: FailoverRules,
+) -> i64 {
+    let mut task = task.clone();
+    if task.producer == super::PREEMPTION_PRODUCER && task.purge_mode == Some(PurgeMode::Directly) {
+        task.grace_period_seconds = None;
+    }
+    remaining_seconds(&task, observed, rules)
+}
+
 /// Returns the seconds until the next grace period expires.
 pub fn next_expiry(
     spec: &ResourceBindingSpec,
@@ -171,7 +185,9 @@ pub fn next_expiry(
     let tasks = spec.graceful_eviction_tasks.iter();
     tasks
         .filter(|task| task.suppress_deletion != Some(true))
-        .map(|task| remaining_seconds(task, observed, rules))
+        .flat_map(|task| {
+            [remaining_seconds, fenced_seconds].map(|left| left(task, observed, rules))
+        })
         .filter(|&left| left > 0)
         .min()
 }

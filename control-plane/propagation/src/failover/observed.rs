@@ -100,7 +100,9 @@ impl<'a> ObservedState<'a> {
     pub fn health(&self, cluster: &str) -> Option<Health> {
         self.work(cluster)?;
         let health = self.reported(cluster).and_then(|(work, reported)| {
-            (self.omits_zero(work).then_some(Health::Unhealthy)).or_else(|| reported.health.clone())
+            ((self.omits_zero(work) && super::copy::is_judged_by_counters(work))
+                .then_some(Health::Unhealthy))
+            .or_else(|| reported.health.clone())
         });
         Some(health.unwrap_or(Health::Unknown))
     }

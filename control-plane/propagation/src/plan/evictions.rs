@@ -44,7 +44,9 @@ pub(super) fn observe(
     } else {
         application::Timers::new()
     };
-    if binding::is_reschedule_requested(binding) || application::behavior(&binding.spec).is_none() {
+    if super::scheduler::reschedules(binding, snapshot)
+        || application::behavior(&binding.spec).is_none()
+    {
         backoff::forget(binding);
     }
     let moves = Moves::of(binding, observed, rules, needed_in);

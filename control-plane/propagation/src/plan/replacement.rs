@@ -152,10 +152,13 @@ pub(super) fn obstacles(
             find_cluster(snapshot.fleet, name)?,
             snapshot.works.get(name),
         );
+        let had =
+            (snapshot.binding.as_ref()).map_or(0, |one| binding::share(&one.spec.clusters, name));
+        let keeps_from_starting = keeps_part || !binding::is_divided(spec) || *replicas > had;
         let blocked = |replicas, why: &str| {
             Some(Obstacle {
                 is_blocking: true,
-                keeps_from_starting: true,
+                keeps_from_starting,
                 replicas,
                 message: format!("The replacement in {name} {why}."),
             })

@@ -15,7 +15,7 @@ use super::{
     preemption, rebalance,
     rebalance::RebalanceState,
     removal::{UNNEEDED_ANNOTATION, record_preserved},
-    scheduler::Scheduler,
+    scheduler::{Scheduler, blocker, reschedules},
     stuck,
 };
 use crate::{
@@ -164,11 +164,7 @@ pub fn adjust_for_evictions(snapshot: &Snapshot<'_>, scheduled: Scheduled<'_>) -
         } if decision.scheduled => Some(has_custom_replicas),
         _ => None,
     };
-    let has_scheduled = match source {
-        Source::Policy { .. } => super::impaired::has_tried(&decision),
-        Source::Dependents => true,
-        Source::Unchanged => false,
-    };
+    let has_rescheduled = !matches!(source, Source::Unchanged) && reschedules(&binding, snapshot);
     let mut adjusted = match source {
         Source::Policy {
             scheduler,
@@ -237,7 +233,7 @@ pub fn adjust_for_evictions(snapshot: &Snapshot<'_>, scheduled: Scheduled<'_>) -
         binding.metadata.name =
             Some(name.unwrap_or_else(|| names::binding_name(&resource.kind, &resource.name)));
     }
-    if has_scheduled {
+    if has_rescheduled {
         binding::mark_rescheduled(&mut binding);
     }
     Placed {
@@ -305,15 +301,14 @@ fn schedule_claimed<'a>(
     let has_other_pods = current.is_some_and(|current| {
         current.spec.replica_requirements != binding.spec.replica_requirements
     });
-    if placement_changed || has_other_pods || binding::is_reschedule_requested(&binding) {
+    if placement_changed || has_other_pods || reschedules(&binding, snapshot) {
         stuck::forget(&mut binding);
     }
-    if placement_changed || binding::is_reschedule_requested(&binding) {
+    if placement_changed || reschedules(&binding, snapshot) {
         evacuation::forget(&mut binding);
     }
     // A victim that cannot be scheduled would get no replacement.
-    let can_be_victim =
-        inputs.preemption.is_enabled && super::scheduler::blocker(snapshot).is_none();
+    let can_be_victim = inputs.preemption.is_enabled && blocker(snapshot).is_none();
     preemption::mark(&mut binding, can_be_victim);
     let rebalance = RebalanceState::read(&binding);
     rebalance.remove_surge(&mut binding);

@@ -51,6 +51,13 @@ pub(super) fn blocker(snapshot: &Snapshot<'_>) -> Option<(&'static str, String)>
     Some((AWAITING_PRIORITY, why))
 }
 
+/// Returns whether a rescheduling is requested, and can happen now. A request waits for a missing object and for a suspension.
+pub(super) fn reschedules(binding: &ResourceBinding, snapshot: &Snapshot<'_>) -> bool {
+    binding::is_reschedule_requested(binding)
+        && blocker(snapshot).is_none()
+        && (binding.spec.suspension.iter()).all(|one| one.scheduling != Some(true))
+}
+
 /// Returns the spec without the eviction tasks of placement changes, so that the scheduler may choose those clusters again.
 fn without_placement_tasks(spec: &ResourceBindingSpec) -> Cow<'_, ResourceBindingSpec> {
     let own = |task: &GracefulEvictionTask| task.producer == PLACEMENT_PRODUCER;

@@ -18,7 +18,7 @@ use evenkeel_shared::{
     condition,
     placement::Rebalance,
     policy::PurgeMode,
-    rollout::RolloutPhase,
+    rollout::{RolloutPhase, StagedRolloutStatus},
     well_known,
     work::Work,
 };
@@ -36,6 +36,7 @@ use crate::{
     binding::{self, share, total},
     failover::{
         GateState, PLACEMENT_PRODUCER, backoff,
+        copy::CopyView,
         eviction::{AdjustedDecision, EvictionEvent, RebalanceStage, Transition},
         graceful_eviction,
         observed::ObservedState,
@@ -135,6 +136,12 @@ pub(crate) fn reported_status(work: &Work) -> Option<&Value> {
         .as_ref()
 }
 
+/// Returns whether a copy is being updated, or has only some pods of a revision that is passing its stages.
+pub(super) fn has_unproven_pods(copy: &CopyView, snapshot: &Snapshot<'_>) -> bool {
+    let mut rollout = (snapshot.rollout.own.stored.iter()).flat_map(|stored| &stored.status);
+    copy.is_updating || (copy.has_old_pods && rollout.any(StagedRolloutStatus::is_running))
+}
+
 /// Returns how many of a cluster's replicas are stuck.
 fn count(
     binding: &ResourceBinding,
@@ -150,7 +157,7 @@ fn count(
     // A rollout judges its new revision itself.
     let phase = (snapshot.rollout.own.stored.as_ref())
         .and_then(|rollout| rollout.status.as_ref()?.phase.as_ref());
-    if copy.is_updating
+    if has_unproven_pods(&copy, snapshot)
         && binding::rollout_strategy(binding).is_some()
         && phase != Some(&RolloutPhase::RolledBack)
     {

@@ -27,7 +27,7 @@ fn is_unfinished(binding: &ResourceBinding, snapshot: &Snapshot<'_>) -> bool {
         (binding.spec.placement.iter()).any(|placement| is_placed_in(placement, view))
             && rollout
                 .unapproved()
-                .any(|name| stage.is_some_and(|stage| stage == name))
+                .any(|name| stage.is_none_or(|stage| stage == name))
     };
     (rollout.status_of(&binding.spec.resource.uid)).is_some_and(|status| {
         status.revision != status.stable_revision || snapshot.fleet.iter().any(is_gated)

@@ -252,6 +252,12 @@ fn is_unavailable(template: Value, (status, health): (&Value, Health), other: &V
 #[test]
 fn a_custom_resource_that_omits_its_ready_count_is_unavailable() {
     let cache = template("example.com/v1", "Cache", json!({"replicas": 3}));
+    let ready = json!({"replicas": 3, "conditions": [{"type": "Ready", "status": "True"}]});
+    assert!(!is_unavailable(
+        cache.clone(),
+        (&ready, Health::Healthy),
+        &json!({"replicas": 3, "readyReplicas": 3})
+    ));
     let serving = json!({"replicas": 3, "readyReplicas": 3});
     assert!(is_unavailable(
         cache,

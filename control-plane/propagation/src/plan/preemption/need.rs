@@ -49,7 +49,8 @@ pub(super) fn is_served(
         return false;
     }
     if is_simulated {
-        return overflow(snapshot, snapshot.binding.as_ref(), &placed.binding).is_empty();
+        let overflowing = overflow(snapshot, snapshot.binding.as_ref(), &placed.binding);
+        return (overflowing.keys()).all(|name| binding::is_suspended(spec, name));
     }
     let (scheduler, in_vain) = (
         Scheduler::new(snapshot, info, Hold::Nothing, template.now),
@@ -62,6 +63,7 @@ pub(super) fn is_served(
     };
     spec.clusters.iter().all(|target| {
         in_vain.contains_key(&target.name)
+            || binding::is_suspended(spec, &target.name)
             || moves(&target.name)
             || pending_pods_fit(&scheduler, &placed.binding, target) != Some(false)
     })
@@ -88,7 +90,7 @@ fn pending_pods_fit(
     let (copy, status) = (CopyView::of(work, true), stuck::reported_status(work)?);
     // The estimate is for the stable revision, and a rollout judges its new one itself. An update whose pods fail where they have a node
     // would not end with more capacity either.
-    if copy.is_updating
+    if stuck::has_unproven_pods(&copy, snapshot)
         && (binding::rollout_strategy(binding).is_some()
             || snapshot.works.values().any(stuck::has_failing_pod))
     {
