@@ -34,6 +34,8 @@ pub const DELETION_ANNOTATION: &str = "work.evenkeel.io/deletion";
 pub const SERVING_ELSEWHERE_ANNOTATION: &str = "work.evenkeel.io/serving-elsewhere";
 /// On the Work of a StatefulSet: a move has caused its last shrink, or it is the first Work of a part. Its claims then stay.
 pub const MOVED_ANNOTATION: &str = "work.evenkeel.io/shrunk-by-move";
+/// On the Work of a StatefulSet: the replicas from which a user has scaled it down to its present ones.
+pub const SCALED_FROM_ANNOTATION: &str = "work.evenkeel.io/scaled-down-from";
 /// The reason of a Work's `Released` condition, and of the event, when the claims of a workload stay in a member.
 pub const CLAIMS_DETACHED: &str = "ClaimsDetached";
 
@@ -102,7 +104,7 @@ wire! {
     /// The fields that Evenkeel adds to `failover.cluster` of a propagation policy.
     pub struct ClusterFailoverExtensions {
         /// With `purgeMode: Directly`, what lets a replacement start while the old cluster is not Ready: the `Timeout` (default), or
-        /// with `Required` only the taint `cluster.evenkeel.io/out-of-service`.
+        /// with `Required` only the taint `cluster.evenkeel.io/out-of-service` or the deletion of the Cluster.
         pub fencing: Option<Fencing>,
     }
 

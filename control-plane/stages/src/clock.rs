@@ -3,6 +3,7 @@
 //! 1. The deadline's clock runs while a cluster is unhealthy, and is reset only by a whole soak. Crashing now and then fails.
 //! 2. The soak's clock runs while a cluster is healthy, and is reset when it turns unhealthy. Scaling only pauses it.
 //! 3. Both stand still while the cluster's health is unknown, or while something other than the change keeps it waiting.
+//! 4. If either should have ended long ago, the control plane was down or has been restored. The time since it started does not count.
 
 use evenkeel_shared::rollout::{ClusterRolloutState as State, ClusterRolloutStatus};
 use jiff::Timestamp;
@@ -10,6 +11,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 /// The maximum length of a cluster's message. A status holds one for each cluster.
 const MAX_MESSAGE_BYTES: usize = 512;
+/// By how much a restart of the control plane may delay the end of a soak or of a deadline.
+const MAX_OVERDUE_SECONDS: i64 = 60;
 
 /// The health of a cluster with a change.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -64,6 +67,15 @@ pub fn advance(
     let (next, message) = match (health, &state) {
         (Health::Waiting(_), State::Failed | State::Updated) => return None,
         (Health::Waiting(why), _) => {
+            let (limit, earlier) = match state {
+                State::Soaking => (soak, cluster.healthy_seconds),
+                _ => (deadline, cluster.unhealthy_seconds),
+            };
+            if elapsed(cluster, now).saturating_add(earlier.unwrap_or(0))
+                > limit.saturating_add(MAX_OVERDUE_SECONDS)
+            {
+                cluster.since = None;
+            }
             stop_clock(cluster, now);
             cluster.message.clone_from(why);
             return None;

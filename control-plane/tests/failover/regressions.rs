@@ -257,6 +257,19 @@ fn taint_policies_do_not_bypass_the_unhealthy_fleet_threshold() {
     assert_eq!(world.placement(), ["m0", "m1"]);
     assert_eq!(world.eviction_history(), Vec::<String>::new());
     assert!(world.scheduled().1.contains("too many clusters"));
+
+    // The taints outlast the partition by a few seconds.
+    while world.now < 3015 {
+        world.run(1);
+    }
+    for member in &mut world.members {
+        member
+            .taints
+            .retain(|taint| taint.key != "example.io/silent");
+    }
+    world.dirty = true;
+    world.run(1000);
+    assert_eq!(world.eviction_history(), Vec::<String>::new());
 }
 
 /// A replacement must not go to a cluster whose toleration has expired, because it would be evicted at once.
@@ -388,7 +401,22 @@ fn preserved_state_survives_a_direct_purge() {
     world.run(2 * START);
     assert_eq!(world.eviction_history(), ["Evicting m0", "Purged m0"]);
 
-    // So does the replacement that an edit of the policy chooses.
+    // A replacement that fails before it has served hands that state on.
+    let mut failing = spec.clone();
+    failing["failover"]["cluster"]["statePreservation"]["rules"][0]["jsonPath"] =
+        "{.availableReplicas}".into();
+    let mut world = World::new(4, 3, &failing);
+    world.members[1].broken_until = FOREVER;
+    for index in 0..2 {
+        let taint = json!({"key": "maintenance", "effect": "NoExecute"});
+        (world.members[index].taints).push(serde_json::from_value(taint).unwrap());
+        world.dirty = true;
+        world.run(5);
+    }
+    let labels = &world.works["m2"].spec.workload.manifests[0]["metadata"]["labels"];
+    assert_eq!(labels["resume/replicas"], "3");
+
+    // The state also goes to the replacement that an edit of the policy chooses.
     let mut world = World::new(4, 3, &spec);
     let placement = &mut world.claim.spec.placement;
     placement.cluster_affinity = serde_json::from_value(json!({"clusterNames": ["m1"]})).unwrap();

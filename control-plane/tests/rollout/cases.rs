@@ -472,3 +472,24 @@ fn scaling_to_zero_does_not_prove_a_revision() {
         assert_eq!(world.status().stable_revision, 1, "{on_failure}");
     }
 }
+
+#[test]
+fn a_long_outage_of_the_control_plane_is_no_soak() {
+    let mut world = duplicated(json!({}), json!({}));
+    world.set_image("v2");
+    world.run(START + 10);
+    world.down_until = world.now + 10 * SOAK;
+    assert!(reach(&mut world, "v2 v2 v1 v1") >= 11 * SOAK);
+}
+
+#[test]
+fn a_cluster_that_is_suspended_while_it_updates_frees_its_place() {
+    let mut world = duplicated(json!({}), json!({}));
+    world.set_image("v2");
+    reach(&mut world, "v2 v2 v1 v1");
+    world.run(2);
+    let suspension = json!({"dispatchingOnClusters": {"clusterNames": ["m1"]}});
+    world.template(WEB).claim.as_mut().unwrap().spec.suspension =
+        serde_json::from_value(suspension).unwrap();
+    reach(&mut world, "v2 v2 v2 v2");
+}

@@ -263,12 +263,13 @@ impl Reconciler {
                     inherited["metadata"]["resourceVersion"].clone();
             }
             self.retain(work, key, &mut sent, &inherited).await?;
+            let inherited = self.release_rolling_update(path, &sent, inherited).await?;
             retains_claims =
                 shrink::retain_claims(&self.member, (work, path), &mut sent, &inherited).await?;
             if !takeover && record.holds(&sent, &inherited, trusts_status.then_some(work)) {
                 return Ok((inherited, retains_claims));
             }
-            live = Some(self.release_rolling_update(path, &sent, inherited).await?);
+            live = Some(inherited);
         }
         record.annotate(&mut sent);
         let mut stored = self

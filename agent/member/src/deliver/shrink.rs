@@ -3,7 +3,11 @@
 //! Only the member knows which pods exist. The counters in the status do not show a pod that has yet to end while a lower one is missing.
 
 use evenkeel_interpreter::builtin;
-use evenkeel_shared::{moves::MOVED_ANNOTATION, work::Work};
+use evenkeel_shared::{
+    moves::{MOVED_ANNOTATION, SCALED_FROM_ANNOTATION},
+    well_known::TEMPLATE_GENERATION_ANNOTATION,
+    work::Work,
+};
 use kube::core::Status;
 use serde_json::{Value, json};
 
@@ -27,6 +31,13 @@ fn replicas(set: &Value) -> Option<i64> {
     set["spec"]["replicas"].as_i64()
 }
 
+fn generation(set: &Value) -> Option<i64> {
+    set["metadata"]["annotations"][TEMPLATE_GENERATION_ANNOTATION]
+        .as_str()?
+        .parse()
+        .ok()
+}
+
 /// Keeps the claims of the replicas that a move takes from `live`, by changing `sent` or the member's object at `path`. Returns
 /// whether `Delete` is held back, in which case the manifest has to be applied again later.
 pub(super) async fn retain_claims(
@@ -42,7 +53,13 @@ pub(super) async fn retain_claims(
     let is_members = policy(live) == Some("Delete")
         && !managed_fields::owns(live, &format!("/f:spec/f:{POLICY}/f:whenScaled"));
     let deletes = policy(sent).map_or(was_held || is_members, |own| own == "Delete");
-    let is_moved = (work.metadata.annotations.iter()).any(|all| all.contains_key(MOVED_ANNOTATION))
+    let annotation = |key: &str| work.metadata.annotations.as_ref()?.get(key);
+    // A restored control plane does not know that it shrinks the copy. A rollout keeps the generation even when a user scales down.
+    let is_unordered = (generation(sent).zip(generation(live)))
+        .is_some_and(|(sent, live)| sent <= live)
+        && annotation(SCALED_FROM_ANNOTATION).and_then(|count| count.parse().ok())
+            != replicas(live);
+    let is_moved = (is_unordered || annotation(MOVED_ANNOTATION).is_some())
         && replicas(sent)
             .zip(replicas(live))
             .is_some_and(|(sent, live)| sent < live);

@@ -199,6 +199,33 @@ fn annotation<'a>(object: &'a Value, name: &str) -> &'a str {
 struct ClusterStrategy;
 
 impl ClusterStrategy {
+    /// Keeps tolerations running when a manifest of the Cluster is applied again. Its list lacks the times, and the taints of an outage.
+    fn keep_taint_times(new: &mut Value, old: &Value) {
+        let (before, is_of_outage) = (items(old, "/spec/taints"), |taint: &&Value| {
+            [well_known::TAINT_NOT_READY, well_known::TAINT_UNREACHABLE]
+                .contains(&text(taint, "/key"))
+        });
+        let mut taints = items(new, "/spec/taints").to_vec();
+        for taint in taints
+            .iter_mut()
+            .filter(|one| one["effect"] == well_known::NO_EXECUTE)
+        {
+            let same = (before.iter())
+                .find(|one| one["key"] == taint["key"] && one["effect"] == taint["effect"]);
+            if let Some(added) = same.and_then(|one| one["timeAdded"].as_str()) {
+                fill(taint, "timeAdded", added);
+            }
+        }
+        let is_down = (items(old, "/status/conditions").iter())
+            .any(|one| one["type"] == well_known::READY && one["status"] != "True");
+        if is_down && !taints.iter().any(|one| is_of_outage(&one)) {
+            taints.extend(before.iter().filter(is_of_outage).cloned());
+        }
+        if let Some(spec) = child(new, "spec").filter(|_| !taints.is_empty()) {
+            spec["taints"] = taints.into();
+        }
+    }
+
     fn set_taint_times(ctx: &RequestContext, object: &mut Value) {
         let now = whole_second(ctx.now).to_string();
         if let Some(spec) = child(object, "spec") {
@@ -243,8 +270,9 @@ impl Strategy for ClusterStrategy {
         &self,
         ctx: &RequestContext,
         new: &mut Value,
-        _: &Value,
+        old: &Value,
     ) -> Result<(), StatusError> {
+        Self::keep_taint_times(new, old);
         Self::set_taint_times(ctx, new);
         Ok(())
     }

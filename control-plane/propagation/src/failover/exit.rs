@@ -114,7 +114,17 @@ impl<'a> Moves<'a> {
             .cluster(from)
             .filter(|cluster| !cluster.terminating || self.awaited_purge(task).is_some())
         else {
-            return Ok(EndReason::ClusterGone);
+            // The task supplies the state of a replacement that has had to wait for it.
+            let replacements = self.replacements(task);
+            let has_state = !task.preserved_label_state.is_empty()
+                && !self.spec.clusters.is_empty()
+                && task.purge_mode == Some(PurgeMode::Directly)
+                && task.producer != PREEMPTION_PRODUCER;
+            return if has_state && !replacements.is_complete {
+                Err(replacements.describe())
+            } else {
+                Ok(EndReason::ClusterGone)
+            };
         };
         if task.suppress_deletion == Some(true) {
             return Err("you to set suppressDeletion: false in the binding".to_owned());
@@ -425,7 +435,13 @@ impl<'a> Moves<'a> {
             || self.needed_in.contains(from)
             || remaining_seconds(task, self.observed, self.rules) <= 0;
         let can_stay = match task.purge_mode {
-            Some(PurgeMode::Never) => was_drained && self.observed.has_live_work(from),
+            // Later on, the replacement has the current data, and the old copy only waits for its user.
+            Some(PurgeMode::Never) => {
+                was_drained
+                    && self.observed.has_live_work(from)
+                    && (remaining_seconds(task, self.observed, self.rules) > 0
+                        || self.spec.clusters.is_empty())
+            }
             // The old copy is not deleted for as long as its replacement cannot come.
             Some(PurgeMode::Directly) => self.observed.has_live_work(from),
             _ => self.observed.works.contains_key(from),

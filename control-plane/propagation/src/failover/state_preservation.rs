@@ -38,10 +38,16 @@ pub fn read_state(
     due: &DueEviction,
     observed: ObservedState<'_>,
 ) -> Result<BTreeMap<String, String>, StateError> {
-    let mut labels = BTreeMap::new();
-    let Some(preserved) = rules(spec, due) else {
-        return Ok(labels);
+    let Some(preserved) = rules(spec, due).filter(|_| due.purge != PurgeMode::Never) else {
+        return Ok(BTreeMap::new());
     };
+    // A replacement that fails before its move has ended hands on the state that it was given.
+    let mut labels = labels(spec, &due.cluster);
+    if !labels.is_empty() && !(observed.copy(&due.cluster)).is_some_and(|copy| copy.is_available())
+    {
+        return Ok(labels);
+    }
+    labels.clear();
     let work = observed.works.get(&due.cluster);
     let reported = work
         .and_then(|work| {

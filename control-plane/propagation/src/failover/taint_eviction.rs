@@ -172,6 +172,13 @@ pub(crate) fn due_evictions_since(
         if view.terminating || !view.taints.iter().any(|taint| evicts(&taint)) {
             continue;
         }
+        // A ClusterTaintPolicy removes its taint only a while after the cluster has returned.
+        let untrusted_for = (observed.recently_ready.clusters.get(&target.name))
+            .filter(|_| view.ready && !view.taints.iter().any(is_order));
+        if let Some(seconds) = untrusted_for {
+            evictions.requeue_within(*seconds);
+            continue;
+        }
         let tolerations = tolerated.get_or_insert_with(|| tolerations(spec, rules));
         let mut taints = Cow::Borrowed(&view.taints);
         if let Some(since) = hold_ended.filter(|_| !view.ready) {

@@ -12,7 +12,7 @@ use super::{Interpreted, Snapshot, find_cluster, paused, staged::StagedRenderer}
 use crate::{
     binding,
     failover::{
-        PREEMPTION_PRODUCER, copy::awaits_pods, exit::FENCING_ANNOTATION,
+        PREEMPTION_PRODUCER, copy::awaits_pods, exit::FENCING_ANNOTATION, shares,
         taint_eviction::is_out_of_service,
     },
     jobs,
@@ -147,14 +147,17 @@ pub(super) fn obstacles(
                 && (spec.clusters.iter())
                     .all(|one| task.clusters_before_failover.contains(&one.name))
         });
-    let obstacle = |TargetCluster { name, replicas, .. }: &TargetCluster| {
+    let obstacle = |target @ TargetCluster { name, replicas, .. }: &TargetCluster| {
         let (view, current) = (
             find_cluster(snapshot.fleet, name)?,
             snapshot.works.get(name),
         );
-        let had =
-            (snapshot.binding.as_ref()).map_or(0, |one| binding::share(&one.spec.clusters, name));
-        let keeps_from_starting = keeps_part || !binding::is_divided(spec) || *replicas > had;
+        let is_new = (spec.graceful_eviction_tasks.iter())
+            .any(|task| !task.clusters_before_failover.contains(name));
+        let keeps_from_starting = keeps_part
+            || !binding::is_divided(spec)
+            || is_new
+            || shares::has_grown(binding, target);
         let blocked = |replicas, why: &str| {
             Some(Obstacle {
                 is_blocking: true,
@@ -171,8 +174,6 @@ pub(super) fn obstacles(
         }
         let share = i64::from(*replicas);
         let gain = share - current.and_then(work::replicas).unwrap_or(0);
-        let is_new = (spec.graceful_eviction_tasks.iter())
-            .any(|task| !task.clusters_before_failover.contains(name));
         if binding::is_suspended(spec, name) && (is_new || binding::is_divided(spec)) {
             return blocked(gain.max(0), "is suspended");
         }

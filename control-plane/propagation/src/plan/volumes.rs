@@ -2,7 +2,7 @@
 
 use evenkeel_interpreter::builtin;
 use evenkeel_shared::{
-    moves::{CLAIMS_DETACHED, MOVED_ANNOTATION},
+    moves::{CLAIMS_DETACHED, MOVED_ANNOTATION, SCALED_FROM_ANNOTATION},
     well_known::{CONFLICT_OVERWRITE, CONFLICT_RESOLUTION_ANNOTATION},
     work::Work,
 };
@@ -27,10 +27,12 @@ fn annotation<'a>(work: &'a Work, key: &str) -> Option<&'a String> {
 }
 
 /// Records the template's replicas in the Work of a StatefulSet, and whether the agent is to keep the claims of a shrink.
-fn mark(work: &mut Work, total: i32, is_moved: bool) {
+fn mark(work: &mut Work, total: i32, is_moved: bool, scaled_from: Option<String>) {
     if work.spec.workload.manifests.first().and_then(builtin::kind) == Some("StatefulSet") {
         let annotations = work.metadata.annotations.get_or_insert_default();
         annotations.insert(TOTAL_ANNOTATION.to_owned(), total.to_string());
+        annotations.remove(SCALED_FROM_ANNOTATION);
+        annotations.extend(scaled_from.map(|count| (SCALED_FROM_ANNOTATION.to_owned(), count)));
         annotations.remove(MOVED_ANNOTATION);
         annotations.extend(is_moved.then(|| (MOVED_ANNOTATION.to_owned(), "true".to_owned())));
     }
@@ -40,7 +42,7 @@ fn mark(work: &mut Work, total: i32, is_moved: bool) {
 /// ignore the mark, a takeover also gets `whenScaled: Retain`.
 pub(super) fn retain_claims_of_takeover(first: &mut Work, total: i32) {
     let is_part = work::replicas(first) < Some(total.into());
-    mark(first, total, is_part);
+    mark(first, total, is_part, None);
     if let Some(manifest) = first
         .spec
         .workload
@@ -80,7 +82,12 @@ pub(super) fn retain_claims(
             || may_be_move());
     let stays_marked = annotation(current, MOVED_ANNOTATION).is_some()
         && (after == before || !current.is_applied());
-    mark(next, total, is_moved || stays_marked);
+    let scaled_from = if after == before {
+        annotation(current, SCALED_FROM_ANNOTATION).cloned()
+    } else {
+        (after < before && !is_moved).then(|| before.to_string())
+    };
+    mark(next, total, is_moved || stays_marked, scaled_from);
     if policy(next)? != "Delete" {
         return None;
     }

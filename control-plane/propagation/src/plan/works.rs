@@ -117,6 +117,7 @@ pub(super) fn plan_works(
     let (mut outdated, mut held, mut staged) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
     let mut obstacles = replacement::obstacles(snapshot, binding, &selector, &renderer);
     obstacles.retain(|obstacle| obstacle.is_blocking);
+    let has_no_replacement = binding.spec.clusters.is_empty() && info.replicas != Some(0);
     let mut requeue_after = pending_handover.requeue_after;
     for (cluster, current) in &snapshot.works {
         if refused::is_refused(binding, current) {
@@ -135,7 +136,7 @@ pub(super) fn plan_works(
         }
         let mut tasks = binding.spec.graceful_eviction_tasks.iter();
         // `purgeMode: Directly` would delete a copy for a replacement that cannot come.
-        let is_kept = !obstacles.is_empty()
+        let is_kept = (!obstacles.is_empty() || has_no_replacement)
             && tasks.any(|task| task.from_cluster == *cluster && !moves.has_given_up(task))
             && !observed.cluster(cluster).is_some_and(is_force_drained);
         if !targets.contains(cluster.as_str()) && !is_kept {

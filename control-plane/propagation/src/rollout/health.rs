@@ -96,6 +96,8 @@ pub(super) fn observe<'a>(
             waiting("a quota holds the revision back")
         } else if is_unproven(selector, status, name) {
             waiting("the workload was scaled to zero before the revision was proven")
+        } else if is_stage_idle(selector, status, observed, name) {
+            waiting("no cluster of its stage has a pod that could prove the revision")
         } else if let Some((dependency, work)) = awaited {
             let object = format!(
                 "{} {}",
@@ -168,6 +170,37 @@ fn is_unproven(selector: &Selector<'_>, status: &StagedRolloutStatus, cluster: &
                     && selector.own().had_replicas(status.revision)
                     && status.stages.iter().all(|stage| stage.end_time.is_none()))
         })
+}
+
+/// Returns whether members or overrides have scaled all copies of a cluster's stage to zero, while a revision that has passed no stage
+/// would go on to copies with pods.
+fn is_stage_idle(
+    selector: &Selector<'_>,
+    status: &StagedRolloutStatus,
+    observed: ObservedState<'_>,
+    cluster: &str,
+) -> bool {
+    let is_idle =
+        |name: &str| (observed.copy(name)).is_some_and(|copy| copy.has_count && copy.wanted == 0);
+    let Some(own) = status
+        .cluster(cluster)
+        .filter(|own| own.revision == status.revision)
+    else {
+        return false;
+    };
+    let mut busy = (status.clusters.iter())
+        .filter(|one| {
+            one.state != Some(State::Unchanged)
+                && observed.has_live_work(&one.name)
+                && !is_idle(&one.name)
+        })
+        .peekable();
+    status.is_running()
+        && status.stages.iter().all(|stage| stage.end_time.is_none())
+        && selector.info.replicas.is_some()
+        && is_idle(cluster)
+        && busy.peek().is_some()
+        && busy.all(|one| one.stage != own.stage)
 }
 
 /// Returns the state of a workload whose rollout has ended, if that of another has given a shared dependency an earlier content.

@@ -268,6 +268,12 @@ pub fn is_staged_kind(api_version: &str, kind: &str) -> bool {
     (api_version, kind) != ("batch/v1", "Job") && !crate::template::is_volume(api_version, kind)
 }
 
+/// Returns whether no cluster has a template. One that is not Ready may still have the terminating Work of a predecessor. It is internal.
+#[doc(hidden)]
+pub fn is_new_to_fleet(snapshot: &Snapshot<'_>) -> bool {
+    (snapshot.works.values()).all(|work| work.metadata.deletion_timestamp.is_some())
+}
+
 /// Returns the name of the strategy that applies to a binding.
 pub fn strategy_name(binding: &ResourceBinding) -> Option<&str> {
     let resource = &binding.spec.resource;
@@ -398,7 +404,7 @@ pub(crate) fn plan(
     let Some(strategy_name) = strategy_name(binding).filter(|_| can_begin) else {
         return RolloutPlan::default();
     };
-    if own.strategy.is_none() && own.stored.is_none() && snapshot.works.is_empty() {
+    if own.strategy.is_none() && own.stored.is_none() && is_new_to_fleet(snapshot) {
         return RolloutPlan::awaiting(strategy_name);
     }
     let selector = Selector::new(snapshot, template, info, binding);
@@ -444,7 +450,7 @@ pub(crate) fn plan(
         None => {
             let is_staged_anew = inputs.stages_first_revision
                 && draft.status.revision == 0
-                && snapshot.works.is_empty();
+                && is_new_to_fleet(snapshot);
             revisions::update(&mut draft, &selector, is_recreated || is_staged_anew)
         }
         Some(_) => Vec::new(),

@@ -7,7 +7,7 @@
 //! 2. A stage passes when each of its available clusters has soaked or is a tolerated failure, and at least one has soaked.
 //! 3. A cluster that is not available is skipped. It catches up later, within the concurrency of its stage. A stage without
 //!    an available cluster passes only if an earlier one has proven the revision, and no later one depends on it.
-//! 4. A cluster that becomes unavailable after it has applied the revision, and before it is healthy, still counts against the
+//! 4. A cluster that stops being Ready after it has applied the revision, and before it is healthy, still counts against the
 //!    concurrency. A revision that takes clusters down therefore cannot go from one to the next.
 
 use evenkeel_placement::fleet::ClusterView;
@@ -144,7 +144,8 @@ impl Progress<'_> {
         self.members(stage).filter(|cluster| {
             let participant = self.participants.get(cluster.name.as_str());
             is(cluster, &State::Updating)
-                && participant.is_some_and(|one| one.is_available || one.has_applied)
+                && participant
+                    .is_some_and(|one| one.is_available || (one.has_applied && !one.view.ready))
         })
     }
 

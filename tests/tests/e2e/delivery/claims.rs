@@ -4,6 +4,7 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde_json::{Value, json};
 
 use super::fixture::{DIVIDED, Fleet, binding, policy, widget_crd, workload};
+use crate::e2e::rollouts::strategy;
 
 const STATEFUL_SET: &str = "apps/v1/StatefulSet";
 const DB: &str = "apps/v1/statefulsets/db";
@@ -284,4 +285,39 @@ async fn a_stateful_set_does_not_shrink_while_a_webhook_insists_on_deleting_its_
         .wait_for_text(&binding("db-statefulset"), "whenScaled at Delete"))
     .await;
     assert_stays(&fleet, 1).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_shrink_that_the_control_plane_does_not_know_of_keeps_the_claims() {
+    let mut fleet = with_volumes().await;
+    let member = &fleet.m[0];
+    (fleet
+        .hub
+        .apply(&stateful_set("10m").replace("replicas: 2", "replicas: 1")))
+    .await;
+    fleet.apply_policy(STATEFUL_SET, "m1", "", "").await;
+    member.wait_for_value(DB, "/status/readyReplicas", 1).await;
+    // The member has more replicas than the Work, as after a restore of the control plane.
+    fleet.agents[0].kill();
+    (member
+        .run(r#"patch statefulset db --field-manager=evenkeel-agent -p {"spec":{"replicas":2}}"#))
+    .await;
+    member.wait_for_value(DB, "/status/readyReplicas", 2).await;
+    fleet.agents[0].restart();
+    fleet.m[0].wait_for_deletion("v1/pods/db-1").await;
+    assert_stays(&fleet, 1).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_scale_down_deletes_claims_in_a_cluster_that_waits_for_its_stage() {
+    let fleet = with_volumes().await;
+    let hub = &fleet.hub;
+    hub.apply(&strategy("", "requireApproval: true", "")).await;
+    hub.apply(&stateful_set("10m")).await;
+    (fleet.apply_policy(STATEFUL_SET, "m1", "", "rolloutStrategyName: staged")).await;
+    hub.wait_for_value(DB, "/status/readyReplicas", 2).await;
+    hub.apply(&stateful_set("20m")).await;
+    (hub.wait_for_text(&binding("db-statefulset"), "Waiting for the approval")).await;
+    hub.run("scale statefulset db --replicas=1").await;
+    fleet.m[0].wait_for_deletion(&claim(1)).await;
 }

@@ -126,3 +126,54 @@ async fn the_stable_revision_can_be_approved_after_a_later_one_was_rolled_back()
     remote(&fleet.control_plane, &approve).await.unwrap();
     production.wait_for_value(WEB, IMAGE, "second").await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_canary_that_its_member_has_scaled_to_zero_proves_nothing() {
+    let fleet = start(&[], &strategy("", "", "")).await;
+    let (hub, canary) = (&fleet.hub, &fleet.m[0]);
+    hub.apply(&deployment("replicas: 1", APP)).await;
+    hub.run("label deployment web resourcetemplate.karmada.io/retain-replicas=true")
+        .await;
+    fleet.apply_policy(DEPLOYMENT, "m1, m2", "", STAGED).await;
+    wait_for_rollout(&fleet).await;
+    canary.run("scale deployment web --replicas=0").await;
+    hub.wait_for_value(WEB, "/status/availableReplicas", 1)
+        .await;
+
+    hub.run("set image deployment/web app=next").await;
+    canary.wait_for_value(WEB, IMAGE, "next").await;
+    hub.wait_for_text(ROLLOUT, "no cluster of its stage has a pod")
+        .await;
+    fleet.m[1].assert_stays(WEB, IMAGE, "app").await;
+    canary.run("scale deployment web --replicas=1").await;
+    fleet.m[1].wait_for_value(WEB, IMAGE, "next").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_work_of_a_predecessor_in_a_dead_cluster_does_not_exempt_a_first_revision() {
+    let mut fleet = Fleet::start(2).await;
+    fleet.hub.apply(&deployment("", APP)).await;
+    fleet.apply_policy(DEPLOYMENT, "m1", "", "").await;
+    fleet.m[0].wait_for_object(WEB).await;
+    fleet.agents[0].kill();
+    let hub = &fleet.hub;
+    (hub.wait_for_condition(
+        "/cluster.karmada.io/v1alpha1/clusters/m1",
+        "Ready",
+        "Unknown",
+    ))
+    .await;
+    hub.run("delete deployment web").await;
+    hub.wait_for_deletion(&binding("web-deployment")).await;
+
+    (hub.apply(&strategy(
+        "",
+        "requireApproval: true",
+        "stageFirstRevision: true",
+    )))
+    .await;
+    fleet.apply_policy(DEPLOYMENT, "m2", "", STAGED).await;
+    hub.apply(&deployment("", APP)).await;
+    hub.wait_for_text(ROLLOUT, "Waiting for the approval").await;
+    assert_eq!(fleet.m[1].get(WEB).await, Value::Null);
+}

@@ -12,7 +12,7 @@ use evenkeel_propagation::{
     failover::is_leader,
     jobs,
     plan::Snapshot,
-    rollout::strategy_name,
+    rollout::{is_new_to_fleet, strategy_name},
     template::{self, TemplateInfo},
 };
 use evenkeel_shared::{
@@ -214,7 +214,7 @@ impl Inputs {
         let Some(binding) = (snapshot.binding.as_ref()).filter(|binding| {
             runs_pods(&binding.spec)
                 && strategy_name(binding).is_some()
-                && status.map_or(snapshot.works.is_empty(), |one| one.stable_revision == 0)
+                && status.map_or(is_new_to_fleet(snapshot), |one| one.stable_revision == 0)
         }) else {
             return withheld;
         };
