@@ -7,6 +7,7 @@ mod data;
 mod drains;
 mod finalizers;
 pub mod fixture;
+mod fleet_changes;
 mod followers;
 mod groups;
 mod jobs;
