@@ -43,6 +43,53 @@ async fn a_follower_stays_for_a_workload_of_another_policy_that_names_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn objects_stay_for_a_workload_of_another_policy_that_they_select() {
+    const KINDS: &str = "policy/v1/PodDisruptionBudget networking.k8s.io/v1/NetworkPolicy autoscaling/v2/HorizontalPodAutoscaler";
+    let fleet = Fleet::start(2).await;
+    let (hub, member) = (&fleet.hub, &fleet.m[0]);
+    let addresses = |name: &str| {
+        [
+            "policy/v1/poddisruptionbudgets",
+            "networking.k8s.io/v1/networkpolicies",
+            "autoscaling/v2/horizontalpodautoscalers",
+        ]
+        .map(|kind| format!("{kind}/{name}"))
+    };
+    for name in ["web", "other"] {
+        let (metadata, pods) = (
+            format!("metadata: {{name: {name}}}"),
+            format!("{{matchLabels: {{app: {name}}}}}"),
+        );
+        hub.apply(&format!(
+            "{{apiVersion: policy/v1, kind: PodDisruptionBudget, {metadata}, spec: {{maxUnavailable: 1, selector: {pods}}}}}\n---\n\
+             {{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, {metadata}, spec: {{podSelector: {pods}}}}}\n---\n\
+             {{apiVersion: autoscaling/v2, kind: HorizontalPodAutoscaler, {metadata},
+               spec: {{maxReplicas: 3, scaleTargetRef: {{apiVersion: apps/v1, kind: Deployment, name: {name}}}}}}}"
+        ))
+        .await;
+    }
+    hub.apply(&deployment("replicas: 1", APP)).await;
+    (fleet.apply_policy("apps/v1/Deployment", "m1", "", "")).await;
+    (hub.apply(&policy("PropagationPolicy", "q", KINDS, "m1", "", ""))).await;
+    member.wait_for_object(WEB).await;
+    for address in [addresses("web"), addresses("other")].concat() {
+        member.wait_for_object(&address).await;
+    }
+
+    (hub.apply(&policy("PropagationPolicy", "q", KINDS, "m2", "", ""))).await;
+    for address in addresses("other") {
+        member.wait_for_deletion(&address).await;
+    }
+    for address in addresses("web") {
+        (member.assert_stays(&address, "/metadata/name", "web")).await;
+    }
+    hub.run("delete deployment web").await;
+    for address in addresses("web") {
+        member.wait_for_deletion(&address).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_follower_stays_when_the_member_stops_serving_its_version() {
     const WIDGET: &str = "$NS.test/v1beta1/widgets/w";
     let mut fleet = Fleet::start(2).await;

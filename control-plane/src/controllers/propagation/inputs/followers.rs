@@ -6,14 +6,13 @@ use std::{
     slice,
 };
 
-use evenkeel_placement::selector::Requirements;
 use evenkeel_propagation::{
     binding::{is_placed, runs_pods},
     failover::is_leader,
     jobs,
     plan::Snapshot,
     rollout::{is_new_to_fleet, strategy_name},
-    template::{self, TemplateInfo},
+    template::TemplateInfo,
 };
 use evenkeel_shared::{
     binding::{BindingSnapshot, ResourceBinding, TargetCluster},
@@ -21,11 +20,10 @@ use evenkeel_shared::{
     policy::PurgeMode,
     well_known,
 };
-use serde::Deserialize as _;
 use serde_json::Value;
 
 use super::{
-    Inputs,
+    Inputs, attachment,
     index::TemplateKey,
     presence::{Workload, can_finish, scope_of},
 };
@@ -198,7 +196,8 @@ impl Inputs {
         object["kind"] != "Service"
             && workloads.iter().any(|(other, workload)| {
                 required_by.iter().all(|one| *one.name != *workload.binding)
-                    && self.may_use(other, key, object)
+                    && (self.read_template(other).ok().flatten())
+                        .is_some_and(|template| self.may_name((other, &template), key))
             })
     }
 
@@ -235,7 +234,7 @@ impl Inputs {
     }
 
     /// Returns whether a workload keeps an object without pods in a cluster. Any workload of the namespace does if it is leaving too, or
-    /// if the cluster evicts. One that stays does only if it names the object.
+    /// if the cluster evicts. One that stays does only if it may use the object.
     fn holds_back(
         &self,
         key: &TemplateKey,
@@ -303,21 +302,18 @@ impl Inputs {
         })
     }
 
-    /// Returns whether a workload references an object, or the object is a Service that selects its pods.
+    /// Returns whether a workload references an object, or the object selects its pods or scales it.
     fn may_use(&self, workload: &TemplateKey, key: &TemplateKey, object: &Value) -> bool {
-        let Some((kind, workload)) = self
-            .kind_of(workload)
-            .zip(self.read_template(workload).ok().flatten())
-        else {
-            return false;
-        };
-        if object["kind"] != "Service" {
-            return self.may_reference(&self.interpreter(&kind, &workload).1, &workload, key);
-        }
-        let selector = BTreeMap::deserialize(&object["spec"]["selector"]).unwrap_or_default();
-        !selector.is_empty()
-            && template::pod(&workload)
-                .is_some_and(|pod| Requirements::of_pairs(&selector).matches(&pod.labels))
+        (self.read_template(workload).ok().flatten()).is_some_and(|template| {
+            attachment::of(object).is_some_and(|attachment| attachment.applies_to(&template))
+                || (object["kind"] != "Service" && self.may_name((workload, &template), key))
+        })
+    }
+
+    fn may_name(&self, (workload, template): (&TemplateKey, &Value), key: &TemplateKey) -> bool {
+        self.kind_of(workload).is_some_and(|kind| {
+            self.may_reference(&self.interpreter(&kind, template).1, template, key)
+        })
     }
 
     fn has_finished(&self, key: &TemplateKey) -> bool {

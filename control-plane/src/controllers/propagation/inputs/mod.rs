@@ -1,5 +1,6 @@
 //! The caches and indexes from which the planner's snapshot of a template is read. Nothing here writes to the store.
 
+mod attachment;
 mod dependency_index;
 pub(super) mod dependents;
 pub(super) mod followers;
