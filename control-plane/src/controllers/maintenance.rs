@@ -1,7 +1,22 @@
 //! Drains a Cluster on behalf of a controller, and takes back only the taints that the controller has added.
 
-use evenkeel_shared::well_known::{NO_EXECUTE, NO_SCHEDULE, TAINT_DRAIN, TAINT_UNSCHEDULABLE};
+use evenkeel_shared::{
+    upgrade::TAINTS_ANNOTATION,
+    well_known::{NO_EXECUTE, NO_SCHEDULE, TAINT_DRAIN, TAINT_UNSCHEDULABLE},
+};
 use serde_json::{Value, json};
+
+/// On a Cluster: the keys of the taints that the deletion of its HostedCluster has added.
+pub(super) const HOSTED_TAINTS: &str = "hosted.evenkeel.io/added-taints";
+
+/// Returns whether a controller has added a taint to the Cluster in `json`, and would add it again.
+pub(super) fn is_added(json: &[u8], key: &str) -> bool {
+    let cluster: Value = serde_json::from_slice(json).unwrap_or_default();
+    [HOSTED_TAINTS, TAINTS_ANNOTATION]
+        .into_iter()
+        .filter_map(|name| cluster["metadata"]["annotations"][name].as_str())
+        .any(|keys| keys.split(',').any(|added| added == key))
+}
 
 /// Who drains.
 pub(super) struct Drainer {

@@ -302,6 +302,17 @@ async fn the_sync_names_displaced_workloads_and_drains_a_cluster_before_deleting
     hub.wait_for_sync("InStep").await;
     hub.run("delete hc m1 --wait=false").await;
     hub.wait_for_sync("Draining").await;
+    hub.wait_for_text(CLUSTER, "NoExecute").await;
+    hub.patch(CLUSTER, json!({"spec": {"taints": null}})).await;
+    let is_drained = |cluster: &Value| cluster["spec"]["taints"][1].is_object();
+    (hub.wait_until(CLUSTER, "the drain returns", is_drained)).await;
+    let generation = hub.field(CLUSTER, "/metadata/generation").await;
+    hub.apply("{apiVersion: policy.karmada.io/v1alpha1, kind: ClusterTaintPolicy, metadata: {name: uncordon}, spec: {
+        removeOnConditions: [{conditionType: Ready, operator: In, statusValues: ['True']}],
+        taints: [{key: cluster.evenkeel.io/drain, effect: NoExecute}]}}").await;
+    // A policy acts on a condition that it has seen for five seconds.
+    tokio::time::sleep(std::time::Duration::from_secs(6)).await;
+    (hub.assert_stays(CLUSTER, "/metadata/generation", generation)).await;
     assert!(has(&cloud, "RUNNING"));
     hub.run("delete deployment bound").await;
     hub.wait_for_deletion(HOSTED).await;

@@ -156,7 +156,11 @@ impl evenkeel_runtime::Controller for Controller {
         } else {
             self.deletion_times.lock().remove(&name);
         }
-        let (taint_changes, requeue_after) = self.requested_taints(&name, &summary);
+        let (mut taint_changes, requeue_after) = self.requested_taints(&name, &summary);
+        taint_changes.remove.retain(|unwanted| {
+            summary.taints.iter().all(|taint| taint.key != unwanted.key)
+                || !crate::controllers::maintenance::is_added(&object.json, &unwanted.key)
+        });
         let state = self.state(&name, &summary, taint_changes);
         for step in plan_cluster(&state, clock::now()) {
             tracing::debug!(cluster = %name, action = ?step.action, reason = step.reason, "cluster action planned");

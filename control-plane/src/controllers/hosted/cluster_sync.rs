@@ -14,12 +14,13 @@ use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
 use super::install::is_paired;
-use crate::{cache::fleet::Fleet, controllers::maintenance::Drainer};
+use crate::{
+    cache::fleet::Fleet,
+    controllers::maintenance::{Drainer, HOSTED_TAINTS},
+};
 
-/// On a Cluster: the keys of the taints that the deletion of its HostedCluster has added, separated by commas.
-const ADDED_TAINTS: &str = "hosted.evenkeel.io/added-taints";
 pub(in crate::controllers) const DRAINER: Drainer = Drainer {
-    annotation: ADDED_TAINTS,
+    annotation: HOSTED_TAINTS,
     value: None,
 };
 
@@ -75,7 +76,7 @@ fn annotation_patch(cluster: &[u8], desired: Value) -> Option<Value> {
     (!differ.is_empty()).then(|| json!({"metadata": {"annotations": differ}}))
 }
 
-/// Returns a merge patch that begins a Cluster's drain, or that takes it back once the cloud's cluster is to stay.
+/// Returns a merge patch that keeps a Cluster drained, or that takes the drain back once the cloud's cluster is to stay.
 fn drain_patch(cluster: &Value, hosted: Option<&Value>) -> Option<Value> {
     let is_wanted = hosted.is_some_and(|hosted| {
         let mut finalizers = hosted["metadata"]["finalizers"]
@@ -86,10 +87,10 @@ fn drain_patch(cluster: &Value, hosted: Option<&Value>) -> Option<Value> {
             && finalizers.any(|name| name == FINALIZER)
             && is_paired(hosted, cluster)
     });
-    match (DRAINER.added(cluster), is_wanted) {
-        (None, true) => DRAINER.drain(cluster),
-        (Some(_), false) => DRAINER.release(cluster),
-        _ => None,
+    if is_wanted {
+        DRAINER.drain(cluster)
+    } else {
+        DRAINER.release(cluster)
     }
 }
 
@@ -121,7 +122,7 @@ impl evenkeel_runtime::Controller for ClusterSync {
             .as_ref()
             .is_some_and(|one| one["metadata"]["deletionTimestamp"].is_string());
         let may_drain =
-            is_deleting || annotation_patch(&cluster.json, json!({ADDED_TAINTS: null})).is_some();
+            is_deleting || annotation_patch(&cluster.json, json!({HOSTED_TAINTS: null})).is_some();
         let whole = may_drain
             .then(|| serde_json::from_slice(&cluster.json).ok())
             .flatten();
