@@ -183,6 +183,44 @@ fn what_a_dead_cluster_lacks_blocks_no_drain() {
 }
 
 #[test]
+fn a_move_that_an_earlier_release_began_waits_for_a_receiver_that_dies() {
+    let mut world = World::new(4, 6, &divided(&["m0", "m1", "m2"], &json!({})));
+    world.rules.enabled = false;
+    world.members[1].broken_until = FOREVER;
+    drain(&mut world, 0);
+    world.run(10);
+    let binding = world.binding.as_mut().unwrap();
+    let metadata =
+        (world.works.values_mut().map(|work| &mut work.metadata)).chain([&mut binding.metadata]);
+    for annotations in metadata.flat_map(|metadata| &mut metadata.annotations) {
+        annotations.remove("failover.evenkeel.io/shares-before");
+        annotations.remove(evenkeel_shared::moves::RAISE_ANNOTATION);
+    }
+    world.members[1].dead_until = FOREVER;
+    world.run(GRACE + 60);
+    assert_eq!(world.eviction_history(), ["Evicting m0"]);
+}
+
+#[test]
+fn uncordon_after_the_timeout_cancels_a_move_with_never_only_if_it_is_unreplaced() {
+    for (broken_until, expected) in [(FOREVER, &["m0"][..]), (0, &["m0", "m1"])] {
+        let mut spec = divided(&["m0", "m1"], &json!({}));
+        spec["placement"]["spreadConstraints"] =
+            json!([{"spreadByField": "cluster", "minGroups": 1, "maxGroups": 1}]);
+        spec["failover"] = json!({"cluster": {"purgeMode": "Never"}});
+        let mut world = World::new(4, 2, &spec);
+        assert_eq!(world.members_with_object(), ["m0"]);
+        world.members[1].broken_until = broken_until;
+        drain(&mut world, 0);
+        world.run(TIMED_OUT);
+        world.members[0].taints.clear();
+        world.dirty = true;
+        world.run(60);
+        assert_eq!(world.members_with_object(), expected);
+    }
+}
+
+#[test]
 fn a_copy_that_stands_in_for_a_dead_cluster_stays() {
     let mut world = World::new(4, 4, &divided(&["m0"], &json!({})));
     world.rules.enabled = false;

@@ -434,13 +434,19 @@ impl<'a> Moves<'a> {
             || task.producer == PREEMPTION_PRODUCER
             || self.needed_in.contains(from)
             || remaining_seconds(task, self.observed, self.rules) <= 0;
+        let is_unreplaced = || {
+            self.observed.available(from) > 0
+                && (self.spec.clusters.iter()).all(|target| self.observed.is_fresh(&target.name))
+                && self.replacements(task).gained <= 0
+        };
         let can_stay = match task.purge_mode {
-            // Later on, the replacement has the current data, and the old copy only waits for its user.
+            // Later on, a replacement that serves has the current data, and the old copy only waits for its user.
             Some(PurgeMode::Never) => {
                 was_drained
                     && self.observed.has_live_work(from)
                     && (remaining_seconds(task, self.observed, self.rules) > 0
-                        || self.spec.clusters.is_empty())
+                        || self.spec.clusters.is_empty()
+                        || is_unreplaced())
             }
             // The old copy is not deleted for as long as its replacement cannot come.
             Some(PurgeMode::Directly) => self.observed.has_live_work(from),

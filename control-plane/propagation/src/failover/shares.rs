@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use evenkeel_shared::binding::{ResourceBinding, TargetCluster};
+use evenkeel_shared::binding::{GracefulEvictionTask, ResourceBinding, TargetCluster};
 
+use super::observed::ObservedState;
 use crate::binding;
 
 /// On the binding of a divided workload that has eviction tasks: its earlier replicas by cluster, as JSON.
@@ -22,6 +23,38 @@ pub(crate) fn record(binding: &mut ResourceBinding, before: &[TargetCluster]) {
         );
     }
     binding::write_json(binding, ANNOTATION, &shares);
+}
+
+/// Estimates the earlier shares of evictions that have no record, because an earlier release began them or the workload was not divided
+/// then. What a cluster does not serve yet may be what it has gained.
+pub(crate) fn estimate(binding: &mut ResourceBinding, observed: ObservedState<'_>) {
+    let spec = &binding.spec;
+    // A task that a user has just added has changed no share yet.
+    let has_begun = |task: &GracefulEvictionTask| {
+        (spec.clusters.iter()).all(|target| target.name != task.from_cluster)
+    };
+    if !spec.graceful_eviction_tasks.iter().any(has_begun) || total_before(binding).is_some() {
+        return;
+    }
+    let served = spec.clusters.iter().map(|target| {
+        let serving = observed.copy(&target.name).map_or(0, |copy| copy.serving);
+        (
+            &target.name,
+            target.replicas.min(serving.try_into().unwrap_or(i32::MAX)),
+        )
+    });
+    let evicted = (spec
+        .graceful_eviction_tasks
+        .iter()
+        .filter(|task| has_begun(task)))
+    .map(|task| (&task.from_cluster, task.replicas.unwrap_or(0)));
+    let before = served.chain(evicted).map(|(name, replicas)| TargetCluster {
+        name: name.clone(),
+        replicas,
+        ..TargetCluster::default()
+    });
+    let before: Vec<_> = before.collect();
+    record(binding, &before);
 }
 
 /// Returns how many replicas were placed before the evictions began, if that is known.

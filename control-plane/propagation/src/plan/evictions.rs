@@ -49,6 +49,7 @@ pub(super) fn observe(
     {
         backoff::forget(binding);
     }
+    shares::estimate(binding, observed);
     let moves = Moves::of(binding, observed, rules, needed_in);
     let preemption = &scheduler.inputs.preemption;
     let has_cause = |task: &GracefulEvictionTask| match task.producer.as_str() {
