@@ -8,7 +8,9 @@ use evenkeel_shared::{
     work::Health,
 };
 
-use super::{Interpreted, Snapshot, find_cluster, paused, staged::StagedRenderer};
+use super::{
+    Hold, Interpreted, Placed, Snapshot, find_cluster, last_run, paused, staged::StagedRenderer,
+};
 use crate::{
     binding,
     failover::{
@@ -16,7 +18,7 @@ use crate::{
         taint_eviction::is_out_of_service,
     },
     jobs,
-    rollout::selection::Selector,
+    rollout::selection::{Selection, Selector},
     work::{self, Renderer, WorkParams},
 };
 
@@ -35,7 +37,7 @@ pub(crate) struct Obstacle {
 pub(crate) fn obstacles_of(
     snapshot: &Snapshot<'_>,
     template: &Interpreted<'_>,
-    binding: &ResourceBinding,
+    Placed { binding, hold, .. }: &Placed,
 ) -> Vec<Obstacle> {
     let is_moving = !binding.spec.graceful_eviction_tasks.is_empty();
     let Some((object, info)) = template.template.as_ref().filter(|_| is_moving) else {
@@ -46,7 +48,7 @@ pub(crate) fn obstacles_of(
     let views = (binding.spec.clusters.iter())
         .filter_map(|target| find_cluster(snapshot.fleet, &target.name));
     let renderer = StagedRenderer::new(&selector, latest, views);
-    let found = obstacles(snapshot, binding, &selector, &renderer);
+    let found = obstacles(snapshot, (binding, *hold), &selector, &renderer);
     (unserving(snapshot, binding).into_iter())
         .chain(fence(snapshot, binding))
         .chain(found)
@@ -131,7 +133,7 @@ fn unserving(snapshot: &Snapshot<'_>, binding: &ResourceBinding) -> Option<Obsta
 
 pub(super) fn obstacles(
     snapshot: &Snapshot<'_>,
-    binding: &ResourceBinding,
+    (binding, hold): (&ResourceBinding, Hold),
     selector: &Selector<'_>,
     renderer: &StagedRenderer<'_>,
 ) -> Vec<Obstacle> {
@@ -189,8 +191,14 @@ pub(super) fn obstacles(
             generation: None,
             current,
         };
-        if let Err(error) = renderer.render(selector.select(view), binding, view, params) {
-            let error = error.to_string();
+        let selection = selector.select(view);
+        let rendered = (renderer.render(selection, binding, view, params))
+            .map_err(|error| error.to_string())
+            .and_then(|mut work| match (hold, selection) {
+                (Hold::Nothing | Hold::Everything, _) | (_, Selection::Earlier(_)) => Ok(()),
+                (Hold::Growth, _) => last_run::substitute(snapshot, spec, name, &mut work),
+            });
+        if let Err(error) = rendered {
             return blocked(
                 gain,
                 &format!("cannot be rendered: {}", error.trim_end_matches('.')),

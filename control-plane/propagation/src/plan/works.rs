@@ -115,7 +115,7 @@ pub(super) fn plan_works(
     }
     let (mut steps, mut errors) = (Vec::new(), snapshot.rejected.clone());
     let (mut outdated, mut held, mut staged) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
-    let mut obstacles = replacement::obstacles(snapshot, binding, &selector, &renderer);
+    let mut obstacles = replacement::obstacles(snapshot, (binding, hold), &selector, &renderer);
     obstacles.retain(|obstacle| obstacle.is_blocking);
     let has_no_replacement = binding.spec.clusters.is_empty() && info.replicas != Some(0);
     let mut requeue_after = pending_handover.requeue_after;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use evenkeel_placement::decision::reason;
 use evenkeel_shared::{
     binding::{AggregatedStatusItem, ResourceBinding, TargetCluster},
-    moves::REPLACEMENT_BLOCKED,
+    moves::{DESIRED_REPLICAS_FIELD, REPLACEMENT_BLOCKED},
     simulation::SimulatedWorkload,
 };
 
@@ -26,6 +26,8 @@ const REPLICAS_OVERRIDDEN: &str = "ReplicasOverridden";
 const MAY_FAIL_OVER: &str =
     "Application failover moves it again if the new pods are not Ready within its toleration.";
 const MAY_REBALANCE: &str = "Rebalancing moves replicas again if the pods that the members then run violate the topology spread.";
+const STARTS_AUTOSCALED: &str = "A copy that leaves has more replicas than its share. The replacement starts with those that an \
+    autoscaler has added, which are not counted here.";
 const MAX_MESSAGE_CHARS: usize = 1024;
 
 impl<K> Simulator<K> {
@@ -130,7 +132,15 @@ impl<K> Simulator<K> {
         let (spec, rules) = (&binding.spec, self.failover.rules);
         let may_fail_over = rules.enabled && application::behavior(spec).is_some();
         let may_rebalance = rebalances && plan::rebalance::is_enabled(spec);
+        let is_autoscaled = effect.before.iter().any(|target| {
+            let status = report(binding, &target.name).and_then(|item| item.status.as_ref());
+            spec.resource.api_version == "apps/v1"
+                && effect.after.iter().all(|kept| kept.name != target.name)
+                && status.and_then(|status| status[DESIRED_REPLICAS_FIELD].as_i64())
+                    > Some(target.replicas.into())
+        });
         for (applies, caveat) in [
+            (is_autoscaled && !effect.after.is_empty(), STARTS_AUTOSCALED),
             (may_fail_over, MAY_FAIL_OVER),
             (may_rebalance, MAY_REBALANCE),
         ] {

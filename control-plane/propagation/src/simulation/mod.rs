@@ -223,7 +223,7 @@ impl<K: Clone + Eq + Hash + Ord> Simulator<K> {
                 );
                 if let Some((effect, placed)) = effect.as_mut().zip(placed) {
                     self.add_caveats(effect, &placed.binding, simulated.rebalances);
-                    let obstacles = obstacles_of(snapshot, &template, &placed.binding);
+                    let obstacles = obstacles_of(snapshot, &template, placed);
                     add_obstacles(effect, &obstacles, self.stranded(&placed.binding));
                 }
                 // Pods that find no node take no capacity, as the next report of their cluster shows.

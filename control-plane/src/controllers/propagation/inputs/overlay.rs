@@ -28,7 +28,8 @@ use super::{
 /// The objects that replace stored ones.
 #[derive(Default)]
 pub(crate) struct Overlay {
-    pub templates: HashMap<TemplateKey, Value>,
+    /// All of them, as they were written.
+    pub objects: HashMap<TemplateKey, Value>,
     /// All propagation policies, if any is replaced.
     pub policies: Option<PolicyCache<Policy>>,
     /// All override policies, if any is replaced.
@@ -58,7 +59,7 @@ impl Inputs {
     /// Returns the inputs as they would be with the objects of an overlay.
     pub(crate) fn assuming(&self, overlay: Overlay) -> Self {
         Self {
-            assumed: Some(Arc::new(overlay.templates)),
+            assumed: Some(Arc::new(overlay.objects)),
             policies: overlay
                 .policies
                 .map_or_else(|| Arc::clone(&self.policies), Arc::new),
@@ -84,6 +85,7 @@ impl Inputs {
         template: &Value,
         binding: &ResourceBinding,
         claim: Option<&Claim>,
+        has_overrides: bool,
     ) -> Result<TemplateWorks, StatusError> {
         let has_failover = binding.spec.failover.is_some()
             || claim.is_some_and(|claim| claim.spec.failover.is_some());
@@ -97,10 +99,17 @@ impl Inputs {
                     .is_some_and(|count| count < target.replicas.into())
             })
         });
-        // Only the Works turn an edit of the policy into a move, which a suspension may block.
-        let is_suspended = claim.is_some_and(|claim| claim.spec.suspension.is_some());
+        // Only the Works turn an edit into a move, which may then be blocked.
+        let is_edited = self.assumed.as_ref().is_some_and(|all| !all.is_empty());
+        let may_be_blocked = claim.is_some_and(|claim| {
+            claim.spec.suspension.is_some()
+                || (is_edited
+                    && (has_overrides
+                        || claim.rollout_strategy.is_some()
+                        || template["spec"]["paused"] == true))
+        });
         if has_failover
-            || is_suspended
+            || may_be_blocked
             || !is_plain
             || lacks_pods
             || !binding.spec.graceful_eviction_tasks.is_empty()

@@ -10,6 +10,7 @@ use evenkeel_api::{kind::Kind, object::encode::without_managed_fields, status::S
 use evenkeel_interpreter::Interpreter;
 use evenkeel_placement::reservations::OtherWorkloads;
 use evenkeel_propagation::{
+    binding::Claim,
     plan::{Snapshot, interpret::MoveInputs},
     policies::ClaimState,
     quota::Quotas,
@@ -59,6 +60,21 @@ pub(crate) struct Context {
     pub moves: MoveInputs,
 }
 
+/// Returns the key of the policy that claims a template.
+fn policy_key(claim: &Claim) -> Key {
+    let namespace = Some(claim.namespace.as_str()).filter(|name| !name.is_empty());
+    let plural = if namespace.is_some() {
+        "propagationpolicies"
+    } else {
+        "clusterpropagationpolicies"
+    };
+    Key::new(
+        Resource::new("policy.karmada.io", plural),
+        namespace,
+        &claim.name,
+    )
+}
+
 impl Inputs {
     pub(crate) fn subject<'a>(
         &self,
@@ -105,7 +121,8 @@ impl Inputs {
             .unwrap_or_default();
         let works = match template.zip(binding.as_ref()) {
             Some((template, binding)) if self.is_simulated() && quotas.is_empty() => {
-                self.works_for_simulation(&keys, template, binding, claim.as_ref())?
+                let has_overrides = !subject.overrides.is_empty();
+                self.works_for_simulation(&keys, template, binding, claim.as_ref(), has_overrides)?
             }
             _ => self.works(&keys)?,
         };
@@ -206,6 +223,9 @@ impl Inputs {
     /// Reads the settings that the released types of policies and strategies have no field for, where they can matter.
     fn move_inputs(&self, snapshot: &Snapshot<'_>) -> MoveInputs {
         let field = |key: Key, pointer: &str| {
+            if let Some(assumed) = self.assumed_template(&key) {
+                return assumed.pointer(pointer).cloned();
+            }
             decode::<Value>(&self.store.get(&key)?.json)
                 .ok()?
                 .pointer(pointer)
@@ -215,22 +235,7 @@ impl Inputs {
             .claim
             .as_ref()
             .filter(|claim| claim.spec.failover.is_some())
-            .and_then(|claim| {
-                let namespace = Some(claim.namespace.as_str()).filter(|name| !name.is_empty());
-                let plural = if namespace.is_some() {
-                    "propagationpolicies"
-                } else {
-                    "clusterpropagationpolicies"
-                };
-                field(
-                    Key::new(
-                        Resource::new("policy.karmada.io", plural),
-                        namespace,
-                        &claim.name,
-                    ),
-                    "/spec/failover/cluster/fencing",
-                )
-            });
+            .and_then(|claim| field(policy_key(claim), "/spec/failover/cluster/fencing"));
         let strategy = snapshot
             .binding
             .as_ref()

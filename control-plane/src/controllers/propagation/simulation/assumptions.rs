@@ -123,8 +123,10 @@ impl Assumptions {
         } else if is_template_kind(kind.group, kind.kind) {
             object["metadata"]["resourceVersion"] = (POLICY_VERSION + 1).to_string().into();
             self.affected.insert(key.clone());
-            self.overlay.templates.insert(key, object);
+        } else {
+            return Ok(());
         }
+        self.overlay.objects.insert(key, object);
         Ok(())
     }
 

@@ -114,7 +114,7 @@ pub(super) fn simulate(
     }
     let has_class = assumed
         .overlay
-        .templates
+        .objects
         .keys()
         .any(|key| key.resource.plural() == "priorityclasses");
     let mut run = Run {
