@@ -27,7 +27,7 @@ impl Settled<'_> {
             let rule = match text(&status["phase"]) {
                 "Succeeded" => None,
                 "RolledBack" => Some(Rule::GoodRevisionRolledBack),
-                _ if self.is_paused_by_edit(status) => return,
+                _ if self.has_left_canary(status) => return,
                 _ => Some(Rule::RolloutUnfinished),
             };
             if let Some(rule) = rule {
@@ -85,16 +85,19 @@ impl Settled<'_> {
         }
     }
 
-    /// Returns whether a user has taken the workload out of the canary while that tried a revision, and is told so. By promise 7, the
-    /// revision goes no further.
-    fn is_paused_by_edit(&self, status: &Value) -> bool {
+    /// Returns whether a user's edit or the canary's death has taken the workload out of the canary while that tried a revision, and the
+    /// user is told so. By promise 7, the revision goes no further.
+    fn has_left_canary(&self, status: &Value) -> bool {
         let is_open = |stage: &Value| stage["endTime"].is_null();
         let mut steps = self.checker.steps.iter().rev();
-        let last_edit = steps.find_map(|(.., step)| match step {
-            Action::Edit(own, edit) if own == self.name => Some(edit),
+        let has_cause = steps.find_map(|(.., step)| match step {
+            Action::Edit(own, edit) if own == self.name => {
+                Some(matches!(edit, Edit::Policy(_) | Edit::Replicas(_)))
+            }
+            Action::CutOff(Cluster::CANARY) => Some(true),
             _ => None,
         });
-        matches!(last_edit, Some(Edit::Policy(_) | Edit::Replicas(_)))
+        has_cause == Some(true)
             && items(&status["stages"]).next().is_some_and(is_open)
             && !self.binding.clusters.contains_key(&Cluster::CANARY)
             && self.binding.state == "RolloutPaused"
