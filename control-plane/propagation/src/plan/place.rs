@@ -11,8 +11,12 @@ use evenkeel_shared::{
 use serde_json::Value;
 
 use super::{
-    Interpreted, Placed, Snapshot, adjust_for_evictions, autoscaled::Autoscaled, find_cluster,
-    last_run, rebalance, schedule::schedule_within,
+    Interpreted, Placed, Snapshot, adjust_for_evictions,
+    autoscaled::Autoscaled,
+    find_cluster,
+    last_run::{self, Substitutes},
+    rebalance,
+    schedule::schedule_within,
 };
 use crate::{binding, jobs, quota, template::TemplateInfo, work, work::Renderer};
 
@@ -296,10 +300,15 @@ fn usage_of(
                 let substitutes = (hold == Hold::Growth).then(|| {
                     last_run::substitutes(snapshot, &binding.spec, &target.name, &manifest)
                 });
-                if let Some((_, last)) = substitutes.iter().flatten().next() {
-                    return quota::usage_of_manifest(&snapshot.interpreter, last);
+                let Substitutes { found, is_required } = substitutes.unwrap_or_default();
+                let last = (found.first())
+                    .map(|(_, last)| quota::usage_of_manifest(&snapshot.interpreter, last));
+                let mut used = last.unwrap_or_default();
+                if is_required {
+                    return used;
                 }
-                let mut used = quota::usage_of_manifest(&snapshot.interpreter, &manifest);
+                let latest = quota::usage_of_manifest(&snapshot.interpreter, &manifest);
+                quota::raise(&mut used, &latest);
                 for manifest in revisions
                     .iter()
                     .filter_map(|renderer| renderer.overridden(&binding, cluster))

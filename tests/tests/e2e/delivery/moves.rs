@@ -175,6 +175,32 @@ async fn an_aborted_drain_restores_a_division_by_capacity() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_move_delivers_no_part_of_an_edit_that_a_quota_holds() {
+    const IMAGE: &str = "/spec/template/spec/containers/0/image";
+    let fleet = Fleet::start(2).await;
+    let hub = &fleet.hub;
+    let edit = async |replicas: i32, image: &str| {
+        let pod = format!(
+            "containers: [{{name: app, image: {image}, resources: {{requests: {{cpu: 100m}}}}}}]"
+        );
+        hub.apply(&deployment(&format!("replicas: {replicas}"), &pod))
+            .await;
+    };
+    hub.apply("{apiVersion: policy.karmada.io/v1alpha1, kind: FederatedResourceQuota, metadata: {name: team}, spec: {overall: {cpu: 200m}}}").await;
+    edit(2, "app").await;
+    fleet.apply_policy("apps/v1/Deployment", "m1", "", "").await;
+    (hub.wait_for_value(WEB, "/status/availableReplicas", 2)).await;
+    edit(3, "next").await;
+    (hub.wait_for_text(&binding("web-deployment"), "QuotaExceeded")).await;
+
+    fleet.apply_policy("apps/v1/Deployment", "m2", "", "").await;
+    fleet.m[0].wait_for_deletion(WEB).await;
+    fleet.m[1].assert_stays(WEB, IMAGE, "app").await;
+    hub.run("delete federatedresourcequota team").await;
+    fleet.m[1].wait_for_value(WEB, IMAGE, "next").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_replacement_starts_at_the_size_that_was_serving() {
     let fleet = Fleet::start(2).await;
     let (kinds, autoscaler) = (
