@@ -92,6 +92,13 @@ impl Interpreter {
         })
     }
 
+    /// Returns the templates of all pods that an object runs, also for kinds that are not divided. It is internal.
+    #[doc(hidden)]
+    pub fn pod_templates(object: &Value) -> Vec<&Value> {
+        replicas::pod_template(object)
+            .map_or_else(|| conventions::templates_in_spec(object), |only| vec![only])
+    }
+
     /// Returns the components of a workload with several pod templates. Only a script can name them.
     pub fn components(&self, object: &Value) -> Result<Vec<Component>, ScriptError> {
         let decode = |results: Vec<Value>| match results.first() {

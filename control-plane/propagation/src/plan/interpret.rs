@@ -22,8 +22,13 @@ pub struct MoveInputs {
     pub requires_fencing: bool,
     /// Whether the template's rollout strategy has `stageFirstRevision`.
     pub stages_first_revision: bool,
-    /// While the template has no stable revision: a Service of its pods that a rollout keeps from a cluster, by cluster.
-    pub withheld_services: BTreeMap<String, String>,
+    /// By cluster, the kind and name of an object whose rollout has to arrive first: the Service of a workload's first revision, or the
+    /// workload of a Service's new selector.
+    pub awaited_rollouts: BTreeMap<String, String>,
+    /// By cluster, the kind and name of a workload that does not serve a Service's new selector yet.
+    pub awaited_endpoints: BTreeMap<String, String>,
+    /// Whether the template is a Service whose revisions differ in their selectors.
+    pub has_new_selector: bool,
     /// The rollouts of other workloads that include a dependency which the template's latest revision changes.
     pub neighbours: Vec<StagedRollout>,
     /// A deleted template as a workload's revision has it, if it would be propagated and has no Work.

@@ -185,17 +185,31 @@ impl<'a> Selector<'a> {
                 .is_some_and(|work| digest_in(work).is_some())
     }
 
-    /// Returns whether a cluster got the template with a revision of a dependent, and has returned to one that does not name it. Pods of
+    /// Returns whether a cluster got the template with a revision of a dependent, and now has one that does not name it. Pods of
     /// that revision may remain, so an edit waits for the next.
     pub(crate) fn is_left_over(&self, cluster: &ClusterView) -> bool {
-        let names_it = |dependent: &Dependent| {
-            let status = (dependent.rollout.stored.iter()).flat_map(|stored| &stored.status);
-            dependent.clusters.contains(&cluster.name)
-                && status
-                    .flat_map(|status| status.objects(status.revision))
-                    .any(|object| object.is_same_object(&self.reference))
+        let rollouts = || {
+            (self.snapshot.rollout.dependents.iter())
+                .filter(|dependent| dependent.clusters.contains(&cluster.name))
+                .flat_map(|dependent| &dependent.rollout.stored)
         };
-        self.snapshot.rollout.dependents.iter().any(names_it)
+        let is_in_next_revision = (rollouts().flat_map(|stored| &stored.status))
+            .flat_map(|status| status.objects(status.revision))
+            .any(|object| object.is_same_object(&self.reference));
+        // Otherwise no revision may come that has the edit, so it is held only if nothing else wants it there.
+        let has_no_other_user = || {
+            let mut users = (self.binding.spec.required_by.iter())
+                .filter(|one| {
+                    one.clusters
+                        .iter()
+                        .any(|target| target.name == cluster.name)
+                })
+                .peekable();
+            self.snapshot.claim.is_none()
+                && users.peek().is_some()
+                && users.all(|user| rollouts().any(|stored| stored.name() == user.name))
+        };
+        (is_in_next_revision || has_no_other_user())
             && (self.snapshot.works.get(&cluster.name))
                 .is_some_and(|work| digest_in(work).is_some())
             && !self.follows_dependents(cluster)

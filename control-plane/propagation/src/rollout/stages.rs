@@ -35,7 +35,7 @@ use crate::{events::TemplateEvent, status::join_truncated};
 
 /// Timers do not follow the wall clock, so a distant window is looked at again after this long.
 const MAX_WINDOW_WAIT_SECONDS: i64 = 3600;
-/// No event of a workload marks the arrival of its Service, so that is looked for this often.
+/// No event of a workload marks the progress of its Service, or the reverse, so that is looked for this often.
 const SERVICE_CHECK_SECONDS: i64 = 5;
 
 /// A rollout in one reconcile.
@@ -57,6 +57,10 @@ pub(super) fn advance(
 ) {
     if draft.status.phase == Some(RolloutPhase::RolledBack) {
         return watch_rollback(draft, participants);
+    }
+    if inputs.has_new_selector && draft.status.is_running() && draft.status.stable_revision > 0 {
+        draft.requeue_within(Some(SERVICE_CHECK_SECONDS));
+        neighbours::follow_workloads(&mut draft.status, inputs);
     }
     let rejection = selector.own().stored.as_ref().and_then(moves::rejection);
     if let Some(rejection) =
@@ -327,11 +331,11 @@ impl Progress<'_> {
             return Some(format!("Waiting for {clusters} to become healthy."));
         }
         let mut pending = in_state(State::Pending).map(|cluster| &cluster.name);
-        if let Some((cluster, service)) =
-            pending.find_map(|name| self.inputs.withheld_services.get_key_value(name))
+        if let Some((cluster, object)) =
+            pending.find_map(|name| self.inputs.awaited_rollouts.get_key_value(name))
         {
             return Some(format!(
-                "Waiting for the rollout of Service {service} to reach {cluster}."
+                "Waiting for the rollout of {object} to reach {cluster}."
             ));
         }
         let paused = in_state(State::Soaking).filter(|cluster| cluster.since.is_none());
@@ -412,8 +416,8 @@ impl Progress<'_> {
                 (*current == stable, participant.is_healthy())
             });
         }
-        if !self.inputs.withheld_services.is_empty() {
-            waiting.retain(|(_, one)| !self.inputs.withheld_services.contains_key(&one.view.name));
+        if !self.inputs.awaited_rollouts.is_empty() {
+            waiting.retain(|(_, one)| !self.inputs.awaited_rollouts.contains_key(&one.view.name));
             self.draft.requeue_within(Some(SERVICE_CHECK_SECONDS));
         }
         for (_, participant) in waiting.into_iter().take(free) {

@@ -15,6 +15,15 @@ const MAX_TEMPLATE_DEPTH: usize = 6;
 
 /// Returns the pod templates in the spec of a custom resource. Each is an object whose `spec` has a list of `containers`.
 pub fn pod_templates(object: &Value) -> Vec<&Value> {
+    if builtin::follows_conventions(object) {
+        templates_in_spec(object)
+    } else {
+        Vec::new()
+    }
+}
+
+/// Like [`pod_templates`], for any kind.
+pub fn templates_in_spec(object: &Value) -> Vec<&Value> {
     fn collect<'a>(value: &'a Value, depth: usize, found: &mut Vec<&'a Value>) {
         if value["spec"]["containers"].is_array() {
             found.push(value);
@@ -29,9 +38,7 @@ pub fn pod_templates(object: &Value) -> Vec<&Value> {
         }
     }
     let mut found = Vec::new();
-    if builtin::follows_conventions(object) {
-        collect(&object["spec"], 0, &mut found);
-    }
+    collect(&object["spec"], 0, &mut found);
     found
 }
 

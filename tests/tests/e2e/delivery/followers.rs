@@ -90,6 +90,43 @@ async fn objects_stay_for_a_workload_of_another_policy_that_they_select() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_network_policy_stays_for_a_daemon_set_and_for_the_labels_that_a_cluster_has() {
+    const KIND: &str = "networking.k8s.io/v1/NetworkPolicy";
+    let fleet = Fleet::start(2).await;
+    let (hub, member) = (&fleet.hub, &fleet.m[0]);
+    let address = |name: &str| format!("networking.k8s.io/v1/networkpolicies/{name}");
+    let selectors = [
+        ("daemon", "app: daemon"),
+        ("overridden", "zone: a"),
+        ("unused", "app: other"),
+    ];
+    for (name, label) in selectors {
+        hub.apply(&format!(
+            "{{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {{name: {name}}}, spec: {{podSelector: {{matchLabels: {{{label}}}}}}}}}"
+        ))
+        .await;
+    }
+    hub.apply("{apiVersion: policy.karmada.io/v1alpha1, kind: OverridePolicy, metadata: {name: o}, spec: {
+        resourceSelectors: [{apiVersion: apps/v1, kind: Deployment}],
+        overrideRules: [{overriders: {plaintext: [{operator: add, path: /spec/template/metadata/labels/zone, value: a}]}}]}}").await;
+    hub.apply(&deployment("replicas: 1", APP)).await;
+    hub.apply(&workload("DaemonSet", "daemon", "", APP)).await;
+    (fleet.apply_policy("apps/v1/Deployment apps/v1/DaemonSet", "m1", "", "")).await;
+    (hub.apply(&policy("PropagationPolicy", "q", KIND, "m1", "", ""))).await;
+    member.wait_for_object(WEB).await;
+    member.wait_for_object("apps/v1/daemonsets/daemon").await;
+    for (name, _) in selectors {
+        member.wait_for_object(&address(name)).await;
+    }
+
+    (hub.apply(&policy("PropagationPolicy", "q", KIND, "m2", "", ""))).await;
+    member.wait_for_deletion(&address("unused")).await;
+    for name in ["daemon", "overridden"] {
+        (member.assert_stays(&address(name), "/metadata/name", name)).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_follower_stays_when_the_member_stops_serving_its_version() {
     const WIDGET: &str = "$NS.test/v1beta1/widgets/w";
     let mut fleet = Fleet::start(2).await;

@@ -5,6 +5,7 @@ mod gates;
 mod history;
 mod input;
 mod kinds;
+mod services;
 mod stages;
 
 pub const ROLLOUT: &str = "rollout.evenkeel.io/v1alpha1/stagedrollouts/web-deployment";

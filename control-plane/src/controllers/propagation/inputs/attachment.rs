@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use evenkeel_interpreter::Interpreter;
 use evenkeel_placement::selector::Requirements;
-use evenkeel_propagation::template;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use serde::Deserialize as _;
 use serde_json::Value;
@@ -46,8 +46,10 @@ pub(super) fn of(object: &Value) -> Option<Attachment<'_>> {
 impl Attachment<'_> {
     pub(super) fn applies_to(&self, workload: &Value) -> bool {
         match self {
-            Self::Pods(selector) => (selector.as_ref().zip(template::pod(workload)))
-                .is_some_and(|(selector, pod)| selector.matches(&pod.labels)),
+            Self::Pods(None) => false,
+            Self::Pods(Some(selector)) => Interpreter::pod_templates(workload)
+                .into_iter()
+                .any(|pod| selector.matches_by(|key| pod["metadata"]["labels"][key].as_str())),
             Self::Scale(target) => {
                 target["kind"] == workload["kind"] && target["name"] == workload["metadata"]["name"]
             }

@@ -1,22 +1,12 @@
 //! Keeps applications whole. An object without pods is wherever a workload of its policy is, and leaves a cluster only after the
 //! workloads that may use it.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    slice,
-};
+use std::{collections::BTreeSet, slice};
 
-use evenkeel_propagation::{
-    binding::{is_placed, runs_pods},
-    failover::is_leader,
-    jobs,
-    plan::Snapshot,
-    rollout::{is_new_to_fleet, strategy_name},
-    template::TemplateInfo,
-};
+use evenkeel_propagation::{binding::is_placed, failover::is_leader, jobs, template::TemplateInfo};
 use evenkeel_shared::{
     binding::{BindingSnapshot, ResourceBinding, TargetCluster},
-    condition, names,
+    condition,
     policy::PurgeMode,
     well_known,
 };
@@ -26,6 +16,7 @@ use super::{
     Inputs, attachment,
     index::TemplateKey,
     presence::{Workload, can_finish, scope_of},
+    references::in_namespace_of,
 };
 
 /// Returns whether a binding's object has no move of its own.
@@ -136,7 +127,7 @@ impl Inputs {
                 };
                 let may_use = || {
                     !names_cluster(required_by, cluster)
-                        && (self.may_use(&other, key, template)
+                        && (self.may_use((&other, cluster), key, template)
                             || (binding.spec.required_by.iter().any(is_listed)
                                 && self.stays_together(&other, template)))
                 };
@@ -201,38 +192,6 @@ impl Inputs {
             })
     }
 
-    /// Returns, by cluster, a Service that a workload with a staged first revision has to wait for. It is of the same policy, selects
-    /// the workload's pods, and has no Work in a cluster in which the workload has none either.
-    pub(super) fn withheld_services(
-        &self,
-        key: &TemplateKey,
-        snapshot: &Snapshot<'_>,
-    ) -> BTreeMap<String, String> {
-        let mut withheld = BTreeMap::new();
-        let status = (snapshot.rollout.own.stored.as_ref()).and_then(|one| one.status.as_ref());
-        let Some(binding) = (snapshot.binding.as_ref()).filter(|binding| {
-            runs_pods(&binding.spec)
-                && strategy_name(binding).is_some()
-                && status.map_or(is_new_to_fleet(snapshot), |one| one.stable_revision == 0)
-        }) else {
-            return withheld;
-        };
-        let selects_pods = |service: &TemplateKey| {
-            (service.resource.group(), service.resource.plural()) == ("", "services")
-                && service.namespace() == key.namespace()
-                && (self.read_template(service).ok().flatten())
-                    .is_some_and(|object| self.may_use(key, service, &object))
-        };
-        let followers = self.presence.followers(&scope_of(binding));
-        for service in followers.into_iter().filter(selects_pods) {
-            let lacking = (binding.spec.clusters.iter()).filter(|target| {
-                !snapshot.works.contains_key(&target.name) && !self.has_work(&service, &target.name)
-            });
-            withheld.extend(lacking.map(|one| (one.name.clone(), service.name().to_owned())));
-        }
-        withheld
-    }
-
     /// Returns whether a workload keeps an object without pods in a cluster. Any workload of the namespace does if it is leaving too, or
     /// if the cluster evicts. One that stays does only if it may use the object.
     fn holds_back(
@@ -291,23 +250,26 @@ impl Inputs {
             .any(|item| item.cluster_name == cluster)
     }
 
-    fn has_work(&self, key: &TemplateKey, cluster: &str) -> bool {
-        let (namespace, name) = (key.namespace().unwrap_or_default(), key.name());
-        self.kind_of(key).is_some_and(|kind| {
-            let names = [
-                names::work_name(kind.kind, name, namespace),
-                names::unique_name(kind.group, kind.kind, namespace, name),
-            ];
-            names.iter().any(|name| self.index.has_work(name, cluster))
-        })
-    }
-
-    /// Returns whether a workload references an object, or the object selects its pods or scales it.
-    fn may_use(&self, workload: &TemplateKey, key: &TemplateKey, object: &Value) -> bool {
-        (self.read_template(workload).ok().flatten()).is_some_and(|template| {
-            attachment::of(object).is_some_and(|attachment| attachment.applies_to(&template))
-                || (object["kind"] != "Service" && self.may_name((workload, &template), key))
-        })
+    /// Returns whether a workload references an object, or the object selects its pods or scales it. Both its template and its manifest
+    /// in a cluster count, which a rollout, a suspension or an override makes differ.
+    fn may_use(
+        &self,
+        (workload, cluster): (&TemplateKey, &str),
+        key: &TemplateKey,
+        object: &Value,
+    ) -> bool {
+        let Some(template) = self.read_template(workload).ok().flatten() else {
+            return false;
+        };
+        let attachment = attachment::of(object);
+        let is_used_by = |manifest: &Value| {
+            (attachment.as_ref()).is_some_and(|attachment| attachment.applies_to(manifest))
+                || (object["kind"] != "Service" && self.may_name((workload, manifest), key))
+        };
+        is_used_by(&template)
+            || (self.work_in(workload, cluster).into_iter())
+                .flat_map(|work| work.spec.workload.manifests)
+                .any(|manifest| is_used_by(&in_namespace_of(&template, manifest)))
     }
 
     fn may_name(&self, (workload, template): (&TemplateKey, &Value), key: &TemplateKey) -> bool {

@@ -18,6 +18,7 @@ mod references;
 pub(super) mod reports;
 mod rollout_index;
 mod rollouts;
+mod services;
 pub(super) mod snapshot;
 
 use std::{

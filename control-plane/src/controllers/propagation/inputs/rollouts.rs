@@ -92,13 +92,18 @@ impl Inputs {
     }
 
     /// Reads the rollouts that include a template as a dependency. `deleted` is its key, if it is gone or terminating.
-    pub(crate) fn read_rollouts_of_dependents(
+    pub(crate) fn read_rollouts_of_dependents<'a>(
         &self,
         id: &TemplateId,
         deleted: Option<&TemplateKey>,
+        former: impl Iterator<Item = &'a TemplateKey>,
     ) -> Result<Vec<Dependent>, StatusError> {
         let mut dependents = Vec::new();
-        for owner in self.rollout_index.dependents_of(id) {
+        let mut owners = self.rollout_index.dependents_of(id);
+        if deleted.is_none() {
+            owners.extend(former.filter_map(|key| Some(id_of(&*self.kind_of(key)?, key))));
+        }
+        for owner in owners {
             if let Some(binding) = self
                 .binding_of(&owner)?
                 .filter(|binding| rollout::strategy_name(binding).is_some())

@@ -160,7 +160,11 @@ impl Inputs {
                 .as_ref()
                 .is_none_or(|info| info.terminating)
                 .then_some(key);
-            rollout.dependents = self.read_rollouts_of_dependents(&id, deleted)?;
+            // What is left only for old pods is in no revision, and must not get the edits that those were denied.
+            let is_left_over =
+                claim.is_none() && dependents.required_by.len() == dependents.rollouts.len();
+            let former = dependents.rollouts.iter().filter(|_| is_left_over);
+            rollout.dependents = self.read_rollouts_of_dependents(&id, deleted, former)?;
         }
         let (failover, warm_up_left) = self.eviction_gate.state();
         let (priority, preemption) = self.priority(key, claim.as_ref());
@@ -204,6 +208,7 @@ impl Inputs {
             explain: false,
             fleet: &subject.fleet.get_or_init(|| self.fleet.views()).0,
         };
+        let awaited = self.awaited(key, &snapshot);
         let context = Context {
             keys,
             deferred,
@@ -212,7 +217,9 @@ impl Inputs {
             moves: MoveInputs {
                 preemption,
                 neighbours: self.read_neighbours(&snapshot.rollout.own)?,
-                withheld_services: self.withheld_services(subject.key, &snapshot),
+                awaited_rollouts: awaited.rollouts,
+                awaited_endpoints: awaited.endpoints,
+                has_new_selector: awaited.has_new_selector,
                 deleted_dependency: self.read_deleted_dependency(&id, &snapshot)?,
                 ..self.move_inputs(&snapshot)
             },
