@@ -34,7 +34,7 @@ impl Settled<'_> {
                 .binding
                 .clusters
                 .keys()
-                .all(|target| self.serves_fully(*target));
+                .all(|target| self.serves_fully(*target) && !self.awaits_its_share(*target));
         for cluster in checker.setup.clusters() {
             let Some(copy) = checker.held(cluster).live(name) else {
                 continue;
@@ -106,14 +106,27 @@ impl Settled<'_> {
         }
     }
 
+    /// Returns whether a copy cannot grow to its share, because no revision may reach its cluster.
+    fn awaits_its_share(&self, cluster: Cluster) -> bool {
+        self.checker.is_withheld(self.written, cluster)
+            && (self.checker.held(cluster).live(self.name))
+                .is_some_and(|copy| copy.replicas < self.binding.share(cluster))
+    }
+
     /// Returns whether an object without pods has to stay in a cluster, because a workload of its namespace does.
     fn is_needed_by_others(&self, cluster: Cluster) -> bool {
         let namespace = self.written.app.team().to_string();
-        let mut copies = self.checker.held(cluster).copies.values();
+        let mut copies = self.checker.held(cluster).copies.iter();
+        // With `Directly`, a custom resource has a move of its own, and counts as a workload.
+        let is_workload = |name: &String, kind| {
+            kind != Kind::Database
+                || (name != self.name
+                    && (self.intent.apps.get(name)).is_some_and(|other| other.active.directly))
+        };
         self.written.app.kind == Kind::Database
             && (self.awaits_teammate(cluster)
-                || copies.any(|copy| {
-                    copy.kind != Kind::Database
+                || copies.any(|(name, copy)| {
+                    is_workload(name, copy.kind)
                         && copy.object["metadata"]["namespace"] == namespace.as_str()
                 }))
     }
