@@ -113,6 +113,12 @@ impl<'a> Interpreted<'a> {
         Self { inputs, ..self }
     }
 
+    /// Ends no move by the reports of clusters whose share is only simulated. An override may leave their Works as they are.
+    pub(crate) fn assuming_shares(mut self, clusters: impl Iterator<Item = String>) -> Self {
+        self.outdated.extend(clusters);
+        self
+    }
+
     /// Returns the template's interpreted fields, if it is to be propagated.
     pub fn info(&self) -> Option<&TemplateInfo> {
         self.template.as_ref().map(|(_, info)| info)
