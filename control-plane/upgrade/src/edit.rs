@@ -67,6 +67,17 @@ impl VersionField<'_> {
         }
     }
 
+    fn conflicts(self, status: &Value) -> bool {
+        items(&status["conflicts"]).any(|one| one["path"] == self.path())
+    }
+
+    /// Returns whether the base of the merge has a version that the cloud has left.
+    fn has_outdated_base(self, status: &Value) -> bool {
+        let [base, upstream] = ["syncedSpec", "upstreamSpec"]
+            .map(|config| self.get(&status[self.0.status_field()][config]));
+        !upstream.starts_with(base) && !base.starts_with(upstream)
+    }
+
     fn bare_pool(self, version: &str) -> Value {
         json!({self.0.pool_name_field(): self.1, self.name(): version})
     }
@@ -139,6 +150,11 @@ fn write(
     if is_removed || minor(&previous) >= minor(&version) {
         return None;
     }
+    // The merge confirms a version that both sides have set only some time after the last edit of the spec. A step before that
+    // would conflict, and each further attempt would put the confirmation off again.
+    if field.has_outdated_base(&object["status"]) && !field.conflicts(&object["status"]) {
+        return None;
+    }
     let adds_list = adds_pool && config[provider.pools_field()].is_null();
     if adds_pool {
         field.add_pool(config, &version);
@@ -173,8 +189,7 @@ fn release(object: &Value, hosted: &Hosted, edit: &SpecEdit, is_held: bool) -> O
         &object["spec"][provider.config_field()],
     );
     let is_in_spec = field.get(config) == edit.version;
-    let conflicts =
-        hosted.is_idle && items(&status["conflicts"]).any(|one| one["path"] == field.path());
+    let conflicts = hosted.is_idle && field.conflicts(status);
     let (upstream, has_reached) = (hosted.version_of(&edit.pool), hosted.has_reached(edit));
     let is_pending = is_held
         && is_in_spec

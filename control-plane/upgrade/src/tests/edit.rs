@@ -75,6 +75,31 @@ fn the_step_of_a_deleted_upgrade_is_taken_back_unless_it_is_running() {
 }
 
 #[test]
+fn a_step_waits_until_the_base_has_the_version_that_both_sides_have_set() {
+    let upgrade = upgrade("u", &json!({}));
+    for (now, base, path) in [
+        (
+            eks("1.34", "1.34"),
+            eks("1.33", "1.34"),
+            "kubernetesVersion",
+        ),
+        (
+            eks("1.35", "1.34"),
+            eks("1.35", "1.33"),
+            "nodeGroups[a].version",
+        ),
+    ] {
+        let mut object = hosted("eks", &now, &now);
+        assert!(edit::next(&object, Some((&upgrade, true))).is_some());
+        object["status"]["eksStatus"]["syncedSpec"] = base;
+        assert_eq!(edit::next(&object, Some((&upgrade, true))), None, "{path}");
+        // No refresh ends a conflict. The step does, when it is taken back.
+        object["status"]["conflicts"] = json!([{"path": path}]);
+        assert!(edit::next(&object, Some((&upgrade, true))).is_some());
+    }
+}
+
+#[test]
 fn an_outdated_file_lowers_nothing_and_keeps_the_step() {
     let (_, stored) = with_pool_step();
     let mut written =
