@@ -1,4 +1,4 @@
-//! The cluster controller: gathers each cluster's state and applies the actions that the planner returns.
+//! The cluster controller: gathers each cluster's state and reconciles it.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -8,12 +8,10 @@ use std::{
 
 use evenkeel_api::{
     kind::{Kind, Table},
-    loopback::{Client, Preconditions},
-    status::StatusError,
+    loopback::Client,
 };
 use evenkeel_runtime::{ReconcileResult, Runtime, WorkQueue};
 use evenkeel_shared::{
-    cluster::Cluster,
     moves::TAINT_OUT_OF_SERVICE,
     names,
     policy::{ClusterTaintPolicy, ClusterTaintPolicySpec},
@@ -21,13 +19,12 @@ use evenkeel_shared::{
 };
 use evenkeel_store::{CommitError, Event, EventKind, Key, ListQuery, Object, Scope, Store};
 use jiff::Timestamp;
-use k8s_openapi::api::core::v1::Taint;
 use parking_lot::{Mutex, RwLock};
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::{
-    plan::{Action, Leftover, NamespaceState, State, WorkState, plan_cluster},
+    plan::{Leftover, NamespaceState, State, WorkState, plan_cluster},
     taints,
     taints::{ConditionHistory, TaintChanges},
 };
@@ -39,7 +36,7 @@ use crate::{
     },
     clock,
     clock::Stopwatch,
-    controllers::{event::EventRecord, registration::ClusterIndex},
+    controllers::registration::ClusterIndex,
 };
 
 /// The number of clusters that are reconciled concurrently.
@@ -232,7 +229,11 @@ impl Controller {
     }
 
     /// Records the removal of a cluster, which revokes the certificates and tokens that were issued for it.
-    async fn record_removal(&self, name: &str, deleted_at: Timestamp) -> Result<(), CommitError> {
+    pub(super) async fn record_removal(
+        &self,
+        name: &str,
+        deleted_at: Timestamp,
+    ) -> Result<(), CommitError> {
         let (removals, leader) = (self.cluster_index.removals(), self.client.leader());
         // Certificate times are whole seconds, and a certificate from earlier in this second must be revoked too.
         let done = clock::now() + Duration::from_secs(1);
@@ -293,7 +294,7 @@ impl Controller {
         }
     }
 
-    fn works(&self, namespace: &str) -> Vec<WorkState> {
+    pub(super) fn works(&self, namespace: &str) -> Vec<WorkState> {
         let scope = Scope::namespace(self.kinds.works.resource(), namespace);
         self.objects(&scope)
             .iter()
@@ -356,175 +357,6 @@ impl Controller {
             .map(|listing| listing.objects)
             .unwrap_or_default()
     }
-
-    async fn apply_action(&self, cluster: &Object, action: &Action) -> Result<(), StatusError> {
-        let name = cluster.key.name();
-        let namespace = names::execution_namespace(name);
-        let no_preconditions = Preconditions::default();
-        match action {
-            Action::CreateNamespace => {
-                let object = json!({"metadata": {
-                    "name": namespace, "labels": {well_known::SYSTEM_LABEL: "true"},
-                }});
-                self.client
-                    .create(&self.kinds.namespaces, None, object)
-                    .await?;
-            }
-            Action::LabelNamespace => {
-                let patch = json!({"metadata": {"labels": {well_known::SYSTEM_LABEL: "true"}}});
-                self.client
-                    .patch_merge(
-                        &self.kinds.namespaces,
-                        None,
-                        &namespace,
-                        None,
-                        &patch,
-                        well_known::CONTROL_PLANE_MANAGER,
-                    )
-                    .await?;
-            }
-            Action::DeleteNamespace => {
-                self.client
-                    .delete(&self.kinds.namespaces, None, &namespace, &no_preconditions)
-                    .await?;
-            }
-            Action::Update { taints } => self.update(cluster, taints.as_deref()).await?,
-            Action::Revoke => self.revoke_overdue(cluster).await?,
-            Action::RemoveWorkFinalizer(work) => {
-                let kind = &self.kinds.works;
-                self.remove_finalizer(
-                    kind,
-                    Some(&namespace),
-                    work,
-                    well_known::EXECUTION_FINALIZER,
-                )
-                .await?;
-            }
-            Action::Delete(left) => {
-                let (kind, object) = match left {
-                    Leftover::Lease => (&self.kinds.leases, name),
-                    Leftover::Secret(secret) => (&self.kinds.secrets, secret.as_str()),
-                };
-                // 0.1.0 let an agent put finalizers on these objects.
-                let (patch, manager) = (
-                    json!({"metadata": {"finalizers": null}}),
-                    well_known::CONTROL_PLANE_MANAGER,
-                );
-                self.client
-                    .patch_merge(
-                        kind,
-                        Some(names::CLUSTER_NAMESPACE),
-                        object,
-                        None,
-                        &patch,
-                        manager,
-                    )
-                    .await?;
-                self.client
-                    .delete(
-                        kind,
-                        Some(names::CLUSTER_NAMESPACE),
-                        object,
-                        &no_preconditions,
-                    )
-                    .await?;
-            }
-            Action::RemoveFinalizer => {
-                super::narrowing::remember(&self.client, &self.kinds.config_maps, cluster).await?;
-                // Record the removal first, so that the agent never has a chance to recreate the Cluster.
-                let deleted_at = self.deletion_times.lock().get(name).copied();
-                self.record_removal(name, deleted_at.unwrap_or_else(clock::now))
-                    .await
-                    .map_err(|error| StatusError::internal(error.to_string()))?;
-                let kind = &self.kinds.clusters;
-                self.remove_finalizer(kind, None, name, well_known::CLUSTER_FINALIZER)
-                    .await?;
-                tracing::info!(cluster = name, "cluster removed");
-            }
-        }
-        Ok(())
-    }
-
-    /// Revokes the credentials of an agent that has not cleaned up in time, and reports that its objects may remain.
-    async fn revoke_overdue(&self, cluster: &Object) -> Result<(), StatusError> {
-        let name = cluster.key.name();
-        let deleted_at = self.deletion_times.lock().get(name).copied();
-        let recorded = self
-            .record_removal(name, deleted_at.unwrap_or_else(clock::now))
-            .await;
-        recorded.map_err(|error| StatusError::internal(error.to_string()))?;
-        let message = format!(
-            "The deletion did not finish within --cluster-removal-timeout ({}). The agent's credentials are revoked, and the objects of {} Work(s) may remain in the member.",
-            humantime::format_duration(self.removal_timeout),
-            self.works(&names::execution_namespace(name)).len()
-        );
-        tracing::warn!(cluster = name, "{message}");
-        let object = decode(&cluster.json)?;
-        let event = EventRecord {
-            api_version: Cluster::API_VERSION,
-            kind: Cluster::KIND,
-            name,
-            uid: object["metadata"]["uid"].as_str().unwrap_or_default(),
-            component: "cluster-controller",
-            reason: "RemovalTimedOut",
-            message: &message,
-            warning: true,
-            key: "removal",
-        };
-        event.write(&self.client, &self.events, clock::now()).await
-    }
-
-    async fn update(&self, object: &Object, taints: Option<&[Taint]>) -> Result<(), StatusError> {
-        let mut cluster = decode(&object.json)?;
-        match taints {
-            Some([]) => {
-                if let Some(spec) = cluster["spec"].as_object_mut() {
-                    spec.remove("taints");
-                }
-            }
-            Some(taints) => cluster["spec"]["taints"] = json!(taints),
-            None => {}
-        }
-        let finalizers = &mut cluster["metadata"]["finalizers"];
-        if !finalizers.is_array() {
-            *finalizers = json!([]);
-        }
-        if let Some(list) = finalizers.as_array_mut()
-            && !list
-                .iter()
-                .any(|name| name == well_known::CLUSTER_FINALIZER)
-        {
-            list.push(well_known::CLUSTER_FINALIZER.into());
-        }
-        self.client
-            .update(&self.kinds.clusters, None, cluster)
-            .await?;
-        Ok(())
-    }
-
-    /// Removes a finalizer from an object.
-    async fn remove_finalizer(
-        &self,
-        kind: &Arc<Kind>,
-        namespace: Option<&str>,
-        name: &str,
-        finalizer: &str,
-    ) -> Result<(), StatusError> {
-        let key = Key::new(kind.resource(), namespace, name);
-        let Some(object) = self.store.get(&key) else {
-            return Ok(());
-        };
-        let mut value = decode(&object.json)?;
-        if let Some(list) = value["metadata"]["finalizers"].as_array_mut() {
-            list.retain(|name| name != finalizer);
-        }
-        self.client.update(kind, namespace, value).await?;
-        Ok(())
-    }
-}
-
-fn decode(json: &[u8]) -> Result<Value, StatusError> {
-    serde_json::from_slice(json).map_err(|error| StatusError::internal(error.to_string()))
 }
 
 #[derive(Deserialize)]
