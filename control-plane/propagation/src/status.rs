@@ -337,6 +337,23 @@ pub(crate) fn set_moving(
     );
 }
 
+/// Adds to `FullyApplied=False` the workloads for which a Service keeps an earlier selector. `workloads` has them by cluster.
+pub(crate) fn name_earlier_selectors(
+    status: &mut ResourceBindingStatus,
+    workloads: &BTreeMap<String, String>,
+) {
+    let applied = (status.conditions.iter_mut()).find(|one| one.type_ == well_known::FULLY_APPLIED);
+    if let Some(applied) = applied.filter(|_| !workloads.is_empty()) {
+        let copies =
+            (workloads.iter()).map(|(cluster, workload)| format!("{workload} in {cluster}"));
+        applied.message = format!(
+            "{}. The Service keeps an earlier selector for the pods of {}",
+            applied.message,
+            join_truncated(copies.collect())
+        );
+    }
+}
+
 /// Returns the message of `FullyApplied=False`, which names the first few clusters that lack the manifest, with the cause.
 fn missing(delivery: &Delivery, items: &[AggregatedStatusItem]) -> String {
     let Delivery {

@@ -10,6 +10,7 @@ use super::{
     Hold, Snapshot,
     preemption::PreemptionInputs,
     rebalance,
+    selectors::PodLabels,
     works::{WorksPlan, clusters_with_writes, plan_works},
 };
 use crate::{binding, quota, template::TemplateInfo};
@@ -22,13 +23,10 @@ pub struct MoveInputs {
     pub requires_fencing: bool,
     /// Whether the template's rollout strategy has `stageFirstRevision`.
     pub stages_first_revision: bool,
-    /// By cluster, the kind and name of an object whose rollout has to arrive first: the Service of a workload's first revision, or the
-    /// workload of a Service's new selector.
+    /// By cluster, the kind and name of a Service whose rollout has to arrive before a workload's first revision.
     pub awaited_rollouts: BTreeMap<String, String>,
-    /// By cluster, the kind and name of a workload that does not serve a Service's new selector yet.
-    pub awaited_endpoints: BTreeMap<String, String>,
-    /// Whether the template is a Service whose revisions differ in their selectors.
-    pub has_new_selector: bool,
+    /// The workloads that any selector of a Service selects, if its selector changes or has changed.
+    pub pod_labels: Option<Vec<PodLabels>>,
     /// The rollouts of other workloads that include a dependency which the template's latest revision changes.
     pub neighbours: Vec<StagedRollout>,
     /// A deleted template as a workload's revision has it, if it would be propagated and has no Work.
@@ -60,6 +58,14 @@ pub struct Interpreted<'a> {
 
 /// Interprets the template of a snapshot.
 pub fn interpret<'a>(snapshot: &Snapshot<'a>, now: Timestamp) -> Interpreted<'a> {
+    interpret_with(snapshot, MoveInputs::default(), now)
+}
+
+pub(crate) fn interpret_with<'a>(
+    snapshot: &Snapshot<'a>,
+    inputs: MoveInputs,
+    now: Timestamp,
+) -> Interpreted<'a> {
     let template = snapshot.template.zip(snapshot.interpreted_template());
     let template = template
         .filter(|(_, info)| !info.terminating && !snapshot.skipped.contains(&info.namespace));
@@ -69,7 +75,7 @@ pub fn interpret<'a>(snapshot: &Snapshot<'a>, now: Timestamp) -> Interpreted<'a>
                 && !binding::has_former_owner(current, info)
         })
     });
-    Interpreted::new(snapshot, template, is_schedulable, now)
+    Interpreted::new(snapshot, template, is_schedulable, inputs, now)
 }
 
 impl<'a> Interpreted<'a> {
@@ -77,6 +83,7 @@ impl<'a> Interpreted<'a> {
         snapshot: &Snapshot<'a>,
         template: Option<(&'a Value, TemplateInfo)>,
         is_schedulable: bool,
+        inputs: MoveInputs,
         now: Timestamp,
     ) -> Self {
         let awaits_replacement = snapshot.binding.as_ref().filter(|current| {
@@ -94,7 +101,14 @@ impl<'a> Interpreted<'a> {
             }
         };
         let works = works.map(|((object, info), current)| {
-            plan_works(snapshot, (object, info), current, hold(current), false, now)
+            plan_works(
+                snapshot,
+                (object, info),
+                current,
+                hold(current),
+                (false, inputs.pod_labels.as_deref()),
+                now,
+            )
         });
         Self {
             template,
@@ -105,12 +119,8 @@ impl<'a> Interpreted<'a> {
                 .unwrap_or_default(),
             works,
             now,
-            inputs: MoveInputs::default(),
+            inputs,
         }
-    }
-
-    pub(crate) fn with(self, inputs: MoveInputs) -> Self {
-        Self { inputs, ..self }
     }
 
     /// Ends no move by the reports of clusters whose share is only simulated. An override may leave their Works as they are.

@@ -23,6 +23,8 @@ mod removal;
 pub(crate) mod replacement;
 pub mod schedule;
 pub mod scheduler;
+#[doc(hidden)]
+pub mod selectors;
 mod snapshot;
 mod staged;
 #[doc(hidden)]
@@ -75,7 +77,7 @@ pub fn plan_with<'a, S: Borrow<Snapshot<'a>>, E>(
     now: Timestamp,
     place: impl FnOnce(&mut S, &Interpreted<'a>) -> Result<Option<Placed>, E>,
 ) -> Result<Plan, E> {
-    let template = interpret(snapshot.borrow(), now).with(inputs);
+    let template = interpret::interpret_with(snapshot.borrow(), inputs, now);
     let placed = place(&mut snapshot, &template)?;
     Ok(render_and_aggregate(snapshot.borrow(), template, placed))
 }
@@ -165,7 +167,7 @@ fn plan_binding(
                 (object, &info),
                 current,
                 hold,
-                abbreviates,
+                (abbreviates, template.inputs.pod_labels.as_deref()),
                 template.now,
             )
         });
@@ -216,9 +218,9 @@ pub fn dry_run_with<K: Clone>(
         snapshot,
         Some((object, snapshot.interpreted_template()?)),
         true,
+        inputs,
         now,
-    )
-    .with(inputs);
+    );
     let mut placed = place(snapshot, &template)?;
     if let Some(nomination) = nominate(
         snapshot,

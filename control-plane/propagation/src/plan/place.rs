@@ -181,9 +181,9 @@ fn kept_whole<'a>(
             snapshot,
             Some((object, whole)),
             template.is_schedulable,
+            template.inputs.clone(),
             template.now,
         )
-        .with(template.inputs.clone())
     })
 }
 

@@ -20,7 +20,8 @@ use evenkeel_shared::{
 use jiff::Timestamp;
 
 use super::{
-    Action, Plan, Snapshot, aggregate::aggregate_status, paused, volumes, works::WorksPlan,
+    Action, Plan, Snapshot, aggregate::aggregate_status, paused, selectors, volumes,
+    works::WorksPlan,
 };
 use crate::{
     binding, claim_marks,
@@ -159,13 +160,15 @@ fn is_untroubled(binding: &ResourceBinding) -> bool {
         })
 }
 
-/// Returns whether a Work stays, hands no replicas over, and reports neither a problem nor the places of its pods.
+/// Returns whether a Work stays, hands no replicas over, follows no pod labels, and reports neither a problem nor the places of its pods.
 fn reports_only_progress(work: &Work) -> bool {
     let is_problem = |(type_, status): (&str, &str)| {
         [DEGRADED, IN_SYNC, INTERPRETED].contains(&type_) || (type_ == APPLIED && status != "True")
     };
     work.metadata.deletion_timestamp.is_none()
-        && !(work.metadata.annotations.iter()).any(|all| all.contains_key(handover::ANNOTATION))
+        && !(work.metadata.annotations.iter()).any(|all| {
+            all.contains_key(handover::ANNOTATION) || all.contains_key(selectors::ANNOTATION)
+        })
         && work.status.as_ref().is_none_or(|status| {
             status.cells.is_empty()
                 && !(status.conditions.iter()).any(|one| is_problem((&one.type_, &one.status)))

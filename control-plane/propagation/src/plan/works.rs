@@ -21,6 +21,7 @@ use super::{
     refused,
     removal::{self, RemovalCause},
     replacement,
+    selectors::{PodLabels, Selectors},
     staged::{self, StagedRenderer},
     step,
     twins::{self, Twins},
@@ -51,6 +52,8 @@ pub(super) struct WorksPlan {
     pub events: Vec<TemplateEvent>,
     /// A sentence for each copy that waits to go or to shrink.
     pub moving: Vec<String>,
+    /// By cluster, the workload for whose pods a Service keeps an earlier selector.
+    pub earlier_selectors: BTreeMap<String, String>,
     /// The seconds after which to reconcile again.
     pub requeue_after: Option<i64>,
 }
@@ -60,7 +63,7 @@ pub(super) fn plan_works(
     (template, info): (&Value, &TemplateInfo),
     binding: &ResourceBinding,
     hold: Hold,
-    abbreviates_twins: bool,
+    (abbreviates_twins, pod_labels): (bool, Option<&[PodLabels]>),
     now: Timestamp,
 ) -> WorksPlan {
     let observed = ObservedState {
@@ -201,7 +204,10 @@ pub(super) fn plan_works(
         surplus::mark_gain(&mut work, binding, &view.name, observed);
         Ok((work, event))
     };
+    let selectors = Selectors::of(snapshot, template, pod_labels);
+    let mut earlier_selectors = BTreeMap::new();
     let has_twins = abbreviates_twins
+        && selectors.is_none()
         && hold == Hold::Nothing
         && snapshot.overrides.is_empty()
         && job.completions.is_empty()
@@ -224,8 +230,11 @@ pub(super) fn plan_works(
             if let Some(twin) = variant.and_then(|variant| twins.abbreviated(variant, name)) {
                 return Ok(twin);
             }
-            let work;
+            let mut work;
             (work, event) = render(selection, view, current)?;
+            let held =
+                (selectors.as_ref()).and_then(|all| all.follow_pods(&mut work, current, name));
+            earlier_selectors.extend(held.map(|workload| (cluster.clone(), workload.to_owned())));
             Ok(work)
         });
         // A hold or a restriction may have brought an earlier manifest back.
@@ -244,6 +253,7 @@ pub(super) fn plan_works(
             Err(Keep::Evicting | Keep::AwaitsPurge | Keep::Terminating)
         );
         let is_behind = matches!(selection, Selection::Earlier(_))
+            || earlier_selectors.contains_key(name)
             || selector.is_behind(name)
             || selector.is_withheld(view)
             || (matches!(verdict, Err(Keep::RolloutUndecided))
@@ -320,6 +330,7 @@ pub(super) fn plan_works(
         delivery,
         events,
         moving,
+        earlier_selectors,
         requeue_after,
     }
 }

@@ -17,7 +17,7 @@ use crate::{
     binding,
     events::TemplateEvent,
     failover::{APPLICATION_PRODUCER, copy::CopyView, observed::ObservedState},
-    plan::{Snapshot, interpret::MoveInputs, paused::is_paused},
+    plan::{Snapshot, paused::is_paused},
     status::{Delivery, join_truncated},
     work,
 };
@@ -56,7 +56,6 @@ pub(super) type Participants<'a> = BTreeMap<&'a str, Participant<'a>>;
 pub(super) fn observe<'a>(
     selector: &Selector<'a>,
     delivery: &Delivery,
-    inputs: &MoveInputs,
     now: Timestamp,
 ) -> Participants<'a> {
     let Selector {
@@ -116,11 +115,6 @@ pub(super) fn observe<'a>(
                 Some(_) => waiting(error),
                 None => Health::Unhealthy(error.clone()),
             }
-        } else if let Some(workload) = (inputs.awaited_endpoints.get(name))
-            .filter(|_| status.is_running() && revision == status.revision)
-        {
-            // The Service must not fail for its workload, because the edit that fixes that would not start its rollout again.
-            waiting(&format!("{workload} does not serve the new selector"))
         } else if status.is_running()
             && status.stages.iter().all(|stage| stage.end_time.is_none())
             && work.is_some_and(baseline::has_lost_all_pods)

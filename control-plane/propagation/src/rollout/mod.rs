@@ -255,7 +255,7 @@ pub(crate) fn plan(
         requeue_after: None,
         now: evenkeel_shared::condition::whole_second(now),
     };
-    let clusters = health::observe(&selector, delivery, inputs, now);
+    let clusters = health::observe(&selector, delivery, now);
     health::update_clusters(&mut draft, &selector, &clusters);
     // Without its script, a template's replicas cannot be told from the rest of it.
     let snapshots = match info.error {

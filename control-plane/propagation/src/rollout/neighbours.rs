@@ -19,7 +19,7 @@ use evenkeel_shared::{
 };
 
 use super::{Draft, failure::return_to_stable, health::Participants, stages::is};
-use crate::{events::TemplateEvent, plan::interpret::MoveInputs};
+use crate::events::TemplateEvent;
 
 const WHICH_SHARES: &str = ", which shares ";
 
@@ -127,20 +127,4 @@ pub(super) fn follow_rollback(draft: &mut Draft, others: &[StagedRollout], first
         draft.status.message = message;
     }
     true
-}
-
-/// Takes a Service's revision back from the clusters whose workload has returned to pods that it does not select. Their stages, and those
-/// after them, pass again when the workload goes on.
-pub(super) fn follow_workloads(status: &mut StagedRolloutStatus, inputs: &MoveInputs) {
-    for cluster in &mut status.clusters {
-        if cluster.revision == status.revision
-            && !is(cluster, &State::Unchanged)
-            && inputs.awaited_rollouts.contains_key(&cluster.name)
-        {
-            return_to_stable(cluster, status.stable_revision);
-            if let Some(index) = (status.stages.iter()).position(|one| one.name == cluster.stage) {
-                status.stages.truncate(index);
-            }
-        }
-    }
 }

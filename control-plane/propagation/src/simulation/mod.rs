@@ -193,9 +193,9 @@ impl<K: Clone + Eq + Hash + Ord> Simulator<K> {
         let assumed = (snapshot.binding.iter())
             .flat_map(|binding| &binding.spec.clusters)
             .filter(|target| stored.is_some_and(|stored| !stored.spec.clusters.contains(target)));
-        let template = plan::interpret(&snapshot, self.now)
-            .with(simulated.inputs.clone())
-            .assuming_shares(assumed.map(|target| target.name.clone()));
+        let template =
+            plan::interpret::interpret_with(&snapshot, simulated.inputs.clone(), self.now)
+                .assuming_shares(assumed.map(|target| target.name.clone()));
         let (mut overflowing, mut nomination) = (BTreeMap::new(), None);
         let is_finished = snapshot.template.is_some_and(jobs::is_finished);
         let wanted = template

@@ -120,13 +120,18 @@ impl Scheduler {
     /// Reads the snapshot for a reconcile, and records what the template waits for, so that a change of that enqueues it.
     fn read<'a>(&self, subject: &'a Subject<'_>) -> Result<(Snapshot<'a>, Context), StatusError> {
         let (key, (mut snapshot, context)) = (subject.key, self.inputs.snapshot(subject)?);
-        let changed = self.inputs.rollouts.set(key, &context.former_dependents);
-        if changed
-            .iter()
-            .any(|new| context.former_dependents.contains(new))
-        {
-            // A rollout may have ended between the snapshot and this record.
-            self.queue.add(key.clone());
+        for (index, watched) in [
+            (&self.inputs.rollouts, &context.former_dependents),
+            (&self.inputs.selections, &context.selected),
+        ] {
+            if index
+                .set(key, watched)
+                .iter()
+                .any(|new| watched.contains(new))
+            {
+                // A workload may have changed between the snapshot and this record.
+                self.queue.add(key.clone());
+            }
         }
         self.update_waiting(key, snapshot.priority.value(), snapshot.binding.as_ref());
         let read = usize::from(snapshot.template.is_some())

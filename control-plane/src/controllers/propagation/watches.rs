@@ -155,6 +155,7 @@ impl Scheduler {
         let cause = if is_status_update(event) {
             Cause::Status
         } else {
+            self.queue.add_all(self.inputs.selections.dependents(key));
             Cause::Template
         };
         self.queue.changed(key, event, cause);
@@ -393,6 +394,7 @@ impl Scheduler {
         if !is_report {
             // An override may have changed what the manifest of this cluster references.
             affected.extend(self.inputs.dependencies.dependencies_of(&template));
+            affected.extend(self.inputs.selections.dependents(&template));
         }
         // At the start, the keys have to be in the queue when the informers have synced.
         let is_new = change == EventKind::Added && self.is_synced();

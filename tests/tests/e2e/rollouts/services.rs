@@ -9,17 +9,26 @@ use crate::e2e::delivery::fixture::{Fleet, deployment};
 
 const SERVICE: &str = "v1/services/web";
 const SERVICE_ROLLOUT: &str = "rollout.evenkeel.io/v1alpha1/stagedrollouts/web-service";
+const SERVICE_BINDING: &str = "work.karmada.io/v1alpha2/resourcebindings/web-service";
+const TARGET_PORT: &str = "/spec/ports/0/targetPort";
 const VERSION: &str = "/spec/selector/version";
 
-async fn release(fleet: &Fleet, version: &str, image: &str) {
-    let labels = format!("{{app: web, version: {version}}}");
+fn workload(version: &str, image: &str) -> String {
     let pod = format!("containers: [{{name: app, image: {image}}}]");
-    let workload = deployment("replicas: 1", &pod)
-        .replace("{labels: {app: web}}", &format!("{{labels: {labels}}}"));
-    fleet.hub.apply(&format!(
-        "{workload}\n---\n{{apiVersion: v1, kind: Service, metadata: {{name: web}}, spec: {{selector: {labels}, ports: [{{port: 80}}]}}}}"
-    ))
-    .await;
+    let labels = format!("{{labels: {{app: web, version: {version}}}}}");
+    deployment("replicas: 1", &pod).replace("{labels: {app: web}}", &labels)
+}
+
+fn service(version: &str) -> String {
+    let spec = format!(
+        "{{selector: {{app: web, version: {version}}}, ports: [{{port: 80, targetPort: http-{version}}}]}}"
+    );
+    format!("{{apiVersion: v1, kind: Service, metadata: {{name: web}}, spec: {spec}}}")
+}
+
+async fn release(fleet: &Fleet, version: &str, image: &str) {
+    let objects = format!("{}\n---\n{}", workload(version, image), service(version));
+    fleet.hub.apply(&objects).await;
 }
 
 async fn start_released(strategy: &str) -> Fleet {
@@ -63,12 +72,14 @@ async fn a_new_selector_reaches_a_cluster_after_the_pods_that_it_selects() {
     (hub.wait_for_text(SERVICE_ROLLOUT, "Waiting for the approval")).await;
     let of_service = approval(2, "production").replace("web-deployment", "web-service");
     (hub.apply(&of_service.replace("{name: web}", "{name: service}"))).await;
-    let why = "Waiting for the rollout of Deployment web to reach m2.";
-    hub.wait_for_text(SERVICE_ROLLOUT, why).await;
+    let why = "keeps an earlier selector for the pods of Deployment web in m2";
+    hub.wait_for_text(SERVICE_BINDING, why).await;
     production.assert_stays(SERVICE, VERSION, "a").await;
+    assert_eq!(production.field(SERVICE, TARGET_PORT).await, "http-a");
 
     hub.apply(&approval(2, "production")).await;
     production.wait_for_value(SERVICE, VERSION, "b").await;
+    assert_eq!(production.field(SERVICE, TARGET_PORT).await, "http-b");
     (hub.wait_for_value(SERVICE_ROLLOUT, "/status/phase", "Succeeded")).await;
 }
 
@@ -87,4 +98,46 @@ async fn a_new_selector_goes_on_with_a_workload_whose_failure_is_tolerated() {
         hub.field(ROLLOUT, "/status/clusters/0/state").await,
         "Failed"
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_selector_returns_with_a_workload_that_alone_is_undone_and_an_edit_of_it_still_counts() {
+    let fleet = start_released(&strategy("", "", "")).await;
+    release(&fleet, "b", "app").await;
+    fleet.m[1].wait_for_value(SERVICE, VERSION, "b").await;
+    wait_for_rollout(&fleet).await;
+    fleet.hub.apply(&workload("a", "app")).await;
+    for member in &fleet.m {
+        member.wait_for_value(SERVICE, VERSION, "a").await;
+    }
+
+    fleet.hub.apply(&service("none")).await;
+    for member in &fleet.m {
+        member.wait_for_value(SERVICE, VERSION, "none").await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_service_without_a_strategy_selects_the_stable_pods_in_a_cluster_that_joins() {
+    let fleet = start(&[], &strategy("", "requireApproval: true", "")).await;
+    let (hub, production) = (&fleet.hub, &fleet.m[1]);
+    release(&fleet, "a", "app").await;
+    let place_service = async |clusters: &str| {
+        hub.apply(&format!(
+            "{{apiVersion: policy.karmada.io/v1alpha1, kind: PropagationPolicy, metadata: {{name: service}}, spec: {{
+                resourceSelectors: [{{apiVersion: v1, kind: Service}}], placement: {{clusterAffinity: {{clusterNames: [{clusters}]}}}}}}}}"
+        ))
+        .await;
+    };
+    place_service("m1").await;
+    (fleet.apply_policy("apps/v1/Deployment", "m1, m2", "", STAGED)).await;
+    wait_for_rollout(&fleet).await;
+    fleet.m[0].wait_for_value(SERVICE, VERSION, "a").await;
+    release(&fleet, "b", "app").await;
+    fleet.m[0].wait_for_value(SERVICE, VERSION, "b").await;
+
+    place_service("m1, m2").await;
+    production.wait_for_value(SERVICE, VERSION, "a").await;
+    hub.apply(&approval(2, "production")).await;
+    production.wait_for_value(SERVICE, VERSION, "b").await;
 }

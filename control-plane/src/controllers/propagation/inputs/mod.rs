@@ -81,6 +81,8 @@ pub(crate) struct Inputs {
     pub(super) dependencies: Arc<DependencyIndex>,
     /// For each former dependency, the workloads whose rollout it waits for.
     pub(super) rollouts: Arc<DependencyIndex>,
+    /// For each Service whose selector has changed, the workloads whose pod labels it follows.
+    pub(super) selections: Arc<DependencyIndex>,
     pub(super) rollout_index: Arc<RolloutIndex>,
     /// Why the last writes for a template were rejected: by cluster, and under the empty name for its binding and status.
     pub(super) rejected: Arc<Mutex<HashMap<TemplateKey, BTreeMap<String, String>>>>,
@@ -118,6 +120,7 @@ impl Inputs {
             preemptions: Arc::default(),
             dependencies: Arc::default(),
             rollouts: Arc::default(),
+            selections: Arc::default(),
             rollout_index: Arc::default(),
             rejected: Arc::default(),
             templates: Arc::default(),

@@ -1,7 +1,7 @@
 //! Reads the planner's snapshot of one template from the store and the caches.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     sync::{Arc, OnceLock},
     time::Duration,
 };
@@ -55,6 +55,8 @@ pub(crate) struct Context {
     pub deferred: Option<String>,
     /// The workloads whose old pods still need the template.
     pub former_dependents: BTreeSet<TemplateKey>,
+    /// The workloads whose pod labels a Service follows.
+    pub selected: BTreeSet<TemplateKey>,
     /// The time until evictions may start, after a start of the control plane.
     pub warm_up_left: Option<Duration>,
     pub moves: MoveInputs,
@@ -208,18 +210,22 @@ impl Inputs {
             explain: false,
             fleet: &subject.fleet.get_or_init(|| self.fleet.views()).0,
         };
-        let awaited = self.awaited(key, &snapshot);
+        let pod_labels = self.pod_labels(key, &snapshot);
         let context = Context {
             keys,
             deferred,
             former_dependents: dependents.rollouts,
+            selected: pod_labels
+                .iter()
+                .flat_map(BTreeMap::keys)
+                .cloned()
+                .collect(),
             warm_up_left,
             moves: MoveInputs {
                 preemption,
                 neighbours: self.read_neighbours(&snapshot.rollout.own)?,
-                awaited_rollouts: awaited.rollouts,
-                awaited_endpoints: awaited.endpoints,
-                has_new_selector: awaited.has_new_selector,
+                awaited_rollouts: self.withheld_services(key, &snapshot),
+                pod_labels: pod_labels.map(|all| all.into_values().collect()),
                 deleted_dependency: self.read_deleted_dependency(&id, &snapshot)?,
                 ..self.move_inputs(&snapshot)
             },

@@ -10,6 +10,8 @@
 //! 4. A cluster that stops being Ready after it has applied the revision, and before it is healthy, still counts against the
 //!    concurrency. A revision that takes clusters down therefore cannot go from one to the next.
 
+mod opening;
+
 use evenkeel_placement::fleet::ClusterView;
 use evenkeel_shared::{
     moves,
@@ -20,7 +22,6 @@ use evenkeel_stages::{
     clock::soak_end,
     sequence::{self, Demand, Staged, Wait},
 };
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use super::{
     Draft, coverage,
@@ -35,8 +36,6 @@ use crate::{events::TemplateEvent, status::join_truncated};
 
 /// Timers do not follow the wall clock, so a distant window is looked at again after this long.
 const MAX_WINDOW_WAIT_SECONDS: i64 = 3600;
-/// No event of a workload marks the progress of its Service, or the reverse, so that is looked for this often.
-const SERVICE_CHECK_SECONDS: i64 = 5;
 
 /// A rollout in one reconcile.
 struct Progress<'a> {
@@ -57,10 +56,6 @@ pub(super) fn advance(
 ) {
     if draft.status.phase == Some(RolloutPhase::RolledBack) {
         return watch_rollback(draft, participants);
-    }
-    if inputs.has_new_selector && draft.status.is_running() && draft.status.stable_revision > 0 {
-        draft.requeue_within(Some(SERVICE_CHECK_SECONDS));
-        neighbours::follow_workloads(&mut draft.status, inputs);
     }
     let rejection = selector.own().stored.as_ref().and_then(moves::rejection);
     if let Some(rejection) =
@@ -349,96 +344,6 @@ impl Progress<'_> {
             "Waiting for the soak to end{}.",
             end.map(|end| format!(" at {end}")).unwrap_or_default()
         ))
-    }
-
-    /// Takes the revision back from the clusters that wait for another rollout and are untouched so far, if a cluster before them
-    /// is pending. The other rollout may be waiting in that one.
-    fn give_way(&mut self, stage: &Stage) {
-        let first = self
-            .provers(stage)
-            .find(|cluster| is(cluster, &State::Pending))
-            .map(|cluster| cluster.name.clone());
-        let Some(first) = first else { return };
-        for cluster in self
-            .draft
-            .status
-            .clusters
-            .iter_mut()
-            .filter(|cluster| cluster.stage == stage.name && cluster.name > first)
-        {
-            let is_blocked = self
-                .participants
-                .get(cluster.name.as_str())
-                .is_some_and(|participant| participant.is_blocked);
-            if is_blocked
-                && is(cluster, &State::Updating)
-                && let Some(previous) = cluster.previous_revision.take()
-            {
-                (cluster.revision, cluster.state, cluster.since) =
-                    (previous, Some(State::Pending), None);
-                cluster.message.clear();
-            }
-        }
-    }
-
-    /// Gives the latest revision to as many of a stage's waiting clusters as its concurrency allows.
-    fn open_clusters(&mut self, stage: &Stage) {
-        self.give_way(stage);
-        let (revision, stable) = (
-            self.draft.status.revision,
-            self.draft.status.stable_revision,
-        );
-        let free = stage
-            .concurrency(self.members(stage).count())
-            .saturating_sub(self.updating(stage).count());
-        let waiting = self
-            .provers(stage)
-            .filter(|cluster| is(cluster, &State::Pending));
-        let mut waiting: Vec<_> = waiting
-            .filter_map(|cluster| {
-                Some((
-                    cluster.revision,
-                    self.participants.get(cluster.name.as_str())?,
-                ))
-            })
-            .collect();
-        // The clusters of a superseded revision come first, because that may be what left them unhealthy. Rollouts that share a
-        // dependency wait for each other, so they all go by name.
-        if !self
-            .selector
-            .snapshot
-            .rollout
-            .dependencies
-            .iter()
-            .any(|dependency| dependency.is_shared)
-        {
-            waiting.sort_by_key(|(current, participant)| {
-                (*current == stable, participant.is_healthy())
-            });
-        }
-        if !self.inputs.awaited_rollouts.is_empty() {
-            waiting.retain(|(_, one)| !self.inputs.awaited_rollouts.contains_key(&one.view.name));
-            self.draft.requeue_within(Some(SERVICE_CHECK_SECONDS));
-        }
-        for (_, participant) in waiting.into_iter().take(free) {
-            if participant.untrusted_for.is_some() {
-                self.draft.requeue_within(participant.untrusted_for);
-                continue;
-            }
-            let previous = self
-                .selector
-                .stored
-                .map(|stored| self.selector.effective_revision(stored, participant.view));
-            let clusters = &mut self.draft.status.clusters;
-            if let Ok(index) =
-                clusters.binary_search_by(|cluster| cluster.name.cmp(&participant.view.name))
-            {
-                let cluster = &mut clusters[index];
-                (cluster.revision, cluster.previous_revision) = (revision, previous);
-                (cluster.state, cluster.since) =
-                    (Some(State::Updating), Some(Time(self.draft.now)));
-            }
-        }
     }
 }
 
