@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use serde_json::Value;
+
 use super::{
     Checker, Rule, is_obstructing,
     world::{Binding, text},
@@ -11,6 +13,7 @@ use crate::{
         Action, Behaviour, Cluster, Program, Setting, Team, Time,
         app::Start,
         intent::{Intent, Written},
+        manifests::RELEASE_LABEL,
     },
     kubelet::Pod,
 };
@@ -117,6 +120,10 @@ impl Checker {
                     ));
                 }
             }
+            found.extend(
+                self.lost_selector(cluster, name)
+                    .map(|why| (Rule::ServiceSelectsNothing, why)),
+            );
             // Only a rollout keeps a ConfigMap that its user has deleted, and nothing brings it back once the strategy was removed.
             let is_kept = |object: &str| {
                 let states = self.intent.since(0).filter_map(|one| one.apps.get(name));
@@ -265,6 +272,19 @@ impl Checker {
             ));
         }
         found
+    }
+
+    /// Promise 4: a Service selects the pods of the copy beside it, unless its own rollout has yet to give it their selector.
+    fn lost_selector(&self, cluster: Cluster, app: &str) -> Option<String> {
+        let held = self.held(cluster);
+        let release = |labels: &Value| text(&labels[RELEASE_LABEL]).parse::<u32>().ok();
+        let selected = release(&held.get("services", app)?["spec"]["selector"])?;
+        let labelled = release(&held.live(app)?.object["spec"]["template"]["metadata"]["labels"])?;
+        let is_staged = (self.reported.rollouts.get(&format!("{app}-service")))
+            .is_some_and(|status| status["phase"] != "Succeeded");
+        (selected > labelled || (selected < labelled && !is_staged)).then(|| {
+            format!("has pods of release {labelled} in {cluster}, where its Service selects release {selected}")
+        })
     }
 
     /// Returns whether the image to which a copy was rolled back could serve.

@@ -17,6 +17,7 @@ pub enum Rule {
     TwoWriters,
     DependencyMissing,
     ServiceMissing,
+    ServiceSelectsNothing,
     DeadClusterGains,
     LiveClusterShrinksFirst,
     EvictedAfterPartition,
@@ -72,7 +73,9 @@ impl Rule {
                 (2, "Service stays")
             }
             TwoWriters => (3, "One writer"),
-            DependencyMissing | ServiceMissing => (4, "Applications stay whole"),
+            DependencyMissing | ServiceMissing | ServiceSelectsNothing => {
+                (4, "Applications stay whole")
+            }
             DeadClusterGains
             | LiveClusterShrinksFirst
             | EvictedAfterPartition

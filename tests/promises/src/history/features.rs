@@ -144,6 +144,8 @@ pub enum Setting {
     SharedSecrets,
     /// Members give their copies of StatefulSets `whenScaled: Delete`.
     MembersDeleteClaims,
+    /// The pods have the number of their release as a label, and their Service selects by it.
+    ReleaseSelectors,
 }
 
 impl Setting {
@@ -168,4 +170,6 @@ impl Setting {
     pub const FIRST_CLAIMING_SEED: u64 = 11_000;
     /// The first seed that draws [`Self::SharedSecrets`] and [`Self::MembersDeleteClaims`].
     pub const FIRST_SHARING_SEED: u64 = 30_000;
+    /// The first seed that draws [`Self::ReleaseSelectors`].
+    pub const FIRST_SELECTING_SEED: u64 = 40_000;
 }

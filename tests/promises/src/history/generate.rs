@@ -16,6 +16,10 @@ use super::{
     autoscaling,
     features::{FEATURES, FREQUENT, Feature},
     intent::Intent,
+    settings::{
+        declare_out_of_service, give_all_services, let_members_delete_claims, make_scarce,
+        reject_every_other_revision,
+    },
     upgrade,
 };
 
@@ -111,71 +115,15 @@ pub fn history(seed: u64, driver: Driver) -> History {
     if setup.has(Setting::MembersDeleteClaims) {
         let_members_delete_claims(&setup, &mut steps);
     }
-    History { seed, setup, steps }
-}
-
-/// Has all members set the policy on the first StatefulSets, once those have arrived.
-fn let_members_delete_claims(setup: &Setup, steps: &mut Vec<Step>) {
-    let first = steps.iter().take_while(|step| step.wait == 0).count();
-    let sets = steps[..first].iter().filter_map(|step| match &step.action {
-        Action::Create(app) if app.kind == Kind::StatefulSet => Some(&app.name),
-        _ => None,
-    });
-    let mut added: Vec<_> = (sets
-        .flat_map(|name| setup.clusters().map(move |cluster| (name, cluster))))
-    .map(|(name, cluster)| Step {
-        wait: 0,
-        action: Action::SetInMember(name.clone(), cluster, MemberField::WhenScaled),
-    })
-    .collect();
-    if let Some(step) = added.first_mut() {
-        step.wait = 20;
+    if seed >= Setting::FIRST_SELECTING_SEED && generator.random.random_ratio(50, 100) {
+        setup.settings.insert(Setting::ReleaseSelectors);
+        give_all_services(&mut steps);
     }
-    steps.splice(first..first, added);
+    History { seed, setup, steps }
 }
 
 /// The first seed whose users reject revisions. The earlier ones keep the histories in which they found faults.
 const FIRST_REJECTING_SEED: u64 = 8000;
-
-fn reject_every_other_revision(steps: &mut [Step]) {
-    let approvals = (steps.iter_mut()).filter(|step| matches!(step.action, Action::Approve(_)));
-    for step in approvals.step_by(2) {
-        if let Action::Approve(name) = &mut step.action {
-            step.action = Action::Reject(std::mem::take(name));
-        }
-    }
-}
-
-/// Gives applications the GPUs and the priorities of the settings.
-fn make_scarce(setup: &Setup, steps: &mut [Step]) {
-    let created = steps.iter_mut().filter_map(|step| match &mut step.action {
-        Action::Create(app) => Some(app),
-        _ => None,
-    });
-    for (index, app) in created.enumerate() {
-        app.gpu = setup.has(Setting::Gpus) && index % 3 != 2;
-        app.policy.high_priority |= setup.has(Setting::Preemption) && index % 2 == 1;
-    }
-}
-
-/// Adds a step after each outage that goes on for long enough to be noticed.
-fn declare_out_of_service(steps: &mut Vec<Step>) {
-    const DELAY: u32 = 55;
-    for index in (1..steps.len()).rev() {
-        if let Action::CutOff(cluster) = steps[index - 1].action
-            && steps[index].wait >= DELAY
-        {
-            steps[index].wait -= DELAY;
-            steps.insert(
-                index,
-                Step {
-                    wait: DELAY,
-                    action: Action::OutOfService(cluster),
-                },
-            );
-        }
-    }
-}
 
 impl Generator {
     fn chance(&mut self, percent: u32) -> bool {

@@ -21,6 +21,8 @@ const KARMADA_POLICY: &str = "policy.karmada.io/v1alpha1";
 const KARMADA_AUTOSCALING: &str = "autoscaling.karmada.io/v1alpha1";
 /// The `maxReplicas` of every FederatedHPA.
 pub const MAX_REPLICAS: u32 = 8;
+/// The label of [`Setting::ReleaseSelectors`].
+pub const RELEASE_LABEL: &str = "release";
 const BULK_SIZE: usize = 32;
 
 /// Returns the API path of an object.
@@ -88,6 +90,9 @@ pub fn all(setup: &Setup, intent: &Intent) -> Vec<Value> {
         {
             container["envFrom"] = json!([{"secretRef": {"name": team}}]);
         }
+        if setup.has(Setting::ReleaseSelectors) {
+            label_release(object, intent);
+        }
         if object["kind"] == "RolloutStrategy" && setup.has(Setting::Windows) {
             super::upgrade::add_windows(&mut object["spec"]["stages"][1]);
         }
@@ -118,6 +123,19 @@ pub fn all(setup: &Setup, intent: &Intent) -> Vec<Value> {
         }
     }
     objects
+}
+
+fn label_release(object: &mut Value, intent: &Intent) {
+    let name = object["metadata"]["name"].as_str().unwrap_or_default();
+    let Some(written) = intent.apps.get(name) else {
+        return;
+    };
+    let labels = match object["kind"].as_str() {
+        Some("Service") => &mut object["spec"]["selector"],
+        Some("Deployment" | "StatefulSet") => &mut object["spec"]["template"]["metadata"]["labels"],
+        _ => return,
+    };
+    labels[RELEASE_LABEL] = written.app.config.to_string().into();
 }
 
 /// Returns the CRD of [`Kind::Database`], which the control plane and each member have on their own.

@@ -12,6 +12,7 @@ mod features;
 pub mod generate;
 pub mod intent;
 pub mod manifests;
+mod settings;
 pub mod upgrade;
 
 use std::{collections::BTreeSet, fmt};

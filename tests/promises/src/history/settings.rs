@@ -1,0 +1,71 @@
+//! Adapts the steps of a generated history to its settings.
+
+use super::{Action, MemberField, Setting, Setup, Step, app::Kind};
+
+/// Has all members set the policy on the first StatefulSets, once those have arrived.
+pub(super) fn let_members_delete_claims(setup: &Setup, steps: &mut Vec<Step>) {
+    let first = steps.iter().take_while(|step| step.wait == 0).count();
+    let sets = steps[..first].iter().filter_map(|step| match &step.action {
+        Action::Create(app) if app.kind == Kind::StatefulSet => Some(&app.name),
+        _ => None,
+    });
+    let mut added: Vec<_> = (sets
+        .flat_map(|name| setup.clusters().map(move |cluster| (name, cluster))))
+    .map(|(name, cluster)| Step {
+        wait: 0,
+        action: Action::SetInMember(name.clone(), cluster, MemberField::WhenScaled),
+    })
+    .collect();
+    if let Some(step) = added.first_mut() {
+        step.wait = 20;
+    }
+    steps.splice(first..first, added);
+}
+
+pub(super) fn reject_every_other_revision(steps: &mut [Step]) {
+    let approvals = (steps.iter_mut()).filter(|step| matches!(step.action, Action::Approve(_)));
+    for step in approvals.step_by(2) {
+        if let Action::Approve(name) = &mut step.action {
+            step.action = Action::Reject(std::mem::take(name));
+        }
+    }
+}
+
+/// Gives applications the GPUs and the priorities of the settings.
+pub(super) fn make_scarce(setup: &Setup, steps: &mut [Step]) {
+    let created = steps.iter_mut().filter_map(|step| match &mut step.action {
+        Action::Create(app) => Some(app),
+        _ => None,
+    });
+    for (index, app) in created.enumerate() {
+        app.gpu = setup.has(Setting::Gpus) && index % 3 != 2;
+        app.policy.high_priority |= setup.has(Setting::Preemption) && index % 2 == 1;
+    }
+}
+
+/// Adds a step after each outage that goes on for long enough to be noticed.
+pub(super) fn declare_out_of_service(steps: &mut Vec<Step>) {
+    const DELAY: u32 = 55;
+    for index in (1..steps.len()).rev() {
+        if let Action::CutOff(cluster) = steps[index - 1].action
+            && steps[index].wait >= DELAY
+        {
+            steps[index].wait -= DELAY;
+            steps.insert(
+                index,
+                Step {
+                    wait: DELAY,
+                    action: Action::OutOfService(cluster),
+                },
+            );
+        }
+    }
+}
+
+pub(super) fn give_all_services(steps: &mut [Step]) {
+    for step in steps {
+        if let Action::Create(app) = &mut step.action {
+            app.has_service = app.kind.serves();
+        }
+    }
+}
