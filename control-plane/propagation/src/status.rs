@@ -291,7 +291,7 @@ pub fn render(
             well_known::FULLY_APPLIED,
             "False",
             well_known::REASON_NOT_FULLY_APPLIED,
-            &missing(delivery, &items),
+            &missing(delivery, &items, &BTreeMap::new()),
             now,
         )
     };
@@ -337,25 +337,24 @@ pub(crate) fn set_moving(
     );
 }
 
-/// Adds to `FullyApplied=False` the workloads for which a Service keeps an earlier selector. `workloads` has them by cluster.
+/// Names in `FullyApplied=False` the workloads for which a Service keeps an earlier selector. `selected` has them by cluster.
 pub(crate) fn name_earlier_selectors(
     status: &mut ResourceBindingStatus,
-    workloads: &BTreeMap<String, String>,
+    delivery: &Delivery,
+    selected: &BTreeMap<String, String>,
 ) {
     let applied = (status.conditions.iter_mut()).find(|one| one.type_ == well_known::FULLY_APPLIED);
-    if let Some(applied) = applied.filter(|_| !workloads.is_empty()) {
-        let copies =
-            (workloads.iter()).map(|(cluster, workload)| format!("{workload} in {cluster}"));
-        applied.message = format!(
-            "{}. The Service keeps an earlier selector for the pods of {}",
-            applied.message,
-            join_truncated(copies.collect())
-        );
+    if let Some(applied) = applied.filter(|one| one.status == "False" && !selected.is_empty()) {
+        applied.message = missing(delivery, &status.aggregated_status, selected);
     }
 }
 
 /// Returns the message of `FullyApplied=False`, which names the first few clusters that lack the manifest, with the cause.
-fn missing(delivery: &Delivery, items: &[AggregatedStatusItem]) -> String {
+fn missing(
+    delivery: &Delivery,
+    items: &[AggregatedStatusItem],
+    selected: &BTreeMap<String, String>,
+) -> String {
     let Delivery {
         targets,
         errors,
@@ -386,6 +385,10 @@ fn missing(delivery: &Delivery, items: &[AggregatedStatusItem]) -> String {
                 Some(format!("{target} (a staged rollout has not reached it)"))
             }
             None => Some(format!("{target} (Work not created)")),
+            Some(item) if item.applied && selected.contains_key(target) => Some(format!(
+                "{target} (it keeps an earlier selector for the pods of {})",
+                selected[target]
+            )),
             Some(item) if item.applied && delivery.staged.contains(target) => Some(format!(
                 "{target} (a staged rollout keeps an earlier revision there)"
             )),

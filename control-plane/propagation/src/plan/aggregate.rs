@@ -230,7 +230,7 @@ pub(super) fn aggregate_status(
         .or_else(|| uninterpreted(snapshot, object, info, current));
     let mut status = status::render(current, &decision, items, &delivery, &problems, now);
     status::set_moving(&mut status, moving, now);
-    status::name_earlier_selectors(&mut status, &earlier_selectors);
+    status::name_earlier_selectors(&mut status, &delivery, &earlier_selectors);
     plan.problem_events = events::problem_events(before, &status, &problems);
     plan.problem_events.extend(detached);
     plan.problem_events.extend(in_sync::update(

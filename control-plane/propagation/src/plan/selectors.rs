@@ -33,6 +33,9 @@ struct Backend {
     selector: Value,
     /// The keys are as in `80/TCP`.
     target_ports: BTreeMap<String, Value>,
+    /// The workload that the selector has selected, or has waited for.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    workload: Option<String>,
 }
 
 /// What a Service has selected in one cluster.
@@ -40,9 +43,6 @@ struct Backend {
 pub struct Record {
     /// One entry for each selector. The first is the one that the cluster is to get.
     backends: Vec<Backend>,
-    /// The workload that the first selector has selected, or has waited for.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub workload: Option<String>,
 }
 
 /// Returns whether the selector of a Service selects pods with these labels.
@@ -68,6 +68,7 @@ impl Backend {
         Some(Self {
             selector: spec["selector"].clone(),
             target_ports: ports.map(|port| (port_key(port), target(port))).collect(),
+            workload: None,
         })
     }
 
@@ -80,6 +81,15 @@ impl Backend {
                 port["targetPort"] = target.clone();
             }
         }
+    }
+
+    /// Returns whether a copy lacks only labels that its template has. Those that it has may come from overrides.
+    fn awaits(&self, labels: &Value, in_template: &Value) -> bool {
+        (self.selector.as_object()).is_some_and(|pairs| {
+            !pairs.is_empty()
+                && (pairs.iter())
+                    .all(|(key, value)| labels[key] == *value || in_template[key] == *value)
+        })
     }
 
     /// Returns whether the selector leaves out a label by which `next` tells these pods from its own.
@@ -95,7 +105,6 @@ impl Record {
         let stored = (work.metadata.annotations.as_ref()).and_then(|all| all.get(ANNOTATION));
         (stored.and_then(|text| serde_json::from_str(text).ok())).unwrap_or_else(|| Self {
             backends: Backend::of(work).into_iter().collect(),
-            workload: None,
         })
     }
 
@@ -103,8 +112,14 @@ impl Record {
         self.backends.iter().map(|one| &one.selector)
     }
 
+    pub fn workloads(&self) -> impl Iterator<Item = &String> {
+        self.backends.iter().flat_map(|one| &one.workload)
+    }
+
     fn workload_of(&self, selector: &Value) -> Option<&String> {
-        (self.workload.as_ref()).filter(|_| self.selectors().next() == Some(selector))
+        (self.backends.iter().find(|one| one.selector == *selector))?
+            .workload
+            .as_ref()
     }
 
     fn write_to(mut self, work: &mut Work) {
@@ -129,7 +144,6 @@ pub(super) struct Selectors<'a> {
     workloads: &'a [PodLabels],
     /// The different records of all Works. A cluster that has just joined, or has skipped a revision, lacks what they have.
     records: Vec<Record>,
-    has_overrides: bool,
 }
 
 impl<'a> Selectors<'a> {
@@ -149,7 +163,6 @@ impl<'a> Selectors<'a> {
             latest: &template["spec"]["selector"],
             workloads,
             records,
-            has_overrides: !snapshot.overrides.is_empty(),
         })
     }
 
@@ -175,14 +188,11 @@ impl<'a> Selectors<'a> {
             self.backends_for(&next, &own),
             current.and_then(Backend::of),
         );
-        let is_replaced = self.has_overrides && !selects(self.latest, &next.selector);
         // A user who changes only the selector, or only the labels, may mean to take the pods out of service.
         let held = copies()
             .filter(|_| selected.is_none())
             .find_map(|(one, labels)| {
-                let is_behind = !is_replaced
-                    && selects(self.latest, &one.in_template)
-                    && !selects(self.latest, labels);
+                let is_behind = next.awaits(labels, &one.in_template);
                 let has_returned = |to: &Backend| {
                     known == Some(&one.workload)
                         && (!to.is_wider(&next, labels)
@@ -200,8 +210,8 @@ impl<'a> Selectors<'a> {
             backends[1..=index].rotate_right(1);
         }
         let held = held.map(|(workload, _)| workload);
-        let workload = selected.or(held).or(known).cloned();
-        Record { backends, workload }.write_to(work);
+        backends[0].workload = selected.or(held).or(known).cloned();
+        Record { backends }.write_to(work);
         held.map(String::as_str)
     }
 
@@ -222,5 +232,78 @@ impl<'a> Selectors<'a> {
             }
         }
         backends
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    /// Gives a cluster the `selectors` one after the other, and returns the one that it has in the end.
+    fn delivered(selectors: &[Value], in_template: &Value, in_cluster: &Value) -> Value {
+        let workloads = [PodLabels {
+            workload: "Deployment web".to_owned(),
+            in_template: in_template.clone(),
+            by_cluster: [("m1".to_owned(), in_cluster.clone())].into(),
+        }];
+        let mut current: Option<Work> = None;
+        for selector in selectors {
+            let mut work = Work::default();
+            work.spec.workload.manifests = vec![json!({"spec": {"selector": selector}})];
+            let all = Selectors {
+                latest: selector,
+                workloads: &workloads,
+                records: Vec::new(),
+            };
+            all.follow_pods(&mut work, current.as_ref(), "m1");
+            current = Some(work);
+        }
+        current.unwrap().spec.workload.manifests[0]["spec"]["selector"].clone()
+    }
+
+    #[test]
+    fn a_selector_waits_only_for_labels_that_the_template_has() {
+        let (old, template) = (
+            json!({"v": "a", "region": "eu"}),
+            json!({"v": "b", "region": "default"}),
+        );
+        let after = |next: &Value| delivered(&[old.clone(), next.clone()], &template, &old);
+        assert_eq!(after(&json!({"v": "b", "region": "eu"})), old);
+        for next in [
+            json!({"v": "b", "drain": "true"}),
+            json!({"v": "none"}),
+            Value::Null,
+        ] {
+            assert_eq!(after(&next), next);
+        }
+    }
+
+    #[test]
+    fn a_wider_selector_does_not_return_for_pods_that_are_taken_out_of_service() {
+        let (wide, live) = (
+            json!({"app": "web"}),
+            json!({"app": "web", "track": "live"}),
+        );
+        let mut work = Work::default();
+        work.spec.workload.manifests = vec![json!({"spec": {"selector": wide}})];
+        for track in ["live", "off"] {
+            let labels = json!({"app": "web", "track": track});
+            let workloads = [PodLabels {
+                workload: "Deployment web".to_owned(),
+                in_template: labels.clone(),
+                by_cluster: [("m1".to_owned(), labels)].into(),
+            }];
+            let current = work.clone();
+            work.spec.workload.manifests[0]["spec"]["selector"] = live.clone();
+            let all = Selectors {
+                latest: &live,
+                workloads: &workloads,
+                records: Vec::new(),
+            };
+            assert_eq!(all.follow_pods(&mut work, Some(&current), "m1"), None);
+            assert_eq!(Record::of(&work).workloads().count(), 1);
+        }
     }
 }

@@ -155,7 +155,7 @@ impl Scheduler {
         let cause = if is_status_update(event) {
             Cause::Status
         } else {
-            self.queue.add_all(self.inputs.selections.dependents(key));
+            self.queue.add_all(self.inputs.selecting_services(key));
             Cause::Template
         };
         self.queue.changed(key, event, cause);
@@ -329,6 +329,10 @@ impl Scheduler {
                     .set_binding(&template, binding.as_ref());
                 self.queue
                     .add_all(self.inputs.presence.set(&template, binding.as_ref()));
+                if change == EventKind::Added {
+                    self.queue
+                        .add_all(self.inputs.selecting_services(&template));
+                }
             }
             // The dependencies have to follow the binding's clusters.
             let mut affected = Vec::from_iter(self.inputs.dependencies.dependencies_of(&template));

@@ -5,7 +5,7 @@ use super::{
     stages::{STAGED, start, wait_for_rollout},
     strategy,
 };
-use crate::e2e::delivery::fixture::{Fleet, deployment};
+use crate::e2e::delivery::fixture::{Fleet, deployment, policy};
 
 const SERVICE: &str = "v1/services/web";
 const SERVICE_ROLLOUT: &str = "rollout.evenkeel.io/v1alpha1/stagedrollouts/web-service";
@@ -72,7 +72,7 @@ async fn a_new_selector_reaches_a_cluster_after_the_pods_that_it_selects() {
     (hub.wait_for_text(SERVICE_ROLLOUT, "Waiting for the approval")).await;
     let of_service = approval(2, "production").replace("web-deployment", "web-service");
     (hub.apply(&of_service.replace("{name: web}", "{name: service}"))).await;
-    let why = "keeps an earlier selector for the pods of Deployment web in m2";
+    let why = "m2 (it keeps an earlier selector for the pods of Deployment web)";
     hub.wait_for_text(SERVICE_BINDING, why).await;
     production.assert_stays(SERVICE, VERSION, "a").await;
     assert_eq!(production.field(SERVICE, TARGET_PORT).await, "http-a");
@@ -123,9 +123,13 @@ async fn a_service_without_a_strategy_selects_the_stable_pods_in_a_cluster_that_
     let (hub, production) = (&fleet.hub, &fleet.m[1]);
     release(&fleet, "a", "app").await;
     let place_service = async |clusters: &str| {
-        hub.apply(&format!(
-            "{{apiVersion: policy.karmada.io/v1alpha1, kind: PropagationPolicy, metadata: {{name: service}}, spec: {{
-                resourceSelectors: [{{apiVersion: v1, kind: Service}}], placement: {{clusterAffinity: {{clusterNames: [{clusters}]}}}}}}}}"
+        hub.apply(&policy(
+            "PropagationPolicy",
+            "service",
+            "v1/Service",
+            clusters,
+            "",
+            "",
         ))
         .await;
     };
@@ -140,4 +144,34 @@ async fn a_service_without_a_strategy_selects_the_stable_pods_in_a_cluster_that_
     production.wait_for_value(SERVICE, VERSION, "a").await;
     hub.apply(&approval(2, "production")).await;
     production.wait_for_value(SERVICE, VERSION, "b").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_service_follows_a_workload_that_is_created_again_and_stays_beside_it() {
+    let fleet = start(&[], &strategy("", "", "")).await;
+    let (hub, member) = (&fleet.hub, &fleet.m[1]);
+    let place_service = async |clusters: &str| {
+        hub.apply(&policy(
+            "PropagationPolicy",
+            "service",
+            "v1/Service",
+            clusters,
+            "",
+            "",
+        ))
+        .await;
+    };
+    release(&fleet, "a", "app").await;
+    place_service("m1, m2").await;
+    (fleet.apply_policy("apps/v1/Deployment", "m1, m2", "", "")).await;
+    member.wait_for_value(SERVICE, VERSION, "a").await;
+    release(&fleet, "b", "app").await;
+    member.wait_for_value(SERVICE, VERSION, "b").await;
+    hub.run("delete deployment web --cascade=foreground").await;
+    member.assert_stays(SERVICE, VERSION, "b").await;
+
+    hub.apply(&workload("a", "app")).await;
+    member.wait_for_value(SERVICE, VERSION, "a").await;
+    place_service("m1").await;
+    member.assert_stays(SERVICE, VERSION, "a").await;
 }

@@ -250,8 +250,8 @@ impl Inputs {
             .any(|item| item.cluster_name == cluster)
     }
 
-    /// Returns whether a workload references an object, or the object selects its pods or scales it. Both its template and its manifest
-    /// in a cluster count, which a rollout, a suspension or an override makes differ.
+    /// Returns whether a workload references an object, or the object selects its pods or scales it. The templates of both count, and so do
+    /// their manifests in a cluster, which a rollout, a suspension or an override makes differ.
     fn may_use(
         &self,
         (workload, cluster): (&TemplateKey, &str),
@@ -261,9 +261,14 @@ impl Inputs {
         let Some(template) = self.read_template(workload).ok().flatten() else {
             return false;
         };
-        let attachment = attachment::of(object);
+        let delivered = attachment::of(object).and_then(|_| self.work_in(key, cluster));
+        let states = (delivered
+            .iter()
+            .flat_map(|work| &work.spec.workload.manifests))
+        .chain([object]);
+        let attachments: Vec<_> = states.filter_map(attachment::of).collect();
         let is_used_by = |manifest: &Value| {
-            (attachment.as_ref()).is_some_and(|attachment| attachment.applies_to(manifest))
+            (attachments.iter()).any(|attachment| attachment.applies_to(manifest))
                 || (object["kind"] != "Service" && self.may_name((workload, manifest), key))
         };
         is_used_by(&template)

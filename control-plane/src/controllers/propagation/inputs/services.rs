@@ -1,6 +1,6 @@
 //! Reads what keeps a Service in step with the workloads that it selects.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use evenkeel_interpreter::Interpreter;
 use evenkeel_propagation::{
@@ -13,6 +13,7 @@ use evenkeel_propagation::{
     rollout::{is_new_to_fleet, strategy_name},
     work,
 };
+use evenkeel_store::{Key, Resource};
 use serde_json::Value;
 
 use super::{Inputs, attachment, index::TemplateKey, presence::scope_of};
@@ -21,12 +22,26 @@ fn is_service(key: &TemplateKey) -> bool {
     (key.resource.group(), key.resource.plural()) == ("", "services")
 }
 
+/// Returns the key that stands for all workloads of a template's namespace. A Service may come to select any of them.
+pub(super) fn any_workload(template: &TemplateKey) -> TemplateKey {
+    Key::new(Resource::new("apps", ""), template.namespace(), "")
+}
+
 fn labels_of(workload: &Value) -> Option<Value> {
     let pod = *Interpreter::pod_templates(workload).first()?;
     Some(pod["metadata"]["labels"].clone())
 }
 
 impl Inputs {
+    /// Returns the Services whose selectors have changed, and which may follow the pod labels of a template.
+    pub(crate) fn selecting_services(&self, key: &TemplateKey) -> BTreeSet<TemplateKey> {
+        if key.resource.group() == "apps" {
+            self.selections.dependents(&any_workload(key))
+        } else {
+            BTreeSet::new()
+        }
+    }
+
     /// Returns, by cluster, a Service that a workload with a staged first revision has to wait for. It is of the same policy, selects
     /// the workload's pods, and has no Work in a cluster in which the workload has none either.
     pub(super) fn withheld_services(
@@ -99,7 +114,8 @@ impl Inputs {
             let is_related = is_selected(&in_template)
                 || records
                     .iter()
-                    .any(|one| one.workload.as_ref() == Some(&workload))
+                    .flat_map(Record::workloads)
+                    .any(|one| *one == workload)
                 || copies.peek().is_some_and(|(_, labels)| is_selected(labels));
             let by_cluster = is_related.then(|| copies.collect())?;
             Some((

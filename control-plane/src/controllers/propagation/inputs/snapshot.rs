@@ -1,7 +1,7 @@
 //! Reads the planner's snapshot of one template from the store and the caches.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeSet,
     sync::{Arc, OnceLock},
     time::Duration,
 };
@@ -23,6 +23,7 @@ use serde_json::Value;
 
 use super::{
     Inputs, decode, index::TemplateKey, keys::BindingKeys, overridden::Overrides, rollouts::id_of,
+    services::any_workload,
 };
 use crate::{
     cache::{fleet::Views, interpreters::stored_kind, quotas, rollouts},
@@ -215,10 +216,8 @@ impl Inputs {
             keys,
             deferred,
             former_dependents: dependents.rollouts,
-            selected: pod_labels
-                .iter()
-                .flat_map(BTreeMap::keys)
-                .cloned()
+            selected: (pod_labels.iter())
+                .flat_map(|all| all.keys().cloned().chain([any_workload(key)]))
                 .collect(),
             warm_up_left,
             moves: MoveInputs {
