@@ -2,4 +2,9 @@
 #
 # An entry covers the violations of its `rule` that have all circumstances in `with`, and the words of `says` in their message. Keep
 # it as narrow as its cause. `promises shrink SEED RULE` prints its history. Delete an entry together with its cause.
-[]
+- rule: CapacityOverbooked
+  with: [Gpu, LargePods]
+  seed: 40718
+  cause: >-
+    Two workloads that are placed together fit only if their pods go to certain nodes. The member's scheduler gives a small pod the only
+    GPU of a node that a large pod needed. The large one stays pending, and its binding says so.
