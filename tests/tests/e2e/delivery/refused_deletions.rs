@@ -62,11 +62,21 @@ async fn deleting_the_template_ends_the_wait_of_a_refused_deletion() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_refused_deletion_is_cancelled_when_the_workload_returns() {
     let (fleet, uid) = moved_and_failing().await;
-    let member = &fleet.m[0];
+    let (member, rb) = (&fleet.m[0], binding("web-deployment"));
+    let version = fleet.hub.field(&rb, "/metadata/resourceVersion").await;
     (fleet.apply_policy("apps/v1/Deployment", "m1, m2", DIVIDED, "")).await;
-    let rb = binding("web-deployment");
     fleet.hub.wait_for_text(&rb, "m1 keeps 2 replicas").await;
     member.assert_stays(WEB, "/spec/replicas", 2).await;
+    // A crash must not find the copy without a Work.
+    let watch = format!(
+        "get --raw /apis/work.karmada.io/v1alpha1/namespaces/karmada-es-m1/works?watch=true&timeoutSeconds=1&resourceVersion={}",
+        version.as_str().unwrap()
+    );
+    let events = fleet.hub.try_with(&watch, "").await.stdout;
+    assert!(
+        events.contains("work.evenkeel.io/successor") && !events.contains("\"DELETED\""),
+        "{events}"
+    );
 
     fleet.apply_policy("apps/v1/Deployment", "m1", "", "").await;
     fleet.hub.run("scale deployment web --replicas=3").await;

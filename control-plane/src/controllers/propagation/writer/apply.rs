@@ -9,15 +9,18 @@ use evenkeel_propagation::{
     plan::{Action, PlannedAction, Snapshot, twins},
     work::targets,
 };
-use evenkeel_shared::{names, work::Work};
+use evenkeel_shared::{condition, names, work::Work};
 use evenkeel_store::Revision;
 use futures::{FutureExt as _, StreamExt as _, future::BoxFuture};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use serde_json::{Value, json};
+use uuid::Uuid;
 
 use super::{
     BindingKeys, Writer, encode,
     stencil::{Identity, Stencil},
 };
+use crate::clock;
 
 /// The number of concurrent writes of all large plans together. They share the store's group commits, and a small change waits for no
 /// more than these.
@@ -48,34 +51,30 @@ impl Writer {
         let Action::CreateWork { cluster, work } = action else {
             return self.apply_any_action(kind, keys, snapshot, action).boxed();
         };
+        if let Some(terminating) = snapshot.works.get(&cluster) {
+            return self.succeed(terminating, work).boxed();
+        }
         let identity = Identity::of(&work);
         let stencil = match last {
             Some(stencil) if twins::is_abbreviated(&work) => stencil,
             _ => last.insert(self.stencil(work).map(Arc::new)),
         };
         let stencil = stencil.clone();
-        let terminating = snapshot.works.get(&cluster);
-        async move {
-            let stencil = stencil?;
-            if let Some(work) = terminating {
-                Box::pin(self.remove_finalizer(work)).await?;
-            }
-            self.create_work(&stencil, &identity).await
-        }
-        .boxed()
+        async move { self.create_work(&*stencil?, &identity).await }.boxed()
     }
 
-    /// Lets a terminating Work go without its object, which its successor then owns.
-    async fn remove_finalizer(&self, work: &Work) -> Result<(), StatusError> {
-        let mut work = work.clone();
-        work.metadata.finalizers = None;
-        (self.client)
-            .replace(
-                &self.inputs.kinds.works,
-                Some(work.namespace()),
-                encode(&work)?,
-            )
-            .await
+    /// Replaces a terminating Work with a new one that owns its object. After a crash between a deletion and a creation, no Work would.
+    /// Watchers see another UID, as they do when a list skips both events.
+    async fn succeed(&self, terminating: &Work, mut work: Work) -> Applied {
+        let metadata = &mut work.metadata;
+        metadata.uid = Some(Uuid::new_v4().to_string());
+        metadata.creation_timestamp = Some(Time(condition::whole_second(clock::now())));
+        metadata.generation = Some(1);
+        (metadata.resource_version).clone_from(&terminating.metadata.resource_version);
+        let works = &self.inputs.kinds.works;
+        let (namespace, object) = (Some(work.namespace()), encode(&work)?);
+        self.client.put_as_is(works, namespace, object).await?;
+        Ok(None)
     }
 
     async fn apply_any_action(
