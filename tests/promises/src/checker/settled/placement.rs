@@ -171,7 +171,7 @@ impl Settled<'_> {
             let is_bound = self.written.app.kind == Kind::StatefulSet && !checker.setup.failover;
             // A cluster in which the application has failed, or was stuck as a whole, is avoided for longer than a history lasts.
             let left = (checker.reported.left_stuck.iter())
-                .filter(|(app, cluster)| app == name && self.binding.share(*cluster) == 0)
+                .filter(|(app, _)| app == name)
                 .map(|(_, cluster)| *cluster);
             let failures = (checker.reported.evictions.iter())
                 .filter(|one| one.app == name && one.reason == "ApplicationFailure");
