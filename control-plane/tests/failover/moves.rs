@@ -94,6 +94,28 @@ fn affinity_terms_wrap_round() {
 }
 
 #[test]
+fn a_dead_cluster_does_not_keep_replicas_in_one_that_an_edit_forbids() {
+    let policy = |first: &[&str]| {
+        json!({"placement": {
+            "clusterAffinities": [{"affinityName": "first", "clusterNames": first}, {"affinityName": "second", "clusterNames": ["m2"]}],
+            "replicaScheduling": divided(&[], &by_capacity())["placement"]["replicaScheduling"],
+        }})
+    };
+    let mut world = World::new(4, 8, &policy(&["m0", "m1"]));
+    world.rules.enabled = false;
+    world.members[0].dead_until = FOREVER;
+    world.run(GRACE + 5);
+    assert_eq!(world.placement(), ["m0", "m1"]);
+    world.claim.spec = serde_json::from_value(policy(&["m0"])).unwrap();
+    world.dirty = true;
+    world.run(60);
+    assert_eq!(
+        (world.placement(), world.shares()),
+        (vec!["m2".to_owned()], vec![8])
+    );
+}
+
+#[test]
 fn a_cluster_in_which_the_application_failed_is_avoided_for_longer_each_time() {
     let mut spec = divided(&["m0", "m1"], &json!({}));
     spec["failover"] = json!({"application": {"decisionConditions": {"tolerationSeconds": 30}}});

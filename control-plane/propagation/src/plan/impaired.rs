@@ -217,14 +217,18 @@ impl Attempts<'_> {
         })
     }
 
-    /// Schedules a growing workload in the `open` clusters alone, if it has several affinity terms and fits whole.
+    /// Schedules a workload that grows, or has to leave a cluster, in the `open` clusters alone. It needs several affinity terms, and has
+    /// to fit whole.
     fn in_another_term(
         &self,
         spec: &ResourceBindingSpec,
         open: &[Arc<ClusterView>],
     ) -> Option<Decision> {
-        let has_terms = spec.placement.as_ref()?.cluster_affinities.len() > 1;
-        (has_terms && total(&spec.clusters) < spec.replicas.into())
+        let placement = (spec.placement.as_ref()).filter(|one| one.cluster_affinities.len() > 1)?;
+        let is_forbidden = |target: &TargetCluster| {
+            find_cluster(self.fleet, &target.name).is_none_or(|view| !is_placed_in(placement, view))
+        };
+        (total(&spec.clusters) < spec.replicas.into() || spec.clusters.iter().any(is_forbidden))
             .then(|| (self.decide)(spec, open))
             .filter(|decision| decision.scheduled)
     }
