@@ -31,6 +31,18 @@ async fn release(fleet: &Fleet, version: &str, image: &str) {
     fleet.hub.apply(&objects).await;
 }
 
+async fn place_service(fleet: &Fleet, clusters: &str) {
+    let policy = policy(
+        "PropagationPolicy",
+        "service",
+        "v1/Service",
+        clusters,
+        "",
+        "",
+    );
+    fleet.hub.apply(&policy).await;
+}
+
 async fn start_released(strategy: &str) -> Fleet {
     let fleet = start(&[], strategy).await;
     release(&fleet, "a", "app").await;
@@ -122,25 +134,14 @@ async fn a_service_without_a_strategy_selects_the_stable_pods_in_a_cluster_that_
     let fleet = start(&[], &strategy("", "requireApproval: true", "")).await;
     let (hub, production) = (&fleet.hub, &fleet.m[1]);
     release(&fleet, "a", "app").await;
-    let place_service = async |clusters: &str| {
-        hub.apply(&policy(
-            "PropagationPolicy",
-            "service",
-            "v1/Service",
-            clusters,
-            "",
-            "",
-        ))
-        .await;
-    };
-    place_service("m1").await;
+    place_service(&fleet, "m1").await;
     (fleet.apply_policy("apps/v1/Deployment", "m1, m2", "", STAGED)).await;
     wait_for_rollout(&fleet).await;
     fleet.m[0].wait_for_value(SERVICE, VERSION, "a").await;
     release(&fleet, "b", "app").await;
     fleet.m[0].wait_for_value(SERVICE, VERSION, "b").await;
 
-    place_service("m1, m2").await;
+    place_service(&fleet, "m1, m2").await;
     production.wait_for_value(SERVICE, VERSION, "a").await;
     hub.apply(&approval(2, "production")).await;
     production.wait_for_value(SERVICE, VERSION, "b").await;
@@ -150,19 +151,8 @@ async fn a_service_without_a_strategy_selects_the_stable_pods_in_a_cluster_that_
 async fn a_service_follows_a_workload_that_is_created_again_and_stays_beside_it() {
     let fleet = start(&[], &strategy("", "", "")).await;
     let (hub, member) = (&fleet.hub, &fleet.m[1]);
-    let place_service = async |clusters: &str| {
-        hub.apply(&policy(
-            "PropagationPolicy",
-            "service",
-            "v1/Service",
-            clusters,
-            "",
-            "",
-        ))
-        .await;
-    };
     release(&fleet, "a", "app").await;
-    place_service("m1, m2").await;
+    place_service(&fleet, "m1, m2").await;
     (fleet.apply_policy("apps/v1/Deployment", "m1, m2", "", "")).await;
     member.wait_for_value(SERVICE, VERSION, "a").await;
     release(&fleet, "b", "app").await;
@@ -172,6 +162,6 @@ async fn a_service_follows_a_workload_that_is_created_again_and_stays_beside_it(
 
     hub.apply(&workload("a", "app")).await;
     member.wait_for_value(SERVICE, VERSION, "a").await;
-    place_service("m1").await;
+    place_service(&fleet, "m1").await;
     member.assert_stays(SERVICE, VERSION, "a").await;
 }
