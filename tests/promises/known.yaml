@@ -8,10 +8,3 @@
   cause: >-
     Two workloads that are placed together fit only if their pods go to certain nodes. The member's scheduler gives a small pod the only
     GPU of a node that a large pod needed. The large one stays pending, and its binding says so.
-- rule: ReplicasUnplaced
-  with: [ByCapacity, RejectsDeletion]
-  says: is deleted once as many serve elsewhere
-  seed: 41634
-  cause: >-
-    A copy whose deletion was refused stays because too few replicas serve elsewhere. Its own pods fill its cluster, which is therefore
-    not chosen again. The copy keeps serving, and gets no edits until some cluster has room.

@@ -44,6 +44,8 @@ pub struct Bounds {
     pub assignments: BTreeMap<String, Vec<QuotaReport>>,
     /// By how many replicas the estimate has proved too high, by cluster.
     pub discounts: BTreeMap<String, i64>,
+    /// The workload's own pods in clusters that it has left, and that refuse to delete them. It would take them over.
+    pub kept: BTreeMap<String, i64>,
 }
 
 /// Estimates for one workload.
@@ -92,7 +94,9 @@ impl<'a> Estimator<'a> {
             .quota_limit(cluster)
             .map_or(i64::MAX, |limit| limit.pods - coming);
         let discount = self.bounds.discounts.get(name).copied().unwrap_or(0);
-        on_nodes.min(admitted).saturating_sub(discount).max(0)
+        let kept = self.bounds.kept.get(name).filter(|_| own == 0);
+        (on_nodes.min(admitted).saturating_sub(discount).max(0))
+            .saturating_add(kept.copied().unwrap_or(0))
     }
 
     /// Returns how many more replicas fit on the nodes, where `own` exist already.
@@ -168,6 +172,9 @@ impl<'a> Estimator<'a> {
 
     /// Returns whether all components of the workload fit into a cluster together.
     pub fn holds_components(&self, cluster: &ClusterView) -> bool {
+        if self.bounds.kept.contains_key(&cluster.name) {
+            return true;
+        }
         let (components, reserved) = (&self.spec.components, self.reserved(cluster));
         let whole = super::requirements_of_set(components);
         let quota = member_quota::tightest(

@@ -276,10 +276,14 @@ impl CellTable {
         let previous = locate_replicas(own, &seen, &open);
         // The cluster-wide estimate knows quotas and reservations, so it caps the sum over the cells.
         let fresh = available.saturating_sub(own);
-        let whole = free_capacities.iter().fold(0, |sum: u64, &free_capacity| {
-            sum.saturating_add(free_capacity)
-        });
-        if whole > fresh {
+        let total = |free: &[u64]| free.iter().copied().fold(0, u64::saturating_add);
+        // It also counts the pods of a copy that the workload has left and could take over.
+        if own == 0 && total(&free_capacities) < fresh {
+            for at in (0..cells.len()).filter(|at| open[*at]) {
+                free_capacities[at] = free_capacities[at].saturating_add(seen[at]);
+            }
+        }
+        if total(&free_capacities) > fresh {
             free_capacities = level_up(fresh, &previous, &free_capacities);
         }
         for (at, (cell, _)) in cells.iter().enumerate() {

@@ -18,7 +18,7 @@ use evenkeel_shared::{
 use serde::Deserialize as _;
 use serde_json::Value;
 
-use super::{Snapshot, find_cluster, impaired, scheduler::Scheduler, stuck};
+use super::{Snapshot, find_cluster, impaired, refused, scheduler::Scheduler, stuck};
 use crate::{binding, namespaces::is_placed_in, quota, status};
 
 /// The most causes that a message lists.
@@ -71,7 +71,10 @@ fn exclusive_keys(pod: &Value, namespace: &str) -> Vec<String> {
 
 /// Reads the inputs of the estimate that the binding does not have, apart from the discounts.
 pub(crate) fn bounds(snapshot: &Snapshot<'_>) -> Bounds {
-    let mut bounds = Bounds::default();
+    let mut bounds = Bounds {
+        kept: refused::kept_pods(snapshot),
+        ..Bounds::default()
+    };
     if let Some((template, pod)) = snapshot
         .template
         .and_then(|template| Some((template, Interpreter::pod_template(template)?)))

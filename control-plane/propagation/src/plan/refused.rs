@@ -1,20 +1,26 @@
 //! Revises a deletion that a member has refused. The move that ordered it may no longer be safe when the member allows it.
 
+use std::collections::BTreeMap;
+
 use evenkeel_shared::{
     binding::ResourceBinding,
+    condition,
     delivery::{DELETION_BLOCKED, IN_SYNC},
     moves::SERVING_ELSEWHERE_ANNOTATION,
     policy::PurgeMode,
-    well_known::{EXECUTION_FINALIZER, TEMPLATE_UID_ANNOTATION},
+    well_known::{DEGRADED, EXECUTION_FINALIZER, TEMPLATE_UID_ANNOTATION},
     work::Work,
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
-use super::{Action, PlannedAction, preemption::is_preempted_in, step};
+use super::{
+    Action, PlannedAction, Snapshot, preemption::is_preempted_in, step, stuck::reported_status,
+};
 use crate::{
     binding::total,
     failover::{
-        copy::SUCCESSOR_ANNOTATION,
+        GateState,
+        copy::{CopyView, SUCCESSOR_ANNOTATION},
         observed::ObservedState,
         taint_eviction::{is_force_drained, purge_mode},
     },
@@ -31,6 +37,31 @@ pub(super) fn is_refused(binding: &ResourceBinding, work: &Work) -> bool {
         && work.spec.workload.manifests.first().is_some_and(|one| {
             one["metadata"]["annotations"][TEMPLATE_UID_ANNOTATION] == resource.uid.as_str()
         })
+}
+
+/// Returns the pods that have a node, in each cluster that refuses to delete its copy. The workload may use their capacity again.
+pub(super) fn kept_pods(snapshot: &Snapshot<'_>) -> BTreeMap<String, i64> {
+    let kept = |(cluster, work): (&String, &Work)| {
+        let binding = (snapshot.binding.as_ref()).filter(|binding| is_refused(binding, work))?;
+        // After a start, the preemptor may not have been reconciled yet.
+        let may_be_awaited = snapshot.failover.gate == GateState::WarmingUp
+            || (snapshot.others.taken.get(cluster.as_str())).is_some_and(|one| one.pods() > 0);
+        if may_be_awaited && is_preempted_in(binding, cluster) {
+            return None;
+        }
+        let (status, copy) = (work.status.as_ref()?, CopyView::of(work, false));
+        // The agent's last report is about the generation before the deletion.
+        let has_pending_pods = condition::find(&status.conditions, DEGRADED)
+            .is_some_and(|one| one.status == "True" && one.reason == "Unschedulable");
+        let pods = if has_pending_pods {
+            status.cells.iter().map(|cell| i64::from(cell.pods)).sum()
+        } else {
+            let uncounted = if copy.has_count { 0 } else { copy.assigned };
+            (reported_status(work)?["replicas"].as_i64()).unwrap_or(uncounted)
+        };
+        Some((cluster.clone(), pods.max(copy.serving))).filter(|(_, pods)| *pods > 0)
+    };
+    snapshot.works.iter().filter_map(kept).collect()
 }
 
 /// Returns the seconds until the reports of all clusters count again.

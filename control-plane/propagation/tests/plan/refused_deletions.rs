@@ -6,14 +6,22 @@ use evenkeel_propagation::plan::{Action, plan};
 use evenkeel_shared::moves::{DESIRED_REPLICAS_FIELD, SERVING_ELSEWHERE_ANNOTATION};
 use serde_json::{Value, json};
 
-use super::{World, claim, cluster, deployment, now, weighted};
+use super::{
+    World, claim, cluster, deployment,
+    moves::{of_one_cpu_each, with_cpus},
+    now, weighted,
+};
 
 /// Returns a workload of two replicas that has moved from `a` to `b`, while `a` refuses to delete it.
 fn refused() -> World {
+    refused_with(deployment(1))
+}
+
+fn refused_with(template: Value) -> World {
     let in_cluster =
         |name: &str| Some(claim(&json!({"clusterAffinity": {"clusterNames": [name]}})));
     let mut world = World {
-        template: Some(deployment(1)),
+        template: Some(template),
         fleet: vec![cluster("a", true, false), cluster("b", true, false)],
         ..World::default()
     };
@@ -107,4 +115,50 @@ fn a_copy_that_is_taken_back_does_not_shrink_before_its_agent_has_reported() {
     assert_eq!(world.works["a"].status, None);
     let manifest = &world.works["a"].spec.workload.manifests[0];
     assert_eq!(manifest["spec"]["replicas"], 2);
+}
+
+/// Returns the shares of a workload whose refused copy in `a` has two pods, once `b` has room for no more than its two.
+fn shares_after_growing(world: &mut World, replicas: i32, cpus_of_a: &str) -> Vec<(String, i32)> {
+    let division =
+        json!({"replicaSchedulingType": "Divided", "replicaDivisionPreference": "Aggregated"});
+    world.fleet = vec![with_cpus("a", cpus_of_a), with_cpus("b", "0")];
+    world.template = Some(of_one_cpu_each(replicas));
+    world.claim = Some(claim(&json!({"replicaScheduling": division})));
+    world.settle();
+    let targets = world.binding.as_ref().unwrap().spec.clusters.iter();
+    targets
+        .map(|one| (one.name.clone(), one.replicas))
+        .collect()
+}
+
+#[test]
+fn the_capacity_that_a_refused_copy_uses_is_the_workloads_own() {
+    for (replicas, cpus_of_a) in [(4, "0"), (5, "1")] {
+        let mut world = refused_with(of_one_cpu_each(2));
+        assert_eq!(
+            shares_after_growing(&mut world, replicas, cpus_of_a),
+            [("a".to_owned(), replicas - 2), ("b".to_owned(), 2)]
+        );
+        assert!(world.works["a"].metadata.deletion_timestamp.is_none());
+    }
+}
+
+#[test]
+fn pods_of_a_refused_copy_that_are_pending_or_were_never_created_have_no_capacity() {
+    for (reason, status) in [
+        ("Unschedulable", json!({"replicas": 2})),
+        ("FailedCreate", json!({})),
+    ] {
+        let mut world = refused_with(of_one_cpu_each(2));
+        let report = world.works.get_mut("a").unwrap().status.as_mut().unwrap();
+        report.manifest_statuses[0].status = Some(status);
+        let degraded = json!({"type": "Degraded", "status": "True", "reason": reason,
+            "message": "", "lastTransitionTime": "2026-01-02T03:04:05Z"});
+        (report.conditions).push(serde_json::from_value(degraded).unwrap());
+        assert_eq!(
+            shares_after_growing(&mut world, 4, "0"),
+            [("b".to_owned(), 2)],
+            "{reason}"
+        );
+    }
 }

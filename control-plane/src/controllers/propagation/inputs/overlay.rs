@@ -10,6 +10,8 @@ use evenkeel_interpreter::builtin;
 use evenkeel_propagation::{binding::Claim, policies::Policy, status::created_replicas};
 use evenkeel_shared::{
     binding::ResourceBinding,
+    condition,
+    delivery::IN_SYNC,
     placement::Placement,
     work::{CellPods, Work, WorkStatus},
 };
@@ -108,7 +110,11 @@ impl Inputs {
                         || claim.rollout_strategy.is_some()
                         || template["spec"]["paused"] == true))
         });
+        // The capacity of a copy whose deletion is refused is the workload's own.
+        let is_out_of_sync = (binding.status.iter())
+            .any(|status| condition::find(&status.conditions, IN_SYNC).is_some());
         if has_failover
+            || is_out_of_sync
             || may_be_blocked
             || !is_plain
             || lacks_pods
