@@ -5,11 +5,12 @@ use std::{collections::BTreeSet, hash::Hash, sync::Arc};
 use evenkeel_placement::{
     capacity::{ReplicaRequests, requirements_of_set},
     reservations::{
-        ClusterReplicas, OtherWorkloads, ReservationTracker, WorkloadPlacement,
-        WorkloadReservations,
+        ClusterReplicas, OtherWorkloads, REPORT_DELAY_SECONDS, ReservationTracker,
+        WorkloadPlacement, WorkloadReservations,
     },
 };
 use evenkeel_shared::binding::{ReplicaRequirements, ResourceBinding};
+use jiff::Timestamp;
 
 use crate::{
     binding,
@@ -115,6 +116,27 @@ pub fn set<K: Clone + Eq + Hash + Ord>(
     with_placement(binding, |placement| {
         tracker.put(key, held, placement, moment)
     });
+}
+
+/// Like [`set`], for a binding that was stored before the start. If it was scheduled shortly before, the resource summaries may not
+/// include the replicas that its status shows. It is internal.
+#[doc(hidden)]
+pub fn restore<K: Clone + Eq + Hash + Ord>(
+    tracker: &mut ReservationTracker<K>,
+    key: &K,
+    binding: &ResourceBinding,
+    (moment, now): (i64, Timestamp),
+) {
+    let scheduled =
+        (binding.status.as_ref()).and_then(|status| status.last_scheduled_time.as_ref());
+    if scheduled.is_some_and(|at| now.as_second() - at.0.as_second() < 2 * REPORT_DELAY_SECONDS) {
+        let unseen = ResourceBinding {
+            status: None,
+            ..binding.clone()
+        };
+        set(tracker, key, &unseen, moment);
+    }
+    set(tracker, key, binding, moment);
 }
 
 /// Returns whether an object follows the workloads of its affinity group. A volume does not, because its data would stay behind.

@@ -4,12 +4,14 @@ use evenkeel_placement::{
     capacity::ReservedCapacity,
     reservations::{ReservationTracker, WorkloadReservations},
 };
-use evenkeel_propagation::reservation::{ReservationRequest, observe};
+use evenkeel_propagation::reservation::{ReservationRequest, observe, restore};
+use jiff::SignedDuration;
 use serde_json::json;
 
 use super::{
     World, claim,
     moves::{of_one_cpu_each, with_cpus},
+    now,
 };
 
 /// Returns the pods that are reserved in `a`, after its agent has reported that one of three is not created.
@@ -49,5 +51,30 @@ fn a_replica_that_the_members_quota_refuses_reserves_nothing() {
     assert_eq!(
         reserved("a webhook has timed out") - reserved("exceeded quota: compute"),
         1
+    );
+}
+
+#[test]
+fn replicas_that_were_placed_just_before_a_restart_stay_reserved_until_the_next_summary() {
+    let mut world = World {
+        template: Some(of_one_cpu_each(3)),
+        claim: Some(claim(&json!({}))),
+        fleet: vec![with_cpus("a", "8")],
+        ..World::default()
+    };
+    world.settle();
+    world.run_agents();
+    world.settle();
+    let reserved = |age: i64, summary: i64| {
+        let mut tracker = ReservationTracker::default();
+        let time = (0, now() + SignedDuration::from_secs(age));
+        restore(&mut tracker, &"web", world.binding.as_ref().unwrap(), time);
+        tracker.settle(5, |_| Some(summary));
+        let others = tracker.others(&WorkloadReservations::default(), "other", None);
+        others.taken.get("a").map_or(0, ReservedCapacity::pods)
+    };
+    assert_eq!(
+        [reserved(10, 0), reserved(10, 4), reserved(60, 0)],
+        [3, 0, 0]
     );
 }

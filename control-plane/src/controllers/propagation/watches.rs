@@ -313,7 +313,9 @@ impl Scheduler {
                     // Bindings that this controller creates or updates got their reservation during planning.
                     EventKind::Added if !self.reservations.remembers(&template) => {
                         let whole = decode::<ResourceBinding>(&json()).ok();
-                        self.reservations.set(&template, whole.as_ref());
+                        if let Some(whole) = &whole {
+                            self.reservations.restore(&template, whole);
+                        }
                         whole.map(|ResourceBinding { metadata, spec, .. }| (metadata, spec))
                     }
                     _ => (decode(&json()).ok())

@@ -43,7 +43,7 @@ use super::{
     inputs::{Inputs, index::TemplateKey, snapshot::Subject},
     queue::TemplateQueue,
 };
-use crate::clock::Stopwatch;
+use crate::clock::{self, Stopwatch};
 
 /// The time after which the clusters' reports are assumed to include reserved capacity.
 const RESERVATION_TIMEOUT: Duration = Duration::from_secs(REPORT_DELAY_SECONDS.unsigned_abs());
@@ -204,6 +204,14 @@ impl Reservations {
             return;
         };
         reservation::set(&mut tracker, key, binding, self.monotonic_seconds());
+    }
+
+    /// Reserves for a binding that the watch has listed.
+    pub fn restore(&self, key: &TemplateKey, binding: &ResourceBinding) {
+        let mut tracker = self.tracker();
+        self.record_quota_usage(key, Some(binding), None);
+        let time = (self.monotonic_seconds(), clock::now());
+        reservation::restore(&mut tracker, key, binding, time);
     }
 
     /// Takes note of the replicas that the clusters of a steady template have created. `binding` has its new status.
