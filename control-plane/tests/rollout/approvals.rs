@@ -3,8 +3,8 @@
 use serde_json::{Value, json};
 
 use super::{
-    cases::{duplicated, end, override_image, reach},
-    world::{WEB, World},
+    cases::{assert_says, duplicated, end, override_image, reach},
+    world::{CONFIG, GRACE, WEB, World},
 };
 
 fn policy(clusters: &[&str]) -> Value {
@@ -104,4 +104,53 @@ fn a_gate_that_is_added_to_a_passed_stage_holds_the_clusters_that_come_later() {
     assert_eq!(world.versions(WEB), "v2 v1 v1 v1");
     world.approve(WEB, "staging");
     reach(&mut world, "v2 v2 v2 v1");
+}
+
+/// Returns a policy for two clusters. Rollouts skip `m1`.
+fn with_m1_suspended(clusters: [&str; 2]) -> Value {
+    json!({"propagateDeps": true, "placement": {"clusterAffinity": {"clusterNames": clusters}},
+        "suspension": {"dispatchingOnClusters": {"clusterNames": ["m1"]}}})
+}
+
+#[test]
+fn a_copy_that_is_leaving_gets_no_revision_outside_the_window_of_its_stage() {
+    // The window opens 1,000 s after the world has begun.
+    let strategy = json!({"stages": [{"name": "canary", "labelSelector": {"matchLabels": {"ring": "canary"}}},
+        {"name": "production", "labelSelector": {}, "windows": [{"startTime": "22:30", "endTime": "23:30"}]}]});
+    let rings = ["canary", "canary", "production"];
+    for (is_skipped_first, edits_image) in [(false, true), (false, false), (true, true)] {
+        let mut world = World::new(&rings, strategy.clone(), &with_m1_suspended(["m0", "m2"]));
+        world.member("m1").broken_until = u64::MAX;
+        let leave = |world: &mut World| {
+            world.template(WEB).claim.as_mut().unwrap().spec =
+                serde_json::from_value(with_m1_suspended(["m0", "m1"])).unwrap();
+            world.run(10);
+        };
+        if is_skipped_first {
+            world.member("m2").dead_until = world.now + 60;
+            world.run(GRACE + 5);
+        } else {
+            leave(&mut world);
+        }
+        world.set_config("c2");
+        if edits_image {
+            world.set_image("v2");
+        }
+        end(&mut world, "Succeeded");
+        leave(&mut world);
+        world.run(100);
+        world.set_config("c3");
+        end(&mut world, "Succeeded");
+        world.run(100);
+        assert_eq!(world.running_in("m2"), Some(["v1", "c1"]));
+        assert_says(
+            &world,
+            "m2 (the copy is leaving, and waits for the window of stage production",
+        );
+        let image = if edits_image { "v2" } else { "v1" };
+        world.run_until("m2 catches up", |world| {
+            world.versions(CONFIG).ends_with("c3") && world.versions(WEB).ends_with(image)
+        });
+        assert_eq!(world.now, 1000);
+    }
 }

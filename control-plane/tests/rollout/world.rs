@@ -468,8 +468,8 @@ impl World {
     fn rollout_of(&self, template: &Template) -> Rollout {
         let strategy = self
             .strategy
-            .clone()
-            .map(|spec| Arc::new(Strategy::new(&serde_json::from_value(spec).unwrap())));
+            .as_ref()
+            .map(|spec| Arc::new(Strategy::decode(spec).unwrap()));
         let snapshots = template
             .snapshots
             .iter()

@@ -363,7 +363,7 @@ impl WorkNames {
 }
 
 /// Returns the clusters that a workload is leaving and whose copies get its edits meanwhile, each with its replicas. A Job cannot change,
-/// `purgeMode: Never` keeps a copy for inspection, and a running rollout does not watch these clusters.
+/// `purgeMode: Never` keeps a copy for inspection, and a rollout does not watch these clusters.
 fn updated_while_leaving<'a>(
     binding: &'a ResourceBinding,
     observed: ObservedState<'_>,
@@ -376,6 +376,7 @@ fn updated_while_leaving<'a>(
             Some(PurgeMode::Directly | PurgeMode::Never)
         ) && spec.resource.kind != "Job"
             && !selector.is_running()
+            && !selector.is_behind(&task.from_cluster)
             && observed.has_live_work(&task.from_cluster)
     });
     tasks

@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 
 use evenkeel_placement::fleet::ClusterView;
 use evenkeel_shared::{
-    rollout::{ClusterRolloutState as State, ClusterRolloutStatus, StagedRolloutStatus},
+    rollout::{
+        ClusterRolloutState as State, ClusterRolloutStatus, RolloutPhase, StagedRolloutStatus,
+    },
     state::WorkloadState,
     well_known,
     work::Work,
@@ -272,6 +274,9 @@ pub(super) fn update_clusters(
         if participant.has_applied {
             cluster.previous_revision = None;
         }
+        if cluster.state == Some(State::Pending) && before.phase == Some(RolloutPhase::Succeeded) {
+            cluster.message.clear();
+        }
         if let Some(strategy) = strategy {
             let stage = strategy.stage_of(participant.view);
             cluster.stage.clone_from(&stage.name);
@@ -323,6 +328,12 @@ pub(super) fn update_clusters(
                 since: None,
                 ..left.clone()
             });
+        } else if before.phase == Some(RolloutPhase::Succeeded)
+            && left.state == Some(State::Pending)
+            && selector.is_leaving(&left.name)
+        {
+            // It has yet to catch up.
+            clusters.push(left.clone());
         }
     }
     clusters.sort_by(|a, b| a.name.cmp(&b.name));

@@ -277,6 +277,11 @@ pub(crate) fn plan(
             "OnDelete",
         );
     }
+    if before.is_some_and(|before| !before.is_running() && before.revision != draft.status.revision)
+    {
+        // The next revision does not wait for the leaving copies that the last one has held.
+        (draft.status.clusters).retain(|one| clusters.contains_key(one.name.as_str()));
+    }
     neighbours::give_up_superseded(&mut draft.status, &clusters);
     stages::advance(&mut draft, &selector, strategy_name, &clusters, inputs);
     let may_have_old_pods = before.is_none_or(|before| before.revision != draft.status.revision)

@@ -301,7 +301,7 @@ pub(super) fn drop_unused(
 ) {
     let snapshot = selector.snapshot;
     let leaving = snapshot.works.iter().filter(|(name, work)| {
-        status.cluster(name).is_none()
+        status.cluster(name).is_none_or(|one| one.revision == 0)
             && (work.metadata.deletion_timestamp.is_none()
                 || find_cluster(snapshot.fleet, name).is_some_and(|view| view.ready))
     });

@@ -109,6 +109,16 @@ impl<'a> Selector<'a> {
         })
     }
 
+    /// Returns whether an eviction task keeps the copy in a cluster that follows the template's own rollout.
+    pub(super) fn is_leaving(&self, cluster: &str) -> bool {
+        let mut tasks = self.binding.spec.graceful_eviction_tasks.iter();
+        tasks.any(|task| task.from_cluster == cluster)
+            && (self.snapshot.works.get(cluster))
+                .is_some_and(|work| work.metadata.deletion_timestamp.is_none())
+            && find_cluster(self.snapshot.fleet, cluster)
+                .is_some_and(|view| !view.terminating && !self.follows_dependents(view))
+    }
+
     pub fn select(&self, cluster: &ClusterView) -> Selection<'_> {
         let Some(latest) = &self.latest else {
             return Selection::Unstaged;

@@ -10,6 +10,7 @@
 //! 4. A cluster that stops being Ready after it has applied the revision, and before it is healthy, still counts against the
 //!    concurrency. A revision that takes clusters down therefore cannot go from one to the next.
 
+mod leaving;
 mod opening;
 
 use evenkeel_placement::fleet::ClusterView;
@@ -176,9 +177,12 @@ impl Progress<'_> {
                 sequence::start_in_window(self, stage, self.draft.now);
             }
         }
+        self.release_leaving_copies();
         let status = &mut self.draft.status;
         let is_withheld = |one: &ClusterRolloutStatus| {
-            one.revision == 0 && self.draft.unapproved.contains(&one.stage)
+            one.revision == 0
+                && self.draft.unapproved.contains(&one.stage)
+                && self.participants.contains_key(one.name.as_str())
         };
         if status.clusters.iter().any(is_withheld) {
             self.draft.obstacle = Some(WorkloadState::NeedsApproval);
@@ -231,7 +235,9 @@ impl Progress<'_> {
             .filter(|one| is(one, &State::Unchanged) && self.draft.unapproved.contains(&one.stage))
             .map(|one| one.name.clone())
             .collect();
-        (status.phase, status.stable_revision) = (Some(RolloutPhase::Succeeded), revision);
+        let replaced = std::mem::replace(&mut status.stable_revision, revision);
+        status.phase = Some(RolloutPhase::Succeeded);
+        self.hold_leaving_copies(replaced);
         self.draft.record(
             TemplateEvent::normal(
                 "RolloutSucceeded",
