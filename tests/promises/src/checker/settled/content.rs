@@ -28,6 +28,10 @@ impl Settled<'_> {
                 "Succeeded" => None,
                 "RolledBack" => Some(Rule::GoodRevisionRolledBack),
                 _ if self.has_left_canary(status) => return,
+                // Promise 7 wins: scaling to zero proves nothing, so the revision waits for its next pod.
+                _ if app.replicas == 0 && text(&status["message"]).contains("scaled to zero") => {
+                    return;
+                }
                 _ => Some(Rule::RolloutUnfinished),
             };
             if let Some(rule) = rule {

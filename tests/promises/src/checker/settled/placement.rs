@@ -21,7 +21,8 @@ impl Settled<'_> {
         });
         let near: BTreeSet<_> = (peers.filter_map(|peer| checker.binding(peer)))
             .flat_map(|binding| binding.clusters.keys().copied())
-            .filter(|cluster| search.is_usable(*cluster))
+            // Another rule says whether the peer has to leave a cluster that is lost.
+            .filter(|cluster| search.is_usable(*cluster) || !self.live.contains(cluster))
             .collect();
         let is_confined = self.binding.clusters.is_empty() && !near.is_empty();
         (checker.setup.clusters())
