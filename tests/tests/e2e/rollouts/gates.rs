@@ -1,6 +1,7 @@
 //! The paths that could lead round a gate, or leave one closed for good.
 
-use serde_json::Value;
+use evenkeel_shared::well_known::TAINT_DRAIN;
+use serde_json::{Value, json};
 
 use super::{
     IMAGE, ROLLOUT, approval,
@@ -176,4 +177,30 @@ async fn the_work_of_a_predecessor_in_a_dead_cluster_does_not_exempt_a_first_rev
     hub.apply(&deployment("", APP)).await;
     hub.wait_for_text(ROLLOUT, "Waiting for the approval").await;
     assert_eq!(fleet.m[1].get(WEB).await, Value::Null);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_dependency_of_a_leaving_copy_changes_only_inside_the_window_of_its_stage() {
+    const SETTINGS: &str = "v1/configmaps/settings";
+    let closed = strategy("", "blackoutDates: ['2020-01-01/2099-01-01']", "");
+    let fleet = start(&[], &closed).await;
+    let (hub, production) = (&fleet.hub, &fleet.m[1]);
+    hub.run("create configmap settings --from-literal=value=1")
+        .await;
+    hub.apply(&using("settings")).await;
+    let kept =
+        format!("{STAGED}, propagateDeps: true, failover: {{cluster: {{purgeMode: Never}}}}");
+    fleet.apply_policy(DEPLOYMENT, "m1, m2", "", &kept).await;
+    wait_for_rollout(&fleet).await;
+    let drain = json!({"spec": {"taints": [{"key": TAINT_DRAIN, "effect": "NoExecute"}]}});
+    hub.patch("/cluster.karmada.io/v1alpha1/clusters/m2", drain)
+        .await;
+    (hub.wait_for_text(&binding("web-deployment"), "suppressDeletion: false")).await;
+
+    hub.patch(SETTINGS, json!({"data": {"value": "2"}})).await;
+    let why = "m2 (the copy is leaving, and waits for the window of stage production";
+    hub.wait_for_text(ROLLOUT, why).await;
+    production.assert_stays(SETTINGS, "/data/value", "1").await;
+    hub.apply(&strategy("", "", "")).await;
+    (production.wait_for_value(SETTINGS, "/data/value", "2")).await;
 }
