@@ -1,6 +1,10 @@
 //! The agent's heartbeat: a Lease in the control plane, which is renewed regardless of the member's health.
 
-use std::{future::Future, time::Duration};
+use std::{
+    future::Future,
+    sync::atomic::{AtomicBool, Ordering},
+    time::Duration,
+};
 
 use evenkeel_member::{
     backoff::{Backoff, jittered},
@@ -122,6 +126,45 @@ impl LeaseClient for ClusterLease {
     }
 }
 
+/// A Lease that calls a function with the first renewal after a failed one. The control plane then takes the cluster's reports for
+/// current, so those that failed meanwhile must not wait out their backoff.
+pub struct OnRecovery<L, F> {
+    lease: L,
+    notify: F,
+    /// Whether the last renewal has not succeeded. One that hangs is cancelled without a result.
+    is_failing: AtomicBool,
+}
+
+impl<L, F> OnRecovery<L, F> {
+    pub const fn new(lease: L, notify: F) -> Self {
+        Self {
+            lease,
+            notify,
+            is_failing: AtomicBool::new(false),
+        }
+    }
+}
+
+impl<L: LeaseClient + Sync, F: Fn() + Sync> LeaseClient for OnRecovery<L, F> {
+    async fn server(&self) -> CancellationToken {
+        self.lease.server().await
+    }
+
+    async fn renew(&self, now: Timestamp) -> Result<(), RequestError> {
+        let was_failing = self.is_failing.swap(true, Ordering::Relaxed);
+        self.lease.renew(now).await?;
+        self.is_failing.store(false, Ordering::Relaxed);
+        if was_failing {
+            (self.notify)();
+        }
+        Ok(())
+    }
+
+    fn switch_server(&self) {
+        self.lease.switch_server();
+    }
+}
+
 /// Renews the Lease now and every `interval` until the task is aborted, and retries failures within the interval. It also renews
 /// right after a server switch, because the previous server may not have relayed the last heartbeat. A renewal that hangs for a
 /// whole interval triggers a switch, so that two stalled servers in a row still fit into the grace period.
@@ -229,6 +272,22 @@ mod tests {
         let failed = metrics.lease_renewals.get_or_create(&metrics::FAILED).get();
         assert!(failed >= 8, "{failed}");
         assert!(metrics.lease_renewals.get_or_create(&metrics::OK).get() >= 1);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_end_of_an_outage_is_announced_once() {
+        for (until, hangs, expected) in [(0, false, 0), (25, false, 1), (25, true, 1)] {
+            let recorder = Recorder {
+                until: Duration::from_secs(until),
+                hangs,
+                ..Recorder::default()
+            };
+            let (count, metrics) = (Mutex::new(0), Metrics::default());
+            let lease = OnRecovery::new(Started(recorder, Instant::now()), || *count.lock() += 1);
+            let heartbeat = run_heartbeat(lease, Duration::from_secs(10), &metrics);
+            let _ = tokio::time::timeout(Duration::from_mins(2), heartbeat).await;
+            assert_eq!(*count.lock(), expected);
+        }
     }
 
     /// The agent must renew right after a server switch. If the first server dies with an unrelayed heartbeat and the second one

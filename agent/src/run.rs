@@ -29,7 +29,7 @@ use crate::{
     health, identity,
     identity::{Bootstrapper, IdentityError, IdentityStore, Rejoiner},
     lease,
-    lease::ClusterLease,
+    lease::{ClusterLease, LeaseClient, OnRecovery},
     metrics::Metrics,
     readiness::Readiness,
     register::{CLUSTERS_PATH, RegisterError, Registration, find_registered, member_id, register},
@@ -398,6 +398,9 @@ impl Membership<'_> {
             owner,
             settings.timings.lease_duration,
         );
+        // The Work controller retries its failed Works whenever it is told that the member is Ready.
+        let announcer = ready_sender.clone();
+        let lease = OnRecovery::new(lease, move || announcer.send_modify(|_| ()));
         tasks.spawn(heartbeat(lease, settings.timings.lease_interval, metrics));
         tasks.spawn(crate::annotations::run(
             control.clone(),
@@ -442,7 +445,7 @@ impl Membership<'_> {
     }
 }
 
-async fn heartbeat(lease: ClusterLease, interval: Duration, metrics: Metrics) {
+async fn heartbeat(lease: impl LeaseClient, interval: Duration, metrics: Metrics) {
     lease::run_heartbeat(lease, interval, &metrics).await;
 }
 
