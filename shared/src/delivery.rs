@@ -11,6 +11,8 @@ use crate::wire::wire;
 pub const IN_SYNC: &str = "InSync";
 /// The reason of [`IN_SYNC`] while a member rejects a deletion, or a finalizer holds it.
 pub const DELETION_BLOCKED: &str = "DeletionBlocked";
+/// In the message of [`DELETION_BLOCKED`]: the member has accepted the deletion, so the object cannot be kept any longer.
+pub const BEING_DELETED: &str = "is being deleted";
 /// On the manifest in a Work: its [`Authorship`] as JSON. The manifest itself is whole, for agents that do not read this.
 pub const AUTHORSHIP_ANNOTATION: &str = "work.evenkeel.io/authorship";
 /// On a member object: the agent's record of its last apply.

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 use evenkeel_shared::{
     condition,
-    delivery::{Authorship, DELETION_BLOCKED},
+    delivery::{Authorship, BEING_DELETED, DELETION_BLOCKED},
     moves::{CLAIMS_DETACHED, DELETION_ANNOTATION, Deletion, SERVING_ELSEWHERE_ANNOTATION},
     well_known::{
         BINDING_NAME_ANNOTATION, CLUSTER_BINDING_NAME_ANNOTATION, EXECUTION_FINALIZER, RELEASED,
@@ -378,7 +378,7 @@ impl Reconciler {
             }
             Removal::Wait(FINALIZERS) if cause.has_lasted(FINALIZER_WAIT_SECONDS) => {
                 reconciled.blocked_deletion = Some(format!(
-                    "{key} is being deleted, and waits for the finalizers {}",
+                    "{key} {BEING_DELETED}, and waits for the finalizers {}",
                     finalizers::of(&live).join(", ")
                 ));
             }
@@ -390,7 +390,7 @@ impl Reconciler {
             }
             Removal::Wait(what) if cause.has_lasted(PODS_WAIT_SECONDS) => {
                 reconciled.blocked_deletion =
-                    Some(format!("{key} is being deleted, and waits for {what}"));
+                    Some(format!("{key} {BEING_DELETED}, and waits for {what}"));
             }
             Removal::Skip | Removal::Wait(_) => {}
             Removal::Release => {

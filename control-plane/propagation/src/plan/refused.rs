@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use evenkeel_shared::{
     binding::ResourceBinding,
     condition,
-    delivery::{DELETION_BLOCKED, IN_SYNC},
+    delivery::{BEING_DELETED, DELETION_BLOCKED, IN_SYNC},
     moves::SERVING_ELSEWHERE_ANNOTATION,
     policy::PurgeMode,
     well_known::{DEGRADED, EXECUTION_FINALIZER, TEMPLATE_UID_ANNOTATION},
@@ -46,7 +46,11 @@ pub(super) fn kept_pods(snapshot: &Snapshot<'_>) -> BTreeMap<String, i64> {
         // After a start, the preemptor may not have been reconciled yet.
         let may_be_awaited = snapshot.failover.gate == GateState::WarmingUp
             || (snapshot.others.taken.get(cluster.as_str())).is_some_and(|one| one.pods() > 0);
-        if may_be_awaited && is_preempted_in(binding, cluster) {
+        let is_ending = work
+            .current_condition(IN_SYNC)?
+            .message
+            .contains(BEING_DELETED);
+        if is_ending || (may_be_awaited && is_preempted_in(binding, cluster)) {
             return None;
         }
         let (status, copy) = (work.status.as_ref()?, CopyView::of(work, false));

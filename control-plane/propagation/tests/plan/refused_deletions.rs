@@ -162,3 +162,16 @@ fn pods_of_a_refused_copy_that_are_pending_or_were_never_created_have_no_capacit
         );
     }
 }
+
+#[test]
+fn a_copy_that_only_a_finalizer_holds_is_not_counted_on() {
+    let mut world = refused_with(of_one_cpu_each(2));
+    let report = world.works.get_mut("a").unwrap().status.as_mut().unwrap();
+    report.conditions.last_mut().unwrap().message =
+        "Deployment shop/web is being deleted, and waits for the finalizers example.com/hold"
+            .into();
+    assert_eq!(
+        shares_after_growing(&mut world, 4, "0"),
+        [("b".to_owned(), 2)]
+    );
+}
