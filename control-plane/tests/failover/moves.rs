@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::failover::world::{GRACE, RULES, World};
+use crate::failover::world::{GRACE, RULES, World, name};
 
 const FOREVER: u64 = u64::MAX;
 const EVICTED: u64 = GRACE + RULES.toleration.unsigned_abs() + 60;
@@ -333,4 +333,33 @@ fn no_timeout_purges_an_unreachable_copy_whose_replacement_cannot_be_sent() {
     assert!(world.works["m0"].metadata.deletion_timestamp.is_none());
     world.run(120);
     assert_eq!(world.placement(), ["m0"]);
+}
+
+#[test]
+fn aborting_the_first_of_two_drains_keeps_two_copies_serving() {
+    let policy = json!({"placement": {"spreadConstraints": [{"spreadByField": "cluster", "minGroups": 2, "maxGroups": 2}]}});
+    for has_second_ended in [false, true] {
+        let mut world = World::new(4, 2, &policy);
+        let placed = world.placement();
+        let (own, others): (Vec<_>, Vec<_>) = (0..4).partition(|at| placed.contains(&name(*at)));
+        for at in &others {
+            world.members[*at].broken_until = FOREVER;
+        }
+        drain(&mut world, own[0]);
+        world.run(30);
+        for at in others.into_iter().filter(|_| has_second_ended) {
+            if !world.placement().contains(&name(at)) {
+                world.members[at].broken_until = 0;
+            }
+        }
+        drain(&mut world, own[1]);
+        world.run(60);
+        assert_eq!(world.tasks().len(), if has_second_ended { 1 } else { 2 });
+        world.members[own[0]].taints.clear();
+        world.dirty = true;
+        for _ in 0..60 {
+            world.run(1);
+            assert_eq!(world.serving(), 2, "{has_second_ended}");
+        }
+    }
 }

@@ -214,10 +214,14 @@ pub(crate) fn evict_replacements(
     };
     let is_restored = if binding::is_divided(spec) {
         restored.iter().all(serves)
+            && binding::total(restored) >= binding::total(before).min(spec.replicas.into())
     } else {
-        restored.iter().any(serves)
+        let dropped =
+            (before.iter()).filter(|one| restored.iter().all(|other| other.name != one.name));
+        let serving = restored.iter().filter(|one| serves(one)).count();
+        serving > 0 && (serving == restored.len() || !dropped.into_iter().any(serves))
     };
-    let mut events = Vec::new();
+    let (mut events, mut kept) = (Vec::new(), Vec::new());
     for target in before {
         let name = &target.name;
         let stays = (spec.clusters.iter().chain(restored)).any(|other| other.name == *name);
@@ -234,8 +238,10 @@ pub(crate) fn evict_replacements(
             let message = "the eviction that it was the replacement for is cancelled";
             let purge = PurgeMode::Gracefully;
             events.push(leave(spec, name.clone(), purge, message, observed));
+            kept.push(target);
         }
     }
+    super::shares::add(binding, &kept);
     events
 }
 

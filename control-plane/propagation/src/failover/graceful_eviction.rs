@@ -149,6 +149,17 @@ pub fn cancel(spec: &mut ResourceBindingSpec, cluster: &str) {
     };
     let task = tasks.remove(index);
     let before = &task.clusters_before_failover;
+    // For an eviction that began later, this cluster is no replacement, and those that were to replace it may become one.
+    for later in &mut tasks[index..] {
+        let earlier = &mut later.clusters_before_failover;
+        if !before.is_empty() && !earlier.is_empty() {
+            earlier.retain(|name| {
+                name != cluster && (before.contains(name) || *name == later.from_cluster)
+            });
+            earlier.push(cluster.to_owned());
+            earlier.sort();
+        }
+    }
     if tasks.is_empty() && !before.is_empty() {
         spec.clusters.retain(|target| before.contains(&target.name));
     }

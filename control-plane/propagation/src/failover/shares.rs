@@ -25,6 +25,15 @@ pub(crate) fn record(binding: &mut ResourceBinding, before: &[TargetCluster]) {
     binding::write_json(binding, ANNOTATION, &shares);
 }
 
+/// Adds the shares of replacements that now leave themselves to the record, so that their moves wait for as many replicas.
+pub(crate) fn add(binding: &mut ResourceBinding, leaving: &[&TargetCluster]) {
+    let mut shares: BTreeMap<String, i32> = binding::read_json(binding, ANNOTATION);
+    if !shares.is_empty() {
+        shares.extend(leaving.iter().map(|one| (one.name.clone(), one.replicas)));
+        binding::write_json(binding, ANNOTATION, &shares);
+    }
+}
+
 /// Estimates the earlier shares of evictions that have no record, because an earlier release began them or the workload was not divided
 /// then. What a cluster does not serve yet may be what it has gained.
 pub(crate) fn estimate(binding: &mut ResourceBinding, observed: ObservedState<'_>) {

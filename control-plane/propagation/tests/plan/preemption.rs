@@ -249,6 +249,36 @@ fn a_preemption_is_not_cancelled_while_its_cluster_is_contested() {
 }
 
 #[test]
+fn two_preemptions_that_are_cancelled_together_restore_both_copies() {
+    let division = json!({"replicaScheduling": {"replicaSchedulingType": "Divided", "replicaDivisionPreference": "Aggregated"}});
+    let mut world = World {
+        template: Some(of_one_cpu_each(4)),
+        claim: Some(claim(&division)),
+        fleet: vec![with_cpus("a", "2"), with_cpus("b", "2")],
+        ..World::default()
+    };
+    world.settle();
+    world.run_agents();
+    world.fleet = vec![with_cpus("a", "0"), with_cpus("b", "0")];
+    world.settle();
+    let before = world.binding.clone().unwrap().spec.clusters;
+    world.fleet.push(with_cpus("c", "3"));
+    for (nominated, tasks) in [(&["a", "b"][..], 2), (&[], 0)] {
+        let mut inputs = MoveInputs::default();
+        inputs.preemption.is_enabled = true;
+        let name = WorkloadName::of(&world.binding.as_ref().unwrap().spec);
+        let preemptors = nominated.iter().map(|&one| (one.to_owned(), name.clone()));
+        inputs.preemption.preemptors.extend(preemptors);
+        let placed = plan_with(world.snapshot(), inputs, now(), |snapshot, template| {
+            Err(Box::new(place(snapshot, template).unwrap().binding))
+        });
+        let binding = world.binding.insert(*placed.unwrap_err());
+        assert_eq!(binding.spec.graceful_eviction_tasks.len(), tasks);
+    }
+    assert_eq!(world.binding.unwrap().spec.clusters, before);
+}
+
+#[test]
 fn a_victim_stays_one_while_a_cluster_that_is_not_ready_fixes_its_shares() {
     let mut world = World {
         template: Some(of_one_cpu_each(1)),
