@@ -18,7 +18,7 @@ use super::{Draft, baseline, selection::Selector};
 use crate::{
     binding,
     events::TemplateEvent,
-    failover::{APPLICATION_PRODUCER, copy::CopyView, observed::ObservedState},
+    failover::{APPLICATION_PRODUCER, copy::CopyView, exit::Moves, observed::ObservedState},
     plan::{Snapshot, paused::is_paused},
     status::{Delivery, join_truncated},
     work,
@@ -71,6 +71,13 @@ pub(super) fn observe<'a>(
         generation: selector.info.generation,
         now,
     };
+    let awaits_purge = Moves::of(
+        binding,
+        observed,
+        snapshot.failover.rules,
+        &snapshot.needed_in,
+    )
+    .awaits_purge();
     let empty = StagedRolloutStatus::default();
     let status = selector.stored.unwrap_or(&empty);
     let participant = |name: &'a str| {
@@ -96,6 +103,10 @@ pub(super) fn observe<'a>(
             waiting("the cluster's reports may be out of date")
         } else if delivery.held.contains(name) {
             waiting("a quota holds the revision back")
+        } else if !observed.has_live_work(name)
+            && (awaits_purge || snapshot.works.contains_key(name))
+        {
+            waiting("an earlier copy has to end first")
         } else if is_unproven(selector, status, name) {
             waiting("the workload was scaled to zero before the revision was proven")
         } else if is_stage_idle(selector, status, observed, name) {
