@@ -346,7 +346,7 @@ impl<'a> Scheduler<'a> {
     }
 
     /// Schedules without the clusters in which the workload has failed. They are a last resort for replicas that find no other, unless
-    /// its latest eviction is for such a failure.
+    /// the eviction that is being tried is for such a failure.
     pub(super) fn avoiding_failures(
         &self,
         binding: &ResourceBinding,
@@ -369,7 +369,12 @@ impl<'a> Scheduler<'a> {
         }
         let latest =
             (spec.graceful_eviction_tasks.iter()).rfind(|task| task.producer != PLACEMENT_PRODUCER);
-        if latest.is_none_or(|task| task.producer != APPLICATION_PRODUCER)
+        let has_begun = |task: &GracefulEvictionTask| {
+            (self.snapshot.binding.iter())
+                .flat_map(|stored| &stored.spec.graceful_eviction_tasks)
+                .any(|stored| stored.from_cluster == task.from_cluster)
+        };
+        if latest.is_none_or(|task| task.producer != APPLICATION_PRODUCER || has_begun(task))
             && !impaired::is_relaxed(&decision)
         {
             return self.with_group(binding, fleet);
