@@ -134,7 +134,14 @@ impl Settled<'_> {
             .live
             .iter()
             .any(|cluster| self.intent.is_autoscaled(name, *cluster));
-        let pending = count(|pod| pod.node.is_none());
+        // The pods of a copy that is leaving have their replacements already.
+        let pending: u32 = (self.binding.clusters.keys())
+            .map(|cluster| {
+                checker
+                    .held(*cluster)
+                    .count_pods(name, |pod| pod.node.is_none())
+            })
+            .sum();
         // Kubernetes does not replace a StatefulSet's pod that has never started, even if a later edit has removed the cause.
         let app = &self.written.app;
         let awaits_user = app.kind == Kind::StatefulSet
