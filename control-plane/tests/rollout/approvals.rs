@@ -1,9 +1,9 @@
-//! The paths that could lead round an approval, or ask for one without need.
+//! The paths that could lead round an approval or a window, and the moves that meet those gates.
 
 use serde_json::{Value, json};
 
 use super::{
-    cases::{assert_says, duplicated, end, override_image, reach},
+    cases::{assert_says, duplicated, end, override_image, reach, strategy},
     world::{CONFIG, GRACE, WEB, World},
 };
 
@@ -153,4 +153,20 @@ fn a_copy_that_is_leaving_gets_no_revision_outside_the_window_of_its_stage() {
         });
         assert_eq!(world.now, 1000);
     }
+}
+
+#[test]
+fn the_wait_for_a_purge_does_not_count_towards_the_deadline() {
+    let policy = json!({"failover": {"cluster": {"purgeMode": "Directly"}}, "placement": {"clusterAffinities": [
+        {"affinityName": "first", "clusterNames": ["m1"]}, {"affinityName": "second", "clusterNames": ["m0"]}]}});
+    let gated = strategy(json!({"requireApproval": true}), json!({}));
+    let mut world = World::new(&["canary", "production"], gated, &policy);
+    world.set_image("v2");
+    world.run(5);
+    world.member("m1").dead_until = u64::MAX;
+    world.run_until("the canary has a copy", |world| {
+        !world.versions(WEB).starts_with('-')
+    });
+    assert_eq!(world.phase(), "Progressing");
+    assert!(world.versions(WEB).starts_with("v2"));
 }

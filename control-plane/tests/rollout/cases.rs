@@ -493,19 +493,3 @@ fn a_cluster_that_is_suspended_while_it_updates_frees_its_place() {
         serde_json::from_value(suspension).unwrap();
     reach(&mut world, "v2 v2 v2 v2");
 }
-
-#[test]
-fn the_wait_for_a_purge_does_not_count_towards_the_deadline() {
-    let policy = json!({"failover": {"cluster": {"purgeMode": "Directly"}}, "placement": {"clusterAffinities": [
-        {"affinityName": "first", "clusterNames": ["m1"]}, {"affinityName": "second", "clusterNames": ["m0"]}]}});
-    let gated = strategy(json!({"requireApproval": true}), json!({}));
-    let mut world = World::new(&["canary", "production"], gated, &policy);
-    world.set_image("v2");
-    world.run(5);
-    world.member("m1").dead_until = u64::MAX;
-    world.run_until("the canary has a copy", |world| {
-        !world.versions(WEB).starts_with('-')
-    });
-    assert_eq!(world.phase(), "Progressing");
-    assert!(world.versions(WEB).starts_with("v2"));
-}

@@ -14,8 +14,7 @@ use super::{
     now,
 };
 
-/// Returns the pods that are reserved in `a`, after its agent has reported that one of three is not created.
-fn reserved(message: &str) -> i64 {
+fn three_replicas_in_a() -> World {
     let mut world = World {
         template: Some(of_one_cpu_each(3)),
         claim: Some(claim(&json!({}))),
@@ -24,6 +23,12 @@ fn reserved(message: &str) -> i64 {
     };
     world.settle();
     world.run_agents();
+    world
+}
+
+/// Returns the pods that are reserved in `a`, after its agent has reported that one of three is not created.
+fn reserved(message: &str) -> i64 {
+    let mut world = three_replicas_in_a();
     let report = world.works.get_mut("a").unwrap().status.as_mut().unwrap();
     let status = report.manifest_statuses[0].status.as_mut().unwrap();
     status["replicas"] = json!(2);
@@ -56,14 +61,7 @@ fn a_replica_that_the_members_quota_refuses_reserves_nothing() {
 
 #[test]
 fn replicas_that_were_placed_just_before_a_restart_stay_reserved_until_the_next_summary() {
-    let mut world = World {
-        template: Some(of_one_cpu_each(3)),
-        claim: Some(claim(&json!({}))),
-        fleet: vec![with_cpus("a", "8")],
-        ..World::default()
-    };
-    world.settle();
-    world.run_agents();
+    let mut world = three_replicas_in_a();
     world.settle();
     let reserved = |age: i64, summary: i64| {
         let mut tracker = ReservationTracker::default();
