@@ -10,10 +10,12 @@
 //! - [`clusters`]: selection of clusters
 //! - [`choose`]: selection of groups
 //! - [`extend`](mod@extend): extension of an existing selection
+//! - `missing`: the groups that some of the selected clusters lack
 //! - [`select`](mod@select): selection under all constraints of a placement
 
 pub mod choose;
 pub mod clusters;
 pub mod extend;
+pub(crate) mod missing;
 pub mod order;
 pub mod select;

@@ -11,6 +11,7 @@ use super::{
     SchedulingRequest, cells,
     cells::{Constraints, UnplacedReplicas},
     explanation::TermResult,
+    ties::break_ties,
 };
 pub use crate::compat::decision_choice::*;
 use crate::{
@@ -101,8 +102,17 @@ pub(super) fn choose_within(
             tier: one.tier,
         })
         .collect();
+    let mut clusters = assign(demand, &parties)?;
+    if let Some(placement) = &request.binding.placement {
+        break_ties(
+            demand,
+            &parties,
+            &placement.spread_constraints,
+            &mut clusters,
+        );
+    }
     Ok(Assignment {
-        clusters: assign(demand, &parties)?,
+        clusters,
         short: None,
     })
 }

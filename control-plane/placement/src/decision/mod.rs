@@ -1,6 +1,7 @@
 //! The scheduler's entry point: decides which clusters get a workload, and how many replicas each.
 //!
 //! - [`choice`]: selection among the eligible clusters, then replica division or topology spread
+//! - `ties`: which of several selected clusters of equal weight get a replica
 //! - [`cells`]: topology spread constraints across clusters; [`cell_capacity`]: the cells of those clusters
 //! - `cluster_limits`: topology spread in clusters that admit fewer replicas than their nodes would
 //! - [`balance`]: checks the spread of running pods and proposes moves
@@ -15,6 +16,7 @@ mod cluster_limits;
 pub mod eligible_nodes;
 pub mod explanation;
 pub mod outcome;
+mod ties;
 
 use std::{borrow::Borrow, collections::HashSet};
 

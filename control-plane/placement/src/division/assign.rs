@@ -239,8 +239,29 @@ fn divide_tier<'a>(
     }
 }
 
-/// Divides by static weights. A cluster has the highest weight among the rules that match it, and gets nothing if none
-/// does. If no cluster has a positive weight, all are weighted equally.
+/// Returns the highest weight among the rules that match a cluster, if any does.
+fn static_weight(strategy: &ReplicaSchedulingStrategy, cluster: &ClusterView) -> Option<i64> {
+    (strategy.weight_preference.iter())
+        .flat_map(|preference| &preference.static_weight_list)
+        .filter(|rule| affinity::matches(&rule.target_cluster, cluster))
+        .map(|rule| rule.weight.max(0))
+        .max()
+}
+
+/// Returns the weight of each candidate, if the replicas are divided by static weights.
+pub(crate) fn static_weights(
+    demand: DivisionRequest<'_>,
+    candidates: &[Candidate<'_>],
+) -> Option<Vec<i64>> {
+    let Ok(Method::Static(strategy)) = method(demand.strategy) else {
+        return None;
+    };
+    let weight = |one: &Candidate<'_>| static_weight(strategy, one.cluster).unwrap_or(0);
+    Some(candidates.iter().map(weight).collect())
+}
+
+/// Divides by static weights. A cluster gets nothing if no rule matches it. If no cluster has a positive weight, all are weighted
+/// equally.
 fn divide_by_static_weights<'a>(
     demand: DivisionRequest<'_>,
     candidates: &[Candidate<'a>],
@@ -248,21 +269,14 @@ fn divide_by_static_weights<'a>(
     replicas: i64,
     shares: &mut Shares<'a>,
 ) {
-    let rules = strategy
-        .weight_preference
-        .as_ref()
-        .map(|preference| preference.static_weight_list.as_slice())
-        .unwrap_or_default();
-    let weight = |cluster: &ClusterView| {
-        rules
-            .iter()
-            .filter(|rule| affinity::matches(&rule.target_cluster, cluster))
-            .map(|rule| rule.weight.max(0))
-            .max()
-    };
     let mut weighted: Vec<(&str, i64)> = candidates
         .iter()
-        .filter_map(|candidate| Some((candidate.cluster.name.as_str(), weight(candidate.cluster)?)))
+        .filter_map(|one| {
+            Some((
+                one.cluster.name.as_str(),
+                static_weight(strategy, one.cluster)?,
+            ))
+        })
         .collect();
     if weighted.iter().all(|&(_, weight)| weight == 0) {
         weighted = candidates

@@ -1,6 +1,6 @@
 //! Table and property tests of scheduling decisions.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use evenkeel_placement::{
     decision::{
@@ -14,7 +14,11 @@ use k8s_openapi::api::core::v1::Taint;
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
-fn decide(binding: &ResourceBindingSpec, affinity_in_use: &str, fleet: &[ClusterView]) -> Decision {
+pub fn decide(
+    binding: &ResourceBindingSpec,
+    affinity_in_use: &str,
+    fleet: &[ClusterView],
+) -> Decision {
     let request = SchedulingRequest {
         affinity_in_use,
         ..SchedulingRequest::of(binding)
@@ -56,7 +60,7 @@ fn without_apis(name: &str) -> ClusterView {
     }
 }
 
-fn binding(placement: &Value, current: &[&str]) -> ResourceBindingSpec {
+pub fn binding(placement: &Value, current: &[&str]) -> ResourceBindingSpec {
     let clusters = current
         .iter()
         .map(|name| json!({"name": name, "replicas": 2}))
@@ -233,7 +237,7 @@ fn a_postponed_binding_keeps_its_clusters() {
 }
 
 /// Builds a cluster with a region, one zone, and capacity for `pods` pods.
-fn with_capacity(name: &str, region: &str, pods: u32) -> ClusterView {
+pub fn with_capacity(name: &str, region: &str, pods: u32) -> ClusterView {
     let summary = json!({"allocatable": {"pods": pods.to_string()}});
     ClusterView {
         region: region.to_owned(),
@@ -246,12 +250,12 @@ fn with_capacity(name: &str, region: &str, pods: u32) -> ClusterView {
     }
 }
 
-fn divided(preference: &str, weights: &Value) -> Value {
+pub fn divided(preference: &str, weights: &Value) -> Value {
     json!({"replicaSchedulingType": "Divided", "replicaDivisionPreference": preference, "weightPreference": weights})
 }
 
 /// Formats the assignment as entries like `a=2`.
-fn shares(decision: &Decision) -> Vec<String> {
+pub fn shares(decision: &Decision) -> Vec<String> {
     let share = |target: &TargetCluster| format!("{}={}", target.name, target.replicas);
     decision.clusters.iter().map(share).collect()
 }
@@ -594,6 +598,13 @@ proptest! {
             prop_assert!(!first.clusters.is_empty());
         }
         prop_assert!(first.clusters.is_sorted_by(|a, b| a.name < b.name));
+        if first.scheduled && placement["replicaScheduling"] == divided("Weighted", &Value::Null)
+            && placement["topologySpreadConstraints"].is_null() && placement["spreadConstraints"][0]["minGroups"] == 2
+        {
+            let placed = fleet.iter().filter(|cluster| names(&first).contains(&cluster.name.as_str()));
+            let regions: BTreeSet<_> = placed.map(|cluster| &cluster.region).collect();
+            prop_assert_eq!(regions.len(), 2);
+        }
 
         let would_get_it = |name: &str| fleet.iter().any(|cluster| cluster.name == name
             && cluster.taints.is_empty() && cluster.serves("apps/v1", "Deployment"));

@@ -8,3 +8,4 @@ mod decision;
 mod division;
 mod estimate;
 mod groups;
+mod ties;
