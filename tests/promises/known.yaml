@@ -8,10 +8,3 @@
   cause: >-
     Two workloads that are placed together fit only if their pods go to certain nodes. The member's scheduler gives a small pod the only
     GPU of a node that a large pod needed. The large one stays pending, and its binding says so.
-- rule: StaysInLostCluster
-  with: [ApplicationFailover, BrokenImage, Drain]
-  says: in the process of eviction
-  seed: 43870
-  cause: >-
-    A workload with a broken image is failing over to a cluster that is then drained. Its only other cluster is the one that it is
-    leaving, whose old pods still serve, and a cluster that is being left is not chosen. The drain is held, and the binding says so.

@@ -4,20 +4,20 @@ use serde_json::{Value, json};
 
 use crate::failover::world::{GRACE, RULES, World, name};
 
-const FOREVER: u64 = u64::MAX;
-const EVICTED: u64 = GRACE + RULES.toleration.unsigned_abs() + 60;
-const TIMED_OUT: u64 = RULES.timeout.unsigned_abs() + 60;
+pub const FOREVER: u64 = u64::MAX;
+pub const EVICTED: u64 = GRACE + RULES.toleration.unsigned_abs() + 60;
+pub const TIMED_OUT: u64 = RULES.timeout.unsigned_abs() + 60;
 
-fn divided(clusters: &[&str], weights: &Value) -> Value {
+pub fn divided(clusters: &[&str], weights: &Value) -> Value {
     json!({"placement": {"clusterAffinity": {"clusterNames": clusters},
         "replicaScheduling": {"replicaSchedulingType": "Divided", "replicaDivisionPreference": "Weighted", "weightPreference": weights}}})
 }
 
-fn by_capacity() -> Value {
+pub fn by_capacity() -> Value {
     json!({"dynamicWeight": "AvailableReplicas"})
 }
 
-fn drain(world: &mut World, member: usize) {
+pub fn drain(world: &mut World, member: usize) {
     let taint = json!({"key": "cluster.evenkeel.io/drain", "effect": "NoExecute"});
     world.members[member]
         .taints

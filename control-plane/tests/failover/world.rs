@@ -63,6 +63,8 @@ pub struct Member {
     pub partitioned_until: u64,
     /// The application is unhealthy in this member until this time.
     pub broken_until: u64,
+    /// The replicas that are reported as available while the application is unhealthy.
+    pub still_available: i64,
     object: Option<MemberObject>,
     /// The last time at which the workload was really healthy, regardless of reports.
     healthy: Option<u64>,
@@ -354,7 +356,11 @@ impl World {
             return;
         }
         let health = if serves { "Healthy" } else { "Unhealthy" };
-        let available = if serves { object.replicas } else { 0 };
+        let available = if serves {
+            object.replicas
+        } else {
+            self.members[at].still_available
+        };
         let status: WorkStatus = serde_json::from_value(json!({
             "conditions": [{"type": "Applied", "status": "True", "reason": "AppliedSuccessful",
                 "message": "", "lastTransitionTime": "2026-01-02T03:04:05Z"}],

@@ -10,7 +10,7 @@ use evenkeel_shared::{
 };
 
 use super::{
-    FailoverRules, PLACEMENT_PRODUCER, PLACEMENT_REASON, application,
+    APPLICATION_PRODUCER, FailoverRules, PLACEMENT_PRODUCER, PLACEMENT_REASON, application,
     exit::{Moves, lacking},
     graceful_eviction,
     graceful_eviction::EndReason,
@@ -265,14 +265,14 @@ impl AdjustedDecision {
         );
     }
 
-    /// Cancels the evictions that a placement change started, for the clusters that the decision chooses again.
+    /// Cancels the evictions that a placement change or an application failover started, for the clusters that the decision chooses again.
     pub(crate) fn cancel_if_chosen_again(&mut self, binding: &mut ResourceBinding) {
-        let clusters = &self.decision.clusters;
+        let (chosen, before) = (&self.decision.clusters, &binding.spec.clusters);
         let is_chosen_again = |task: &GracefulEvictionTask| {
-            task.producer == PLACEMENT_PRODUCER
-                && clusters
-                    .iter()
-                    .any(|target| target.name == task.from_cluster)
+            let is_source = |target: &TargetCluster| target.name == task.from_cluster;
+            // The cluster of a task that a user has added stays in the placement until another is chosen.
+            let has_failed = task.producer == APPLICATION_PRODUCER && !before.iter().any(is_source);
+            (task.producer == PLACEMENT_PRODUCER || has_failed) && chosen.iter().any(is_source)
         };
         let tasks = &mut binding.spec.graceful_eviction_tasks;
         for task in tasks.extract_if(.., |task| is_chosen_again(task)) {

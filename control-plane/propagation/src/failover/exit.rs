@@ -13,7 +13,7 @@ use evenkeel_shared::{
 };
 
 use super::{
-    FailoverRules, PREEMPTION_PRODUCER, TAINT_PRODUCER,
+    FailoverRules, PREEMPTION_PRODUCER, TAINT_PRODUCER, backoff,
     copy::CopyView,
     graceful_eviction::{self, EndReason, remaining_seconds},
     observed::ObservedState,
@@ -188,7 +188,8 @@ impl<'a> Moves<'a> {
         let is_expendable = match observed.copy(from) {
             None => true,
             Some(copy) if copy.is_fresh && copy.has_count => {
-                copy.serving <= (replacements.gained - self.serving_beside(task)).max(0)
+                let counted = self.serving_beside(task) + self.returned_shares(task);
+                copy.serving <= (replacements.gained - counted).max(0)
             }
             Some(CopyView {
                 is_fresh: true,
@@ -229,6 +230,19 @@ impl<'a> Moves<'a> {
         (others.filter_map(|other| self.observed.copy(&other.from_cluster)))
             .filter(|copy| copy.is_fresh)
             .map(|copy| copy.serving)
+            .sum()
+    }
+
+    /// Returns the earlier shares of the failed clusters to which a divided workload has returned. Those replicas replace nothing.
+    fn returned_shares(&self, task: &GracefulEvictionTask) -> i64 {
+        let Some(binding) = self.binding else {
+            return 0;
+        };
+        (self.spec.clusters.iter())
+            .filter(|target| !task.clusters_before_failover.contains(&target.name))
+            .filter(|target| backoff::has_failed_in(binding, &target.name))
+            .filter_map(|target| shares::share_before(binding, &target.name))
+            .map(i64::from)
             .sum()
     }
 

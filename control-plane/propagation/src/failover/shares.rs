@@ -72,10 +72,15 @@ pub(crate) fn total_before(binding: &ResourceBinding) -> Option<i64> {
     (!before.is_empty()).then(|| before.values().sum())
 }
 
+/// Returns a cluster's share before the evictions began, if it had one.
+pub(crate) fn share_before(binding: &ResourceBinding, cluster: &str) -> Option<i32> {
+    let before: BTreeMap<String, i32> = binding::read_json(binding, ANNOTATION);
+    before.get(cluster).copied()
+}
+
 /// Returns whether a cluster's share has grown since the evictions began.
 pub(crate) fn has_grown(binding: &ResourceBinding, target: &TargetCluster) -> bool {
-    let before: BTreeMap<String, i32> = binding::read_json(binding, ANNOTATION);
-    (before.get(&target.name)).is_some_and(|before| *before < target.replicas)
+    share_before(binding, &target.name).is_some_and(|before| before < target.replicas)
 }
 
 /// Takes the replicas that a cancelled eviction has returned away from the clusters that had gained them.

@@ -12,7 +12,9 @@ mod group;
 mod impaired;
 pub mod interpret;
 mod keep_or_write;
+mod last_resort;
 mod last_run;
+mod outgoing;
 pub(crate) mod paused;
 mod place;
 #[doc(hidden)]

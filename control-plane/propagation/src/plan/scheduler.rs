@@ -23,7 +23,7 @@ use super::{
 };
 use crate::{
     binding,
-    failover::{APPLICATION_PRODUCER, PLACEMENT_PRODUCER, backoff, taint_eviction},
+    failover::{PLACEMENT_PRODUCER, taint_eviction},
     imported, jobs,
     namespaces::is_placed_in,
     quota, status,
@@ -236,15 +236,7 @@ impl<'a> Scheduler<'a> {
                 decision = other;
             }
         }
-        if decision.reason == decision::reason::UNSCHEDULABLE
-            && let Some(returned) = self.with_outgoing_copies(binding)
-        {
-            let other = self.with_priorities(&returned, &fleet);
-            let gains = binding::total(&other.clusters) > binding::total(&decision.clusters);
-            if other.scheduled || (gains && self.is_valid_part(returned, &other, &fleet)) {
-                decision = other;
-            }
-        }
+        self.return_to_outgoing(binding, &fleet, &mut decision);
         if too_small > 0 && !decision.scheduled && self.blocker.is_none() {
             // Unlike NoClusterFit, this reason is retried when capacity is freed.
             decision.reason = decision::reason::UNSCHEDULABLE;
@@ -300,90 +292,6 @@ impl<'a> Scheduler<'a> {
                 });
             decision.message += &capacity::describe_shortages(snapshot, binding, open);
         }
-        decision
-    }
-
-    /// Returns the binding with the copies that a placement change has left and that still exist, if there are any. The capacity that
-    /// they use is the workload's own.
-    fn with_outgoing_copies(&self, binding: &ResourceBinding) -> Option<ResourceBinding> {
-        let (snapshot, spec) = (self.snapshot, &binding.spec);
-        let outgoing = (spec.graceful_eviction_tasks.iter()).filter_map(|task| {
-            let name = &task.from_cluster;
-            let work = snapshot.works.get(name)?;
-            let may_return = task.producer == PLACEMENT_PRODUCER
-                && work.metadata.deletion_timestamp.is_none()
-                && !impaired::is_closed(spec, find_cluster(snapshot.fleet, name)?)
-                && spec.clusters.iter().all(|target| target.name != *name);
-            may_return.then(|| TargetCluster {
-                name: name.clone(),
-                replicas: task.replicas.unwrap_or(0),
-                ..TargetCluster::default()
-            })
-        });
-        let outgoing: Vec<_> = outgoing.collect();
-        (!outgoing.is_empty()).then(|| {
-            let mut returned = binding.clone();
-            returned.spec.clusters.extend(outgoing);
-            returned.spec.clusters.sort_by(|a, b| a.name.cmp(&b.name));
-            returned
-        })
-    }
-
-    /// Returns whether a decision that places only some replicas would satisfy the policy if the template had no more. One that
-    /// merely keeps the binding's clusters need not.
-    fn is_valid_part(
-        &self,
-        mut binding: ResourceBinding,
-        part: &Decision,
-        fleet: &[Arc<ClusterView>],
-    ) -> bool {
-        binding.spec.replicas = i32::try_from(binding::total(&part.clusters)).unwrap_or(i32::MAX);
-        binding.spec.clusters.clone_from(&part.clusters);
-        binding::is_divided(&binding.spec) && {
-            let whole = self.with_priorities(&binding, fleet);
-            whole.scheduled && whole.clusters == part.clusters
-        }
-    }
-
-    /// Schedules without the clusters in which the workload has failed. They are a last resort for replicas that find no other, unless
-    /// the eviction that is being tried is for such a failure.
-    pub(super) fn avoiding_failures(
-        &self,
-        binding: &ResourceBinding,
-        fleet: &[Arc<ClusterView>],
-    ) -> Decision {
-        let (spec, avoided) = (&binding.spec, backoff::avoided(binding, self.now));
-        if avoided.is_empty() {
-            return self.with_group(binding, fleet);
-        }
-        let is_kept = |view: &&Arc<ClusterView>| {
-            !avoided.contains_key(&view.name)
-                || spec.clusters.iter().any(|target| target.name == view.name)
-        };
-        let mut decision = self.with_group(
-            binding,
-            &fleet.iter().filter(is_kept).cloned().collect::<Vec<_>>(),
-        );
-        if decision.scheduled {
-            return decision;
-        }
-        let latest =
-            (spec.graceful_eviction_tasks.iter()).rfind(|task| task.producer != PLACEMENT_PRODUCER);
-        let has_begun = |task: &GracefulEvictionTask| {
-            (self.snapshot.binding.iter())
-                .flat_map(|stored| &stored.spec.graceful_eviction_tasks)
-                .any(|stored| stored.from_cluster == task.from_cluster)
-        };
-        if latest.is_none_or(|task| task.producer != APPLICATION_PRODUCER || has_begun(task))
-            && !impaired::is_relaxed(&decision)
-        {
-            return self.with_group(binding, fleet);
-        }
-        decision.message = format!(
-            "{} The workload has recently failed in {}.",
-            decision.message,
-            status::join_truncated(avoided.into_keys().collect())
-        );
         decision
     }
 

@@ -35,7 +35,7 @@ use super::{
 use crate::{
     binding::{self, share, total},
     failover::{
-        GateState, PLACEMENT_PRODUCER, backoff,
+        APPLICATION_PRODUCER, GateState, PLACEMENT_PRODUCER, backoff,
         copy::CopyView,
         eviction::{AdjustedDecision, EvictionEvent, RebalanceStage, Transition},
         graceful_eviction,
@@ -419,6 +419,9 @@ fn find_move(
     let mut avoided = backoff::avoided(binding, scheduler.now);
     let left = (read(binding).into_iter()).filter_map(|(name, record)| Some((name, record.until?)));
     avoided.extend(left.filter(|(_, until)| *until > scheduler.now));
+    let failing = (binding.spec.graceful_eviction_tasks.iter())
+        .filter(|task| task.producer == APPLICATION_PRODUCER);
+    avoided.extend(failing.map(|task| (task.from_cluster.clone(), scheduler.now)));
     let is_full = |name: &str| name != cluster && is_stuck_in(binding, name);
     // The scheduler must not undo the move, and nothing may move to where it would be stuck or fail again.
     let holds = |trial: &ResourceBinding, decision: &Decision| {
