@@ -29,6 +29,7 @@ fn a_decision_does_not_change_once_it_is_applied() {
 
 #[test]
 fn contested_replicas_go_to_missing_groups_and_then_stay() {
+    type Case = (i64, [i64; 3], &'static [&'static str], [&'static str; 2]);
     let fleet = [("a", "us"), ("b", "us"), ("c", "eu")]
         .map(|(name, region)| with_capacity(name, region, 5));
     let weights = |weights: [i64; 3]| {
@@ -37,7 +38,7 @@ fn contested_replicas_go_to_missing_groups_and_then_stay() {
         let rules: Vec<_> = ["a", "b", "c"].into_iter().zip(weights).map(rule).collect();
         json!({"staticWeightList": rules})
     };
-    let table: &[(i64, [i64; 3], &[&str], [&str; 2])] = &[
+    let table: &[Case] = &[
         (2, [1, 1, 1], &[], ["a=1", "c=1"]),
         (2, [1, 1, 1], &["a", "b"], ["a=1", "c=1"]),
         (2, [1, 1, 1], &["b", "c"], ["b=1", "c=1"]),
