@@ -363,3 +363,30 @@ fn aborting_the_first_of_two_drains_keeps_two_copies_serving() {
         }
     }
 }
+
+#[test]
+fn a_restart_does_not_move_a_victim_of_preemption_to_where_it_does_not_fit() {
+    for is_drained in [true, false] {
+        let mut spec = divided(&["m0", "m1"], &json!({}));
+        spec["failover"] =
+            json!({"application": {"decisionConditions": {"tolerationSeconds": 30}}});
+        // Each member can run 1,000 pods.
+        let mut world = World::new(4, 1200, &spec);
+        if is_drained {
+            drain(&mut world, 1);
+        } else {
+            world.members[1].broken_until = FOREVER;
+            world.run(10);
+        }
+        let annotations = &mut world.binding.as_mut().unwrap().metadata.annotations;
+        annotations.get_or_insert_default().insert(
+            "placement.evenkeel.io/preempted".to_owned(),
+            json!({"m2": "preempted by Deployment urgent"}).to_string(),
+        );
+        for _ in 0..2 {
+            world.run(120);
+            assert_eq!(world.shares(), [600, 600], "{is_drained}");
+            world.down_until = world.now + 5;
+        }
+    }
+}

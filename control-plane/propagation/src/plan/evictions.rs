@@ -127,7 +127,7 @@ pub(super) fn adjust(
     );
     stuck::adjust(binding, &mut adjusted, observed, scheduler);
     preemption::need::record(binding, scheduler);
-    preemption::forget_if_placed(binding, &adjusted.decision, scheduler);
+    preemption::forget_if_placed(binding, &adjusted, scheduler);
     if !scheduler.barred(binding).is_empty() {
         adjusted.requeue_within(preemption::RETURN_CHECK_SECONDS);
     }

@@ -32,6 +32,8 @@ use crate::{
     binding,
     failover::{
         PREEMPTION_PRODUCER,
+        application::TIMERS_ANNOTATION,
+        eviction::AdjustedDecision,
         taint_eviction::{self, DueEviction},
     },
     status::join_truncated,
@@ -246,14 +248,17 @@ fn without_records(binding: &ResourceBinding) -> ResourceBinding {
 }
 
 /// Removes the records of a victim once it is placed as it would be without them. A cluster that is not Ready keeps whatever share it
-/// has, so the two placements may then be equal by chance.
+/// has, so the two placements may then be equal by chance. An eviction that is yet to be tried may need the records too: without them, a
+/// restart would let it start where the replicas do not fit.
 pub(super) fn forget_if_placed(
     binding: &mut ResourceBinding,
-    decision: &Decision,
+    adjusted: &AdjustedDecision,
     scheduler: &Scheduler<'_>,
 ) {
-    let (spec, fleet) = (&binding.spec, scheduler.snapshot.fleet);
+    let (spec, fleet, decision) = (&binding.spec, scheduler.snapshot.fleet, &adjusted.decision);
     if binding::annotation(binding, ANNOTATION).is_none()
+        || adjusted.gated
+        || binding::annotation(binding, TIMERS_ANNOTATION).is_some()
         || (spec.clusters.iter())
             .any(|one| find_cluster(fleet, &one.name).is_some_and(|view| !view.ready))
         || !decision.scheduled
