@@ -261,7 +261,12 @@ impl Checker {
         // By promise 3, a replacement waits for the old pods to end.
         let awaits_purge =
             binding.is_some_and(|one| one.evictions.values().any(|(_, is_direct)| *is_direct));
-        let is_held = is_held || awaits_purge || self.is_withheld(written, cluster);
+        // A copy cannot be created again while a finalizer holds the earlier one.
+        let is_finalizing = copy.is_none()
+            && held.copies.contains_key(name)
+            && intent.behaves(cluster, Behaviour::HoldsFinalizer);
+        let is_held =
+            is_held || awaits_purge || is_finalizing || self.is_withheld(written, cluster);
         if is_planned && is_stale && !is_held && app.kind.serves() && hangs(false) && !hangs(true) {
             found.push((
                 Rule::DeliveryStarved,
