@@ -89,6 +89,11 @@ impl Restriction {
     }
 }
 
+/// Returns why a cluster gets no change while a restriction forbids it.
+pub(crate) fn forbidden_message(restriction: &str) -> String {
+    format!("PlacementRestriction {restriction} does not allow this cluster")
+}
+
 /// The restrictions of one namespace. All of them apply.
 #[derive(Clone, Debug, Default)]
 pub struct Restrictions(pub Vec<Arc<Restriction>>);

@@ -1,5 +1,8 @@
 //! The content of a dependency in each cluster.
 
+use std::sync::Arc;
+
+use evenkeel_propagation::restriction::Restriction;
 use serde_json::json;
 
 use super::{
@@ -141,4 +144,47 @@ fn a_workload_without_replicas_holds_no_change_of_its_configuration_back() {
     world.set_config("c2");
     end(&mut world, "Succeeded");
     assert_eq!(world.versions(CONFIG), "c2 c2 c2 c2");
+}
+
+#[test]
+fn a_dependency_that_a_restriction_keeps_out_fails_no_revision() {
+    let mut world = duplicated(json!({}), json!({}));
+    world.restrictions.0.push(Arc::new(Restriction {
+        name: "nowhere".into(),
+        spec: None,
+    }));
+    world.set_config("c2");
+    world.set_image("v2");
+    world.run(1000);
+    assert_says(
+        &world,
+        "m0 (PlacementRestriction nowhere does not allow this cluster)",
+    );
+    world.restrictions.0.clear();
+    world.touch();
+    end(&mut world, "Succeeded");
+    assert_eq!(world.versions(WEB), "v2 v2 v2 v2");
+}
+
+#[test]
+fn a_dependency_whose_own_policy_suspends_it_fails_no_revision() {
+    let mut world = duplicated(json!({}), json!({}));
+    let mut claim = world.templates[WEB].claim.clone().unwrap();
+    claim.spec = serde_json::from_value(json!({"suspension": {"dispatching": true}})).unwrap();
+    claim.rollout_strategy = None;
+    world.template(CONFIG).claim = Some(claim);
+    world.set_config("c2");
+    world.set_image("v2");
+    world.run(1000);
+    assert_says(&world, "m0 (dispatching of ConfigMap config is suspended)");
+    world
+        .template(CONFIG)
+        .claim
+        .as_mut()
+        .unwrap()
+        .spec
+        .suspension = None;
+    world.touch();
+    end(&mut world, "Succeeded");
+    assert_eq!(world.versions(WEB), "v2 v2 v2 v2");
 }

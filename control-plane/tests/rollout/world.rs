@@ -13,6 +13,7 @@ use evenkeel_propagation::{
     failover::{FailoverRules, FailoverState, GateState, observed::RecentlyReady},
     overrides,
     plan::{Action, Snapshot, interpret::MoveInputs, place, plan_with},
+    restriction::Restrictions,
     rollout::{
         Dependency, Dependent, Rollout, RolloutInputs, content::Content, strategy::Strategy,
     },
@@ -75,6 +76,7 @@ pub struct World {
     pub members: BTreeMap<String, Member>,
     pub templates: BTreeMap<String, Template>,
     pub strategy: Option<Value>,
+    pub restrictions: Restrictions,
     /// The control plane is killed after this many more writes.
     pub dies_after: Option<u32>,
     pub down_until: u64,
@@ -123,6 +125,7 @@ impl World {
             )]
             .into(),
             strategy: Some(strategy),
+            restrictions: Restrictions::default(),
             dies_after: None,
             down_until: 0,
             deliveries: Vec::new(),
@@ -346,6 +349,9 @@ impl World {
                 self.is_dirty = true;
                 continue;
             }
+            if work.spec.suspend_dispatching && name == CONFIG {
+                continue;
+            }
             let (new, old) = (manifest(work), member.objects.get(name));
             let keeps_pods = |(old, _): &&(Value, u64)| {
                 version(old) == version(new)
@@ -376,7 +382,9 @@ impl World {
                     status.conditions.len() == 1,
                 )
             });
-            if reported == Some((work.metadata.generation, is_healthy)) {
+            if reported == Some((work.metadata.generation, is_healthy))
+                || (work.spec.suspend_dispatching && name == CONFIG)
+            {
                 continue;
             }
             let condition = |type_: &str, message: &str| {
@@ -549,6 +557,7 @@ impl World {
             binding: template.binding.clone(),
             works: template.works.clone(),
             overrides: template.overrides.clone(),
+            restrictions: self.restrictions.clone(),
             required_by,
             rollout,
             fleet,

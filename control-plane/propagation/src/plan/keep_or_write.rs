@@ -88,7 +88,7 @@ impl WorkRules<'_> {
             .restrictions
             .forbidding(cluster, &self.binding.spec)
         {
-            let why = format!("PlacementRestriction {name} does not allow this cluster");
+            let why = crate::restriction::forbidden_message(name);
             return current
                 .and_then(|current| self.scaled_down(current, &work))
                 .ok_or(Keep::Restricted(why));

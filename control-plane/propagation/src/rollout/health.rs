@@ -20,6 +20,7 @@ use crate::{
     events::TemplateEvent,
     failover::{APPLICATION_PRODUCER, copy::CopyView, exit::Moves, observed::ObservedState},
     plan::{Snapshot, paused::is_paused},
+    restriction,
     status::{Delivery, join_truncated},
     work,
 };
@@ -111,23 +112,27 @@ pub(super) fn observe<'a>(
             waiting("the workload was scaled to zero before the revision was proven")
         } else if is_stage_idle(selector, status, observed, name) {
             waiting("no cluster of its stage has a pod that could prove the revision")
+        } else if let Some(restriction) = (snapshot.restrictions.forbidding(view, &binding.spec))
+            .filter(|_| awaited.is_some() || delivery.errors.contains_key(name))
+        {
+            // A restriction would keep any revision out, and its dependencies too.
+            waiting(&restriction::forbidden_message(restriction))
         } else if let Some((dependency, work)) = awaited {
             let object = format!(
                 "{} {}",
                 dependency.reference.kind, dependency.reference.name
             );
+            let is_frozen =
+                (dependency.works.get(name)).is_some_and(|one| one.spec.suspend_dispatching);
             match work {
+                _ if is_frozen => waiting(&format!("dispatching of {object} is suspended")),
                 None if dependency.is_shared => waiting(&format!(
                     "{object} follows the rollout of another workload too"
                 )),
                 _ => Health::Unhealthy(format!("{object}: {}", why_unhealthy(work))),
             }
         } else if let Some(error) = delivery.errors.get(name) {
-            // A restriction would keep any revision out.
-            match snapshot.restrictions.forbidding(view, &binding.spec) {
-                Some(_) => waiting(error),
-                None => Health::Unhealthy(error.clone()),
-            }
+            Health::Unhealthy(error.clone())
         } else if status.is_running()
             && status.stages.iter().all(|stage| stage.end_time.is_none())
             && work.is_some_and(baseline::has_lost_all_pods)
