@@ -94,7 +94,7 @@ fn a_failed_copy_that_waits_for_a_user_is_no_last_resort() {
 #[test]
 fn a_failed_cluster_takes_only_the_replicas_that_find_no_other() {
     // Each member can run 1,000 pods.
-    let mut world = World::new(4, 1000, &policies("Gracefully")[1]);
+    let mut world = World::new(4, 900, &policies("Gracefully")[1]);
     for member in &mut world.members {
         member.broken_until = FOREVER;
     }
@@ -106,7 +106,7 @@ fn a_failed_cluster_takes_only_the_replicas_that_find_no_other() {
 }
 
 #[test]
-fn a_task_that_only_supplies_the_state_does_not_block_its_cluster() {
+fn a_task_that_holds_the_state_of_a_deleted_copy_is_not_cancelled() {
     let [.., mut spec] = policies("Directly");
     spec["failover"]["application"]["statePreservation"] =
         json!({"rules": [{"aliasLabelName": "size", "jsonPath": "{.replicas}"}]});
@@ -114,5 +114,6 @@ fn a_task_that_only_supplies_the_state_does_not_block_its_cluster() {
     assert_eq!(world.members_with_object(), ["m1"]);
     drain(&mut world, 1);
     world.run(60);
-    assert_eq!(world.placement(), ["m0"]);
+    assert_eq!(world.tasks(), ["m0"]);
+    assert!(world.scheduled().1.contains("Eviction from m1"));
 }

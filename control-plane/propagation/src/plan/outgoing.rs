@@ -39,27 +39,31 @@ impl Scheduler<'_> {
             self.take_if_better(returned, fleet, decision);
         }
         if has_open(APPLICATION_PRODUCER) && self.needs_last_resort(binding, decision) {
-            self.take_if_better(self.returned(binding, is_open), fleet, decision);
+            // What has found another cluster stays there.
+            let mut placed = binding.clone();
+            if binding::is_divided(spec)
+                && binding::total(&decision.clusters) > binding::total(&spec.clusters)
+            {
+                placed.spec.clusters.clone_from(&decision.clusters);
+                binding::set_affinity_in_use(&mut placed, &decision.affinity_name);
+            }
+            let returned = self.returned(&placed, |task| self.may_return(&placed.spec, task));
+            self.take_if_better(returned, fleet, decision);
         }
     }
 
-    /// Returns whether a task may be cancelled for the sake of its cluster. With `Never`, a failed copy waits for a user.
+    /// Returns whether a task may be cancelled for the sake of its cluster. With `Never`, a failed copy waits for a user. A task that
+    /// has outlasted its copy holds the state and the size for the replacement.
     fn may_return(&self, spec: &ResourceBindingSpec, task: &GracefulEvictionTask) -> bool {
         let (snapshot, name) = (self.snapshot, task.from_cluster.as_str());
-        let is_live =
-            (snapshot.works.get(name)).map(|work| work.metadata.deletion_timestamp.is_none());
-        let is_revocable = match task.producer.as_str() {
-            PLACEMENT_PRODUCER => is_live == Some(true),
-            // With `Directly`, the task may outlast its copy.
-            APPLICATION_PRODUCER => {
-                is_live != Some(false)
-                    && task.purge_mode != Some(PurgeMode::Never)
-                    && task.suppress_deletion != Some(true)
-                    && self.has_begun(task)
-            }
-            _ => false,
-        };
+        let is_revocable = task.producer == PLACEMENT_PRODUCER
+            || (task.producer == APPLICATION_PRODUCER
+                && task.purge_mode != Some(PurgeMode::Never)
+                && task.suppress_deletion != Some(true)
+                && self.has_begun(task));
         is_revocable
+            && (snapshot.works.get(name))
+                .is_some_and(|work| work.metadata.deletion_timestamp.is_none())
             && find_cluster(snapshot.fleet, name)
                 .is_some_and(|view| !impaired::is_closed(spec, view))
             && !snapshot.others.away.contains(name)
@@ -89,8 +93,7 @@ impl Scheduler<'_> {
         let mut tasks: Vec<_> = tasks.extract_if(.., |task| selected(task)).collect();
         tasks.sort_by_key(|task| task.producer == APPLICATION_PRODUCER);
         for task in tasks {
-            let has_copy = self.snapshot.works.contains_key(&task.from_cluster);
-            let mut replicas = task.replicas.filter(|_| has_copy).unwrap_or(0);
+            let mut replicas = task.replicas.unwrap_or(0);
             if task.producer == APPLICATION_PRODUCER && binding::is_divided(spec) {
                 replicas = replicas.min(unplaced.max(0));
             }
