@@ -188,3 +188,17 @@ fn a_dependency_whose_own_policy_suspends_it_fails_no_revision() {
     end(&mut world, "Succeeded");
     assert_eq!(world.versions(WEB), "v2 v2 v2 v2");
 }
+
+#[test]
+fn a_dependency_that_waits_for_an_earlier_one_to_end_fails_no_revision() {
+    let mut world = duplicated(json!({}), json!({}));
+    world.member("m0").finalizing_until = world.now + 1000;
+    let work = world.template(CONFIG).works.get_mut("m0").unwrap();
+    work.metadata.deletion_timestamp =
+        serde_json::from_value(json!("2026-01-02T03:04:05Z")).unwrap();
+    world.set_config("c2");
+    world.set_image("v2");
+    world.run(990);
+    assert_says(&world, "m0 (an earlier ConfigMap config has to end first)");
+    end(&mut world, "Succeeded");
+}

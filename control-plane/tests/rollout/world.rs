@@ -54,6 +54,8 @@ pub struct Template {
 pub struct Member {
     pub ring: String,
     pub dead_until: u64,
+    /// A finalizer holds deleted objects until this time.
+    pub finalizing_until: u64,
     /// The workloads are unhealthy here until this time, whatever they run.
     pub broken_until: u64,
     /// The applied manifests, each with the time from which its pods run.
@@ -344,6 +346,9 @@ impl World {
                 continue;
             };
             if work.metadata.deletion_timestamp.is_some() {
+                if now < member.finalizing_until {
+                    continue;
+                }
                 template.works.remove(cluster);
                 member.objects.remove(name);
                 self.is_dirty = true;

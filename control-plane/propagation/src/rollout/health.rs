@@ -124,8 +124,11 @@ pub(super) fn observe<'a>(
             );
             let is_frozen =
                 (dependency.works.get(name)).is_some_and(|one| one.spec.suspend_dispatching);
+            let is_ending = (dependency.works.get(name))
+                .is_some_and(|one| one.metadata.deletion_timestamp.is_some());
             match work {
                 _ if is_frozen => waiting(&format!("dispatching of {object} is suspended")),
+                None if is_ending => waiting(&format!("an earlier {object} has to end first")),
                 None if dependency.is_shared => waiting(&format!(
                     "{object} follows the rollout of another workload too"
                 )),
