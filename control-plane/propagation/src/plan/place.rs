@@ -237,13 +237,15 @@ fn current_usage(snapshot: &Snapshot<'_>) -> ResourceList {
         for target in &current.spec.clusters {
             quota::add(&mut usage, &usage_of_work(snapshot, &target.name));
         }
-        // A staged rollout may not have reached a cluster yet.
-        if current
-            .spec
-            .clusters
-            .iter()
-            .any(|target| !snapshot.works.contains_key(&target.name))
-        {
+        // A staged rollout may not have reached a cluster yet, and a move may not have raised it.
+        let is_moving = !current.spec.graceful_eviction_tasks.is_empty();
+        let is_behind = |target: &TargetCluster| {
+            snapshot.works.get(&target.name).is_none_or(|work| {
+                is_moving
+                    && work::replicas(work).is_some_and(|count| count < target.replicas.into())
+            })
+        };
+        if current.spec.clusters.iter().any(is_behind) {
             quota::raise(&mut usage, &quota::usage_of_binding(current));
         }
         usage

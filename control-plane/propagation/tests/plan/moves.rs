@@ -193,6 +193,29 @@ fn a_workload_beyond_its_quota_moves_with_the_replicas_that_had_a_cluster() {
 }
 
 #[test]
+fn a_quota_that_is_created_during_a_move_does_not_hold_it() {
+    let mut placement = weighted(1, 1);
+    let mut world = World {
+        template: Some(of_one_cpu_each(4)),
+        claim: Some(claim(&placement)),
+        fleet: ["a", "b"].map(|name| with_cpus(name, "8")).into(),
+        ..World::default()
+    };
+    world.settle();
+    world.run_agents();
+    let works = world.works.clone();
+    placement["clusterAffinity"] = json!({"clusterNames": ["b"]});
+    world.claim = Some(claim(&placement));
+    world.settle();
+    // Only the binding has been written.
+    world.works = works;
+    let quota = json!({"metadata": {"name": "shop"}, "spec": {"overall": {"cpu": "1"}}});
+    world.quotas.quotas = vec![serde_json::from_value(quota).unwrap()];
+    world.settle();
+    assert_eq!(shares(&world), [("a".to_owned(), 2), ("b".to_owned(), 4)]);
+}
+
+#[test]
 fn a_duplicated_workload_beyond_its_quota_moves_with_as_many_copies_as_it_had() {
     let in_clusters =
         |names: &[&str]| Some(claim(&json!({"clusterAffinity": {"clusterNames": names}})));
