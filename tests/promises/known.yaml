@@ -22,3 +22,16 @@
   cause: >-
     Two workloads leave a lost cluster, and one has to preempt. The other has static weights, which ignore reservations, so its pod takes
     the freed GPU first. The preemptor then evicts it in another cluster. The simulation assumes that the preemptor gets that GPU.
+- rule: SimulationWrong
+  with: [AddsPullSecret, ApplicationFailover, ByCapacity, CutOff, Lazy, Strategy]
+  says: and was predicted to be in
+  seed: 46486
+  cause: >-
+    Two packed workloads leave a lost cluster, and each gets the cluster that was predicted for the other. Just before, members' autoscalers
+    have shrunk a third workload that moved there, which a simulation does not count. That this is the cause is not confirmed.
+- rule: ReplicasPending
+  with: [ByCapacity, Drain, Gpu, LosesNodes, SlowTermination]
+  seed: 46356
+  cause: >-
+    A replica that needs a GPU stays pending after its cluster has lost nodes and got them back, although all replicas would fit in the
+    fleet. Its binding says that no other cluster can take it. The cause is not known.
