@@ -99,6 +99,12 @@ impl<'a> Estimator<'a> {
             .saturating_add(kept.copied().unwrap_or(0))
     }
 
+    /// Returns whether no reported node can take a further replica beside the `running` ones. Pending pods do not count.
+    pub fn has_no_node(&mut self, cluster: &ClusterView, running: i64) -> bool {
+        let own = (&self.bounds.pod.exclusive_keys[..], running);
+        (cluster.node_capacity()).is_some_and(|nodes| self.filter.fit(nodes, None, own) == 0)
+    }
+
     /// Returns how many more replicas fit on the nodes, where `own` exist already.
     pub(super) fn on_nodes(
         &mut self,

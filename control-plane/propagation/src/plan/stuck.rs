@@ -5,7 +5,7 @@
 //! 3. The result is an ordinary change of the placement, so a handover or an eviction keeps what serves.
 //! 4. Whatever the estimate still promises in the old cluster has proved false, and is discounted. That lasts while any replica is
 //!    stuck, and for a backoff. So new replicas go there only if that cluster gains capacity. Stuck ones do not return during the
-//!    backoff at all, because the estimate also rises whenever another pod ends.
+//!    backoff at all, because the estimate also rises whenever another pod ends. A cluster that was merely full gets a second try.
 //! 5. A replica with a volume claim leaves its data behind, so it moves only with `--failover`. A Job moves only if none of its pods
 //!    has run.
 
@@ -29,7 +29,7 @@ use serde_json::Value;
 use super::{
     Snapshot,
     capacity::{is_by_capacity, seen_replicas},
-    rebalance,
+    find_cluster, rebalance,
     scheduler::Scheduler,
 };
 use crate::{
@@ -63,6 +63,10 @@ struct Record {
     #[serde(skip_serializing_if = "Option::is_none")]
     until: Option<Timestamp>,
     moves: u32,
+    /// Whether stuck replicas may return during the backoff, because the estimate has not proved false. A full cluster can hide another
+    /// cause, so that holds only after the first move.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    may_return: bool,
 }
 
 type Records = BTreeMap<String, Record>;
@@ -313,13 +317,14 @@ pub(super) fn adjust(
             .events
             .push(event(RebalanceStage::Started, message));
         (adjusted.decision, adjusted.started) = (decision, adjusted.started + 1);
-        let moves = records[cluster].moves;
+        let (moves, discount) = (records[cluster].moves, discounted[cluster].discount);
         let record = Record {
             since: Some(now),
             is_held: false,
-            discount: discounted[cluster].discount,
+            discount,
             until: Some(backoff::end(now, moves)),
             moves: moves.saturating_add(1),
+            may_return: moves == 0 && discount == 0 && is_full(binding, cluster, count, scheduler),
         };
         records.insert(cluster.clone(), record);
         break;
@@ -393,6 +398,22 @@ fn promised(
     (observed.cluster(cluster)).map_or(0, |view| estimator.additional(view, (seen, seen), true))
 }
 
+/// Returns whether the nodes or the quota of a cluster account for `count` stuck replicas. An estimate of zero does not show that,
+/// because the pending pods count against it.
+fn is_full(
+    binding: &ResourceBinding,
+    cluster: &str,
+    count: i32,
+    scheduler: &Scheduler<'_>,
+) -> bool {
+    let snapshot = scheduler.snapshot;
+    let running = share(&binding.spec.clusters, cluster) - count;
+    let mut estimator = Estimator::new(&binding.spec, &scheduler.bounds, None);
+    (snapshot.works.get(cluster).and_then(refused_by_quota)).is_some()
+        || find_cluster(snapshot.fleet, cluster)
+            .is_some_and(|view| estimator.has_no_node(view, running.into()))
+}
+
 /// Returns the placement in which the most of `count` replicas have left a cluster.
 fn find_move(
     binding: &ResourceBinding,
@@ -417,12 +438,13 @@ fn find_move(
         trial
     };
     let mut avoided = backoff::avoided(binding, scheduler.now);
-    let left = (read(binding).into_iter()).filter_map(|(name, record)| Some((name, record.until?)));
+    let left = (read(binding).into_iter().filter(|(_, one)| !one.may_return))
+        .filter_map(|(name, record)| Some((name, record.until?)));
     avoided.extend(left.filter(|(_, until)| *until > scheduler.now));
     let failing = (binding.spec.graceful_eviction_tasks.iter())
         .filter(|task| task.producer == APPLICATION_PRODUCER);
     avoided.extend(failing.map(|task| (task.from_cluster.clone(), scheduler.now)));
-    let is_full = |name: &str| name != cluster && is_stuck_in(binding, name);
+    let is_stuck = |name: &str| name != cluster && is_stuck_in(binding, name);
     // The scheduler must not undo the move, and nothing may move to where it would be stuck or fail again.
     let holds = |trial: &ResourceBinding, decision: &Decision| {
         let mut next = binding.clone();
@@ -431,7 +453,7 @@ fn find_move(
         share(&decision.clusters, cluster) <= share(&trial.spec.clusters, cluster)
             && (total(&decision.clusters) >= total(before) || !binding::is_divided(&binding.spec))
             && (decision.clusters.iter())
-                .filter(|target| avoided.contains_key(&target.name) || is_full(&target.name))
+                .filter(|target| avoided.contains_key(&target.name) || is_stuck(&target.name))
                 .all(|target| target.replicas <= share(before, &target.name))
             && scheduler.overflowing(trial, &decision.clusters).is_empty()
             && scheduler.schedule(&next).clusters == decision.clusters

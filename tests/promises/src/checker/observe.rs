@@ -228,8 +228,9 @@ impl Checker {
         }
         let stuck = text(&object["metadata"]["annotations"]["placement.evenkeel.io/stuck"]);
         let stuck: Value = serde_json::from_str(stuck).unwrap_or_default();
+        let is_barred = |record: &Value| record["until"].is_string() && record["mayReturn"] != true;
         let left = (self.setup.clusters())
-            .filter(|one| stuck[one.to_string()]["until"].is_string() && after.share(*one) == 0);
+            .filter(|one| is_barred(&stuck[one.to_string()]) && after.share(*one) == 0);
         (self.reported.left_stuck).extend(left.map(|cluster| (app.to_owned(), cluster)));
         let is_routine = |complaint: &str| {
             ["Work not created", "the agent"]

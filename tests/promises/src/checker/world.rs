@@ -146,7 +146,7 @@ pub struct Reported {
     pub unreplaced: BTreeSet<(String, Cluster)>,
     /// When each application was last seen in a move that restores its topology spread.
     pub rebalanced: BTreeMap<String, Time>,
-    /// The clusters that each application has left as a whole because it was stuck there. A failover may have brought it back since.
+    /// The clusters that each application has left as a whole because it was stuck there, twice or against the estimate.
     pub left_stuck: BTreeSet<(String, Cluster)>,
 }
 

@@ -79,6 +79,50 @@ async fn stuck_replicas_move_once_if_the_policy_leaves_a_choice() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn stuck_replicas_return_once_to_a_cluster_that_was_only_full() {
+    let fleet = Fleet::with_flags(2, &FLAGS).await;
+    let (hub, [m1, m2]) = (&fleet.hub, &fleet.m[..]) else {
+        unreachable!()
+    };
+    hub.apply(&[policy("web", DYNAMIC, ""), deployment("replicas: 2", APP)].join("\n---\n"))
+        .await;
+    for member in [m1, m2] {
+        member.wait_for_available("web", 1).await;
+    }
+    let wait_for_report = async |index: usize, has_quota: bool| {
+        let topology = format!(
+            "/topology.evenkeel.io/v1alpha1/clustertopologies/m{}",
+            index + 1
+        );
+        let namespace = &fleet.members[0].namespace;
+        let quota = format!("\"name\":\"q\",\"namespace\":\"{namespace}\"");
+        hub.wait_until(&topology, "the quotas are reported", |object| {
+            object.to_string().contains(&quota) == has_quota
+        })
+        .await;
+    };
+    let close = async |index: usize| {
+        let member = &fleet.m[index];
+        member.run("create quota q --hard=pods=0").await;
+        wait_for_report(index, true).await;
+        member.run("delete pods --all --wait=false").await;
+    };
+    for (full, other) in [(0, 1), (1, 0), (0, 1)] {
+        close(full).await;
+        fleet.m[other].wait_for_available("web", 2).await;
+        fleet.m[full].wait_for_deletion(WEB).await;
+        fleet.m[full].run("delete quota q").await;
+        wait_for_report(full, false).await;
+    }
+    // They have left m1 twice.
+    close(1).await;
+    let held = "2 replica(s) cannot run in m2, and no other cluster can take them";
+    hub.wait_for_text(&binding("web-deployment"), held).await;
+    m1.assert_stays(WEB, "/spec/replicas", serde_json::Value::Null)
+        .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_earlier_count_of_pods_hides_no_stuck_replica() {
     let fleet = Fleet::with_flags(2, &FLAGS).await;
     let (hub, [m1, m2]) = (&fleet.hub, &fleet.m[..]) else {
