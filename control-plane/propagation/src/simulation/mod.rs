@@ -131,14 +131,14 @@ impl<K: Clone + Eq + Hash + Ord> Simulator<K> {
     }
 
     /// Like [`Self::place`], with what follows in a fleet: the template preempts, and replicas that do not fit move on. Also returns
-    /// its victims, whose pods are then off their nodes. It is internal.
+    /// its victims, whose pods are then off their nodes, and the clusters in which its pods are pending for a time. It is internal.
     #[doc(hidden)]
     pub fn place_with(
         &mut self,
         mut template: SimulatedTemplate<'_, K>,
         mut snapshot: Snapshot<'_>,
         owner: impl Fn(&str, &str) -> Owner<K>,
-    ) -> (Outcome<K>, Option<Nomination<K>>) {
+    ) -> (Outcome<K>, Option<Nomination<K>>, Vec<String>) {
         if template.inputs.preemption.may_preempt {
             // As for a real preemptor, the pods that agents have observed do not count twice.
             self.reservations
@@ -150,6 +150,7 @@ impl<K: Clone + Eq + Hash + Ord> Simulator<K> {
             self.fleet.clone_from(&nomination.fleet);
             round = self.place_once(&template, &snapshot, &|_, _| Owner::Protected);
         }
+        let pending = round.overflowing.keys().cloned().collect();
         // The replicas of one cluster move in each round.
         for _ in 0..round.overflowing.len() * usize::from(template.moves_stuck) {
             let mut next = snapshot.clone();
@@ -170,7 +171,7 @@ impl<K: Clone + Eq + Hash + Ord> Simulator<K> {
             .unwrap_or_default();
         released.retain(|(cluster, ..)| !is_free(cluster));
         self.released.extend(released);
-        (round.outcome, nomination)
+        (round.outcome, nomination, pending)
     }
 
     fn place_once(

@@ -1,9 +1,11 @@
 //! Workloads compete for an extended resource that only this test's nodes have.
 
+use evenkeel_tests::harness::eventually;
 use serde_json::{Value, json};
 
 use super::{DYNAMIC, policy};
 use crate::e2e::{
+    ARRIVES,
     delivery::fixture::{Fleet, binding, workload},
     trust::assert_contains,
 };
@@ -84,6 +86,42 @@ async fn a_simulation_says_when_small_pods_may_leave_no_node_for_a_large_one() {
     for node in 0..2 {
         set_gpus(&fleet, 0, node, None).await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_simulation_says_when_pending_pods_may_take_what_a_preemption_frees() {
+    let fleet = start().await;
+    set_gpus(&fleet, 0, 0, Some(2)).await;
+    let by_capacity = format!("{IN_M1}, {DYNAMIC}");
+    fleet
+        .hub
+        .apply(&app("victim", (2, 1), &by_capacity, ""))
+        .await;
+    fleet.m[0].wait_for_available("victim", 2).await;
+    for (placement, races) in [(&by_capacity[..], false), (IN_M1, true)] {
+        let objects = [
+            app("urgent", (2, 1), &by_capacity, &class("high")),
+            app("other", (1, 1), placement, ""),
+        ];
+        let objects = (objects.join(",").replace("\n---\n", ","))
+            .replace("metadata: {name:", "metadata: {namespace: $NS, name:");
+        let simulation = format!(
+            "{{apiVersion: placement.evenkeel.io/v1alpha1, kind: PlacementSimulation, spec: {{apply: [{objects}]}}}}"
+        );
+        let answer = eventually("the simulation has the victim", ARRIVES, async || {
+            let printed = fleet.hub.try_with("create -o json -f -", &simulation).await;
+            let answer: Value = serde_json::from_str(&printed.stdout).expect(&printed.stderr);
+            let has_victim = printed.stdout.contains("\"Preempted\"");
+            has_victim.then_some(answer).ok_or(printed.stdout)
+        })
+        .await;
+        let warned: Vec<_> = (answer["status"]["workloads"].as_array().unwrap().iter())
+            .filter(|one| one["message"].to_string().contains("a preemption frees"))
+            .map(|one| one["resource"]["name"].as_str().unwrap())
+            .collect();
+        assert_eq!(warned, ["other", "urgent"][..usize::from(races) * 2]);
+    }
+    set_gpus(&fleet, 0, 0, None).await;
 }
 
 async fn start() -> Fleet {

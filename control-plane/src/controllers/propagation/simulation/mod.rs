@@ -7,6 +7,7 @@ mod assumptions;
 mod crds;
 mod gaps;
 mod outage;
+mod races;
 mod run;
 
 use std::{

@@ -26,7 +26,7 @@ use evenkeel_shared::{
 };
 use serde_json::Value;
 
-use super::{Assumptions, crds::assume_served, gaps};
+use super::{Assumptions, crds::assume_served, gaps, races::Races};
 use crate::{
     cache::quotas,
     clock,
@@ -63,9 +63,6 @@ impl From<StatusError> for Failure {
 /// The most times that a template is scheduled. Members of an affinity group make each other be scheduled again.
 const MAX_ROUNDS: usize = 5;
 
-const RACES_FOR_VICTIMS: &str = "Another workload of the same priority preempts too. The one that is scheduled first chooses its \
-    victims first, so the clusters may differ.";
-
 /// A template that has been scheduled.
 #[derive(Default)]
 struct Simulated {
@@ -91,8 +88,7 @@ struct Run {
     usage: HashMap<String, BTreeMap<String, ResourceList>>,
     /// The namespaces in which a binding has freed quota.
     relieved: BTreeSet<String>,
-    /// The templates that preempt, by priority.
-    preempting: BTreeMap<i32, BTreeSet<TemplateKey>>,
+    races: Races,
     /// The preemptor of each victim, by cluster.
     preemptors: BTreeMap<TemplateKey, BTreeMap<String, WorkloadName>>,
     /// Whether the time has come at which the new pods have their nodes.
@@ -129,7 +125,7 @@ pub(super) fn simulate(
         required_by: BTreeMap::new(),
         usage: HashMap::new(),
         relieved: BTreeSet::new(),
-        preempting: BTreeMap::new(),
+        races: Races::default(),
         preemptors: BTreeMap::new(),
         have_nodes: false,
         moves_stuck: false,
@@ -161,10 +157,9 @@ pub(super) fn simulate(
             mark_preempted(effect, preemptors.into_keys().collect());
         }
     }
-    let rivals = std::mem::take(&mut run.preempting).into_values();
-    for preemptor in rivals.filter(|rivals| rivals.len() > 1).flatten() {
-        if let Some(effect) = run.effect_mut(&preemptor) {
-            add_caveat(effect, RACES_FOR_VICTIMS);
+    for (key, caveat) in run.races.caveats() {
+        if let Some(effect) = run.effect_mut(&key) {
+            add_caveat(effect, caveat);
         }
     }
     let mut changed: Vec<_> = (run.simulated.values_mut())
@@ -379,7 +374,11 @@ impl Run {
             rebalances: inputs.eviction_gate.state().0.rules.rebalance.is_some(),
         };
         let owner = |cluster: &str, work: &str| inputs.owner_of_pods(cluster, work);
-        let (mut outcome, nomination) = self.simulator.place_with(simulated, snapshot, owner);
+        let (mut outcome, nomination, mut pending) =
+            self.simulator.place_with(simulated, snapshot, owner);
+        // A victim returns only after its preemptor has started.
+        pending.retain(|name| (self.preemptors.get(key)).is_none_or(|all| !all.contains_key(name)));
+        self.races.record_pending(key, pending);
         if let Some(binding) = outcome.binding.as_ref().filter(|_| key.resource == crds())
             && let Some(resource) = assume_served(&mut self.simulator.fleet, template, binding)
         {
@@ -392,12 +391,10 @@ impl Run {
             end_preemptions(binding);
             outcome.affected.push(key.clone());
         }
-        if let Some(nomination) = nomination.as_ref().filter(|one| !one.victims.is_empty()) {
-            (self.preempting.entry(nomination.priority).or_default()).insert(key.clone());
-        }
         for (nomination, (victim, cluster)) in
             (nomination.iter()).flat_map(|one| one.victims.iter().map(move |victim| (one, victim)))
         {
+            self.races.record_victim(key, nomination.priority, cluster);
             (self.preemptors.entry(victim.clone()).or_default())
                 .insert(cluster.clone(), nomination.preemptor.clone());
             self.simulated.entry(victim.clone()).or_default().is_evicted = false;
