@@ -1,6 +1,6 @@
 //! Promise 13: a simulation says what then happens, and an explanation accounts for every cluster.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
@@ -16,7 +16,7 @@ use crate::{
 /// What a PlacementSimulation says of one application.
 pub struct Prediction {
     app: String,
-    before: BTreeSet<Cluster>,
+    before: BTreeMap<Cluster, u32>,
     clusters: BTreeSet<Cluster>,
     has_unplaced_replicas: bool,
     waits_for_quota: bool,
@@ -58,7 +58,7 @@ impl Checker {
             });
             (is_settled && written.app.kind.serves()).then(|| Prediction {
                 app: name.clone(),
-                before: binding.clusters.keys().copied().collect(),
+                before: binding.clusters.clone(),
                 waits_for_quota: binding.waits_for_quota,
                 at: self.now,
                 message: workload.map_or("", |one| text(&one["message"])).to_owned(),
@@ -84,9 +84,12 @@ impl Checker {
             let has_failed_over = (self.reported.evictions.iter())
                 .any(|one| one.app == *app && one.at >= *at && one.reason == "ApplicationFailure");
             let has_rebalanced = self.reported.rebalanced.get(app) > Some(at);
+            let has_preempted =
+                (self.intent.now().apps.keys()).any(|one| self.was_preempted(one, None, *at));
             if (has_failed_over && message.contains("Application failover moves it"))
                 || (has_rebalanced && message.contains("Rebalancing moves replicas"))
                 || message.contains("the same priority preempts too")
+                || (has_preempted && message.contains("capacity that a preemption frees"))
             {
                 continue;
             }
@@ -101,7 +104,7 @@ impl Checker {
                     let copy = held.live(&other.app).map_or(0, |copy| copy.replicas);
                     let binding = self.written(&other.app).and_then(|one| self.binding(one));
                     other.app != *app
-                        && !other.before.contains(cluster)
+                        && !other.before.contains_key(cluster)
                         && self.intent.now().is_autoscaled(&other.app, **cluster)
                         && binding.is_some_and(|binding| copy > binding.share(**cluster))
                 };
@@ -116,7 +119,17 @@ impl Checker {
                 held.live(app)
                     .is_some_and(|copy| held.count_pods(app, Pod::runs) < copy.replicas.min(most))
             };
+            let is_diverted = (self.written(app))
+                .is_some_and(|written| written.active.mode.uses_capacity())
+                && actual.len() == clusters.len()
+                && (actual.symmetric_difference(clusters))
+                    .all(|cluster| self.reported.ready.now().contains(cluster))
+                && (actual.symmetric_difference(clusters)).any(|cluster| {
+                    (predictions.iter())
+                        .any(|other| other.app != *app && self.is_resized(other, *cluster))
+                });
             let message = match actual.iter().find(lacks_pods) {
+                _ if is_diverted => continue,
                 _ if actual != *clusters => {
                     format!("is in {actual:?}, and was predicted to be in {clusters:?}")
                 }
@@ -130,6 +143,18 @@ impl Checker {
                 self.add_circumstance(Rule::SimulationWrong, app, "WaitedForQuota");
             }
         }
+    }
+
+    /// Returns whether an application's share of a cluster has changed, and an autoscaler there wants another count. No simulation
+    /// knows that count, and the capacity that it leaves can decide between clusters.
+    fn is_resized(&self, prediction: &Prediction, cluster: Cluster) -> bool {
+        let Prediction { app, before, .. } = prediction;
+        let binding = self.written(app).and_then(|written| self.binding(written));
+        let share = binding.map_or(0, |binding| binding.share(cluster));
+        self.intent.now().is_autoscaled(app, cluster)
+            && share > 0
+            && share != before.get(&cluster).copied().unwrap_or(0)
+            && (self.held(cluster).live(app)).is_some_and(|copy| copy.replicas != share)
     }
 
     pub fn check_explanations(&mut self, explanations: &[Value]) {

@@ -50,7 +50,18 @@ impl Checker {
                 && Some(&one.message) == cause
                 && one.at > self.disturbed + REACTION
         });
-        if undisturbed.count() > 1 {
+        // An autoscaler grows a copy that starts in between, whatever is reserved for the preemptor.
+        let held = self.held(cluster);
+        let is_grown = |app: &String| {
+            let share = match self.reported.evictions.last().filter(|_| app == victim) {
+                Some(eviction) => eviction.shares.get(&cluster).copied(),
+                None => (self.written(app).and_then(|written| self.binding(written)))
+                    .and_then(|binding| binding.clusters.get(&cluster).copied()),
+            };
+            self.intent.now().is_autoscaled(app, cluster)
+                && (held.live(app).zip(share)).is_some_and(|(copy, share)| copy.replicas > share)
+        };
+        if undisturbed.count() > 1 + usize::from(held.copies.keys().any(is_grown)) {
             let message = format!("is preempted in {cluster} again, although nothing has changed");
             self.report(Rule::PreemptedWithoutCause, victim, None, message);
         }
