@@ -26,6 +26,8 @@ pub const STATUS_AGGREGATIONS: [&str; 3] = ["Sum", "Worst", WORST_READY];
 
 /// In the reported status of a Deployment, a StatefulSet or a ReplicaSet: its `spec.replicas` in the member.
 pub const DESIRED_REPLICAS_FIELD: &str = "desiredReplicas";
+/// Beside [`DESIRED_REPLICAS_FIELD`], while the member refuses a manifest: `true` if that count is an autoscaler's, and no earlier manifest's.
+pub const AUTOSCALED_FIELD: &str = "autoscaled";
 /// On a Work that has gained replicas in a running move: the count to which the agent raises a workload that has an autoscaler.
 pub const RAISE_ANNOTATION: &str = "work.evenkeel.io/raise-replicas-to";
 /// On the Work of a binding: how the agent deletes its object, as a [`Deletion`]. Without it, the object's claims are detached.

@@ -138,16 +138,46 @@ impl Reconciler {
                     )));
                 }
                 Err(failure) => {
-                    let own = live.filter(|live| belongs_to(live, work.namespace(), work.name()));
+                    let own =
+                        match live.filter(|live| belongs_to(live, work.namespace(), work.name())) {
+                            Some(live) => Some(
+                                self.interpret_refused(work, key, &rules, (&manifest, live))
+                                    .await,
+                            ),
+                            None => None,
+                        };
                     let is_known = reconciled.objects.contains_key(key);
                     return Err(failure_outcome(
                         &redact_secret_error(key, failure),
-                        own.map(|live| rules.interpret(live)),
+                        own,
                         is_known,
                     ));
                 }
             }
         }
+    }
+
+    /// Interprets an object that has not taken its manifest, and says whether that would have left its count to an autoscaler.
+    async fn interpret_refused(
+        &self,
+        work: &Work,
+        key: &ObjectKey,
+        rules: &Rules,
+        (manifest, live): (&Value, &Value),
+    ) -> Interpretation {
+        let (mut interpreted, asked) = (rules.interpret(live), &manifest["spec"]["replicas"]);
+        if let Some(Value::Object(status)) = &mut interpreted.status
+            && (status.get(moves::DESIRED_REPLICAS_FIELD)).is_some_and(|count| count != asked)
+            && manifest["apiVersion"] == "apps/v1"
+        {
+            let mut sent = manifest.clone();
+            let is_retained = self.retain(work, key, &mut sent, live).await.is_ok()
+                && sent["spec"]["replicas"] != *asked;
+            if is_retained || asked.is_null() {
+                status.insert(moves::AUTOSCALED_FIELD.to_owned(), true.into());
+            }
+        }
+        interpreted
     }
 
     /// Returns the Work's ownership of an object if it allows a write.

@@ -3,7 +3,7 @@
 use evenkeel_interpreter::{Interpreter, RULES_ANNOTATION, builtin, script::Operation};
 use evenkeel_shared::{
     condition,
-    moves::{DESIRED_REPLICAS_FIELD, raise_to},
+    moves::{AUTOSCALED_FIELD, DESIRED_REPLICAS_FIELD, raise_to},
     well_known,
     work::{Health, Work},
 };
@@ -25,6 +25,8 @@ pub(crate) struct CopyView {
     pub assigned: i64,
     /// The replicas that the member wants. An autoscaler there may own that number.
     pub wanted: i64,
+    /// The same if the manifest is applied. Otherwise the count that the member keeps, unless that may be an earlier manifest's.
+    pub own_count: Option<i64>,
     /// The available replicas, of whatever revision.
     pub serving: i64,
     /// Whether `serving` counts pods.
@@ -151,9 +153,12 @@ impl CopyView {
             && count("replicas") > assigned;
         let inferred = (is_autoscaled || (is_settled && serving == count("replicas")))
             .then(|| count("replicas"));
-        let wanted = number(DESIRED_REPLICAS_FIELD)
-            // An autoscaler has a field of that name too.
-            .filter(|_| is_applied && manifest["apiVersion"] == "apps/v1")
+        // An autoscaler has a field of that name too.
+        let desired =
+            number(DESIRED_REPLICAS_FIELD).filter(|_| manifest["apiVersion"] == "apps/v1");
+        let kept = desired.filter(|count| status[AUTOSCALED_FIELD] == true || *count == assigned);
+        let wanted = desired
+            .filter(|_| is_applied)
             .or(inferred)
             .or(raise_to(work).filter(|_| !is_applied))
             // While dispatching is suspended, a person may have stopped the copy.
@@ -172,6 +177,7 @@ impl CopyView {
         Self {
             assigned,
             wanted,
+            own_count: if is_applied { Some(wanted) } else { kept },
             serving,
             has_count: counted.is_some(),
             has_old_pods,
@@ -214,7 +220,7 @@ impl CopyView {
 
     /// Returns the serving replicas that an autoscaler has added to those of the manifest.
     pub fn autoscaled_surplus(&self) -> i64 {
-        (self.wanted.min(self.serving) - self.assigned).max(0)
+        (self.own_count.unwrap_or(self.wanted).min(self.serving) - self.assigned).max(0)
     }
 }
 

@@ -25,17 +25,18 @@ pub(crate) fn record(binding: &mut ResourceBinding, observed: ObservedState<'_>)
     let tasks = (binding.spec.graceful_eviction_tasks.iter())
         .filter(|task| task.suppress_deletion != Some(true));
     let current = tasks.filter_map(|task| {
-        let copy = (observed.copy(&task.from_cluster)).filter(|copy| copy.is_applied);
+        let copy =
+            (observed.copy(&task.from_cluster)).and_then(|copy| Some((copy.own_count?, copy)));
         // Scaling to zero ends a surplus, unless the member has applied that and runs pods all the same.
         let is_stopped =
-            binding.spec.replicas == 0 && copy.as_ref().is_none_or(|copy| copy.assigned > 0);
+            binding.spec.replicas == 0 && copy.as_ref().is_none_or(|(_, copy)| copy.assigned > 0);
         let surplus = match copy {
             // A pod that restarts must not shrink the replacement for as long as the autoscaler still wants it.
-            Some(copy) => {
+            Some((count, copy)) => {
                 let before = i64::from(known.get(&task.from_cluster).copied().unwrap_or(0));
                 let surplus = copy
                     .autoscaled_surplus()
-                    .max(before.min(copy.wanted - copy.assigned));
+                    .max(before.min(count - copy.assigned));
                 surplus.try_into().ok()?
             }
             None => *known.get(&task.from_cluster)?,

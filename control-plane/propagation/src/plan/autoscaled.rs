@@ -21,9 +21,8 @@ impl Autoscaled {
         for target in &binding.spec.clusters {
             let added = snapshot.works.get(&target.name).and_then(|work| {
                 let copy = CopyView::of(work, true);
-                let added = copy.wanted - copy.assigned.max(target.replicas.into());
-                let manifest = (work.spec.workload.manifests.first())
-                    .filter(|_| copy.is_applied && added > 0)?;
+                let added = copy.own_count? - copy.assigned.max(target.replicas.into());
+                let manifest = (work.spec.workload.manifests.first()).filter(|_| added > 0)?;
                 let replica = snapshot.interpreter.replicas(manifest).ok()??.requirements;
                 let requests = replica.map(|replica| replica.resource_request);
                 Some(quota::usage_of_replicas(requests.as_ref(), added))

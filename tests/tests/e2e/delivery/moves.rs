@@ -227,8 +227,21 @@ async fn a_replacement_starts_at_the_size_that_was_serving() {
     fleet.m[1]
         .assert_stays(WEB, "/status/availableReplicas", 3)
         .await;
+
+    // The same holds for a copy that refuses its manifest, although its autoscaler has never written the count.
+    let invalid = replacing("m2", "/spec/selector/matchLabels/app", "other");
+    fleet.hub.apply(&invalid).await;
+    (fleet
+        .hub
+        .wait_for_text(&binding("web-deployment"), "Failed to apply"))
+    .await;
+    fleet.apply_policy(kinds, "m1", "", "").await;
+    fleet.m[1].wait_for_deletion(WEB).await;
+    fleet.m[0]
+        .assert_stays(WEB, "/status/availableReplicas", 3)
+        .await;
     fleet.hub.run("delete hpa web").await;
-    fleet.m[1].wait_for_value(WEB, "/spec/replicas", 1).await;
+    fleet.m[0].wait_for_value(WEB, "/spec/replicas", 1).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
