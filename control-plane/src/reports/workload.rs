@@ -271,10 +271,11 @@ impl<'a> Workload<'a> {
                 .annotations
                 .as_ref()?
                 .get(UNAPPROVED_ANNOTATION)?;
+            let stable = status?.stable_revision;
             let withheld = status?
                 .clusters
                 .iter()
-                .filter(|cluster| cluster.revision == 0);
+                .filter(|cluster| cluster.revision < stable);
             withheld
                 .map(|cluster| &cluster.stage)
                 .find(|stage| stages.split(',').any(|one| one == *stage))

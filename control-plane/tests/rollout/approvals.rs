@@ -1,5 +1,6 @@
 //! The paths that could lead round an approval or a window, and the moves that meet those gates.
 
+use evenkeel_shared::moves::UNAPPROVED_ANNOTATION;
 use serde_json::{Value, json};
 
 use super::{
@@ -152,6 +153,49 @@ fn a_copy_that_is_leaving_gets_no_revision_outside_the_window_of_its_stage() {
             world.versions(CONFIG).ends_with("c3") && world.versions(WEB).ends_with(image)
         });
         assert_eq!(world.now, 1000);
+    }
+}
+
+#[test]
+fn a_copy_that_returns_while_it_is_leaving_gets_the_stable_revision_only_with_an_approval() {
+    let strategy = json!({"stages": [{"name": "canary", "labelSelector": {"matchLabels": {"ring": "canary"}}},
+        {"name": "production", "labelSelector": {}, "requireApproval": true}]});
+    let rings = ["canary", "canary", "production"];
+    let cases: [(&[&str], _); 3] = [
+        (&[], "Succeeded"),
+        (&["bad"], "RolledBack"),
+        (&["v3", "v2"], "Succeeded"),
+    ];
+    for (images, phase) in cases {
+        let mut world = World::new(&rings, strategy.clone(), &with_m1_suspended(["m0", "m2"]));
+        world.member("m1").broken_until = u64::MAX;
+        let place = |world: &mut World, clusters| {
+            world.template(WEB).claim.as_mut().unwrap().spec =
+                serde_json::from_value(with_m1_suspended(clusters)).unwrap();
+            world.run(10);
+        };
+        place(&mut world, ["m0", "m1"]);
+        world.set_image("v2");
+        end(&mut world, "Succeeded");
+        place(&mut world, ["m0", "m2"]);
+        for image in images {
+            world.set_image(image);
+            world.run(5);
+        }
+        end(&mut world, phase);
+        world.run(100);
+        assert_eq!(world.versions(WEB), "v2 - v1", "{images:?}");
+        if phase == "RolledBack" {
+            assert_says(&world, "m2 (approve revision 2 for stage production)");
+            // As an approval of the stable revision does.
+            let rollout = world.template(WEB).rollout.as_mut().unwrap();
+            (rollout.metadata.annotations.as_mut().unwrap()).remove(UNAPPROVED_ANNOTATION);
+            world.touch();
+        } else {
+            assert_says(&world, "m2 (stage production has no approval of revision");
+            world.approve(WEB, "production");
+        }
+        reach(&mut world, "v2 - v2");
     }
 }
 

@@ -23,7 +23,7 @@ pub struct MoveInputs {
     pub requires_fencing: bool,
     /// Whether the template's rollout strategy has `stageFirstRevision`.
     pub stages_first_revision: bool,
-    /// By cluster, the kind and name of a Service whose rollout has to arrive before a workload's first revision.
+    /// By cluster, the kind and name of a Service whose rollout has to arrive before the workload.
     pub awaited_rollouts: BTreeMap<String, String>,
     /// The workloads that any selector of a Service selects, if its selector changes or has changed.
     pub pod_labels: Option<Vec<PodLabels>>,
@@ -106,7 +106,7 @@ impl<'a> Interpreted<'a> {
                 (object, info),
                 current,
                 hold(current),
-                (false, inputs.pod_labels.as_deref()),
+                (false, &inputs),
                 now,
             )
         });

@@ -169,7 +169,7 @@ fn plan_binding(
                 (object, &info),
                 current,
                 hold,
-                (abbreviates, template.inputs.pod_labels.as_deref()),
+                (abbreviates, &template.inputs),
                 template.now,
             )
         });

@@ -43,7 +43,7 @@ pub(crate) fn obstacles_of(
     let Some((object, info)) = template.template.as_ref().filter(|_| is_moving) else {
         return Vec::new();
     };
-    let selector = Selector::new(snapshot, object, info, binding);
+    let selector = Selector::new(snapshot, object, info, binding).awaiting(&template.inputs);
     let latest = Renderer::new(object, info, &snapshot.interpreter, &snapshot.overrides);
     let views = (binding.spec.clusters.iter())
         .filter_map(|target| find_cluster(snapshot.fleet, &target.name));

@@ -17,11 +17,12 @@ use serde_json::Value;
 
 use super::{
     Action, Hold, PlannedAction, Snapshot, find_cluster, impaired,
+    interpret::MoveInputs,
     keep_or_write::{Keep, WorkRules},
     refused,
     removal::{self, RemovalCause},
     replacement,
-    selectors::{PodLabels, Selectors},
+    selectors::Selectors,
     staged::{self, StagedRenderer},
     step,
     twins::{self, Twins},
@@ -63,7 +64,7 @@ pub(super) fn plan_works(
     (template, info): (&Value, &TemplateInfo),
     binding: &ResourceBinding,
     hold: Hold,
-    (abbreviates_twins, pod_labels): (bool, Option<&[PodLabels]>),
+    (abbreviates_twins, inputs): (bool, &MoveInputs),
     now: Timestamp,
 ) -> WorksPlan {
     let observed = ObservedState {
@@ -75,7 +76,7 @@ pub(super) fn plan_works(
         now,
     };
     let rules = snapshot.failover.rules;
-    let selector = Selector::new(snapshot, template, info, binding);
+    let selector = Selector::new(snapshot, template, info, binding).awaiting(inputs);
     let latest = Renderer::new(template, info, &snapshot.interpreter, &snapshot.overrides);
     let views = work::targets(&binding.spec)
         .into_iter()
@@ -204,7 +205,7 @@ pub(super) fn plan_works(
         surplus::mark_gain(&mut work, binding, &view.name, observed);
         Ok((work, event))
     };
-    let selectors = Selectors::of(snapshot, template, pod_labels);
+    let selectors = Selectors::of(snapshot, template, inputs.pod_labels.as_deref());
     let mut earlier_selectors = BTreeMap::new();
     let has_twins = abbreviates_twins
         && selectors.is_none()

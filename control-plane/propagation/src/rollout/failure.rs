@@ -1,8 +1,10 @@
 //! Pauses a rollout that has failed, or rolls it back and watches the rollback.
 
+use std::collections::BTreeSet;
+
 use evenkeel_shared::rollout::{ClusterRolloutState as State, ClusterRolloutStatus, RolloutPhase};
 
-use super::{Draft, health::Participants, stages::is};
+use super::{Draft, fallback, health::Participants, is_withheld, stages::is};
 use crate::{events::TemplateEvent, status::join_truncated};
 
 /// Precedes the clusters that are not healthy again, in the message of a rollback.
@@ -44,7 +46,7 @@ pub(super) fn fail(draft: &mut Draft, rolls_back: bool, stage: &str, (verb, why)
         .filter(|cluster| rolls_back && cluster.revision > 0)
     {
         let failure = is(cluster, &State::Failed).then(|| std::mem::take(&mut cluster.message));
-        return_to_stable(cluster, stable);
+        return_to_stable(cluster, stable, &draft.unapproved);
         if let Some(message) = failure {
             (cluster.state, cluster.message) = (Some(State::Failed), message);
         }
@@ -62,12 +64,17 @@ pub(super) fn fail(draft: &mut Draft, rolls_back: bool, stage: &str, (verb, why)
     }
 }
 
-/// Gives a cluster the stable revision at once, and forgets its progress.
-pub(super) fn return_to_stable(cluster: &mut ClusterRolloutStatus, stable: i64) {
+/// Gives a cluster the stable revision at once if it may have that, and forgets its progress.
+pub(super) fn return_to_stable(
+    cluster: &mut ClusterRolloutStatus,
+    stable: i64,
+    unapproved: &BTreeSet<String>,
+) {
+    let revision = fallback(cluster, stable, unapproved);
     *cluster = ClusterRolloutStatus {
         name: std::mem::take(&mut cluster.name),
         stage: std::mem::take(&mut cluster.stage),
-        revision: stable,
+        revision,
         state: Some(State::Pending),
         ..ClusterRolloutStatus::default()
     };
@@ -78,27 +85,32 @@ pub(super) fn watch_rollback(draft: &mut Draft, participants: &Participants<'_>)
     if let Some(start) = draft.status.message.find(ROLLBACK_PENDING) {
         draft.status.message.truncate(start);
     }
+    let stable = draft.status.stable_revision;
     let watched = || {
         participants.iter().filter(|(name, one)| {
             one.is_available
-                && draft
-                    .status
-                    .cluster(name)
-                    .is_some_and(|cluster| cluster.revision > 0)
+                && (draft.status.cluster(name)).is_some_and(|cluster| cluster.revision >= stable)
         })
     };
-    let stable = draft.status.stable_revision;
     let withheld = (draft.status.clusters.iter())
-        .filter(|one| one.revision == 0 && draft.unapproved.contains(&one.stage))
+        .filter(|one| is_withheld(one, stable, &draft.unapproved))
         .map(|one| {
             format!(
                 "{} (approve revision {stable} for stage {})",
                 one.name, one.stage
             )
         });
+    let waiting = (draft.status.clusters.iter())
+        .filter(|one| {
+            one.revision < stable
+                && !is_withheld(one, stable, &draft.unapproved)
+                && !one.message.is_empty()
+        })
+        .map(|one| format!("{} ({})", one.name, one.message));
     let pending: Vec<_> = watched()
         .filter_map(|(name, one)| Some(format!("{name} ({})", one.problem()?)))
         .chain(withheld)
+        .chain(waiting)
         .collect();
     draft.requeue_within(watched().filter_map(|(_, one)| one.untrusted_for).min());
     if !pending.is_empty() {

@@ -12,6 +12,7 @@ use evenkeel_shared::{
     work::Work,
 };
 use evenkeel_stages::clock::{self, Health};
+use evenkeel_stages::sequence::describe_window;
 use jiff::Timestamp;
 
 use super::{Draft, baseline, selection::Selector};
@@ -299,12 +300,31 @@ pub(super) fn update_clusters(
         if let Some(strategy) = strategy {
             let stage = strategy.stage_of(participant.view);
             cluster.stage.clone_from(&stage.name);
-            if cluster.revision == 0 && before.stable_revision > 0 {
+            let stable = before.stable_revision;
+            if let Some(service) = selector.unapproved_service(name) {
+                (cluster.revision, cluster.previous_revision) = (0, None);
+                (cluster.state, cluster.since) = (Some(State::Pending), None);
+                cluster.message = format!("{service} has no approval for stage {}", stage.name);
+                (draft.unapproved_service).get_or_insert_with(|| {
+                    format!("{}, so {name} does not get the workload.", cluster.message)
+                });
+                draft.requeue_within(Some(super::SERVICE_CHECK_SECONDS));
+            } else if super::is_withheld(&cluster, stable, &draft.unapproved) {
+                cluster.message =
+                    format!("stage {} has no approval of revision {stable}", stage.name);
+            } else if cluster.revision < stable {
                 cluster.message.clear();
-                if draft.unapproved.contains(&stage.name) {
-                    cluster.message = format!("stage {} has no approval", stage.name);
-                } else {
-                    cluster.revision = before.stable_revision;
+                // No stage opens after a rollback, so a cluster with a copy catches up here.
+                let is_due =
+                    before.phase == Some(RolloutPhase::RolledBack) && participant.is_available;
+                if cluster.revision == 0 {
+                    cluster.revision = stable;
+                } else if is_due && stage.windows().is_open(draft.now) {
+                    cluster.previous_revision =
+                        Some(std::mem::replace(&mut cluster.revision, stable));
+                } else if is_due {
+                    cluster.message = format!("it waits for {}", describe_window(stage, draft.now));
+                    draft.await_window(stage);
                 }
             }
             // After a rollout has ended, only the clusters that catch up are watched, and they need no soak.

@@ -146,6 +146,15 @@ impl Rollout {
         }
     }
 
+    /// Returns whether a cluster gets nothing until its stage has an approval. It is internal.
+    #[doc(hidden)]
+    pub fn awaits_approval(&self, cluster: &ClusterView) -> bool {
+        let stage = (self.strategy.as_ref()).map(|strategy| &strategy.stage_of(cluster).name);
+        (self.unapproved()).any(|name| stage.is_none_or(|stage| stage == name))
+            && (self.stored.iter().flat_map(|stored| &stored.status))
+                .any(|status| self.revision_for(status, cluster) == 0)
+    }
+
     /// Returns a dependency as the revision of a cluster lists it, or else as the stable one does, whose pods the cluster may have or get
     /// back. It is internal.
     #[doc(hidden)]
@@ -155,7 +164,15 @@ impl Rollout {
         dependency: &TemplateInfo,
     ) -> Option<&RevisionObject> {
         let status = self.stored.as_ref()?.status.as_ref()?;
-        [self.revision_for(status, cluster), status.stable_revision]
+        let is_withheld = (status.cluster(&cluster.name)).is_some_and(|one| {
+            one.revision < status.stable_revision && self.unapproved().any(|name| name == one.stage)
+        });
+        let stable = if is_withheld {
+            0
+        } else {
+            status.stable_revision
+        };
+        [self.revision_for(status, cluster), stable]
             .into_iter()
             .take_while(|revision| *revision > 0)
             .flat_map(|revision| status.objects(revision))

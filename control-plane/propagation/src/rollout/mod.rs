@@ -49,7 +49,8 @@ use evenkeel_shared::{
     binding::ResourceBinding,
     moves::UNAPPROVED_ANNOTATION,
     rollout::{
-        RolloutPhase, RolloutSnapshot, StagedRollout, StagedRolloutSpec, StagedRolloutStatus,
+        ClusterRolloutStatus, RolloutPhase, RolloutSnapshot, StagedRollout, StagedRolloutSpec,
+        StagedRolloutStatus,
     },
     state::WorkloadState,
 };
@@ -144,6 +145,11 @@ impl RolloutPlan {
     }
 }
 
+/// No event of a workload marks the progress of its Service, so that is looked for this often.
+const SERVICE_CHECK_SECONDS: i64 = 5;
+/// Timers do not follow the wall clock, so a distant window is looked at again after this long.
+const MAX_WINDOW_WAIT_SECONDS: i64 = 3600;
+
 /// The status of a rollout while it is being advanced.
 struct Draft {
     status: StagedRolloutStatus,
@@ -153,9 +159,28 @@ struct Draft {
     unchanged: BTreeSet<String>,
     /// What keeps the rollout from going on without a person, apart from a failure.
     obstacle: Option<WorkloadState>,
+    /// Names a Service whose approval a cluster waits for.
+    unapproved_service: Option<String>,
     events: Vec<RolloutEvent>,
     requeue_after: Option<i64>,
     now: Timestamp,
+}
+
+/// Returns whether a cluster has an earlier revision than the `stable` one, or none, and its stage is among the `unapproved`.
+fn is_withheld(cluster: &ClusterRolloutStatus, stable: i64, unapproved: &BTreeSet<String>) -> bool {
+    cluster.revision < stable && unapproved.contains(&cluster.stage)
+}
+
+/// Returns the revision that a cluster gets if its rollout returns to the `stable` one. Without an approval, that is the earlier one
+/// which it still runs.
+fn fallback(cluster: &ClusterRolloutStatus, stable: i64, unapproved: &BTreeSet<String>) -> i64 {
+    let previous = cluster.previous_revision.filter(|previous| *previous > 0);
+    let running = previous.unwrap_or(cluster.revision);
+    if unapproved.contains(&cluster.stage) {
+        running.min(stable)
+    } else {
+        stable
+    }
 }
 
 impl Draft {
@@ -167,6 +192,12 @@ impl Draft {
             (RolloutPhase::RolledBack, _) => WorkloadState::RolledBack,
             (RolloutPhase::Paused, _) => WorkloadState::RolloutPaused,
             (_, Some(obstacle)) => obstacle,
+            _ if self.unapproved_service.is_some() => {
+                return Some((
+                    WorkloadState::NeedsApproval,
+                    self.unapproved_service.clone()?,
+                ));
+            }
             (RolloutPhase::Progressing, None) if status.stage.is_empty() => {
                 WorkloadState::RollingOut
             }
@@ -177,6 +208,13 @@ impl Draft {
             _ => return None,
         };
         Some((state, status.message.clone()))
+    }
+
+    /// Asks for a reconcile when the next window of a stage opens.
+    fn await_window(&mut self, stage: &strategy::Stage) {
+        let opening = stage.windows().next_opening(self.now);
+        let seconds = opening.map(|at| self.now.duration_until(at).as_secs());
+        self.requeue_within(seconds.map(|seconds| seconds.min(MAX_WINDOW_WAIT_SECONDS)));
     }
 
     /// Records an event about the latest revision. `subject` is the stage or the cluster that it is about.
@@ -219,7 +257,7 @@ pub(crate) fn plan(
     if own.strategy.is_none() && own.stored.is_none() && is_new_to_fleet(snapshot) {
         return RolloutPlan::awaiting(strategy_name);
     }
-    let selector = Selector::new(snapshot, template, info, binding);
+    let selector = Selector::new(snapshot, template, info, binding).awaiting(inputs);
     let status = own
         .stored
         .as_ref()
@@ -251,6 +289,7 @@ pub(crate) fn plan(
             .collect(),
         status,
         obstacle: None,
+        unapproved_service: None,
         events: Vec::new(),
         requeue_after: None,
         now: evenkeel_shared::condition::whole_second(now),

@@ -114,12 +114,12 @@ pub(super) fn follow_rollback(draft: &mut Draft, others: &[StagedRollout], first
     let (revision, stable) = (status.revision, status.stable_revision);
     (status.clusters.iter_mut())
         .filter(|one| one.revision > 0 && !is(one, &State::Unchanged))
-        .for_each(|one| return_to_stable(one, stable));
+        .for_each(|one| return_to_stable(one, stable, &draft.unapproved));
     status.phase = Some(RolloutPhase::Progressing);
     status.stages.clear();
     first.clone_into(&mut status.stage);
     let message = format!(
-        "The rollout of {neighbour}, is rolled back. Until that goes on, revision {revision} waits and all clusters run revision {stable}."
+        "The rollout of {neighbour}, is rolled back. Until that goes on, revision {revision} waits and its clusters return to revision {stable}."
     );
     draft.obstacle = Some(WorkloadState::RolloutPaused);
     if draft.status.message != message {

@@ -9,7 +9,7 @@ use evenkeel_shared::{
     },
 };
 
-use super::{Draft, content::Content, selection::Selector};
+use super::{Draft, content::Content, fallback, selection::Selector};
 use crate::{
     events::TemplateEvent, plan::find_cluster, status::join_truncated, work, work::Renderer,
 };
@@ -208,10 +208,9 @@ impl Comparison<'_> {
             // A cluster on a superseded revision has to prove the new one, even if that changes nothing there.
             let is_unchanged = cluster.revision == stable
                 && view.is_some_and(|view| self.renders_alike(&stable_objects, view));
+            let kept = fallback(cluster, stable, &draft.unapproved);
             let (state, revision) = match (is_stable, is_unchanged) {
-                _ if cluster.revision == 0 && draft.unapproved.contains(&cluster.stage) => {
-                    (State::Pending, 0)
-                }
+                (true, _) if kept < stable => (State::Pending, kept),
                 (_, true) => (State::Unchanged, number),
                 (true, false) => (State::Updated, number),
                 (false, false) => (State::Pending, cluster.revision),
@@ -221,7 +220,7 @@ impl Comparison<'_> {
                 stage: std::mem::take(&mut cluster.stage),
                 previous_revision: cluster
                     .previous_revision
-                    .filter(|_| state == State::Pending),
+                    .filter(|_| state == State::Pending && !is_stable),
                 revision,
                 state: Some(state),
                 ..ClusterRolloutStatus::default()
@@ -240,9 +239,7 @@ impl Comparison<'_> {
                 }
                 return;
             }
-            format!(
-                "Revision {number} equals the stable revision {stable}, so all clusters get it at once."
-            )
+            format!("Revision {number} equals the stable revision {stable}, so it needs no stages.")
         } else {
             status.phase = Some(RolloutPhase::Progressing);
             let supersedes =

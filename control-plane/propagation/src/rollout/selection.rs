@@ -1,5 +1,7 @@
 //! Selects the content from which a cluster's Work is rendered, according to the stored rollouts.
 
+use std::collections::BTreeMap;
+
 use evenkeel_placement::fleet::ClusterView;
 use evenkeel_shared::{
     binding::ResourceBinding,
@@ -15,7 +17,7 @@ use super::{
 };
 use crate::{
     namespaces::is_placed_in,
-    plan::{Snapshot, find_cluster},
+    plan::{Snapshot, find_cluster, interpret::MoveInputs},
     template::{TemplateInfo, group_of},
 };
 
@@ -45,6 +47,8 @@ pub struct Selector<'a> {
     /// The template's present content, if any rollout concerns it.
     pub(super) latest: Option<Content>,
     pub(super) reference: RevisionObject,
+    /// See [`MoveInputs::awaited_rollouts`].
+    awaited: Option<&'a BTreeMap<String, String>>,
 }
 
 impl<'a> Selector<'a> {
@@ -75,7 +79,23 @@ impl<'a> Selector<'a> {
                 name: info.name.clone(),
                 snapshot: String::new(),
             },
+            awaited: None,
         }
+    }
+
+    /// Keeps a workload from the clusters that its Services may not reach.
+    pub(crate) fn awaiting(self, inputs: &'a MoveInputs) -> Self {
+        Self {
+            awaited: Some(&inputs.awaited_rollouts),
+            ..self
+        }
+    }
+
+    /// Returns the Service whose stable revision needs an approval before a cluster gets the workload. A first revision waits for its
+    /// Services only when a stage opens.
+    pub(crate) fn unapproved_service(&self, cluster: &str) -> Option<&'a String> {
+        self.stored.filter(|status| status.stable_revision > 0)?;
+        self.awaited?.get(cluster)
     }
 
     pub(crate) fn own(&self) -> &'a Rollout {
@@ -95,9 +115,10 @@ impl<'a> Selector<'a> {
 
     /// Returns whether a cluster may run no revision yet.
     pub(crate) fn is_withheld(&self, cluster: &ClusterView) -> bool {
-        self.stored
-            .is_some_and(|status| self.own().revision_for(status, cluster) == 0)
-            && !self.follows_dependents(cluster)
+        self.stored.is_some_and(|status| {
+            self.own().revision_for(status, cluster) == 0
+                || self.unapproved_service(&cluster.name).is_some()
+        }) && !self.follows_dependents(cluster)
     }
 
     /// Returns whether the template's own rollout keeps its latest revision from a cluster.

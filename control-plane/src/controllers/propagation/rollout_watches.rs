@@ -1,7 +1,10 @@
 //! Enqueues the templates that a staged rollout affects.
 
 use evenkeel_propagation::rollout::neighbours;
-use evenkeel_shared::rollout::{RevisionObject, StagedRollout, StagedRolloutStatus};
+use evenkeel_shared::{
+    moves::UNAPPROVED_ANNOTATION,
+    rollout::{RevisionObject, StagedRollout, StagedRolloutStatus},
+};
 use evenkeel_store::{Event, EventKind, Object};
 
 use super::{Scheduler, decode};
@@ -62,6 +65,12 @@ impl Scheduler {
         self.metrics.rollouts.set_phase(&event.object.key, phase);
         let owner = TemplateId::of(&rollout.spec.resource);
         let index = &self.inputs.rollout_index;
+        if (owner.group.as_str(), owner.kind.as_str()) == ("", "Service") {
+            let is_unapproved = event.kind != EventKind::Deleted
+                && (rollout.metadata.annotations.iter())
+                    .any(|all| all.contains_key(UNAPPROVED_ANNOTATION));
+            index.set_unapproved_service(&owner, is_unapproved);
+        }
         let dependencies = index.dependencies_of(&owner);
         let is_changed = |id: &&TemplateId| {
             let object = RevisionObject {

@@ -265,6 +265,53 @@ async fn the_first_revision_of_a_workload_waits_for_that_of_its_service() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_workload_moves_only_where_its_service_is_approved() {
+    let fleet = start(&[], &strategy("", "requireApproval: true", "")).await;
+    let (hub, m1, m2) = (&fleet.hub, &fleet.m[0], &fleet.m[1]);
+    let (kinds, service) = ("apps/v1/Deployment v1/Service", "v1/services/web");
+    let direct = format!("{STAGED}, failover: {{cluster: {{purgeMode: Directly}}}}");
+    hub.apply(&deployment("replicas: 1", APP)).await;
+    hub.run("create service clusterip web --tcp=80").await;
+    fleet.apply_policy(kinds, "m1", "", &direct).await;
+    wait_for_rollout(&fleet).await;
+    m1.wait_for_object(service).await;
+    hub.patch(service, json!({"spec": {"ports": [{"port": 81}]}}))
+        .await;
+    let of_service = ROLLOUT.replace("web-deployment", "web-service");
+    hub.wait_for_value(&of_service, "/status/stableRevision", 2)
+        .await;
+
+    fleet.apply_policy(kinds, "m2", "", &direct).await;
+    hub.wait_for_text(
+        ROLLOUT,
+        "m2 (Service web has no approval for stage production)",
+    )
+    .await;
+    hub.wait_for_text(&binding("web-deployment"), "NeedsApproval")
+        .await;
+    m1.assert_stays(WEB, "/status/availableReplicas", 1).await;
+    assert_eq!(m2.get(WEB).await, Value::Null);
+
+    let namespace = &fleet.members[0].namespace;
+    let approve = format!("approve service/web -n {namespace}");
+    let status = remote(
+        &fleet.control_plane,
+        &format!("where deploy/web -n {namespace}"),
+    )
+    .await;
+    assert_has(&status.unwrap_or_else(|error| error), &[&approve]);
+    remote(
+        &fleet.control_plane,
+        &format!("{approve} --revision 2 --stage production"),
+    )
+    .await
+    .unwrap();
+    m2.wait_for_value(WEB, "/status/availableReplicas", 1).await;
+    m2.wait_for_value(service, "/spec/ports/0/port", 81).await;
+    m1.wait_for_deletion(WEB).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn neither_creating_nor_replacing_a_template_leads_round_an_approval() {
     let fleet = start(
         &[],

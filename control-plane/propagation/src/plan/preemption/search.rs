@@ -197,10 +197,11 @@ impl<'a, K> Search<'a, K> {
             (snapshot.fleet.to_vec(), Vec::new(), false);
         let group = Preemptible::of(binding)?.group;
         let (object, info) = template.template.as_ref()?;
-        let selector = Selector::new(snapshot, object, info, binding);
+        let selector = Selector::new(snapshot, object, info, binding).awaiting(&template.inputs);
         let can_start = |view: &&ClusterView| {
             view.ready
                 && !is_suspended(&binding.spec, &view.name)
+                && selector.unapproved_service(&view.name).is_none()
                 && !paused::blocks(&selector, selector.select(view), &view.name)
         };
         for view in scheduler.open_clusters(&binding.spec).filter(can_start) {

@@ -28,15 +28,12 @@ use super::{
     Draft, coverage,
     failure::{fail, watch_rollback},
     health::Participants,
-    neighbours,
+    is_withheld, neighbours,
     selection::Selector,
     strategy::{Stage, Strategy},
 };
 use crate::plan::{evacuation, interpret::MoveInputs};
 use crate::{events::TemplateEvent, status::join_truncated};
-
-/// Timers do not follow the wall clock, so a distant window is looked at again after this long.
-const MAX_WINDOW_WAIT_SECONDS: i64 = 3600;
 
 /// A rollout in one reconcile.
 struct Progress<'a> {
@@ -179,12 +176,11 @@ impl Progress<'_> {
         }
         self.release_leaving_copies();
         let status = &mut self.draft.status;
-        let is_withheld = |one: &ClusterRolloutStatus| {
-            one.revision == 0
-                && self.draft.unapproved.contains(&one.stage)
+        let needs_approval = |one: &ClusterRolloutStatus| {
+            is_withheld(one, status.stable_revision, &self.draft.unapproved)
                 && self.participants.contains_key(one.name.as_str())
         };
-        if status.clusters.iter().any(is_withheld) {
+        if status.clusters.iter().any(needs_approval) {
             self.draft.obstacle = Some(WorkloadState::NeedsApproval);
         }
         let behind = status
@@ -470,12 +466,6 @@ impl Staged for Progress<'_> {
     }
 
     fn on_closed_window(&mut self, stage: &Stage) {
-        let now = self.draft.now;
-        let seconds = stage
-            .windows()
-            .next_opening(now)
-            .map(|at| now.duration_until(at).as_secs());
-        self.draft
-            .requeue_within(seconds.map(|seconds| seconds.min(MAX_WINDOW_WAIT_SECONDS)));
+        self.draft.await_window(stage);
     }
 }

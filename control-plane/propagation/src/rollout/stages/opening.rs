@@ -4,9 +4,7 @@ use evenkeel_shared::rollout::ClusterRolloutState as State;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use super::{Progress, Stage, is};
-
-/// No event of a workload marks the progress of its Service, so that is looked for this often.
-const SERVICE_CHECK_SECONDS: i64 = 5;
+use crate::rollout::SERVICE_CHECK_SECONDS;
 
 impl Progress<'_> {
     /// Takes the revision back from the clusters that wait for another rollout and are untouched so far, if a cluster before them
@@ -74,8 +72,9 @@ impl Progress<'_> {
                 (*current == stable, participant.is_healthy())
             });
         }
-        if !self.inputs.awaited_rollouts.is_empty() {
-            waiting.retain(|(_, one)| !self.inputs.awaited_rollouts.contains_key(&one.view.name));
+        let count = waiting.len();
+        waiting.retain(|(_, one)| !self.inputs.awaited_rollouts.contains_key(&one.view.name));
+        if waiting.len() < count {
             self.draft.requeue_within(Some(SERVICE_CHECK_SECONDS));
         }
         for (_, participant) in waiting.into_iter().take(free) {

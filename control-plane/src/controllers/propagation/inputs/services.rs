@@ -2,9 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use evenkeel_api::status::StatusError;
 use evenkeel_interpreter::Interpreter;
+use evenkeel_placement::fleet::ClusterView;
 use evenkeel_propagation::{
     binding::runs_pods,
+    namespaces::is_placed_in,
     plan::{
         Snapshot,
         selectors::{PodLabels, Record, selects},
@@ -17,6 +20,7 @@ use evenkeel_store::{Key, Resource};
 use serde_json::Value;
 
 use super::{Inputs, attachment, index::TemplateKey, presence::scope_of};
+use crate::cache::rollouts::TemplateId;
 
 fn is_service(key: &TemplateKey) -> bool {
     (key.resource.group(), key.resource.plural()) == ("", "services")
@@ -42,40 +46,62 @@ impl Inputs {
         }
     }
 
-    /// Returns, by cluster, a Service that a workload with a staged first revision has to wait for. It is of the same policy, selects
-    /// the workload's pods, and has no Work in a cluster in which the workload has none either.
+    /// Returns, by cluster, a Service that a staged workload has to wait for. It is of the same policy, selects the workload's pods, and
+    /// has no Work in a cluster in which the workload has none either. A workload with a stable revision waits only for an approval.
     pub(super) fn withheld_services(
         &self,
         key: &TemplateKey,
         snapshot: &Snapshot<'_>,
-    ) -> BTreeMap<String, String> {
+    ) -> Result<BTreeMap<String, String>, StatusError> {
         let mut withheld = BTreeMap::new();
-        let status = (snapshot.rollout.own.stored.as_ref()).and_then(|one| one.status.as_ref());
-        let Some((workload, binding)) =
-            (snapshot.template.zip(snapshot.binding.as_ref())).filter(|(_, binding)| {
-                runs_pods(&binding.spec)
-                    && strategy_name(binding).is_some()
-                    && status.map_or(is_new_to_fleet(snapshot), |one| one.stable_revision == 0)
-            })
+        let Some((workload, binding)) = (snapshot.template.zip(snapshot.binding.as_ref()))
+            .filter(|(_, binding)| runs_pods(&binding.spec) && strategy_name(binding).is_some())
         else {
-            return withheld;
+            return Ok(withheld);
         };
+        let status = (snapshot.rollout.own.stored.as_ref()).and_then(|one| one.status.as_ref());
+        let is_first = status.map_or(is_new_to_fleet(snapshot), |one| one.stable_revision == 0);
+        let unapproved = self
+            .keys_of((self.rollout_index).unapproved_services(key.namespace().unwrap_or_default()));
+        if !is_first && unapproved.is_empty() {
+            return Ok(withheld);
+        }
         let selects_pods = |service: &TemplateKey| {
             is_service(service)
                 && service.namespace() == key.namespace()
+                && (is_first || unapproved.contains(service))
                 && (self.read_template(service).ok().flatten()).is_some_and(|service| {
                     attachment::of(&service).is_some_and(|one| one.applies_to(workload))
                 })
         };
         let followers = self.presence.followers(&scope_of(binding));
         for service in followers.into_iter().filter(selects_pods) {
-            let lacking = (binding.spec.clusters.iter()).filter(|target| {
-                !snapshot.works.contains_key(&target.name) && !self.has_work(&service, &target.name)
+            let clusters: Vec<_> = if is_first {
+                binding.spec.clusters.iter().map(|one| &one.name).collect()
+            } else {
+                // The workload's next placement may have any of them.
+                let id = TemplateId::new(
+                    "",
+                    "Service",
+                    key.namespace().unwrap_or_default(),
+                    service.name(),
+                );
+                let rollout = self.read_rollout(&id, Some(binding))?;
+                let is_allowed = |view: &ClusterView| {
+                    (snapshot.claim.iter()).any(|claim| is_placed_in(&claim.spec.placement, view))
+                };
+                (snapshot.fleet.iter())
+                    .filter(|view| is_allowed(view) && rollout.awaits_approval(view))
+                    .map(|view| &view.name)
+                    .collect()
+            };
+            let lacking = (clusters.into_iter()).filter(|name| {
+                !snapshot.works.contains_key(*name) && !self.has_work(&service, name)
             });
             let service = format!("Service {}", service.name());
-            withheld.extend(lacking.map(|one| (one.name.clone(), service.clone())));
+            withheld.extend(lacking.map(|name| (name.clone(), service.clone())));
         }
-        withheld
+        Ok(withheld)
     }
 
     /// Returns the pod labels of the workloads that a Service selects or has selected, unless it has had only one selector in each cluster.

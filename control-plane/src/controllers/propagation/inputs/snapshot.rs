@@ -223,7 +223,7 @@ impl Inputs {
             moves: MoveInputs {
                 preemption,
                 neighbours: self.read_neighbours(&snapshot.rollout.own)?,
-                awaited_rollouts: self.withheld_services(key, &snapshot),
+                awaited_rollouts: self.withheld_services(key, &snapshot)?,
                 pod_labels: pod_labels.map(|all| all.into_values().collect()),
                 deleted_dependency: self.read_deleted_dependency(&id, &snapshot)?,
                 ..self.move_inputs(&snapshot)

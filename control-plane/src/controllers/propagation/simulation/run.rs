@@ -367,6 +367,7 @@ impl Run {
                     preemptors,
                     ..context.moves.preemption
                 },
+                awaited_rollouts: context.moves.awaited_rollouts,
                 assumes_pods_have_nodes: self.have_nodes,
                 ..MoveInputs::default()
             },
