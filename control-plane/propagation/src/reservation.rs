@@ -35,8 +35,10 @@ pub struct ReservationRequest<'a, K> {
 pub enum Reserve {
     Placed,
     Current,
-    /// The binding that a preemptor will have once its victims have left.
+    /// The binding that a preemptor will have once its victims have left, beside the one that it has until then.
     Nominated(Box<ResourceBinding>),
+    /// The placed binding without the replicas that will find no node.
+    Fitting(Box<ResourceBinding>),
 }
 
 /// Withdraws a template's reservation, places the template beside the reservations of all others, and reserves for the binding that
@@ -79,16 +81,31 @@ pub fn place_and_reserve<'a, K: Clone + Eq + Hash + Ord>(
         }
     }
     let mut placed = plan::place(snapshot, template);
-    let choice = choose(snapshot, placed.as_mut(), tracker);
+    let mut choice = choose(snapshot, placed.as_mut(), tracker);
+    if let (Reserve::Nominated(nominated), Some(placed)) = (&mut choice, &placed) {
+        add_shares(nominated, &placed.binding);
+    }
     // The snapshot shares the reservations, which would be copied on the next write.
     snapshot.others = OtherWorkloads::default();
     let reserved = match &choice {
         Reserve::Placed => placed.as_ref().map(|placed| &placed.binding),
         Reserve::Current => snapshot.binding.as_ref(),
-        Reserve::Nominated(binding) => Some(&**binding),
+        Reserve::Nominated(binding) | Reserve::Fitting(binding) => Some(&**binding),
     };
     let affected = reserved.map(|binding| reserve(tracker, request, held, binding, snapshot));
     (placed, affected.unwrap_or_default())
+}
+
+/// Raises the shares of a `nominated` binding to those of the `placed` one, whose pods may not be in any report yet.
+fn add_shares(nominated: &mut ResourceBinding, placed: &ResourceBinding) {
+    let targets = &mut nominated.spec.clusters;
+    for own in &placed.spec.clusters {
+        match targets.iter_mut().find(|target| target.name == own.name) {
+            Some(target) => target.replicas = target.replicas.max(own.replicas),
+            None => targets.push(own.clone()),
+        }
+    }
+    nominated.status.clone_from(&placed.status);
 }
 
 /// Updates a template's reservation to the replicas that the status of its binding shows. It is internal.

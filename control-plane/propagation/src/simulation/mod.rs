@@ -240,7 +240,7 @@ impl<K: Clone + Eq + Hash + Ord> Simulator<K> {
                     }
                     binding
                 });
-                fitting.map_or(Reserve::Placed, Reserve::Nominated)
+                fitting.map_or(Reserve::Placed, Reserve::Fitting)
             },
         );
         self.reservations = reservations;

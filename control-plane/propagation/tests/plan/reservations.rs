@@ -4,7 +4,10 @@ use evenkeel_placement::{
     capacity::ReservedCapacity,
     reservations::{ReservationTracker, WorkloadReservations},
 };
-use evenkeel_propagation::reservation::{ReservationRequest, observe, restore};
+use evenkeel_propagation::{
+    plan::{interpret::MoveInputs, plan_with},
+    reservation::{ReservationRequest, Reserve, observe, place_and_reserve, restore},
+};
 use jiff::SignedDuration;
 use serde_json::json;
 
@@ -74,5 +77,48 @@ fn replicas_that_were_placed_just_before_a_restart_stay_reserved_until_the_next_
     assert_eq!(
         [reserved(10, 0), reserved(10, 4), reserved(60, 0)],
         [3, 0, 0]
+    );
+}
+
+#[test]
+fn a_preemptor_keeps_the_reservations_of_the_clusters_that_it_is_to_leave() {
+    let world = World {
+        template: Some(of_one_cpu_each(3)),
+        claim: Some(claim(&json!({}))),
+        fleet: vec![with_cpus("a", "8")],
+        ..World::default()
+    };
+    let mut tracker = ReservationTracker::default();
+    let request = ReservationRequest {
+        key: &"web",
+        moment: 0,
+        released: &[],
+    };
+    let planned = plan_with(
+        world.snapshot(),
+        MoveInputs::default(),
+        now(),
+        |snapshot, template| {
+            place_and_reserve(
+                &mut tracker,
+                &request,
+                snapshot,
+                template,
+                |_, placed, _| {
+                    let mut nominated = Box::new(placed.unwrap().binding.clone());
+                    nominated.spec.clusters[0].name = "b".to_owned();
+                    Reserve::Nominated(nominated)
+                },
+            );
+            Err(())
+        },
+    );
+    assert!(planned.is_err());
+    let taken = tracker
+        .others(&WorkloadReservations::default(), "other", None)
+        .taken;
+    assert_eq!(
+        ["a", "b"].map(|name| taken.get(name).map(ReservedCapacity::pods)),
+        [Some(3); 2]
     );
 }
