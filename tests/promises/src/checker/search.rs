@@ -157,7 +157,10 @@ impl<'a> Search<'a> {
             .checker
             .binding(self.written)
             .map_or(0, |one| one.share(cluster));
-        if app.image.start != Start::Never || share == 0 {
+        // A rollback may have returned to a broken revision.
+        let is_broken = app.image.start == Start::Never
+            || (held.live(&app.name)).is_some_and(|copy| copy.image.start == Start::Never);
+        if !is_broken || share == 0 {
             return 0;
         }
         own()
