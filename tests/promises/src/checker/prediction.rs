@@ -89,6 +89,7 @@ impl Checker {
             if (has_failed_over && message.contains("Application failover moves it"))
                 || (has_rebalanced && message.contains("Rebalancing moves replicas"))
                 || message.contains("the same priority preempts too")
+                || message.contains("What its topology spread allows depends")
                 || (has_preempted && message.contains("capacity that a preemption frees"))
             {
                 continue;

@@ -4,9 +4,12 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use evenkeel_placement::{capacity::gaps::depend_on_nodes, fleet::ClusterView};
 use evenkeel_propagation::binding::share;
-use evenkeel_shared::{binding::ResourceBinding, simulation::SimulatedWorkload};
+use evenkeel_shared::{
+    binding::{ResourceBinding, TargetCluster},
+    simulation::SimulatedWorkload,
+};
 
-/// Returns a sentence for each of the workloads that is predicted to fit and may not, by its index.
+/// Returns a sentence for each of the workloads that is predicted to fit and may not, or whose spread may let another part fit, by its index.
 pub(super) fn caveats(
     fleet: &[Arc<ClusterView>],
     workloads: &[(&ResourceBinding, &mut SimulatedWorkload)],
@@ -36,6 +39,24 @@ pub(super) fn caveats(
                     )
                 });
             }
+        }
+    }
+    for (index, (binding, effect)) in workloads.iter().enumerate() {
+        let is_spread = (binding.spec.placement.iter()).any(|placement| {
+            !placement.topology_spread_constraints.is_empty()
+                || placement.inherit_topology_spread_constraints
+        });
+        let is_shared = |target: &&TargetCluster| {
+            (by_cluster.get(target.name.as_str()))
+                .is_some_and(|(gaining, _)| gaining.iter().any(|other| *other != index))
+        };
+        if let Some(TargetCluster { name, .. }) = (effect.after.iter().find(is_shared))
+            .filter(|_| is_spread && effect.unplaced_replicas > 0)
+        {
+            let caveat = format!(
+                "What its topology spread allows depends on the nodes that the new pods of other workloads get in {name}."
+            );
+            caveats.insert(index, caveat);
         }
     }
     caveats
