@@ -3,7 +3,9 @@
 use evenkeel_placement::decision::Decision;
 use evenkeel_shared::{
     binding::{GracefulEvictionTask, ResourceBinding, TargetCluster},
+    policy::PurgeMode,
     rollout::{ClusterRolloutState as State, RolloutPhase},
+    work::Health,
 };
 
 use super::{Snapshot, evacuation, find_cluster, preemption, scheduler::Scheduler, stuck};
@@ -22,6 +24,8 @@ use crate::{
 
 /// How often an object that stays for other workloads looks whether they have left: at first, and once its timeout has passed.
 const NEEDED_CHECK_SECONDS: (i64, i64) = (5, 30);
+/// For how many replacements a cancellation tries to do without. Each costs a trial placement in every reconcile.
+const MAX_YIELDING: usize = 3;
 
 /// The state of a binding's evictions before it is scheduled.
 pub(super) struct PendingEvictions {
@@ -191,10 +195,24 @@ fn cancel(
         .into_iter()
         .chain(terms.map(|term| term.affinity_name.as_str()))
         .collect();
-    let restored = terms.into_iter().find_map(|term| {
-        binding::set_affinity_in_use(&mut trial, term);
-        let restored = scheduler.schedule(&trial).clusters;
-        (restored.iter().any(|target| target.name == cluster)).then_some(restored)
+    let (kept, yielding) = rivals(binding, &cluster, observed);
+    let attempts: Vec<_> = [None]
+        .into_iter()
+        .chain(yielding.into_iter().map(Some))
+        .collect();
+    let (mut trial, restored) = attempts.into_iter().find_map(|dropped| {
+        let mut trial = trial.clone();
+        (trial.spec.clusters).retain(|target| Some(&target.name) != dropped);
+        let restored = terms.iter().find_map(|term| {
+            binding::set_affinity_in_use(&mut trial, term);
+            let decision = scheduler.schedule(&trial);
+            let has = |name: &String| decision.clusters.iter().any(|one| one.name == *name);
+            (has(&cluster)
+                && kept.iter().copied().all(has)
+                && (dropped.is_none() || decision.scheduled))
+                .then_some(decision.clusters)
+        })?;
+        Some((trial, restored))
     })?;
     let mut events = vec![EvictionEvent {
         cluster,
@@ -210,6 +228,41 @@ fn cancel(
     ));
     *binding = trial;
     Some(events)
+}
+
+/// While other evictions run, a duplicated workload keeps its replacements, and the scheduler may prefer any of its clusters. Returns
+/// the healthy ones that a cancellation must not cost, and the replacements that give way to a healthy copy in `cluster`. Without a
+/// graceful purge, health does not say which copy has the current data.
+fn rivals<'a>(
+    binding: &'a ResourceBinding,
+    cluster: &str,
+    observed: ObservedState<'_>,
+) -> (Vec<&'a String>, Vec<&'a String>) {
+    let (spec, tasks) = (&binding.spec, &binding.spec.graceful_eviction_tasks);
+    let is_healthy = |name: &str| observed.availability(name) == Some(Health::Healthy);
+    let is_graceful = |task: &GracefulEvictionTask| {
+        task.purge_mode
+            .as_ref()
+            .is_none_or(|mode| *mode == PurgeMode::Gracefully)
+    };
+    let before = (tasks.iter().find(|task| task.from_cluster == cluster))
+        .filter(|task| is_graceful(task) && !binding::is_divided(spec))
+        .map(|task| &task.clusters_before_failover);
+    let Some(before) = before.filter(|before| !before.is_empty()) else {
+        return Default::default();
+    };
+    let (mut kept, mut yielding): (Vec<_>, Vec<_>) =
+        (spec.clusters.iter().map(|target| &target.name)).partition(|name| before.contains(name));
+    kept.retain(|name| is_healthy(name));
+    yielding.retain(|name| tasks.len() > 1 && is_healthy(cluster) && !is_healthy(name));
+    // The replacement of an earlier eviction was there before the later ones.
+    yielding.sort_by_key(|name| {
+        !tasks
+            .iter()
+            .any(|task| task.clusters_before_failover.contains(name))
+    });
+    yielding.truncate(MAX_YIELDING);
+    (kept, yielding)
 }
 
 /// Starts the due evictions that the gate admits and whose replicas other clusters can take.

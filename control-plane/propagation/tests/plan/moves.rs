@@ -379,3 +379,35 @@ fn two_drains_do_not_count_on_the_same_replacement() {
     let placed: Vec<_> = (clusters.iter().map(|one| (&*one.name, one.replicas))).collect();
     assert_eq!(placed, [("b", 2), ("c", 1)]);
 }
+
+#[test]
+fn aborting_two_drains_in_a_row_restores_the_first_cluster() {
+    let one = json!({"spreadByField": "cluster", "minGroups": 1, "maxGroups": 1});
+    for cpus in [["20", "30"], ["30", "20"]] {
+        let mut world = World {
+            template: Some(of_one_cpu_each(2)),
+            claim: Some(claim(&json!({"spreadConstraints": [one]}))),
+            fleet: vec![with_cpus("a", "2")],
+            ..World::default()
+        };
+        world.settle();
+        world.run_agents();
+        world.settle();
+        let drain = json!([{"key": "cluster.evenkeel.io/drain", "effect": "NoExecute"}]);
+        for (index, name) in ["b", "c"].into_iter().enumerate() {
+            world.fleet.push(with_cpus(name, cpus[index]));
+            Arc::make_mut(&mut world.fleet[index]).taints =
+                serde_json::from_value(drain.clone()).unwrap();
+            world.settle();
+            assert_eq!(world.binding.as_ref().unwrap().spec.clusters[0].name, name);
+        }
+        for view in &mut world.fleet {
+            Arc::make_mut(view).taints.clear();
+        }
+        world.settle();
+        let spec = world.binding.unwrap().spec;
+        let clusters: Vec<_> = spec.clusters.iter().map(|one| &one.name).collect();
+        assert_eq!(clusters, ["a"], "{cpus:?}");
+        assert_eq!(spec.graceful_eviction_tasks, []);
+    }
+}
