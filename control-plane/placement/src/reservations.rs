@@ -227,7 +227,8 @@ impl<K: Clone + Eq + Hash + Ord> ReservationTracker<K> {
             ..OtherWorkloads::default()
         };
         for (cluster, reservation) in &held.reservations {
-            let unreported = reservation.seen.min(reservation.replicas) - reservation.counted;
+            // That includes the surge of an update, or it would pass for a replica that the summary has.
+            let unreported = reservation.seen - reservation.counted;
             if unreported > 0 {
                 others.unreported.insert(Arc::clone(cluster), unreported);
             }
@@ -537,6 +538,8 @@ mod tests {
         let mut world = fixture();
         world.put(1, 0, &[("a", 4, 0)]);
         world.put(1, 1, &[("a", 4, 6)]);
+        let unreported = world.tracker.others_of(&1, "shop", None).unreported;
+        assert_eq!(unreported["a"], 6, "the summary has none of them");
         assert_eq!(world.settle(1 + REPORT_DELAY_SECONDS), 0);
     }
 
