@@ -33,6 +33,13 @@ fn unapproved() -> World {
     world
 }
 
+/// Does what an approval of the stable revision does while a later one runs or has failed.
+fn approve_stable(world: &mut World) {
+    let rollout = world.template(WEB).rollout.as_mut().unwrap();
+    (rollout.metadata.annotations.as_mut().unwrap()).remove(UNAPPROVED_ANNOTATION);
+    world.touch();
+}
+
 #[test]
 fn directly_keeps_the_old_copy_until_the_replacement_is_approved() {
     let mut world = unapproved();
@@ -187,15 +194,127 @@ fn a_copy_that_returns_while_it_is_leaving_gets_the_stable_revision_only_with_an
         assert_eq!(world.versions(WEB), "v2 - v1", "{images:?}");
         if phase == "RolledBack" {
             assert_says(&world, "m2 (approve revision 2 for stage production)");
-            // As an approval of the stable revision does.
-            let rollout = world.template(WEB).rollout.as_mut().unwrap();
-            (rollout.metadata.annotations.as_mut().unwrap()).remove(UNAPPROVED_ANNOTATION);
-            world.touch();
+            approve_stable(&mut world);
         } else {
             assert_says(&world, "m2 (stage production has no approval of revision");
             world.approve(WEB, "production");
         }
         reach(&mut world, "v2 - v2");
+    }
+}
+
+/// Returns a fleet in which `v2` is stable without an approval for production. `m2` has `v1` if it `has_earlier`, and else nothing.
+fn with_m2_withheld(has_earlier: bool) -> World {
+    let gated = strategy(json!({"requireApproval": true}), json!({}));
+    let rings = ["canary", "canary", "production", "production"];
+    let first = if has_earlier { "m2" } else { "m1" };
+    let mut world = World::new(&rings, gated, &with_m1_suspended(["m0", first]));
+    world.member("m1").broken_until = u64::MAX;
+    let place = |world: &mut World, clusters| {
+        world.template(WEB).claim.as_mut().unwrap().spec =
+            serde_json::from_value(with_m1_suspended(clusters)).unwrap();
+        world.run(10);
+    };
+    place(&mut world, ["m0", "m1"]);
+    world.set_image("v2");
+    world.set_config("c2");
+    end(&mut world, "Succeeded");
+    place(&mut world, ["m0", "m2"]);
+    world
+}
+
+#[test]
+fn a_cluster_with_a_later_revision_does_not_fall_back_to_an_unapproved_one() {
+    for (has_earlier, is_undone) in [(true, false), (true, true), (false, false), (false, true)] {
+        let mut world = with_m2_withheld(has_earlier);
+        world.set_image("v3");
+        world.set_config("c3");
+        world.run(1);
+        world.approve(WEB, "production");
+        world.run_until("m2 has v3", |world| world.versions(WEB).ends_with("v3 -"));
+        world.member("m2").broken_until = world.now + 400;
+        if is_undone {
+            world.set_image("v2");
+            world.set_config("c2");
+        }
+        end(
+            &mut world,
+            if is_undone { "Succeeded" } else { "RolledBack" },
+        );
+        world.run(500);
+        let kept = if has_earlier {
+            ["v1", "c1"]
+        } else {
+            ["v3", "c3"]
+        };
+        assert_eq!(world.running_in("m0"), Some(["v2", "c2"]));
+        assert_eq!(world.running_in("m2"), Some(kept), "{is_undone}");
+        if is_undone {
+            assert_says(&world, "m2 (stage production has no approval of revision");
+            world.approve(WEB, "production");
+        } else {
+            assert_says(&world, "m2 (approve revision 2 for stage production)");
+            approve_stable(&mut world);
+        }
+        world.run(100);
+        assert_eq!(world.running_in("m2"), Some(["v2", "c2"]));
+        assert_eq!(
+            world.status().revisions.len(),
+            if is_undone { 1 } else { 2 }
+        );
+    }
+}
+
+#[test]
+fn a_cluster_that_joins_a_passed_stage_does_not_fall_back_to_an_unapproved_revision() {
+    let stage =
+        |ring: &str| json!({"name": ring, "labelSelector": {"matchLabels": {"ring": ring}}});
+    let mut gated = json!({"stages": [stage("staging"), stage("production")]});
+    gated["stages"][0]["requireApproval"] = true.into();
+    gated["stages"][1]["soak"] = "300s".into();
+    let mut world = World::new(
+        &["staging", "staging", "production"],
+        gated,
+        &policy(&["m2"]),
+    );
+    world.set_image("v2");
+    end(&mut world, "Succeeded");
+    place_in(&mut world, &["m0", "m2"]);
+    world.set_image("v3");
+    world.run(1);
+    world.approve(WEB, "staging");
+    reach(&mut world, "v3 - v3");
+    place_in(&mut world, &["m0", "m1", "m2"]);
+    world.member("m2").broken_until = u64::MAX;
+    end(&mut world, "RolledBack");
+    world.run(100);
+    assert_eq!(world.versions(WEB), "v3 v3 v2");
+}
+
+#[test]
+fn a_rollback_does_not_make_a_skipped_cluster_catch_up_outside_its_window() {
+    // The window opens 1,000 s after the world has begun.
+    let windows = json!({"windows": [{"startTime": "22:30", "endTime": "23:30"}]});
+    for images in [&["bad"][..], &["v3", "v2"]] {
+        let mut world = World::new(
+            &["canary", "production"],
+            strategy(windows.clone(), json!({})),
+            &policy(&["m0", "m1"]),
+        );
+        world.template(WEB).claim.as_mut().unwrap().spec.failover = None;
+        world.member("m1").dead_until = world.now + 200;
+        world.run(GRACE + 5);
+        world.set_image("v2");
+        end(&mut world, "Succeeded");
+        world.run(200);
+        for image in images {
+            world.set_image(image);
+            world.run(5);
+        }
+        world.run(300);
+        assert_eq!(world.versions(WEB), "v2 v1", "{images:?}");
+        reach(&mut world, "v2 v2");
+        assert_eq!(world.now, 1000);
     }
 }
 

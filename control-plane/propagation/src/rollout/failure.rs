@@ -1,10 +1,8 @@
 //! Pauses a rollout that has failed, or rolls it back and watches the rollback.
 
-use std::collections::BTreeSet;
-
 use evenkeel_shared::rollout::{ClusterRolloutState as State, ClusterRolloutStatus, RolloutPhase};
 
-use super::{Draft, fallback, health::Participants, is_withheld, stages::is};
+use super::{Draft, health::Participants, stages::is, unapproved::Unapproved};
 use crate::{events::TemplateEvent, status::join_truncated};
 
 /// Precedes the clusters that are not healthy again, in the message of a rollback.
@@ -68,9 +66,9 @@ pub(super) fn fail(draft: &mut Draft, rolls_back: bool, stage: &str, (verb, why)
 pub(super) fn return_to_stable(
     cluster: &mut ClusterRolloutStatus,
     stable: i64,
-    unapproved: &BTreeSet<String>,
+    unapproved: &Unapproved,
 ) {
-    let revision = fallback(cluster, stable, unapproved);
+    let revision = unapproved.fallback(cluster, stable);
     *cluster = ClusterRolloutStatus {
         name: std::mem::take(&mut cluster.name),
         stage: std::mem::take(&mut cluster.stage),
@@ -86,30 +84,19 @@ pub(super) fn watch_rollback(draft: &mut Draft, participants: &Participants<'_>)
         draft.status.message.truncate(start);
     }
     let stable = draft.status.stable_revision;
+    let is_unapproved = |one: &ClusterRolloutStatus| draft.unapproved.stages.contains(&one.stage);
     let watched = || {
         participants.iter().filter(|(name, one)| {
             one.is_available
-                && (draft.status.cluster(name)).is_some_and(|cluster| cluster.revision >= stable)
+                && (draft.status.cluster(name)).is_some_and(|cluster| cluster.revision == stable)
         })
     };
-    let withheld = (draft.status.clusters.iter())
-        .filter(|one| is_withheld(one, stable, &draft.unapproved))
-        .map(|one| {
-            format!(
-                "{} (approve revision {stable} for stage {})",
-                one.name, one.stage
-            )
-        });
     let waiting = (draft.status.clusters.iter())
-        .filter(|one| {
-            one.revision < stable
-                && !is_withheld(one, stable, &draft.unapproved)
-                && !one.message.is_empty()
-        })
+        .filter(|one| one.revision != stable && !is_unapproved(one) && !one.message.is_empty())
         .map(|one| format!("{} ({})", one.name, one.message));
     let pending: Vec<_> = watched()
         .filter_map(|(name, one)| Some(format!("{name} ({})", one.problem()?)))
-        .chain(withheld)
+        .chain(draft.unapproved.describe_clusters(&draft.status))
         .chain(waiting)
         .collect();
     draft.requeue_within(watched().filter_map(|(_, one)| one.untrusted_for).min());

@@ -35,6 +35,8 @@ pub(super) struct Participant<'a> {
     pub untrusted_for: Option<i64>,
     /// Whether the agent has applied the cluster's revision.
     pub has_applied: bool,
+    /// Whether the cluster's Work has its revision.
+    has_work: bool,
     /// Whether a dependency of the revision waits for the rollout of another workload.
     pub is_blocked: bool,
     /// The generations of the Work and of the member's object together, so that scaling by either side changes the number. It is `None`
@@ -161,6 +163,7 @@ pub(super) fn observe<'a>(
             untrusted_for,
             is_blocked: awaited
                 .is_some_and(|(dependency, work)| dependency.is_shared && work.is_none()),
+            has_work: work.is_some(),
             has_applied: awaited.is_none() && work.is_some_and(Work::is_applied),
             generation: work
                 .filter(|_| !delivery.outdated.contains(name))
@@ -301,6 +304,12 @@ pub(super) fn update_clusters(
             let stage = strategy.stage_of(participant.view);
             cluster.stage.clone_from(&stage.name);
             let stable = before.stable_revision;
+            let is_rolled_back = before.phase == Some(RolloutPhase::RolledBack);
+            let is_new = before.cluster(name).is_none() && !draft.unchanged.contains(name);
+            draft.unapproved.remember(&mut cluster, stable, is_new);
+            if participant.has_work && draft.unapproved.stages.contains(&stage.name) {
+                cluster.previous_revision.take_if(|previous| *previous == 0);
+            }
             if let Some(service) = selector.unapproved_service(name) {
                 (cluster.revision, cluster.previous_revision) = (0, None);
                 (cluster.state, cluster.since) = (Some(State::Pending), None);
@@ -309,14 +318,17 @@ pub(super) fn update_clusters(
                     format!("{}, so {name} does not get the workload.", cluster.message)
                 });
                 draft.requeue_within(Some(super::SERVICE_CHECK_SECONDS));
-            } else if super::is_withheld(&cluster, stable, &draft.unapproved) {
+            } else if draft.unapproved.withholds(&cluster, stable) {
                 cluster.message =
                     format!("stage {} has no approval of revision {stable}", stage.name);
-            } else if cluster.revision < stable {
+            } else if cluster.revision < stable
+                || (is_rolled_back
+                    && cluster.revision > stable
+                    && !draft.unapproved.stages.contains(&stage.name))
+            {
                 cluster.message.clear();
                 // No stage opens after a rollback, so a cluster with a copy catches up here.
-                let is_due =
-                    before.phase == Some(RolloutPhase::RolledBack) && participant.is_available;
+                let is_due = is_rolled_back && participant.is_available;
                 if cluster.revision == 0 {
                     cluster.revision = stable;
                 } else if is_due && stage.windows().is_open(draft.now) {
@@ -325,6 +337,8 @@ pub(super) fn update_clusters(
                 } else if is_due {
                     cluster.message = format!("it waits for {}", describe_window(stage, draft.now));
                     draft.await_window(stage);
+                } else if is_rolled_back {
+                    "it is not Ready, or is suspended".clone_into(&mut cluster.message);
                 }
             }
             // After a rollout has ended, only the clusters that catch up are watched, and they need no soak.
@@ -332,7 +346,7 @@ pub(super) fn update_clusters(
             let is_watched = match cluster.state {
                 Some(State::Pending | State::Unchanged) => false,
                 Some(State::Updated) => before.is_running(),
-                _ => cluster.revision == before.revision,
+                _ => cluster.revision == before.revision && !is_rolled_back,
             };
             if is_watched {
                 let left = clock::advance(

@@ -17,6 +17,7 @@ use super::{
     UNCHANGED_ANNOTATION, WITH_REPLICAS_ANNOTATION,
     content::Content,
     strategy::{Stage, Strategy},
+    unapproved::EARLIER_ANNOTATION,
 };
 use crate::template::{TemplateInfo, group_of};
 
@@ -165,7 +166,10 @@ impl Rollout {
     ) -> Option<&RevisionObject> {
         let status = self.stored.as_ref()?.status.as_ref()?;
         let is_withheld = (status.cluster(&cluster.name)).is_some_and(|one| {
-            one.revision < status.stable_revision && self.unapproved().any(|name| name == one.stage)
+            let never_had_stable = one.revision < status.stable_revision
+                || (self.listed(EARLIER_ANNOTATION))
+                    .any(|entry| entry.split('=').next() == Some(&one.name));
+            never_had_stable && self.unapproved().any(|name| name == one.stage)
         });
         let stable = if is_withheld {
             0

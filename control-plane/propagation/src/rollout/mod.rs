@@ -11,6 +11,7 @@
 //! - `baseline`: how an object fared with the stable revision
 //! - `stages`: opens and passes the stages
 //! - `failure`: pauses or rolls back
+//! - `unapproved`: the clusters that may not have the stable revision
 //! - `neighbours`: the rollouts that share a changed dependency
 //! - `coverage`: the clusters of a stage that the workload may reach later
 //! - `inheritance`: the strategy of a template that another policy claims during a rollout
@@ -41,16 +42,16 @@ pub mod selection;
 mod stages;
 pub mod strategy;
 mod tombstone;
+mod unapproved;
 mod unused;
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::collections::BTreeSet;
 
 use evenkeel_shared::{
     binding::ResourceBinding,
     moves::UNAPPROVED_ANNOTATION,
     rollout::{
-        ClusterRolloutStatus, RolloutPhase, RolloutSnapshot, StagedRollout, StagedRolloutSpec,
-        StagedRolloutStatus,
+        RolloutPhase, RolloutSnapshot, StagedRollout, StagedRolloutSpec, StagedRolloutStatus,
     },
     state::WorkloadState,
 };
@@ -58,7 +59,10 @@ use jiff::Timestamp;
 
 pub use self::inputs::{Dependency, Dependent, Rollout, RolloutInputs};
 pub(crate) use self::{health::why_unhealthy, unused::clean_up};
-use self::{selection::Selector, strategy::Strategy};
+use self::{
+    selection::Selector,
+    unapproved::{EARLIER_ANNOTATION, Unapproved},
+};
 use crate::{
     binding,
     events::TemplateEvent,
@@ -153,8 +157,7 @@ const MAX_WINDOW_WAIT_SECONDS: i64 = 3600;
 /// The status of a rollout while it is being advanced.
 struct Draft {
     status: StagedRolloutStatus,
-    /// The stages that require an approval, and have none for the stable revision.
-    unapproved: BTreeSet<String>,
+    unapproved: Unapproved,
     /// See [`UNCHANGED_ANNOTATION`].
     unchanged: BTreeSet<String>,
     /// What keeps the rollout from going on without a person, apart from a failure.
@@ -164,23 +167,6 @@ struct Draft {
     events: Vec<RolloutEvent>,
     requeue_after: Option<i64>,
     now: Timestamp,
-}
-
-/// Returns whether a cluster has an earlier revision than the `stable` one, or none, and its stage is among the `unapproved`.
-fn is_withheld(cluster: &ClusterRolloutStatus, stable: i64, unapproved: &BTreeSet<String>) -> bool {
-    cluster.revision < stable && unapproved.contains(&cluster.stage)
-}
-
-/// Returns the revision that a cluster gets if its rollout returns to the `stable` one. Without an approval, that is the earlier one
-/// which it still runs.
-fn fallback(cluster: &ClusterRolloutStatus, stable: i64, unapproved: &BTreeSet<String>) -> i64 {
-    let previous = cluster.previous_revision.filter(|previous| *previous > 0);
-    let running = previous.unwrap_or(cluster.revision);
-    if unapproved.contains(&cluster.stage) {
-        running.min(stable)
-    } else {
-        stable
-    }
 }
 
 impl Draft {
@@ -263,26 +249,8 @@ pub(crate) fn plan(
         .as_ref()
         .and_then(|stored| stored.status.clone())
         .unwrap_or_default();
-    let is_approved = |stage: &&str| {
-        let is_gated = |strategy: &Arc<Strategy>| {
-            strategy
-                .stages
-                .iter()
-                .any(|one| one.name == *stage && one.requires_approval)
-        };
-        !own.strategy.as_ref().is_none_or(is_gated)
-            || (status.revision == status.stable_revision
-                && status
-                    .approvals
-                    .iter()
-                    .any(|approval| approval.stage == *stage))
-    };
     let mut draft = Draft {
-        unapproved: own
-            .unapproved()
-            .filter(|stage| !is_approved(stage))
-            .map(str::to_owned)
-            .collect(),
+        unapproved: Unapproved::of(own, &status, now),
         unchanged: own
             .listed(UNCHANGED_ANNOTATION)
             .map(str::to_owned)
@@ -321,12 +289,15 @@ pub(crate) fn plan(
         // The next revision does not wait for the leaving copies that the last one has held.
         (draft.status.clusters).retain(|one| clusters.contains_key(one.name.as_str()));
     }
-    neighbours::give_up_superseded(&mut draft.status, &clusters);
+    if draft.status.phase != Some(RolloutPhase::RolledBack) {
+        neighbours::give_up_superseded(&mut draft.status, &clusters);
+    }
     stages::advance(&mut draft, &selector, strategy_name, &clusters, inputs);
     let may_have_old_pods = before.is_none_or(|before| before.revision != draft.status.revision)
         || (clusters.values()).any(|one| one.is_available && !one.is_healthy())
         || health::is_any_updating(snapshot);
-    revisions::drop_unused(&mut draft.status, &selector, may_have_old_pods);
+    draft.unapproved.prune(&draft.status);
+    revisions::drop_unused(&mut draft, &selector, may_have_old_pods);
 
     let state = draft.state().or_else(|| health::set_back(&clusters));
     let Draft {
@@ -365,7 +336,8 @@ pub(crate) fn plan(
             WITH_REPLICAS_ANNOTATION,
             with_replicas.into_iter().collect(),
         ),
-        (UNAPPROVED_ANNOTATION, unapproved),
+        (EARLIER_ANNOTATION, unapproved.earlier_entries()),
+        (UNAPPROVED_ANNOTATION, unapproved.stages),
         (UNCHANGED_ANNOTATION, unchanged),
     ];
     if before != Some(&status)

@@ -19,7 +19,7 @@ use evenkeel_shared::{
 };
 
 use super::{Draft, failure::return_to_stable, health::Participants, stages::is};
-use crate::events::TemplateEvent;
+use crate::{events::TemplateEvent, status::join_truncated};
 
 const WHICH_SHARES: &str = ", which shares ";
 
@@ -118,8 +118,14 @@ pub(super) fn follow_rollback(draft: &mut Draft, others: &[StagedRollout], first
     status.phase = Some(RolloutPhase::Progressing);
     status.stages.clear();
     first.clone_into(&mut status.stage);
+    let withheld = draft.unapproved.describe_clusters(status);
+    let except = if withheld.is_empty() {
+        String::new()
+    } else {
+        format!(", except {}", join_truncated(withheld))
+    };
     let message = format!(
-        "The rollout of {neighbour}, is rolled back. Until that goes on, revision {revision} waits and its clusters return to revision {stable}."
+        "The rollout of {neighbour}, is rolled back. Until that goes on, revision {revision} waits and its clusters return to revision {stable}{except}."
     );
     draft.obstacle = Some(WorkloadState::RolloutPaused);
     if draft.status.message != message {

@@ -9,7 +9,7 @@ use evenkeel_shared::{
     },
 };
 
-use super::{Draft, content::Content, fallback, selection::Selector};
+use super::{Draft, content::Content, selection::Selector, unapproved::Unapproved};
 use crate::{
     events::TemplateEvent, plan::find_cluster, status::join_truncated, work, work::Renderer,
 };
@@ -170,7 +170,7 @@ impl Comparison<'_> {
         let is_stable = is_first || differences == 0 || (differences == 1 && is_undo());
         if is_staged_anew && !is_stable {
             status.stable_revision = 0;
-            draft.unapproved.clear();
+            draft.unapproved = Unapproved::default();
             for cluster in &mut status.clusters {
                 cluster.revision = 0;
             }
@@ -208,9 +208,9 @@ impl Comparison<'_> {
             // A cluster on a superseded revision has to prove the new one, even if that changes nothing there.
             let is_unchanged = cluster.revision == stable
                 && view.is_some_and(|view| self.renders_alike(&stable_objects, view));
-            let kept = fallback(cluster, stable, &draft.unapproved);
+            let kept = draft.unapproved.fallback(cluster, stable);
             let (state, revision) = match (is_stable, is_unchanged) {
-                (true, _) if kept < stable => (State::Pending, kept),
+                (true, _) if kept != stable => (State::Pending, kept),
                 (_, true) => (State::Unchanged, number),
                 (true, false) => (State::Updated, number),
                 (false, false) => (State::Pending, cluster.revision),
@@ -289,14 +289,10 @@ impl Comparison<'_> {
     }
 }
 
-/// Drops the revisions that are neither the latest, nor the stable one, nor in a cluster. One that names a dependency which the latest
-/// does not stays too: if it is recent and a cluster may have old pods, or if a cluster that the workload is leaving runs it.
-pub(super) fn drop_unused(
-    status: &mut StagedRolloutStatus,
-    selector: &Selector<'_>,
-    may_have_old_pods: bool,
-) {
-    let snapshot = selector.snapshot;
+/// Drops the revisions that are neither the latest, nor in a cluster, nor what a rollback gives. One that names a dependency which the
+/// latest does not stays too: if it is recent and a cluster may have old pods, or if a cluster that the workload is leaving runs it.
+pub(super) fn drop_unused(draft: &mut Draft, selector: &Selector<'_>, may_have_old_pods: bool) {
+    let (status, snapshot) = (&mut draft.status, selector.snapshot);
     let leaving = snapshot.works.iter().filter(|(name, work)| {
         status.cluster(name).is_none_or(|one| one.revision == 0)
             && (work.metadata.deletion_timestamp.is_none()
@@ -317,6 +313,7 @@ pub(super) fn drop_unused(
         |object: &RevisionObject| !latest.iter().any(|other| other.is_same_object(object));
     status.revisions.retain(|Revision { number, objects }| {
         kept.contains(number)
+            || draft.unapproved.falls_back_to(*number)
             || (((may_have_old_pods && *number >= oldest) || is_leaving(objects))
                 && objects.iter().any(is_dropped))
             || clusters

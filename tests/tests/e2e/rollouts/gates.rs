@@ -48,6 +48,31 @@ async fn a_fallback_policy_keeps_the_gates_of_an_unfinished_rollout() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_rollback_gives_no_cluster_a_stable_revision_that_its_stage_never_approved() {
+    let fleet = start(&[], &strategy("", "requireApproval: true, soak: 10m", "")).await;
+    let (hub, production) = (&fleet.hub, &fleet.m[1]);
+    hub.apply(&deployment("", APP)).await;
+    fleet.apply_policy(DEPLOYMENT, "m1", "", STAGED).await;
+    wait_for_rollout(&fleet).await;
+    hub.run("set image deployment/web app=stable").await;
+    (hub.wait_for_value(ROLLOUT, "/status/stableRevision", 2)).await;
+    fleet.apply_policy(DEPLOYMENT, "m1, m2", "", STAGED).await;
+    hub.run("set image deployment/web app=next").await;
+    hub.wait_for_text(ROLLOUT, "Waiting for the approval").await;
+    hub.apply(&approval(3, "production")).await;
+    hub.wait_for_text(ROLLOUT, "Waiting for the soak").await;
+
+    hub.apply(&approval(3, "production, reject: true")).await;
+    fleet.m[0].wait_for_value(WEB, IMAGE, "stable").await;
+    (hub.wait_for_text(ROLLOUT, "m2 (approve revision 2 for stage production)")).await;
+    production.assert_stays(WEB, IMAGE, "next").await;
+    hub.run("scale deployment/web --replicas=2").await;
+    (production.wait_for_value(WEB, "/status/availableReplicas", 2)).await;
+    hub.apply(&approval(2, "production")).await;
+    production.wait_for_value(WEB, IMAGE, "stable").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_dependency_that_is_created_again_after_its_workload_is_staged() {
     const SETTINGS: &str = "v1/configmaps/settings";
     let fleet = start_gated().await;

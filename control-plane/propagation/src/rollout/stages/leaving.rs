@@ -57,7 +57,7 @@ impl Progress<'_> {
             "its cluster to be Ready and not suspended".to_owned()
         } else if (self.draft.status.stages.iter()).all(|one| one.end_time.is_none()) {
             "a revision that has passed a stage".to_owned()
-        } else if self.draft.unapproved.contains(&stage.name) {
+        } else if self.draft.unapproved.stages.contains(&stage.name) {
             format!("the approval of stage {}", stage.name)
         } else if !stage.windows().is_open(now) {
             self.on_closed_window(stage);

@@ -28,7 +28,7 @@ use super::{
     Draft, coverage,
     failure::{fail, watch_rollback},
     health::Participants,
-    is_withheld, neighbours,
+    neighbours,
     selection::Selector,
     strategy::{Stage, Strategy},
 };
@@ -88,9 +88,18 @@ pub(super) fn advance(
             &failed.stage,
             ("failed in", &why),
         );
-    } else if !(strategy.stages.first()).is_some_and(|first| {
+    } else if (strategy.stages.first()).is_some_and(|first| {
         neighbours::follow_rollback(progress.draft, &inputs.neighbours, &first.name)
     }) {
+        let stable = progress.draft.status.stable_revision;
+        for stage in &strategy.stages {
+            if !stage.windows().is_open(progress.draft.now)
+                && progress.members(stage).any(|one| one.revision < stable)
+            {
+                progress.draft.await_window(stage);
+            }
+        }
+    } else {
         progress.run();
     }
 }
@@ -170,14 +179,14 @@ impl Progress<'_> {
     /// Gives the stable revision to the clusters that were skipped.
     fn catch_up(&mut self) {
         for stage in &self.strategy.stages {
-            if !self.draft.unapproved.contains(&stage.name) {
+            if !self.draft.unapproved.stages.contains(&stage.name) {
                 sequence::start_in_window(self, stage, self.draft.now);
             }
         }
         self.release_leaving_copies();
         let status = &mut self.draft.status;
         let needs_approval = |one: &ClusterRolloutStatus| {
-            is_withheld(one, status.stable_revision, &self.draft.unapproved)
+            self.draft.unapproved.withholds(one, status.stable_revision)
                 && self.participants.contains_key(one.name.as_str())
         };
         if status.clusters.iter().any(needs_approval) {
@@ -219,7 +228,7 @@ impl Progress<'_> {
         if self.draft.status.clusters.is_empty() {
             self.warn_of_empty(&self.strategy.stages);
         }
-        self.draft.unapproved = self
+        self.draft.unapproved.stages = self
             .strategy
             .stages
             .iter()
@@ -228,7 +237,9 @@ impl Progress<'_> {
             .collect();
         let status = &mut self.draft.status;
         self.draft.unchanged = (status.clusters.iter())
-            .filter(|one| is(one, &State::Unchanged) && self.draft.unapproved.contains(&one.stage))
+            .filter(|one| {
+                is(one, &State::Unchanged) && self.draft.unapproved.stages.contains(&one.stage)
+            })
             .map(|one| one.name.clone())
             .collect();
         let replaced = std::mem::replace(&mut status.stable_revision, revision);

@@ -94,6 +94,7 @@ impl Progress<'_> {
                 (cluster.revision, cluster.previous_revision) = (revision, previous);
                 (cluster.state, cluster.since) =
                     (Some(State::Updating), Some(Time(self.draft.now)));
+                cluster.message.clear();
             }
         }
     }
