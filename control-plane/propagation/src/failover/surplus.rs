@@ -1,7 +1,8 @@
 //! Starts a replacement at the size that was serving, if an autoscaler in the old cluster had raised it above the manifest's.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
+use evenkeel_placement::fleet::ClusterView;
 use evenkeel_shared::{
     binding::ResourceBinding,
     moves::{RAISE_ANNOTATION, raise_to},
@@ -9,7 +10,7 @@ use evenkeel_shared::{
 };
 
 use super::observed::ObservedState;
-use crate::{binding, work};
+use crate::{binding, plan::find_cluster, work};
 
 /// On a binding: the replicas that an autoscaler has added in each cluster that the workload leaves, as JSON. They outlive the old
 /// copy, which `purgeMode: Directly` deletes first.
@@ -50,7 +51,7 @@ pub(crate) fn record(binding: &mut ResourceBinding, observed: ObservedState<'_>)
 /// Returns the replicas that each target cluster runs beyond its share while it replaces a copy.
 pub(crate) fn by_target<'a>(
     binding: &'a ResourceBinding,
-    observed: ObservedState<'_>,
+    fleet: &[Arc<ClusterView>],
 ) -> BTreeMap<&'a str, i32> {
     let (spec, surplus, mut added) = (&binding.spec, read(binding), BTreeMap::<_, i32>::new());
     for task in &spec.graceful_eviction_tasks {
@@ -58,7 +59,7 @@ pub(crate) fn by_target<'a>(
             continue;
         };
         let ready = (spec.clusters.iter().map(|target| &target.name))
-            .filter(|name| observed.cluster(name).is_some_and(|view| view.ready));
+            .filter(|name| find_cluster(fleet, name).is_some_and(|view| view.ready));
         let (old, new): (Vec<_>, Vec<_>) =
             ready.partition(|name| task.clusters_before_failover.contains(name));
         let is_divided = binding::is_divided(spec);

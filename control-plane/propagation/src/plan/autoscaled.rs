@@ -6,7 +6,12 @@
 use evenkeel_shared::{binding::ResourceBinding, cluster::ResourceList};
 
 use super::{Placed, Snapshot};
-use crate::{binding, failover::copy::CopyView, quota, status::join_truncated};
+use crate::{
+    binding,
+    failover::{copy::CopyView, surplus},
+    quota,
+    status::join_truncated,
+};
 
 /// What autoscalers want beyond the placement of one binding.
 #[derive(Default)]
@@ -18,10 +23,25 @@ pub(super) struct Autoscaled {
 impl Autoscaled {
     pub fn of(snapshot: &Snapshot<'_>, binding: &ResourceBinding) -> Self {
         let mut all = Self::default();
+        // The manifest of a replacement has what an autoscaler had added to the old copy.
+        let current = snapshot.binding.as_ref();
+        let inherited = (current.map(|current| surplus::by_target(current, snapshot.fleet)))
+            .unwrap_or_default();
+        let current_share = |name: &str, assigned: i64| {
+            let share = current.map_or(0, |current| binding::share(&current.spec.clusters, name));
+            let has_inherited = (inherited.get(name))
+                .is_some_and(|added| assigned == i64::from(share) + i64::from(*added));
+            if has_inherited {
+                share.into()
+            } else {
+                assigned
+            }
+        };
         for target in &binding.spec.clusters {
             let added = snapshot.works.get(&target.name).and_then(|work| {
                 let copy = CopyView::of(work, true);
-                let added = copy.own_count? - copy.assigned.max(target.replicas.into());
+                let share = current_share(&target.name, copy.assigned);
+                let added = copy.own_count? - share.max(target.replicas.into());
                 let manifest = (work.spec.workload.manifests.first()).filter(|_| added > 0)?;
                 let replica = snapshot.interpreter.replicas(manifest).ok()??.requirements;
                 let requests = replica.map(|replica| replica.resource_request);

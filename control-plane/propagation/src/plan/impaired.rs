@@ -14,7 +14,7 @@ use evenkeel_placement::{
 };
 use evenkeel_shared::{
     binding::{ResourceBindingSpec, TargetCluster},
-    placement::SpreadField,
+    placement::{Placement, SpreadField},
     taint,
 };
 
@@ -217,18 +217,37 @@ impl Attempts<'_> {
         })
     }
 
-    /// Schedules a workload that grows, or has to leave a cluster, in the `open` clusters alone. It needs several affinity terms, and has
-    /// to fit whole.
-    fn in_another_term(
+    /// Schedules a workload in the `open` clusters alone, if its policy does not allow its clusters together, or if it grows and has
+    /// several affinity terms. It has to fit whole.
+    fn without_closed(
         &self,
         spec: &ResourceBindingSpec,
         open: &[Arc<ClusterView>],
     ) -> Option<Decision> {
-        let placement = (spec.placement.as_ref()).filter(|one| one.cluster_affinities.len() > 1)?;
-        let is_forbidden = |target: &TargetCluster| {
-            find_cluster(self.fleet, &target.name).is_none_or(|view| !is_placed_in(placement, view))
+        let placement = spec.placement.as_ref()?;
+        let has_all = |placement: &Placement| {
+            spec.clusters.iter().all(|target| {
+                find_cluster(self.fleet, &target.name)
+                    .is_some_and(|view| is_placed_in(placement, view))
+            })
         };
-        (total(&spec.clusters) < spec.replicas.into() || spec.clusters.iter().any(is_forbidden))
+        let terms = &placement.cluster_affinities;
+        let mut by_term = terms.iter().map(|term| Placement {
+            cluster_affinities: vec![term.clone()],
+            ..placement.clone()
+        });
+        let is_allowed = if terms.is_empty() {
+            has_all(placement)
+        } else {
+            by_term.any(|one| has_all(&one))
+        };
+        let count = i64::try_from(spec.clusters.len()).unwrap_or(i64::MAX);
+        let has_too_many = placement.spread_constraints.iter().any(|one| {
+            one.spread_by_field == Some(SpreadField::Cluster)
+                && one.max_groups.is_some_and(|max| (1..count).contains(&max))
+        });
+        let grows = terms.len() > 1 && total(&spec.clusters) < spec.replicas.into();
+        (!is_allowed || has_too_many || grows)
             .then(|| (self.decide)(spec, open))
             .filter(|decision| decision.scheduled)
     }
@@ -349,7 +368,7 @@ impl Attempts<'_> {
         let Some(others) = others
             .filter(|others| others.scheduled || total(&others.clusters) > total(&rest.clusters))
         else {
-            if let Some(elsewhere) = self.in_another_term(spec, &open) {
+            if let Some(elsewhere) = self.without_closed(spec, &open) {
                 return elsewhere;
             }
             let message = format!(

@@ -416,7 +416,7 @@ fn with_moves<'a>(
     if pending_handover.clusters.is_empty() && binding.spec.graceful_eviction_tasks.is_empty() {
         return Cow::Borrowed(binding);
     }
-    let (added, mut moving) = (surplus::by_target(binding, observed), binding.clone());
+    let (added, mut moving) = (surplus::by_target(binding, observed.fleet), binding.clone());
     for target in &mut moving.spec.clusters {
         let kept = pending_handover
             .clusters

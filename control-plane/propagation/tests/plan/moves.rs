@@ -101,6 +101,44 @@ fn a_replacement_keeps_its_size_while_a_pod_of_the_autoscaled_copy_restarts() {
     }
 }
 
+#[test]
+fn a_quota_counts_what_a_replacement_has_inherited_from_an_autoscaler() {
+    let in_cluster =
+        |name: &str| Some(claim(&json!({"clusterAffinity": {"clusterNames": [name]}})));
+    let mut world = World {
+        template: Some(of_one_cpu_each(2)),
+        claim: in_cluster("a"),
+        fleet: ["a", "b"].map(|name| with_cpus(name, "8")).into(),
+        ..World::default()
+    };
+    let quota = json!({"metadata": {"name": "shop"}, "spec": {"overall": {"cpu": "3"}}});
+    world.quotas.quotas = vec![serde_json::from_value(quota).unwrap()];
+    let report = |world: &mut World, cluster: &str, serving: i32| {
+        let report = world.works.get_mut(cluster).unwrap().status.as_mut();
+        let status = report.unwrap().manifest_statuses[0]
+            .status
+            .as_mut()
+            .unwrap();
+        status[evenkeel_shared::moves::DESIRED_REPLICAS_FIELD] = json!(6);
+        status["availableReplicas"] = json!(serving);
+    };
+    world.settle();
+    world.run_agents();
+    report(&mut world, "a", 6);
+    world.claim = in_cluster("b");
+    world.settle();
+    world.run_agents();
+    report(&mut world, "a", 6);
+    report(&mut world, "b", 1);
+    world.settle();
+    assert_eq!(shares(&world), [("a".to_owned(), 2), ("b".to_owned(), 6)]);
+    let binding = json!(world.binding).to_string();
+    assert!(
+        binding.contains("The autoscaler in b exceeds a quota"),
+        "{binding}"
+    );
+}
+
 /// Returns a Ready cluster with so many free CPUs.
 pub fn with_cpus(name: &str, cpus: &str) -> Arc<ClusterView> {
     let summary = json!({"allocatable": {"pods": "10", "cpu": cpus}});
@@ -270,6 +308,40 @@ fn a_scale_down_does_not_wait_for_what_an_autoscaler_wants_beyond_its_share() {
         "{:?}",
         shares(&world)
     );
+}
+
+#[test]
+fn an_edit_that_allows_only_one_of_two_clusters_drops_the_lost_one() {
+    let terms = json!([{"affinityName": "first", "clusterNames": ["a"]}, {"affinityName": "second", "clusterNames": ["b"]}]);
+    let single = json!([{"spreadByField": "cluster", "minGroups": 1, "maxGroups": 1}]);
+    for edit in [
+        json!({"clusterAffinities": terms, "spreadConstraints": single}),
+        json!({"clusterAffinities": terms}),
+        json!({"spreadConstraints": single}),
+    ] {
+        let mut world = World {
+            template: Some(of_one_cpu_each(4)),
+            claim: Some(claim(&weighted(3, 1))),
+            fleet: vec![with_cpus("a", "9"), with_cpus("b", "5")],
+            ..World::default()
+        };
+        world.settle();
+        world.run_agents();
+        let taint = json!({"key": "cluster.karmada.io/unreachable", "effect": "NoSchedule"});
+        world.fleet[0] = Arc::new(ClusterView {
+            taints: serde_json::from_value(json!([taint])).unwrap(),
+            ready: false,
+            ..(*world.fleet[0]).clone()
+        });
+        let mut placement = edit.clone();
+        placement["replicaScheduling"] = json!({"replicaSchedulingType": "Divided", "replicaDivisionPreference": "Weighted",
+            "weightPreference": {"dynamicWeight": "AvailableReplicas"}});
+        world.claim = Some(claim(&placement));
+        world.settle();
+        let clusters = &world.binding.as_ref().unwrap().spec.clusters;
+        let placed = clusters.iter().map(|one| (one.name.as_str(), one.replicas));
+        assert_eq!(placed.collect::<Vec<_>>(), [("b", 4)], "{edit}");
+    }
 }
 
 #[test]
