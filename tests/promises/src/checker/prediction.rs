@@ -125,10 +125,11 @@ impl Checker {
                 && actual.len() == clusters.len()
                 && (actual.symmetric_difference(clusters))
                     .all(|cluster| self.reported.ready.now().contains(cluster))
-                && (actual.symmetric_difference(clusters)).any(|cluster| {
-                    (predictions.iter())
-                        .any(|other| other.app != *app && self.is_resized(other, *cluster))
-                });
+                && (message.contains("until its agent has reported them")
+                    || (actual.symmetric_difference(clusters)).any(|cluster| {
+                        (predictions.iter())
+                            .any(|other| other.app != *app && self.is_resized(other, *cluster))
+                    }));
             let message = match actual.iter().find(lacks_pods) {
                 _ if is_diverted => continue,
                 _ if actual != *clusters => {

@@ -124,6 +124,35 @@ async fn a_simulation_says_when_pending_pods_may_take_what_a_preemption_frees() 
     set_gpus(&fleet, 0, 0, None).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_simulation_says_when_pending_pods_may_send_a_later_workload_elsewhere() {
+    let fleet = Fleet::start(1).await;
+    set_gpus(&fleet, 0, 0, Some(2)).await;
+    for (gpus, races) in [(1, false), (3, true)] {
+        let objects = [
+            app("first", (1, gpus), IN_M1, ""),
+            app("second", (1, 1), &format!("{IN_M1}, {DYNAMIC}"), ""),
+        ];
+        let objects = (objects.join(",").replace("\n---\n", ","))
+            .replace("metadata: {name:", "metadata: {namespace: $NS, name:");
+        let simulation = format!(
+            "{{apiVersion: placement.evenkeel.io/v1alpha1, kind: PlacementSimulation, spec: {{apply: [{objects}]}}}}"
+        );
+        let printed = fleet.hub.try_with("create -o json -f -", &simulation).await;
+        let answer: Value = serde_json::from_str(&printed.stdout).expect(&printed.stderr);
+        let warned: Vec<_> = (answer["status"]["workloads"].as_array().unwrap().iter())
+            .filter(|one| {
+                one["message"]
+                    .to_string()
+                    .contains("until its agent has reported")
+            })
+            .map(|one| one["resource"]["name"].as_str().unwrap())
+            .collect();
+        assert_eq!(warned, ["second"][..usize::from(races)], "{answer}");
+    }
+    set_gpus(&fleet, 0, 0, None).await;
+}
+
 async fn start() -> Fleet {
     start_with("--failover-interval=100ms").await
 }

@@ -1,6 +1,12 @@
-//! Says which preemptions of a simulation may end otherwise, because that depends on who comes first.
+//! Says which placements of a simulation may end otherwise, because that depends on who comes first.
 
 use std::collections::{BTreeMap, BTreeSet};
+
+use evenkeel_placement::decision::choice::divides_by_capacity;
+use evenkeel_shared::{
+    binding::{ResourceBinding, TargetCluster},
+    simulation::SimulatedWorkload,
+};
 
 use crate::controllers::propagation::inputs::index::TemplateKey;
 
@@ -8,6 +14,8 @@ const FOR_VICTIMS: &str = "Another workload of the same priority preempts too. T
     first, so the clusters may differ.";
 const FOR_CAPACITY: &str = "Pending pods may take the capacity that a preemption frees. The preemptor then looks for further victims, so \
     the clusters may differ.";
+const WITH_REPORT: &str = "Another workload gets more replicas than fit in a cluster that this one chooses by capacity. Those reserve \
+    capacity until its agent has reported them, so the clusters may differ.";
 
 #[derive(Default)]
 pub(super) struct Races {
@@ -15,7 +23,10 @@ pub(super) struct Races {
     rivals: BTreeMap<i32, BTreeSet<TemplateKey>>,
     /// The preemptors by the clusters of their victims.
     preemptors: BTreeMap<String, BTreeSet<TemplateKey>>,
-    pending: BTreeSet<(TemplateKey, String)>,
+    /// The workloads with pending pods, by cluster.
+    pending: BTreeMap<String, BTreeSet<TemplateKey>>,
+    /// The workloads that have chosen a cluster after another has got pending pods there.
+    followers: BTreeSet<TemplateKey>,
 }
 
 impl Races {
@@ -27,7 +38,32 @@ impl Races {
 
     /// Records the clusters in which a workload gets more replicas than fit, whatever is reserved for a preemptor.
     pub fn record_pending(&mut self, key: &TemplateKey, clusters: Vec<String>) {
-        (self.pending).extend(clusters.into_iter().map(|cluster| (key.clone(), cluster)));
+        for cluster in clusters {
+            self.pending.entry(cluster).or_default().insert(key.clone());
+        }
+    }
+
+    /// Records the clusters that a workload is new to, if it has chosen them by capacity.
+    pub fn record_choice(
+        &mut self,
+        key: &TemplateKey,
+        binding: &ResourceBinding,
+        effect: &SimulatedWorkload,
+    ) {
+        let mut chosen = (effect.after.iter())
+            .filter(|new| effect.before.iter().all(|old| old.name != new.name));
+        let follows = |target: &TargetCluster| {
+            (self.pending.get(&target.name)).is_some_and(|all| all.iter().any(|other| other != key))
+        };
+        if binding
+            .spec
+            .placement
+            .as_ref()
+            .is_some_and(divides_by_capacity)
+            && chosen.any(follows)
+        {
+            self.followers.insert(key.clone());
+        }
     }
 
     /// Returns a sentence for each side of each race.
@@ -35,7 +71,10 @@ impl Races {
         let rivals = self.rivals.values().filter(|rivals| rivals.len() > 1);
         let mut caveats: BTreeSet<_> =
             (rivals.flatten().map(|key| (key.clone(), FOR_VICTIMS))).collect();
-        for (key, cluster) in &self.pending {
+        caveats.extend(self.followers.iter().map(|key| (key.clone(), WITH_REPORT)));
+        let pending = (self.pending.iter())
+            .flat_map(|(cluster, keys)| keys.iter().map(move |key| (key, cluster)));
+        for (key, cluster) in pending {
             let preemptors = self.preemptors.get(cluster).into_iter().flatten();
             for preemptor in preemptors.filter(|other| *other != key) {
                 caveats.extend([key, preemptor].map(|side| (side.clone(), FOR_CAPACITY)));

@@ -380,6 +380,9 @@ impl Run {
         // A victim returns only after its preemptor has started.
         pending.retain(|name| (self.preemptors.get(key)).is_none_or(|all| !all.contains_key(name)));
         self.races.record_pending(key, pending);
+        if let Some((binding, effect)) = outcome.binding.as_ref().zip(outcome.effect.as_ref()) {
+            self.races.record_choice(key, binding, effect);
+        }
         if let Some(binding) = outcome.binding.as_ref().filter(|_| key.resource == crds())
             && let Some(resource) = assume_served(&mut self.simulator.fleet, template, binding)
         {
