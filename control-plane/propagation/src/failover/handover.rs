@@ -89,17 +89,17 @@ pub fn handover(
             !is_serving_surplus(observed, target),
         )
     });
+    // Without an edit of the template, no user has asked for fewer replicas. A copy that was leaving may have missed earlier edits.
+    let is_unedited = (spec.clusters.iter())
+        .filter_map(|target| work::template_generation(observed.works.get(&target.name)?))
+        .any(|generation| generation >= observed.generation);
     // The replicas that earlier sources keep, and that are not known to serve.
     let mut doubtful = 0;
     let now = condition::whole_second(observed.now);
     for target in sources {
         let since = observed.works.get(&target.name).and_then(since);
         let surplus = current_replicas(target) - i64::from(target.replicas);
-        // Without an edit of the template, no user has asked for fewer replicas.
-        let is_move = since.is_some()
-            || (observed.works.get(&target.name)).and_then(work::template_generation)
-                == Some(observed.generation);
-        if is_move && is_serving_surplus(observed, target) {
+        if (since.is_some() || is_unedited) && is_serving_surplus(observed, target) {
             let covered = behind.min(surplus - missing).max(0);
             (missing, behind) = (missing + covered, behind - covered);
         }

@@ -85,10 +85,14 @@ pub(super) fn plan_works(
     let overridden = |target: &TargetCluster| {
         renderer.overridden_replicas(binding, find_cluster(snapshot.fleet, &target.name)?)
     };
+    // The Works of an earlier revision keep its generation, so they cannot tell a scale-down from a move.
+    let shows_edits = (binding.spec.clusters.iter())
+        .filter_map(|target| find_cluster(snapshot.fleet, &target.name))
+        .any(|view| !matches!(selector.select(view), Selection::Earlier(_)));
     let pending_handover = handover::handover(
         &binding.spec,
         ObservedState {
-            generation: info.generation,
+            generation: if shows_edits { info.generation } else { 0 },
             ..observed
         },
         rules,

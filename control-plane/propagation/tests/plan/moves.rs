@@ -311,6 +311,34 @@ fn a_scale_down_does_not_wait_for_what_an_autoscaler_wants_beyond_its_share() {
 }
 
 #[test]
+fn a_copy_that_returns_after_an_edit_keeps_what_the_other_cluster_does_not_serve() {
+    let mut world = World {
+        template: Some(of_one_cpu_each(4)),
+        claim: Some(claim(&weighted(1, 1))),
+        fleet: vec![cluster("a", true, false), cluster("b", true, false)],
+        ..World::default()
+    };
+    let only = |name: &str| {
+        let mut placement = weighted(1, 1);
+        placement["clusterAffinity"] = json!({"clusterNames": [name]});
+        Some(claim(&placement))
+    };
+    world.claim = only("a");
+    world.settle();
+    world.run_agents();
+    world.claim = only("b");
+    world.settle();
+    world.template.as_mut().unwrap()["metadata"]["generation"] = json!(2);
+    let old = world.works["a"].clone();
+    world.settle();
+    // The copy has missed the edit, as one does in a cluster that a restriction forbids.
+    world.works.insert("a".to_owned(), old);
+    world.claim = Some(claim(&weighted(1, 1)));
+    world.settle();
+    assert_eq!(shares(&world), [("a".to_owned(), 4), ("b".to_owned(), 2)]);
+}
+
+#[test]
 fn an_edit_that_allows_only_one_of_two_clusters_drops_the_lost_one() {
     let terms = json!([{"affinityName": "first", "clusterNames": ["a"]}, {"affinityName": "second", "clusterNames": ["b"]}]);
     let single = json!([{"spreadByField": "cluster", "minGroups": 1, "maxGroups": 1}]);
