@@ -7,7 +7,7 @@ use evenkeel_placement::{
     fleet::ClusterView,
     reservations::OtherWorkloads,
 };
-use evenkeel_shared::binding::{ResourceBinding, ResourceBindingSpec};
+use evenkeel_shared::binding::{ResourceBinding, ResourceBindingSpec, TargetCluster};
 
 use super::{
     impaired::{self, Attempts},
@@ -69,28 +69,38 @@ impl Scheduler<'_> {
         if evictions.any(|task| near.is_empty() || near.contains(task.from_cluster.as_str())) {
             return lead();
         }
-        let is_together = spec
-            .clusters
-            .iter()
-            .any(|target| near.contains(target.name.as_str()));
+        let has_near = |clusters: &[TargetCluster]| {
+            clusters
+                .iter()
+                .any(|target| near.contains(target.name.as_str()))
+        };
+        let follow = |is_eligible: &dyn Fn(&ClusterView) -> bool| {
+            let of_group: Vec<_> = fleet
+                .iter()
+                .filter(|view| near.contains(view.name.as_str()) && is_eligible(view))
+                .cloned()
+                .collect();
+            Some(attempt(spec, &snapshot.others, &of_group)).filter(|followed| followed.scheduled)
+        };
+        let is_together = has_near(&spec.clusters);
         let is_unchanged = snapshot
             .binding
             .as_ref()
             .is_some_and(|stored| stored.spec.clusters == spec.clusters);
-        if !is_together && is_unchanged && !spec.clusters.is_empty() {
-            let of_group: Vec<_> = fleet
-                .iter()
-                .filter(|view| near.contains(view.name.as_str()))
-                .cloned()
-                .collect();
-            let followed = attempt(spec, &snapshot.others, &of_group);
-            if followed.scheduled {
-                return followed;
-            }
+        if !is_together
+            && is_unchanged
+            && !spec.clusters.is_empty()
+            && let Some(followed) = follow(&|_| true)
+        {
+            return followed;
         }
         match attempt(spec, &snapshot.others, fleet) {
             decision if is_together && decision.reason == decision::reason::NO_CLUSTER_FIT => {
                 lead()
+            }
+            // A workload that has to give up clusters may keep any that it has, also one outside the group.
+            decision if is_together && decision.scheduled && !has_near(&decision.clusters) => {
+                follow(&|view| view.ready && !impaired::is_closed(spec, view)).unwrap_or(decision)
             }
             decision => decision,
         }

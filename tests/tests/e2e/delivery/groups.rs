@@ -1,6 +1,6 @@
 //! The members of an affinity group that do not decide where it runs.
 
-use super::fixture::{APP, Fleet, ONE_CLUSTER, WEB, binding, deployment, policy};
+use super::fixture::{APP, Fleet, ONE_CLUSTER, WEB, binding, deployment, policy, workload};
 use crate::e2e::operations::remote;
 
 fn grouped() -> String {
@@ -61,6 +61,51 @@ async fn a_finished_job_does_not_confine_its_group() {
     let resumed = serde_json::json!({"spec": {"suspend": false}});
     fleet.hub.patch("batch/v1/jobs/task", resumed).await;
     fleet.m[1].wait_for_object(WEB).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_workload_that_joins_a_group_keeps_its_copy_in_the_groups_cluster() {
+    for (index, cluster) in ["m1", "m2"].into_iter().enumerate() {
+        let fleet = Fleet::start(2).await;
+        let hub = &fleet.hub;
+        let peer = workload("StatefulSet", "peer", "replicas: 1", APP);
+        hub.apply(&labelled(&peer)).await;
+        let kind = "apps/v1/StatefulSet";
+        (hub.apply(&policy(
+            "PropagationPolicy",
+            "q",
+            kind,
+            cluster,
+            &grouped(),
+            "",
+        )))
+        .await;
+        (hub.wait_for_condition(&binding("peer-statefulset"), "FullyApplied", "True")).await;
+        hub.apply(&labelled(&deployment("replicas: 1", APP))).await;
+        (fleet.apply_policy("apps/v1/Deployment", "m1, m2", "", "")).await;
+        (hub.wait_for_value(WEB, "/status/availableReplicas", 2)).await;
+        let uid = fleet.m[index].field(WEB, "/metadata/uid").await;
+
+        let joined = policy(
+            "PropagationPolicy",
+            "p",
+            "apps/v1/Deployment",
+            "m1, m2",
+            &grouped(),
+            "",
+        )
+        .replacen("metadata: {", "metadata: {namespace: $NS, ", 1);
+        let simulation = format!(
+            "{{apiVersion: placement.evenkeel.io/v1alpha1, kind: PlacementSimulation, spec: {{apply: [{joined}]}}}}"
+        );
+        let after = "create -o jsonpath={.status.workloads[*].after[*].name} -f -";
+        let printed = hub.try_with(after, &simulation).await;
+        assert_eq!(printed.stdout, cluster, "{}", printed.stderr);
+
+        (fleet.apply_policy("apps/v1/Deployment", "m1, m2", &grouped(), "")).await;
+        fleet.m[1 - index].wait_for_deletion(WEB).await;
+        (fleet.m[index].assert_stays(WEB, "/metadata/uid", uid)).await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
