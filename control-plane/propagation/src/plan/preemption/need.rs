@@ -61,11 +61,14 @@ pub(super) fn is_served(
         stuck::will_move(&placed.binding, cluster)
             && (placed.starts_move() || stuck::will_move(real, cluster))
     };
+    // An update that no victim could help must not keep replicas without a cluster.
+    let counts_surge = !binding::is_divided(spec)
+        || binding::total(&real.spec.clusters) >= real.spec.replicas.into();
     spec.clusters.iter().all(|target| {
         in_vain.contains_key(&target.name)
             || binding::is_suspended(spec, &target.name)
             || moves(&target.name)
-            || pending_pods_fit(&scheduler, &placed.binding, target) != Some(false)
+            || pending_pods_fit(&scheduler, &placed.binding, target, counts_surge) != Some(false)
     })
 }
 
@@ -77,11 +80,13 @@ pub(super) fn cannot_fail_over(placed: &Placed) -> bool {
             .any(|one| one.transition == Transition::Held && one.reason == APPLICATION_REASON)
 }
 
-/// Returns whether the estimate has room for the pods that find no node in a cluster, or `None` if there are none.
+/// Returns whether the estimate has room for the pods that find no node in a cluster, or `None` if there are none. With
+/// `counts_surge`, the extra pod of an update is among them.
 fn pending_pods_fit(
     scheduler: &Scheduler<'_>,
     binding: &ResourceBinding,
     target: &TargetCluster,
+    counts_surge: bool,
 ) -> Option<bool> {
     let (snapshot, spec) = (scheduler.snapshot, &binding.spec);
     let work = snapshot.works.get(&target.name)?;
@@ -107,7 +112,8 @@ fn pending_pods_fit(
     let located = (cluster.node_capacity()?.occupants())
         .find(|(name, _)| *name == work.name())
         .map_or(ready, |(_, pods)| pods.max(ready));
-    let pending = (wanted.min(target.replicas.into()) - located).max(copy.is_updating.into());
+    let pending = (wanted.min(target.replicas.into()) - located)
+        .max((counts_surge && copy.is_updating).into());
     let mut estimator = Estimator::new(spec, &scheduler.bounds, Some(&snapshot.others));
     // The estimate would take the pods that the report may lack for further ones, but those are among the pending ones.
     let unreported = snapshot.others.unreported.get(target.name.as_str());
@@ -138,7 +144,7 @@ pub(in crate::plan) fn record(binding: &mut ResourceBinding, scheduler: &Schedul
     if scheduler.inputs.preemption.may_preempt {
         clusters = in_vain(scheduler.snapshot, binding);
         let fitting = (binding.spec.clusters.iter())
-            .filter(|target| pending_pods_fit(scheduler, binding, target) == Some(true));
+            .filter(|target| pending_pods_fit(scheduler, binding, target, true) == Some(true));
         clusters.extend(fitting.map(|target| (target.name.clone(), true)));
     }
     binding::write_json(binding, IN_VAIN_ANNOTATION, &clusters);
