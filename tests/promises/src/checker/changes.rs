@@ -180,8 +180,21 @@ impl Checker {
         left: u32,
     ) {
         let (app, horizon) = (written.app.name.as_str(), self.horizon(cluster));
-        // No report can have told of a pod that has only just become Ready.
-        let reported = self.held(cluster).serving_since(app, self.now - 1).min();
+        // No report can have told of a pod that became Ready only just before the decision, which a crash may keep from the member.
+        let decided = (self
+            .reported
+            .released
+            .get(&(app.to_owned(), cluster))
+            .copied())
+        .filter(|at| *at >= self.horizon_despite(cluster, Some(&RejectsDeletion)))
+        .filter(|at| {
+            self.has_step(at - 5, |step| matches!(step, Action::Crash(..)))
+                || self
+                    .intent
+                    .ever(*at, |intent| intent.cut_off.contains(&cluster))
+        })
+        .unwrap_or(self.now);
+        let reported = self.held(cluster).serving_since(app, decided - 1).min();
         let serving = reported.unwrap_or(0).min(before.replicas);
         if serving <= left {
             return;

@@ -67,6 +67,23 @@ impl Checker {
                 self.reported.unreplaced.insert(key);
             }
         }
+        for cluster in self.setup.clusters() {
+            let has = |one: &Binding| {
+                one.clusters.contains_key(&cluster) || one.evictions.contains_key(&cluster)
+            };
+            if before.share(cluster) != after.share(cluster) {
+                self.reported
+                    .resized
+                    .insert((app.to_owned(), cluster), self.now);
+            }
+            if has(after) {
+                self.reported.released.remove(&(app.to_owned(), cluster));
+            } else if has(before) {
+                self.reported
+                    .released
+                    .insert((app.to_owned(), cluster), self.now);
+            }
+        }
         for eviction in (self.reported.evictions.iter_mut()).filter(|one| one.app == app) {
             eviction.has_returned |= after.clusters.contains_key(&eviction.cluster)
                 && !before.clusters.contains_key(&eviction.cluster);

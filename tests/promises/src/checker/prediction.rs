@@ -6,10 +6,10 @@ use serde_json::Value;
 
 use super::{
     Checker, Rule,
-    world::{items, text},
+    world::{Copy, items, text},
 };
 use crate::{
-    history::{Cluster, Time, intent::Written},
+    history::{Cluster, Time, app::Kind, intent::Written},
     kubelet::Pod,
 };
 
@@ -86,7 +86,13 @@ impl Checker {
             let has_rebalanced = self.reported.rebalanced.get(app) > Some(at);
             let has_preempted =
                 (self.intent.now().apps.keys()).any(|one| self.was_preempted(one, None, *at));
-            if (has_failed_over && message.contains("Application failover moves it"))
+            let was_stuck = (self.reported.evictions.iter()).any(|one| {
+                one.app == *app
+                    && one.at >= *at
+                    && message.contains(&format!("may be stuck in {},", one.cluster))
+            });
+            if was_stuck
+                || (has_failed_over && message.contains("Application failover moves it"))
                 || (has_rebalanced && message.contains("Rebalancing moves replicas"))
                 || message.contains("the same priority preempts too")
                 || message.contains("What its topology spread allows depends")
@@ -120,16 +126,24 @@ impl Checker {
                 held.live(app)
                     .is_some_and(|copy| held.count_pods(app, Pod::runs) < copy.replicas.min(most))
             };
-            let is_diverted = (self.written(app))
+            let differing = || actual.symmetric_difference(clusters);
+            let by_capacity = (self.written(app))
                 .is_some_and(|written| written.active.mode.uses_capacity())
-                && actual.len() == clusters.len()
-                && (actual.symmetric_difference(clusters))
-                    .all(|cluster| self.reported.ready.now().contains(cluster))
-                && (message.contains("until its agent has reported them")
-                    || (actual.symmetric_difference(clusters)).any(|cluster| {
-                        (predictions.iter())
-                            .any(|other| other.app != *app && self.is_resized(other, *cluster))
-                    }));
+                || self.was_preempted(app, None, *at);
+            let is_exchanged = actual.len() == clusters.len()
+                && message.contains("until its agent has reported them");
+            let is_diverted = by_capacity
+                && !actual.is_empty()
+                && differing().all(|cluster| self.reported.ready.now().contains(cluster))
+                && differing().any(|cluster| {
+                    is_exchanged
+                        || self
+                            .intent
+                            .now()
+                            .apps
+                            .keys()
+                            .any(|other| other != app && self.is_resized(other, *cluster, *at))
+                });
             let message = match actual.iter().find(lacks_pods) {
                 _ if is_diverted => continue,
                 _ if actual != *clusters => {
@@ -147,16 +161,29 @@ impl Checker {
         }
     }
 
-    /// Returns whether an application's share of a cluster has changed, and an autoscaler there wants another count. No simulation
-    /// knows that count, and the capacity that it leaves can decide between clusters.
-    fn is_resized(&self, prediction: &Prediction, cluster: Cluster) -> bool {
-        let Prediction { app, before, .. } = prediction;
-        let binding = self.written(app).and_then(|written| self.binding(written));
+    /// Returns whether an application's share of a cluster has changed `since` a time, and the member has another number of pods: its
+    /// autoscaler wants that, or a StatefulSet holds them back behind one that fails. No simulation knows that number, and the capacity
+    /// that it leaves can decide between clusters.
+    fn is_resized(&self, app: &str, cluster: Cluster, since: Time) -> bool {
+        let (held, binding) = (
+            self.held(cluster),
+            self.written(app).and_then(|one| self.binding(one)),
+        );
         let share = binding.map_or(0, |binding| binding.share(cluster));
-        self.intent.now().is_autoscaled(app, cluster)
-            && share > 0
-            && share != before.get(&cluster).copied().unwrap_or(0)
-            && (self.held(cluster).live(app)).is_some_and(|copy| copy.replicas != share)
+        let is_overruled =
+            |copy: &Copy| self.intent.now().is_autoscaled(app, cluster) && copy.replicas != share;
+        let is_held_back = |copy: &Copy| {
+            copy.kind == Kind::StatefulSet
+                && held.count_pods(app, |_| true) < share
+                && held
+                    .pods_of(app)
+                    .any(|pod| pod.node.is_some() && !pod.serves())
+        };
+        share > 0
+            && self.reported.resized.get(&(app.to_owned(), cluster)) >= Some(&since)
+            && held
+                .live(app)
+                .is_some_and(|copy| is_overruled(copy) || is_held_back(copy))
     }
 
     pub fn check_explanations(&mut self, explanations: &[Value]) {

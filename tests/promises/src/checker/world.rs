@@ -144,6 +144,10 @@ pub struct Reported {
     pub evictions: Vec<Eviction>,
     /// The clusters that each application's placement has given up without gaining another.
     pub unreplaced: BTreeSet<(String, Cluster)>,
+    /// When the share of a cluster last changed.
+    pub resized: BTreeMap<(String, Cluster), Time>,
+    /// When a binding let a copy go, unless it has returned to that cluster since.
+    pub released: BTreeMap<(String, Cluster), Time>,
     /// When each application was last seen in a move that restores its topology spread.
     pub rebalanced: BTreeMap<String, Time>,
     /// The clusters that each application has left as a whole because it was stuck there, twice or against the estimate.

@@ -2,7 +2,9 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use evenkeel_placement::{capacity::gaps::depend_on_nodes, fleet::ClusterView};
+use evenkeel_placement::{
+    capacity::gaps::depend_on_nodes, decision::choice::divides_by_capacity, fleet::ClusterView,
+};
 use evenkeel_propagation::binding::share;
 use evenkeel_shared::{
     binding::{ResourceBinding, TargetCluster},
@@ -31,7 +33,15 @@ pub(super) fn caveats(
             continue;
         };
         for (index, is_uncertain) in indexes.iter().zip(depend_on_nodes(cluster, gains)) {
-            if is_uncertain && workloads[*index].1.unplaced_replicas == 0 {
+            let (binding, effect) = &workloads[*index];
+            // The unplaced replicas of a division by capacity have no cluster, so its shares are predicted to fit.
+            let fits = effect.unplaced_replicas == 0
+                || binding
+                    .spec
+                    .placement
+                    .as_ref()
+                    .is_some_and(divides_by_capacity);
+            if is_uncertain && fits {
                 caveats.entry(*index).or_insert_with(|| {
                     format!(
                         "Its pods may be stuck in {}, depending on the nodes that the new pods of other workloads get.",

@@ -58,7 +58,15 @@ impl Settled<'_> {
                 let total = total.max(self.wanted()) + self.autoscaled_beside(cluster);
                 // A duplicated workload loses nothing by keeping a dead cluster that no other could replace.
                 let is_spare = |other: &Cluster| {
-                    !self.binding.clusters.contains_key(other) && as_it_runs.is_usable(*other)
+                    let has_failed = (checker.reported.evictions.iter()).any(|one| {
+                        one.app == name
+                            && one.cluster == *other
+                            && one.reason == "ApplicationFailure"
+                            && !one.has_returned
+                    });
+                    !self.binding.clusters.contains_key(other)
+                        && as_it_runs.is_usable(*other)
+                        && !has_failed
                 };
                 let policy = &self.written.active;
                 let is_replaceable = policy.mode.is_divided()

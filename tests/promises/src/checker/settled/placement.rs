@@ -85,9 +85,17 @@ impl Settled<'_> {
         let is_gated =
             (checker.setup.clusters()).any(|cluster| checker.is_withheld(self.written, cluster));
         // A larger share starts no pod where the member's autoscaler owns the count.
-        let is_pinned = (checker.setup.clusters())
-            .filter(|cluster| self.search().is_usable(*cluster))
-            .filter(|cluster| !policy.mode.uses_capacity() || self.search().capacity(*cluster) > 0)
+        let usable =
+            || (checker.setup.clusters()).filter(|cluster| self.search().is_usable(*cluster));
+        let has_room =
+            |cluster: &Cluster| self.search().capacity(*cluster) > self.binding.share(*cluster);
+        let is_any_free = usable().any(|cluster| has_room(&cluster));
+        let is_pinned = usable()
+            .filter(|cluster| {
+                !policy.mode.uses_capacity()
+                    || has_room(cluster)
+                    || (!is_any_free && self.search().capacity(*cluster) > 0)
+            })
             .all(|cluster| {
                 self.intent.is_autoscaled(name, cluster) && self.binding.share(cluster) > 0
             });
