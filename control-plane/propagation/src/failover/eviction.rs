@@ -241,7 +241,7 @@ pub(crate) fn evict_replacements(
             kept.push(target);
         }
     }
-    super::shares::add(binding, &kept);
+    super::shares::add(binding, &kept, binding::total(before));
     events
 }
 

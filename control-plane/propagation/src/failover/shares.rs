@@ -25,11 +25,17 @@ pub(crate) fn record(binding: &mut ResourceBinding, before: &[TargetCluster]) {
     binding::write_json(binding, ANNOTATION, &shares);
 }
 
-/// Adds the shares of replacements that now leave themselves to the record, so that their moves wait for as many replicas.
-pub(crate) fn add(binding: &mut ResourceBinding, leaving: &[&TargetCluster]) {
+/// Adds the shares of replacements that now leave themselves to the record, so that their moves wait for as many replicas. That is no more
+/// than were `placed` with them.
+pub(crate) fn add(binding: &mut ResourceBinding, leaving: &[&TargetCluster], placed: i64) {
     let mut shares: BTreeMap<String, i32> = binding::read_json(binding, ANNOTATION);
     if !shares.is_empty() {
-        shares.extend(leaving.iter().map(|one| (one.name.clone(), one.replicas)));
+        for one in leaving {
+            let lacking = placed - shares.values().copied().map(i64::from).sum::<i64>();
+            let share = shares.entry(one.name.clone()).or_default();
+            let raised = share.saturating_add(lacking.max(0).try_into().unwrap_or(i32::MAX));
+            *share = raised.min(one.replicas).max(*share);
+        }
         binding::write_json(binding, ANNOTATION, &shares);
     }
 }
