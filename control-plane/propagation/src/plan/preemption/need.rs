@@ -109,15 +109,17 @@ fn pending_pods_fit(
         _ => (copy.wanted, copy.serving),
     };
     // The report of a very large cluster leaves pods out.
-    let located = (cluster.node_capacity()?.occupants())
+    let reported = (cluster.node_capacity()?.occupants())
         .find(|(name, _)| *name == work.name())
-        .map_or(ready, |(_, pods)| pods.max(ready));
+        .map_or(0, |(_, pods)| pods);
+    let located = reported.max(ready);
     let pending = (wanted.min(target.replicas.into()) - located)
         .max((counts_surge && copy.is_updating).into());
     let mut estimator = Estimator::new(spec, &scheduler.bounds, Some(&snapshot.others));
-    // The estimate would take the pods that the report may lack for further ones, but those are among the pending ones.
+    // The estimate would take the pods that the report may lack for further ones, but those are among the pending ones. Only those
+    // that are Ready already have taken capacity that the report shows as free.
     let unreported = snapshot.others.unreported.get(target.name.as_str());
-    let seen = located + unreported.copied().unwrap_or(0);
+    let seen = located + (unreported.copied().unwrap_or(0) - (located - reported)).max(0);
     (pending > 0).then(|| pending <= estimator.additional(cluster, (located, seen), false))
 }
 
