@@ -100,7 +100,8 @@ pub fn handover(
         let since = observed.works.get(&target.name).and_then(since);
         let surplus = current_replicas(target) - i64::from(target.replicas);
         if (since.is_some() || is_unedited) && is_serving_surplus(observed, target) {
-            let covered = behind.min(surplus - missing).max(0);
+            let own = Some(&target).filter(is_behind).map_or(0, unavailable);
+            let covered = (behind - own).min(surplus - missing).max(0);
             (missing, behind) = (missing + covered, behind - covered);
         }
         let since = since.unwrap_or(now).min(now);

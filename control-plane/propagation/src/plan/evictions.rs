@@ -253,8 +253,14 @@ fn rivals<'a>(
     };
     let (mut kept, mut yielding): (Vec<_>, Vec<_>) =
         (spec.clusters.iter().map(|target| &target.name)).partition(|name| before.contains(name));
-    kept.retain(|name| is_healthy(name));
-    yielding.retain(|name| tasks.len() > 1 && is_healthy(cluster) && !is_healthy(name));
+    // After a start of the control plane or the return of a cluster, no report counts yet.
+    let is_unjudged = |name: &str| {
+        observed.cluster(name).is_some_and(|view| view.ready) && !observed.is_fresh(name)
+    };
+    kept.retain(|name| is_healthy(name) || is_unjudged(name));
+    yielding.retain(|name| {
+        tasks.len() > 1 && is_healthy(cluster) && !is_healthy(name) && !is_unjudged(name)
+    });
     // The replacement of an earlier eviction was there before the later ones.
     yielding.sort_by_key(|name| {
         !tasks
@@ -328,6 +334,8 @@ fn start_due_evictions(
     let mut failed = None;
     // Try all evictions together first, then one by one in case only some fit.
     let mut before = binding.spec.clusters.clone();
+    // A cluster in which the workload is preempted replaces no other.
+    admitted.sort_by_key(|due| due.producer != PREEMPTION_PRODUCER);
     match schedule_trial(binding, &before, &admitted, observed, scheduler) {
         Ok(trial) => adjusted.accept_trial(binding, trial, &admitted),
         Err(_) => {

@@ -26,6 +26,13 @@ fn annotation<'a>(work: &'a Work, key: &str) -> Option<&'a String> {
     work.metadata.annotations.as_ref()?.get(key)
 }
 
+/// Returns the replicas that a template with `total` of them has lost since the Work of a StatefulSet was written.
+pub(super) fn ordered(work: &Work, total: i32) -> i64 {
+    annotation(work, TOTAL_ANNOTATION)
+        .and_then(|earlier| earlier.parse::<i64>().ok())
+        .map_or(0, |earlier| earlier.saturating_sub(total.into()))
+}
+
 /// Records the template's replicas in the Work of a StatefulSet, and whether the agent is to keep the claims of a shrink.
 fn mark(work: &mut Work, total: i32, is_moved: bool, scaled_from: Option<String>) {
     if work.spec.workload.manifests.first().and_then(builtin::kind) == Some("StatefulSet") {
@@ -73,11 +80,8 @@ pub(super) fn retain_claims(
             .cloned()
     };
     let (before, after) = (work::replicas(current)?, work::replicas(next)?);
-    let ordered = annotation(current, TOTAL_ANNOTATION)
-        .and_then(|earlier| earlier.parse::<i64>().ok())
-        .map_or(0, |earlier| earlier.saturating_sub(total.into()));
     let is_moved = after < before
-        && (before - after > ordered
+        && (before - after > ordered(current, total)
             || annotation(current, handover::ANNOTATION).is_some()
             || may_be_move());
     let stays_marked = annotation(current, MOVED_ANNOTATION).is_some()

@@ -85,10 +85,11 @@ pub(super) fn plan_works(
     let overridden = |target: &TargetCluster| {
         renderer.overridden_replicas(binding, find_cluster(snapshot.fleet, &target.name)?)
     };
-    // The Works of an earlier revision keep its generation, so they cannot tell a scale-down from a move.
+    // The Works of an earlier revision keep its generation, so only those of a StatefulSet can tell a scale-down from a move.
     let shows_edits = (binding.spec.clusters.iter())
         .filter_map(|target| find_cluster(snapshot.fleet, &target.name))
-        .any(|view| !matches!(selector.select(view), Selection::Earlier(_)));
+        .any(|view| !matches!(selector.select(view), Selection::Earlier(_)))
+        || (snapshot.works.values()).all(|work| volumes::ordered(work, binding.spec.replicas) > 0);
     let pending_handover = handover::handover(
         &binding.spec,
         ObservedState {

@@ -8,6 +8,7 @@ mod moves;
 mod overriding;
 mod policies;
 mod preemption;
+mod quotas;
 mod refused_deletions;
 mod reservations;
 
@@ -16,7 +17,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use evenkeel_placement::fleet::{ClusterView, Resources};
 use evenkeel_propagation::{
     binding::Claim,
-    failover::FailoverState,
+    failover::{FailoverState, observed::RecentlyReady},
     overrides,
     plan::{
         Action, PlannedAction, Priority, Snapshot, interpret::MoveInputs, place, plan, plan_with,
@@ -116,6 +117,7 @@ struct World {
     overrides: Vec<Arc<overrides::Policy>>,
     fleet: Vec<Arc<ClusterView>>,
     failover: FailoverState,
+    recently_ready: RecentlyReady,
     priority: Priority,
     quotas: Quotas,
     events: Vec<String>,
@@ -134,6 +136,7 @@ impl World {
             overrides: self.overrides.clone(),
             fleet: &self.fleet,
             failover: self.failover,
+            recently_ready: self.recently_ready.clone(),
             priority: self.priority.clone(),
             quotas: self.quotas.clone(),
             ..Snapshot::default()

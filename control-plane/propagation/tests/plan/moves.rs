@@ -101,44 +101,6 @@ fn a_replacement_keeps_its_size_while_a_pod_of_the_autoscaled_copy_restarts() {
     }
 }
 
-#[test]
-fn a_quota_counts_what_a_replacement_has_inherited_from_an_autoscaler() {
-    let in_cluster =
-        |name: &str| Some(claim(&json!({"clusterAffinity": {"clusterNames": [name]}})));
-    let mut world = World {
-        template: Some(of_one_cpu_each(2)),
-        claim: in_cluster("a"),
-        fleet: ["a", "b"].map(|name| with_cpus(name, "8")).into(),
-        ..World::default()
-    };
-    let quota = json!({"metadata": {"name": "shop"}, "spec": {"overall": {"cpu": "3"}}});
-    world.quotas.quotas = vec![serde_json::from_value(quota).unwrap()];
-    let report = |world: &mut World, cluster: &str, serving: i32| {
-        let report = world.works.get_mut(cluster).unwrap().status.as_mut();
-        let status = report.unwrap().manifest_statuses[0]
-            .status
-            .as_mut()
-            .unwrap();
-        status[evenkeel_shared::moves::DESIRED_REPLICAS_FIELD] = json!(6);
-        status["availableReplicas"] = json!(serving);
-    };
-    world.settle();
-    world.run_agents();
-    report(&mut world, "a", 6);
-    world.claim = in_cluster("b");
-    world.settle();
-    world.run_agents();
-    report(&mut world, "a", 6);
-    report(&mut world, "b", 1);
-    world.settle();
-    assert_eq!(shares(&world), [("a".to_owned(), 2), ("b".to_owned(), 6)]);
-    let binding = json!(world.binding).to_string();
-    assert!(
-        binding.contains("The autoscaler in b exceeds a quota"),
-        "{binding}"
-    );
-}
-
 /// Returns a Ready cluster with so many free CPUs.
 pub fn with_cpus(name: &str, cpus: &str) -> Arc<ClusterView> {
     let summary = json!({"allocatable": {"pods": "10", "cpu": cpus}});
@@ -198,83 +160,6 @@ fn a_strict_topology_spread_holds_back_new_replicas_and_not_those_of_a_lost_clus
             && message.contains(" In b: insufficient cpu"),
         "{message}"
     );
-}
-
-#[test]
-fn a_workload_beyond_its_quota_moves_with_the_replicas_that_had_a_cluster() {
-    let in_cluster = |name: &str| {
-        let by_capacity =
-            json!({"replicaSchedulingType": "Divided", "replicaDivisionPreference": "Aggregated"});
-        Some(claim(
-            &json!({"clusterAffinity": {"clusterNames": [name]}, "replicaScheduling": by_capacity}),
-        ))
-    };
-    let mut world = World {
-        template: Some(of_one_cpu_each(5)),
-        claim: in_cluster("a"),
-        fleet: vec![with_cpus("a", "3"), with_cpus("b", "8")],
-        ..World::default()
-    };
-    world.settle();
-    world.run_agents();
-    world.fleet[0] = with_cpus("a", "0");
-    let quota = json!({"metadata": {"name": "shop"}, "spec": {"overall": {"cpu": "2"}}});
-    world.quotas.quotas = vec![serde_json::from_value(quota).unwrap()];
-    world.claim = in_cluster("b");
-    world.settle();
-    assert_eq!(shares(&world), [("a".to_owned(), 3), ("b".to_owned(), 3)]);
-    assert_eq!(world.condition("Scheduled").1, "QuotaExceeded");
-
-    world.quotas.quotas.clear();
-    world.settle();
-    assert_eq!(shares(&world)[1], ("b".to_owned(), 5));
-}
-
-#[test]
-fn a_quota_that_is_created_during_a_move_does_not_hold_it() {
-    let mut placement = weighted(1, 1);
-    let mut world = World {
-        template: Some(of_one_cpu_each(4)),
-        claim: Some(claim(&placement)),
-        fleet: ["a", "b"].map(|name| with_cpus(name, "8")).into(),
-        ..World::default()
-    };
-    world.settle();
-    world.run_agents();
-    let works = world.works.clone();
-    placement["clusterAffinity"] = json!({"clusterNames": ["b"]});
-    world.claim = Some(claim(&placement));
-    world.settle();
-    // Only the binding has been written.
-    world.works = works;
-    let quota = json!({"metadata": {"name": "shop"}, "spec": {"overall": {"cpu": "1"}}});
-    world.quotas.quotas = vec![serde_json::from_value(quota).unwrap()];
-    world.settle();
-    assert_eq!(shares(&world), [("a".to_owned(), 2), ("b".to_owned(), 4)]);
-}
-
-#[test]
-fn a_duplicated_workload_beyond_its_quota_moves_with_as_many_copies_as_it_had() {
-    let in_clusters =
-        |names: &[&str]| Some(claim(&json!({"clusterAffinity": {"clusterNames": names}})));
-    let mut world = World {
-        template: Some(of_one_cpu_each(2)),
-        claim: in_clusters(&["a"]),
-        fleet: ["a", "b", "c"].map(|name| with_cpus(name, "8")).into(),
-        ..World::default()
-    };
-    let quota = json!({"metadata": {"name": "shop"}, "spec": {"overall": {"cpu": "3"}}});
-    world.quotas.quotas = vec![serde_json::from_value(quota).unwrap()];
-    world.settle();
-    world.run_agents();
-    world.claim = in_clusters(&["b", "c"]);
-    world.settle();
-    assert_eq!(shares(&world), [("a".to_owned(), 2), ("b".to_owned(), 2)]);
-    assert_eq!(world.condition("Scheduled").1, "QuotaExceeded");
-
-    world.quotas.quotas.clear();
-    world.settle();
-    assert_eq!(shares(&world).last(), Some(&("c".to_owned(), 2)));
 }
 
 #[test]
@@ -510,4 +395,56 @@ fn aborting_two_drains_in_a_row_restores_the_first_cluster() {
         assert_eq!(clusters, ["a"], "{cpus:?}");
         assert_eq!(spec.graceful_eviction_tasks, []);
     }
+}
+
+#[test]
+fn a_restart_cancels_no_eviction_at_the_cost_of_a_healthy_copy() {
+    let terms = |first: &[&str], second: &[&str]| {
+        Some(claim(&json!({"clusterAffinities": [
+            {"affinityName": "first", "clusterNames": first},
+            {"affinityName": "second", "clusterNames": second}]})))
+    };
+    let mut world = World {
+        template: Some(deployment(1)),
+        claim: terms(&["a", "b"], &["c"]),
+        fleet: ["a", "b", "c"]
+            .map(|name| cluster(name, true, false))
+            .into(),
+        ..World::default()
+    };
+    world.settle();
+    world.run_agents();
+    let drain = json!([{"key": TAINT_DRAIN, "effect": "NoExecute"}]);
+    Arc::make_mut(&mut world.fleet[0]).taints = serde_json::from_value(drain).unwrap();
+    world.step();
+    // A user holds the old copy, as a workload does for an object without pods.
+    let spec = &mut world.binding.as_mut().unwrap().spec;
+    spec.graceful_eviction_tasks[0].suppress_deletion = Some(true);
+    world.claim = terms(&["b"], &["a", "c"]);
+    world.settle();
+    Arc::make_mut(&mut world.fleet[0]).taints.clear();
+    for all in [None, Some(40)] {
+        world.recently_ready.all = all;
+        world.settle();
+        let clusters = &world.binding.as_ref().unwrap().spec.clusters;
+        let clusters: Vec<_> = clusters.iter().map(|one| &one.name).collect();
+        assert_eq!(clusters, ["b"], "{all:?}");
+    }
+}
+
+#[test]
+fn a_copy_does_not_wait_for_its_own_report_to_shrink() {
+    let mut world = World {
+        template: Some(deployment(1)),
+        claim: Some(claim(&json!({}))),
+        fleet: vec![cluster("a", true, false)],
+        ..World::default()
+    };
+    world.settle();
+    world.run_agents();
+    // The generation stays, as it does in the Work of an earlier revision.
+    world.template.as_mut().unwrap()["spec"]["replicas"] = 1.into();
+    world.recently_ready.all = Some(40);
+    world.settle();
+    assert_eq!(shares(&world), [("a".to_owned(), 1)]);
 }

@@ -300,3 +300,28 @@ fn a_victim_stays_one_while_a_cluster_that_is_not_ready_fixes_its_shares() {
     let annotations = world.binding.unwrap().metadata.annotations.unwrap();
     assert!(annotations.contains_key("placement.evenkeel.io/preempted"));
 }
+
+#[test]
+fn a_victim_is_not_drained_into_the_cluster_in_which_it_is_preempted() {
+    let mut world = World {
+        template: Some(of_one_cpu_each(4)),
+        claim: Some(claim(&weighted(1, 1))),
+        fleet: vec![with_cpus("a", "8"), with_cpus("b", "8")],
+        ..World::default()
+    };
+    world.settle();
+    world.run_agents();
+    world.settle();
+    let drain = json!([{"key": TAINT_DRAIN, "effect": "NoExecute"}]);
+    Arc::make_mut(&mut world.fleet[1]).taints = serde_json::from_value(drain).unwrap();
+    let mut inputs = MoveInputs::default();
+    inputs.preemption.is_enabled = true;
+    let name = WorkloadName::of(&world.binding.as_ref().unwrap().spec);
+    inputs.preemption.preemptors.insert("a".into(), name);
+    let placed = plan_with(world.snapshot(), inputs, now(), |snapshot, template| {
+        Err(Box::new(place(snapshot, template).unwrap().binding))
+    });
+    let tasks = placed.unwrap_err().spec.graceful_eviction_tasks;
+    let left: Vec<_> = tasks.iter().map(|task| &task.from_cluster).collect();
+    assert_eq!(left, ["a"]);
+}

@@ -15,7 +15,7 @@ use crate::{
         intent::{Intent, Written},
         manifests::RELEASE_LABEL,
     },
-    kubelet::Pod,
+    kubelet::{Phase, Pod},
 };
 
 /// The seconds between two checks.
@@ -224,6 +224,9 @@ impl Checker {
         let is_failed = |pod: &Pod| {
             pod.image == app.image && pod.image.start == Start::Never && !pod.is_terminating
         };
+        let is_coming = |pod: &Pod| {
+            !is_failed(pod) && (pod.node.is_none() || pod.phase == Some(Phase::Starting))
+        };
         if is_target
             && self
                 .reported
@@ -233,8 +236,8 @@ impl Checker {
             && copy.is_some_and(|copy| copy.image != app.image)
             && held.pods_of(name).any(is_failed)
             && self.is_stable_revision_sound(cluster, name)
-            // A Deployment ends no old pod while its new ones wait for a node.
-            && !(is_admitted && held.pods_of(name).any(|pod| pod.node.is_none() && !is_failed(pod)))
+            // A Deployment ends no old pod while its new ones wait for a node, or start.
+            && !(is_admitted && held.pods_of(name).any(is_coming))
         {
             found.push((
                 Rule::RollbackIncomplete,

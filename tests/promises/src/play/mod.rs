@@ -46,6 +46,8 @@ struct Player<'a> {
     /// The objects that users have applied.
     applied: Vec<Value>,
     start: Instant,
+    /// The time until which workloads try to return to a cluster that an upgrade has drained.
+    returns_until: Time,
 }
 
 /// Returns an error if the history could not be played, which is a fault of the driver or the generator.
@@ -58,6 +60,7 @@ pub async fn play(history: &History, fleet: Fleet) -> Result<Outcome, String> {
         intent: Intent::default(),
         applied: Vec::new(),
         start: Instant::now(),
+        returns_until: 0,
     };
     player.prepare().await?;
     for step in &history.steps {
@@ -401,6 +404,11 @@ impl Player<'_> {
     }
 
     async fn restart_all(&mut self) -> Result<(), String> {
+        // A rollout goes on when its workload gives up returning, with or without a restart.
+        if self.returns_until > self.now() {
+            self.wait(self.returns_until - self.now()).await;
+            self.settle().await?;
+        }
         self.checker.expect_no_change(true);
         let crash = Crash {
             after_writes: 0,

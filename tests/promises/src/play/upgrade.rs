@@ -19,6 +19,8 @@ const BOUND_PER_CLUSTER: Time = 600;
 /// How long its user waits for a drain.
 const PATIENCE: Time = 200;
 const PERIOD: Time = 10;
+/// For how long after the end of a drain a workload tries to return, with its last attempt.
+const RETURN_PATIENCE: Time = 320;
 
 /// Returns the IDs of the blocks that a status lists as not confirmed.
 fn open_blocks(status: &Value) -> impl Iterator<Item = &Value> {
@@ -67,6 +69,7 @@ impl Player<'_> {
         };
         if self.intent.apply(&action) {
             self.checker.follow(&action, &self.intent, "its upgrade");
+            self.returns_until = self.now() + RETURN_PATIENCE;
         }
     }
 
