@@ -219,7 +219,8 @@ pub(crate) fn evict_replacements(
         let dropped =
             (before.iter()).filter(|one| restored.iter().all(|other| other.name != one.name));
         let serving = restored.iter().filter(|one| serves(one)).count();
-        serving > 0 && (serving == restored.len() || !dropped.into_iter().any(serves))
+        let may_serve = |one: &TargetCluster| serves(one) || observed.is_unjudged(&one.name);
+        serving > 0 && (serving == restored.len() || !dropped.into_iter().any(may_serve))
     };
     let (mut events, mut kept) = (Vec::new(), Vec::new());
     for target in before {

@@ -227,9 +227,12 @@ impl<'a> Moves<'a> {
                 && other.suppress_deletion != Some(true)
                 && !binding::is_divided(self.spec)
         });
-        (others.filter_map(|other| self.observed.copy(&other.from_cluster)))
-            .filter(|copy| copy.is_fresh)
-            .map(|copy| copy.serving)
+        let serving = |name: &str| {
+            let copy = self.observed.copy(name)?;
+            (copy.is_fresh || self.observed.is_unjudged(name)).then_some(copy.serving)
+        };
+        others
+            .filter_map(|other| serving(&other.from_cluster))
             .sum()
     }
 
@@ -345,7 +348,7 @@ impl<'a> Moves<'a> {
         let source = observed.copy(&task.from_cluster);
         // What a dead cluster lacked before the move is not waited for, unless the old copy serves beyond its share in its place.
         let mut stood_in = (source.as_ref().zip(task.replicas))
-            .filter(|(copy, _)| copy.is_fresh)
+            .filter(|(copy, _)| copy.is_fresh || observed.is_unjudged(&task.from_cluster))
             .map_or(0, |(copy, share)| {
                 (copy.serving.min(copy.assigned) - i64::from(share)).max(0)
             });

@@ -68,6 +68,13 @@ impl<'a> ObservedState<'a> {
         stays && self.work(cluster).is_some()
     }
 
+    /// Returns whether a cluster is Ready and its reports do not count yet, as after its return or a start of the control plane.
+    pub(crate) fn is_unjudged(&self, cluster: &str) -> bool {
+        self.cluster(cluster)
+            .is_some_and(|view| view.ready && !view.terminating)
+            && self.recently_ready.remaining_seconds(cluster).is_some()
+    }
+
     /// Returns whether a cluster is Ready, and has been for long enough that its reports count.
     pub(crate) fn is_fresh(&self, cluster: &str) -> bool {
         self.cluster(cluster)

@@ -253,13 +253,9 @@ fn rivals<'a>(
     };
     let (mut kept, mut yielding): (Vec<_>, Vec<_>) =
         (spec.clusters.iter().map(|target| &target.name)).partition(|name| before.contains(name));
-    // After a start of the control plane or the return of a cluster, no report counts yet.
-    let is_unjudged = |name: &str| {
-        observed.cluster(name).is_some_and(|view| view.ready) && !observed.is_fresh(name)
-    };
-    kept.retain(|name| is_healthy(name) || is_unjudged(name));
+    kept.retain(|name| is_healthy(name) || observed.is_unjudged(name));
     yielding.retain(|name| {
-        tasks.len() > 1 && is_healthy(cluster) && !is_healthy(name) && !is_unjudged(name)
+        tasks.len() > 1 && is_healthy(cluster) && !is_healthy(name) && !observed.is_unjudged(name)
     });
     // The replacement of an earlier eviction was there before the later ones.
     yielding.sort_by_key(|name| {

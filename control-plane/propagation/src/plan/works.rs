@@ -89,7 +89,9 @@ pub(super) fn plan_works(
     let shows_edits = (binding.spec.clusters.iter())
         .filter_map(|target| find_cluster(snapshot.fleet, &target.name))
         .any(|view| !matches!(selector.select(view), Selection::Earlier(_)))
-        || (snapshot.works.values()).all(|work| volumes::ordered(work, binding.spec.replicas) > 0);
+        || (binding.spec.clusters.iter())
+            .filter_map(|target| snapshot.works.get(&target.name))
+            .all(|work| volumes::ordered(work, binding.spec.replicas) > 0);
     let pending_handover = handover::handover(
         &binding.spec,
         ObservedState {

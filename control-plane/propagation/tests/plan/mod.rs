@@ -11,6 +11,7 @@ mod preemption;
 mod quotas;
 mod refused_deletions;
 mod reservations;
+mod warm_up;
 
 use std::{collections::BTreeMap, sync::Arc};
 
