@@ -75,6 +75,8 @@ words! {
         WithClaims = "WithClaims",
         /// A replacement waits, so the Work stays until the object's pods have ended.
         Foreground = "Foreground",
+        /// The object has no pods and its cluster was away, so it waits for the workloads of its namespace that are being deleted.
+        AfterWorkloads = "AfterWorkloads",
     }
 
     /// What ends the wait of `purgeMode: Directly` for a cluster that is not Ready.

@@ -8,3 +8,9 @@
   cause: >-
     Two workloads that are placed together fit only if their pods go to certain nodes. The member's scheduler gives a small pod the only
     GPU of a node that a large pod needed. The large one stays pending, and its binding says so.
+- rule: HealthyWithoutPods
+  with: [Hangs, LosesNodes]
+  seed: 55406
+  cause: >-
+    A report shares the slots of its namespace with the applies that a webhook hangs, and gets one about once a minute. Its write fails
+    if the control plane is down just then, so the binding stays Healthy for minutes.

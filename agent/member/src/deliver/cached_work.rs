@@ -6,6 +6,7 @@ use serde_json::Value;
 use super::{
     abridged::{abridge, is_abridged},
     manifest::ObjectKey,
+    order::runs_pods,
 };
 
 /// An encoded Work, with the few values that the work queue needs.
@@ -19,6 +20,7 @@ pub struct CachedWork {
     /// The member's namespace that the first manifest is in, or that it describes.
     pub namespace: Box<str>,
     pub is_terminating: bool,
+    pub runs_pods: bool,
 }
 
 /// Returns a Work without what the agent does not keep: the managedFields, and the data of a large Work.
@@ -52,6 +54,7 @@ impl CachedWork {
             json: json.as_slice().into(),
             uid: work.metadata.uid.clone(),
             version: work_version(work),
+            runs_pods: work.spec.workload.manifests.iter().any(runs_pods),
             rank: keys.flatten().map(|key| key.rank()).min().unwrap_or(2),
             is_abridged: is_abridged(work),
             namespace: namespace.unwrap_or_default().into(),

@@ -22,6 +22,7 @@ use super::{
     entries::{ControllerState, Observation},
     manifest::ObjectKey,
     member::RestMapping,
+    order,
     queue::Urgency,
     reconcile::{ReconcileOutcome, Reconciler},
 };
@@ -174,6 +175,7 @@ impl WorkController {
             cluster_uid: state.cluster_uid.clone(),
             namespace: None,
             fight: None,
+            awaited_workload: None,
         }
     }
 
@@ -211,6 +213,7 @@ impl WorkController {
                 .as_ref()
                 .and_then(|fight| Some(fight.report()?.0.to_owned()));
             let (work, objects) = (Arc::new(entry.work.decode()), entry.objects());
+            reconciler.awaited_workload = order::awaited_workload(state, &work);
             let task = reconciles.spawn(async move {
                 (
                     Arc::clone(&work),

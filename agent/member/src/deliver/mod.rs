@@ -10,6 +10,7 @@
 //! | Fields that the member controls | [`interpreter`], [`autoscaler`] |
 //! | Manifests that server-side apply rejects | [`duplicate_keys`] |
 //! | Keeping the volumes of a workload that moves | [`claims`], [`shrink`], [`finalizers`] |
+//! | Deleting workloads before what they use | [`order`] |
 //! | Running a Job only once | [`job`] |
 //! | Keeping many and large Works | [`cached_work`], [`abridged`], [`census`] |
 //! | Drift detection | [`observations`], [`projection`], [`lost_field`], [`fight`] |
@@ -39,6 +40,7 @@ mod manifest;
 mod member;
 mod namespace;
 mod observations;
+mod order;
 mod ownership;
 mod projection;
 mod queue;

@@ -21,6 +21,7 @@ use super::{
     manifest::{ObjectKey, digest, with_tracking_metadata},
     member::{RestMapping, with_effective_namespace},
     namespace::NamespaceState,
+    order::AwaitedWorkload,
     projection::projection,
     status,
     status::{ApplyOutcome, PodDiagnosis},
@@ -167,6 +168,7 @@ pub struct Reconciler {
     pub namespace: Option<NamespaceState>,
     /// The cause of a lasting fight over one of the Work's objects.
     pub fight: Option<String>,
+    pub awaited_workload: Option<AwaitedWorkload>,
 }
 
 fn work_path(namespace: &str, name: &str) -> String {

@@ -330,6 +330,12 @@ impl Reconciler {
         keys.sort_by_key(|key| std::cmp::Reverse(key.rank()));
         let mut released = Vec::new();
         for key in keys {
+            if let Some(workload) = &self.awaited_workload {
+                let why = format!("{key} stays until {} is deleted", workload.key);
+                reconciled.blocked_deletion = workload.is_blocked.then(|| why.clone());
+                reconciled.fail(why);
+                continue;
+            }
             match self.remove(cause, &key, reconciled).await {
                 Ok(Removal::Wait(what)) => reconciled.fail(format!("{key} waits for {what}")),
                 Ok(removal) => {

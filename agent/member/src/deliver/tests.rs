@@ -78,6 +78,7 @@ impl Fixture {
             cluster_uid: String::new(),
             namespace: None,
             fight: None,
+            awaited_workload: None,
         };
         let reconcile = reconciler
             .run(Arc::new(self.work()), self.cached.clone())

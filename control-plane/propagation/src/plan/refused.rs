@@ -14,7 +14,8 @@ use evenkeel_shared::{
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
 use super::{
-    Action, PlannedAction, Snapshot, preemption::is_preempted_in, step, stuck::reported_status,
+    Action, PlannedAction, Snapshot, preemption::is_preempted_in, removal::awaits_workloads, step,
+    stuck::reported_status,
 };
 use crate::{
     binding::total,
@@ -27,13 +28,14 @@ use crate::{
     work::desired_clusters,
 };
 
-/// Returns whether a Work of the binding's template is terminating, and its agent reports that the object cannot be deleted.
-/// A Job does not count, because it can neither serve nor take another share.
+/// Returns whether a Work of the binding's template is terminating, and its agent reports that the object cannot be deleted or is to
+/// delete it after the workloads. A Job does not count, because it can neither serve nor take another share.
 pub(super) fn is_refused(binding: &ResourceBinding, work: &Work) -> bool {
     let resource = &binding.spec.resource;
     work.metadata.deletion_timestamp.is_some()
         && resource.kind != "Job"
-        && (work.current_condition(IN_SYNC)).is_some_and(|one| one.reason == DELETION_BLOCKED)
+        && (awaits_workloads(work)
+            || (work.current_condition(IN_SYNC)).is_some_and(|one| one.reason == DELETION_BLOCKED))
         && work.spec.workload.manifests.first().is_some_and(|one| {
             one["metadata"]["annotations"][TEMPLATE_UID_ANNOTATION] == resource.uid.as_str()
         })

@@ -23,7 +23,7 @@ use crate::{
     in_sync,
     render_inputs::RenderInputs,
     state,
-    template::{TemplateInfo, is_volume},
+    template::{TemplateInfo, group_of, is_volume},
     work::targets,
 };
 
@@ -101,7 +101,7 @@ fn preserves(work: &Work, cause: RemovalCause, binding: Option<&ResourceBinding>
 
 /// Returns how the agent is to delete an object, if not in the background and without the claims that it owns.
 fn deletion(
-    cluster: &str,
+    (cluster, is_away): (&str, bool),
     work: &Work,
     cause: RemovalCause,
     binding: Option<&ResourceBinding>,
@@ -112,10 +112,24 @@ fn deletion(
         let has_finalizers = !Authorship::of(manifest).finalizers.is_empty();
         return (may_own_claims || has_finalizers).then_some(Deletion::WithClaims);
     }
-    let mut tasks = binding?.spec.graceful_eviction_tasks.iter();
-    tasks
+    let spec = &binding?.spec;
+    // A webhook or an aggregated API that has lost its backend would block the deletions that it waits for.
+    let extends_api = ["admissionregistration.k8s.io", "apiregistration.k8s.io"]
+        .contains(&group_of(&spec.resource.api_version));
+    // For a Ready cluster, the Work is deleted only after those of the workloads are gone.
+    if (is_away || awaits_workloads(work)) && binding::only_serves_pods(spec) && !extends_api {
+        return Some(Deletion::AfterWorkloads);
+    }
+    (spec.graceful_eviction_tasks.iter())
         .any(|task| task.from_cluster == cluster && task.purge_mode == Some(PurgeMode::Directly))
         .then_some(Deletion::Foreground)
+}
+
+/// Returns whether the agent is to delete a Work's object only after the workloads of its namespace.
+pub(super) fn awaits_workloads(work: &Work) -> bool {
+    (work.metadata.annotations.as_ref())
+        .and_then(|all| all.get(DELETION_ANNOTATION))
+        .is_some_and(|how| how == Deletion::AfterWorkloads.as_str())
 }
 
 /// Says in a Work that stays how the agent is to delete its object if the cluster is deleted. That takes the Work without a plan.
@@ -133,18 +147,31 @@ pub(super) fn mark_live(work: &mut Work, binding: &ResourceBinding) {
 
 /// Returns the next step of removing a Work: first an update that tells the agent how, if needed, and then the deletion.
 pub(super) fn remove_work(
+    snapshot: &Snapshot<'_>,
     cluster: &str,
     existing: &Work,
     cause: RemovalCause,
     binding: Option<&ResourceBinding>,
 ) -> Option<PlannedAction> {
     if existing.metadata.deletion_timestamp.is_some() {
+        // A user's deletion waits for no workload, and the template may be created again.
+        if cause == RemovalCause::TemplateDeleted && awaits_workloads(existing) {
+            let mut work = existing.clone();
+            work.status = None;
+            work.metadata
+                .annotations
+                .as_mut()?
+                .remove(DELETION_ANNOTATION);
+            let cluster = cluster.to_owned();
+            return Some(step(Action::UpdateWork { cluster, work }, cause.reason()));
+        }
         return refused::limit_deletion(cluster, existing, None);
     }
     let is_still_used =
         binding.is_some_and(|binding| preserved_in(binding).any(|name| name == cluster));
     let preserves = is_still_used || preserves(existing, cause, binding);
-    let how = deletion(cluster, existing, cause, binding)
+    let is_away = find_cluster(snapshot.fleet, cluster).is_some_and(|view| !view.ready);
+    let how = deletion((cluster, is_away), existing, cause, binding)
         .filter(|_| !preserves)
         .map(|how| how.to_string());
     let told = existing
@@ -185,7 +212,7 @@ pub(super) fn remove_works(snapshot: &Snapshot<'_>) -> Vec<PlannedAction> {
         .filter(|(cluster, _)| !snapshot.rollout.keeps_deleted(cluster))
         .filter_map(|(cluster, work)| {
             withdraw_finalizers(snapshot, cluster, work, cause)
-                .or_else(|| remove_work(cluster, work, cause, binding))
+                .or_else(|| remove_work(snapshot, cluster, work, cause, binding))
         })
         .collect()
 }
@@ -347,6 +374,7 @@ pub(super) fn release_with_dependents(
     left.filter(|cluster| !targets.contains(cluster.as_str()))
         .filter_map(|cluster| {
             remove_work(
+                snapshot,
                 cluster,
                 snapshot.works.get(cluster)?,
                 RemovalCause::Unbound,

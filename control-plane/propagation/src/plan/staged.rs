@@ -139,6 +139,7 @@ pub(super) fn needs_recreation(current: &Work, next: &Work) -> bool {
 /// Returns the next step for a Work that [`needs_recreation`]. It stays as it is while dispatching is suspended, because the member
 /// would not get the object back.
 pub(super) fn recreate(
+    snapshot: &Snapshot<'_>,
     cluster: &str,
     current: &Work,
     next: &Work,
@@ -146,6 +147,7 @@ pub(super) fn recreate(
 ) -> Option<PlannedAction> {
     if !next.spec.suspend_dispatching {
         return removal::remove_work(
+            snapshot,
             cluster,
             current,
             RemovalCause::TemplateDeleted,

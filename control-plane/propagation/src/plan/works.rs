@@ -155,7 +155,13 @@ pub(super) fn plan_works(
                 Some(view) if !view.terminating => RemovalCause::ClusterNotChosen,
                 _ => RemovalCause::Unbound,
             };
-            steps.extend(removal::remove_work(cluster, current, cause, Some(binding)));
+            steps.extend(removal::remove_work(
+                snapshot,
+                cluster,
+                current,
+                cause,
+                Some(binding),
+            ));
         }
     }
     let mut events = Vec::new();
@@ -281,7 +287,7 @@ pub(super) fn plan_works(
                 created.insert(cluster, replicas);
             }
             (Ok(work), Some(current)) if staged::needs_recreation(current, &work) => {
-                steps.extend(staged::recreate(name, current, &work, binding));
+                steps.extend(staged::recreate(snapshot, name, current, &work, binding));
                 outdated.insert(cluster);
             }
             (Ok(work), Some(current)) => {

@@ -175,3 +175,41 @@ fn a_copy_that_only_a_finalizer_holds_is_not_counted_on() {
         [("b".to_owned(), 2)]
     );
 }
+
+#[test]
+fn a_service_that_left_a_lost_cluster_waits_there_until_it_returns_or_is_deleted() {
+    let how = |world: &World| {
+        let annotations = world.works["a"].metadata.annotations.as_ref().unwrap();
+        annotations.get("work.evenkeel.io/deletion").cloned()
+    };
+    let only = |name: &str| Some(claim(&json!({"clusterAffinity": {"clusterNames": [name]}})));
+    for is_deleted in [false, true] {
+        let mut service = deployment(1);
+        (service["apiVersion"], service["kind"]) = ("v1".into(), "Service".into());
+        service["spec"] = json!({});
+        let mut world = World {
+            template: Some(service),
+            claim: only("a"),
+            fleet: vec![cluster("a", true, false), cluster("b", true, false)],
+            ..World::default()
+        };
+        for view in &mut world.fleet {
+            Arc::make_mut(view).apis = Arc::new([("v1".to_owned(), "Service".to_owned())].into());
+        }
+        world.settle();
+        Arc::make_mut(&mut world.fleet[0]).ready = false;
+        world.claim = only("b");
+        world.settle();
+        world.run_agents();
+        world.settle();
+        assert!(world.works["a"].metadata.deletion_timestamp.is_some());
+        assert_eq!(how(&world).as_deref(), Some("AfterWorkloads"));
+
+        Arc::make_mut(&mut world.fleet[0]).ready = true;
+        world.claim = only("a");
+        world.template.take_if(|_| is_deleted);
+        world.settle();
+        let is_terminating = world.works["a"].metadata.deletion_timestamp.is_some();
+        assert_eq!((is_terminating, how(&world)), (is_deleted, None));
+    }
+}

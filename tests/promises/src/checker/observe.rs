@@ -228,6 +228,8 @@ impl Checker {
         }
         let stuck = text(&object["metadata"]["annotations"]["placement.evenkeel.io/stuck"]);
         let stuck: Value = serde_json::from_str(stuck).unwrap_or_default();
+        let named = (self.setup.clusters()).filter(|one| stuck[one.to_string()].is_object());
+        (self.reported.stuck).extend(named.map(|one| ((app.to_owned(), one), self.now)));
         let is_barred = |record: &Value| record["until"].is_string() && record["mayReturn"] != true;
         let left = (self.setup.clusters())
             .filter(|one| is_barred(&stuck[one.to_string()]) && after.share(*one) == 0);

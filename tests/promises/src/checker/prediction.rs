@@ -9,7 +9,11 @@ use super::{
     world::{Copy, items, text},
 };
 use crate::{
-    history::{Cluster, Time, app::Kind, intent::Written},
+    history::{
+        Behaviour, Cluster, Time,
+        app::Kind,
+        intent::{Intent, Written},
+    },
     kubelet::Pod,
 };
 
@@ -144,8 +148,15 @@ impl Checker {
                             .keys()
                             .any(|other| other != app && self.is_resized(other, *cluster, *at))
                 });
+            // Scaling undoes what a webhook has set at the creation. The update that follows may find no node for its extra pod.
+            let is_updated = |cluster: &Cluster| {
+                let mutates =
+                    |intent: &Intent| intent.behaves(*cluster, Behaviour::MutatesOnCreate);
+                self.intent.ever(0, mutates)
+                    && self.reported.stuck.get(&(app.clone(), *cluster)) > Some(at)
+            };
             let message = match actual.iter().find(lacks_pods) {
-                _ if is_diverted => continue,
+                _ if is_diverted || clusters.iter().any(is_updated) => continue,
                 _ if actual != *clusters => {
                     format!("is in {actual:?}, and was predicted to be in {clusters:?}")
                 }

@@ -150,6 +150,8 @@ pub struct Reported {
     pub released: BTreeMap<(String, Cluster), Time>,
     /// When each application was last seen in a move that restores its topology spread.
     pub rebalanced: BTreeMap<String, Time>,
+    /// When a binding last named a cluster in which replicas are stuck.
+    pub stuck: BTreeMap<(String, Cluster), Time>,
     /// The clusters that each application has left as a whole because it was stuck there, twice or against the estimate.
     pub left_stuck: BTreeSet<(String, Cluster)>,
 }
