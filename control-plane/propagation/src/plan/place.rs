@@ -6,6 +6,7 @@ use evenkeel_interpreter::builtin;
 use evenkeel_shared::{
     binding::{ResourceBinding, TargetCluster},
     cluster::ResourceList,
+    placement::Placement,
     work::Work,
 };
 use serde_json::Value;
@@ -18,7 +19,7 @@ use super::{
     rebalance,
     schedule::schedule_within,
 };
-use crate::{binding, jobs, quota, template::TemplateInfo, work, work::Renderer};
+use crate::{binding, jobs, lazy, quota, template::TemplateInfo, work, work::Renderer};
 
 /// How much of a template's change is held back, because it does not fit a quota or a script fails on it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,8 +46,8 @@ impl Hold {
 /// Schedules a template and adjusts the result for evictions. Returns `None` if the template should have no binding.
 ///
 /// 1. A placement that fits all quotas, or that needs no more than the current one, is taken.
-/// 2. Otherwise the workload is placed as it last ran, if that fits: with no more than its current number of replicas, or else with
-///    those of them that have a cluster, or with no more than its current number of copies.
+/// 2. Otherwise the workload is placed as it last ran, if that fits: with no more than its current number of replicas, still divided
+///    if they were, or else with those of them that have a cluster, or with no more than its current number of copies.
 /// 3. Otherwise only a scale-down takes effect.
 pub fn place<'a>(snapshot: &Snapshot<'a>, template: &Interpreted<'a>) -> Option<Placed> {
     let attempt_within = |snapshot: &Snapshot<'_>, hold, within| {
@@ -99,8 +100,13 @@ pub fn place<'a>(snapshot: &Snapshot<'a>, template: &Interpreted<'a>) -> Option<
         placed = attempt(snapshot, Hold::Growth)?;
         let mut still_exceeded;
         (usage, still_exceeded) = judge(&placed);
+        let divided = still_divided(snapshot, &placed.binding).filter(|_| still_exceeded.is_some());
+        if let Some(divided) = &divided {
+            placed = attempt(divided, Hold::Growth)?;
+            (usage, still_exceeded) = judge(&placed);
+        }
         if still_exceeded.is_some()
-            && let Some(as_it_runs) = without_unplaced(snapshot)
+            && let Some(as_it_runs) = without_unplaced(divided.as_ref().unwrap_or(snapshot))
         {
             placed = attempt(&as_it_runs, Hold::Growth)?;
             (usage, still_exceeded) = judge(&placed);
@@ -112,7 +118,7 @@ pub fn place<'a>(snapshot: &Snapshot<'a>, template: &Interpreted<'a>) -> Option<
             (usage, still_exceeded) = judge(&placed);
         }
         if !snapshot.binding.as_ref().is_some_and(binding::is_placed) || still_exceeded.is_some() {
-            placed = attempt(snapshot, Hold::Everything)?;
+            placed = attempt(divided.as_ref().unwrap_or(snapshot), Hold::Everything)?;
             usage = usage_of(&placed.binding, placed.hold).0;
             // The Works show less than was granted while some are missing, or while a rollback may follow.
             let is_shown = snapshot.rollout.own.stored.is_none()
@@ -185,6 +191,23 @@ fn kept_whole<'a>(
             template.now,
         )
     })
+}
+
+/// Returns the snapshot of a divided workload that its policy now duplicates, as if only the rest of that policy had changed.
+fn still_divided<'a>(snapshot: &Snapshot<'a>, next: &ResourceBinding) -> Option<Snapshot<'a>> {
+    let current = (snapshot.binding.as_ref())
+        .filter(|current| binding::is_divided(&current.spec) && !binding::is_divided(&next.spec))?;
+    let (last, mut snapshot) = (current.spec.placement.clone()?, snapshot.clone());
+    // A Lazy policy takes its placement from the binding, so the edit would be lost.
+    let claim = (snapshot.claim.as_mut()).filter(|claim| !lazy::is_lazy(claim))?;
+    claim.spec.placement = Placement {
+        replica_scheduling: last.replica_scheduling,
+        topology_spread_constraints: last.topology_spread_constraints,
+        inherit_topology_spread_constraints: last.inherit_topology_spread_constraints,
+        rebalance: last.rebalance,
+        ..std::mem::take(&mut claim.spec.placement)
+    };
+    Some(snapshot)
 }
 
 /// Returns the snapshot of a divided workload that is placed in part, as if it had only the replicas that have a cluster.

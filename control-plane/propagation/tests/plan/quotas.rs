@@ -122,3 +122,34 @@ fn a_duplicated_workload_beyond_its_quota_moves_with_as_many_copies_as_it_had() 
     world.settle();
     assert_eq!(shares(&world).last(), Some(&("c".to_owned(), 2)));
 }
+
+#[test]
+fn a_workload_that_is_too_large_to_duplicate_moves_divided() {
+    let in_clusters =
+        |names: &[&str]| Some(claim(&json!({"clusterAffinity": {"clusterNames": names}})));
+    let evenly = json!({"clusterAffinity": {"clusterNames": ["a", "b"]},
+        "replicaScheduling": {"replicaSchedulingType": "Divided", "replicaDivisionPreference": "Weighted"}});
+    let mut world = World {
+        template: Some(of_one_cpu_each(4)),
+        claim: Some(claim(&evenly)),
+        fleet: ["a", "b", "c"].map(|name| with_cpus(name, "8")).into(),
+        ..World::default()
+    };
+    let quota = json!({"metadata": {"name": "shop"}, "spec": {"overall": {"cpu": "4"}}});
+    world.quotas.quotas = vec![serde_json::from_value(quota).unwrap()];
+    world.settle();
+    world.run_agents();
+    world.claim = in_clusters(&["a", "b"]);
+    world.settle();
+    world.claim = in_clusters(&["a", "c"]);
+    world.settle();
+    assert_eq!(
+        shares(&world),
+        ["a", "b", "c"].map(|name| (name.to_owned(), 2))
+    );
+    assert_eq!(world.condition("Scheduled").1, "QuotaExceeded");
+
+    world.quotas.quotas.clear();
+    world.settle();
+    assert_eq!(shares(&world)[2], ("c".to_owned(), 4));
+}
