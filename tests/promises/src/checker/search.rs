@@ -159,7 +159,9 @@ impl<'a> Search<'a> {
             .map_or(0, |one| one.share(cluster));
         // A rollback may have returned to a broken revision.
         let is_broken = app.image.start == Start::Never
-            || (held.live(&app.name)).is_some_and(|copy| copy.image.start == Start::Never);
+            || (held.live(&app.name)).is_some_and(|copy| copy.image.start == Start::Never)
+            || (self.checker.intent.now())
+                .behaves(cluster, Behaviour::BreaksPods(app.name.clone()));
         if !is_broken || share == 0 {
             return 0;
         }
