@@ -73,7 +73,7 @@ pub struct WorkParams<'a> {
 }
 
 /// On a Work: the replicas in its manifest, where no built-in rule gives them. Failover reads them without running a script.
-const REPLICAS_ANNOTATION: &str = "interpreter.evenkeel.io/replicas";
+pub(crate) const REPLICAS_ANNOTATION: &str = "interpreter.evenkeel.io/replicas";
 
 /// Returns the replicas in a Work's manifest.
 pub fn replicas(work: &Work) -> Option<i64> {
@@ -88,18 +88,17 @@ pub fn replicas(work: &Work) -> Option<i64> {
     }
 }
 
-/// Gives a Work the recorded replicas of another, after its manifest was scaled to them.
-pub(crate) fn copy_replica_count(from: &Work, to: &mut Work) {
-    if let Some(count) = from
-        .metadata
-        .annotations
-        .as_ref()
-        .and_then(|all| all.get(REPLICAS_ANNOTATION))
-    {
-        to.metadata
-            .annotations
-            .get_or_insert_default()
-            .insert(REPLICAS_ANNOTATION.to_owned(), count.clone());
+pub(crate) fn annotation<'a>(work: &'a Work, key: &str) -> Option<&'a String> {
+    work.metadata.annotations.as_ref()?.get(key)
+}
+
+/// Gives a Work an annotation as another has it, or removes it if that one lacks it.
+pub(crate) fn copy_annotation(from: &Work, to: &mut Work, key: &str) {
+    if let Some(value) = annotation(from, key) {
+        let annotations = to.metadata.annotations.get_or_insert_default();
+        annotations.insert(key.to_owned(), value.clone());
+    } else if let Some(annotations) = &mut to.metadata.annotations {
+        annotations.remove(key);
     }
 }
 

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::{
     cases::{assert_says, duplicated, end, override_image, reach, strategy},
-    world::{CONFIG, GRACE, WEB, World},
+    world::{CONFIG, GRACE, WEB, World, version},
 };
 
 fn policy(clusters: &[&str]) -> Value {
@@ -48,6 +48,31 @@ fn directly_keeps_the_old_copy_until_the_replacement_is_approved() {
     world.approve(WEB, "production");
     world.run(100);
     assert_eq!(world.versions(WEB), "- v2");
+}
+
+#[test]
+fn a_copy_that_may_get_no_revision_is_scaled_but_not_from_zero() {
+    let strategy = json!({"stages": [{"name": "canary", "labelSelector": {"matchLabels": {"ring": "canary"}}},
+        {"name": "production", "labelSelector": {}, "requireApproval": true}]});
+    let rings = ["canary", "canary", "production"];
+    let mut world = World::new(&rings, strategy, &policy(&["m1"]));
+    world.set_image("v2");
+    world.run(100);
+    place_in(&mut world, &["m2"]);
+    world.member("m1").ring = "production".into();
+    place_in(&mut world, &["m0", "m1"]);
+    assert_eq!(world.status().cluster("m1").unwrap().revision, 0);
+
+    world.set_image("v3");
+    for (written, delivered) in [(3, 3), (5, 5), (0, 0), (4, 0)] {
+        world.edit(WEB, "/spec/replicas", written);
+        world.run(100);
+        let copy = &world.templates[WEB].works["m1"].spec.workload.manifests[0];
+        assert_eq!(
+            (version(copy), &copy["spec"]["replicas"]),
+            ("v2", &json!(delivered))
+        );
+    }
 }
 
 #[test]

@@ -3,10 +3,12 @@
 use std::collections::BTreeSet;
 
 use evenkeel_placement::fleet::ClusterView;
-use evenkeel_shared::{binding::ResourceBinding, work::Work};
+use evenkeel_shared::{binding::ResourceBinding, moves::RAISE_ANNOTATION, work::Work};
 
-use super::{Hold, Snapshot, last_run};
+use super::{Hold, Snapshot, last_run, volumes};
 use crate::{
+    failover::handover,
+    overrides::APPLIED_ANNOTATIONS,
     quota,
     rollout::{
         content::digest_in,
@@ -23,7 +25,7 @@ pub(super) enum Keep {
     AwaitsPurge,
     /// 3. A terminating Work is recreated once it is gone, and a terminating cluster gets none.
     Terminating,
-    /// 4. The rollout that says which revision the cluster gets is not stored yet, or gives it none.
+    /// 4. The rollout that says which revision the cluster gets is not stored yet, or gives it none and it has no Work to scale.
     RolloutUndecided,
     /// 5. The manifest cannot be rendered, and an outdated one is safer than a wrong one.
     Unrenderable(String),
@@ -52,7 +54,7 @@ impl WorkRules<'_> {
         &self,
         cluster: &ClusterView,
         selection: Selection<'_>,
-        render: impl FnOnce() -> Result<Work, String>,
+        render: impl FnOnce(Selection<'_>) -> Result<Work, String>,
     ) -> Result<Work, Keep> {
         let current = self.snapshot.works.get(&cluster.name);
         if !self.desired.contains(cluster.name.as_str()) {
@@ -66,11 +68,18 @@ impl WorkRules<'_> {
         {
             return Err(Keep::Terminating);
         }
-        let is_undecided = matches!(selection, Selection::Undecided(content) if current.is_none_or(|current| !content.is_in(current)));
-        if is_undecided || self.selector.is_withheld(cluster) {
+        if matches!(selection, Selection::Undecided(content) if current.is_none_or(|current| !content.is_in(current)))
+        {
             return Err(Keep::RolloutUndecided);
         }
-        let mut work = render().map_err(Keep::Unrenderable)?;
+        let is_withheld = self.selector.is_withheld(cluster);
+        let mut work = if is_withheld {
+            current
+                .and_then(|current| self.only_scaled(current, &render(Selection::Unstaged).ok()?))
+                .ok_or(Keep::RolloutUndecided)?
+        } else {
+            render(selection).map_err(Keep::Unrenderable)?
+        };
         if self.awaits_purge
             && current.is_some_and(|current| work::replicas(current) < work::replicas(&work))
         {
@@ -106,27 +115,62 @@ impl WorkRules<'_> {
                     .and_then(|current| self.scaled_down(current, &work))
                     .ok_or(Keep::Held);
             }
-        } else if self.hold == Hold::Growth && !matches!(selection, Selection::Earlier(_)) {
+        } else if self.hold == Hold::Growth
+            && !is_withheld
+            && !matches!(selection, Selection::Earlier(_))
+        {
             last_run::substitute(self.snapshot, &self.binding.spec, &cluster.name, &mut work)
                 .map_err(Keep::Unrenderable)?;
         }
         Ok(work)
     }
 
-    /// Returns the `current` Work with the replicas of the `next` and no other change, if those are fewer.
+    /// Returns the Work of a cluster that may get no revision. Scaling is not staged, with two exceptions. A Work without replicas may
+    /// hold a revision that has never run there. A count that other overrides lead to is part of another revision.
+    fn only_scaled(&self, current: &Work, next: &Work) -> Option<Work> {
+        let before = work::replicas(current)?;
+        let is_scaling = before > 0
+            && (APPLIED_ANNOTATIONS.iter())
+                .all(|key| work::annotation(current, key) == work::annotation(next, key))
+            && (next.spec.workload.manifests.iter())
+                .all(|manifest| self.snapshot.interpreter.uncountable(manifest).is_none());
+        let mut work = self.resized(current, if is_scaling { next } else { current })?;
+        work::copy_annotation(next, &mut work, volumes::TOTAL_ANNOTATION);
+        work.spec.suspend_dispatching = next.spec.suspend_dispatching;
+        Some(work)
+    }
+
+    /// Returns the `current` Work with the replicas of the `next`, if those are fewer and no suspension holds them.
     fn scaled_down(&self, current: &Work, next: &Work) -> Option<Work> {
-        let count = work::replicas(next).filter(|count| Some(*count) < work::replicas(current))?;
+        let is_suspended = next.spec.suspend_dispatching && !current.spec.suspend_dispatching;
+        if is_suspended || work::replicas(next) >= work::replicas(current) {
+            return None;
+        }
+        (self.resized(current, next)).filter(|work| work.spec != current.spec)
+    }
+
+    /// Returns the `current` Work with the replicas of the `next`, what a move records about them, and no other change.
+    fn resized(&self, current: &Work, next: &Work) -> Option<Work> {
+        let count = work::replicas(next)?;
         let mut work = Work {
             status: None,
             ..current.clone()
         };
-        let manifest = work.spec.workload.manifests.first_mut()?;
-        self.snapshot
-            .interpreter
-            .revise_replicas(manifest, count.try_into().ok()?)
-            .ok()?;
-        work::copy_replica_count(next, &mut work);
-        (work.spec != current.spec).then_some(work)
+        if Some(count) != work::replicas(current) {
+            let manifest = work.spec.workload.manifests.first_mut()?;
+            self.snapshot
+                .interpreter
+                .revise_replicas(manifest, count.try_into().ok()?)
+                .ok()?;
+        }
+        for key in [
+            work::REPLICAS_ANNOTATION,
+            RAISE_ANNOTATION,
+            handover::ANNOTATION,
+        ] {
+            work::copy_annotation(next, &mut work, key);
+        }
+        Some(work)
     }
 
     /// Returns whether a Work gets another revision that a quota must not keep away: that of a rollback, or one that requests no more.

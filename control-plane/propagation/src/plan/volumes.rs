@@ -8,11 +8,16 @@ use evenkeel_shared::{
 };
 use serde_json::Value;
 
-use crate::{events::TemplateEvent, failover::handover, status::join_truncated, work};
+use crate::{
+    events::TemplateEvent,
+    failover::handover,
+    status::join_truncated,
+    work::{self, annotation},
+};
 
 const WHEN_SCALED: &str = "/spec/persistentVolumeClaimRetentionPolicy/whenScaled";
 /// On the Work of a StatefulSet: the replicas of its template. A shrink beyond their decrease is a move.
-const TOTAL_ANNOTATION: &str = "work.evenkeel.io/template-replicas";
+pub(super) const TOTAL_ANNOTATION: &str = "work.evenkeel.io/template-replicas";
 /// The most replicas whose claims an event counts.
 const MAX_COUNTED_REPLICAS: usize = 10_000;
 
@@ -20,10 +25,6 @@ const MAX_COUNTED_REPLICAS: usize = 10_000;
 pub(super) fn may_delete_claims<T>(template: &Value, overrides: &[T]) -> bool {
     (template.pointer(WHEN_SCALED))
         .is_some_and(|policy| policy == "Delete" || !overrides.is_empty())
-}
-
-fn annotation<'a>(work: &'a Work, key: &str) -> Option<&'a String> {
-    work.metadata.annotations.as_ref()?.get(key)
 }
 
 /// Returns the replicas that a template with `total` of them has lost since the Work of a StatefulSet was written.

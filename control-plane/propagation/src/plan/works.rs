@@ -240,7 +240,7 @@ pub(super) fn plan_works(
         let variant = (has_twins && current.is_none() && matches!(selection, Selection::Unstaged))
             .then(|| twins.variant(name, names.for_new_work(snapshot, name)));
         let mut event = None;
-        let mut verdict = rules.keep_or_write(view, selection, || {
+        let mut verdict = rules.keep_or_write(view, selection, |selection| {
             if let Some(twin) = variant.and_then(|variant| twins.abbreviated(variant, name)) {
                 return Ok(twin);
             }
@@ -255,8 +255,8 @@ pub(super) fn plan_works(
         if let (Ok(work), Some(current)) = (&mut verdict, current) {
             event = volumes::retain_claims(work, current, (name, total), may_be_move).or(event);
         }
+        events.extend(event.filter(|_| verdict.is_ok()));
         if let (Ok(work), Ok(renderer)) = (&verdict, renderer.renderer(selection)) {
-            events.extend(event);
             let skipped = renderer
                 .warn_of_skipped_images(work, view)
                 .filter(|event| !events.contains(event));

@@ -153,3 +153,33 @@ fn a_workload_that_is_too_large_to_duplicate_moves_divided() {
     world.settle();
     assert_eq!(shares(&world)[2], ("c".to_owned(), 4));
 }
+
+#[test]
+fn a_scale_down_that_passes_a_quota_does_not_pass_a_suspension() {
+    let mut in_a = claim(&json!({"clusterAffinity": {"clusterNames": ["a"]}}));
+    let mut world = World {
+        template: Some(of_one_cpu_each(3)),
+        claim: Some(in_a.clone()),
+        fleet: vec![with_cpus("a", "64")],
+        ..World::default()
+    };
+    let quota = json!({"metadata": {"name": "shop"}, "spec": {"overall": {"cpu": "3"}}});
+    world.quotas.quotas = vec![serde_json::from_value(quota).unwrap()];
+    world.settle();
+    world.run_agents();
+
+    let mut larger = of_one_cpu_each(2);
+    larger["spec"]["template"]["spec"]["containers"][0]["resources"]["requests"]["cpu"] =
+        json!("4");
+    world.template = Some(larger);
+    let resumed = in_a.clone();
+    in_a.spec.suspension = serde_json::from_value(json!({"dispatching": true})).unwrap();
+    world.claim = Some(in_a);
+    world.settle();
+    assert!(world.works["a"].spec.suspend_dispatching || shares(&world) == [("a".to_owned(), 3)]);
+
+    world.claim = Some(resumed);
+    world.settle();
+    assert_eq!(shares(&world), [("a".to_owned(), 2)]);
+    assert!(!world.works["a"].spec.suspend_dispatching);
+}

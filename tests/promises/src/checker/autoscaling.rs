@@ -54,16 +54,15 @@ impl Checker {
         }
         let copies = match self.binding(written) {
             Some(binding) if !written.active.mode.is_divided() => {
-                // A cluster that a rollout gives no revision runs no pod. Nor does a replacement that awaits a purge, or a copy whose
-                // pods its member refuses.
+                // A cluster that a rollout gives no revision gets no copy. Nor does a replacement that awaits a purge. A member may
+                // refuse the pods of a copy.
                 let is_purging = binding.evictions.values().any(|(_, is_direct)| *is_direct);
-                let running = (binding.clusters.keys())
-                    .filter(|cluster| !self.is_withheld(written, **cluster))
-                    .filter(|cluster| {
-                        let held = self.held(**cluster);
-                        held.live(&app.name)
-                            .map_or(!is_purging, |_| held.pods_of(&app.name).next().is_some())
-                    });
+                let running = (binding.clusters.keys()).filter(|cluster| {
+                    let held = self.held(**cluster);
+                    let is_coming = !is_purging && !self.is_withheld(written, **cluster);
+                    held.live(&app.name)
+                        .map_or(is_coming, |_| held.pods_of(&app.name).next().is_some())
+                });
                 running.count().try_into().ok()?
             }
             _ => 1,

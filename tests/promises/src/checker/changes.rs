@@ -155,8 +155,10 @@ impl Checker {
                 && !intent.draining.contains(&cluster)
                 && !intent.cut_off.contains(&cluster)
         };
-        // A victim has no claim to a cluster until it fits there again.
-        let is_short = self.held(cluster).count_pods(app, Pod::runs) < copy.replicas;
+        // A victim has no claim to a cluster until it fits there again, with the replicas of its template.
+        let written = self.intent.now().apps.get(app);
+        let needed = (copy.replicas).max(written.map_or(0, |written| written.app.replicas));
+        let is_short = self.held(cluster).count_pods(app, Pod::runs) < needed;
         let preempted_since = if is_short { 0 } else { copy.created - DELIVERY };
         if self.has_always(app, 0, is_wanted)
             && copy.kind != Kind::Job
