@@ -62,16 +62,22 @@ fn a_copy_that_may_get_no_revision_is_scaled_but_not_from_zero() {
     world.member("m1").ring = "production".into();
     place_in(&mut world, &["m0", "m1"]);
     assert_eq!(world.status().cluster("m1").unwrap().revision, 0);
+    let copy = |world: &World| {
+        let manifest = &world.templates[WEB].works["m1"].spec.workload.manifests[0];
+        json!([version(manifest), manifest["spec"]["replicas"]])
+    };
 
     world.set_image("v3");
+    world.template(WEB).claim.as_mut().unwrap().spec =
+        serde_json::from_value(with_m1_suspended(["m0", "m1"])).unwrap();
+    world.edit(WEB, "/spec/replicas", 2);
+    world.run(100);
+    assert_eq!(copy(&world), json!(["v2", 12]));
+    place_in(&mut world, &["m0", "m1"]);
     for (written, delivered) in [(3, 3), (5, 5), (0, 0), (4, 0)] {
         world.edit(WEB, "/spec/replicas", written);
         world.run(100);
-        let copy = &world.templates[WEB].works["m1"].spec.workload.manifests[0];
-        assert_eq!(
-            (version(copy), &copy["spec"]["replicas"]),
-            ("v2", &json!(delivered))
-        );
+        assert_eq!(copy(&world), json!(["v2", delivered]));
     }
 }
 

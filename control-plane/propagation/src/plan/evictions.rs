@@ -301,7 +301,12 @@ fn start_due_evictions(
             GateState::FleetUnhealthy => !observed
                 .cluster(&due.cluster)
                 .is_some_and(|view| view.ready || taint_eviction::is_out_of_service(view)),
-            GateState::WarmingUp | GateState::RateLimited => true,
+            GateState::WarmingUp => true,
+            // A victim that follows its affinity group must leave as a victim, or its preemptor could not count on its capacity.
+            GateState::RateLimited => {
+                due.producer != PREEMPTION_PRODUCER
+                    || (adjusted.decision.clusters.iter()).any(|one| one.name == due.cluster)
+            }
         };
         if is_gated {
             adjusted.gated = true;
@@ -353,6 +358,10 @@ fn start_due_evictions(
                 }
             }
         }
+    }
+    if failover.gate == GateState::RateLimited {
+        // What has begun would have left anyway.
+        adjusted.started = 0;
     }
     if let Some(reason) = failed {
         adjusted.decision.scheduled = false;

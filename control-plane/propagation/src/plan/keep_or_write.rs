@@ -112,7 +112,10 @@ impl WorkRules<'_> {
         if self.hold.keeps(current, || work::replicas(&work)) {
             if !current.is_some_and(|current| self.is_relief(current, &work)) {
                 return current
-                    .and_then(|current| self.scaled_down(current, &work))
+                    .and_then(|current| {
+                        self.scaled_down(current, &work)
+                            .or_else(|| resumed(current, &work))
+                    })
                     .ok_or(Keep::Held);
             }
         } else if self.hold == Hold::Growth
@@ -125,18 +128,21 @@ impl WorkRules<'_> {
         Ok(work)
     }
 
-    /// Returns the Work of a cluster that may get no revision. Scaling is not staged, with two exceptions. A Work without replicas may
-    /// hold a revision that has never run there. A count that other overrides lead to is part of another revision.
+    /// Returns the Work of a cluster that may get no revision. Scaling is not staged, but a count that other overrides lead to is part of
+    /// another revision. Only a copy of a revision in use grows, and not from zero, because that revision may never have run there.
     fn only_scaled(&self, current: &Work, next: &Work) -> Option<Work> {
-        let before = work::replicas(current)?;
-        let is_scaling = before > 0
+        let (before, selector) = (work::replicas(current)?, self.selector);
+        let may_grow = before > 0
+            && !selector.is_rolled_back()
+            && (selector.own().contents(&selector.info.uid)).any(|one| one.is_in(current));
+        let is_scaling = (may_grow || work::replicas(next) < Some(before))
+            && !next.spec.suspend_dispatching
             && (APPLIED_ANNOTATIONS.iter())
                 .all(|key| work::annotation(current, key) == work::annotation(next, key))
             && (next.spec.workload.manifests.iter())
                 .all(|manifest| self.snapshot.interpreter.uncountable(manifest).is_none());
         let mut work = self.resized(current, if is_scaling { next } else { current })?;
         work::copy_annotation(next, &mut work, volumes::TOTAL_ANNOTATION);
-        work.spec.suspend_dispatching = next.spec.suspend_dispatching;
         Some(work)
     }
 
@@ -189,4 +195,13 @@ impl WorkRules<'_> {
         };
         digest_in(current) != digest_in(next) && (self.selector.is_rolled_back() || !grows())
     }
+}
+
+/// Returns the `current` Work without its suspension, if the `next` has none. A hold has let its manifest pass already.
+fn resumed(current: &Work, next: &Work) -> Option<Work> {
+    (current.spec.suspend_dispatching && !next.spec.suspend_dispatching).then(|| {
+        let mut work = current.clone();
+        (work.status, work.spec.suspend_dispatching) = (None, false);
+        work
+    })
 }

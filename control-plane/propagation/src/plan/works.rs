@@ -88,6 +88,7 @@ pub(super) fn plan_works(
     // The Works of an earlier revision keep its generation, so only those of a StatefulSet can tell a scale-down from a move.
     let shows_edits = (binding.spec.clusters.iter())
         .filter_map(|target| find_cluster(snapshot.fleet, &target.name))
+        .filter(|view| !selector.is_withheld(view))
         .any(|view| !matches!(selector.select(view), Selection::Earlier(_)))
         || (binding.spec.clusters.iter())
             .filter_map(|target| snapshot.works.get(&target.name))

@@ -325,3 +325,33 @@ fn a_victim_is_not_drained_into_the_cluster_in_which_it_is_preempted() {
     let left: Vec<_> = tasks.iter().map(|task| &task.from_cluster).collect();
     assert_eq!(left, ["a"]);
 }
+
+#[test]
+fn the_rate_limit_does_not_let_a_victim_leave_as_if_it_were_none() {
+    let in_cluster =
+        |name: &str| Some(claim(&json!({"clusterAffinity": {"clusterNames": [name]}})));
+    for (next, expected) in [("a", vec![]), ("b", vec!["Preempted"])] {
+        let mut world = World {
+            template: Some(of_one_cpu_each(2)),
+            claim: in_cluster("a"),
+            fleet: vec![with_cpus("a", "8"), with_cpus("b", "8")],
+            ..World::default()
+        };
+        world.settle();
+        world.run_agents();
+        world.settle();
+        world.claim = in_cluster(next);
+        let mut inputs = MoveInputs::default();
+        inputs.preemption.is_enabled = true;
+        let name = WorkloadName::of(&world.binding.as_ref().unwrap().spec);
+        inputs.preemption.preemptors.insert("a".into(), name);
+        let mut snapshot = world.snapshot();
+        snapshot.failover.gate = evenkeel_propagation::failover::GateState::RateLimited;
+        let placed = plan_with(snapshot, inputs, now(), |snapshot, template| {
+            Err(Box::new(place(snapshot, template).unwrap().binding))
+        });
+        let tasks = placed.unwrap_err().spec.graceful_eviction_tasks;
+        let reasons: Vec<_> = tasks.iter().map(|task| &task.reason).collect();
+        assert_eq!(reasons, expected);
+    }
+}

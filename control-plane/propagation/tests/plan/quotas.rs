@@ -155,7 +155,7 @@ fn a_workload_that_is_too_large_to_duplicate_moves_divided() {
 }
 
 #[test]
-fn a_scale_down_that_passes_a_quota_does_not_pass_a_suspension() {
+fn a_suspension_ends_while_a_quota_holds_an_edit() {
     let mut in_a = claim(&json!({"clusterAffinity": {"clusterNames": ["a"]}}));
     let mut world = World {
         template: Some(of_one_cpu_each(3)),
@@ -176,7 +176,7 @@ fn a_scale_down_that_passes_a_quota_does_not_pass_a_suspension() {
     in_a.spec.suspension = serde_json::from_value(json!({"dispatching": true})).unwrap();
     world.claim = Some(in_a);
     world.settle();
-    assert!(world.works["a"].spec.suspend_dispatching || shares(&world) == [("a".to_owned(), 3)]);
+    assert!(world.works["a"].spec.suspend_dispatching);
 
     world.claim = Some(resumed);
     world.settle();
