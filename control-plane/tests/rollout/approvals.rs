@@ -1,5 +1,8 @@
 //! The paths that could lead round an approval or a window, and the moves that meet those gates.
 
+use std::sync::Arc;
+
+use evenkeel_propagation::restriction::Restriction;
 use evenkeel_shared::moves::UNAPPROVED_ANNOTATION;
 use serde_json::{Value, json};
 
@@ -191,6 +194,32 @@ fn a_copy_that_is_leaving_gets_no_revision_outside_the_window_of_its_stage() {
             world.versions(CONFIG).ends_with("c3") && world.versions(WEB).ends_with(image)
         });
         assert_eq!(world.now, 1000);
+    }
+}
+
+#[test]
+fn a_revision_that_a_restriction_has_held_back_waits_for_the_next_window() {
+    // The windows open 1,000 s and 2,800 s after the world has begun.
+    let windows = [("22:30", "22:35"), ("23:00", "23:05")]
+        .map(|(start, end)| json!({"startTime": start, "endTime": end}));
+    let strategy = json!({"stages": [{"name": "all", "labelSelector": {}, "windows": windows}]});
+    for edits_image in [true, false] {
+        let mut world = World::new(&["production"], strategy.clone(), &policy(&["m0"]));
+        world.restrictions.0.push(Arc::new(Restriction {
+            name: "nowhere".into(),
+            spec: None,
+        }));
+        world.set_config("c2");
+        if edits_image {
+            world.set_image("v2");
+        }
+        world.run(1500);
+        world.restrictions.0.clear();
+        world.touch();
+        world.run(1000);
+        assert_eq!(world.running_in("m0"), Some(["v1", "c1"]));
+        assert_says(&world, "Waiting for the window of stage all");
+        end(&mut world, "Succeeded");
     }
 }
 

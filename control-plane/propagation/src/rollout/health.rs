@@ -4,22 +4,18 @@ use std::collections::BTreeMap;
 
 use evenkeel_placement::fleet::ClusterView;
 use evenkeel_shared::{
-    rollout::{
-        ClusterRolloutState as State, ClusterRolloutStatus, RolloutPhase, StagedRolloutStatus,
-    },
+    rollout::{ClusterRolloutState as State, StagedRolloutStatus},
     state::WorkloadState,
     well_known,
     work::Work,
 };
-use evenkeel_stages::clock::{self, Health};
-use evenkeel_stages::sequence::describe_window;
+use evenkeel_stages::clock::Health;
 use jiff::Timestamp;
 
-use super::{Draft, baseline, selection::Selector};
+use super::{baseline, selection::Selector};
 use crate::{
     binding,
-    events::TemplateEvent,
-    failover::{APPLICATION_PRODUCER, copy::CopyView, exit::Moves, observed::ObservedState},
+    failover::{copy::CopyView, exit::Moves, observed::ObservedState},
     plan::{Snapshot, paused::is_paused},
     restriction,
     status::{Delivery, join_truncated},
@@ -36,13 +32,15 @@ pub(super) struct Participant<'a> {
     /// Whether the agent has applied the cluster's revision.
     pub has_applied: bool,
     /// Whether the cluster's Work has its revision.
-    has_work: bool,
+    pub has_work: bool,
+    /// Whether a quota or a restriction keeps the revision, or a dependency of it, out of the cluster's Works.
+    pub is_held: bool,
     /// Whether a dependency of the revision waits for the rollout of another workload.
     pub is_blocked: bool,
     /// The generations of the Work and of the member's object together, so that scaling by either side changes the number. It is `None`
     /// if the Work is about to change.
-    generation: Option<i64>,
-    health: Health,
+    pub generation: Option<i64>,
+    pub health: Health,
 }
 
 impl Participant<'_> {
@@ -164,6 +162,12 @@ pub(super) fn observe<'a>(
             is_blocked: awaited
                 .is_some_and(|(dependency, work)| dependency.is_shared && work.is_none()),
             has_work: work.is_some(),
+            is_held: (work.is_none() || awaited.is_some_and(|(_, work)| work.is_none()))
+                && (delivery.held.contains(name)
+                    || snapshot
+                        .restrictions
+                        .forbidding(view, &binding.spec)
+                        .is_some()),
             has_applied: awaited.is_none() && work.is_some_and(Work::is_applied),
             generation: work
                 .filter(|_| !delivery.outdated.contains(name))
@@ -268,166 +272,4 @@ pub(crate) fn why_unhealthy(work: Option<&Work>) -> String {
         || "the revision is applied, but not healthy".to_owned(),
         |cause| cause.message.clone(),
     )
-}
-
-/// Adds and removes the clusters of a rollout, and advances their clocks.
-pub(super) fn update_clusters(
-    draft: &mut Draft,
-    selector: &Selector<'_>,
-    participants: &Participants<'_>,
-) {
-    let before = draft.status.clone();
-    let strategy = selector.own().strategy.as_deref();
-    let mut clusters = Vec::with_capacity(participants.len());
-    for (&name, participant) in participants {
-        let mut cluster = before.cluster(name).cloned().unwrap_or_else(|| {
-            let revision = selector.own().revision_for(&before, participant.view);
-            let state = match (revision == before.revision, before.is_running()) {
-                (true, true) => State::Updating,
-                (true, false) => State::Updated,
-                (false, _) => State::Pending,
-            };
-            ClusterRolloutStatus {
-                name: name.to_owned(),
-                revision,
-                state: Some(state),
-                ..ClusterRolloutStatus::default()
-            }
-        });
-        if participant.has_applied {
-            cluster.previous_revision = None;
-        }
-        if cluster.state == Some(State::Pending) && before.phase == Some(RolloutPhase::Succeeded) {
-            cluster.message.clear();
-        }
-        if let Some(strategy) = strategy {
-            let stage = strategy.stage_of(participant.view);
-            cluster.stage.clone_from(&stage.name);
-            let stable = before.stable_revision;
-            let is_rolled_back = before.phase == Some(RolloutPhase::RolledBack);
-            let is_new = before.cluster(name).is_none() && !draft.unchanged.contains(name);
-            draft.unapproved.remember(&mut cluster, stable, is_new);
-            if participant.has_work && draft.unapproved.stages.contains(&stage.name) {
-                cluster.previous_revision.take_if(|previous| *previous == 0);
-            }
-            if let Some(service) = selector.unapproved_service(name) {
-                (cluster.revision, cluster.previous_revision) = (0, None);
-                (cluster.state, cluster.since) = (Some(State::Pending), None);
-                cluster.message = format!("{service} has no approval for stage {}", stage.name);
-                (draft.unapproved_service).get_or_insert_with(|| {
-                    format!("{}, so {name} does not get the workload.", cluster.message)
-                });
-                draft.requeue_within(Some(super::SERVICE_CHECK_SECONDS));
-            } else if draft.unapproved.withholds(&cluster, stable) {
-                cluster.message =
-                    format!("stage {} has no approval of revision {stable}", stage.name);
-            } else if cluster.revision < stable
-                || (is_rolled_back
-                    && cluster.revision > stable
-                    && !draft.unapproved.stages.contains(&stage.name))
-            {
-                cluster.message.clear();
-                // No stage opens after a rollback, so a cluster with a copy catches up here.
-                let is_due = is_rolled_back && participant.is_available;
-                if cluster.revision == 0 {
-                    cluster.revision = stable;
-                } else if is_due && stage.windows().is_open(draft.now) {
-                    cluster.previous_revision =
-                        Some(std::mem::replace(&mut cluster.revision, stable));
-                } else if is_due {
-                    cluster.message = format!("it waits for {}", describe_window(stage, draft.now));
-                    draft.await_window(stage);
-                } else if is_rolled_back {
-                    "it is not Ready, or is suspended".clone_into(&mut cluster.message);
-                }
-            }
-            // After a rollout has ended, only the clusters that catch up are watched, and they need no soak.
-            let soak = if before.is_running() { stage.soak } else { 0 };
-            let is_watched = match cluster.state {
-                Some(State::Pending | State::Unchanged) => false,
-                Some(State::Updated) => before.is_running(),
-                _ => cluster.revision == before.revision && !is_rolled_back,
-            };
-            if is_watched {
-                let left = clock::advance(
-                    &mut cluster,
-                    (&participant.health, participant.generation),
-                    soak,
-                    strategy.progress_deadline,
-                    draft.now,
-                );
-                draft.requeue_within(left.into_iter().chain(participant.untrusted_for).min());
-            }
-        }
-        clusters.push(cluster);
-    }
-    // A failure must count even if application failover takes the cluster out of the placement before the deadline.
-    for left in before
-        .clusters
-        .iter()
-        .filter(|one| !participants.contains_key(one.name.as_str()))
-    {
-        let mut tasks = selector.binding.spec.graceful_eviction_tasks.iter();
-        let is_evicted = tasks
-            .any(|task| task.from_cluster == left.name && task.producer == APPLICATION_PRODUCER);
-        let has_failed = match left.state {
-            Some(State::Failed) => true,
-            Some(State::Pending | State::Unchanged) => false,
-            _ => is_evicted,
-        };
-        if has_failed && before.is_running() {
-            clusters.push(ClusterRolloutStatus {
-                state: Some(State::Failed),
-                since: None,
-                ..left.clone()
-            });
-        } else if before.phase == Some(RolloutPhase::Succeeded)
-            && left.state == Some(State::Pending)
-            && selector.is_leaving(&left.name)
-        {
-            // It has yet to catch up.
-            clusters.push(left.clone());
-        }
-    }
-    clusters.sort_by(|a, b| a.name.cmp(&b.name));
-    // A revision that no cluster of a stage has applied is not why the workload has left that stage.
-    draft.status.stages.retain(|stage| {
-        let mut left = before
-            .clusters
-            .iter()
-            .filter(|one| one.stage == stage.name)
-            .peekable();
-        let is_untouched = |one: &ClusterRolloutStatus| {
-            one.state == Some(State::Pending) || one.previous_revision.is_some()
-        };
-        stage.end_time.is_some()
-            || clusters.iter().any(|one| one.stage == stage.name)
-            || left.peek().is_none()
-            || !left.all(is_untouched)
-    });
-    for cluster in clusters
-        .iter()
-        .filter(|one| one.state == Some(State::Failed))
-    {
-        if before
-            .cluster(&cluster.name)
-            .is_none_or(|known| known.state != cluster.state)
-        {
-            let ClusterRolloutStatus {
-                name,
-                stage,
-                revision,
-                message,
-                ..
-            } = cluster;
-            let message = format!(
-                "Revision {revision} is not healthy in cluster {name} of stage {stage}: {message}"
-            );
-            draft.record(
-                TemplateEvent::warning("RolloutClusterFailed", &message),
-                name,
-            );
-        }
-    }
-    draft.status.clusters = clusters;
 }

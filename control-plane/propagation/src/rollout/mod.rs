@@ -29,6 +29,7 @@
 //! 5. A workload gets a new revision in a cluster once that revision's dependencies are applied there.
 
 pub(crate) mod baseline;
+mod clusters;
 pub mod content;
 mod coverage;
 mod failure;
@@ -203,6 +204,16 @@ impl Draft {
         self.requeue_within(seconds.map(|seconds| seconds.min(MAX_WINDOW_WAIT_SECONDS)));
     }
 
+    /// Looks again when the window of a stage closes, which is at a whole minute.
+    fn await_closing(&mut self, stage: &strategy::Stage) {
+        let now = self.now.as_second();
+        let is_closed = |seconds: &i64| {
+            Timestamp::from_second(now + seconds).is_ok_and(|at| !stage.windows().is_open(at))
+        };
+        let mut minutes = (60 - now.rem_euclid(60)..MAX_WINDOW_WAIT_SECONDS).step_by(60);
+        self.requeue_within(minutes.find(is_closed).or(Some(MAX_WINDOW_WAIT_SECONDS)));
+    }
+
     /// Records an event about the latest revision. `subject` is the stage or the cluster that it is about.
     fn record(&mut self, event: TemplateEvent, subject: &str) {
         debug_assert!(EVENT_REASONS.contains(&event.reason));
@@ -263,7 +274,7 @@ pub(crate) fn plan(
         now: evenkeel_shared::condition::whole_second(now),
     };
     let clusters = health::observe(&selector, delivery, now);
-    health::update_clusters(&mut draft, &selector, &clusters);
+    clusters::update_clusters(&mut draft, &selector, &clusters);
     // Without its script, a template's replicas cannot be told from the rest of it.
     let snapshots = match info.error {
         None => {
