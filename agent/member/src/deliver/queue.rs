@@ -5,6 +5,7 @@
 //! 3. Nothing starts in a namespace while a change of the Namespace itself is applied.
 //! 4. Diagnoses have one budget for the whole member, and wait for the changes of their namespace.
 //! 5. Large Works are applied one at a time, because an apply holds several copies of its manifest.
+//! 6. A Work that is created again waits for the running reconcile of its predecessor, whose writes must not come last.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -178,6 +179,7 @@ impl Queue {
                     .range((urgency, 0, None, 0)..(urgency, u8::MAX, None, 0))
             })
             .map(|(_, item)| item)
+            .filter(|item| self.running.iter().all(|other| other.name != item.name))
             .find(|item| admits_large || !item.is_large)
     }
 }
@@ -216,6 +218,17 @@ mod tests {
             add(&mut queue, "z", Change, 2, 1);
             assert_eq!(start_all(&mut queue), ["z-Change-2-0"]);
         }
+    }
+
+    #[test]
+    fn a_work_that_is_created_again_waits_for_the_reconcile_of_its_predecessor() {
+        let mut queue = Queue::default();
+        add(&mut queue, "a", Change, 2, 1);
+        assert_eq!(start_all(&mut queue), ["a-Change-2-0"]);
+        add(&mut queue, "a", Change, 2, 2);
+        assert_eq!(start_all(&mut queue), ["a-Change-2-1"]);
+        queue.finish("a-Change-2-0");
+        assert_eq!(start_all(&mut queue), ["a-Change-2-0"]);
     }
 
     #[test]

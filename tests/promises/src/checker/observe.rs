@@ -110,9 +110,6 @@ impl Checker {
         let before = held.pods.remove(&uid);
         let has_started =
             !is_deleted && pod.runs() && before.is_none_or(|before| before.node.is_none());
-        if is_deleted && pod.node.is_some() {
-            held.freed.insert(app.clone(), self.now);
-        }
         if pod.serves() {
             held.proven.insert((app.clone(), pod.image.version));
         }

@@ -45,20 +45,13 @@ impl Checker {
             self.report(Rule::PreemptedWithoutCause, victim, None, message);
         }
         let cause = self.reported.evictions.last().map(|one| &one.message);
-        // A member may give the node of a pod that an update replaces to a pending pod of the victim.
-        let held = self.held(cluster);
-        let freed = (held.freed.iter())
-            .filter(|(app, _)| self.written(app).is_some_and(|one| self.may_preempt(one)))
-            .filter(|_| held.pods_of(victim).any(|pod| pod.node.is_none()))
-            .map(|(_, at)| *at)
-            .max();
         let undisturbed = self.reported.evictions.iter().filter(|one| {
             (&*one.reason, &*one.app, one.cluster) == ("Preempted", victim, cluster)
                 && Some(&one.message) == cause
                 && one.at > self.disturbed + REACTION
-                && freed.is_none_or(|freed| one.at >= freed)
         });
         // An autoscaler grows a copy that starts in between, whatever is reserved for the preemptor.
+        let held = self.held(cluster);
         let is_grown = |app: &String| {
             let share = match self.reported.evictions.last().filter(|_| app == victim) {
                 Some(eviction) => eviction.shares.get(&cluster).copied(),

@@ -39,8 +39,6 @@ pub struct Held {
     pub objects: BTreeMap<(&'static str, String), (Value, Vec<Time>)>,
     /// The pods that serve, by application.
     pub serving: BTreeMap<String, Series<u32>>,
-    /// When a pod of each application last gave up its node.
-    pub freed: BTreeMap<String, Time>,
     /// The versions of each application's image that have ever served.
     pub proven: BTreeSet<(String, u32)>,
 }

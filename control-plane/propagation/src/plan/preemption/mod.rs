@@ -25,6 +25,7 @@ use evenkeel_shared::{
     condition,
     policy::PurgeMode,
     well_known,
+    work::Work,
 };
 
 use super::{capacity, find_cluster, impaired, scheduler::Scheduler, stuck};
@@ -33,6 +34,7 @@ use crate::{
     failover::{
         PREEMPTION_PRODUCER,
         application::TIMERS_ANNOTATION,
+        copy::CopyView,
         eviction::AdjustedDecision,
         taint_eviction::{self, DueEviction},
     },
@@ -57,7 +59,8 @@ pub struct PreemptionInputs {
     pub denied_class: Option<String>,
     /// The workloads that need the template's capacity, by cluster.
     pub preemptors: BTreeMap<String, WorkloadName>,
-    /// The clusters in which workloads of higher priority wait for the capacity of their victims, or have just got it.
+    /// The clusters in which workloads of higher priority wait for the capacity of their victims, have just got it, or still use it for
+    /// an update.
     pub contested: BTreeSet<String>,
 }
 
@@ -144,6 +147,13 @@ pub fn waits_for_capacity(binding: &ResourceBinding) -> bool {
         || (binding::annotation(binding, PREEMPTIBLE_ANNOTATION).is_some()
             && binding.spec.schedule_priority.is_some()
             && degraded.is_some_and(|degraded| degraded.status == "True"))
+}
+
+/// Returns whether a member is updating the pods of a Work, and none of them is stuck or failing.
+pub fn is_replacing_pods(work: &Work) -> bool {
+    CopyView::of(work, true).is_updating
+        && stuck::cause(work).is_none()
+        && !stuck::has_failing_pod(work)
 }
 
 /// Marks a binding whose workload can be preempted. Only one that this scheduler places can.

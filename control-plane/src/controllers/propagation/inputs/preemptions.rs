@@ -9,7 +9,7 @@ use std::{
 };
 
 use evenkeel_propagation::plan::preemption::{
-    Preemptible, WorkloadName,
+    Preemptible, WorkloadName, is_replacing_pods,
     search::{Nomination, Owner, RENEWAL_SECONDS},
 };
 use evenkeel_shared::binding::ResourceBinding;
@@ -22,9 +22,13 @@ use super::{Inputs, index::TemplateKey};
 const LIFETIME: Duration = Duration::from_secs(3 * RENEWAL_SECONDS.unsigned_abs());
 /// The time in which a preemptor's pods get their nodes before its victims return. A member would schedule both in any order.
 const HEAD_START: Duration = Duration::from_secs(10);
+/// The longest time for which a preemptor's update keeps its victims away. Each step of the update would evict them again.
+const UPDATE_TIME: Duration = Duration::from_secs(600);
 
 struct Nominated {
     victims: Vec<(TemplateKey, String)>,
+    /// These and the victims of its earlier nominations.
+    all_victims: BTreeSet<(TemplateKey, String)>,
     /// The clusters that the preemptor will have.
     clusters: Vec<String>,
     /// When it stopped waiting.
@@ -37,6 +41,10 @@ struct Nominated {
 impl Nominated {
     fn is_current(&self) -> bool {
         self.at.elapsed() < LIFETIME
+    }
+
+    fn is_recent(&self) -> bool {
+        self.at.elapsed() < UPDATE_TIME
     }
 }
 
@@ -82,11 +90,15 @@ impl Preemptions {
             } else {
                 affected.extend(victims.clone());
             }
-            nominations.retain(|_, other| other.is_current() || !other.victims.is_empty());
+            nominations.retain(|_, other| other.is_recent() || !other.victims.is_empty());
+            let earlier = nominations.remove(key).map(|earlier| earlier.all_victims);
+            let mut all_victims = earlier.unwrap_or_default();
+            all_victims.extend(victims.iter().cloned());
             nominations.insert(
                 key.clone(),
                 Nominated {
                     victims,
+                    all_victims,
                     clusters: (binding.spec.clusters.into_iter())
                         .map(|target| target.name)
                         .collect(),
@@ -109,11 +121,22 @@ impl Preemptions {
     }
 
     /// Returns the clusters in which preemptors above a priority wait, or have just been placed.
-    pub(super) fn contested(&self, priority: i32) -> BTreeSet<String> {
+    fn contested(&self, priority: i32) -> BTreeSet<String> {
         (self.nominations.read().values())
             .filter(|one| one.priority > priority && one.is_current())
             .filter(|one| one.ended.is_none_or(|at| at.elapsed() < HEAD_START))
             .flat_map(|one| one.clusters.iter().cloned())
+            .collect()
+    }
+
+    /// Returns the preemptors that have lately nominated a template of this priority, each with the cluster.
+    fn recent_preemptors(&self, key: &TemplateKey, priority: i32) -> Vec<(TemplateKey, String)> {
+        (self.nominations.read().iter())
+            .filter(|(_, one)| one.priority > priority && one.is_recent())
+            .flat_map(|(preemptor, one)| {
+                (one.all_victims.iter().filter(|(victim, _)| victim == key))
+                    .map(|(_, cluster)| (preemptor.clone(), cluster.clone()))
+            })
             .collect()
     }
 
@@ -136,6 +159,21 @@ impl Preemptions {
 }
 
 impl Inputs {
+    /// Returns the clusters whose free capacity a victim leaves to the workloads above its priority.
+    pub(super) fn contested(&self, key: &TemplateKey, priority: i32) -> BTreeSet<String> {
+        let updating = (self
+            .preemptions
+            .recent_preemptors(key, priority)
+            .into_iter())
+        .filter(|(preemptor, cluster)| {
+            (self.work_in(preemptor, cluster)).is_some_and(|work| is_replacing_pods(&work))
+        })
+        .map(|(_, cluster)| cluster);
+        updating
+            .chain(self.preemptions.contested(priority))
+            .collect()
+    }
+
     /// Returns whose pods a cluster has reported under the name of a Work.
     pub(crate) fn owner_of_pods(&self, cluster: &str, work: &str) -> Owner<TemplateKey> {
         let Some(key) = self.index.template_of_work(work, cluster) else {

@@ -62,7 +62,7 @@ impl Inputs {
             Priority::Value(if is_given { value } else { value.min(0) })
         });
         inputs.preemptors = self.preemptions.preemptors(key, priority.value());
-        inputs.contested = self.preemptions.contested(priority.value());
+        inputs.contested = self.contested(key, priority.value());
         (priority, inputs)
     }
 
