@@ -210,10 +210,13 @@ fn a_revision_that_a_restriction_has_held_back_waits_for_the_next_window() {
             spec: None,
         }));
         world.set_config("c2");
+        world.run(1100);
         if edits_image {
             world.set_image("v2");
+            world.run(20);
+            world.set_image("v3");
         }
-        world.run(1500);
+        world.run(400);
         world.restrictions.0.clear();
         world.touch();
         world.run(1000);

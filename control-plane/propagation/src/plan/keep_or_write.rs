@@ -135,7 +135,7 @@ impl WorkRules<'_> {
         let may_grow = before > 0
             && !selector.is_rolled_back()
             && (selector.own().contents(&selector.info.uid)).any(|one| one.is_in(current));
-        let is_scaling = (may_grow || work::replicas(next) < Some(before))
+        let is_scaling = (may_grow || work::replicas(next) <= Some(before))
             && !next.spec.suspend_dispatching
             && (APPLIED_ANNOTATIONS.iter())
                 .all(|key| work::annotation(current, key) == work::annotation(next, key))

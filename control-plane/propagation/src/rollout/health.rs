@@ -163,7 +163,8 @@ pub(super) fn observe<'a>(
                 .is_some_and(|(dependency, work)| dependency.is_shared && work.is_none()),
             has_work: work.is_some(),
             is_held: (work.is_none() || awaited.is_some_and(|(_, work)| work.is_none()))
-                && (delivery.held.contains(name)
+                && ((delivery.held.contains(name)
+                    && !changes_shared_dependency(selector, status, name))
                     || snapshot
                         .restrictions
                         .forbidding(view, &binding.spec)
@@ -186,6 +187,25 @@ pub(super) fn observe<'a>(
         .into_iter()
         .filter_map(participant)
         .collect()
+}
+
+/// Returns whether a cluster's revision changes a dependency that other rollouts have too. It cannot be taken back without them.
+fn changes_shared_dependency(
+    selector: &Selector<'_>,
+    status: &StagedRolloutStatus,
+    cluster: &str,
+) -> bool {
+    let Some((revision, previous)) =
+        (status.cluster(cluster)).and_then(|one| Some((one.revision, one.previous_revision?)))
+    else {
+        return false;
+    };
+    let mut changed =
+        (status.objects(revision).iter()).filter(|one| !status.objects(previous).contains(one));
+    changed.any(|object| {
+        (selector.snapshot.rollout.dependencies.iter())
+            .any(|one| one.is_shared && object.is_same_object(&one.reference))
+    })
 }
 
 /// Returns whether a cluster is healthy only because the workload was scaled to zero: the revision has failed there, or has had

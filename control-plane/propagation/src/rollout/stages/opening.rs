@@ -91,6 +91,9 @@ impl Progress<'_> {
                 clusters.binary_search_by(|cluster| cluster.name.cmp(&participant.view.name))
             {
                 let cluster = &mut clusters[index];
+                // A superseded revision that was held back has never been there.
+                let previous =
+                    (cluster.previous_revision.filter(|_| participant.is_held)).or(previous);
                 (cluster.revision, cluster.previous_revision) = (revision, previous);
                 (cluster.state, cluster.since) =
                     (Some(State::Updating), Some(Time(self.draft.now)));

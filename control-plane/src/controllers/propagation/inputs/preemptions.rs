@@ -27,8 +27,8 @@ const UPDATE_TIME: Duration = Duration::from_secs(600);
 
 struct Nominated {
     victims: Vec<(TemplateKey, String)>,
-    /// These and the victims of its earlier nominations.
-    all_victims: BTreeSet<(TemplateKey, String)>,
+    /// When each of these, and each victim of its earlier nominations, was last nominated.
+    all_victims: BTreeMap<(TemplateKey, String), Instant>,
     /// The clusters that the preemptor will have.
     clusters: Vec<String>,
     /// When it stopped waiting.
@@ -41,10 +41,6 @@ struct Nominated {
 impl Nominated {
     fn is_current(&self) -> bool {
         self.at.elapsed() < LIFETIME
-    }
-
-    fn is_recent(&self) -> bool {
-        self.at.elapsed() < UPDATE_TIME
     }
 }
 
@@ -90,10 +86,12 @@ impl Preemptions {
             } else {
                 affected.extend(victims.clone());
             }
-            nominations.retain(|_, other| other.is_recent() || !other.victims.is_empty());
+            nominations
+                .retain(|_, other| other.at.elapsed() < UPDATE_TIME || !other.victims.is_empty());
             let earlier = nominations.remove(key).map(|earlier| earlier.all_victims);
             let mut all_victims = earlier.unwrap_or_default();
-            all_victims.extend(victims.iter().cloned());
+            all_victims.retain(|_, at| at.elapsed() < UPDATE_TIME);
+            all_victims.extend(victims.iter().map(|one| (one.clone(), Instant::now())));
             nominations.insert(
                 key.clone(),
                 Nominated {
@@ -132,10 +130,11 @@ impl Preemptions {
     /// Returns the preemptors that have lately nominated a template of this priority, each with the cluster.
     fn recent_preemptors(&self, key: &TemplateKey, priority: i32) -> Vec<(TemplateKey, String)> {
         (self.nominations.read().iter())
-            .filter(|(_, one)| one.priority > priority && one.is_recent())
+            .filter(|(_, one)| one.priority > priority)
             .flat_map(|(preemptor, one)| {
-                (one.all_victims.iter().filter(|(victim, _)| victim == key))
-                    .map(|(_, cluster)| (preemptor.clone(), cluster.clone()))
+                (one.all_victims.iter())
+                    .filter(|((victim, _), at)| victim == key && at.elapsed() < UPDATE_TIME)
+                    .map(|((_, cluster), _)| (preemptor.clone(), cluster.clone()))
             })
             .collect()
     }
