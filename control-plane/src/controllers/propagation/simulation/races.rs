@@ -3,10 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use evenkeel_placement::decision::choice::divides_by_capacity;
-use evenkeel_shared::{
-    binding::{ResourceBinding, TargetCluster},
-    simulation::SimulatedWorkload,
-};
+use evenkeel_shared::{binding::ResourceBinding, simulation::SimulatedWorkload};
 
 use crate::controllers::propagation::inputs::index::TemplateKey;
 
@@ -16,6 +13,8 @@ const FOR_CAPACITY: &str = "Pending pods may take the capacity that a preemption
     the clusters may differ.";
 const WITH_REPORT: &str = "Another workload gets more replicas than fit in a cluster that this one chooses by capacity. Those reserve \
     capacity until its agent has reported them, so the clusters may differ.";
+const WITH_VICTIMS: &str = "Another workload preempts in a cluster that this one chooses by capacity. The victims' pods count there \
+    until its agent has reported them as gone, so the clusters may differ.";
 
 #[derive(Default)]
 pub(super) struct Races {
@@ -25,8 +24,8 @@ pub(super) struct Races {
     preemptors: BTreeMap<String, BTreeSet<TemplateKey>>,
     /// The workloads with pending pods, by cluster.
     pending: BTreeMap<String, BTreeSet<TemplateKey>>,
-    /// The workloads that have chosen a cluster after another has got pending pods there.
-    followers: BTreeSet<TemplateKey>,
+    /// The workloads that have chosen a cluster after another has got pending pods or victims there, each with its sentence.
+    followers: BTreeSet<(TemplateKey, &'static str)>,
 }
 
 impl Races {
@@ -50,19 +49,27 @@ impl Races {
         binding: &ResourceBinding,
         effect: &SimulatedWorkload,
     ) {
-        let mut chosen = (effect.after.iter())
-            .filter(|new| effect.before.iter().all(|old| old.name != new.name));
-        let follows = |target: &TargetCluster| {
-            (self.pending.get(&target.name)).is_some_and(|all| all.iter().any(|other| other != key))
-        };
-        if binding
+        if !binding
             .spec
             .placement
             .as_ref()
             .is_some_and(divides_by_capacity)
-            && chosen.any(follows)
         {
-            self.followers.insert(key.clone());
+            return;
+        }
+        let chosen = (effect.after.iter())
+            .filter(|new| effect.before.iter().all(|old| old.name != new.name));
+        for (others, caveat) in [
+            (&self.pending, WITH_REPORT),
+            (&self.preemptors, WITH_VICTIMS),
+        ] {
+            let mut earlier = chosen
+                .clone()
+                .filter_map(|target| others.get(&target.name))
+                .flatten();
+            if earlier.any(|other| other != key) {
+                self.followers.insert((key.clone(), caveat));
+            }
         }
     }
 
@@ -71,7 +78,7 @@ impl Races {
         let rivals = self.rivals.values().filter(|rivals| rivals.len() > 1);
         let mut caveats: BTreeSet<_> =
             (rivals.flatten().map(|key| (key.clone(), FOR_VICTIMS))).collect();
-        caveats.extend(self.followers.iter().map(|key| (key.clone(), WITH_REPORT)));
+        caveats.extend(self.followers.iter().cloned());
         let pending = (self.pending.iter())
             .flat_map(|(cluster, keys)| keys.iter().map(move |key| (key, cluster)));
         for (key, cluster) in pending {
