@@ -23,7 +23,7 @@ const LIFETIME: Duration = Duration::from_secs(3 * RENEWAL_SECONDS.unsigned_abs(
 /// The time in which a preemptor's pods get their nodes before its victims return. A member would schedule both in any order.
 const HEAD_START: Duration = Duration::from_secs(10);
 /// The longest time for which a preemptor's update keeps its victims away. Each step of the update would evict them again.
-const UPDATE_TIME: Duration = Duration::from_secs(600);
+const UPDATE_TIME: Duration = Duration::from_mins(10);
 
 struct Nominated {
     victims: Vec<(TemplateKey, String)>,
