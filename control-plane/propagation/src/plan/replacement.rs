@@ -56,7 +56,7 @@ pub(crate) fn obstacles_of(
 }
 
 /// Returns the obstacle of a move with `fencing: Required` from a cluster that is not Ready.
-fn fence(snapshot: &Snapshot<'_>, binding: &ResourceBinding) -> Option<Obstacle> {
+pub(super) fn fence(snapshot: &Snapshot<'_>, binding: &ResourceBinding) -> Option<Obstacle> {
     binding::annotation(binding, FENCING_ANNOTATION)?;
     let is_fenced = binding.spec.graceful_eviction_tasks.iter().any(|task| {
         task.purge_mode == Some(PurgeMode::Directly)

@@ -1,7 +1,11 @@
 //! Who may preempt whom. An administrator orders a preemption by giving a class to a team.
 
 use super::{Checker, DELIVERY, REACTION, Rule};
-use crate::history::{Cluster, Setting, Time, intent::Written};
+use crate::history::{
+    Cluster, Setting, Time,
+    app::Kind,
+    intent::{Intent, Written},
+};
 
 impl Checker {
     pub(super) fn may_preempt(&self, written: &Written) -> bool {
@@ -34,9 +38,18 @@ impl Checker {
                 || self.disturbed >= start
                 || !self.is_fleet_ready()
         };
+        // A divided Job is evicted from all its clusters at once.
+        let divided_job = (self.written(victim))
+            .filter(|one| one.app.kind == Kind::Job && one.active.mode.is_divided());
+        let may_need = |intent: &Intent, other: &Written| {
+            self.setup.clusters().any(|one| {
+                intent.allows(other, one)
+                    && (one == cluster || divided_job.is_some_and(|job| intent.allows(job, one)))
+            })
+        };
         let has_cause = self.intent.ever(start, |intent| {
             (intent.apps.values()).any(|other| {
-                self.may_preempt(other) && intent.allows(other, cluster) && lacks_pods(other)
+                self.may_preempt(other) && may_need(intent, other) && lacks_pods(other)
             })
         });
         if !is_lower || !has_cause {

@@ -12,7 +12,8 @@ use crate::{
     binding,
     failover::{APPLICATION_REASON, copy::CopyView, eviction::Transition},
     plan::{
-        Hold, Interpreted, Placed, Snapshot, find_cluster, impaired, scheduler::Scheduler, stuck,
+        Hold, Interpreted, Placed, Snapshot, find_cluster, impaired, replacement,
+        scheduler::Scheduler, stuck,
     },
     simulation::overflow::overflow,
 };
@@ -50,7 +51,9 @@ pub(super) fn is_served(
     }
     if is_simulated {
         let overflowing = overflow(snapshot, snapshot.binding.as_ref(), &placed.binding);
-        return (overflowing.keys()).all(|name| binding::is_suspended(spec, name));
+        // A replacement that waits for a fence has no pods that could lack a node.
+        return replacement::fence(snapshot, &placed.binding).is_some()
+            || (overflowing.keys()).all(|name| binding::is_suspended(spec, name));
     }
     let (scheduler, in_vain) = (
         Scheduler::new(snapshot, info, Hold::Nothing, template.now),
