@@ -14,10 +14,3 @@
   cause: >-
     A report shares the slots of its namespace with the applies that a webhook hangs, and gets one about once a minute. Its write fails
     if the control plane is down just then, so the binding stays Healthy for minutes.
-- rule: ServiceSelectsNothing
-  with: [CutOff, Strategy]
-  says: where its Service selects release 0
-  seed: 61879
-  cause: >-
-    A cluster returns just before a window closes. A workload that has no copy there starts at once. Its Service waits until the cluster's
-    reports count, misses the window, and keeps its earlier selector until the next.

@@ -17,7 +17,7 @@ use evenkeel_propagation::{
     rollout::{self, RolloutInputs},
     template::TemplateInfo,
 };
-use evenkeel_shared::moves::Fencing;
+use evenkeel_shared::{binding::ResourceBinding, moves::Fencing};
 use evenkeel_store::{Key, Resource};
 use serde_json::Value;
 
@@ -76,6 +76,16 @@ fn policy_key(claim: &Claim) -> Key {
         namespace,
         &claim.name,
     )
+}
+
+/// Returns the clusters in which a rollout may start. One that has just returned waits for its reports even if it has no Work yet, or a
+/// workload could start in a window that its Service misses.
+fn staged_targets(binding: Option<&ResourceBinding>) -> impl Iterator<Item = &String> {
+    let staged = binding.filter(|binding| rollout::strategy_name(binding).is_some());
+    (staged
+        .into_iter()
+        .flat_map(|binding| &binding.spec.clusters))
+    .map(|target| &target.name)
 }
 
 impl Inputs {
@@ -197,8 +207,8 @@ impl Inputs {
             dependents_deleted_in: dependents.deleted_in,
             skipped: self.skipped.clone(),
             binding_name: Some(keys.binding.name().to_owned()),
-            // Only the clusters with a Work have health reports for this template.
-            recently_ready: self.eviction_gate.recently_ready(works.own.keys()),
+            recently_ready: (self.eviction_gate)
+                .recently_ready(works.own.keys().chain(staged_targets(binding.as_ref()))),
             works: works.own,
             work_name_taken: works.name_taken,
             rejected: self.rejected.lock().get(key).cloned().unwrap_or_default(),
