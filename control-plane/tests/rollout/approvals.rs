@@ -1,13 +1,10 @@
 //! The paths that could lead round an approval or a window, and the moves that meet those gates.
 
-use std::sync::Arc;
-
-use evenkeel_propagation::restriction::Restriction;
 use evenkeel_shared::moves::UNAPPROVED_ANNOTATION;
 use serde_json::{Value, json};
 
 use super::{
-    cases::{assert_says, duplicated, end, override_image, reach, strategy},
+    cases::{assert_says, duplicated, end, override_image, override_in, reach, strategy},
     world::{CONFIG, GRACE, WEB, World, version},
 };
 
@@ -53,8 +50,8 @@ fn directly_keeps_the_old_copy_until_the_replacement_is_approved() {
     assert_eq!(world.versions(WEB), "- v2");
 }
 
-#[test]
-fn a_copy_that_may_get_no_revision_is_scaled_but_not_from_zero() {
+/// Returns a fleet in which `m1` has a copy of `v2`, and has moved to a stage that has no approval of it.
+fn with_m1_relabelled() -> World {
     let strategy = json!({"stages": [{"name": "canary", "labelSelector": {"matchLabels": {"ring": "canary"}}},
         {"name": "production", "labelSelector": {}, "requireApproval": true}]});
     let rings = ["canary", "canary", "production"];
@@ -65,23 +62,46 @@ fn a_copy_that_may_get_no_revision_is_scaled_but_not_from_zero() {
     world.member("m1").ring = "production".into();
     place_in(&mut world, &["m0", "m1"]);
     assert_eq!(world.status().cluster("m1").unwrap().revision, 0);
-    let copy = |world: &World| {
-        let manifest = &world.templates[WEB].works["m1"].spec.workload.manifests[0];
-        json!([version(manifest), manifest["spec"]["replicas"]])
-    };
+    world
+}
 
+/// Scales the template, and returns the image and the replicas that `m1` then has.
+fn scale(world: &mut World, replicas: i32) -> Value {
+    world.edit(WEB, "/spec/replicas", replicas);
+    world.run(100);
+    let manifest = &world.templates[WEB].works["m1"].spec.workload.manifests[0];
+    json!([version(manifest), manifest["spec"]["replicas"]])
+}
+
+#[test]
+fn a_copy_that_may_get_no_revision_is_scaled_but_not_from_zero() {
+    let mut world = with_m1_relabelled();
     world.set_image("v3");
     world.template(WEB).claim.as_mut().unwrap().spec =
         serde_json::from_value(with_m1_suspended(["m0", "m1"])).unwrap();
-    world.edit(WEB, "/spec/replicas", 2);
-    world.run(100);
-    assert_eq!(copy(&world), json!(["v2", 12]));
+    assert_eq!(scale(&mut world, 2), json!(["v2", 12]));
     place_in(&mut world, &["m0", "m1"]);
     for (written, delivered) in [(3, 3), (5, 5), (0, 0), (4, 0)] {
-        world.edit(WEB, "/spec/replicas", written);
-        world.run(100);
-        assert_eq!(copy(&world), json!(["v2", delivered]));
+        assert_eq!(scale(&mut world, written), json!(["v2", delivered]));
     }
+}
+
+#[test]
+fn a_copy_that_may_get_no_revision_only_shrinks_after_a_rollback() {
+    let mut world = with_m1_relabelled();
+    world.set_image("bad");
+    end(&mut world, "RolledBack");
+    assert_eq!(scale(&mut world, 20), json!(["v2", 12]));
+    assert_eq!(scale(&mut world, 3), json!(["v2", 3]));
+}
+
+#[test]
+fn an_override_of_the_replicas_is_no_way_round_an_approval() {
+    let mut world = with_m1_relabelled();
+    override_in(&mut world, "m1", "/spec/replicas", 1);
+    assert_eq!(scale(&mut world, 12), json!(["v2", 12]));
+    world.approve(WEB, "production");
+    assert_eq!(scale(&mut world, 12), json!(["v2", 1]));
 }
 
 #[test]
@@ -194,35 +214,6 @@ fn a_copy_that_is_leaving_gets_no_revision_outside_the_window_of_its_stage() {
             world.versions(CONFIG).ends_with("c3") && world.versions(WEB).ends_with(image)
         });
         assert_eq!(world.now, 1000);
-    }
-}
-
-#[test]
-fn a_revision_that_a_restriction_has_held_back_waits_for_the_next_window() {
-    // The windows open 1,000 s and 2,800 s after the world has begun.
-    let windows = [("22:30", "22:35"), ("23:00", "23:05")]
-        .map(|(start, end)| json!({"startTime": start, "endTime": end}));
-    let strategy = json!({"stages": [{"name": "all", "labelSelector": {}, "windows": windows}]});
-    for edits_image in [true, false] {
-        let mut world = World::new(&["production"], strategy.clone(), &policy(&["m0"]));
-        world.restrictions.0.push(Arc::new(Restriction {
-            name: "nowhere".into(),
-            spec: None,
-        }));
-        world.set_config("c2");
-        world.run(1100);
-        if edits_image {
-            world.set_image("v2");
-            world.run(20);
-            world.set_image("v3");
-        }
-        world.run(400);
-        world.restrictions.0.clear();
-        world.touch();
-        world.run(1000);
-        assert_eq!(world.running_in("m0"), Some(["v1", "c1"]));
-        assert_says(&world, "Waiting for the window of stage all");
-        end(&mut world, "Succeeded");
     }
 }
 

@@ -55,8 +55,17 @@ pub fn assert_says(world: &World, text: &str) {
 }
 
 pub fn override_image(world: &mut World, cluster: &str, image: &str) {
+    override_in(
+        world,
+        cluster,
+        "/spec/template/spec/containers/0/image",
+        image,
+    );
+}
+
+pub fn override_in(world: &mut World, cluster: &str, path: &str, value: impl Into<Value>) {
     let policy = json!({"spec": {"overrideRules": [{"targetCluster": {"clusterNames": [cluster]},
-        "overriders": {"plaintext": [{"operator": "replace", "path": "/spec/template/spec/containers/0/image", "value": image}]}}]}});
+        "overriders": {"plaintext": [{"operator": "replace", "path": path, "value": value.into()}]}}]}});
     world.template(WEB).overrides = vec![Arc::new(Policy::decode(
         "shop",
         "o",

@@ -13,6 +13,7 @@ use evenkeel_propagation::{
     failover::{FailoverRules, FailoverState, GateState, observed::RecentlyReady},
     overrides,
     plan::{Action, Snapshot, interpret::MoveInputs, place, plan_with},
+    quota::Quotas,
     restriction::Restrictions,
     rollout::{
         Dependency, Dependent, Rollout, RolloutInputs, content::Content, strategy::Strategy,
@@ -79,6 +80,7 @@ pub struct World {
     pub templates: BTreeMap<String, Template>,
     pub strategy: Option<Value>,
     pub restrictions: Restrictions,
+    pub quotas: Quotas,
     /// The control plane is killed after this many more writes.
     pub dies_after: Option<u32>,
     pub down_until: u64,
@@ -128,6 +130,7 @@ impl World {
             .into(),
             strategy: Some(strategy),
             restrictions: Restrictions::default(),
+            quotas: Quotas::default(),
             dies_after: None,
             down_until: 0,
             deliveries: Vec::new(),
@@ -563,6 +566,7 @@ impl World {
             works: template.works.clone(),
             overrides: template.overrides.clone(),
             restrictions: self.restrictions.clone(),
+            quotas: self.quotas.clone(),
             required_by,
             rollout,
             fleet,
