@@ -105,7 +105,7 @@ pub(super) fn forget(binding: &mut ResourceBinding) {
 }
 
 /// Returns the message of a Work's `Degraded` condition, if that says that the member finds no node for a pod.
-pub(super) fn unschedulable(work: &Work) -> Option<&str> {
+pub(crate) fn unschedulable(work: &Work) -> Option<&str> {
     let degraded = work.current_condition(well_known::DEGRADED)?;
     (degraded.status == "True" && degraded.reason == "Unschedulable").then_some(&degraded.message)
 }

@@ -31,7 +31,7 @@ use jiff::Timestamp;
 
 use self::{
     effect::{INSUFFICIENT_CAPACITY, add_obstacles},
-    overflow::overflow,
+    overflow::{forget_pending, overflow},
 };
 use crate::{
     binding::{is_divided, total},
@@ -148,6 +148,7 @@ impl<K: Clone + Eq + Hash + Ord> Simulator<K> {
         let nomination = round.nomination.take();
         if let Some(nomination) = &nomination {
             self.fleet.clone_from(&nomination.fleet);
+            forget_pending(&mut snapshot);
             round = self.place_once(&template, &snapshot, &|_, _| Owner::Protected);
         }
         let pending = round.overflowing.keys().cloned().collect();
@@ -218,7 +219,13 @@ impl<K: Clone + Eq + Hash + Ord> Simulator<K> {
                 let placed = placed.map(|placed| &*placed);
                 if let Some(placed) = placed {
                     overflowing = overflow(snapshot, stored, &placed.binding);
-                    nomination = nominate(snapshot, &template, placed, Reports::Simulated, owner);
+                    nomination = nominate(
+                        snapshot,
+                        &template,
+                        placed,
+                        Reports::Simulated(stored),
+                        owner,
+                    );
                 }
                 effect = self.effect(
                     snapshot,

@@ -8,11 +8,12 @@ use evenkeel_shared::binding::ResourceBinding;
 
 use crate::{
     binding::share,
-    plan::{Snapshot, capacity, find_cluster},
+    failover::copy::CopyView,
+    plan::{Snapshot, capacity, find_cluster, stuck},
     reservation::with_placement,
 };
 
-/// Returns the added or changed replicas that do not fit, by cluster.
+/// Returns the replicas that do not fit, for each cluster that gets added or changed ones.
 pub(crate) fn overflow(
     snapshot: &Snapshot<'_>,
     stored: Option<&ResourceBinding>,
@@ -46,7 +47,9 @@ pub(crate) fn overflow(
         let overflowing = copies().filter_map(|copy| {
             let cluster = find_cluster(snapshot.fleet, copy.cluster)
                 .filter(|cluster| cluster.ready && cluster.resources.is_some())?;
-            let kept = if is_changed { 0 } else { copy.seen };
+            let running =
+                located(snapshot, copy.cluster).map_or(copy.seen, |pods| pods.min(copy.seen));
+            let kept = if is_changed { 0 } else { running };
             let excess = copy.replicas - kept - estimator.additional(cluster, (kept, kept), true);
             Some((
                 copy.cluster.to_owned(),
@@ -55,4 +58,34 @@ pub(crate) fn overflow(
         });
         overflowing.collect()
     })
+}
+
+/// Returns how many of a template's pods have a node in a cluster, if another finds none.
+fn located(snapshot: &Snapshot<'_>, cluster: &str) -> Option<i64> {
+    let work = snapshot.works.get(cluster)?;
+    stuck::unschedulable(work)?;
+    let cells = work.status.iter().flat_map(|status| &status.cells);
+    let in_cells: i64 = cells.map(|cell| i64::from(cell.pods)).sum();
+    let reported = (find_cluster(snapshot.fleet, cluster)?.node_capacity())
+        .and_then(|nodes| nodes.occupants().find(|(name, _)| *name == work.name()))
+        .map_or(0, |(_, pods)| pods);
+    Some(in_cells.max(reported).max(CopyView::of(work, true).serving))
+}
+
+/// Takes the pending pods out of the status of a preemptor's binding, so that they reserve what its victims have freed.
+pub(super) fn forget_pending(snapshot: &mut Snapshot<'_>) {
+    let mut binding = snapshot.binding.take();
+    let statuses = binding.iter_mut().flat_map(|binding| &mut binding.status);
+    for item in statuses.flat_map(|status| &mut status.aggregated_status) {
+        let (Some(pods), Some(status)) = (located(snapshot, &item.cluster_name), &mut item.status)
+        else {
+            continue;
+        };
+        for field in ["replicas", "active"] {
+            if status[field].as_i64() > Some(pods) {
+                status[field] = pods.into();
+            }
+        }
+    }
+    snapshot.binding = binding;
 }

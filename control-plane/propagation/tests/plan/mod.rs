@@ -6,6 +6,7 @@ mod jobs;
 mod lifecycle;
 mod moves;
 mod overriding;
+mod pending_pods;
 mod policies;
 mod preemption;
 mod quotas;

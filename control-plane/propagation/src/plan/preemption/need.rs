@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use evenkeel_placement::{capacity::estimate::Estimator, decision::reason};
 use evenkeel_shared::binding::{ResourceBinding, TargetCluster};
 
+use super::search::Reports;
 use crate::{
     binding,
     failover::{APPLICATION_REASON, copy::CopyView, eviction::Transition},
@@ -27,7 +28,7 @@ pub(super) fn is_served(
     snapshot: &Snapshot<'_>,
     template: &Interpreted<'_>,
     (placed, real): (&Placed, &ResourceBinding),
-    is_simulated: bool,
+    reports: Reports<'_>,
 ) -> bool {
     let (spec, Some(info)) = (&placed.binding.spec, template.info()) else {
         return true;
@@ -49,20 +50,34 @@ pub(super) fn is_served(
     {
         return false;
     }
-    if is_simulated {
-        let overflowing = overflow(snapshot, snapshot.binding.as_ref(), &placed.binding);
+    if let Reports::Simulated(stored) = reports {
         // A replacement that waits for a fence has no pods that could lack a node.
-        return replacement::fence(snapshot, &placed.binding).is_some()
-            || (overflowing.keys()).all(|name| binding::is_suspended(spec, name));
+        if replacement::fence(snapshot, &placed.binding).is_some() {
+            return true;
+        }
+        let overflowing = overflow(snapshot, stored, &placed.binding);
+        if (overflowing.keys()).any(|name| !binding::is_suspended(spec, name)) {
+            return false;
+        }
+        // Changed pods replace those that are pending.
+        if stored.is_none_or(|stored| stored.spec.replica_requirements != spec.replica_requirements)
+        {
+            return true;
+        }
     }
     let (scheduler, in_vain) = (
         Scheduler::new(snapshot, info, Hold::Nothing, template.now),
         in_vain(snapshot, &placed.binding),
     );
     // Nothing is reserved for a move that is not due yet, so its victims would take their capacity back.
-    let moves = |cluster: &str| {
-        stuck::will_move(&placed.binding, cluster)
-            && (placed.starts_move() || stuck::will_move(real, cluster))
+    let moves = |cluster: &str| match reports {
+        Reports::Simulated(stored) => {
+            stored.is_some_and(|stored| stuck::will_move(stored, cluster))
+        }
+        Reports::Real(_) => {
+            stuck::will_move(&placed.binding, cluster)
+                && (placed.starts_move() || stuck::will_move(real, cluster))
+        }
     };
     // An update that no victim could help must not keep replicas without a cluster.
     let counts_surge = !binding::is_divided(spec)

@@ -55,8 +55,8 @@ pub enum Owner<K> {
 pub enum Reports<'a> {
     /// Agents report them. The function returns the capacity that is reserved for pods that no agent has observed.
     Real(&'a dyn Fn() -> Arc<ByCluster<ReservedCapacity>>),
-    /// A simulation has to predict the pending ones.
-    Simulated,
+    /// A simulation has to predict the further pending ones. This is the preemptor's real binding.
+    Simulated(Option<&'a ResourceBinding>),
 }
 
 /// The victims of a preemptor, and what follows from evicting them.
@@ -96,7 +96,7 @@ struct Search<'a, K> {
     template: &'a Interpreted<'a>,
     /// The preemptor's binding without any victim.
     binding: &'a ResourceBinding,
-    is_simulated: bool,
+    reports: Reports<'a>,
     /// The fleet without the pods that are leaving anyway.
     fleet: Vec<Arc<ClusterView>>,
     /// The candidates, the cheapest first.
@@ -114,27 +114,23 @@ pub fn nominate<K: Clone>(
     reports: Reports<'_>,
     owner: impl Fn(&str, &str) -> Owner<K>,
 ) -> Option<Nomination<K>> {
-    let (is_simulated, unobserved) = match reports {
-        Reports::Real(unobserved) => (false, Some(unobserved)),
-        Reports::Simulated => (true, None),
-    };
     if !template.inputs.preemption.may_preempt
         || snapshot.claim.is_none()
         || Preemptible::of(&placed.binding).is_none()
         || !([reason::SUCCESS, reason::UNSCHEDULABLE].contains(&placed.decision().reason)
             || cannot_fail_over(placed))
-        || is_served(snapshot, template, (placed, &placed.binding), is_simulated)
+        || is_served(snapshot, template, (placed, &placed.binding), reports)
     {
         return None;
     }
     // A reserved pod counts twice for a moment once it is in a report, and that must cost no victim.
     let mut snapshot = snapshot.clone();
-    if let Some(unobserved) = unobserved {
+    if let Reports::Real(unobserved) = reports {
         snapshot.others.taken = unobserved();
     }
     let snapshot = &snapshot;
     let served = place(snapshot, template)
-        .filter(|again| is_served(snapshot, template, (again, &again.binding), is_simulated));
+        .filter(|again| is_served(snapshot, template, (again, &again.binding), reports));
     if let Some(Placed { binding, .. }) = served {
         // Its capacity stays reserved for that moment, or earlier victims would take it back.
         return (binding.spec.clusters != placed.binding.spec.clusters).then(|| Nomination {
@@ -146,7 +142,7 @@ pub fn nominate<K: Clone>(
             message: "It waits for the next report of the clusters' capacity.".to_owned(),
         });
     }
-    let search = Search::new(snapshot, template, &placed.binding, is_simulated, owner)?;
+    let search = Search::new(snapshot, template, &placed.binding, reports, owner)?;
     let chosen = search.cheapest()?;
     let (fleet, spec) = (search.without(&chosen), &placed.binding.spec);
     let chosen = || chosen.iter().map(|at| &search.candidates[*at]);
@@ -189,7 +185,7 @@ impl<'a, K> Search<'a, K> {
         snapshot: &'a Snapshot<'a>,
         template: &'a Interpreted<'a>,
         binding: &'a ResourceBinding,
-        is_simulated: bool,
+        reports: Reports<'a>,
         owner: impl Fn(&str, &str) -> Owner<K>,
     ) -> Option<Self> {
         let scheduler = Scheduler::new(snapshot, template.info()?, Hold::Nothing, template.now);
@@ -252,7 +248,7 @@ impl<'a, K> Search<'a, K> {
             snapshot,
             template,
             binding,
-            is_simulated,
+            reports,
             fleet,
             candidates,
             trials: trials.into(),
@@ -289,11 +285,11 @@ impl<'a, K> Search<'a, K> {
             self.trials.set(self.trials.get().saturating_sub(1));
             let placed = place(&snapshot, self.template)?;
             let bindings = (&placed, self.binding);
-            if is_served(&snapshot, self.template, bindings, self.is_simulated) {
+            if is_served(&snapshot, self.template, bindings, self.reports) {
                 return Some(placed);
             }
             // A simulation predicts pending pods from the binding before the trial.
-            if self.is_simulated || !placed.starts_move() {
+            if matches!(self.reports, Reports::Simulated(_)) || !placed.starts_move() {
                 break;
             }
             snapshot.binding = Some(placed.binding);

@@ -13,6 +13,7 @@ use evenkeel_shared::{
     condition,
     delivery::IN_SYNC,
     placement::Placement,
+    well_known,
     work::{CellPods, Work, WorkStatus},
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
@@ -113,7 +114,12 @@ impl Inputs {
         // The capacity of a copy whose deletion is refused is the workload's own.
         let is_out_of_sync = (binding.status.iter())
             .any(|status| condition::find(&status.conditions, IN_SYNC).is_some());
+        // Pods that are pending already need capacity too.
+        let is_degraded = (binding.status.iter())
+            .filter_map(|status| condition::find(&status.conditions, well_known::DEGRADED))
+            .any(|degraded| degraded.status == "True");
         if has_failover
+            || is_degraded
             || is_out_of_sync
             || may_be_blocked
             || !is_plain
