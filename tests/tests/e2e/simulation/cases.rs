@@ -247,10 +247,18 @@ async fn a_user_sees_only_what_they_may_read_and_mistakes_are_named() {
 
     let loss =
         json!({"without": {"clusters": ["c0"]}, "apply": vec![deployment("web", 6, "1"); 200]});
-    let answers = futures::future::join_all((0..12).map(|_| fleet.try_simulate(&loss))).await;
-    assert!(answers.iter().any(Result::is_ok));
+    // On a busy machine, the requests of one burst may not overlap.
+    let mut refusal = None;
+    for _ in 0..10 {
+        let answers = futures::future::join_all((0..12).map(|_| fleet.try_simulate(&loss))).await;
+        assert!(answers.iter().any(Result::is_ok));
+        refusal = answers.into_iter().find_map(Result::err);
+        if refusal.is_some() {
+            break;
+        }
+    }
     assert_has(
-        &answers.into_iter().find_map(Result::err).unwrap(),
+        &refusal.expect("a request was refused"),
         &["a user may have 2 simulations at once", "429"],
     );
 }
