@@ -23,7 +23,7 @@
     says. The checker expects the rollout to finish.
 - rule: SimulationWrong
   with: [ApplicationFailover, ByCapacity, ClusterSpread, CutOff, Drain]
-  says: and was predicted to be in
+  says: "is in {m0}, and was predicted to be in {m4}"
   seed: 64168
   cause: >-
     A topology spread holds the drain of another workload until a cluster without that workload is lost. The simulation does not predict
