@@ -9,6 +9,7 @@ use evenkeel_shared::{
     cluster::ResourceList,
     simulation::{
         Domain, Losses, PlacementSimulation, PlacementSimulationSpec, PlacementSimulationStatus,
+        SimulatedWorkload,
     },
 };
 use http::{Method, StatusCode};
@@ -166,13 +167,22 @@ fn format_amounts(amounts: &ResourceList) -> String {
         .join(", ")
 }
 
+/// Returns whether a loss takes anything from a workload. One that waits already may only gain by it, and still lack replicas.
+fn is_harmed(workload: &SimulatedWorkload, status: &PlacementSimulationStatus) -> bool {
+    workload.before.iter().any(|had| {
+        status.clusters.iter().any(|lost| lost.name == had.name)
+            || (workload.after.iter())
+                .all(|has| has.name != had.name || has.replicas < had.replicas)
+    })
+}
+
 /// Returns by how much the fleet falls short, and why. Both are empty if it survives.
 fn shortfall(status: &PlacementSimulationStatus) -> (String, Vec<String>) {
     let (mut replicas, mut amounts, mut causes) = (0, ResourceList::new(), Vec::new());
     for workload in status
         .workloads
         .iter()
-        .filter(|workload| workload.unplaced_replicas > 0)
+        .filter(|workload| workload.unplaced_replicas > 0 && is_harmed(workload, status))
     {
         replicas += workload.unplaced_replicas;
         quota::add(&mut amounts, &workload.unplaced_requests);

@@ -18,6 +18,7 @@ use evenkeel_shared::{
 use evenkeel_store::Key;
 use serde_json::Value;
 
+use super::gaps::has_topology_spread;
 use crate::{
     cache::{fleet, interpreters, topology},
     controllers::propagation::{
@@ -46,6 +47,20 @@ pub(super) struct Assumptions {
     pub(super) drains_first: bool,
     /// The templates whose placement may change.
     pub(super) affected: BTreeSet<TemplateKey>,
+    /// The other templates that a loss may let in. They wait for no toleration, and so are scheduled first.
+    pub(super) unblocked: BTreeSet<TemplateKey>,
+}
+
+/// Returns the waiting templates with a spread, which may be satisfied once a cluster stops counting.
+fn waiting_for_spread(scheduler: &Scheduler) -> impl Iterator<Item = TemplateKey> {
+    let inputs = &scheduler.inputs;
+    (scheduler.reservations.waiting().into_iter()).filter(|key| {
+        let binding = (inputs.kind_of(key)).and_then(|kind| inputs.locate(&kind, key).ok()?.1);
+        binding.is_some_and(|binding| {
+            has_topology_spread(&binding)
+                || (binding.spec.placement).is_some_and(|one| !one.spread_constraints.is_empty())
+        })
+    })
 }
 
 /// Returns whether a simulation takes objects of a kind into account. A Namespace is accepted, so that whole manifests are.
@@ -154,6 +169,10 @@ impl Assumptions {
                     scheduler.inputs.index.templates_in_cluster(cluster.name())
                 }
             });
+        let names = [Arc::from(cluster.name())].into();
+        self.affected
+            .extend(scheduler.inputs.presence.placed_in(&names));
+        self.affected.extend(waiting_for_spread(scheduler));
         if after.taints != before.taints {
             losses::expire_tolerations(&mut after);
         }
@@ -183,5 +202,23 @@ impl Assumptions {
             .collect();
         self.affected
             .extend(scheduler.inputs.index.templates_in_any(&names));
+    }
+
+    /// Adds the workloads that the losses move although they have no Work there: those that wait for their stage or for a purge, and
+    /// those that wait for their spread. An upgrade leaves them out, because it asks only what runs in its clusters.
+    pub(super) fn include_waiting(&mut self, scheduler: &Scheduler) {
+        if self.losses.is_empty() {
+            return;
+        }
+        let names = (self
+            .losses
+            .iter()
+            .map(|cluster| Arc::from(cluster.name.as_str())))
+        .collect();
+        self.affected
+            .extend(scheduler.inputs.presence.placed_in(&names));
+        self.unblocked = waiting_for_spread(scheduler)
+            .filter(|key| !self.affected.contains(key))
+            .collect();
     }
 }

@@ -11,6 +11,13 @@ use evenkeel_shared::{
     simulation::SimulatedWorkload,
 };
 
+pub(super) fn has_topology_spread(binding: &ResourceBinding) -> bool {
+    (binding.spec.placement.iter()).any(|placement| {
+        !placement.topology_spread_constraints.is_empty()
+            || placement.inherit_topology_spread_constraints
+    })
+}
+
 /// Returns a sentence for each of the workloads that is predicted to fit and may not, or whose spread may let another part fit, by its index.
 pub(super) fn caveats(
     fleet: &[Arc<ClusterView>],
@@ -52,16 +59,12 @@ pub(super) fn caveats(
         }
     }
     for (index, (binding, effect)) in workloads.iter().enumerate() {
-        let is_spread = (binding.spec.placement.iter()).any(|placement| {
-            !placement.topology_spread_constraints.is_empty()
-                || placement.inherit_topology_spread_constraints
-        });
         let is_shared = |target: &&TargetCluster| {
             (by_cluster.get(target.name.as_str()))
                 .is_some_and(|(gaining, _)| gaining.iter().any(|other| *other != index))
         };
         if let Some(TargetCluster { name, .. }) = (effect.after.iter().find(is_shared))
-            .filter(|_| is_spread && effect.unplaced_replicas > 0)
+            .filter(|_| has_topology_spread(binding) && effect.unplaced_replicas > 0)
         {
             let caveat = format!(
                 "What its topology spread allows depends on the nodes that the new pods of other workloads get in {name}."

@@ -313,6 +313,7 @@ impl Simulations {
                 return Err(invalid(&unknown));
             }
             assumed.lose(&scheduler, &spec.without);
+            assumed.include_waiting(&scheduler);
             encode(&self.status(&scheduler, &user, assumed)?)
         })?;
         Ok(body)

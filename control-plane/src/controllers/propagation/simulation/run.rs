@@ -105,7 +105,7 @@ pub(super) fn simulate(
     assumed: &mut Assumptions,
     limits: Limits,
 ) -> Result<Vec<(TemplateKey, SimulatedWorkload)>, Failure> {
-    if assumed.affected.is_empty() {
+    if assumed.affected.is_empty() && assumed.unblocked.is_empty() {
         return Ok(Vec::new());
     }
     let has_class = assumed
@@ -132,6 +132,7 @@ pub(super) fn simulate(
         drains_first: assumed.drains_first,
     };
     let freed = run.simulator.reservations.freed();
+    run.schedule_all(assumed.unblocked.iter().cloned().collect(), false)?;
     run.schedule_all(assumed.affected.iter().cloned().collect(), false)?;
     // Released capacity, released quota or a new PriorityClass may let a waiting template in.
     if !run.simulator.released.is_empty()
