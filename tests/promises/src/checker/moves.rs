@@ -126,6 +126,13 @@ impl Checker {
             return;
         };
         let total = written.app.replicas;
+        // A binding may follow an edit of the template before that of the policy, and is then still duplicated.
+        let was_duplicated = (self.intent.since(self.now - REACTION))
+            .filter_map(|intent| intent.apps.get(app))
+            .any(|earlier| !earlier.active.mode.is_divided());
+        if was_duplicated && after.clusters.values().all(|share| *share == total) {
+            return;
+        }
         let (dead, live): (Vec<_>, Vec<_>) = (self.setup.clusters()).partition(|cluster| {
             self.reported
                 .ready

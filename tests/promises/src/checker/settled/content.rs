@@ -32,6 +32,7 @@ impl Settled<'_> {
                 _ if app.replicas == 0 && text(&status["message"]).contains("scaled to zero") => {
                     return;
                 }
+                _ if self.waits_for_forbidden_cluster(status) => return,
                 _ => Some(Rule::RolloutUnfinished),
             };
             if let Some(rule) = rule {
@@ -105,6 +106,17 @@ impl Settled<'_> {
             && items(&status["stages"]).next().is_some_and(is_open)
             && !self.binding.clusters.contains_key(&Cluster::CANARY)
             && self.binding.state == "RolloutPaused"
+    }
+
+    /// Returns whether a restriction forbids all clusters of the policy, and the rollout says that it waits for one of them. Promise 8
+    /// then wins: no cluster may get the revision.
+    fn waits_for_forbidden_cluster(&self, status: &Value) -> bool {
+        let is_allowed = |cluster: &Cluster| self.intent.allows(self.written, *cluster);
+        let is_named = |cluster: &Cluster| {
+            self.intent.forbids(self.written.app.team(), *cluster)
+                && text(&status["message"]).contains(&format!("{cluster} (PlacementRestriction"))
+        };
+        !self.live.iter().any(is_allowed) && self.binding.clusters.keys().any(is_named)
     }
 
     /// Returns whether nothing has ever been wrong with an application, and nothing that its rollout waits for is missing.
