@@ -108,7 +108,20 @@ impl Settled<'_> {
                     .count_pods(name, crate::kubelet::Pod::serves)
             })
             .sum();
-        if placed + staying < best && !waits_for_purge && !is_gated && !is_pinned {
+        // What a member's autoscaler has added runs already, and takes the capacity that a larger share would need.
+        let added: u32 = (self.binding.clusters.iter())
+            .filter(|(cluster, _)| {
+                policy.mode.is_divided()
+                    && self.live.contains(cluster)
+                    && self.intent.is_autoscaled(name, **cluster)
+            })
+            .map(|(cluster, share)| {
+                let serving =
+                    (checker.held(*cluster)).count_pods(name, crate::kubelet::Pod::serves);
+                serving.saturating_sub(*share)
+            })
+            .sum();
+        if placed + staying + added < best && !waits_for_purge && !is_gated && !is_pinned {
             let rule = if best == wanted {
                 Rule::ReplicasUnplaced
             } else {
