@@ -11,6 +11,7 @@
 //! | Manifests that server-side apply rejects | [`duplicate_keys`] |
 //! | Keeping the volumes of a workload that moves | [`claims`], [`shrink`], [`finalizers`] |
 //! | Deleting workloads before what they use | [`order`] |
+//! | Waiting for the pods of a deleted workload | [`survivors`] |
 //! | Running a Job only once | [`job`] |
 //! | Keeping many and large Works | [`cached_work`], [`abridged`], [`census`] |
 //! | Drift detection | [`observations`], [`projection`], [`lost_field`], [`fight`] |
@@ -50,6 +51,7 @@ mod redact;
 mod removal;
 mod shrink;
 mod status;
+mod survivors;
 mod suspended;
 #[cfg(test)]
 mod tests;

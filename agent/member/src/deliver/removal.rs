@@ -22,7 +22,9 @@ use super::{
     member::{RestMapping, with_effective_namespace},
     ownership::{belongs_to, other_cluster, owning_work},
     reconcile::{AppliedObjects, ReconcileOutcome, Reconciler},
-    status, tombstone,
+    status,
+    survivors::awaited_pod,
+    tombstone,
 };
 use crate::{backoff::Backoff, client::RequestError, clock};
 
@@ -362,7 +364,7 @@ impl Reconciler {
         };
         let key = mapping.normalize_key(key);
         let Some(live) = member::read(&self.member, &mapping, &key).await? else {
-            return Ok(Removal::Skip);
+            return self.await_survivors(cause, &key, reconciled).await;
         };
         let instances = if is_crd(&key) {
             self.instances(&live, cause.has_lasted(CRD_WAIT_SECONDS))
@@ -443,6 +445,28 @@ impl Reconciler {
             }
         }
         Ok(removal)
+    }
+
+    /// Decides about an object that is gone. A replacement that waits for this deletion also waits for the pods that are left.
+    async fn await_survivors(
+        &self,
+        cause: RemovalCause<'_>,
+        key: &ObjectKey,
+        reconciled: &mut ReconcileOutcome,
+    ) -> Result<Removal, RequestError> {
+        let is_awaited = cause.asks_for(&Deletion::Foreground)
+            && (cause.work()).is_some_and(|work| !work.spec.preserve_resources_on_deletion);
+        let Some(manifest) = cause.manifest().filter(|_| is_awaited) else {
+            return Ok(Removal::Skip);
+        };
+        let Some(what) = awaited_pod(&self.member, key, manifest).await? else {
+            return Ok(Removal::Skip);
+        };
+        if cause.has_lasted(PODS_WAIT_SECONDS) {
+            reconciled.blocked_deletion =
+                Some(format!("{key} {BEING_DELETED}, and waits for {what}"));
+        }
+        Ok(Removal::Wait(PODS_END))
     }
 
     /// Names the claims that stay in the Work's status, from which the control plane records an event.

@@ -22,4 +22,5 @@ mod refused_deletions;
 mod round_trip;
 mod status;
 mod survival;
+mod survivors;
 mod takeover;
