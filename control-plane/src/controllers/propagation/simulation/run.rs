@@ -132,7 +132,11 @@ pub(super) fn simulate(
         drains_first: assumed.drains_first,
     };
     let freed = run.simulator.reservations.freed();
+    // The real reports still hold for these templates, so replicas that have been stuck for long enough move at once.
+    let rebalance = run.inputs.eviction_gate.state().0.rules.rebalance;
+    run.simulator.failover.rules.rebalance = rebalance;
     run.schedule_all(assumed.unblocked.iter().cloned().collect(), false)?;
+    run.simulator.failover.rules.rebalance = None;
     run.schedule_all(assumed.affected.iter().cloned().collect(), false)?;
     // Released capacity, released quota or a new PriorityClass may let a waiting template in.
     if !run.simulator.released.is_empty()
@@ -148,7 +152,7 @@ pub(super) fn simulate(
     run.have_nodes = true;
     run.schedule_all(run.short(|effect| effect.after.is_empty()), true)?;
     // Stuck replicas move after a delay, so they get only what the others have left.
-    if run.inputs.eviction_gate.state().0.rules.rebalance.is_some() {
+    if rebalance.is_some() {
         run.moves_stuck = true;
         run.schedule_all(run.short(|_| true), true)?;
     }
