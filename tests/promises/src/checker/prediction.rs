@@ -136,7 +136,8 @@ impl Checker {
                 || self.was_preempted(app, None, *at);
             let is_exchanged = actual.len() == clusters.len()
                 && message.contains("until its agent has reported them");
-            let is_diverted = by_capacity
+            let has_spread = (self.written(app)).is_some_and(|one| one.active.spread.is_some());
+            let is_diverted = (by_capacity || (has_spread && is_exchanged))
                 && !actual.is_empty()
                 && differing().all(|cluster| self.reported.ready.now().contains(cluster))
                 && differing().any(|cluster| {

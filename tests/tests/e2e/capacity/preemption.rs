@@ -128,10 +128,11 @@ async fn a_simulation_says_when_pending_pods_may_take_what_a_preemption_frees() 
 async fn a_simulation_says_when_pending_pods_may_send_a_later_workload_elsewhere() {
     let fleet = Fleet::start(1).await;
     set_gpus(&fleet, 0, 0, Some(2)).await;
-    for (gpus, races) in [(1, false), (3, true)] {
+    let spread = "spreadConstraints: [{spreadByField: cluster, minGroups: 1, maxGroups: 1}]";
+    for (gpus, choice, races) in [(1, DYNAMIC, false), (3, DYNAMIC, true), (3, spread, true)] {
         let objects = [
             app("first", (1, gpus), IN_M1, ""),
-            app("second", (1, 1), &format!("{IN_M1}, {DYNAMIC}"), ""),
+            app("second", (1, 1), &format!("{IN_M1}, {choice}"), ""),
         ];
         let objects = (objects.join(",").replace("\n---\n", ","))
             .replace("metadata: {name:", "metadata: {namespace: $NS, name:");

@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use evenkeel_placement::decision::choice::divides_by_capacity;
-use evenkeel_shared::{binding::ResourceBinding, simulation::SimulatedWorkload};
+use evenkeel_shared::{
+    binding::ResourceBinding, placement::Placement, simulation::SimulatedWorkload,
+};
 
 use crate::controllers::propagation::inputs::index::TemplateKey;
 
@@ -49,12 +51,11 @@ impl Races {
         binding: &ResourceBinding,
         effect: &SimulatedWorkload,
     ) {
-        if !binding
-            .spec
-            .placement
-            .as_ref()
-            .is_some_and(divides_by_capacity)
-        {
+        // Spread constraints rank the clusters by capacity, also for a duplicated workload.
+        let uses_capacity = |placement: &Placement| {
+            divides_by_capacity(placement) || !placement.spread_constraints.is_empty()
+        };
+        if !binding.spec.placement.as_ref().is_some_and(uses_capacity) {
             return;
         }
         let chosen = (effect.after.iter())
