@@ -53,6 +53,13 @@ impl Checker {
             return Some(format!("does not have the scheduled minimum of {least}"));
         }
         let copies = match self.binding(written) {
+            // A quota holds back the change to a duplicated policy, so the replicas are still divided.
+            Some(binding)
+                if binding.waits_for_quota
+                    && binding.clusters.values().sum::<u32>() == app.replicas =>
+            {
+                1
+            }
             Some(binding) if !written.active.mode.is_divided() => {
                 // A cluster that a rollout gives no revision gets no copy. Nor does a replacement that awaits a purge. A member may
                 // refuse the pods of a copy.
