@@ -18,6 +18,12 @@ impl Checker {
         let Some(copy) = self.held(cluster).live(app) else {
             return;
         };
+        // What a member's autoscaler adds to a copy replaces nothing.
+        let delivered = if self.intent.now().is_autoscaled(app, cluster) {
+            copy.first_replicas
+        } else {
+            copy.replicas
+        };
         // An earlier eviction from the same cluster was cancelled, or has ended.
         let own = self.reported.evictions.iter().filter(|one| one.app == app);
         let latest: BTreeMap<_, _> = own.map(|one| (one.cluster, one)).collect();
@@ -26,7 +32,7 @@ impl Checker {
                 && !eviction.has_returned
                 && eviction.cluster != cluster
                 && !eviction.copies.contains(copy.uid())
-                && (eviction.shares.get(&cluster)).is_none_or(|share| copy.replicas > *share)
+                && (eviction.shares.get(&cluster)).is_none_or(|share| delivered > *share)
                 && self.intent.always(eviction.at - DELIVERY, |intent| {
                     !intent.out_of_service.contains(&eviction.cluster)
                 })

@@ -72,7 +72,7 @@ impl Checker {
             let same = before
                 .as_ref()
                 .filter(|before| *before.uid() == object["metadata"]["uid"]);
-            Copy::of(kind, object, same.map_or(self.now, |same| same.created))
+            Copy::of(kind, object, self.now, same)
         });
         self.members[cluster.0]
             .copies

@@ -95,10 +95,13 @@ pub struct Copy {
     pub millicpus: u32,
     pub is_terminating: bool,
     pub created: Time,
+    /// The replicas with which the copy was created.
+    pub first_replicas: u32,
 }
 
 impl Copy {
-    pub fn of(kind: Kind, object: &Value, created: Time) -> Self {
+    /// Reads an object that is seen at `now`. `earlier` is the last state of the same object.
+    pub fn of(kind: Kind, object: &Value, now: Time, earlier: Option<&Self>) -> Self {
         let spec = &object["spec"];
         let (replicas, reference) = match kind {
             Kind::Database => (1, &spec["image"]),
@@ -119,7 +122,8 @@ impl Copy {
             reference: text(reference).to_owned(),
             millicpus: Pod::of(&spec["template"]).map_or(0, |pod| pod.millicpus),
             is_terminating: !object["metadata"]["deletionTimestamp"].is_null(),
-            created,
+            created: earlier.map_or(now, |earlier| earlier.created),
+            first_replicas: earlier.map_or(replicas, |earlier| earlier.first_replicas),
         }
     }
 
