@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use evenkeel_placement::decision::choice::divides_by_capacity;
+use evenkeel_placement::{decision::choice::divides_by_capacity, fleet::ClusterView};
+use evenkeel_propagation::namespaces::is_placed_in;
 use evenkeel_shared::{
     binding::ResourceBinding, placement::Placement, simulation::SimulatedWorkload,
 };
@@ -17,6 +18,8 @@ const WITH_REPORT: &str = "Another workload gets more replicas than fit in a clu
     capacity until its agent has reported them, so the clusters may differ.";
 const WITH_VICTIMS: &str = "Another workload preempts in a cluster that this one chooses by capacity. The victims' pods count there \
     until its agent has reported them as gone, so the clusters may differ.";
+const FOR_THE_REST: &str = "Another workload of the same priority waits too. The one that is scheduled first takes what is left of the \
+    capacity that a preemption frees, so the clusters may differ.";
 
 #[derive(Default)]
 pub(super) struct Races {
@@ -26,7 +29,7 @@ pub(super) struct Races {
     preemptors: BTreeMap<String, BTreeSet<TemplateKey>>,
     /// The workloads with pending pods, by cluster.
     pending: BTreeMap<String, BTreeSet<TemplateKey>>,
-    /// The workloads that have chosen a cluster after another has got pending pods or victims there, each with its sentence.
+    /// The workloads whose choice of a cluster depends on another's timing, each with its sentence.
     followers: BTreeSet<(TemplateKey, &'static str)>,
 }
 
@@ -71,6 +74,18 @@ impl Races {
             if earlier.any(|other| other != key) {
                 self.followers.insert((key.clone(), caveat));
             }
+        }
+    }
+
+    /// Records that a victim has returned to a cluster, ahead of the workloads of its priority that still wait for capacity.
+    pub fn record_return<'a>(
+        &mut self,
+        victim: &TemplateKey,
+        cluster: &ClusterView,
+        waiting: impl Iterator<Item = (&'a TemplateKey, &'a Placement)>,
+    ) {
+        for (rival, _) in waiting.filter(|(_, placement)| is_placed_in(placement, cluster)) {
+            (self.followers).extend([victim, rival].map(|side| (side.clone(), FOR_THE_REST)));
         }
     }
 

@@ -71,6 +71,9 @@ struct Simulated {
     rounds: usize,
     /// Whether it has left the clusters in which it is preempted.
     is_evicted: bool,
+    /// Whether it still waits for capacity or quota.
+    waits: bool,
+    priority: i32,
 }
 
 struct Run {
@@ -82,6 +85,8 @@ struct Run {
     simulated: BTreeMap<TemplateKey, Simulated>,
     /// The templates that wait for capacity or quota.
     waiting: BTreeSet<TemplateKey>,
+    /// The victims that have been evicted, and may then take what their preemptors have left.
+    returning: BTreeSet<TemplateKey>,
     /// For each dependency of a workload that has moved, the workload's entry in its `requiredBy`, by binding name.
     required_by: BTreeMap<TemplateKey, BTreeMap<String, BindingSnapshot>>,
     /// The quota usage of each binding, by namespace and name.
@@ -122,6 +127,7 @@ pub(super) fn simulate(
         stopwatch: Stopwatch::start(),
         simulated: BTreeMap::new(),
         waiting: scheduler.reservations.waiting().into_iter().collect(),
+        returning: BTreeSet::new(),
         required_by: BTreeMap::new(),
         usage: HashMap::new(),
         relieved: BTreeSet::new(),
@@ -138,9 +144,10 @@ pub(super) fn simulate(
     run.schedule_all(assumed.unblocked.iter().cloned().collect(), false)?;
     run.simulator.failover.rules.rebalance = None;
     run.schedule_all(assumed.affected.iter().cloned().collect(), false)?;
-    // Released capacity, released quota or a new PriorityClass may let a waiting template in.
+    // Released capacity, a preemption, released quota or a new PriorityClass may let a waiting template in.
     if !run.simulator.released.is_empty()
         || run.simulator.reservations.freed() != freed
+        || !run.preemptors.is_empty()
         || !run.relieved.is_empty()
         || has_class
     {
@@ -158,6 +165,7 @@ pub(super) fn simulate(
     }
     run.schedule_all(run.required_by.keys().cloned().collect(), true)?;
     for (victim, preemptors) in std::mem::take(&mut run.preemptors) {
+        run.record_returns(&victim, &preemptors);
         if let Some(effect) = run.effect_mut(&victim) {
             mark_preempted(effect, preemptors.into_keys().collect());
         }
@@ -229,6 +237,42 @@ impl Run {
         self.simulated.get_mut(key)?.effect.as_mut()
     }
 
+    /// Records the clusters in which a victim has taken what its preemptors have left.
+    fn record_returns(&mut self, key: &TemplateKey, preemptors: &BTreeMap<String, WorkloadName>) {
+        let Some(victim) = self.simulated.get(key) else {
+            return;
+        };
+        let has_returned = |cluster: &str| {
+            let mut targets = victim.binding.iter().flat_map(|one| &one.spec.clusters);
+            preemptors.contains_key(cluster) && targets.any(|target| target.name == cluster)
+        };
+        let rivals = (self.simulated.iter())
+            .filter(|(other, one)| one.waits && one.priority == victim.priority && *other != key)
+            .filter_map(|(other, one)| {
+                Some((other, one.binding.as_ref()?.spec.placement.as_ref()?))
+            });
+        for cluster in (self.simulator.fleet.iter()).filter(|one| has_returned(&one.name)) {
+            self.races.record_return(key, cluster, rivals.clone());
+        }
+    }
+
+    /// Takes the victims that may return, with the waiting templates of a higher priority. The highest priority comes first.
+    fn take_returning(&mut self) -> VecDeque<TemplateKey> {
+        let rank = |key: &TemplateKey| Reverse(self.inputs.queue_priority(key));
+        let mut keys = std::mem::take(&mut self.returning);
+        if let Some(lowest) = keys.iter().map(rank).max() {
+            keys.extend(
+                self.waiting
+                    .iter()
+                    .filter(|key| rank(key) < lowest)
+                    .cloned(),
+            );
+        }
+        let mut keys = Vec::from_iter(keys);
+        keys.sort_by_cached_key(rank);
+        keys.into()
+    }
+
     /// Returns the templates with unplaced replicas whose effect `is_wanted`.
     fn short(&self, is_wanted: fn(&SimulatedWorkload) -> bool) -> Vec<TemplateKey> {
         let is_short =
@@ -249,7 +293,11 @@ impl Run {
             .collect()
     }
 
-    fn schedule_all(&mut self, mut keys: Vec<TemplateKey>, is_retry: bool) -> Result<(), Failure> {
+    fn schedule_all(
+        &mut self,
+        mut keys: Vec<TemplateKey>,
+        mut is_retry: bool,
+    ) -> Result<(), Failure> {
         let Limits { templates, time } = self.limits;
         let count = self.simulated.len()
             + keys
@@ -280,6 +328,10 @@ impl Run {
                     queue.push_back(affected);
                 }
             }
+            // A victim returns only after its preemptor has started. The clusters have then reported what was released.
+            if queue.is_empty() {
+                (queue, is_retry) = (self.take_returning(), true);
+            }
         }
         Ok(())
     }
@@ -300,7 +352,7 @@ impl Run {
         let Some(template) = snapshot.template else {
             return Ok(Vec::new());
         };
-        let stored = snapshot.binding.clone();
+        let (stored, priority) = (snapshot.binding.clone(), snapshot.priority.value());
         let known = self.simulated.remove(key).unwrap_or_default();
         snapshot.binding = known.binding.or(snapshot.binding);
         for (name, required) in self.required_by.get(key).into_iter().flatten() {
@@ -398,7 +450,7 @@ impl Run {
         }
         if let Some(binding) = outcome.binding.as_mut().filter(|_| is_victim) {
             end_preemptions(binding);
-            outcome.affected.push(key.clone());
+            self.returning.insert(key.clone());
         }
         for (nomination, (victim, cluster)) in
             (nomination.iter()).flat_map(|one| one.victims.iter().map(move |victim| (one, victim)))
@@ -469,6 +521,8 @@ impl Run {
                 effect: outcome.effect,
                 rounds: known.rounds + 1,
                 is_evicted: known.is_evicted || is_victim,
+                waits: outcome.waits,
+                priority,
             },
         );
         Ok(outcome.affected)
