@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::{
     Checker, Rule, is_obstructing,
-    world::{Binding, text},
+    world::{Binding, items, text},
 };
 use crate::{
     history::{
@@ -218,8 +218,16 @@ impl Checker {
                 ),
             ));
         }
-        let is_admitted = (self.reported.rollouts.get(&app.binding_name())).is_some_and(|status| {
-            text(&status["message"]).contains("The rollback is not complete")
+        let rollout = self.reported.rollouts.get(&app.binding_name());
+        let incomplete = rollout.and_then(|status| {
+            Some(
+                text(&status["message"])
+                    .split_once("The rollback is not complete")?
+                    .1,
+            )
+        });
+        let is_refused = copy.is_some_and(|copy| {
+            items(&copy.object["status"]["conditions"]).any(|one| one["reason"] == "FailedCreate")
         });
         let is_failed = |pod: &Pod| {
             pod.image == app.image && pod.image.start == Start::Never && !pod.is_terminating
@@ -228,16 +236,14 @@ impl Checker {
             !is_failed(pod) && (pod.node.is_none() || pod.phase == Some(Phase::Starting))
         };
         if is_target
-            && self
-                .reported
-                .rollouts
-                .get(&app.binding_name())
-                .is_some_and(|status| text(&status["phase"]) == "RolledBack")
+            && rollout.is_some_and(|status| text(&status["phase"]) == "RolledBack")
             && copy.is_some_and(|copy| copy.image != app.image)
             && held.pods_of(name).any(is_failed)
             && self.is_stable_revision_sound(cluster, name)
-            // A Deployment ends no old pod while its new ones wait for a node, or start.
-            && !(is_admitted && held.pods_of(name).any(is_coming))
+            // A Deployment ends no old pod while its new ones wait for a node, start or are refused.
+            && !incomplete.is_some_and(|why| {
+                held.pods_of(name).any(is_coming) || (is_refused && why.contains("FailedCreate"))
+            })
         {
             found.push((
                 Rule::RollbackIncomplete,
