@@ -286,6 +286,39 @@ fn failover_uses_the_stable_revision_and_its_requests() {
 }
 
 #[test]
+fn a_failover_that_only_the_stable_requests_block_names_the_way_out() {
+    let mut policy = divided();
+    policy["placement"]["replicaScheduling"]["weightPreference"] =
+        json!({"dynamicWeight": "AvailableReplicas"});
+    policy["placement"]["spreadConstraints"] =
+        json!([{"spreadByField": "cluster", "minGroups": 1, "maxGroups": 1}]);
+    let mut world = World::new(&["production"; 3], strategy(json!({}), json!({})), &policy);
+    let request = |world: &mut World, image: &str, cpu: &str| {
+        let container =
+            json!({"name": "app", "image": image, "resources": {"requests": {"cpu": cpu}}});
+        world.edit(WEB, "/spec/template/spec/containers/0", container);
+    };
+    let names_the_way_out = |world: &World| {
+        let binding = serde_json::to_string(&world.templates[WEB].binding).unwrap();
+        assert!(binding.contains("is on hold"), "{binding}");
+        binding.contains("Without the rollout strategy")
+    };
+    request(&mut world, "v2", "5000");
+    end(&mut world, "Succeeded");
+    let dead = world.templates[WEB].works.keys().next().unwrap().clone();
+    world.member(&dead).dead_until = u64::MAX;
+    world.run(600);
+    assert!(!names_the_way_out(&world));
+    request(&mut world, "v3", "1m");
+    world.run(600);
+    assert!(names_the_way_out(&world));
+    world.template(WEB).claim.as_mut().unwrap().rollout_strategy = None;
+    world.run_until("another cluster has the template", |world| {
+        world.versions(WEB).contains("v3")
+    });
+}
+
+#[test]
 fn a_cluster_that_is_not_ready_is_skipped_and_catches_up_in_turn() {
     let mut world = duplicated(json!({}), json!({}));
     for cluster in ["m1", "m2"] {

@@ -181,6 +181,12 @@ pub fn adjust_for_evictions(snapshot: &Snapshot<'_>, scheduled: Scheduled<'_>) -
                 snapshot,
                 &scheduler,
             );
+            if adjusted.decision.reason == reason::UNSCHEDULABLE
+                && snapshot.has_unproven_requirements()
+            {
+                adjusted.decision.message += " The requests and node constraints are those of the stable revision, until a rollout has \
+                    proven the template's. Without the rollout strategy, all clusters would get the template at once.";
+            }
             if let Some(class) = &scheduler.inputs.preemption.denied_class {
                 adjusted.decision.message = format!(
                     "{} The priority is 0, because no PlacementRestriction gives PriorityClass {class} to the namespace.",

@@ -116,6 +116,14 @@ impl Snapshot<'_> {
         }
         Some(info)
     }
+
+    /// Returns whether the scheduler uses other requests or node constraints than those of the template, which no rollout has proven.
+    pub(super) fn has_unproven_requirements(&self) -> bool {
+        let latest = |template| TemplateInfo::interpreted(template, &self.interpreter, false);
+        self.rollout.own.stored.is_some()
+            && (self.template.map(latest).zip(self.interpreted_template()))
+                .is_some_and(|(latest, used)| latest.requirements != used.requirements)
+    }
 }
 
 /// The scheduling priority from a policy's `schedulePriority`.

@@ -1,5 +1,7 @@
 //! A settled workload has left the clusters that it should leave.
 
+use std::collections::BTreeSet;
+
 use super::Settled;
 use crate::{
     checker::{Rule, search::Search},
@@ -19,6 +21,25 @@ impl Settled<'_> {
             (self.checker.held(*other).serving(self.name)).saturating_sub(*share)
         });
         added.sum()
+    }
+
+    /// Returns the clusters without the nodes that an earlier revision asked for, if the binding says that this revision decides.
+    /// By promise 7, a failover delivers the stable revision.
+    fn unfit_for_stable_revision(&self) -> BTreeSet<Cluster> {
+        let is_said = self.written.active.strategy.is_some()
+            && (self.binding.complaints.iter())
+                .any(|one| one.contains("those of the stable revision"));
+        let is_unfit = |cluster: &Cluster| {
+            (self.checker.intent.since(0))
+                .filter_map(|intent| intent.apps.get(self.name)?.app.instance_type)
+                .any(|wanted| wanted != cluster.instance_type())
+        };
+        (self
+            .checker
+            .setup
+            .clusters()
+            .filter(|cluster| is_said && is_unfit(cluster)))
+        .collect()
     }
 
     /// A workload leaves clusters that are dead, draining or no longer allowed, if it can run elsewhere.
@@ -48,6 +69,7 @@ impl Settled<'_> {
                     millicpus: copy.millicpus.max(self.written.app.millicpus),
                     is_relaxed: is_dead,
                     must_fit: true,
+                    excluded: self.unfit_for_stable_revision(),
                     ..self.search()
                 };
                 let total = if self.written.active.mode.is_divided() {
