@@ -89,14 +89,16 @@ pub(crate) fn has_grown(binding: &ResourceBinding, target: &TargetCluster) -> bo
     share_before(binding, &target.name).is_some_and(|before| before < target.replicas)
 }
 
-/// Takes the replicas that a cancelled eviction has returned away from the clusters that had gained them.
-pub(crate) fn restore(binding: &mut ResourceBinding) {
+/// Takes the replicas that a cancelled eviction has returned away from the clusters that had gained them. If a topology spread
+/// held some back, only the `placed` ones remain.
+pub(crate) fn restore(binding: &mut ResourceBinding, placed: Option<i32>) {
     let before: BTreeMap<String, i32> = binding::read_json(binding, ANNOTATION);
     let spec = &mut binding.spec;
     if before.is_empty() || !binding::is_divided(spec) {
         return;
     }
-    let excess = binding::total(&spec.clusters) - i64::from(spec.replicas);
+    let replicas = placed.unwrap_or(i32::MAX).min(spec.replicas);
+    let excess = binding::total(&spec.clusters) - i64::from(replicas);
     let mut excess = i32::try_from(excess).unwrap_or(i32::MAX);
     spec.clusters.retain_mut(|target| {
         let gain = target

@@ -8,7 +8,9 @@ use evenkeel_shared::{
     work::Health,
 };
 
-use super::{Snapshot, evacuation, find_cluster, preemption, scheduler::Scheduler, stuck};
+use super::{
+    Snapshot, displaced, evacuation, find_cluster, preemption, scheduler::Scheduler, stuck,
+};
 use crate::{
     binding::{self, total},
     failover::{
@@ -54,6 +56,7 @@ pub(super) fn observe(
         backoff::forget(binding);
     }
     shares::estimate(binding, observed);
+    displaced::estimate(binding, scheduler);
     let moves = Moves::of(binding, observed, rules, needed_in);
     let preemption = &scheduler.inputs.preemption;
     let has_cause = |task: &GracefulEvictionTask| match task.producer.as_str() {
@@ -144,6 +147,7 @@ pub(super) fn adjust(
     evacuation::record(binding, &before, &mut adjusted, scheduler);
     surplus::record(binding, observed);
     shares::record(binding, &before);
+    displaced::record(binding, &adjusted.decision.clusters, scheduler);
     let backoff_ends = backoff::update(binding, observed);
     for next in backoff_ends.into_iter().chain(eviction::next_check(
         &binding.spec,
@@ -188,7 +192,7 @@ fn cancel(
 ) -> Option<Vec<EvictionEvent>> {
     let (mut trial, cluster) = (binding.clone(), task.from_cluster);
     graceful_eviction::cancel(&mut trial.spec, &cluster);
-    shares::restore(&mut trial);
+    shares::restore(&mut trial, displaced::placed_before(binding));
     preemption::cancel(&mut trial, &cluster);
     let terms = (binding.spec.placement.iter()).flat_map(|placement| &placement.cluster_affinities);
     let terms: Vec<_> = [binding::affinity_in_use(binding)]
@@ -425,6 +429,7 @@ fn schedule_trial(
         graceful_eviction::start(&mut trial.spec, due, observed);
     }
     preemption::record(&mut trial);
+    displaced::record(&mut trial, &binding.spec.clusters, scheduler);
     let decision = scheduler.schedule(&trial);
     let is_gain = |target: &TargetCluster| {
         let had = before.iter().find(|had| had.name == target.name);

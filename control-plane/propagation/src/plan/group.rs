@@ -10,6 +10,7 @@ use evenkeel_placement::{
 use evenkeel_shared::binding::{ResourceBinding, ResourceBindingSpec, TargetCluster};
 
 use super::{
+    displaced,
     impaired::{self, Attempts},
     scheduler::Scheduler,
 };
@@ -41,6 +42,7 @@ impl Scheduler<'_> {
                     },
                     fleet,
                     loss: &|| impaired::loss(spec, allowed()),
+                    placed_before: displaced::placed_before(binding),
                 }
                 .schedule(spec)
             };

@@ -18,10 +18,10 @@ use evenkeel_shared::{
     taint,
 };
 
-use super::{capacity::is_indivisible, find_cluster};
+use super::{capacity::is_indivisible, displaced::soften_topology_spread, find_cluster};
 use crate::{
     binding::{self, is_divided, share, total},
-    failover::{PREEMPTION_PRODUCER, TAINT_PRODUCER, taint_eviction},
+    failover::{PREEMPTION_PRODUCER, taint_eviction},
     namespaces::is_placed_in,
     status::join_truncated,
 };
@@ -35,6 +35,8 @@ pub(super) struct Attempts<'a> {
     pub fleet: &'a [Arc<ClusterView>],
     /// Whether the workload has lost a cluster, or is forced out of one. The text says which.
     pub loss: &'a dyn Fn() -> Option<String>,
+    /// The replicas that had a cluster before an eviction. A strict topology spread holds back only those beyond them.
+    pub placed_before: Option<i32>,
 }
 
 /// Returns whether the scheduler looked at the clusters, as opposed to being suspended or waiting for another object.
@@ -109,26 +111,6 @@ fn lower_min_groups(spec: &mut ResourceBindingSpec, count: i64) -> bool {
     is_lowered
 }
 
-/// Turns the policy's `DoNotSchedule` constraints into preferences, if evictions account for all replicas that lack a cluster. Returns
-/// whether there were any.
-fn soften_topology_spread(spec: &mut ResourceBindingSpec) -> bool {
-    let evicted: i64 = (spec.graceful_eviction_tasks.iter())
-        .filter(|task| task.producer == TAINT_PRODUCER)
-        .filter_map(|task| task.replicas.map(i64::from))
-        .sum();
-    if !(1..=evicted).contains(&(i64::from(spec.replicas) - total(&spec.clusters))) {
-        return false;
-    }
-    let constraints = (spec.placement.iter_mut())
-        .flat_map(|placement| &mut placement.topology_spread_constraints);
-    let mut is_softened = false;
-    for constraint in constraints.filter(|one| one.when_unsatisfiable == "DoNotSchedule") {
-        "ScheduleAnyway".clone_into(&mut constraint.when_unsatisfiable);
-        (constraint.min_domains, is_softened) = (None, true);
-    }
-    is_softened
-}
-
 impl Attempts<'_> {
     /// Schedules by rules 1 and 2.
     pub fn schedule(&self, spec: &ResourceBindingSpec) -> Decision {
@@ -161,20 +143,24 @@ impl Attempts<'_> {
         {
             constraint.min_groups = constraint.min_groups.map(|min| min.min(most + 1));
         }
+        let placed = total(&spec.clusters).max(total(&strict.clusters));
         loop {
             let violated = if lower_min_groups(&mut relaxed, 1) {
                 "minGroups of spreadConstraints"
-            } else if soften_topology_spread(&mut relaxed) {
+            } else if soften_topology_spread(&mut relaxed, placed, self.placed_before) {
                 "maxSkew of topologySpreadConstraints"
             } else {
                 break;
             };
             let decision = self.around_closed(&relaxed);
             if decision.scheduled {
-                let message = format!(
-                    "{} The {violated} {VIOLATED_WITHOUT} {lost}.",
-                    decision.message
-                );
+                let effect = match spec.replicas - relaxed.replicas {
+                    0 => format!("{VIOLATED_WITHOUT} {lost}"),
+                    held => {
+                        format!("gives way to the replicas of {lost}, and holds back {held} more")
+                    }
+                };
+                let message = format!("{} The {violated} {effect}.", decision.message);
                 return unschedulable(decision, message);
             }
         }

@@ -5,6 +5,7 @@ mod action;
 mod aggregate;
 mod autoscaled;
 pub(crate) mod capacity;
+mod displaced;
 #[doc(hidden)]
 pub mod evacuation;
 mod evictions;

@@ -10,7 +10,7 @@ use evenkeel_shared::{
 };
 
 use super::{
-    Hold, Priority, Snapshot, evacuation, evictions,
+    Hold, Priority, Snapshot, displaced, evacuation, evictions,
     interpret::{Interpreted, MoveInputs},
     preemption, rebalance,
     rebalance::RebalanceState,
@@ -379,6 +379,7 @@ fn keep_placement(
     stuck::forget(&mut binding);
     preemption::forget(&mut binding);
     evacuation::forget(&mut binding);
+    displaced::forget(&mut binding);
     let scheduled = snapshot.undecodable_policy.is_none() && awaited.is_none();
     let (reason, message) = match (&snapshot.undecodable_policy, awaited) {
         (None, Some(awaited)) => (imported::AWAITING_TAKEOVER, awaited),

@@ -113,6 +113,7 @@ pub struct Scheduler<'a> {
     movable: bool,
     /// Whether the binding has the number of replicas that the template asks for.
     may_scale_down: bool,
+    pub(super) template_replicas: Option<i32>,
     pub(super) now: Timestamp,
 }
 
@@ -150,6 +151,7 @@ impl<'a> Scheduler<'a> {
             bounds: capacity::bounds(snapshot),
             within: None,
             now,
+            template_replicas: info.replicas,
             may_scale_down: info.replicas.is_some()
                 && info.error.is_none()
                 && (hold != Hold::Everything

@@ -119,41 +119,90 @@ pub fn of_one_cpu_each(replicas: i32) -> Value {
     template
 }
 
-#[test]
-fn a_strict_topology_spread_holds_back_new_replicas_and_not_those_of_a_lost_cluster() {
+/// Returns a workload that a strict spread has divided among a large cluster and two that are now full.
+fn strictly_spread(replicas: i32) -> World {
     let constraint = json!({"maxSkew": 1, "topologyKey": "topology.evenkeel.io/cluster", "whenUnsatisfiable": "DoNotSchedule"});
     let mut world = World {
-        template: Some(of_one_cpu_each(4)),
+        template: Some(of_one_cpu_each(replicas)),
         claim: Some(claim(&json!({"topologySpreadConstraints": [constraint]}))),
         fleet: vec![
             with_cpus("a", "8"),
-            with_cpus("b", "1"),
-            with_cpus("c", "1"),
+            with_cpus("b", "2"),
+            with_cpus("c", "2"),
         ],
         ..World::default()
     };
     world.settle();
     world.run_agents();
-    let placed = |world: &World| -> Vec<_> {
-        let clusters = &world.binding.as_ref().unwrap().spec.clusters;
-        clusters.iter().map(|target| target.replicas).collect()
-    };
-    assert_eq!(placed(&world), [2, 1, 1]);
-
-    let taint = json!({"key": "cluster.evenkeel.io/out-of-service", "effect": "NoExecute"});
     world.fleet[1] = with_cpus("b", "0");
+    world.fleet[2] = with_cpus("c", "0");
+    world
+}
+
+fn lose_c(world: &mut World) {
+    let taint = json!({"key": "cluster.evenkeel.io/out-of-service", "effect": "NoExecute"});
     world.fleet[2] = Arc::new(ClusterView {
         taints: serde_json::from_value(json!([taint])).unwrap(),
         ..(*cluster("c", false, false)).clone()
     });
-    world.settle();
-    assert_eq!(placed(&world), [3, 1]);
+}
 
-    world.run_agents();
+/// Lets the members follow the binding, and returns its shares.
+fn settled_shares(world: &mut World) -> Vec<i32> {
+    for _ in 0..2 {
+        world.settle();
+        world.run_agents();
+    }
     world.settle();
-    world.template.as_mut().unwrap()["spec"]["replicas"] = json!(5);
+    let clusters = &world.binding.as_ref().unwrap().spec.clusters;
+    clusters.iter().map(|target| target.replicas).collect()
+}
+
+#[test]
+fn the_replicas_of_a_lost_cluster_take_capacity_that_appears_after_their_eviction() {
+    let mut world = strictly_spread(7);
+    world.fleet[0] = with_cpus("a", "1");
+    lose_c(&mut world);
     world.settle();
-    assert_eq!(placed(&world), [3, 1]);
+    world.fleet[0] = with_cpus("a", "0");
+    assert_eq!(settled_shares(&mut world), [4, 2]);
+    let binding = world.binding.as_ref().unwrap();
+    assert!(binding.spec.graceful_eviction_tasks.is_empty());
+
+    world.fleet[0] = with_cpus("a", "4");
+    assert_eq!(settled_shares(&mut world), [5, 2]);
+    let binding = serde_json::to_string(&world.binding).unwrap();
+    assert!(!binding.contains("placed-before"), "{binding}");
+}
+
+#[test]
+fn replicas_that_a_strict_spread_holds_back_do_not_block_a_failover() {
+    let mut world = strictly_spread(8);
+    assert_eq!(settled_shares(&mut world), [3, 2, 2]);
+    lose_c(&mut world);
+    assert_eq!(settled_shares(&mut world), [5, 2]);
+}
+
+#[test]
+fn a_cancelled_failover_lets_no_replica_past_a_strict_spread() {
+    let mut world = strictly_spread(8);
+    assert_eq!(settled_shares(&mut world), [3, 2, 2]);
+    lose_c(&mut world);
+    world.settle();
+    assert_eq!(world.binding.as_ref().unwrap().spec.clusters.len(), 2);
+    world.fleet[2] = with_cpus("c", "0");
+    assert_eq!(settled_shares(&mut world), [3, 2, 2]);
+}
+
+#[test]
+fn a_strict_topology_spread_holds_back_new_replicas_and_not_those_of_a_lost_cluster() {
+    let mut world = strictly_spread(7);
+    assert_eq!(settled_shares(&mut world), [3, 2, 2]);
+    lose_c(&mut world);
+    assert_eq!(settled_shares(&mut world), [5, 2]);
+
+    world.template.as_mut().unwrap()["spec"]["replicas"] = json!(8);
+    assert_eq!(settled_shares(&mut world), [5, 2]);
     let (_, _, message) = world.condition("Scheduled");
     assert!(
         message.contains("under the topology spread constraints")
