@@ -17,7 +17,7 @@ use crate::fleet::{ClusterView, Resources};
 pub struct Shortage {
     /// The cause, which is the same text for all clusters that lack the same.
     pub cause: String,
-    /// The largest free amount of the resource that the cause names.
+    /// The amount that ends the sentence of the cause. Of several clusters, the largest is named.
     pub largest: Option<Quantity>,
 }
 
@@ -42,6 +42,16 @@ impl Shortage {
             largest: Some(largest),
         }
     }
+
+    /// Describes a cluster in which some replicas fit. Its largest free amount would read as if nothing were lacking.
+    fn beyond(resource: &str, requested: Quantity, room: i64) -> Self {
+        Self {
+            cause: format!(
+                "insufficient {resource}: a replica needs {requested}, and the largest number that fit beside the running ones is"
+            ),
+            largest: Some(Quantity::from_units(room)),
+        }
+    }
 }
 
 impl Estimator<'_> {
@@ -52,7 +62,11 @@ impl Estimator<'_> {
         };
         let room = self.on_nodes(cluster, own, self.reserved(cluster));
         if let Some(limit) = self.quota_limit(cluster).filter(|limit| limit.pods < room) {
-            if limit.pods <= 0 && limit.free >= limit.needed {
+            if limit.pods > 0 {
+                let entry = format!("{} in the ResourceQuota {}", limit.resource, limit.quota);
+                return Shortage::beyond(&entry, limit.needed, limit.pods);
+            }
+            if limit.free >= limit.needed {
                 return Shortage::of(format!(
                     "the free {} in the ResourceQuota {} is reserved for other workloads",
                     limit.resource, limit.quota
@@ -121,8 +135,14 @@ impl Estimator<'_> {
         if let Some(need) = missing {
             return Shortage::of_resource(need, Quantity::ZERO, "on a node");
         }
-        // Without its own nodes, a GPU workload would be told that the others have no GPU.
         let scarcest = self.scarcest(nodes, &open);
+        if room > 0 {
+            return Shortage::beyond(scarcest.0.resource, scarcest.0.requested, room);
+        }
+        if on_nodes > 0 {
+            return Shortage::of("other pods need the free capacity");
+        }
+        // Without its own nodes, a GPU workload would be told that the others have no GPU.
         let has_it = |pool: &&&Pool| {
             nodes
                 .rows(pool)
@@ -137,7 +157,7 @@ impl Estimator<'_> {
             quantity_of(scarcest.0.resource, scarcest.1),
             "on a node",
         );
-        if let Some(taint) = closed.filter(|_| on_nodes == 0) {
+        if let Some(taint) = closed {
             shortage.cause = format!(
                 "{} is not tolerated, which leaves {}",
                 taint.key, shortage.cause
@@ -178,7 +198,10 @@ impl Estimator<'_> {
         let fits = |need: &&Need<'_>| free(need) / units(need.resource, need.requested);
         let need =
             (self.filter.needs.all.iter().min_by_key(fits)).unwrap_or(&self.filter.needs.all[0]);
-        if room == 0 && fits(&need) > 0 {
+        if room > 0 {
+            return Shortage::beyond(need.resource, need.requested, room);
+        }
+        if fits(&need) > 0 {
             return Shortage::of(if models::are_reported(resources) {
                 "no node is in a grade of the cluster's resourceModels that holds a replica"
             } else {

@@ -91,6 +91,23 @@ fn nodes_totals_and_own_grades_each_give_an_estimate() {
 }
 
 #[test]
+fn a_shortage_names_no_free_amount_that_would_be_enough() {
+    let (nodes, totals) = (cluster(true, &json!([])), cluster(false, &json!([])));
+    for (cluster, namespace, cpu, end) in [
+        (&nodes, "", "9", "free amount on a node is 8"),
+        (&nodes, "", "5", "fit beside the running ones is 4"),
+        (&totals, "", "5", "fit beside the running ones is 4"),
+        (&nodes, "limited", "2", "fit beside the running ones is 1"),
+    ] {
+        let spec = json!({"resource": {"namespace": namespace}, "replicaRequirements": {"resourceRequest": {"cpu": cpu}}});
+        let spec = from_value(spec).unwrap();
+        let shortage = Estimator::new(&spec, &Bounds::default(), None).shortage(cluster, 0);
+        let message = format!("{} {}", shortage.cause, shortage.largest.unwrap());
+        assert!(message.ends_with(end), "{message}");
+    }
+}
+
+#[test]
 fn small_pods_endanger_only_the_large_ones_that_have_no_place_to_spare() {
     let cluster = cluster(true, &json!([]));
     for (gains, expected) in [
