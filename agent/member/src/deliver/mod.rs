@@ -49,6 +49,7 @@ mod reconcile;
 mod record;
 mod redact;
 mod removal;
+mod removal_decision;
 mod shrink;
 mod status;
 mod survivors;
