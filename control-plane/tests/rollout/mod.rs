@@ -3,6 +3,7 @@
 mod approvals;
 mod cases;
 mod dependencies;
+mod failover;
 mod holds;
 mod neighbours;
 mod schedules;
