@@ -115,8 +115,18 @@ impl<'a> Needs<'a> {
         nodes: &NodeCapacity,
         reserved: Option<&ReservedCapacity>,
     ) -> i64 {
+        self.range_beside(room, nodes, reserved).0
+    }
+
+    /// Returns [`Self::beside`], and what is left at most if those pods get the nodes that cost the fewest places.
+    pub(super) fn range_beside(
+        &self,
+        room: i64,
+        nodes: &NodeCapacity,
+        reserved: Option<&ReservedCapacity>,
+    ) -> (i64, i64) {
         if reserved.is_none() && nodes.displaced.is_empty() {
-            return room;
+            return (room, room);
         }
         let counts = self.known().iter().map(|need| {
             let amount = reserved.map_or(0, |reserved| reserved.amount(need.resource));
@@ -135,9 +145,8 @@ impl<'a> Needs<'a> {
             scarcest = scarcest.min((before, after));
             left = if is_taken { left.min(after) } else { left };
         }
-        room.saturating_sub(scarcest.0.saturating_sub(scarcest.1))
-            .min(left)
-            .max(0)
+        let estimated = room.saturating_sub(scarcest.0.saturating_sub(scarcest.1));
+        (estimated.min(left).max(0), room.min(left).max(0))
     }
 }
 

@@ -1,11 +1,11 @@
-//! Finds the workloads whose new pods fit into a cluster only if its scheduler leaves no gaps beside the new pods of others. Each
+//! Finds the workloads of which more or fewer pods fit into a cluster, depending on the nodes that the new pods of others get. Each
 //! resource is judged by itself. The module is internal.
 
 use std::collections::BTreeMap;
 
 use evenkeel_shared::binding::ResourceBindingSpec;
 
-use super::nodes::NodeCapacity;
+use super::{ReservedCapacity, nodes::NodeCapacity};
 use crate::{decision::eligible_nodes::NodeFilter, fleet::ClusterView};
 
 /// For each request of one resource, the number of new pods that have it.
@@ -65,4 +65,18 @@ pub fn depend_on_nodes(cluster: &ClusterView, gains: &[(&ResourceBindingSpec, i6
     (filters.iter_mut())
         .map(|filter| may_overflow(filter, nodes, &sizes, potential))
         .collect()
+}
+
+/// Returns whether more replicas of a workload may fit once the new pods of `others` have their nodes than are estimated until then.
+pub fn may_fit_more(
+    cluster: &ClusterView,
+    spec: &ResourceBindingSpec,
+    others: &ReservedCapacity,
+) -> bool {
+    cluster.node_capacity().is_some_and(|nodes| {
+        let mut filter = NodeFilter::new(spec.replica_requirements.as_ref());
+        let room = filter.fit(nodes, None, (&[], 0));
+        let (estimated, most) = filter.needs.range_beside(room, nodes, Some(others));
+        most > estimated
+    })
 }

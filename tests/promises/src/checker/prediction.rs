@@ -107,7 +107,11 @@ impl Checker {
             let Some(binding) = self.written(app).and_then(|written| self.binding(written)) else {
                 continue;
             };
-            let actual: BTreeSet<_> = binding.clusters.keys().copied().collect();
+            let mut actual: BTreeSet<_> = binding.clusters.keys().copied().collect();
+            let may_fit = (message.split_once("More of its replicas may fit in "))
+                .and_then(|(_, rest)| rest.split_once(", depending"))
+                .map_or("", |(names, _)| names);
+            actual.retain(|one| clusters.contains(one) || !may_fit.contains(&one.to_string()));
             let lacks_pods = |cluster: &&Cluster| {
                 let held = self.held(**cluster);
                 // A simulation cannot know what an autoscaler in the member will add, to this application or to one that arrives too.

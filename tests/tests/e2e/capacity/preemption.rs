@@ -57,6 +57,42 @@ async fn set_gpus(fleet: &Fleet, member: usize, node: usize, gpus: Option<u32>) 
     }
 }
 
+async fn simulate_apps(fleet: &Fleet, apps: &[String]) -> Value {
+    let objects = (apps.join(",").replace("\n---\n", ","))
+        .replace("metadata: {name:", "metadata: {namespace: $NS, name:");
+    let simulation = format!(
+        "{{apiVersion: placement.evenkeel.io/v1alpha1, kind: PlacementSimulation, spec: {{apply: [{objects}]}}}}"
+    );
+    let printed = fleet.hub.try_with("create -o json -f -", &simulation).await;
+    serde_json::from_str(&printed.stdout).expect(&printed.stderr)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_simulation_says_when_small_pods_may_leave_a_node_for_an_unplaced_large_one() {
+    let fleet = Fleet::start(1).await;
+    for (node, gpus) in [(0, 5), (1, 4)] {
+        set_gpus(&fleet, 0, node, Some(gpus)).await;
+    }
+    for (small, may_fit) in [(1, true), (7, false)] {
+        let apps = [
+            app("first", (small, 1), IN_M1, ""),
+            app("large", (2, 3), &format!("{IN_M1}, {DYNAMIC}"), ""),
+        ];
+        let answer = simulate_apps(&fleet, &apps).await;
+        let large = &answer["status"]["workloads"][1];
+        assert!(large["unplacedReplicas"].as_i64() > Some(0), "{answer}");
+        let message = large["message"].to_string();
+        assert_eq!(
+            message.contains("replicas may fit in m1,"),
+            may_fit,
+            "{answer}"
+        );
+    }
+    for node in 0..2 {
+        set_gpus(&fleet, 0, node, None).await;
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_simulation_says_when_small_pods_may_leave_no_node_for_a_large_one() {
     let fleet = Fleet::start(1).await;
@@ -64,16 +100,9 @@ async fn a_simulation_says_when_small_pods_may_leave_no_node_for_a_large_one() {
         set_gpus(&fleet, 0, node, Some(gpus)).await;
     }
     for (replicas, is_uncertain) in [(1, false), (2, true)] {
-        let objects = [("small", 1), ("large", 3)]
-            .map(|(name, gpus)| app(name, (replicas, gpus), IN_M1, ""))
-            .join(",")
-            .replace("\n---\n", ",")
-            .replace("metadata: {name:", "metadata: {namespace: $NS, name:");
-        let simulation = format!(
-            "{{apiVersion: placement.evenkeel.io/v1alpha1, kind: PlacementSimulation, spec: {{apply: [{objects}]}}}}"
-        );
-        let printed = fleet.hub.try_with("create -o json -f -", &simulation).await;
-        let answer: Value = serde_json::from_str(&printed.stdout).expect(&printed.stderr);
+        let apps =
+            [("small", 1), ("large", 3)].map(|(name, gpus)| app(name, (replicas, gpus), IN_M1, ""));
+        let answer = simulate_apps(&fleet, &apps).await;
         let warned = |index: usize| {
             let workload = &answer["status"]["workloads"][index];
             assert_eq!(workload["unplacedReplicas"], 0, "{workload}");

@@ -1,15 +1,23 @@
-//! Says which workloads may not fit where a simulation puts them, because the members choose the nodes.
+//! Says of which workloads more or fewer replicas may fit than a simulation shows, because the members choose the nodes.
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use evenkeel_placement::{
-    capacity::gaps::depend_on_nodes, decision::choice::divides_by_capacity, fleet::ClusterView,
+    capacity::{
+        ReplicaRequests, ReservedCapacity,
+        gaps::{depend_on_nodes, may_fit_more},
+    },
+    decision::choice::divides_by_capacity,
+    fleet::ClusterView,
 };
-use evenkeel_propagation::binding::share;
+use evenkeel_propagation::{binding::share, namespaces::is_placed_in};
 use evenkeel_shared::{
-    binding::{ResourceBinding, TargetCluster},
+    binding::{ResourceBinding, ResourceBindingSpec, TargetCluster},
     simulation::SimulatedWorkload,
 };
+
+/// The most clusters that a sentence names.
+const MAX_NAMES: usize = 5;
 
 pub(super) fn has_topology_spread(binding: &ResourceBinding) -> bool {
     (binding.spec.placement.iter()).any(|placement| {
@@ -18,11 +26,39 @@ pub(super) fn has_topology_spread(binding: &ResourceBinding) -> bool {
     })
 }
 
-/// Returns a sentence for each of the workloads that is predicted to fit and may not, or whose spread may let another part fit, by its index.
+/// Returns the workloads that are divided by capacity, and whose unplaced replicas may fit into a cluster beside the `gains` of others.
+fn fitting_later(
+    cluster: &ClusterView,
+    gains: &[(&ResourceBindingSpec, i64)],
+    workloads: &[(&ResourceBinding, &mut SimulatedWorkload)],
+) -> Vec<usize> {
+    fn requests(spec: &ResourceBindingSpec) -> ReplicaRequests<'_> {
+        ReplicaRequests::new(spec.replica_requirements.as_ref())
+    }
+    let mut all = ReservedCapacity::default();
+    for (spec, gain) in gains {
+        all.add(&requests(spec), *gain);
+    }
+    let may_fit = |index: &usize| {
+        let (binding, effect) = &workloads[*index];
+        let is_wanted = effect.unplaced_replicas > 0
+            && (binding.spec.placement.as_ref())
+                .is_some_and(|one| divides_by_capacity(one) && is_placed_in(one, cluster));
+        is_wanted && {
+            let own = share(&effect.after, &cluster.name) - share(&effect.before, &cluster.name);
+            let mut others = all.clone();
+            others.add(&requests(&binding.spec), -i64::from(own.max(0)));
+            may_fit_more(cluster, &binding.spec, &others)
+        }
+    };
+    (0..workloads.len()).filter(may_fit).collect()
+}
+
+/// Returns the sentences for the workloads that may not fit as predicted, or of which another part may fit, with their indexes.
 pub(super) fn caveats(
     fleet: &[Arc<ClusterView>],
     workloads: &[(&ResourceBinding, &mut SimulatedWorkload)],
-) -> BTreeMap<usize, String> {
+) -> Vec<(usize, String)> {
     let mut by_cluster = BTreeMap::<&str, (Vec<_>, Vec<_>)>::new();
     for (index, (binding, effect)) in workloads.iter().enumerate() {
         for target in &effect.after {
@@ -34,11 +70,14 @@ pub(super) fn caveats(
             }
         }
     }
-    let mut caveats = BTreeMap::new();
+    let (mut caveats, mut later) = (BTreeMap::new(), BTreeMap::<_, Vec<_>>::new());
     for cluster in fleet {
         let Some((indexes, gains)) = by_cluster.get(cluster.name.as_str()) else {
             continue;
         };
+        for index in fitting_later(cluster, gains, workloads) {
+            later.entry(index).or_default().push(cluster.name.clone());
+        }
         for (index, is_uncertain) in indexes.iter().zip(depend_on_nodes(cluster, gains)) {
             let (binding, effect) = &workloads[*index];
             // The unplaced replicas of a division by capacity have no cluster, so its shares are predicted to fit.
@@ -72,5 +111,9 @@ pub(super) fn caveats(
             caveats.insert(index, caveat);
         }
     }
-    caveats
+    let later = later.into_iter().map(|(index, clusters)| {
+        let names = clusters[..clusters.len().min(MAX_NAMES)].join(", ");
+        (index, format!("More of its replicas may fit in {names}, depending on the nodes that the new pods of other workloads get."))
+    });
+    caveats.into_iter().chain(later).collect()
 }
