@@ -67,16 +67,17 @@ pub fn depend_on_nodes(cluster: &ClusterView, gains: &[(&ResourceBindingSpec, i6
         .collect()
 }
 
-/// Returns whether more replicas of a workload may fit once the new pods of `others` have their nodes than are estimated until then.
+/// Returns whether more replicas of a workload may fit once the new pods of `others` have their nodes than are estimated until then,
+/// and than it has `gained`.
 pub fn may_fit_more(
     cluster: &ClusterView,
-    spec: &ResourceBindingSpec,
+    (spec, gained): (&ResourceBindingSpec, i64),
     others: &ReservedCapacity,
 ) -> bool {
     cluster.node_capacity().is_some_and(|nodes| {
         let mut filter = NodeFilter::new(spec.replica_requirements.as_ref());
         let room = filter.fit(nodes, None, (&[], 0));
         let (estimated, most) = filter.needs.range_beside(room, nodes, Some(others));
-        most > estimated
+        most > estimated.max(gained)
     })
 }

@@ -47,7 +47,7 @@ impl Shortage {
     fn beyond(resource: &str, requested: Quantity, room: i64) -> Self {
         Self {
             cause: format!(
-                "insufficient {resource}: a replica needs {requested}, and the largest number that fit beside the running ones is"
+                "insufficient {resource}: a replica needs {requested}, and the largest number that fit beside the running and reserved pods is"
             ),
             largest: Some(Quantity::from_units(room)),
         }
@@ -80,14 +80,21 @@ impl Estimator<'_> {
                 largest: Some(limit.free),
             };
         }
-        if room > 0 && self.bounds.discounts.get(&cluster.name) >= Some(&room) {
+        let discount = self
+            .bounds
+            .discounts
+            .get(&cluster.name)
+            .copied()
+            .unwrap_or(0);
+        if room > 0 && discount >= room {
             return Shortage::of("replicas have recently stayed pending there");
         }
         if room == 0 && self.on_nodes(cluster, own, None) > 0 {
             return Shortage::of("the free capacity is reserved for other workloads");
         }
+        let fitting = (room - discount).max(0);
         let Some(nodes) = resources.reported.as_deref() else {
-            return self.by_totals(resources, room);
+            return self.by_totals(resources, fitting);
         };
         let pools = || {
             nodes
@@ -129,7 +136,7 @@ impl Estimator<'_> {
             ));
         }
         if models::are_reported(resources) && room < on_nodes {
-            return self.by_totals(resources, room);
+            return self.by_totals(resources, fitting);
         }
         let missing = self.filter.needs.bind(nodes).first();
         if let Some(need) = missing {
@@ -137,7 +144,7 @@ impl Estimator<'_> {
         }
         let scarcest = self.scarcest(nodes, &open);
         if room > 0 {
-            return Shortage::beyond(scarcest.0.resource, scarcest.0.requested, room);
+            return Shortage::beyond(scarcest.0.resource, scarcest.0.requested, fitting);
         }
         if on_nodes > 0 {
             return Shortage::of("other pods need the free capacity");

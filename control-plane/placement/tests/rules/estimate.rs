@@ -95,9 +95,9 @@ fn a_shortage_names_no_free_amount_that_would_be_enough() {
     let (nodes, totals) = (cluster(true, &json!([])), cluster(false, &json!([])));
     for (cluster, namespace, cpu, end) in [
         (&nodes, "", "9", "free amount on a node is 8"),
-        (&nodes, "", "5", "fit beside the running ones is 4"),
-        (&totals, "", "5", "fit beside the running ones is 4"),
-        (&nodes, "limited", "2", "fit beside the running ones is 1"),
+        (&nodes, "", "5", "running and reserved pods is 4"),
+        (&totals, "", "5", "running and reserved pods is 4"),
+        (&nodes, "limited", "2", "running and reserved pods is 1"),
     ] {
         let spec = json!({"resource": {"namespace": namespace}, "replicaRequirements": {"resourceRequest": {"cpu": cpu}}});
         let spec = from_value(spec).unwrap();

@@ -22,22 +22,22 @@ fn is_evicted(spec: &ResourceBindingSpec) -> bool {
     (spec.graceful_eviction_tasks.iter()).any(|task| task.producer == TAINT_PRODUCER)
 }
 
-/// Records `placed` replicas, or the number that is recorded if that is higher. It is never more than the template has.
+/// Records `placed` replicas, or the number before the evictions if that is higher. It is never more than the template has.
 fn raise(binding: &mut ResourceBinding, placed: i64, scheduler: &Scheduler<'_>) {
     let is_strict = (binding.spec.placement.iter())
         .flat_map(|placement| &placement.topology_spread_constraints)
         .any(|one| one.when_unsatisfiable == STRICT);
     // A quota may have lowered the binding's replicas for the time being.
     let most = (scheduler.template_replicas.unwrap_or(0)).max(binding.spec.replicas);
-    let count = (placed.max(placed_before(binding).unwrap_or(0).into())).min(most.into());
+    let before = (placed_before(binding).map(i64::from)).or_else(|| shares::total_before(binding));
+    let count = placed.max(before.unwrap_or(0)).min(most.into());
     binding::annotate(binding, ANNOTATION, is_strict.then(|| count.to_string()));
 }
 
 /// Makes up the record of an eviction that began under an earlier release, or under a policy without a strict topology spread.
 pub(super) fn estimate(binding: &mut ResourceBinding, scheduler: &Scheduler<'_>) {
-    if is_evicted(&binding.spec) && placed_before(binding).is_none() {
-        let placed = shares::total_before(binding).unwrap_or(0);
-        raise(binding, placed, scheduler);
+    if is_evicted(&binding.spec) {
+        raise(binding, 0, scheduler);
     }
 }
 

@@ -128,7 +128,7 @@ impl Attempts<'_> {
             let is_short = (has_terms || strict.message.contains("insufficient capacity"))
                 && !is_indivisible(spec);
             return if is_short {
-                self.in_part(spec, strict, "")
+                self.in_part(spec, spec.replicas, strict, "")
             } else {
                 strict
             };
@@ -164,11 +164,17 @@ impl Attempts<'_> {
                 return unschedulable(decision, message);
             }
         }
-        self.in_part(&relaxed, strict, &format!(" without {lost}"))
+        self.in_part(&relaxed, spec.replicas, strict, &format!(" without {lost}"))
     }
 
-    /// Searches for the most replicas that fit, if those are no fewer than `strict` has.
-    fn in_part(&self, spec: &ResourceBindingSpec, strict: Decision, without: &str) -> Decision {
+    /// Searches for the most replicas that fit, if those are no fewer than `strict` has. The message counts from the `wanted` ones.
+    fn in_part(
+        &self,
+        spec: &ResourceBindingSpec,
+        wanted: i32,
+        strict: Decision,
+        without: &str,
+    ) -> Decision {
         // Usually not even one more does, so that is tried first.
         let mut relaxed = spec.clone();
         let mut fits = i32::try_from(total(&strict.clusters)).unwrap_or(i32::MAX);
@@ -197,7 +203,7 @@ impl Attempts<'_> {
             let message = format!(
                 "{} {} more do not fit{without}: insufficient capacity.",
                 decision.message,
-                spec.replicas - fits
+                wanted - fits
             );
             unschedulable(decision, message)
         })

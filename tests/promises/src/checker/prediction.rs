@@ -107,11 +107,12 @@ impl Checker {
             let Some(binding) = self.written(app).and_then(|written| self.binding(written)) else {
                 continue;
             };
-            let mut actual: BTreeSet<_> = binding.clusters.keys().copied().collect();
+            let actual: BTreeSet<_> = binding.clusters.keys().copied().collect();
             let may_fit = (message.split_once("More of its replicas may fit in "))
                 .and_then(|(_, rest)| rest.split_once(", depending"))
                 .map_or("", |(names, _)| names);
-            actual.retain(|one| clusters.contains(one) || !may_fit.contains(&one.to_string()));
+            let is_as_predicted = actual.is_superset(clusters)
+                && (actual.difference(clusters)).all(|one| may_fit.contains(&one.to_string()));
             let lacks_pods = |cluster: &&Cluster| {
                 let held = self.held(**cluster);
                 // A simulation cannot know what an autoscaler in the member will add, to this application or to one that arrives too.
@@ -162,7 +163,7 @@ impl Checker {
             };
             let message = match actual.iter().find(lacks_pods) {
                 _ if is_diverted || clusters.iter().any(is_updated) => continue,
-                _ if actual != *clusters => {
+                _ if !is_as_predicted => {
                     format!("is in {actual:?}, and was predicted to be in {clusters:?}")
                 }
                 Some(cluster) if !has_unplaced_replicas => format!(

@@ -73,13 +73,14 @@ async fn a_simulation_says_when_small_pods_may_leave_a_node_for_an_unplaced_larg
     for (node, gpus) in [(0, 5), (1, 4)] {
         set_gpus(&fleet, 0, node, Some(gpus)).await;
     }
-    for (small, may_fit) in [(1, true), (7, false)] {
+    // The workloads are scheduled in the order of their names.
+    for (name, small, may_fit) in [("first", 1, true), ("first", 7, false), ("small", 1, false)] {
         let apps = [
-            app("first", (small, 1), IN_M1, ""),
-            app("large", (2, 3), &format!("{IN_M1}, {DYNAMIC}"), ""),
+            app(name, (small, 1), IN_M1, ""),
+            app("large", (3, 3), &format!("{IN_M1}, {DYNAMIC}"), ""),
         ];
         let answer = simulate_apps(&fleet, &apps).await;
-        let large = &answer["status"]["workloads"][1];
+        let large = &answer["status"]["workloads"][usize::from(name == "first")];
         assert!(large["unplacedReplicas"].as_i64() > Some(0), "{answer}");
         let message = large["message"].to_string();
         assert_eq!(

@@ -10,10 +10,11 @@ use evenkeel_placement::{
     decision::choice::divides_by_capacity,
     fleet::ClusterView,
 };
-use evenkeel_propagation::{binding::share, namespaces::is_placed_in};
+use evenkeel_propagation::{binding::share, namespaces::is_placed_in, quota::QUOTA_EXCEEDED};
 use evenkeel_shared::{
     binding::{ResourceBinding, ResourceBindingSpec, TargetCluster},
     simulation::SimulatedWorkload,
+    taint,
 };
 
 /// The most clusters that a sentence names.
@@ -42,13 +43,18 @@ fn fitting_later(
     let may_fit = |index: &usize| {
         let (binding, effect) = &workloads[*index];
         let is_wanted = effect.unplaced_replicas > 0
-            && (binding.spec.placement.as_ref())
-                .is_some_and(|one| divides_by_capacity(one) && is_placed_in(one, cluster));
+            && effect.reason != QUOTA_EXCEEDED
+            && (binding.spec.placement.as_ref()).is_some_and(|one| {
+                divides_by_capacity(one)
+                    && is_placed_in(one, cluster)
+                    && taint::first_untolerated(&cluster.taints, &one.cluster_tolerations).is_none()
+            });
         is_wanted && {
             let own = share(&effect.after, &cluster.name) - share(&effect.before, &cluster.name);
+            let own = i64::from(own.max(0));
             let mut others = all.clone();
-            others.add(&requests(&binding.spec), -i64::from(own.max(0)));
-            may_fit_more(cluster, &binding.spec, &others)
+            others.add(&requests(&binding.spec), -own);
+            may_fit_more(cluster, (&binding.spec, own), &others)
         }
     };
     (0..workloads.len()).filter(may_fit).collect()
