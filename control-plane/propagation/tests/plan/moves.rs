@@ -176,6 +176,24 @@ fn the_replicas_of_a_lost_cluster_take_capacity_that_appears_after_their_evictio
 }
 
 #[test]
+fn an_eviction_that_an_earlier_release_began_also_takes_capacity_that_appears_later() {
+    let mut world = strictly_spread(7);
+    world.settle();
+    lose_c(&mut world);
+    let task = json!({"fromCluster": "c", "replicas": 2, "purgeMode": "Gracefully", "reason": "TaintUntolerated",
+        "producer": "TaintManager", "creationTimestamp": "2026-01-02T03:04:05Z"});
+    let spec = &mut world.binding.as_mut().unwrap().spec;
+    spec.graceful_eviction_tasks = serde_json::from_value(json!([task])).unwrap();
+    spec.clusters.pop();
+    spec.clusters[0].replicas = 4;
+    world.fleet[0] = with_cpus("a", "0");
+    assert_eq!(settled_shares(&mut world), [4, 2]);
+
+    world.fleet[0] = with_cpus("a", "4");
+    assert_eq!(settled_shares(&mut world), [5, 2]);
+}
+
+#[test]
 fn replicas_that_a_strict_spread_holds_back_do_not_block_a_failover() {
     let mut world = strictly_spread(8);
     assert_eq!(settled_shares(&mut world), [3, 2, 2]);

@@ -1,8 +1,11 @@
 //! The capacity estimate, stuck replicas and preemption, on real members.
 
 mod accuracy;
+mod failover;
+mod gpus;
 mod preemption;
 mod requests;
+mod simulation;
 mod stuck;
 
 use serde_json::{Value, json};
