@@ -74,7 +74,15 @@ impl Checker {
             self.intent.now().is_autoscaled(app, cluster)
                 && (held.live(app).zip(share)).is_some_and(|(copy, share)| copy.replicas > share)
         };
-        if undisturbed.count() > 1 + usize::from(held.copies.keys().any(is_grown)) {
+        // A replica that is stuck elsewhere preempts here only once its move is due, and the victim may serve until then.
+        let is_stuck_elsewhere = |other: &Written| {
+            (self.setup.clusters().filter(|one| *one != cluster))
+                .any(|one| (self.held(one).pods_of(&other.app.name)).any(|pod| pod.node.is_none()))
+        };
+        let has_second_cause = held.copies.keys().any(is_grown)
+            || (self.intent.now().apps.values())
+                .any(|other| self.may_preempt(other) && is_stuck_elsewhere(other));
+        if undisturbed.count() > 1 + usize::from(has_second_cause) {
             let message = format!("is preempted in {cluster} again, although nothing has changed");
             self.report(Rule::PreemptedWithoutCause, victim, None, message);
         }
