@@ -23,12 +23,13 @@ use crate::{
 const IN_VAIN_ANNOTATION: &str = "placement.evenkeel.io/preempts-in-vain";
 
 /// Returns whether all replicas of a placed template have, or will get, the capacity that they need. If `placed` is a trial without
-/// some victims, `real` is its binding with them.
+/// some victims, `real` is its binding with them. Without `counts_surge`, the extra pods of an update need none.
 pub(super) fn is_served(
     snapshot: &Snapshot<'_>,
     template: &Interpreted<'_>,
     (placed, real): (&Placed, &ResourceBinding),
     reports: Reports<'_>,
+    counts_surge: bool,
 ) -> bool {
     let (spec, Some(info)) = (&placed.binding.spec, template.info()) else {
         return true;
@@ -80,8 +81,9 @@ pub(super) fn is_served(
         }
     };
     // An update that no victim could help must not keep replicas without a cluster.
-    let counts_surge = !binding::is_divided(spec)
-        || binding::total(&real.spec.clusters) >= real.spec.replicas.into();
+    let counts_surge = counts_surge
+        && (!binding::is_divided(spec)
+            || binding::total(&real.spec.clusters) >= real.spec.replicas.into());
     spec.clusters.iter().all(|target| {
         in_vain.contains_key(&target.name)
             || binding::is_suspended(spec, &target.name)

@@ -101,6 +101,8 @@ struct Search<'a, K> {
     fleet: Vec<Arc<ClusterView>>,
     /// The candidates, the cheapest first.
     candidates: Vec<Candidate<K>>,
+    /// Whether the extra pods of an update have to fit.
+    counts_surge: bool,
     /// The trials that are left.
     trials: Cell<isize>,
 }
@@ -119,7 +121,7 @@ pub fn nominate<K: Clone>(
         || Preemptible::of(&placed.binding).is_none()
         || !([reason::SUCCESS, reason::UNSCHEDULABLE].contains(&placed.decision().reason)
             || cannot_fail_over(placed))
-        || is_served(snapshot, template, (placed, &placed.binding), reports)
+        || is_served(snapshot, template, (placed, &placed.binding), reports, true)
     {
         return None;
     }
@@ -129,9 +131,20 @@ pub fn nominate<K: Clone>(
         snapshot.others.taken = unobserved();
     }
     let snapshot = &snapshot;
-    let served = place(snapshot, template)
-        .filter(|again| is_served(snapshot, template, (again, &again.binding), reports));
-    if let Some(Placed { binding, .. }) = served {
+    let again = place(snapshot, template);
+    let is_served_again = |counts_surge: bool| {
+        (again.as_ref()).is_some_and(|again| {
+            is_served(
+                snapshot,
+                template,
+                (again, &again.binding),
+                reports,
+                counts_surge,
+            )
+        })
+    };
+    if is_served_again(true) {
+        let binding = again?.binding;
         // Its capacity stays reserved for that moment, or earlier victims would take it back.
         return (binding.spec.clusters != placed.binding.spec.clusters).then(|| Nomination {
             victims: Vec::new(),
@@ -142,8 +155,12 @@ pub fn nominate<K: Clone>(
             message: "It waits for the next report of the clusters' capacity.".to_owned(),
         });
     }
-    let search = Search::new(snapshot, template, &placed.binding, reports, owner)?;
-    let chosen = search.cheapest()?;
+    let mut search = Search::new(snapshot, template, &placed.binding, reports, owner)?;
+    let chosen = search.cheapest().or_else(|| {
+        // An update that no victim can help must not keep replicas without a node.
+        search.counts_surge = false;
+        (!is_served_again(false)).then(|| search.cheapest())?
+    })?;
     let (fleet, spec) = (search.without(&chosen), &placed.binding.spec);
     let chosen = || chosen.iter().map(|at| &search.candidates[*at]);
     let cluster = |victim: &Candidate<K>| snapshot.fleet[victim.cluster].name.clone();
@@ -251,6 +268,7 @@ impl<'a, K> Search<'a, K> {
             reports,
             fleet,
             candidates,
+            counts_surge: true,
             trials: trials.into(),
         })
     }
@@ -285,7 +303,13 @@ impl<'a, K> Search<'a, K> {
             self.trials.set(self.trials.get().saturating_sub(1));
             let placed = place(&snapshot, self.template)?;
             let bindings = (&placed, self.binding);
-            if is_served(&snapshot, self.template, bindings, self.reports) {
+            if is_served(
+                &snapshot,
+                self.template,
+                bindings,
+                self.reports,
+                self.counts_surge,
+            ) {
                 return Some(placed);
             }
             // A simulation predicts pending pods from the binding before the trial.
