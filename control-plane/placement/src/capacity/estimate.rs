@@ -168,12 +168,25 @@ impl<'a> Estimator<'a> {
     where
         'a: 'b,
     {
-        static NOTHING: ResourceList = ResourceList::new();
         let mut quotas = self.quotas(cluster).peekable();
         quotas.peek()?;
+        member_quota::tightest(
+            quotas,
+            (self.requests(), &self.bounds.pod),
+            self.reserved(cluster),
+        )
+    }
+
+    fn requests(&self) -> &'a ResourceList {
+        static NOTHING: ResourceList = ResourceList::new();
         let requirements = self.spec.replica_requirements.as_ref();
-        let requests = requirements.map_or(&NOTHING, |requirements| &requirements.resource_request);
-        member_quota::tightest(quotas, (requests, &self.bounds.pod), self.reserved(cluster))
+        requirements.map_or(&NOTHING, |requirements| &requirements.resource_request)
+    }
+
+    /// Returns how many replicas some `quotas` admit, whatever a cluster reports, or `None` if they do not limit them.
+    pub fn admitted_by(&self, quotas: &[QuotaReport]) -> Option<i64> {
+        member_quota::tightest(quotas.iter(), (self.requests(), &self.bounds.pod), None)
+            .map(|limit| limit.pods)
     }
 
     /// Returns whether all components of the workload fit into a cluster together.

@@ -4,7 +4,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use evenkeel_placement::capacity::{ReplicaRequests, estimate::Estimator};
-use evenkeel_shared::binding::ResourceBinding;
+use evenkeel_shared::{binding::ResourceBinding, capacity::QuotaReport};
 
 use crate::{
     binding::share,
@@ -50,7 +50,13 @@ pub(crate) fn overflow(
             let running =
                 located(snapshot, copy.cluster).map_or(copy.seen, |pods| pods.min(copy.seen));
             let kept = if is_changed { 0 } else { running };
-            let excess = copy.replicas - kept - estimator.additional(cluster, (kept, kept), true);
+            // Pods that have started since the last report count against a static assignment all the same.
+            let most = (snapshot.others.unreported.contains_key(copy.cluster))
+                .then(|| estimator.admitted_by(&assignments(snapshot, copy.cluster)))
+                .flatten();
+            let additional = (estimator.additional(cluster, (kept, kept), true))
+                .min(most.map_or(i64::MAX, |most| (most - kept).max(0)));
+            let excess = copy.replicas - kept - additional;
             Some((
                 copy.cluster.to_owned(),
                 i32::try_from(excess).ok().filter(|excess| *excess > 0)?,
@@ -58,6 +64,18 @@ pub(crate) fn overflow(
         });
         overflowing.collect()
     })
+}
+
+/// Returns the static assignments of a cluster, as if nothing were used.
+fn assignments(snapshot: &Snapshot<'_>, cluster: &str) -> Vec<QuotaReport> {
+    (snapshot.quotas.quotas.iter())
+        .flat_map(|quota| &quota.spec.static_assignments)
+        .filter(|assignment| assignment.cluster_name == cluster)
+        .map(|assignment| QuotaReport {
+            free: assignment.hard.clone(),
+            ..QuotaReport::default()
+        })
+        .collect()
 }
 
 /// Returns how many of a template's pods have a node in a cluster, if another finds none.

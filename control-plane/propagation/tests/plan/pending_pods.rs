@@ -26,30 +26,33 @@ fn with_two_pending() -> World {
     };
     world.settle();
     world.run_agents();
-    let work = world.works.get_mut("a").unwrap();
-    let cell =
-        json!({"name": "c", "nodes": 1, "ready": 1, "allocatable": {"cpu": "5", "pods": "10"}});
-    let spec: ClusterTopologySpec = from_value(json!({"cells": [cell]})).unwrap();
-    let full = json!({"cellsDigest": cells_digest(&spec.cells), "resources": ["pods", "cpu", "memory"],
-        "pools": [{"free": [[1, 5, 0, 0]]}],
-        "occupants": [{"work": work.name(), "nodes": [[0, 2, 2000, 0]]}, {"work": "leaving", "nodes": [[0, 3, 3000, 0]]}]});
-    let nodes = NodeCapacity::of(&spec, from_value(full).unwrap()).unwrap();
-    Arc::make_mut(&mut world.fleet[0]).set_node_capacity(Some(Arc::new(nodes)));
-    let report = work.status.as_mut().unwrap();
-    let status = report.manifest_statuses[0].status.as_mut().unwrap();
-    (status["updatedReplicas"], status["availableReplicas"]) = (json!(4), json!(2));
-    let degraded = json!({"type": "Degraded", "status": "True", "reason": "Unschedulable",
-        "message": "no node fits", "lastTransitionTime": "2026-01-02T03:04:05Z"});
-    report.conditions.push(from_value(degraded).unwrap());
+    fill(&mut world, 0, (2, "leaving"), 4);
     world.settle();
     world
 }
 
-/// Simulates that the workload is scaled. Returns whether it preempts, its unplaced replicas, and those of a later workload with three.
-fn simulate(replicas: i32) -> (bool, i64, i64) {
-    let mut world = with_two_pending();
-    world.template = Some(of_one_cpu_each(replicas));
-    let mut simulator = Simulator {
+/// Reports that a cluster's five CPUs are used by some serving pods of the workload and by another Work, and that a pod finds no node.
+fn fill(world: &mut World, cluster: usize, (own, other): (i64, &str), updated: i64) {
+    let work = world.works.get_mut(&world.fleet[cluster].name).unwrap();
+    let cell =
+        json!({"name": "c", "nodes": 1, "ready": 1, "allocatable": {"cpu": "5", "pods": "10"}});
+    let spec: ClusterTopologySpec = from_value(json!({"cells": [cell]})).unwrap();
+    let pods = |count: i64| json!([[0, count, count * 1000, 0]]);
+    let full = json!({"cellsDigest": cells_digest(&spec.cells), "resources": ["pods", "cpu", "memory"],
+        "pools": [{"free": [[1, 5, 0, 0]]}],
+        "occupants": [{"work": work.name(), "nodes": pods(own)}, {"work": other, "nodes": pods(5 - own)}]});
+    let nodes = NodeCapacity::of(&spec, from_value(full).unwrap()).unwrap();
+    Arc::make_mut(&mut world.fleet[cluster]).set_node_capacity(Some(Arc::new(nodes)));
+    let report = work.status.as_mut().unwrap();
+    let status = report.manifest_statuses[0].status.as_mut().unwrap();
+    (status["updatedReplicas"], status["availableReplicas"]) = (json!(updated), json!(own));
+    let degraded = json!({"type": "Degraded", "status": "True", "reason": "Unschedulable",
+        "message": "no node fits", "lastTransitionTime": "2026-01-02T03:04:05Z"});
+    report.conditions.push(from_value(degraded).unwrap());
+}
+
+fn simulator_of(world: &World) -> Simulator<&'static str> {
+    Simulator {
         fleet: world.fleet.clone(),
         lost: BTreeSet::new(),
         failover: world.failover,
@@ -57,7 +60,17 @@ fn simulate(replicas: i32) -> (bool, i64, i64) {
         moment: 0,
         now: now(),
         released: Vec::new(),
-    };
+    }
+}
+
+/// Simulates that the workload is scaled. Returns whether it preempts, its unplaced replicas, and those of a later workload with three.
+fn simulate(replicas: i32) -> (bool, i64, i64) {
+    simulate_in(with_two_pending(), replicas)
+}
+
+fn simulate_in(mut world: World, replicas: i32) -> (bool, i64, i64) {
+    world.template = Some(of_one_cpu_each(replicas));
+    let mut simulator = simulator_of(&world);
     let mut inputs = MoveInputs::default();
     (inputs.preemption.is_enabled, inputs.preemption.may_preempt) = (true, true);
     let template = SimulatedTemplate {
@@ -79,7 +92,8 @@ fn simulate(replicas: i32) -> (bool, i64, i64) {
         ..World::default()
     };
     let later = simulator.place(&"later", later.snapshot(), None, false);
-    let [own, later] = [own, later].map(|outcome| outcome.effect.unwrap().unplaced_replicas);
+    let [own, later] =
+        [own, later].map(|outcome| outcome.effect.map_or(0, |effect| effect.unplaced_replicas));
     (nomination.is_some(), own, later)
 }
 
@@ -97,4 +111,41 @@ fn the_pending_pods_take_what_a_preemption_frees() {
 fn a_workload_preempts_once_it_is_scaled_down_far_enough() {
     assert_eq!(simulate(3), (true, 0, 1));
     assert_eq!(simulate(2), (false, 0, 3));
+}
+
+#[test]
+fn an_update_that_no_victim_can_help_does_not_keep_replicas_elsewhere_without_a_node() {
+    let mut world = World {
+        template: Some(of_one_cpu_each(4)),
+        claim: Some(claim(&json!({}))),
+        fleet: vec![with_cpus("a", "5"), with_cpus("b", "5")],
+        ..World::default()
+    };
+    world.settle();
+    world.run_agents();
+    fill(&mut world, 0, (2, "leaving"), 4);
+    fill(&mut world, 1, (4, "protected"), 1);
+    world.settle();
+    assert!(simulate_in(world, 4).0);
+}
+
+#[test]
+fn a_static_assignment_caps_a_share_although_no_report_has_the_pods_that_run() {
+    let mut world = World {
+        template: Some(of_one_cpu_each(2)),
+        claim: Some(claim(&json!({}))),
+        fleet: vec![with_cpus("a", "20")],
+        ..World::default()
+    };
+    let assignments = json!([{"clusterName": "a", "hard": {"cpu": "3"}}]);
+    let quota = json!({"metadata": {"name": "shop"}, "spec": {"staticAssignments": assignments}});
+    world.quotas.quotas = vec![from_value(quota).unwrap()];
+    let mut simulator = simulator_of(&world);
+    simulator.place(&"web", world.snapshot(), None, false);
+    world.settle();
+    world.run_agents();
+    world.settle();
+    world.template = Some(of_one_cpu_each(5));
+    let outcome = simulator.place(&"web", world.snapshot(), world.binding.as_ref(), false);
+    assert_eq!(outcome.effect.unwrap().unplaced_replicas, 2);
 }
