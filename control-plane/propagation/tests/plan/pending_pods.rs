@@ -65,10 +65,11 @@ fn simulator_of(world: &World) -> Simulator<&'static str> {
 
 /// Simulates that the workload is scaled. Returns whether it preempts, its unplaced replicas, and those of a later workload with three.
 fn simulate(replicas: i32) -> (bool, i64, i64) {
-    simulate_in(with_two_pending(), replicas)
+    let (preempts, [own, later]) = simulate_in(with_two_pending(), replicas);
+    (preempts, own.unwrap(), later.unwrap())
 }
 
-fn simulate_in(mut world: World, replicas: i32) -> (bool, i64, i64) {
+fn simulate_in(mut world: World, replicas: i32) -> (bool, [Option<i64>; 2]) {
     world.template = Some(of_one_cpu_each(replicas));
     let mut simulator = simulator_of(&world);
     let mut inputs = MoveInputs::default();
@@ -92,9 +93,8 @@ fn simulate_in(mut world: World, replicas: i32) -> (bool, i64, i64) {
         ..World::default()
     };
     let later = simulator.place(&"later", later.snapshot(), None, false);
-    let [own, later] =
-        [own, later].map(|outcome| outcome.effect.map_or(0, |effect| effect.unplaced_replicas));
-    (nomination.is_some(), own, later)
+    let unplaced = [own, later].map(|outcome| Some(outcome.effect?.unplaced_replicas));
+    (nomination.is_some(), unplaced)
 }
 
 #[test]
