@@ -14,9 +14,3 @@
   cause: >-
     A report shares the slots of its namespace with the applies that a webhook hangs, and gets one about once a minute. Its write fails
     if the control plane is down just then, so the binding stays Healthy for minutes.
-- rule: SimulationWrong
-  with: [AffinityTerms, CutOff, Gpu, MutatesOnCreate, Recreated, TopologySpread]
-  seed: 24538
-  cause: >-
-    After the loss of a cluster, a third workload's pending pod takes the GPU that a victim has freed. The preemptor then evicts a larger
-    victim, and both preemptors get other clusters than predicted. The simulation does not warn of that.

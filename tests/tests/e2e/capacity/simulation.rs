@@ -100,11 +100,63 @@ async fn a_simulation_says_when_pending_pods_may_take_what_a_preemption_frees() 
             has_victim.then_some(answer).ok_or(printed.stdout)
         })
         .await;
-        let warned: Vec<_> = (answer["status"]["workloads"].as_array().unwrap().iter())
-            .filter(|one| one["message"].to_string().contains("a preemption frees"))
-            .map(|one| one["resource"]["name"].as_str().unwrap())
-            .collect();
+        let warned = warned(&answer, "Pending pods may take");
         assert_eq!(warned, ["other", "urgent"][..usize::from(races) * 2]);
+    }
+    set_gpus(&fleet, 0, 0, None).await;
+}
+
+/// Returns the workloads whose message has some words.
+fn warned<'a>(answer: &'a Value, words: &str) -> Vec<&'a str> {
+    (answer["status"]["workloads"]
+        .as_array()
+        .into_iter()
+        .flatten())
+    .filter(|one| one["message"].to_string().contains(words))
+    .map(|one| one["resource"]["name"].as_str().unwrap())
+    .collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_simulation_says_when_pods_that_are_pending_already_may_take_freed_capacity() {
+    let fleet = start().await;
+    let hub = &fleet.hub;
+    set_gpus(&fleet, 0, 0, Some(2)).await;
+    let by_capacity = format!("{IN_M1}, {DYNAMIC}");
+    hub.apply(&app("victim", (2, 1), &by_capacity, "")).await;
+    fleet.m[0].wait_for_available("victim", 2).await;
+    let preempts = [app("urgent", (1, 1), &by_capacity, &class("high"))];
+    for is_pending in [false, true] {
+        if is_pending {
+            hub.apply(&app("other", (1, 1), IN_M1, "")).await;
+            hub.wait_for_condition(&binding("other-deployment"), "Degraded", "True")
+                .await;
+        }
+        let expected = |name| Vec::from_iter(is_pending.then_some(name));
+        let answer = eventually("the victim gets the rest", ARRIVES, async || {
+            let answer = simulate_apps(&fleet, &preempts).await;
+            let victim = &answer["status"]["workloads"][1];
+            let has_returned = victim["reason"] == "Preempted" && victim["unplacedReplicas"] == 1;
+            has_returned
+                .then(|| answer.clone())
+                .ok_or(answer.to_string())
+        })
+        .await;
+        assert_eq!(
+            warned(&answer, "Pending pods may take"),
+            expected("urgent"),
+            "{answer}"
+        );
+        assert_eq!(
+            warned(&answer, "evict further victims"),
+            expected("victim"),
+            "{answer}"
+        );
+        assert_eq!(
+            warned(&answer, "what a preemptor leaves"),
+            expected("victim"),
+            "{answer}"
+        );
     }
     set_gpus(&fleet, 0, 0, None).await;
 }
@@ -170,14 +222,7 @@ async fn a_simulation_says_when_pending_pods_may_send_a_later_workload_elsewhere
         );
         let printed = fleet.hub.try_with("create -o json -f -", &simulation).await;
         let answer: Value = serde_json::from_str(&printed.stdout).expect(&printed.stderr);
-        let warned: Vec<_> = (answer["status"]["workloads"].as_array().unwrap().iter())
-            .filter(|one| {
-                one["message"]
-                    .to_string()
-                    .contains("until its agent has reported")
-            })
-            .map(|one| one["resource"]["name"].as_str().unwrap())
-            .collect();
+        let warned = warned(&answer, "until its agent has reported");
         assert_eq!(warned, ["second"][..usize::from(races)], "{answer}");
     }
     set_gpus(&fleet, 0, 0, None).await;

@@ -156,6 +156,11 @@ pub fn is_replacing_pods(work: &Work) -> bool {
         && !stuck::has_failing_pod(work)
 }
 
+/// Returns whether a pod of a Work waits for a node.
+pub fn has_pending_pods(work: &Work) -> bool {
+    stuck::unschedulable(work).is_some()
+}
+
 /// Marks a binding whose workload can be preempted. Only one that this scheduler places can.
 pub(super) fn mark(binding: &mut ResourceBinding, is_enabled: bool) {
     let spec = &binding.spec;

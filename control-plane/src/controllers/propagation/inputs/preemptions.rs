@@ -9,7 +9,7 @@ use std::{
 };
 
 use evenkeel_propagation::plan::preemption::{
-    Preemptible, WorkloadName, is_replacing_pods,
+    Preemptible, WorkloadName, has_pending_pods, is_replacing_pods,
     search::{Nomination, Owner, RENEWAL_SECONDS},
 };
 use evenkeel_shared::binding::ResourceBinding;
@@ -171,6 +171,13 @@ impl Inputs {
         updating
             .chain(self.preemptions.contested(priority))
             .collect()
+    }
+
+    /// Returns the templates of which a pod waits for a node in a cluster.
+    pub(crate) fn pending_in(&self, cluster: &str) -> Vec<TemplateKey> {
+        let mut keys = self.index.templates_in_cluster(cluster);
+        keys.retain(|key| (self.work_in(key, cluster)).is_some_and(|work| has_pending_pods(&work)));
+        keys
     }
 
     /// Returns whose pods a cluster has reported under the name of a Work.

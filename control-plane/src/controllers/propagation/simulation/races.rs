@@ -14,6 +14,10 @@ const FOR_VICTIMS: &str = "Another workload of the same priority preempts too. T
     first, so the clusters may differ.";
 const FOR_CAPACITY: &str = "Pending pods may take the capacity that a preemption frees. The preemptor then looks for further victims, so \
     the clusters may differ.";
+const AFTER_FURTHER_VICTIMS: &str = "Pending pods may make a preemptor evict further victims. This workload may then get what is left of \
+    the capacity that a preemption frees, so the clusters may differ.";
+const FOR_LEFTOVERS: &str =
+    "Pending pods may get what a preemptor leaves, so fewer replicas may fit.";
 const WITH_REPORT: &str = "Another workload gets more replicas than fit in a cluster that this one chooses by capacity. Those reserve \
     capacity until its agent has reported them, so the clusters may differ.";
 const WITH_VICTIMS: &str = "Another workload preempts in a cluster that this one chooses by capacity. The victims' pods count there \
@@ -89,20 +93,38 @@ impl Races {
         }
     }
 
+    /// Records the workloads that are given what a preemptor leaves in a cluster in which pods of a workload are `pending`.
+    pub fn record_takers(&mut self, pending: &TemplateKey, takers: &[&TemplateKey]) {
+        let others = takers.iter().filter(|taker| **taker != pending);
+        (self.followers).extend(others.map(|taker| ((*taker).clone(), FOR_LEFTOVERS)));
+    }
+
+    /// Records that a waiting workload may get what a preemptor leaves of further victims.
+    pub fn record_further_rest(&mut self, key: &TemplateKey) {
+        self.followers.insert((key.clone(), AFTER_FURTHER_VICTIMS));
+    }
+
+    /// Returns each workload with pending pods, with each preemptor whose capacity they may take.
+    fn contests(&self) -> impl Iterator<Item = [&TemplateKey; 2]> {
+        self.pending.iter().flat_map(|(cluster, keys)| {
+            let preemptors = self.preemptors.get(cluster).into_iter().flatten();
+            (preemptors.flat_map(|preemptor| keys.iter().map(move |key| [key, preemptor])))
+                .filter(|[key, preemptor]| key != preemptor)
+        })
+    }
+
+    /// Returns the preemptors that may need further victims.
+    pub fn unsure_preemptors(&self) -> BTreeSet<TemplateKey> {
+        (self.contests().map(|[_, preemptor]| preemptor.clone())).collect()
+    }
+
     /// Returns a sentence for each side of each race.
     pub fn caveats(&self) -> BTreeSet<(TemplateKey, &'static str)> {
         let rivals = self.rivals.values().filter(|rivals| rivals.len() > 1);
         let mut caveats: BTreeSet<_> =
             (rivals.flatten().map(|key| (key.clone(), FOR_VICTIMS))).collect();
         caveats.extend(self.followers.iter().cloned());
-        let pending = (self.pending.iter())
-            .flat_map(|(cluster, keys)| keys.iter().map(move |key| (key, cluster)));
-        for (key, cluster) in pending {
-            let preemptors = self.preemptors.get(cluster).into_iter().flatten();
-            for preemptor in preemptors.filter(|other| *other != key) {
-                caveats.extend([key, preemptor].map(|side| (side.clone(), FOR_CAPACITY)));
-            }
-        }
+        caveats.extend((self.contests().flatten()).map(|side| (side.clone(), FOR_CAPACITY)));
         caveats
     }
 }

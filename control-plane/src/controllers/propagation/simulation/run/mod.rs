@@ -1,5 +1,6 @@
 //! Runs one simulation: schedules the affected templates by priority, then those that wait for capacity, then the dependencies.
 
+mod caveats;
 mod template;
 
 use std::{
@@ -13,7 +14,7 @@ use evenkeel_propagation::{
     failover::{FailoverRules, FailoverState, GateState},
     plan::preemption::WorkloadName,
     quota,
-    simulation::{Simulator, mark_preempted},
+    simulation::Simulator,
 };
 use evenkeel_shared::{
     binding::{BindingSnapshot, ResourceBinding},
@@ -21,7 +22,7 @@ use evenkeel_shared::{
     simulation::SimulatedWorkload,
 };
 
-use super::{Assumptions, gaps, races::Races};
+use super::{Assumptions, races::Races};
 use crate::{
     cache::quotas,
     clock,
@@ -65,6 +66,8 @@ struct Simulated {
     is_evicted: bool,
     /// Whether it still waits for capacity or quota.
     waits: bool,
+    /// Whether it has been scheduled with the capacity that others have released.
+    is_retried: bool,
     priority: i32,
 }
 
@@ -156,33 +159,12 @@ pub(super) fn simulate(
         run.schedule_all(run.short(|_| true), true)?;
     }
     run.schedule_all(run.required_by.keys().cloned().collect(), true)?;
-    for (victim, preemptors) in std::mem::take(&mut run.preemptors) {
-        run.record_returns(&victim, &preemptors);
-        if let Some(effect) = run.effect_mut(&victim) {
-            mark_preempted(effect, preemptors.into_keys().collect());
-        }
-    }
-    for (key, caveat) in run.races.caveats() {
-        if let Some(effect) = run.effect_mut(&key) {
-            add_caveat(effect, caveat);
-        }
-    }
-    let mut changed: Vec<_> = (run.simulated.values_mut())
-        .filter_map(|one| one.binding.as_ref().zip(one.effect.as_mut()))
-        .collect();
-    for (index, caveat) in gaps::caveats(&run.simulator.fleet, &changed) {
-        add_caveat(changed[index].1, &caveat);
-    }
+    run.add_caveats()?;
     Ok(run
         .simulated
         .into_iter()
         .filter_map(|(key, simulated)| Some((key, simulated.effect?)))
         .collect())
-}
-
-fn add_caveat(effect: &mut SimulatedWorkload, caveat: &str) {
-    let message = format!("{} {caveat}", effect.message);
-    message.trim_start().clone_into(&mut effect.message);
 }
 
 fn simulator(scheduler: &Scheduler, assumed: &Assumptions) -> Simulator<TemplateKey> {
@@ -225,29 +207,6 @@ fn simulator(scheduler: &Scheduler, assumed: &Assumptions) -> Simulator<Template
 }
 
 impl Run {
-    fn effect_mut(&mut self, key: &TemplateKey) -> Option<&mut SimulatedWorkload> {
-        self.simulated.get_mut(key)?.effect.as_mut()
-    }
-
-    /// Records the clusters in which a victim has taken what its preemptors have left.
-    fn record_returns(&mut self, key: &TemplateKey, preemptors: &BTreeMap<String, WorkloadName>) {
-        let Some(victim) = self.simulated.get(key) else {
-            return;
-        };
-        let has_returned = |cluster: &str| {
-            let mut targets = victim.binding.iter().flat_map(|one| &one.spec.clusters);
-            preemptors.contains_key(cluster) && targets.any(|target| target.name == cluster)
-        };
-        let rivals = (self.simulated.iter())
-            .filter(|(other, one)| one.waits && one.priority == victim.priority && *other != key)
-            .filter_map(|(other, one)| {
-                Some((other, one.binding.as_ref()?.spec.placement.as_ref()?))
-            });
-        for cluster in (self.simulator.fleet.iter()).filter(|one| has_returned(&one.name)) {
-            self.races.record_return(key, cluster, rivals.clone());
-        }
-    }
-
     /// Takes the victims that may return, with the waiting templates of a higher priority. The highest priority comes first.
     fn take_returning(&mut self) -> VecDeque<TemplateKey> {
         let rank = |key: &TemplateKey| Reverse(self.inputs.queue_priority(key));
@@ -285,12 +244,20 @@ impl Run {
             .collect()
     }
 
+    fn check_time(&self) -> Result<(), Failure> {
+        if self.stopwatch.read() > self.limits.time {
+            let limit = humantime::format_duration(self.limits.time);
+            return Err(Failure::TooLarge(format!("it takes longer than {limit}")));
+        }
+        Ok(())
+    }
+
     fn schedule_all(
         &mut self,
         mut keys: Vec<TemplateKey>,
         mut is_retry: bool,
     ) -> Result<(), Failure> {
-        let Limits { templates, time } = self.limits;
+        let templates = self.limits.templates;
         let count = self.simulated.len()
             + keys
                 .iter()
@@ -304,12 +271,7 @@ impl Run {
         keys.sort_by_cached_key(|key| Reverse(self.inputs.queue_priority(key)));
         let mut queue = VecDeque::from(keys);
         while let Some(key) = queue.pop_front() {
-            if self.stopwatch.read() > time {
-                return Err(Failure::TooLarge(format!(
-                    "it takes longer than {}",
-                    humantime::format_duration(time)
-                )));
-            }
+            self.check_time()?;
             for affected in self.schedule(&key, is_retry)? {
                 if !queue.contains(&affected)
                     && self

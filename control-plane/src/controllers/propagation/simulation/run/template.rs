@@ -215,6 +215,7 @@ impl Run {
                 rounds: known.rounds + 1,
                 is_evicted: known.is_evicted || is_victim,
                 waits: outcome.waits,
+                is_retried: is_retry,
                 priority,
             },
         );
