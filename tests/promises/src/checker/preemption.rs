@@ -79,9 +79,15 @@ impl Checker {
             (self.setup.clusters().filter(|one| *one != cluster))
                 .any(|one| (self.held(one).pods_of(&other.app.name)).any(|pod| pod.node.is_none()))
         };
+        let is_named = |other: &Written| {
+            (cause.and_then(Option::as_ref)).is_some_and(|cause| {
+                cause.ends_with(&other.app.name) || cause.ends_with("namespace")
+            })
+        };
         let has_second_cause = held.copies.keys().any(is_grown)
-            || (self.intent.now().apps.values())
-                .any(|other| self.may_preempt(other) && is_stuck_elsewhere(other));
+            || (self.intent.now().apps.values()).any(|other| {
+                self.may_preempt(other) && is_named(other) && is_stuck_elsewhere(other)
+            });
         if undisturbed.count() > 1 + usize::from(has_second_cause) {
             let message = format!("is preempted in {cluster} again, although nothing has changed");
             self.report(Rule::PreemptedWithoutCause, victim, None, message);
