@@ -7,7 +7,10 @@ use super::{
     world::{Binding, Eviction},
 };
 use crate::{
-    history::{APPLICATION_TOLERATION, Action, Cluster, FAILOVER_TOLERATION, Setting, app::Edit},
+    history::{
+        APPLICATION_TOLERATION, Action, Cluster, FAILOVER_TOLERATION, Setting,
+        app::{Edit, Kind},
+    },
     kubelet::Pod,
 };
 
@@ -27,8 +30,19 @@ impl Checker {
         // An earlier eviction from the same cluster was cancelled, or has ended.
         let own = self.reported.evictions.iter().filter(|one| one.app == app);
         let latest: BTreeMap<_, _> = own.map(|one| (one.cluster, one)).collect();
+        // A cluster keeps its part of a divided Job if none joins. What ends that part is the user's deletion, and nothing replaces it.
+        let is_deleted_part = |eviction: &Eviction| {
+            copy.kind == Kind::Job
+                && (self.written(app)).is_some_and(|one| one.active.mode.is_divided())
+                && (self.reported.unreplaced).contains(&(app.to_owned(), eviction.cluster))
+                && self.has_step(
+                    eviction.at,
+                    |step| matches!(step, Action::Recreate(name, _) if name == app),
+                )
+        };
         let is_overlap = |eviction: &&Eviction| {
             eviction.is_direct
+                && !is_deleted_part(eviction)
                 && !eviction.has_returned
                 && eviction.cluster != cluster
                 && !eviction.copies.contains(copy.uid())
