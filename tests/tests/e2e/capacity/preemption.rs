@@ -115,6 +115,51 @@ async fn pending_pods_preempt_although_their_application_failover_is_on_hold() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_replica_that_has_lost_its_node_preempts_although_no_victim_can_help_its_update() {
+    let fleet = start().await;
+    let (hub, m1) = (&fleet.hub, &fleet.m[0]);
+    for member in 0..2 {
+        set_gpus(&fleet, member, 0, Some(1)).await;
+    }
+    let urgent = app(
+        "urgent",
+        (1, 1),
+        "clusterAffinity: {clusterNames: [m1, m2]}",
+        &class("high"),
+    );
+    hub.apply(&urgent).await;
+    for member in &fleet.m {
+        member.wait_for_available("urgent", 1).await;
+    }
+    set_gpus(&fleet, 0, 1, Some(1)).await;
+    hub.apply(&app("copy", (1, 1), IN_M1, "")).await;
+    m1.wait_for_available("copy", 1).await;
+
+    // The extra pod of the update finds no node in either cluster, and m2 has no victim.
+    hub.run("set env deployment/urgent REVISION=2").await;
+    hub.wait_for_text(&binding("urgent-deployment"), "m2 (Deployment")
+        .await;
+    m1.assert_stays(
+        "apps/v1/deployments/copy",
+        "/status/availableReplicas",
+        json!(1),
+    )
+    .await;
+
+    set_gpus(&fleet, 0, 0, Some(0)).await;
+    m1.run("delete pods -l app=urgent --wait=false").await;
+    hub.wait_for_text(
+        &binding("copy-deployment"),
+        "preempted by Deployment urgent",
+    )
+    .await;
+    m1.wait_for_available("urgent", 1).await;
+    for (member, node) in [(0, 0), (0, 1), (1, 0)] {
+        set_gpus(&fleet, member, node, None).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn nothing_is_evicted_beyond_a_quota_or_again_in_vain() {
     let fleet = start().await;
     let (hub, m1) = (&fleet.hub, &fleet.m[0]);
