@@ -34,7 +34,7 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 /// The seeds that CI plays. They are few, because its build is not optimized, and were chosen to catch the most faults.
 const FIXED_SEEDS: [u64; 8] = [9, 0, 2, 19, 28, 29, 57, 81];
 /// The seeds that have shown a violation whose cause is fixed, in the product or in the checker.
-const REGRESSION_SEEDS: [u64; 300] = [
+const REGRESSION_SEEDS: [u64; 301] = [
     0, 4, 5, 6, 8, 9, 10, 13, 14, 20, 22, 25, 27, 33, 38, 40, 51, 52, 55, 57, 63, 66, 71, 94, 111,
     127, 139, 143, 146, 198, 227, 235, 248, 260, 336, 339, 355, 371, 386, 517, 863, 908, 1002,
     1017, 1040, 1089, 1097, 1115, 2022, 2050, 2096, 2101, 2134, 2160, 2172, 2174, 2176, 2279, 2281,
@@ -55,7 +55,7 @@ const REGRESSION_SEEDS: [u64; 300] = [
     50788, 51246, 51470, 51563, 51669, 51898, 52386, 53026, 53392, 53598, 53791, 54208, 55087,
     55207, 56016, 56564, 56851, 56996, 57752, 57939, 58051, 58192, 58234, 58312, 59009, 61440,
     61607, 61879, 62542, 64157, 64168, 64333, 64882, 64922, 64932, 65558, 66202, 66503, 66935,
-    67381, 67467, 67908, 68141, 69611, 70053, 70219,
+    67381, 67467, 67908, 68141, 69611, 70053, 70219, 71940,
 ];
 
 /// Checks the promises of delivery over random histories.

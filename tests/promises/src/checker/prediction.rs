@@ -132,8 +132,12 @@ impl Checker {
                 } else {
                     u32::MAX
                 };
-                held.live(app)
-                    .is_some_and(|copy| held.count_pods(app, Pod::runs) < copy.replicas.min(most))
+                held.live(app).is_some_and(|copy| {
+                    let due = copy.replicas.min(most);
+                    held.count_pods(app, Pod::runs) < due
+                        && !(self.is_held_back(app, **cluster, due)
+                            && held.pods_of(app).all(Pod::runs))
+                })
             };
             let differing = || actual.symmetric_difference(clusters);
             let by_capacity = (self.written(app))
@@ -189,18 +193,19 @@ impl Checker {
         let share = binding.map_or(0, |binding| binding.share(cluster));
         let is_overruled =
             |copy: &Copy| self.intent.now().is_autoscaled(app, cluster) && copy.replicas != share;
-        let is_held_back = |copy: &Copy| {
-            copy.kind == Kind::StatefulSet
-                && held.count_pods(app, |_| true) < share
-                && held
-                    .pods_of(app)
-                    .any(|pod| pod.node.is_some() && !pod.serves())
-        };
         share > 0
             && self.reported.resized.get(&(app.to_owned(), cluster)) >= Some(&since)
             && held
                 .live(app)
-                .is_some_and(|copy| is_overruled(copy) || is_held_back(copy))
+                .is_some_and(|copy| is_overruled(copy) || self.is_held_back(app, cluster, share))
+    }
+
+    /// Returns whether a StatefulSet has created fewer pods than are `due`, because one that has a node fails.
+    fn is_held_back(&self, app: &str, cluster: Cluster, due: u32) -> bool {
+        let held = self.held(cluster);
+        (held.live(app)).is_some_and(|copy| copy.kind == Kind::StatefulSet)
+            && held.count_pods(app, |_| true) < due
+            && (held.pods_of(app)).any(|pod| pod.node.is_some() && !pod.serves())
     }
 
     pub fn check_explanations(&mut self, explanations: &[Value]) {
