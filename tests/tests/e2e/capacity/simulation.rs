@@ -108,13 +108,10 @@ async fn a_simulation_says_when_pending_pods_may_take_what_a_preemption_frees() 
 
 /// Returns the workloads whose message has some words.
 fn warned<'a>(answer: &'a Value, words: &str) -> Vec<&'a str> {
-    (answer["status"]["workloads"]
-        .as_array()
-        .into_iter()
-        .flatten())
-    .filter(|one| one["message"].to_string().contains(words))
-    .map(|one| one["resource"]["name"].as_str().unwrap())
-    .collect()
+    (answer["status"]["workloads"].as_array().unwrap().iter())
+        .filter(|one| one["message"].to_string().contains(words))
+        .map(|one| one["resource"]["name"].as_str().unwrap())
+        .collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
