@@ -1,6 +1,6 @@
 # The images of both programs, for building with a container engine. deploy/release.sh needs none. From the repository's root:
-#   docker build -f deploy/Dockerfile --target agent         -t evenkeel-agent:0.2.0 .
-#   docker build -f deploy/Dockerfile --target control-plane -t evenkeel-control-plane:0.2.0 .
+#   docker build -f deploy/Dockerfile --target agent         -t evenkeel-agent:0.4.0 .
+#   docker build -f deploy/Dockerfile --target control-plane -t evenkeel-control-plane:0.4.0 .
 
 FROM rust:1.95.0-bookworm AS build
 # The cryptography library is C.
@@ -9,6 +9,8 @@ RUN apt-get update \
     && rm -rf /var/lib/apt/lists/*
 # The toolchain of this image is the pinned one; what the pin adds to it is for checks.
 ENV RUSTUP_TOOLCHAIN=1.95.0
+# .cargo/config.toml leaves a source of entropy out of other builds.
+ENV AWS_LC_SYS_NO_JITTER_ENTROPY=0
 WORKDIR /src
 COPY . .
 RUN cargo build --release --locked --bin evenkeel-agent --bin evenkeel-control-plane && mkdir /data

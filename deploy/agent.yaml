@@ -1,1 +1,1 @@
-../control-plane/src/controllers/registration/agent.yaml
+../control-plane/identity/src/registration/agent.yaml

@@ -20,6 +20,8 @@ command -v umoci >/dev/null || apt umoci
 command -v jq >/dev/null || apt jq
 
 bin=${EVENKEEL_BIN_DIR:-$target/release}
+# .cargo/config.toml leaves a source of entropy out of other builds.
+export AWS_LC_SYS_NO_JITTER_ENTROPY=0
 [ -n "${EVENKEEL_BIN_DIR:-}" ] || cargo build --release --locked --bin evenkeel-control-plane --bin evenkeel-agent
 version=$("$bin/evenkeel-agent" --version | cut -d' ' -f2)
 architecture=$(dpkg --print-architecture)

@@ -3,11 +3,11 @@
 use std::{io::Write as _, process::ExitCode};
 
 use clap::CommandFactory;
-use evenkeel_control_plane::{
-    cli::{
-        Cli, Command, approve, backup, ca, cordon, discover, doctor, drain, encryption, import,
-        kubeconfig, migrate, reports, restore, revoke, survivability, token, ui, unjoin,
-    },
+use evenkeel_control_plane_cli::{
+    Cli, Command, approve, backup, ca, cordon, discover, doctor, drain, encryption, import,
+    kubeconfig, migrate, reports, restore, revoke, survivability, token, ui, unjoin,
+};
+use evenkeel_control_plane_server::{
     config::{ServeFlags, Settings},
     server::{ControlPlane, log, notify, open_files},
 };

@@ -9,13 +9,10 @@ use evenkeel_api::{
     kind::{Kind, Registry},
     loopback::Client,
 };
-use evenkeel_control_plane::{
+use evenkeel_control_plane_identity::{
     auth::{AuthChains, ensure_default_objects},
-    controllers::{
-        registration,
-        registration::{Registration, signer::Lifetimes, token::NewToken},
-    },
     pki::{Pki, PkiOptions},
+    registration::{self, Registration, signer::Lifetimes, token::NewToken},
 };
 use evenkeel_shared::identity::{AGENTS_GROUP, REMOVED_AGENTS_GROUP};
 use evenkeel_store::{

@@ -8,7 +8,7 @@ const globals = require("globals");
 export default [
   require("@eslint/js").configs.recommended,
   { rules: { eqeqeq: "error", "no-eval": "error", "no-implied-eval": "error", "no-var": "error", "prefer-const": "error" } },
-  { files: ["control-plane/ui/**"], languageOptions: { globals: globals.browser } },
+  { files: ["control-plane/server/ui/**"], languageOptions: { globals: globals.browser } },
   // The tests pass functions to the browser.
   { files: ["tests/**"], languageOptions: { globals: { ...globals.node, ...globals.browser } } },
 ];

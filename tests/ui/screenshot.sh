@@ -3,7 +3,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
-./tests/run.sh build clients
+./tests/run.sh build
 
 work=$(mktemp -d)
 ./deploy/demo.sh --bin-dir "$target/debug" --data-dir "$work/data" >"$work/demo.log" 2>&1 &

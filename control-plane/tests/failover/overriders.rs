@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use evenkeel_control_plane::controllers::cluster::taints::{
+use evenkeel_control_plane_clusters::cluster::taints::{
     Conditions, apply as taint, requested_changes,
 };
 use evenkeel_placement::{claim::Template, fleet::ClusterView};

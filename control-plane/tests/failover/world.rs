@@ -7,7 +7,8 @@ use std::{
     time::Duration,
 };
 
-use evenkeel_control_plane::{cache::readiness::Ready, controllers::cluster_health::conditions};
+use evenkeel_control_plane_clusters::cluster_health::conditions;
+use evenkeel_control_plane_common::cache::readiness::Ready;
 use evenkeel_placement::fleet::{ClusterView, Resources};
 use evenkeel_propagation::{
     binding::Claim,

@@ -8,16 +8,14 @@ use evenkeel_api::{
     kind::{Kind, Registry},
     loopback::Client,
 };
-use evenkeel_control_plane::controllers::{
-    hosted::{
-        controller::{Controller, DeletionSettings},
-        install::Installer,
-        metrics::Metrics,
-        rate_limit::AccountLimiter,
-        state::SyncStates,
-    },
-    registration::ClusterIndex,
+use evenkeel_control_plane_clusters::hosted::{
+    controller::{Controller, DeletionSettings},
+    install::Installer,
+    metrics::Metrics,
+    rate_limit::AccountLimiter,
+    state::SyncStates,
 };
+use evenkeel_control_plane_identity::registration::ClusterIndex;
 use evenkeel_store::{Resource, Store, StoreOptions};
 use jiff::Timestamp;
 use prometheus_client::registry;

@@ -11,7 +11,7 @@ use evenkeel_api::{
     kind::Registry,
     loopback::{Client, Preconditions},
 };
-use evenkeel_control_plane::{
+use evenkeel_control_plane_identity::{
     auth::ensure_default_objects,
     pki::{Pki, PkiOptions},
 };

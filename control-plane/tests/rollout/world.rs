@@ -5,7 +5,8 @@
 
 use std::{collections::BTreeMap, convert::Infallible, sync::Arc};
 
-use evenkeel_control_plane::{cache::readiness::Ready, controllers::cluster_health::conditions};
+use evenkeel_control_plane_clusters::cluster_health::conditions;
+use evenkeel_control_plane_common::cache::readiness::Ready;
 use evenkeel_interpreter::Interpreter;
 use evenkeel_placement::fleet::{ClusterView, Resources};
 use evenkeel_propagation::{

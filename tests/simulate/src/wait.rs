@@ -4,18 +4,21 @@ use std::{fmt::Display, time::Duration};
 
 use tokio::time::Instant;
 
-/// Interval between two checks.
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// Sleeps between two checks, for longer the longer the wait has lasted. The checks of a slow test would otherwise slow it further.
+async fn pause(start: Instant) {
+    let interval = start.elapsed() / 4;
+    tokio::time::sleep(interval.clamp(Duration::from_millis(50), Duration::from_millis(250))).await;
+}
 
 /// Calls `check` until it returns `Ok`, and returns that value. Returns the last error at the deadline.
 pub async fn within<T, E>(
     deadline: Duration,
     mut check: impl AsyncFnMut() -> Result<T, E>,
 ) -> Result<T, E> {
-    let end = Instant::now() + deadline;
+    let start = Instant::now();
     loop {
         match check().await {
-            Err(_) if Instant::now() < end => tokio::time::sleep(POLL_INTERVAL).await,
+            Err(_) if start.elapsed() < deadline => pause(start).await,
             result => return result,
         }
     }
@@ -38,11 +41,11 @@ pub async fn throughout<E: Display>(
     span: Duration,
     mut check: impl AsyncFnMut() -> Result<(), E>,
 ) {
-    let end = Instant::now() + span;
-    while Instant::now() < end {
+    let start = Instant::now();
+    while start.elapsed() < span {
         if let Err(reason) = check().await {
             panic!("{what}: did not hold for {span:?}: {reason}");
         }
-        tokio::time::sleep(POLL_INTERVAL).await;
+        pause(start).await;
     }
 }

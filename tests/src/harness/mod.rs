@@ -6,6 +6,7 @@
 //! replaces the simulated member of [`target::Target::start`] and the control plane of [`server::Server::start`].
 
 pub mod agent;
+pub mod apply;
 pub mod control_plane;
 pub mod disk;
 pub mod ensemble;

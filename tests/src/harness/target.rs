@@ -5,7 +5,11 @@ use std::{net::SocketAddr, path::PathBuf};
 use k8s_openapi::api::core::v1::Namespace;
 use kube::api::{Api, ObjectMeta, PostParams};
 
-use super::{Folder, Kubectl, control_plane::client_of, rbac};
+use super::{
+    Folder, Kubectl,
+    control_plane::client_of,
+    rbac::{self, AgentAccount},
+};
 use crate::{
     member::{Member, MemberOptions, population::Population, switches::Switches},
     real::{Cleanup, FaultProxy, Kubernetes, Release},
@@ -13,7 +17,7 @@ use crate::{
 
 /// The variable that names the kubeconfig of a cluster that the tests did not start.
 pub const KUBECONFIG_VARIABLE: &str = "EVENKEEL_TEST_KUBECONFIG";
-/// The variable that names the folder with `0.kubeconfig` and `1.kubeconfig` of the real members that all tests share.
+/// The variable that names the folder of the real members that all tests share. It has `N.kubeconfig` and `N-agent.kubeconfig`.
 const MEMBERS_VARIABLE: &str = "EVENKEEL_TEST_MEMBERS";
 
 /// A member cluster.
@@ -65,22 +69,22 @@ impl Target {
 
     /// Uses the shared real member `index` (0 or 1). A test that runs without `tests/run.sh` starts its own cluster.
     pub async fn real(name: &str, index: usize) -> Self {
-        let external = std::env::var_os(KUBECONFIG_VARIABLE)
-            .filter(|_| index == 0)
-            .map(PathBuf::from);
+        let external = std::env::var_os(KUBECONFIG_VARIABLE).filter(|_| index == 0);
         let shared = std::env::var_os(MEMBERS_VARIABLE).map(PathBuf::from);
-        match external.or(shared.map(|folder| folder.join(format!("{index}.kubeconfig")))) {
-            Some(path) => {
-                Self::with(
-                    name,
-                    Backend::Shared(Cleanup::new(&path)),
-                    path,
-                    Folder::new(),
-                )
-                .await
+        let (admin, account) = match (external, shared) {
+            (Some(path), _) => (PathBuf::from(path), None),
+            (None, Some(folder)) => {
+                let agent = folder.join(format!("{index}-agent.kubeconfig"));
+                let account = AgentAccount {
+                    kubeconfig: std::fs::read_to_string(agent).expect("the agents' kubeconfig"),
+                    created: Vec::new(),
+                };
+                (folder.join(format!("{index}.kubeconfig")), Some(account))
             }
-            None => Self::dedicated(name).await,
-        }
+            (None, None) => return Self::dedicated(name).await,
+        };
+        let backend = Backend::Shared(Cleanup::new(&admin));
+        Self::with(name, backend, admin, account, Folder::new()).await
     }
 
     /// Starts a real member that no other test uses.
@@ -93,7 +97,14 @@ impl Target {
         let population = MemberOptions::small(name, "eu-west-1").population;
         let cluster = Kubernetes::start_release(name, &population, release).await;
         let path = cluster.kubeconfig.clone();
-        Self::with(name, Backend::Own(Box::new(cluster)), path, Folder::new()).await
+        Self::with(
+            name,
+            Backend::Own(Box::new(cluster)),
+            path,
+            None,
+            Folder::new(),
+        )
+        .await
     }
 
     /// Always starts a simulated member, for tests that need many members or that freeze its controllers.
@@ -112,11 +123,28 @@ impl Target {
             .unwrap_or_else(|error| panic!("failed to start member {name}: {error}"));
         let folder = Folder::new();
         let admin = folder.write("admin.kubeconfig", &member.kubeconfig());
-        Self::with(name, Backend::Simulated(Box::new(member)), admin, folder).await
+        Self::with(
+            name,
+            Backend::Simulated(Box::new(member)),
+            admin,
+            None,
+            folder,
+        )
+        .await
     }
 
-    async fn with(name: &str, backend: Backend, admin_kubeconfig: PathBuf, folder: Folder) -> Self {
-        let account = rbac::install(&admin_kubeconfig).await;
+    /// Installs an account for the agent, unless the member has one.
+    async fn with(
+        name: &str,
+        backend: Backend,
+        admin_kubeconfig: PathBuf,
+        account: Option<AgentAccount>,
+        folder: Folder,
+    ) -> Self {
+        let account = match account {
+            Some(account) => account,
+            None => rbac::install(&admin_kubeconfig).await,
+        };
         let target = Self {
             name: name.into(),
             kubeconfig: folder.write("agent.kubeconfig", &account.kubeconfig),
@@ -132,6 +160,18 @@ impl Target {
             target.delete_on_drop(path);
         }
         target
+    }
+
+    /// Gives the agent an account whose roles the test may change. The agents of a shared member otherwise share one.
+    pub async fn with_own_account(self) -> Self {
+        Self::with(
+            &self.name,
+            self.backend,
+            self.admin_kubeconfig,
+            None,
+            self.folder,
+        )
+        .await
     }
 
     /// Puts a fault injection proxy in front of a real member. A simulated member already has one.

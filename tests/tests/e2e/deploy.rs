@@ -3,7 +3,8 @@
 use std::{path::PathBuf, process::Stdio, time::Duration};
 
 use clap::Parser as _;
-use evenkeel_control_plane::{cli::Cli, config::Settings};
+use evenkeel_control_plane_cli::Cli;
+use evenkeel_control_plane_server::config::Settings;
 use evenkeel_tests::harness::{ControlPlane, Timings, process::program};
 use serde_json::Value;
 use tokio::process::Command;

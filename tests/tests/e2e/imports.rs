@@ -1,25 +1,39 @@
-//! The folders of the control plane's binary import each other in one direction only.
+//! The folders of the control plane's crates import each other in one direction only.
 
-use std::fs;
+use std::{fs, path::Path};
 
 use super::introspection::{files_below, repository};
 
-/// A module may import those that come after it.
-const LAYERS: [&str; 14] = [
-    "cli",
-    "server",
-    "ui",
-    "config",
-    "proxy",
-    "auth",
-    "admission",
-    "reports",
-    "controllers",
-    "cache",
-    "pki",
-    "permission",
-    "admin_route",
-    "clock",
+/// The crates that have several folders. A folder may import those that come after it. Cargo keeps the order of the crates.
+const LAYERS: [(&str, &[&str]); 4] = [
+    (
+        "identity",
+        &["auth", "registration", "token_secrets", "pki"],
+    ),
+    (
+        "controllers/workloads",
+        &[
+            "autoscaling",
+            "propagation",
+            "history",
+            "policy_metadata",
+            "quota",
+            "rebalancer",
+        ],
+    ),
+    (
+        "controllers/clusters",
+        &[
+            "upgrade",
+            "hosted",
+            "drain",
+            "cluster",
+            "cluster_health",
+            "inventory",
+            "push",
+        ],
+    ),
+    ("server", &["server", "ui", "config", "admission"]),
 ];
 
 /// Returns the first segment of each path that follows `crate::`, also inside braces.
@@ -54,17 +68,25 @@ fn no_two_folders_import_each_other() {
         imported("use crate::{a::{b, c}, d};\nlet e = crate::f::g();"),
         ["a", "d", "f"]
     );
-    let root = repository().join("control-plane/src");
+    for (name, layers) in LAYERS {
+        assert_layers(
+            &repository().join("control-plane").join(name).join("src"),
+            layers,
+        );
+    }
+}
+
+fn assert_layers(root: &Path, layers: &[&str]) {
     let layer = |name: &str| {
-        LAYERS
+        layers
             .iter()
             .position(|layer| *layer == name)
             .unwrap_or_else(|| panic!("LAYERS lacks {name}"))
     };
-    for path in files_below(&root) {
-        let relative = path.strip_prefix(&root).unwrap().with_extension("");
+    for path in files_below(root) {
+        let relative = path.strip_prefix(root).unwrap().with_extension("");
         let own = relative.iter().next().unwrap().to_str().unwrap();
-        if ["lib", "main"].contains(&own) || relative.ends_with("tests") {
+        if own == "lib" || relative.ends_with("tests") {
             continue;
         }
         let text = fs::read_to_string(&path).unwrap();

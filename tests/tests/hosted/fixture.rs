@@ -9,7 +9,7 @@ use evenkeel_api::{
     kind::{Kind, Registry},
     loopback::{Client, Preconditions},
 };
-use evenkeel_control_plane::controllers::hosted::writer::ApiWriter;
+use evenkeel_control_plane_clusters::hosted::writer::ApiWriter;
 use evenkeel_hosted::{
     operation::Operation,
     provider::{

@@ -18,7 +18,7 @@ mod upgrade;
 mod upgrade_approval;
 mod work;
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use evenkeel_api::{
     kind::{Cell, Column, Kind, KindScope},
@@ -61,6 +61,12 @@ const CATEGORIES: &[&str] = &["karmada-io"];
 
 /// Returns the multi-cluster kinds: Clusters, Works, bindings, policies, HostedClusters and others.
 pub fn kinds() -> Vec<Kind> {
+    // Their schemas take a third of the control plane's start, and both its store and its API server ask for them.
+    static KINDS: LazyLock<Vec<Kind>> = LazyLock::new(describe_kinds);
+    KINDS.clone()
+}
+
+fn describe_kinds() -> Vec<Kind> {
     let mut kinds = vec![cluster::kind()];
     kinds.extend(work::kinds());
     kinds.extend(policy());

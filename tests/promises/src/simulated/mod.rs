@@ -11,7 +11,8 @@ use std::sync::Arc;
 
 use clap::Parser as _;
 use evenkeel_api::auth::MASTERS;
-use evenkeel_control_plane::{cli::Cli, config::Settings, server::ControlPlane};
+use evenkeel_control_plane_cli::Cli;
+use evenkeel_control_plane_server::{config::Settings, server::ControlPlane};
 use evenkeel_shared::identity::{AGENTS_GROUP, agent_user};
 use evenkeel_simulate::{real::objects::Objects, scratch::Folder};
 use tokio::sync::{mpsc, watch};

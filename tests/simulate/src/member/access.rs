@@ -15,10 +15,8 @@ use evenkeel_api::{
     loopback::Client,
     status::StatusError,
 };
-use evenkeel_control_plane::{
-    auth::{defaults, keys},
-    clock,
-};
+use evenkeel_control_plane_common::clock;
+use evenkeel_control_plane_identity::auth::{defaults, keys};
 use evenkeel_store::Store;
 use futures::{FutureExt, future::BoxFuture};
 use tokio_util::sync::CancellationToken;

@@ -33,7 +33,7 @@ async fn a_token_secret_is_filled_and_valid_while_it_and_its_account_exist() {
     let user = async |token: &str| {
         let review = json!({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenReview", "spec": {"token": token}});
         hub.try_with(
-            "create -f - -o jsonpath={.status.user.username}",
+            "create --validate=false -f - -o jsonpath={.status.user.username}",
             &review.to_string(),
         )
         .await

@@ -1,4 +1,4 @@
-//! Compatibility with third-party clients, which `tests/run.sh clients` installs in the target directory. A test is skipped
+//! Compatibility with third-party clients, which `tests/run.sh tools` installs in the target directory. A test is skipped
 //! if its client is missing.
 
 mod helm;
@@ -24,7 +24,7 @@ pub fn sources_dir() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("clients")
 }
 
-/// Returns `target/clients/PATH`, a file that `tests/run.sh clients` installs.
+/// Returns `target/clients/PATH`, a file that `tests/run.sh tools` installs.
 pub fn installed_path(path: &str) -> PathBuf {
     let own = std::env::current_exe().expect("the test's own path");
     let mut candidates = own
@@ -32,7 +32,7 @@ pub fn installed_path(path: &str) -> PathBuf {
         .map(|folder| folder.join("clients").join(path));
     let found = candidates.find(|found| found.exists());
     found.unwrap_or_else(|| {
-        evenkeel_tests::harness::skip::missing(&format!("{path} (./tests/run.sh clients)"))
+        evenkeel_tests::harness::skip::missing(&format!("{path} (./tests/run.sh tools)"))
     })
 }
 

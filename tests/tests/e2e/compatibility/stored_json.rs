@@ -1,8 +1,7 @@
 //! Values that release 0.1.0 stores in annotations, status fields and state keys, in every form that it writes.
 
-use evenkeel_control_plane::controllers::{
-    cluster_health::checkpoint, registration::removals::Removal,
-};
+use evenkeel_control_plane_clusters::cluster_health::checkpoint;
+use evenkeel_control_plane_identity::registration::removals::Removal;
 use evenkeel_hosted::operation::Operation;
 use evenkeel_propagation::{failover::application::Timer, plan::rebalance::RebalanceState};
 use serde::{Serialize, de::DeserializeOwned};

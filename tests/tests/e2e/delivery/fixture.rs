@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use evenkeel_tests::{
     harness::{
-        Agent, ControlPlane, Kubectl, Target, Timings, eventually, kubectl::KubectlOutput,
-        throughout,
+        Agent, ControlPlane, Kubectl, Target, Timings, apply::try_apply, eventually,
+        kubectl::KubectlOutput, throughout,
     },
     real::{objects::Objects, webhook},
 };
@@ -74,9 +74,22 @@ impl ApiServer {
         self.run_with(arguments, "").await;
     }
 
+    /// Applies manifests as `kubectl apply --validate=false` does, and returns the warnings.
     pub async fn apply(&self, manifests: &str) -> String {
-        self.run_with("apply --validate=false -f -", manifests)
-            .await
+        const APPLY: &str = "apply --validate=false -f -";
+        let Ok(objects) =
+            serde_saphyr::from_multiple::<Value>(&manifests.replace("$NS", &self.namespace))
+        else {
+            return self.run_with(APPLY, manifests).await;
+        };
+        let mut warnings = String::new();
+        for object in objects {
+            warnings += &match try_apply(&self.objects, &self.namespace, object.clone()).await {
+                Some(warnings) => warnings,
+                None => self.run_with(APPLY, &object.to_string()).await,
+            };
+        }
+        warnings
     }
 
     pub async fn assert_rejects(&self, arguments: &str, expected: &str) {
@@ -124,6 +137,22 @@ impl ApiServer {
             .unwrap_or_default()
     }
 
+    pub async fn create(&self, collection: &str, object: &Value) {
+        self.objects
+            .create(&self.path(collection), object)
+            .await
+            .unwrap();
+    }
+
+    /// Applies one object server-side, without kubectl.
+    pub async fn put(&self, address: &str, manifest: &str) {
+        let object: Value = serde_saphyr::from_str(manifest).unwrap();
+        self.objects
+            .apply(&self.path(address), &object)
+            .await
+            .unwrap();
+    }
+
     pub async fn patch(&self, address: &str, patch: Value) {
         self.objects
             .merge(&self.path(address), &patch)
@@ -143,7 +172,6 @@ impl ApiServer {
             if check(&object) {
                 return Ok(object);
             }
-            tokio::time::sleep(Duration::from_millis(100)).await;
             if let Some(metadata) = object.get_mut("metadata").and_then(Value::as_object_mut) {
                 metadata.remove("managedFields");
             }

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, path::Path};
 
 use clap::Parser as _;
-use evenkeel_control_plane::cli::Cli;
+use evenkeel_control_plane_cli::Cli;
 use evenkeel_tests::harness::{ControlPlane, Folder, Target, Timings, process::program, skip};
 use serde_json::{Value, json};
 use tokio::process::Command;

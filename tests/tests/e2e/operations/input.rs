@@ -4,7 +4,8 @@ use std::{fmt::Debug, fs, path::Path};
 
 use clap::Parser as _;
 use evenkeel_agent::config as agent;
-use evenkeel_control_plane::{cli::Cli, config::Settings};
+use evenkeel_control_plane_cli::Cli;
+use evenkeel_control_plane_server::config::Settings;
 use evenkeel_tests::harness::{Agent, ControlPlane, Folder, Target, Timings};
 
 use super::assert_has;

@@ -1,6 +1,6 @@
 //! Who is rejected where.
 
-use evenkeel_tests::harness::{Folder, eventually};
+use evenkeel_tests::harness::{Folder, Target, eventually};
 use serde_json::Value;
 
 use super::{PROXY, Person};
@@ -14,7 +14,8 @@ use crate::e2e::{
 async fn the_control_plane_admits_and_the_member_decides() {
     let folder = Folder::new();
     let audit = folder.path().join("audit.log");
-    let fleet = Fleet::with_flags(1, &[&format!("--audit-log={}", audit.display())]).await;
+    let members = vec![Target::real("m1", 0).await.with_own_account().await];
+    let fleet = Fleet::with_members(members, &[&format!("--audit-log={}", audit.display())]).await;
     fleet.run_web("m1").await;
     let (hub, member, namespace) = (&fleet.hub, &fleet.m[0], &fleet.members[0].namespace);
     for (group, verbs) in [("readers", "get"), ("operators", "get, create")] {

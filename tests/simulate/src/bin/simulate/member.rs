@@ -7,7 +7,7 @@ use evenkeel_simulate::{
     cloud::of_api_server,
     member::{Member, MemberOptions, population::Population},
     rbac,
-    real::Kubernetes,
+    real::{Kubernetes, Release},
 };
 
 /// Simulate a Kubernetes cluster, with a working API server and fake nodes.
@@ -60,6 +60,11 @@ pub struct Flags {
 
 const CLOUD_PERIOD: Duration = Duration::from_millis(500);
 
+/// Each agent that starts reads `/metrics`, and these histograms would be nine tenths of it.
+const WITHOUT_HISTOGRAMS: &str = "--disabled-metrics=apiserver_request_duration_seconds,apiserver_request_sli_duration_seconds,\
+    etcd_request_duration_seconds,apiserver_request_body_size_bytes,apiserver_response_sizes,\
+    apiserver_watch_cache_read_wait_seconds,apiserver_watch_events_sizes";
+
 type Error = Box<dyn std::error::Error>;
 
 pub async fn run(flags: Flags) -> Result<(), Error> {
@@ -81,7 +86,11 @@ async fn serve(flags: &Flags) -> Result<(), Error> {
         pods: flags.pods,
     };
     if flags.real {
-        let cluster = Kubernetes::start(&flags.name, &population).await;
+        let release = Release {
+            flags: WITHOUT_HISTOGRAMS,
+            ..Release::default()
+        };
+        let cluster = Kubernetes::start_release(&flags.name, &population, release).await;
         write_kubeconfigs(flags, &std::fs::read_to_string(&cluster.kubeconfig)?).await?;
         println!("{} serves as a real Kubernetes control plane", flags.name);
         return std::future::pending().await;

@@ -1,0 +1,220 @@
+//! The commands `status`, `where`, `why`, `diff` and `history`. The server computes each answer, and `text` lays it out.
+
+pub(super) mod text;
+
+use std::{error::Error, io::Write as _, process::ExitCode};
+
+use clap::{Args, ValueEnum};
+use evenkeel_control_plane_reports::{
+    PATH,
+    status::Status,
+    workload::{Reasons, WorkloadReport},
+};
+use evenkeel_member::watcher::escape;
+use evenkeel_propagation::{placements::Entry, report::diff::Diff};
+use evenkeel_shared::state::WorkloadState;
+use http::StatusCode;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+use super::remote::{AdminClient, AdminClientError, Connection, cluster_name};
+
+/// The exit code of a command that has found what its help names. An error is 1, and a wrong command line 2.
+const FOUND: u8 = 3;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Format {
+    Text,
+    Json,
+}
+
+#[derive(Debug, Args)]
+pub struct ReportFlags {
+    /// The namespace [default: that of the context]
+    #[arg(long, short, env = "EVENKEEL_REPORT_NAMESPACE", value_name = "NAME", value_parser = cluster_name)]
+    pub namespace: Option<String>,
+    /// The format of the output
+    #[arg(
+        long,
+        short,
+        env = "EVENKEEL_REPORT_OUTPUT",
+        value_name = "FORMAT",
+        default_value = "text"
+    )]
+    pub output: Format,
+    #[command(flatten)]
+    pub data: Connection,
+}
+
+#[derive(Debug, Args)]
+pub struct StatusFlags {
+    /// Cover all namespaces that you may read. This is the default if the context has no namespace
+    #[arg(long, short = 'A', env = "EVENKEEL_REPORT_ALL_NAMESPACES")]
+    pub all_namespaces: bool,
+    #[command(flatten)]
+    pub report: ReportFlags,
+}
+
+#[derive(Debug, Args)]
+pub struct TemplateFlags {
+    /// The resource template, such as deploy/web
+    #[arg(value_name = "TYPE/NAME")]
+    pub template: String,
+    #[command(flatten)]
+    pub report: ReportFlags,
+}
+
+#[derive(Debug, Args)]
+pub struct WhereFlags {
+    /// Print the manifest that this cluster is sent, as JSON
+    #[arg(long, env = "EVENKEEL_REPORT_MANIFEST", value_name = "CLUSTER", value_parser = cluster_name)]
+    pub manifest: Option<String>,
+    #[command(flatten)]
+    pub target: TemplateFlags,
+}
+
+#[derive(Debug, Args)]
+pub struct WhyFlags {
+    /// The cluster to explain [default: all]
+    #[arg(long, env = "EVENKEEL_REPORT_CLUSTER", value_name = "NAME", value_parser = cluster_name)]
+    pub cluster: Option<String>,
+    #[command(flatten)]
+    pub target: TemplateFlags,
+}
+
+/// What a command prints, and whether it has found what its help names.
+pub struct Answer {
+    text: String,
+    has_found: bool,
+}
+
+impl Answer {
+    pub fn print(self) -> std::io::Result<ExitCode> {
+        match writeln!(std::io::stdout(), "{}", self.text) {
+            // The reader is `head`.
+            Err(error) if error.kind() != std::io::ErrorKind::BrokenPipe => Err(error),
+            _ => Ok(ExitCode::from(if self.has_found { FOUND } else { 0 })),
+        }
+    }
+}
+
+/// Reads a report, as the server sent it and decoded.
+pub(super) async fn fetch<T: DeserializeOwned>(
+    client: &AdminClient,
+    route: &str,
+    parameters: &[(&str, &str)],
+) -> Result<(Value, T), Box<dyn Error>> {
+    let query = parameters
+        .iter()
+        .map(|(name, value)| format!("{name}={}", escape(value)));
+    let path = format!("{PATH}/{route}?{}", query.collect::<Vec<_>>().join("&"));
+    match client.get(&path).await {
+        // Without the route, RBAC answers everyone but an administrator.
+        Err(AdminClientError::Rejected { code, message })
+            if message.contains(PATH)
+                || (code == StatusCode::NOT_FOUND
+                    && message.contains("could not find the requested resource")) =>
+        {
+            Err("the control plane is too old for this command".into())
+        }
+        Err(error) => Err(text::plain(&error.to_string()).into()),
+        Ok(value) => Ok((value.clone(), serde_json::from_value(value)?)),
+    }
+}
+
+impl ReportFlags {
+    fn answer(&self, json: &Value, has_found: bool, text: impl FnOnce() -> String) -> Answer {
+        let text = if self.output == Format::Json {
+            format!("{json:#}")
+        } else {
+            text()
+        };
+        Answer { text, has_found }
+    }
+}
+
+impl TemplateFlags {
+    async fn fetch<T: DeserializeOwned>(
+        &self,
+        route: &str,
+        cluster: Option<&String>,
+    ) -> Result<(Value, T), Box<dyn Error>> {
+        let client = self.report.data.open().await?;
+        let namespace = self
+            .report
+            .namespace
+            .as_ref()
+            .unwrap_or(&client.config().default_namespace);
+        let parameters = [
+            ("namespace", &**namespace),
+            ("name", &self.template),
+            ("cluster", cluster.map_or("", String::as_str)),
+        ];
+        fetch(&client, route, &parameters).await
+    }
+}
+
+/// Returns the namespace of the context, or the empty string if that is `default`, as for a context without one.
+pub(super) fn chosen_namespace(client: &AdminClient) -> &str {
+    Some(&*client.config().default_namespace)
+        .filter(|name| *name != "default")
+        .unwrap_or_default()
+}
+
+pub async fn status(
+    StatusFlags {
+        all_namespaces,
+        report,
+    }: &StatusFlags,
+) -> Result<Answer, Box<dyn Error>> {
+    let client = report.data.open().await?;
+    let namespace = report
+        .namespace
+        .as_deref()
+        .unwrap_or(chosen_namespace(&client));
+    let namespace = if *all_namespaces { "" } else { namespace };
+    let (json, status): (_, Status) = fetch(&client, "status", &[("namespace", namespace)]).await?;
+    Ok(report.answer(&json, status.problem_count > 0, || {
+        text::status(&status, namespace)
+    }))
+}
+
+pub async fn locate(
+    WhereFlags { manifest, target }: &WhereFlags,
+) -> Result<Answer, Box<dyn Error>> {
+    if manifest.is_some() {
+        let (json, _): (_, Value) = target.fetch("manifest", manifest.as_ref()).await?;
+        return Ok(Answer {
+            text: format!("{json:#}"),
+            has_found: false,
+        });
+    }
+    let (json, report): (_, WorkloadReport) = target.fetch("where", None).await?;
+    Ok(target.report.answer(
+        &json,
+        report.summary.state != WorkloadState::Healthy,
+        || text::workload(&report),
+    ))
+}
+
+pub async fn why(WhyFlags { cluster, target }: &WhyFlags) -> Result<Answer, Box<dyn Error>> {
+    let (json, reasons): (_, Reasons) = target.fetch("why", cluster.as_ref()).await?;
+    let is_absent = cluster.is_some() && !reasons.groups.iter().any(|group| group.is_placed);
+    Ok(target
+        .report
+        .answer(&json, is_absent, || text::reasons(&reasons)))
+}
+
+pub async fn diff(flags: &TemplateFlags) -> Result<Answer, Box<dyn Error>> {
+    let (json, diff): (_, Diff) = flags.fetch("diff", None).await?;
+    Ok(flags
+        .report
+        .answer(&json, diff.is_staged, || text::diff(&diff)))
+}
+
+pub async fn history(flags: &TemplateFlags) -> Result<Answer, Box<dyn Error>> {
+    let (json, entries): (_, Vec<Entry>) = flags.fetch("history", None).await?;
+    Ok(flags
+        .report
+        .answer(&json, false, || text::history(&entries)))
+}

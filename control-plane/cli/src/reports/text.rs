@@ -1,0 +1,330 @@
+//! Lays reports out for a terminal.
+
+use evenkeel_api::render::table::age;
+use evenkeel_control_plane_common::clock;
+use evenkeel_control_plane_reports::{
+    autoscaling::AutoscalerReport,
+    status::{Severity, Status},
+    workload::{Reasons, WorkloadReport},
+};
+use evenkeel_propagation::{
+    binding::full_name,
+    placements::Entry,
+    report::{ClusterReport, diff::Diff},
+};
+use evenkeel_shared::upgrade::FleetUpgrade;
+use evenkeel_upgrade::summary;
+use jiff::Timestamp;
+
+const NONE: &str = "-";
+/// The most clusters or templates that one line names.
+const MAX_NAMED: usize = 8;
+/// The most clusters that the plan of an upgrade lists.
+const MAX_PLANNED: usize = 50;
+
+/// Returns a text that cannot control the terminal. Names and messages may come from an agent or from another user.
+pub fn plain(text: &str) -> String {
+    text.replace(char::is_control, " ")
+}
+
+fn join(lines: impl IntoIterator<Item = String>) -> String {
+    let lines = lines.into_iter().map(|line| plain(line.trim_end()));
+    lines.collect::<Vec<_>>().join("\n")
+}
+
+fn table<const N: usize>(
+    titles: [&str; N],
+    rows: impl Iterator<Item = [String; N]>,
+) -> Vec<String> {
+    let rows: Vec<_> = [titles.map(str::to_owned)]
+        .into_iter()
+        .chain(rows)
+        .collect();
+    let width = |column: usize| {
+        rows.iter()
+            .map(|row| row[column].chars().count())
+            .max()
+            .unwrap_or(0)
+    };
+    let widths: [usize; N] = std::array::from_fn(width);
+    let line = |row: &[String; N]| {
+        let cells = row
+            .iter()
+            .zip(widths)
+            .map(|(cell, width)| format!("{cell}{}", " ".repeat(width - cell.chars().count())));
+        cells.collect::<Vec<_>>().join("   ")
+    };
+    rows.iter().map(line).collect()
+}
+
+fn or_none(text: String) -> String {
+    if text.is_empty() {
+        NONE.to_owned()
+    } else {
+        text
+    }
+}
+
+/// Joins the first of `count` names.
+fn some(names: &[String], count: usize) -> String {
+    let named = &names[..names.len().min(MAX_NAMED)];
+    match count.saturating_sub(named.len()) {
+        0 => named.join(", "),
+        more => format!("{} and {more} more", named.join(", ")),
+    }
+}
+
+fn lasted(since: Option<Timestamp>) -> String {
+    since.map_or_else(String::new, |since| {
+        format!(" for {}", age(since, clock::now().max(since)))
+    })
+}
+
+fn upgrade_lines(upgrade: &FleetUpgrade) -> Vec<String> {
+    let title = format!(
+        "FleetUpgrade {} to {}",
+        upgrade.name(),
+        upgrade.spec.kubernetes_version
+    );
+    let plan = upgrade
+        .status
+        .iter()
+        .flat_map(|status| summary::of_plan(status, MAX_PLANNED));
+    [title]
+        .into_iter()
+        .chain(plan.map(|line| format!("      {line}")))
+        .collect()
+}
+
+pub fn upgrade(upgrade: &FleetUpgrade) -> String {
+    join(upgrade_lines(upgrade))
+}
+
+pub fn status(status: &Status, namespace: &str) -> String {
+    let mut lines = Vec::new();
+    for problem in &status.problems {
+        let mark = if problem.severity == Severity::Critical {
+            "FAIL"
+        } else {
+            "WARN"
+        };
+        let name = full_name((&problem.namespace, &problem.name));
+        lines.push(format!(
+            "{mark}  {} {name}: {}{}",
+            problem.kind,
+            problem.state,
+            lasted(problem.since)
+        ));
+        lines.extend((!problem.message.is_empty()).then(|| format!("      {}", problem.message)));
+        let affected = (problem.affected.iter()).map(|one| {
+            format!(
+                "{} {} ({})",
+                one.kind,
+                full_name((&one.namespace, &one.name)),
+                one.state
+            )
+        });
+        if problem.affected_count > 0 {
+            lines.push(format!(
+                "      Affects: {}",
+                some(&affected.collect::<Vec<_>>(), problem.affected_count)
+            ));
+        }
+        lines.extend([format!("      Next: {}", problem.next_step), String::new()]);
+    }
+    for upgrade in &status.upgrades {
+        lines.extend(upgrade_lines(upgrade).into_iter().chain([String::new()]));
+    }
+    let verdict = match (status.problem_count, status.problems.len()) {
+        (0, _) => "Nothing needs a person.".to_owned(),
+        (1, _) => "1 problem needs a person.".to_owned(),
+        (count, shown) if count > shown => {
+            format!("{count} problems need a person, of which {shown} are shown.")
+        }
+        (count, _) => format!("{count} problems need a person."),
+    };
+    let clusters = (status.ready_clusters.zip(status.clusters))
+        .map(|(ready, all)| format!(" {ready} of {all} clusters are Ready."));
+    let states: Vec<_> = status
+        .states
+        .iter()
+        .rev()
+        .map(|(state, count)| format!("{count} {state}"))
+        .collect();
+    let scope = if namespace.is_empty() {
+        "that you may read".to_owned()
+    } else {
+        format!("in {namespace}")
+    };
+    let states = if states.is_empty() {
+        "none".to_owned()
+    } else {
+        states.join(", ")
+    };
+    lines.push(format!(
+        "{verdict}{} Templates {scope}: {states}.",
+        clusters.unwrap_or_default()
+    ));
+    join(lines)
+}
+
+fn autoscaler(report: &AutoscalerReport) -> Vec<String> {
+    let mut lines = vec![
+        String::new(),
+        format!(
+            "FederatedHPA {} keeps {} to {} replicas: {}.",
+            report.name,
+            report.min_replicas,
+            report.max_replicas,
+            report.metrics.join(", and ")
+        ),
+    ];
+    lines.extend(report.last_scale_time.map(|time| {
+        let ago = age(time, clock::now().max(time));
+        format!("Last decision, {ago} ago: {}.", report.last_decision)
+    }));
+    lines.extend(report.problems.iter().cloned());
+    lines
+}
+
+pub fn workload(report: &WorkloadReport) -> String {
+    let summary = &report.summary;
+    let policy = if summary.policy.is_empty() {
+        String::new()
+    } else {
+        format!(" (policy {})", summary.policy)
+    };
+    let name = full_name((&summary.namespace, &summary.name));
+    let mut lines = vec![format!(
+        "{} {name}{policy}: {}{}",
+        summary.kind,
+        summary.state,
+        lasted(summary.since)
+    )];
+    lines.extend((!summary.message.is_empty()).then(|| summary.message.clone()));
+    let row = |cluster: &ClusterReport| {
+        let stale = if cluster.health == "Unknown" { "?" } else { "" };
+        let revision = (cluster.revision.map(|number| number.to_string())).or(cluster
+            .generation
+            .filter(|number| *number > 0)
+            .map(|number| format!("gen {number}")));
+        [
+            cluster.name.clone(),
+            cluster.health.clone(),
+            (cluster.ready.zip(cluster.wanted))
+                .map(|(ready, wanted)| format!("{ready}{stale}/{wanted}"))
+                .unwrap_or_default(),
+            revision.unwrap_or_default(),
+            cluster.images.join(","),
+            cluster.overrides.join(","),
+            cluster.message.clone(),
+        ]
+        .map(or_none)
+    };
+    if !report.clusters.is_empty() {
+        lines.push(String::new());
+        let titles = [
+            "CLUSTER",
+            "HEALTH",
+            "READY",
+            "REVISION",
+            "IMAGES",
+            "OVERRIDES",
+            "MESSAGE",
+        ];
+        lines.extend(table(titles, report.clusters.iter().map(row)));
+    }
+    lines.extend(report.autoscalers.iter().flat_map(autoscaler));
+    if !report.next_step.is_empty() && !report.next_step.contains(" where ") {
+        lines.extend([String::new(), format!("Next: {}", report.next_step)]);
+    }
+    join(lines)
+}
+
+pub fn reasons(reasons: &Reasons) -> String {
+    let rows = reasons.groups.iter().map(|group| {
+        let count = usize::try_from(group.count).unwrap_or(0);
+        [
+            some(&group.clusters, count),
+            if group.is_placed { "yes" } else { "no" }.to_owned(),
+            group.reason.clone(),
+        ]
+    });
+    let mut lines = vec![reasons.summary.clone()];
+    if !reasons.groups.is_empty() {
+        lines.push(String::new());
+        lines.extend(table(["CLUSTERS", "PLACED", "REASON"], rows));
+    }
+    lines.extend(reasons.autoscalers.iter().flat_map(autoscaler));
+    join(lines)
+}
+
+pub fn diff(diff: &Diff) -> String {
+    let mut lines = Vec::new();
+    for group in &diff.groups {
+        let (from, to) = (group.from, diff.revision);
+        let change = if from == 0 {
+            format!("Revision {to} is the first")
+        } else {
+            format!("Revision {from} → {to}")
+        };
+        lines.push(match &group.clusters[..] {
+            _ if !diff.is_staged => format!(
+                "No rollout is under way. The last change of the pod template was {from} → {to}:"
+            ),
+            [] => format!("{change}, before overrides:"),
+            clusters => format!("{change} in {}:", some(clusters, clusters.len())),
+        });
+        lines.extend(
+            group
+                .objects
+                .is_empty()
+                .then(|| "  Nothing changes.".to_owned()),
+        );
+        for object in &group.objects {
+            let by = if object.changed_by.is_empty() {
+                String::new()
+            } else {
+                format!(", last edited by {}", object.changed_by)
+            };
+            lines.push(format!("  {} {}{by}", object.kind, object.name));
+            lines.extend((!object.note.is_empty()).then(|| format!("    {}", object.note)));
+            for field in &object.fields {
+                lines.push(format!("    {}", field.path));
+                for (sign, value) in [('-', &field.before), ('+', &field.after)] {
+                    lines.extend(
+                        value
+                            .iter()
+                            .flat_map(|value| value.split('\n'))
+                            .map(|line| format!("    {sign} {line}")),
+                    );
+                }
+            }
+        }
+    }
+    lines.extend(
+        lines
+            .is_empty()
+            .then(|| "No rollout is under way. Without one, only the pod templates of Deployments, StatefulSets and DaemonSets are compared, and this has no earlier one.".to_owned()),
+    );
+    join(lines)
+}
+
+pub fn history(entries: &[Entry]) -> String {
+    if entries.is_empty() {
+        return "No placement is recorded.".to_owned();
+    }
+    let row = |entry: &Entry| {
+        [
+            entry.time.to_string(),
+            entry.cause.clone(),
+            entry.change.clone(),
+            entry.message.clone(),
+        ]
+        .map(or_none)
+    };
+    join(table(
+        ["TIME", "CAUSE", "CHANGE", "DETAILS"],
+        entries.iter().map(row),
+    ))
+}

@@ -1,0 +1,545 @@
+//! The Cluster cache: every Cluster, reduced to the fields that controllers read and parsed once per change.
+//!
+//! A busy agent writes its status every few seconds, and most of it (counts, resource summaries) affects no decision.
+//! Subscribers are notified only when something other than a cluster's capacity or topology changes.
+
+use std::{
+    collections::{BTreeMap, HashMap},
+    hash::{DefaultHasher, Hash, Hasher},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
+
+use evenkeel_placement::{
+    capacity::nodes::NodeCapacity,
+    fleet::{Apis, ClusterView},
+    topology::Topology,
+};
+use evenkeel_runtime::{Informer, Runtime, WorkQueue};
+use evenkeel_shared::{
+    cluster::{
+        ApiEnablement, Cluster, ClusterSpec, ClusterStatus, ResourceModel, ResourceSummary,
+        SyncMode,
+    },
+    well_known,
+};
+use evenkeel_store::{Event, EventKind, Object, Resource};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, ObjectMeta, Time};
+use parking_lot::{Mutex, RwLock};
+use serde::Deserialize;
+use serde_json::value::RawValue;
+use tokio::{sync::watch, time::Instant};
+
+use crate::cache::readiness::{HealthState, Mode, Ready};
+
+/// Returns the store resource of Clusters.
+pub fn resource() -> Resource {
+    Resource::new("cluster.karmada.io", "clusters")
+}
+
+/// The fields of a Cluster that controllers read.
+#[derive(Clone, Debug, PartialEq)]
+pub struct ClusterSummary {
+    pub uid: Arc<str>,
+    pub mode: Mode,
+    /// The status of every condition, by condition type.
+    pub conditions: BTreeMap<String, String>,
+    /// The Ready condition, if the cluster has one.
+    pub ready: Option<Condition>,
+    /// Whether the Cluster has a deletion timestamp.
+    pub terminating: bool,
+    /// Whether the Cluster has the control plane's finalizer.
+    pub has_finalizer: bool,
+    /// The taints in `spec.taints`.
+    pub taints: Vec<k8s_openapi::api::core::v1::Taint>,
+    /// The annotations, which override policies may substitute.
+    pub annotations: BTreeMap<String, String>,
+    /// The scheduler's view of the cluster.
+    pub view: Arc<ClusterView>,
+}
+
+impl ClusterSummary {
+    pub fn readiness(&self) -> Ready {
+        self.ready
+            .as_ref()
+            .map_or(Ready::Never, |ready| Ready::from_status(&ready.status))
+    }
+
+    /// Returns whether the two summaries are equal apart from capacity and topology.
+    fn eq_ignoring_capacity(&self, other: &Self) -> bool {
+        let Self {
+            uid,
+            mode,
+            conditions,
+            ready,
+            terminating,
+            has_finalizer,
+            taints,
+            annotations,
+            view,
+        } = self;
+        *uid == other.uid
+            && *mode == other.mode
+            && *conditions == other.conditions
+            && *ready == other.ready
+            && *terminating == other.terminating
+            && *has_finalizer == other.has_finalizer
+            && *taints == other.taints
+            && *annotations == other.annotations
+            && view.is_alike(&other.view)
+    }
+
+    pub fn health_state(&self) -> HealthState {
+        HealthState {
+            uid: Arc::clone(&self.uid),
+            mode: self.mode,
+            ready: self.readiness(),
+        }
+    }
+}
+
+/// The minimum number of clusters per thread during the initial load.
+const MIN_CLUSTERS_PER_THREAD: usize = 1000;
+
+/// The maximum number of distinct resource model lists that are interned.
+const MAX_INTERNED_MODELS: usize = 32;
+
+/// The scheduler's view of every cluster, sorted by name.
+pub type Views = Arc<[Arc<ClusterView>]>;
+
+/// The topology of a cluster, and the free resources of its nodes if those are reported.
+type ReportedNodes = (Arc<Topology>, Option<Arc<NodeCapacity>>);
+
+/// The cache of all Clusters, by name.
+#[derive(Default)]
+pub struct Fleet {
+    clusters: RwLock<BTreeMap<Arc<str>, Arc<ClusterSummary>>>,
+    /// The cached result of [`views`](Self::views), cleared when any cluster changes. Lock it after `clusters`.
+    views: Mutex<Option<Views>>,
+    /// The cached result of [`ready_counts`](Self::ready_counts). Capacity changes keep it. Lock it after `clusters`.
+    ready_counts: Mutex<Option<(usize, usize)>>,
+    /// Counts the changes that may have added capacity. It is updated under the write lock of `clusters`.
+    changes: AtomicU64,
+    subscribers: Mutex<Vec<WorkQueue<Arc<str>>>>,
+    /// When each cluster last became Ready, if this process observed the transition.
+    ready_since: Mutex<HashMap<Arc<str>, Instant>>,
+    /// Counts the changes that affect only a cluster's capacity or topology.
+    capacity_changes: watch::Sender<u64>,
+    /// When each cluster's resource summary last changed.
+    capacity_reported: Mutex<HashMap<Arc<str>, Instant>>,
+    /// The node topology of each cluster, by name. A topology may arrive before its Cluster.
+    topologies: RwLock<HashMap<Arc<str>, ReportedNodes>>,
+    /// Interned API lists, by the hash of their JSON. Most clusters serve the same APIs.
+    apis: Mutex<HashMap<u64, Arc<Apis>>>,
+    /// Interned resource model lists, at most [`MAX_INTERNED_MODELS`]. Most clusters have the same list.
+    models: Mutex<Vec<Arc<[ResourceModel]>>>,
+}
+
+impl Fleet {
+    pub fn get(&self, name: &str) -> Option<Arc<ClusterSummary>> {
+        self.clusters.read().get(name).cloned()
+    }
+
+    /// Returns the names of all clusters.
+    pub fn names(&self) -> Vec<Arc<str>> {
+        self.clusters.read().keys().cloned().collect()
+    }
+
+    pub fn len(&self) -> usize {
+        self.clusters.read().len()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.clusters.read().is_empty()
+    }
+
+    /// Returns the scheduler's view of every cluster, sorted by name, and a counter that grows when capacity may have grown.
+    pub fn views(&self) -> (Views, u64) {
+        let clusters = self.clusters.read();
+        let mut known = self.views.lock();
+        let views = known.get_or_insert_with(|| {
+            let views = clusters.values();
+            views.map(|summary| Arc::clone(&summary.view)).collect()
+        });
+        (Arc::clone(views), self.changes.load(Ordering::Acquire))
+    }
+
+    /// Returns the number of Ready clusters and the total. Both omit clusters that are terminating or have no Ready condition.
+    pub fn ready_counts(&self) -> (usize, usize) {
+        let clusters = self.clusters.read();
+        let counted = clusters
+            .values()
+            .filter(|summary| !summary.terminating && summary.readiness() != Ready::Never);
+        *self.ready_counts.lock().get_or_insert_with(|| {
+            counted.fold((0, 0), |(ready, all), summary| {
+                let is_ready = summary.readiness() == Ready::True;
+                (ready + usize::from(is_ready), all + 1)
+            })
+        })
+    }
+
+    /// Returns when a cluster last became Ready, if this process observed the transition.
+    pub fn ready_since(&self, name: &str) -> Option<Instant> {
+        self.ready_since.lock().get(name).copied()
+    }
+
+    /// Subscribes to capacity changes. They never move scheduled replicas, but unschedulable workloads are retried on them.
+    pub fn capacity_changes(&self) -> watch::Receiver<u64> {
+        self.capacity_changes.subscribe()
+    }
+
+    /// Returns how long a cluster's resource summary has been unchanged, or `None` if it has never reported one.
+    pub fn capacity_reported(&self, name: &str) -> Option<Duration> {
+        self.capacity_reported
+            .lock()
+            .get(name)
+            .map(Instant::elapsed)
+    }
+
+    /// Returns a work queue that holds the names of all current clusters and receives each name that changes later.
+    pub fn subscribe(&self) -> WorkQueue<Arc<str>> {
+        let queue = WorkQueue::default();
+        let mut subscribers = self.subscribers.lock();
+        queue.add_all(self.clusters.read().keys().cloned());
+        // Controllers restart with every leadership term, which leaves their old queues behind.
+        subscribers.retain(|subscriber| !subscriber.is_abandoned());
+        subscribers.push(queue.clone());
+        queue
+    }
+
+    /// Loads the stored clusters, and keeps the cache current until the runtime stops.
+    pub fn start(self: &Arc<Self>, runtime: &Runtime) {
+        let mut informer = Informer::new(&runtime.store, resource());
+        self.load(&informer.take_initial_events().collect::<Vec<_>>());
+        let fleet = Arc::clone(self);
+        runtime.spawn_task(informer.run(move |event| match event.kind {
+            EventKind::Deleted => fleet.remove(event.object.key.name()),
+            EventKind::Added | EventKind::Modified => fleet.put(&event.object),
+        }));
+    }
+
+    fn load(&self, objects: &[Event]) {
+        // No controller can start until every cluster is parsed, so a large fleet is parsed on all CPUs.
+        let processors = std::thread::available_parallelism().map_or(1, usize::from);
+        let mut chunks = objects.chunks(
+            objects
+                .len()
+                .div_ceil(processors)
+                .max(MIN_CLUSTERS_PER_THREAD),
+        );
+        let read = |chunk: &[Event]| chunk.iter().for_each(|event| self.put(&event.object));
+        std::thread::scope(|threads| {
+            let own = chunks.next().unwrap_or_default();
+            for chunk in chunks {
+                threads.spawn(move || read(chunk));
+            }
+            read(own);
+        });
+    }
+
+    /// Sets the node topology of a cluster. `None` means that no agent reports one.
+    pub fn set_topology(&self, name: &str, topology: Option<Topology>) {
+        self.set_nodes(name, topology, None);
+    }
+
+    /// Like [`Self::set_topology`], with the free resources of the nodes.
+    pub fn set_nodes(&self, name: &str, topology: Option<Topology>, nodes: Option<NodeCapacity>) {
+        let (mut topologies, new) = (
+            self.topologies.write(),
+            topology.map(|topology| (Arc::new(topology), nodes.map(Arc::new))),
+        );
+        if topologies.get(name) == new.as_ref() {
+            return;
+        }
+        match new {
+            Some(new) => topologies.insert(name.into(), new),
+            None => topologies.remove(name),
+        };
+        drop(topologies);
+        self.update(&name.into(), None);
+    }
+
+    fn put(&self, object: &Object) {
+        let name: Arc<str> = object.key.name().into();
+        let summary = match self.summarize(&object.json) {
+            Ok(summary) => summary,
+            Err(error) => {
+                // Validation rejects such objects, but an older version may have stored one.
+                tracing::warn!(cluster = %name, %error, "failed to decode Cluster, ignoring it");
+                self.remove(&name);
+                return;
+            }
+        };
+        self.update(&name, Some(summary));
+    }
+
+    /// Replaces a cluster's summary and attaches its current topology. With `None`, only the topology is updated.
+    pub fn update(&self, name: &Arc<str>, summary: Option<ClusterSummary>) {
+        let (before, summary, is_alike, capacity_changed) = {
+            let mut clusters = self.clusters.write();
+            let current = || Some(ClusterSummary::clone(clusters.get(name)?));
+            let Some(mut summary) = summary.or_else(current) else {
+                return;
+            };
+            // Reading the topology under the write lock ensures that the last writer sees both the latest summary and topology.
+            let (topology, nodes) = self.topologies.read().get(name).cloned().unzip();
+            let view = Arc::make_mut(&mut summary.view);
+            view.topology = topology;
+            view.set_node_capacity(nodes.flatten());
+            let summary = Arc::new(summary);
+            let before = clusters.insert(Arc::clone(name), Arc::clone(&summary));
+            *self.views.lock() = None;
+            let is_alike = before
+                .as_ref()
+                .is_some_and(|one| one.eq_ignoring_capacity(&summary));
+            let capacity_changed = before.as_ref().is_none_or(|one| {
+                one.view.resources != summary.view.resources
+                    || one.view.topology != summary.view.topology
+            });
+            if !is_alike {
+                *self.ready_counts.lock() = None;
+            }
+            if !is_alike || capacity_changed {
+                self.changes.fetch_add(1, Ordering::AcqRel);
+            }
+            (before, summary, is_alike, capacity_changed)
+        };
+        // Reservations end when the report that the estimate reads has changed.
+        let earlier = before.as_ref().map(|one| &one.view);
+        let is_reported = match summary.view.node_capacity() {
+            None => {
+                earlier.and_then(|view| view.resources.as_ref()) != summary.view.resources.as_ref()
+            }
+            nodes => earlier.and_then(|view| view.node_capacity()) != nodes,
+        };
+        if is_reported {
+            let mut reported = self.capacity_reported.lock();
+            reported.insert(Arc::clone(name), Instant::now());
+        }
+        let was_ready = before
+            .as_ref()
+            .is_none_or(|before| before.readiness() == Ready::True);
+        if !was_ready && summary.readiness() == Ready::True {
+            self.ready_since
+                .lock()
+                .insert(Arc::clone(name), Instant::now());
+        }
+        if !is_alike {
+            self.notify(name);
+        } else if capacity_changed {
+            self.capacity_changes.send_modify(|changes| *changes += 1);
+        }
+    }
+
+    fn remove(&self, name: &str) {
+        self.capacity_reported.lock().remove(name);
+        self.ready_since.lock().remove(name);
+        let removed = {
+            let mut clusters = self.clusters.write();
+            *self.views.lock() = None;
+            *self.ready_counts.lock() = None;
+            clusters.remove_entry(name)
+        };
+        if let Some((name, _)) = removed {
+            self.notify(&name);
+        }
+    }
+
+    fn notify(&self, name: &Arc<str>) {
+        for subscriber in self.subscribers.lock().iter() {
+            subscriber.add(Arc::clone(name));
+        }
+    }
+
+    /// Parses a Cluster's JSON into its summary.
+    pub fn summarize(&self, json: &[u8]) -> Result<ClusterSummary, serde_json::Error> {
+        // Validating UTF-8 once for the whole document is faster than validating each string.
+        let json = std::str::from_utf8(json).map_err(serde::de::Error::custom)?;
+        let partial: PartialCluster<'_> = serde_json::from_str(json)?;
+        let finalizers = partial.metadata.finalizers.unwrap_or_default();
+        let uid = partial.metadata.uid.unwrap_or_default();
+        let apis = match partial.status.api_enablements {
+            Some(text) => self.apis(text.get())?,
+            None => Arc::default(),
+        };
+        let cluster = Cluster {
+            metadata: ObjectMeta {
+                name: partial.metadata.name,
+                labels: partial.metadata.labels,
+                deletion_timestamp: partial.metadata.deletion_timestamp,
+                ..ObjectMeta::default()
+            },
+            spec: partial.spec,
+            status: Some(ClusterStatus {
+                conditions: partial.status.conditions.unwrap_or_default(),
+                resource_summary: partial.status.resource_summary,
+                ..ClusterStatus::default()
+            }),
+        };
+        let mut view = ClusterView::of(&cluster);
+        view.apis = apis;
+        if let Some(resources) = view.resources.as_mut().and_then(Arc::get_mut) {
+            self.intern_models(&mut resources.models);
+        }
+        Ok(ClusterSummary {
+            uid: uid.into(),
+            mode: match &cluster.spec.sync_mode {
+                Some(SyncMode::Push) => Mode::Push,
+                _ => Mode::Pull,
+            },
+            conditions: cluster
+                .status
+                .iter()
+                .flat_map(|status| &status.conditions)
+                .map(|condition| (condition.type_.clone(), condition.status.clone()))
+                .collect(),
+            ready: cluster.condition(well_known::READY).cloned(),
+            terminating: view.terminating,
+            has_finalizer: finalizers
+                .iter()
+                .any(|name| name == well_known::CLUSTER_FINALIZER),
+            taints: cluster.spec.taints,
+            annotations: partial.metadata.annotations.unwrap_or_default(),
+            view: Arc::new(view),
+        })
+    }
+
+    /// Replaces `models` with an equal list that another cluster already uses, if there is one.
+    fn intern_models(&self, models: &mut Arc<[ResourceModel]>) {
+        let mut known = self.models.lock();
+        if let Some(same) = known.iter().find(|known| *known == models) {
+            models.clone_from(same);
+            return;
+        }
+        if known.len() >= MAX_INTERNED_MODELS {
+            // Drop the lists that no cluster uses.
+            known.retain(|models| Arc::strong_count(models) > 1);
+        }
+        if known.len() < MAX_INTERNED_MODELS {
+            known.push(Arc::clone(models));
+        }
+    }
+
+    /// Parses `status.apiEnablements` into a list that is shared by all clusters with the same JSON.
+    fn apis(&self, text: &str) -> Result<Arc<Apis>, serde_json::Error> {
+        let mut hasher = DefaultHasher::new();
+        text.hash(&mut hasher);
+        let hash = hasher.finish();
+        if let Some(known) = self.apis.lock().get(&hash) {
+            return Ok(Arc::clone(known));
+        }
+        let groups: Vec<ApiEnablement> = serde_json::from_str(text)?;
+        let apis = groups
+            .iter()
+            .flat_map(|group| {
+                group
+                    .resources
+                    .iter()
+                    .map(|resource| (group.group_version.clone(), resource.kind.clone()))
+            })
+            .collect::<Apis>();
+        let apis = Arc::new(apis);
+        let mut known = self.apis.lock();
+        // Drop the lists that no cluster uses.
+        known.retain(|_, apis| Arc::strong_count(apis) > 1);
+        known.insert(hash, Arc::clone(&apis));
+        Ok(apis)
+    }
+}
+
+/// The parts of a Cluster's JSON that the cache parses. The rest, such as `managedFields`, is skipped.
+#[derive(Deserialize)]
+struct PartialCluster<'a> {
+    metadata: PartialMetadata,
+    #[serde(default)]
+    spec: ClusterSpec,
+    #[serde(default, borrow)]
+    status: PartialStatus<'a>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct PartialMetadata {
+    name: Option<String>,
+    uid: Option<String>,
+    labels: Option<BTreeMap<String, String>>,
+    annotations: Option<BTreeMap<String, String>>,
+    finalizers: Option<Vec<String>>,
+    deletion_timestamp: Option<Time>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct PartialStatus<'a> {
+    conditions: Option<Vec<Condition>>,
+    resource_summary: Option<ResourceSummary>,
+    #[serde(borrow)]
+    api_enablements: Option<&'a RawValue>,
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    /// The list is cached between calls, and every change invalidates it.
+    #[test]
+    fn cached_views_follow_every_change() {
+        let fleet = Fleet::default();
+        let put = |name: &str, region: &str| {
+            let cluster = json!({"metadata": {"name": name}, "spec": {"region": region}});
+            let summary = fleet.summarize(cluster.to_string().as_bytes());
+            fleet.update(&name.into(), Some(summary.expect("a cluster")));
+        };
+        let regions = || -> Vec<String> {
+            let (views, _) = fleet.views();
+            let views = views.iter();
+            views
+                .map(|view| format!("{} in {}", view.name, view.region))
+                .collect()
+        };
+        assert_eq!(regions(), [""; 0]);
+        put("beta", "west");
+        put("alpha", "east");
+        assert_eq!(regions(), ["alpha in east", "beta in west"]);
+        put("alpha", "north");
+        assert_eq!(regions(), ["alpha in north", "beta in west"]);
+        fleet.remove("beta");
+        assert_eq!(regions(), ["alpha in north"]);
+        let (first, _) = fleet.views();
+        assert!(Arc::ptr_eq(&first, &fleet.views().0));
+    }
+
+    #[test]
+    fn abandoned_subscribers_are_dropped() {
+        let fleet = Fleet::default();
+        let _lasting = fleet.subscribe();
+        for _ in 0..10 {
+            let _of_a_term = fleet.subscribe();
+            assert_eq!(fleet.subscribers.lock().len(), 2);
+        }
+    }
+
+    #[test]
+    fn ready_counts_follow_every_change() {
+        let fleet = Fleet::default();
+        for (name, status, census) in [
+            ("a", "True", (1, 1)),
+            ("b", "True", (2, 2)),
+            ("a", "Unknown", (1, 2)),
+        ] {
+            let ready = json!({"type": "Ready", "status": status, "reason": "", "message": "",
+                "lastTransitionTime": "2026-01-01T00:00:00Z"});
+            let cluster = json!({"metadata": {"name": name}, "status": {"conditions": [ready]}});
+            let summary = fleet.summarize(cluster.to_string().as_bytes());
+            fleet.update(&name.into(), Some(summary.expect("a cluster")));
+            assert_eq!(fleet.ready_counts(), census);
+        }
+        fleet.remove("b");
+        assert_eq!(fleet.ready_counts(), (0, 1));
+    }
+}

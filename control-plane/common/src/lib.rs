@@ -1,0 +1,19 @@
+//! What the other crates of the control plane share. The crate is internal.
+//!
+//! - [`cache`]: the in-memory caches of clusters and their topology
+//! - [`clock`]: the wall clock and the monotonic clock
+//! - [`event`], [`event_ttl`]: recording events, and deleting old ones
+//! - [`kinds`], [`maintenance`], [`status_update`]: helpers of the controllers
+//! - [`admin_route`], [`permission`]: the routes of administrative commands, and checks of a user's permissions
+
+#![doc(hidden)]
+
+pub mod admin_route;
+pub mod cache;
+pub mod clock;
+pub mod event;
+pub mod event_ttl;
+pub mod kinds;
+pub mod maintenance;
+pub mod permission;
+pub mod status_update;

@@ -1,0 +1,179 @@
+//! What each object in a draining cluster is doing. The controller and the `drain` command read it from the bindings.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use evenkeel_propagation::{binding::full_name, failover::is_leader};
+use evenkeel_shared::{
+    binding::{BindingSnapshot, ResourceBinding},
+    condition,
+    delivery::IN_SYNC,
+    moves::MOVING,
+    taint, well_known,
+};
+use k8s_openapi::api::core::v1::Taint;
+use serde_json::Value;
+
+/// What an object in the cluster is doing.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Progress {
+    /// The object does not keep the drain from ending, for this reason.
+    Stays(&'static str),
+    /// The object runs no pods, and leaves after the workloads that may use it.
+    Follows,
+    Leaving(String),
+}
+
+impl Progress {
+    /// Returns whether the object stays until a person acts, or until another cluster returns.
+    pub fn is_blocked(&self) -> bool {
+        let Self::Leaving(state) = self else {
+            return false;
+        };
+        state.starts_with("cannot move") || state.starts_with("waiting for a Ready cluster")
+    }
+}
+
+const TOLERATED: &str = "its policy tolerates the drain";
+pub const NEEDED: &str = "a workload that stays may need it";
+
+/// Returns the namespace, if any, and the name of the binding that a Work with this metadata belongs to.
+pub fn binding_of(metadata: &Value) -> Option<(Option<&str>, &str)> {
+    let annotation = |key: &str| metadata["annotations"][key].as_str();
+    match annotation(well_known::BINDING_NAME_ANNOTATION) {
+        Some(name) => Some((annotation(well_known::BINDING_NAMESPACE_ANNOTATION), name)),
+        None => Some((
+            None,
+            annotation(well_known::CLUSTER_BINDING_NAME_ANNOTATION)?,
+        )),
+    }
+}
+
+/// A draining cluster's name, and the value of its drain taint.
+pub type Drain<'a> = (&'a str, Option<&'a str>);
+
+/// Returns whether a workload is placed in a cluster. It may get its Work there only later.
+pub fn is_due_in(binding: &ResourceBinding, cluster: &str) -> bool {
+    is_leader(&binding.spec) && binding.spec.clusters.iter().any(|one| one.name == cluster)
+}
+
+/// Returns the progress of a binding in the cluster, or `None` for a dependency, which follows its workloads.
+fn progress(binding: &ResourceBinding, (cluster, value): Drain<'_>) -> Option<Progress> {
+    let spec = &binding.spec;
+    let drain = Taint {
+        key: well_known::TAINT_DRAIN.to_owned(),
+        effect: well_known::NO_EXECUTE.to_owned(),
+        value: value.map(str::to_owned),
+        ..Taint::default()
+    };
+    let mut tolerations = spec.placement.as_ref()?.cluster_tolerations.iter();
+    let tolerated = tolerations
+        .find(|toleration| taint::tolerates(toleration, &drain))
+        .map(|toleration| toleration.toleration_seconds);
+    let message = |type_: &str| {
+        (binding.status.iter())
+            .find_map(|status| condition::find(&status.conditions, type_))
+            .map_or("", |one| &one.message)
+    };
+    let scheduled = message(well_known::SCHEDULED);
+    let awaited = message(MOVING).split_once(&format!("The copy in {cluster} waits for "));
+    let first_sentence = |text: &str| {
+        let sentence = text.split(". The ").next().unwrap_or(text);
+        sentence.trim_end_matches('.').to_owned()
+    };
+    let awaited = awaited.map(|(_, rest)| first_sentence(rest));
+    if let Some((_, obstacle)) = message(MOVING)
+        .split_once("The replacement in ")
+        .filter(|_| awaited.is_some())
+    {
+        let obstacle = first_sentence(obstacle);
+        return Some(Progress::Leaving(format!(
+            "cannot move: the replacement in {obstacle}"
+        )));
+    }
+    let is_target = spec.clusters.iter().any(|target| target.name == cluster);
+    let is_evicted = spec
+        .graceful_eviction_tasks
+        .iter()
+        .any(|task| task.from_cluster == cluster);
+    let is_required = spec
+        .required_by
+        .iter()
+        .flat_map(|one| &one.clusters)
+        .any(|target| target.name == cluster);
+    let leaving = |text: &str| Progress::Leaving(text.to_owned());
+    Some(match (awaited, tolerated) {
+        (Some(awaited), _) if awaited.starts_with("the workloads") => Progress::Follows,
+        (Some(awaited), _) => leaving(&format!("waiting for {awaited}")),
+        _ if is_evicted => leaving("waiting for its replacement"),
+        _ if is_required && !is_target => Progress::Follows,
+        _ if !is_target && message(well_known::FULLY_APPLIED).contains("No cluster takes over") => {
+            leaving("cannot move: no cluster takes over its part of the Job")
+        }
+        _ if !is_target && message(IN_SYNC).contains(&format!(" {cluster} (")) => leaving(
+            &format!("waiting for the agent to delete it. {}", message(IN_SYNC)),
+        ),
+        _ if !is_target => leaving("waiting for the agent to delete it"),
+        _ if scheduled.contains("has finished") => Progress::Stays("it has finished"),
+        (_, Some(None)) => Progress::Stays(TOLERATED),
+        _ if ["is on hold", "placement is kept"]
+            .iter()
+            .any(|cause| scheduled.contains(cause)) =>
+        {
+            leaving(&format!("cannot move: {scheduled}"))
+        }
+        (_, Some(Some(seconds))) => leaving(&format!("{TOLERATED} for {seconds}s")),
+        (_, None) => leaving("waiting for eviction"),
+    })
+}
+
+pub fn description(binding: &ResourceBinding) -> String {
+    let resource = &binding.spec.resource;
+    format!(
+        "{} {}",
+        resource.kind,
+        full_name((&resource.namespace, &resource.name))
+    )
+}
+
+/// Returns the descriptions of the objects that stay in a cluster, because a workload that may use them tolerates its drain, or because
+/// an object that depends on them stays.
+pub fn needed(drain: Drain<'_>, bindings: &[ResourceBinding]) -> BTreeSet<String> {
+    let (mut occupied, mut staying) = (BTreeSet::new(), BTreeSet::new());
+    for one in bindings {
+        if let Some(Progress::Stays(why)) = progress(one, drain) {
+            staying.insert((one.namespace(), one.name()));
+            if why == TOLERATED && is_leader(&one.spec) {
+                occupied.extend([one.namespace(), ""]);
+            }
+        }
+    }
+    let holds = |dependent: &BindingSnapshot| {
+        staying.contains(&(&*dependent.namespace, &*dependent.name))
+            && dependent.clusters.iter().any(|one| one.name == drain.0)
+    };
+    (bindings.iter())
+        .filter(|one| {
+            (!is_leader(&one.spec) && occupied.contains(one.namespace()))
+                || one.spec.required_by.iter().any(holds)
+        })
+        .map(description)
+        .collect()
+}
+
+/// Returns the progress of the objects in a cluster, by their descriptions.
+pub fn of_cluster(
+    drain: Drain<'_>,
+    bindings: impl IntoIterator<Item = ResourceBinding>,
+) -> BTreeMap<String, Progress> {
+    let bindings = Vec::from_iter(bindings);
+    let needed = needed(drain, &bindings);
+    let settle = |binding| {
+        let description = description(binding);
+        let progress = match progress(binding, drain)? {
+            Progress::Follows if needed.contains(&description) => Progress::Stays(NEEDED),
+            progress => progress,
+        };
+        Some((description, progress))
+    };
+    bindings.iter().filter_map(settle).collect()
+}

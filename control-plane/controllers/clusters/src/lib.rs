@@ -1,0 +1,13 @@
+//! The controllers of member clusters and hosted clusters, one in each module. The crate is internal.
+//!
+//! Only the leader runs them, apart from the heartbeat relay and the serving of PlacementDecisions.
+
+#![doc(hidden)]
+
+pub mod cluster;
+pub mod cluster_health;
+pub mod drain;
+pub mod hosted;
+pub mod inventory;
+pub mod push;
+pub mod upgrade;

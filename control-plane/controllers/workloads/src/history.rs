@@ -1,0 +1,263 @@
+//! Keeps the history of Deployments, `StatefulSet`s and `DaemonSet`s. [`evenkeel_propagation::history`] plans the writes.
+
+use std::{
+    collections::{BTreeSet, HashMap},
+    sync::Arc,
+};
+
+use evenkeel_api::{
+    controller_write::Operation,
+    kind::{Kind, Table},
+    loopback::{Client, Preconditions},
+    object::encode::without_managed_fields,
+    status::StatusError,
+};
+use evenkeel_control_plane_common::status_update::is_status_update;
+use evenkeel_propagation::{
+    claim_marks,
+    history::{self, Step},
+};
+use evenkeel_runtime::{ReconcileResult, Runtime, WorkQueue};
+use evenkeel_shared::rollout::HISTORY_LABEL;
+use evenkeel_store::{Event, EventKind, Key, Object};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
+use parking_lot::Mutex;
+use serde::Deserialize;
+use serde_json::Value;
+
+/// On a record whose pod template has returned: the Unix time of its last return. `kubectl rollout undo` would copy an annotation.
+pub const RETURNED_LABEL: &str = "rollout.evenkeel.io/returned";
+
+/// Returns whether an object records the history of a workload, and is therefore not a template.
+pub fn is_record(object: &Object) -> bool {
+    object
+        .attributes
+        .labels
+        .iter()
+        .any(|(key, _)| &**key == HISTORY_LABEL)
+        && object.key.resource.group() == "apps"
+        && ["replicasets", "controllerrevisions"].contains(&object.key.resource.plural())
+}
+
+pub struct Controller {
+    client: Client,
+    /// Deployment, `StatefulSet` and `DaemonSet`.
+    workloads: [Arc<Kind>; 3],
+    replica_sets: Arc<Kind>,
+    revisions: Arc<Kind>,
+    /// The records of each workload.
+    records: Mutex<HashMap<Key, BTreeSet<Key>>>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct SlimMetadata {
+    owner_references: Vec<OwnerReference>,
+}
+
+/// Returns whether the event of a workload can change its records. Of its status they show only these counters of a Deployment.
+fn concerns_records(event: &Event) -> bool {
+    #[derive(Deserialize, PartialEq)]
+    #[serde(rename_all = "camelCase")]
+    struct Counters {
+        observed_generation: Option<i64>,
+        replicas: Option<i64>,
+        updated_replicas: Option<i64>,
+        ready_replicas: Option<i64>,
+        available_replicas: Option<i64>,
+    }
+    #[derive(Deserialize, PartialEq)]
+    struct Workload {
+        status: Counters,
+    }
+    let counters = |object: &Object| serde_json::from_slice::<Workload>(&object.json).ok();
+    !is_status_update(event)
+        || (event.object.key.resource.plural() == "deployments"
+            && event.previous.as_deref().and_then(counters) != counters(&event.object))
+}
+
+fn is_claimed(workload: &Object) -> bool {
+    (workload.attributes.labels.iter()).any(|(key, _)| claim_marks::LABELS.contains(&&**key))
+}
+
+impl Controller {
+    /// Fails with the name of a kind that is not served.
+    pub fn new(client: Client, table: &Table) -> Result<Self, &'static str> {
+        let kind = |name| table.find_kind("apps", name).cloned().ok_or(name);
+        Ok(Self {
+            client,
+            workloads: [
+                kind("Deployment")?,
+                kind("StatefulSet")?,
+                kind("DaemonSet")?,
+            ],
+            replica_sets: kind("ReplicaSet")?,
+            revisions: kind("ControllerRevision")?,
+            records: Mutex::default(),
+        })
+    }
+
+    fn owner_of(&self, record: &Object) -> Option<Key> {
+        let metadata: SlimMetadata =
+            evenkeel_api::object::encode::metadata(&is_record(record).then_some(record)?.json)?;
+        let owner = metadata.owner_references.first()?;
+        let kind = self.workloads.iter().find(|kind| kind.kind == owner.kind)?;
+        Some(Key::new(
+            kind.resource(),
+            record.key.namespace(),
+            &owner.name,
+        ))
+    }
+
+    /// Updates the index, and returns the workload whose record has changed.
+    fn record_changed(&self, event: &Event) -> Option<Key> {
+        let owner = self.owner_of(&event.object);
+        let former = event
+            .previous
+            .as_ref()
+            .and_then(|previous| self.owner_of(previous));
+        let mut records = self.records.lock();
+        for workload in former.iter().chain(&owner) {
+            if records
+                .get_mut(workload)
+                .is_some_and(|own| own.remove(&event.object.key) && own.is_empty())
+            {
+                records.remove(workload);
+            }
+        }
+        if let Some(owner) = owner.clone().filter(|_| event.kind != EventKind::Deleted) {
+            records
+                .entry(owner)
+                .or_default()
+                .insert(event.object.key.clone());
+        }
+        owner.or(former)
+    }
+
+    async fn apply(&self, workload: &Key, step: Step) -> Result<(), StatusError> {
+        let is_deployment = workload.resource == self.workloads[0].resource();
+        let kind = if is_deployment {
+            &self.replica_sets
+        } else {
+            &self.revisions
+        };
+        let name_of = |record: &Value| {
+            record["metadata"]["name"]
+                .as_str()
+                .unwrap_or_default()
+                .to_owned()
+        };
+        let namespace = workload.namespace();
+        match step {
+            Step::Create(record) => {
+                let key = Key::new(kind.resource(), namespace, &name_of(&record));
+                self.client.add(kind, namespace, record).await?;
+                // The next reconcile may come before the watch event, and must not use the same number again.
+                self.records
+                    .lock()
+                    .entry(workload.clone())
+                    .or_default()
+                    .insert(key);
+                Ok(())
+            }
+            Step::Update(mut record) => {
+                let key = Key::new(kind.resource(), namespace, &name_of(&record));
+                let stored = self.client.server().store().get(&key);
+                let stored =
+                    stored.and_then(|object| serde_json::from_slice::<Value>(&object.json).ok());
+                if stored
+                    .is_some_and(|stored| history::revision(&stored) != history::revision(&record))
+                {
+                    record["metadata"]["labels"][RETURNED_LABEL] =
+                        evenkeel_control_plane_common::clock::now()
+                            .as_second()
+                            .to_string()
+                            .into();
+                }
+                self.client.replace(kind, namespace, record).await
+            }
+            Step::UpdateStatus(record) => {
+                let replace = Operation::ReplaceStatus {
+                    name: &name_of(&record),
+                    resource_version: record["metadata"]["resourceVersion"]
+                        .as_str()
+                        .unwrap_or_default(),
+                    status: &|| record["status"].clone(),
+                };
+                self.client.write(kind, namespace, replace).await.map(drop)
+            }
+            Step::Delete(record) => {
+                self.client
+                    .delete(
+                        kind,
+                        namespace,
+                        &name_of(&record),
+                        &Preconditions::default(),
+                    )
+                    .await
+            }
+        }
+    }
+}
+
+impl evenkeel_runtime::Controller for Controller {
+    type Key = Key;
+    const NAME: &'static str = "history";
+    const CONCURRENCY: usize = 16;
+
+    async fn start(self: &Arc<Self>, runtime: &Runtime) -> WorkQueue<Key> {
+        let queue = WorkQueue::default();
+        for kind in [&self.replica_sets, &self.revisions] {
+            let (this, queue) = (Arc::clone(self), queue.clone());
+            runtime
+                .watch(kind.resource(), move |event| {
+                    queue.add_all(this.record_changed(event));
+                })
+                .await;
+        }
+        for kind in &self.workloads {
+            let queue = queue.clone();
+            runtime
+                .watch(kind.resource(), move |event| {
+                    if concerns_records(event) {
+                        queue.add(event.object.key.clone());
+                    }
+                })
+                .await;
+        }
+        queue
+    }
+
+    async fn reconcile(&self, key: Key) -> ReconcileResult {
+        let store = self.client.server().store();
+        let read = |key: &Key| {
+            serde_json::from_slice::<Value>(&without_managed_fields(&store.get(key)?.json)).ok()
+        };
+        let records = self.records.lock().get(&key).cloned().unwrap_or_default();
+        let needs_records =
+            !records.is_empty() || store.get(&key).is_some_and(|one| is_claimed(&one));
+        // The garbage collector deletes the records of a deleted workload.
+        let Some(workload) = needs_records.then(|| read(&key)).flatten() else {
+            return ReconcileResult::Done;
+        };
+        for step in history::plan(&workload, records.iter().filter_map(read).collect()) {
+            let Err(failure) = self.apply(&key, step).await else {
+                continue;
+            };
+            match failure.code.as_u16() {
+                // The object or its namespace has changed or is being deleted, and a watch event follows.
+                403 | 404 | 409 => {
+                    tracing::debug!(workload = ?key, error = %failure.message, "failed to record a revision");
+                }
+                code => {
+                    tracing::warn!(workload = ?key, error = %failure.message, "failed to record a revision");
+                    // Retrying cannot help a stored pod template that today's validation rejects.
+                    if code != 422 {
+                        return ReconcileResult::Failed;
+                    }
+                }
+            }
+        }
+        ReconcileResult::Done
+    }
+}

@@ -1,0 +1,13 @@
+//! The controllers of resource templates and their policies, one in each module. The crate is internal.
+//!
+//! Each controller watches the kinds that it needs, plans over a snapshot with a pure function, and makes its writes conditional on
+//! the revisions in that snapshot. Only the leader runs them. The planner is in [`evenkeel_propagation`].
+
+#![doc(hidden)]
+
+pub mod autoscaling;
+pub mod history;
+pub mod policy_metadata;
+pub mod propagation;
+pub mod quota;
+pub mod rebalancer;

@@ -1,0 +1,89 @@
+//! Finds what selectors match: the templates of a policy, and the Services of a template's pods.
+
+use evenkeel_api::kind::KindScope;
+use evenkeel_placement::{claim::selects_kind, selector::Requirements, topology_spread::Labels};
+use evenkeel_propagation::{binding::Claim, template};
+use evenkeel_shared::policy::ResourceSelector;
+use evenkeel_store::{ListQuery, Object, Scope};
+use serde::Deserialize;
+
+use super::{Inputs, index::TemplateKey};
+use crate::history;
+
+#[derive(Deserialize)]
+struct Service {
+    #[serde(default)]
+    spec: ServiceSpec,
+}
+
+#[derive(Default, Deserialize)]
+struct ServiceSpec {
+    #[serde(default)]
+    selector: Option<Labels>,
+}
+
+impl Inputs {
+    /// Returns the templates that a policy's selectors may match, whatever their labels.
+    pub(crate) fn selected_by(
+        &self,
+        namespace: &str,
+        selectors: &[ResourceSelector],
+    ) -> Vec<TemplateKey> {
+        let mut keys = Vec::new();
+        let table = self.registry.table();
+        let selected = selectors.iter().flat_map(|selector| {
+            let kinds = table
+                .kinds
+                .iter()
+                .filter(|kind| selects_kind(selector, kind.group, kind.kind));
+            kinds.map(move |kind| (selector, kind))
+        });
+        for (selector, kind) in selected {
+            let namespace = [namespace, selector.namespace.as_str()]
+                .into_iter()
+                .find(|namespace| !namespace.is_empty())
+                .filter(|_| kind.scope == KindScope::Namespaced);
+            let scope = match namespace {
+                Some(namespace) => Scope::namespace(kind.resource(), namespace),
+                None => Scope::all(kind.resource()),
+            };
+            let named = |object: &Object| {
+                (selector.name.is_empty() || object.key.name() == selector.name)
+                    && !history::is_record(object)
+            };
+            let Ok(listing) = self.store.list(&scope, &ListQuery::default(), &named) else {
+                continue;
+            };
+            keys.extend(listing.objects.iter().map(|object| object.key.clone()));
+        }
+        keys
+    }
+
+    /// Returns whether a Service selects the template's pods. It is checked only if default spread constraints depend on it.
+    pub(crate) fn is_selected_by_service(&self, object: &serde_json::Value, claim: &Claim) -> bool {
+        let placement = &claim.spec.placement;
+        let uses_defaults = placement.inherit_topology_spread_constraints
+            && placement.topology_spread_constraints.is_empty();
+        let pod = uses_defaults.then(|| template::pod(object)).flatten();
+        let Some(pod) = pod.filter(|pod| !pod.selected && pod.constraints.is_empty()) else {
+            return false;
+        };
+        let table = self.registry.table();
+        let Some(services) = table.find_kind("", "Service") else {
+            return false;
+        };
+        let selects = |object: &Object| {
+            let service = serde_json::from_slice::<Service>(&object.json);
+            let selector = service.ok().and_then(|service| service.spec.selector);
+            selector.is_some_and(|selector| {
+                !selector.is_empty() && Requirements::of_pairs(&selector).matches(&pod.labels)
+            })
+        };
+        let scope = Scope::namespace(
+            services.resource(),
+            object["metadata"]["namespace"].as_str().unwrap_or_default(),
+        );
+        let found = self.store.list(&scope, &ListQuery::default(), &selects);
+        found.is_ok_and(|found| !found.objects.is_empty())
+    }
+}

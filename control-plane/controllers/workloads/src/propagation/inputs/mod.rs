@@ -1,0 +1,136 @@
+//! The caches and indexes from which the planner's snapshot of a template is read. Nothing here writes to the store.
+
+mod attachment;
+mod dependency_index;
+pub(super) mod dependents;
+pub(super) mod followers;
+pub(super) mod index;
+pub(super) mod keys;
+mod matches;
+mod namespace;
+pub(super) mod overlay;
+pub(super) mod overridden;
+pub(super) mod policy_cache;
+mod preemptions;
+pub(super) mod presence;
+pub(super) mod priority;
+mod references;
+pub(super) mod reports;
+mod rollout_index;
+mod rollouts;
+mod services;
+pub(super) mod snapshot;
+
+use std::{
+    collections::{BTreeMap, HashMap},
+    sync::Arc,
+};
+
+use evenkeel_api::kind::{Kind, Registry};
+use evenkeel_control_plane_common::{
+    cache::{fleet::Fleet, interpreters::Interpreters, restrictions::RestrictionCache},
+    kinds::Kinds,
+};
+use evenkeel_placement::topology_spread::defaults::Defaults;
+use evenkeel_propagation::{policies::Policy, skipped::SkippedNamespaces};
+use evenkeel_shared::policy::StatusAggregation;
+use evenkeel_store::{Resource, Store};
+use parking_lot::{Mutex, RwLock};
+use serde_json::Value;
+
+use self::{
+    dependency_index::DependencyIndex,
+    index::{Index, TemplateKey},
+    policy_cache::PolicyCache,
+    preemptions::Preemptions,
+    presence::Presence,
+    rollout_index::RolloutIndex,
+};
+use super::{decode, eviction_gate::EvictionGate};
+
+/// The settings of the control plane that planning depends on.
+pub struct PlanningSettings {
+    /// The topology spread constraints of workloads that have none.
+    pub defaults: Defaults,
+    /// The `statusAggregation` of policies that have none.
+    pub status_aggregation: StatusAggregation,
+    pub skipped: SkippedNamespaces,
+    /// The value of `--preemption`.
+    pub preempts: bool,
+}
+
+/// Everything that planning reads. Clones share the caches.
+#[derive(Clone)]
+pub struct Inputs {
+    pub(super) store: Store,
+    pub(super) registry: Arc<Registry>,
+    pub(super) fleet: Arc<Fleet>,
+    pub(super) kinds: Kinds,
+    pub(super) eviction_gate: Arc<EvictionGate>,
+    pub(super) skipped: SkippedNamespaces,
+    defaults: Arc<Defaults>,
+    status_aggregation: StatusAggregation,
+    pub(super) policies: Arc<PolicyCache<Policy>>,
+    pub(super) overrides: Arc<PolicyCache<overridden::OverridePolicy>>,
+    restrictions: Arc<RestrictionCache>,
+    interpreters: Arc<Interpreters>,
+    pub(super) index: Arc<Index>,
+    pub(super) presence: Arc<Presence>,
+    preempts: bool,
+    pub(super) preemptions: Arc<Preemptions>,
+    pub(super) dependencies: Arc<DependencyIndex>,
+    /// For each former dependency, the workloads whose rollout it waits for.
+    pub(super) rollouts: Arc<DependencyIndex>,
+    /// For each Service whose selector has changed, the workloads whose pod labels it follows.
+    pub(super) selections: Arc<DependencyIndex>,
+    pub(super) rollout_index: Arc<RolloutIndex>,
+    /// Why the last writes for a template were rejected: by cluster, and under the empty name for its binding and status.
+    pub(super) rejected: Arc<Mutex<HashMap<TemplateKey, BTreeMap<String, String>>>>,
+    /// The watched template kinds, as they were last served. A kind that was removed is still needed to clean up its bindings.
+    pub(super) templates: Arc<RwLock<HashMap<Resource, Arc<Kind>>>>,
+    /// The templates of an [overlay], if these inputs have one.
+    assumed: Option<Arc<HashMap<TemplateKey, Value>>>,
+}
+
+impl Inputs {
+    pub fn new(
+        store: Store,
+        registry: Arc<Registry>,
+        fleet: Arc<Fleet>,
+        kinds: Kinds,
+        eviction_gate: EvictionGate,
+        settings: PlanningSettings,
+    ) -> Self {
+        Self {
+            store,
+            registry,
+            fleet,
+            kinds,
+            eviction_gate: Arc::new(eviction_gate),
+            skipped: settings.skipped,
+            defaults: Arc::new(settings.defaults),
+            status_aggregation: settings.status_aggregation,
+            policies: Arc::default(),
+            overrides: Arc::default(),
+            restrictions: Arc::default(),
+            interpreters: Arc::default(),
+            index: Arc::default(),
+            presence: Arc::default(),
+            preempts: settings.preempts,
+            preemptions: Arc::default(),
+            dependencies: Arc::default(),
+            rollouts: Arc::default(),
+            selections: Arc::default(),
+            rollout_index: Arc::default(),
+            rejected: Arc::default(),
+            templates: Arc::default(),
+            assumed: None,
+        }
+    }
+
+    /// Returns the kind of a template, even if it is not served any longer.
+    pub(super) fn kind_of(&self, key: &TemplateKey) -> Option<Arc<Kind>> {
+        let served = self.registry.table().find_resource(&key.resource).cloned();
+        served.or_else(|| self.templates.read().get(&key.resource).cloned())
+    }
+}

@@ -1,0 +1,308 @@
+//! Reads the planner's snapshot of one template from the store and the caches.
+
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
+
+use evenkeel_api::{kind::Kind, object::encode::without_managed_fields, status::StatusError};
+use evenkeel_control_plane_common::cache::{
+    fleet::Views, interpreters::stored_kind, quotas, rollouts,
+};
+use evenkeel_interpreter::Interpreter;
+use evenkeel_placement::reservations::OtherWorkloads;
+use evenkeel_propagation::{
+    binding::Claim,
+    plan::{Snapshot, interpret::MoveInputs},
+    policies::ClaimState,
+    quota::Quotas,
+    rollout::{self, RolloutInputs},
+    template::TemplateInfo,
+};
+use evenkeel_shared::{binding::ResourceBinding, moves::Fencing};
+use evenkeel_store::{Key, Resource};
+use serde_json::Value;
+
+use super::{
+    Inputs, decode, index::TemplateKey, keys::BindingKeys, overridden::Overrides, rollouts::id_of,
+    services::any_workload,
+};
+use crate::history;
+
+/// A template and the fleet at one moment. A [`Snapshot`] borrows from it.
+pub(crate) struct Subject<'a> {
+    pub key: &'a TemplateKey,
+    /// The template's kind, in the version in which it is stored.
+    pub kind: Arc<Kind>,
+    template: Option<Value>,
+    overrides: Overrides,
+    interpreter: Interpreter,
+    /// The fleet and its change counter. They are read after all else, so that they are as fresh as can be.
+    fleet: OnceLock<(Views, u64)>,
+}
+
+impl Subject<'_> {
+    /// Returns the fleet's change counter at the time of the snapshot.
+    pub(crate) fn fleet_changes(&self) -> u64 {
+        self.fleet.get().map_or(0, |(_, changes)| *changes)
+    }
+}
+
+/// What was read along with a snapshot, and is not for the planner.
+pub(crate) struct Context {
+    pub keys: BindingKeys,
+    /// The `Lazy` policy that waits for an edit of the template.
+    pub deferred: Option<String>,
+    /// The workloads whose old pods still need the template.
+    pub former_dependents: BTreeSet<TemplateKey>,
+    /// The workloads whose pod labels a Service follows.
+    pub selected: BTreeSet<TemplateKey>,
+    /// The time until evictions may start, after a start of the control plane.
+    pub warm_up_left: Option<Duration>,
+    pub moves: MoveInputs,
+}
+
+/// Returns the key of the policy that claims a template.
+fn policy_key(claim: &Claim) -> Key {
+    let namespace = Some(claim.namespace.as_str()).filter(|name| !name.is_empty());
+    let plural = if namespace.is_some() {
+        "propagationpolicies"
+    } else {
+        "clusterpropagationpolicies"
+    };
+    Key::new(
+        Resource::new("policy.karmada.io", plural),
+        namespace,
+        &claim.name,
+    )
+}
+
+/// Returns the clusters in which a rollout may start. One that has just returned waits for its reports even if it has no Work yet, or a
+/// workload could start in a window that its Service misses.
+fn staged_targets(binding: Option<&ResourceBinding>) -> impl Iterator<Item = &String> {
+    let staged = binding.filter(|binding| rollout::strategy_name(binding).is_some());
+    (staged
+        .into_iter()
+        .flat_map(|binding| &binding.spec.clusters))
+    .map(|target| &target.name)
+}
+
+impl Inputs {
+    pub(crate) fn subject<'a>(
+        &self,
+        kind: &Arc<Kind>,
+        key: &'a TemplateKey,
+    ) -> Result<Subject<'a>, StatusError> {
+        let (template, overrides) = self.read_for_rendering(key)?.unzip();
+        let (kind, interpreter) = match &template {
+            Some(template) => self.interpreter(kind, template),
+            None => (Arc::clone(kind), Interpreter::default()),
+        };
+        Ok(Subject {
+            key,
+            kind,
+            template,
+            interpreter,
+            overrides: overrides.unwrap_or_default(),
+            fleet: OnceLock::new(),
+        })
+    }
+
+    /// Reads a snapshot, without side effects. A reconcile adds its [dependencies](Self::follow_dependencies) and, under a lock,
+    /// what other workloads have reserved.
+    pub(crate) fn snapshot<'a>(
+        &self,
+        subject: &'a Subject<'_>,
+    ) -> Result<(Snapshot<'a>, Context), StatusError> {
+        let (key, template) = (subject.key, subject.template.as_ref());
+        let namespace = key.namespace().unwrap_or_default();
+        let info = template.map(TemplateInfo::of);
+        let (keys, binding) = self.locate(&subject.kind, key)?;
+        let claimed = info
+            .as_ref()
+            .map(|info| self.policies.activated(template, info, binding.as_ref()));
+        let (mut claim, undecodable_policy, mut deferred) = match claimed {
+            Some(Ok(ClaimState::By(claim))) => (Some(*claim), None, None),
+            Some(Ok(ClaimState::Undecodable(policy))) => (None, Some(policy), None),
+            Some(Err(policy)) => (None, None, Some(policy)),
+            Some(Ok(ClaimState::Unclaimed)) | None => (None, None, None),
+        };
+        let quotas = key
+            .namespace()
+            .map(|namespace| quotas::of_namespace(&self.store, namespace))
+            .unwrap_or_default();
+        let works = match template.zip(binding.as_ref()) {
+            Some((template, binding)) if self.is_simulated() && quotas.is_empty() => {
+                let has_overrides = !subject.overrides.is_empty();
+                self.works_for_simulation(&keys, template, binding, claim.as_ref(), has_overrides)?
+            }
+            _ => self.works(&keys)?,
+        };
+        let (id, mut rollout) = (id_of(&subject.kind, key), RolloutInputs::default());
+        // A simulation shows where an assumed template runs once it is rolled out.
+        if self.assumed_template(key).is_none() {
+            rollout.own = self.read_rollout(&id, binding.as_ref())?;
+        }
+        let mut dependents = self.dependents(key, template, binding.as_ref(), &works.own)?;
+        // A Lazy policy takes over a dependency that its workload no longer propagates, because the pods still use it.
+        if let Some((info, binding)) =
+            (info.as_ref().zip(binding.as_ref())).filter(|_| deferred.is_some())
+            && self.keep_former_dependents(binding, &mut dependents.required_by)
+        {
+            (claim, deferred) = (self.policies.best_match(info), None);
+        }
+        // In turn, it gives a dependency up only once its workloads propagate that.
+        if let Some(((object, info), binding)) = (template.zip(info.as_ref()))
+            .zip(binding.as_ref())
+            .filter(|_| claim.is_none() && undecodable_policy.is_none() && deferred.is_none())
+        {
+            claim = (self.policies.lazy_holder(template, info, binding))
+                .filter(|_| self.is_unpropagated(key, object, binding, &dependents.required_by));
+        }
+        if let Some(binding) = binding.as_ref().filter(|_| claim.is_some()) {
+            self.keep_until_placed(binding, &mut dependents.required_by);
+        }
+        let needed_in = self.follow_workloads(
+            key,
+            (template, binding.as_ref()),
+            &mut dependents.required_by,
+        );
+        if !self.is_simulated() {
+            let deleted = info
+                .as_ref()
+                .is_none_or(|info| info.terminating)
+                .then_some(key);
+            // What is left only for old pods is in no revision, and must not get the edits that those were denied.
+            let is_left_over =
+                claim.is_none() && dependents.required_by.len() == dependents.rollouts.len();
+            let former = dependents.rollouts.iter().filter(|_| is_left_over);
+            rollout.dependents = self.read_rollouts_of_dependents(&id, deleted, former)?;
+        }
+        let (failover, warm_up_left) = self.eviction_gate.state();
+        let (priority, preemption) = self.priority(key, claim.as_ref());
+        let snapshot = Snapshot {
+            template,
+            interpreter: subject.interpreter.clone(),
+            status_aggregation: Some(self.status_aggregation.clone()),
+            undecodable_policy,
+            missing_overrides: claim
+                .as_ref()
+                .map(|claim| self.overrides.missing(claim))
+                .unwrap_or_default(),
+            priority,
+            selected_by_service: template
+                .zip(claim.as_ref())
+                .is_some_and(|(template, claim)| self.is_selected_by_service(template, claim)),
+            claim,
+            overrides: subject.overrides.clone(),
+            rollout,
+            restrictions: self.restrictions.of_namespace(&self.store, namespace),
+            quotas: Quotas {
+                quotas,
+                ..Quotas::default()
+            },
+            required_by: dependents.required_by,
+            inherited: dependents.inherited,
+            dependents_deleted_in: dependents.deleted_in,
+            skipped: self.skipped.clone(),
+            binding_name: Some(keys.binding.name().to_owned()),
+            recently_ready: (self.eviction_gate)
+                .recently_ready(works.own.keys().chain(staged_targets(binding.as_ref()))),
+            works: works.own,
+            work_name_taken: works.name_taken,
+            rejected: self.rejected.lock().get(key).cloned().unwrap_or_default(),
+            needed_in,
+            binding,
+            failover,
+            defaults: Arc::clone(&self.defaults),
+            ignored_dependencies: Vec::new(),
+            others: OtherWorkloads::default(),
+            explain: false,
+            fleet: &subject.fleet.get_or_init(|| self.fleet.views()).0,
+        };
+        let pod_labels = self.pod_labels(key, &snapshot);
+        let context = Context {
+            keys,
+            deferred,
+            former_dependents: dependents.rollouts,
+            selected: (pod_labels.iter())
+                .flat_map(|all| all.keys().cloned().chain([any_workload(key)]))
+                .collect(),
+            warm_up_left,
+            moves: MoveInputs {
+                preemption,
+                neighbours: self.read_neighbours(&snapshot.rollout.own)?,
+                awaited_rollouts: self.withheld_services(key, &snapshot)?,
+                pod_labels: pod_labels.map(|all| all.into_values().collect()),
+                deleted_dependency: self.read_deleted_dependency(&id, &snapshot)?,
+                ..self.move_inputs(&snapshot)
+            },
+        };
+        Ok((snapshot, context))
+    }
+
+    /// Reads the settings that the released types of policies and strategies have no field for, where they can matter.
+    fn move_inputs(&self, snapshot: &Snapshot<'_>) -> MoveInputs {
+        let field = |key: Key, pointer: &str| {
+            if let Some(assumed) = self.assumed_template(&key) {
+                return assumed.pointer(pointer).cloned();
+            }
+            decode::<Value>(&self.store.get(&key)?.json)
+                .ok()?
+                .pointer(pointer)
+                .cloned()
+        };
+        let fencing = snapshot
+            .claim
+            .as_ref()
+            .filter(|claim| claim.spec.failover.is_some())
+            .and_then(|claim| field(policy_key(claim), "/spec/failover/cluster/fencing"));
+        let strategy = snapshot
+            .binding
+            .as_ref()
+            .and_then(rollout::strategy_name)
+            .filter(|_| snapshot.rollout.own.stored.is_none());
+        let stages_first = strategy.and_then(|name| {
+            field(
+                Key::new(rollouts::strategies(), None, name),
+                "/spec/stageFirstRevision",
+            )
+        });
+        MoveInputs {
+            requires_fencing: fencing.is_some_and(|fencing| fencing == Fencing::Required.as_str()),
+            stages_first_revision: stages_first == Some(true.into()),
+            hold_ended: self.eviction_gate.hold_ended(),
+            ..MoveInputs::default()
+        }
+    }
+
+    /// Returns a template without its managedFields, or `None` if it does not exist. The records of a workload's history are no templates.
+    pub(crate) fn read_template(&self, key: &TemplateKey) -> Result<Option<Value>, StatusError> {
+        if let Some(template) = self.assumed_template(key) {
+            return Ok(Some(template.clone()));
+        }
+        let stored = self
+            .store
+            .get(key)
+            .filter(|object| !history::is_record(object));
+        stored
+            .map(|object| decode(&without_managed_fields(&object.json)))
+            .transpose()
+    }
+
+    /// Returns a template's kind in the version in which it is stored, and its interpreter.
+    pub(crate) fn interpreter(
+        &self,
+        kind: &Arc<Kind>,
+        template: &Value,
+    ) -> (Arc<Kind>, Interpreter) {
+        let kind = stored_kind(&self.registry.table(), kind, template);
+        let interpreter = self.interpreters.of(
+            &self.store,
+            &kind,
+            template["apiVersion"].as_str().unwrap_or_default(),
+        );
+        (kind, interpreter)
+    }
+}

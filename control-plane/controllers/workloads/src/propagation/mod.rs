@@ -1,0 +1,436 @@
+//! The propagation controller. A reconcile reads a snapshot from [`inputs`], plans with `evenkeel_propagation` while
+//! [`reservations`] tracks the assigned capacity and quota, and gives the plan to the [`writer`].
+//!
+//! `watches` enqueues the templates that a change affects, and the `queue` knows which of them have only received reports. `cooldown`
+//! and `pacing` limit the work under load. `explain` and [`simulation`] plan without a writer, so every replica serves them.
+//! `scaling` does so for autoscalers.
+
+mod cooldown;
+pub mod eviction_gate;
+pub mod eviction_metrics;
+mod explain;
+mod inputs;
+mod left_behind;
+pub mod metrics;
+mod pacing;
+mod queue;
+mod reservations;
+mod rollout_metrics;
+mod rollout_watches;
+mod scaling;
+pub mod simulation;
+mod watches;
+mod writer;
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
+use evenkeel_api::{
+    kind::{ChangeTracker, Kind},
+    loopback::Client,
+    status::StatusError,
+};
+use evenkeel_control_plane_common::clock::{self, Stopwatch};
+use evenkeel_propagation::{
+    failover::GateState,
+    plan::{Plan, Snapshot, interpret::MoveInputs, plan_with, steady},
+};
+use evenkeel_runtime::{ReconcileResult, Runtime, WorkQueue};
+use evenkeel_shared::binding::ResourceBinding;
+use jiff::Timestamp;
+use serde_json::Value;
+use tokio::time::Instant;
+
+pub use self::inputs::{Inputs, PlanningSettings};
+pub(crate) use self::scaling::{ScaleTarget, reported_obstacle};
+use self::{
+    cooldown::Cooldowns,
+    inputs::{
+        index::TemplateKey,
+        keys::BindingKeys,
+        reports::generation_of,
+        snapshot::{Context, Subject},
+    },
+    left_behind::LeftBehindTracker,
+    metrics::{Metrics, Stage},
+    pacing::Pacing,
+    queue::{Outcome, TemplateQueue},
+    reservations::{Declined, Reservations},
+    writer::Writer,
+};
+
+/// The number of templates that are reconciled concurrently.
+const CONCURRENCY: usize = 32;
+/// The delay before a template is reconciled again after a write conflict.
+const CONFLICT_RETRY_DELAY: Duration = Duration::from_millis(50);
+
+/// The inputs and the reservations, with the watches that keep them current. It writes nothing, and every replica has one.
+pub struct Scheduler {
+    inputs: Inputs,
+    reservations: Reservations,
+    queue: TemplateQueue,
+    pacing: Pacing,
+    metrics: Metrics,
+    left_behind: LeftBehindTracker,
+    /// Whether the informers have delivered the objects that existed at the start.
+    synced: AtomicBool,
+    /// Notifies the watchers of explanations when an input of the scheduler changes.
+    explanation_changes: Arc<ChangeTracker>,
+}
+
+impl Scheduler {
+    pub fn new(inputs: Inputs, metrics: Metrics) -> Self {
+        let queue = TemplateQueue::default();
+        Self {
+            reservations: Reservations::new(inputs.clone(), queue.clone()),
+            inputs,
+            queue,
+            pacing: Pacing::default(),
+            metrics,
+            left_behind: LeftBehindTracker::default(),
+            synced: AtomicBool::default(),
+            explanation_changes: Arc::default(),
+        }
+    }
+
+    /// Returns whether the informers have synced. Nothing is reconciled before that.
+    pub fn is_synced(&self) -> bool {
+        self.synced.load(Ordering::Acquire)
+    }
+
+    /// Calls `read` with the snapshot of a template, and with the `Lazy` policy that waits for an edit of it.
+    pub fn inspect<T>(
+        &self,
+        kind: &Arc<Kind>,
+        key: &TemplateKey,
+        read: impl FnOnce(&Snapshot<'_>, Option<&str>) -> T,
+    ) -> Result<T, StatusError> {
+        let subject = self.inputs.subject(kind, key)?;
+        let (snapshot, context) = self.inputs.snapshot(&subject)?;
+        Ok(read(&snapshot, context.deferred.as_deref()))
+    }
+
+    /// Reads the snapshot for a reconcile, and records what the template waits for, so that a change of that enqueues it.
+    fn read<'a>(&self, subject: &'a Subject<'_>) -> Result<(Snapshot<'a>, Context), StatusError> {
+        let (key, (mut snapshot, context)) = (subject.key, self.inputs.snapshot(subject)?);
+        for (index, watched) in [
+            (&self.inputs.rollouts, &context.former_dependents),
+            (&self.inputs.selections, &context.selected),
+        ] {
+            if index
+                .set(key, watched)
+                .iter()
+                .any(|new| watched.contains(new))
+            {
+                // A workload may have changed between the snapshot and this record.
+                self.queue.add(key.clone());
+            }
+        }
+        self.update_waiting(key, snapshot.priority.value(), snapshot.binding.as_ref());
+        let read = usize::from(snapshot.template.is_some())
+            + usize::from(snapshot.binding.is_some())
+            + snapshot.works.len();
+        self.metrics.decodes.inc_by(read as u64);
+        self.inputs
+            .follow_dependencies(key, &mut snapshot, &self.queue)?;
+        Ok((snapshot, context))
+    }
+
+    fn update_waiting(&self, key: &TemplateKey, priority: i32, binding: Option<&ResourceBinding>) {
+        let waiting = self.reservations.update_waiting(key, priority, binding);
+        let count = |number: usize| i64::try_from(number).unwrap_or(i64::MAX);
+        self.metrics.waiting.set(count(waiting));
+        self.metrics.queue_depth.set(count(self.queue.keys().len()));
+    }
+
+    /// Plans a template, without its evictions if the rate limit holds them. Returns no plan if the template has to yield to one of
+    /// higher priority. Also returns the time after which the held evictions may start.
+    fn plan(
+        &self,
+        subject: &Subject<'_>,
+        snapshot: &mut Snapshot<'_>,
+        context: &Context,
+        now: Timestamp,
+    ) -> (Option<Plan>, Option<Duration>) {
+        let (gate, priority) = (&self.inputs.eviction_gate, snapshot.priority.value());
+        let plan = |snapshot: &mut Snapshot<'_>| {
+            plan_with(
+                snapshot,
+                MoveInputs {
+                    abbreviates_twins: true,
+                    ..context.moves.clone()
+                },
+                now,
+                |snapshot, template| {
+                    self.reservations.place(subject, snapshot, template, || {
+                        gate.try_acquire(subject.key, priority)
+                    })
+                },
+            )
+        };
+        match plan(snapshot) {
+            Ok(plan) => {
+                if plan.started == 0 {
+                    gate.withdraw(subject.key);
+                }
+                let warm_up_left = context.warm_up_left.filter(|_| plan.gated);
+                (Some(plan), warm_up_left)
+            }
+            Err(Declined::Yielded) => (None, None),
+            Err(Declined::RateLimited(wait)) => {
+                snapshot.failover.gate = GateState::RateLimited;
+                (plan(snapshot).ok(), Some(wait))
+            }
+        }
+    }
+}
+
+/// Propagates resource templates to member clusters.
+pub struct Controller {
+    scheduler: Arc<Scheduler>,
+    writer: Writer,
+    cooldowns: Cooldowns,
+}
+
+impl evenkeel_runtime::Controller for Controller {
+    type Key = TemplateKey;
+    const NAME: &'static str = "propagation";
+    const CONCURRENCY: usize = CONCURRENCY;
+
+    async fn start(self: &Arc<Self>, runtime: &Runtime) -> WorkQueue<Self::Key> {
+        self.scheduler.start_informers(runtime).await
+    }
+
+    fn priority(&self, key: &TemplateKey) -> i32 {
+        self.scheduler.inputs.queue_priority(key)
+    }
+
+    async fn reconcile(&self, key: TemplateKey) -> ReconcileResult {
+        if let Some(remaining) = self.cooldowns.remaining(&key) {
+            return ReconcileResult::RequeueAfter(remaining);
+        }
+        let scheduler = &self.scheduler;
+        scheduler.metrics.reconciles.inc();
+        self.writer
+            .report_left_behind(&key, scheduler.left_behind.take(&key))
+            .await;
+        let (steady, mut left) = (scheduler.queue.start(&key), Outcome::default());
+        let outcome = match scheduler.inputs.kind_of(&key) {
+            None => {
+                scheduler.reservations.forget_waiting(&key);
+                Ok(None)
+            }
+            Some(_) if key.resource == scheduler.inputs.kinds.namespaces.resource() => {
+                let started_at = Instant::now();
+                let result = Box::pin(self.writer.reconcile_namespace(key.name())).await;
+                self.cooldowns.start(&key, started_at.elapsed());
+                result.map(|()| None)
+            }
+            Some(kind) => Box::pin(self.reconcile_template(&kind, &key, steady, &mut left)).await,
+        };
+        left.steady.take_if(|_| !matches!(outcome, Ok(None)));
+        scheduler.queue.finish(&key, left);
+        scheduler.invalidate_explanation(&key);
+        match outcome {
+            Ok(None) => ReconcileResult::Done,
+            Ok(Some(after)) => ReconcileResult::RequeueAfter(after),
+            // The index of Works can lag behind a create.
+            Err(failure) if matches!(failure.reason, "Conflict" | "AlreadyExists") => {
+                tracing::debug!(template = ?key, error = %failure.message, "write conflict, requeueing");
+                ReconcileResult::RequeueAfter(CONFLICT_RETRY_DELAY)
+            }
+            Err(failure) => {
+                tracing::warn!(template = ?key, error = %failure.message, "failed to propagate a template");
+                ReconcileResult::Failed
+            }
+        }
+    }
+}
+
+impl Controller {
+    pub fn new(scheduler: Arc<Scheduler>, client: Client, events: Arc<Kind>) -> Self {
+        let Scheduler {
+            inputs,
+            queue,
+            metrics,
+            ..
+        } = &*scheduler;
+        Self {
+            writer: Writer::new(
+                client,
+                events,
+                inputs.clone(),
+                queue.clone(),
+                metrics.clone(),
+            ),
+            scheduler,
+            cooldowns: Cooldowns::default(),
+        }
+    }
+
+    /// Plans one template and carries out the plan. `steady` is its generation if it has only received reports since it was steady.
+    /// Returns the time after which to reconcile it again.
+    async fn reconcile_template(
+        &self,
+        kind: &Arc<Kind>,
+        key: &TemplateKey,
+        steady: Option<i64>,
+        outcome: &mut Outcome,
+    ) -> Result<Option<Duration>, StatusError> {
+        let Scheduler {
+            inputs,
+            reservations,
+            pacing,
+            metrics,
+            ..
+        } = &*self.scheduler;
+        if inputs.is_wide(kind, key) {
+            pacing.admit().await;
+        }
+        if let Some(generation) = steady
+            && self
+                .aggregate_reports(kind, key, generation, outcome)
+                .await?
+        {
+            return Ok(None);
+        }
+        let read_at = inputs.store.revision();
+        let (started_at, mut watch) = (Instant::now(), Stopwatch::start());
+        let mut took = |stage| {
+            metrics.observe_stage(stage, watch.read());
+            watch = Stopwatch::start();
+        };
+
+        let subject = inputs.subject(kind, key)?;
+        let (mut snapshot, context) = self.scheduler.read(&subject)?;
+        took(Stage::Read);
+
+        let now = clock::now();
+        let (plan, held_for) = self.scheduler.plan(&subject, &mut snapshot, &context, now);
+        let Some(mut plan) = plan else {
+            return Ok(held_for);
+        };
+        self.cooldowns.start(key, started_at.elapsed());
+        if snapshot.interpreter.exceeded_limit() {
+            self.cooldowns.start_for_kind(key, started_at.elapsed());
+        }
+        let _decoded = pacing.hold(snapshot.works.len() + plan.steps.len());
+        took(Stage::Decide);
+        if let Some(outcome) = plan.outcome {
+            metrics.record_decision(outcome);
+        }
+
+        outcome.read_at = read_at;
+        if let Some(binding) =
+            steady::binding_after(&snapshot, &plan).filter(|_| held_for.is_none())
+        {
+            self.scheduler
+                .update_waiting(key, snapshot.priority.value(), Some(binding));
+            if snapshot.works.values().any(|work| work.status.is_some()) {
+                reservations.observe(key, binding, &snapshot);
+            }
+            outcome.steady = snapshot.template.map(generation_of);
+        }
+        let target = (key, &subject.kind, &context.keys);
+        self.carry_out(target, &snapshot, &mut plan, outcome)
+            .await?;
+        took(Stage::Write);
+        let unpropagated = self
+            .writer
+            .report_unpropagated(&snapshot, context.deferred.as_deref(), now)
+            .await;
+        let planned = plan
+            .requeue_after
+            .map(|seconds| Duration::from_secs(seconds.max(1).unsigned_abs()));
+        Ok([held_for, planned, unpropagated]
+            .into_iter()
+            .flatten()
+            .min())
+    }
+
+    /// Updates the status of a steady template. Returns `false`, and writes nothing, if the template needs the whole planner.
+    async fn aggregate_reports(
+        &self,
+        kind: &Arc<Kind>,
+        key: &TemplateKey,
+        generation: i64,
+        outcome: &mut Outcome,
+    ) -> Result<bool, StatusError> {
+        let (scheduler, started_at) = (&self.scheduler, Instant::now());
+        let subject = scheduler.inputs.steady_subject(kind, key, generation);
+        let planned = subject.as_ref().and_then(|subject| {
+            let (snapshot, keys) = scheduler.inputs.reports(key, subject)?;
+            let plan = steady::plan_reports(&snapshot, clock::now())?;
+            Some((&subject.kind, keys, snapshot, plan))
+        });
+        let Some((kind, keys, snapshot, mut plan)) = planned else {
+            return Ok(false);
+        };
+        scheduler.metrics.aggregations.inc();
+        if let Some(binding) = steady::binding_after(&snapshot, &plan) {
+            scheduler.reservations.observe(key, binding, &snapshot);
+        }
+        self.cooldowns.start(key, started_at.elapsed());
+        let _decoded = scheduler.pacing.hold(snapshot.works.len());
+        outcome.steady = Some(generation);
+        self.carry_out((key, kind, &keys), &snapshot, &mut plan, outcome)
+            .await?;
+        Ok(true)
+    }
+
+    /// Makes the writes of a plan, and records its events.
+    async fn carry_out(
+        &self,
+        target @ (key, kind, _): (&TemplateKey, &Arc<Kind>, &BindingKeys),
+        snapshot: &Snapshot<'_>,
+        plan: &mut Plan,
+        outcome: &mut Outcome,
+    ) -> Result<(), StatusError> {
+        let is_steady = outcome.steady.is_some();
+        let mut written = self.writer.write(target, snapshot, plan, is_steady).await?;
+        outcome.writes = std::mem::take(&mut written.revisions);
+        if written.result.is_err()
+            && let Ok((_, binding)) = self.scheduler.inputs.locate(kind, key)
+        {
+            // Release the capacity that was reserved for a binding that may not have been written.
+            self.scheduler.reservations.set(key, binding.as_ref());
+        }
+        self.writer.record_plan(key, snapshot, plan, written).await
+    }
+}
+
+/// Keeps the scheduler of a replica that does not lead current, so that it can serve explanations and simulations.
+pub struct Standby(pub Arc<Scheduler>);
+
+impl evenkeel_runtime::Controller for Standby {
+    type Key = TemplateKey;
+    const NAME: &'static str = "propagation_standby";
+    const CONCURRENCY: usize = 1;
+
+    async fn start(self: &Arc<Self>, runtime: &Runtime) -> WorkQueue<Self::Key> {
+        self.0.start_informers(runtime).await
+    }
+
+    async fn reconcile(&self, key: TemplateKey) -> ReconcileResult {
+        // The leader records the events.
+        self.0.left_behind.take(&key);
+        self.0.queue.finish(&key, Outcome::default());
+        self.0.invalidate_explanation(&key);
+        self.0.reservations.follow_binding(&key);
+        ReconcileResult::Done
+    }
+}
+
+fn decode<T: serde::de::DeserializeOwned>(json: &[u8]) -> Result<T, StatusError> {
+    serde_json::from_slice(json).map_err(|error| StatusError::internal(error.to_string()))
+}
+
+/// Encodes an object. The client replaces its `apiVersion` and `kind` with those of the kind that it writes.
+fn encode<T: serde::Serialize>(object: &T) -> Result<Value, StatusError> {
+    serde_json::to_value(object).map_err(|error| StatusError::internal(error.to_string()))
+}

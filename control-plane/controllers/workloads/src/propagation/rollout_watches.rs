@@ -1,0 +1,93 @@
+//! Enqueues the templates that a staged rollout affects.
+
+use evenkeel_control_plane_common::cache::rollouts::TemplateId;
+use evenkeel_propagation::rollout::neighbours;
+use evenkeel_shared::{
+    moves::UNAPPROVED_ANNOTATION,
+    rollout::{RevisionObject, StagedRollout, StagedRolloutStatus},
+};
+use evenkeel_store::{Event, EventKind, Object};
+
+use super::{Scheduler, decode};
+
+/// Returns the parts of a status that the rollouts of other workloads wait for.
+fn milestone(status: &StagedRolloutStatus) -> impl PartialEq {
+    let clusters = status.clusters.iter().map(|one| one.name.as_str());
+    (
+        status.revision,
+        status.phase.as_ref(),
+        status.stage.is_empty(),
+        clusters.collect::<Vec<_>>(),
+        neighbours::wait_of(status),
+    )
+}
+
+impl Scheduler {
+    /// Enqueues the templates whose rollouts may have to take up a change of another template.
+    pub(super) fn enqueue_staged_dependents(&self, event: &Event) {
+        let key = &event.object.key;
+        self.queue.add_all(self.inputs.staged_dependents(key));
+        if event.kind == EventKind::Added && !self.inputs.rollout_index.is_empty() {
+            self.queue.add_all(self.inputs.dependencies.dependents(key));
+        }
+    }
+
+    /// Enqueues the templates that have a rollout in a namespace, or in all namespaces if `namespace` is empty.
+    pub(super) fn enqueue_staged(&self, namespace: &str) {
+        let owners = self.inputs.rollout_index.owners().into_iter();
+        self.queue.add_all(
+            self.inputs.keys_of(
+                owners.filter(|owner| namespace.is_empty() || owner.namespace == namespace),
+            ),
+        );
+    }
+
+    pub(super) fn strategy_changed(&self, _: &Event) {
+        self.enqueue_staged("");
+    }
+
+    pub(super) fn snapshot_changed(&self, event: &Event) {
+        self.queue.add_all(
+            self.inputs
+                .keys_of(self.inputs.rollout_index.apply(event).into_iter().flatten()),
+        );
+    }
+
+    pub(super) fn rollout_changed(&self, event: &Event) {
+        let read = |object: &Object| decode::<StagedRollout>(&object.json).ok();
+        let Some(rollout) = read(&event.object) else {
+            return;
+        };
+        let status = rollout.status.filter(|_| event.kind != EventKind::Deleted);
+        let before = (event.previous.as_deref()).and_then(|object| read(object)?.status);
+        let concerns_neighbours = status.as_ref().map(milestone) != before.as_ref().map(milestone);
+        let phase = status.and_then(|status| status.phase);
+        self.metrics.rollouts.set_phase(&event.object.key, phase);
+        let owner = TemplateId::of(&rollout.spec.resource);
+        let index = &self.inputs.rollout_index;
+        if (owner.group.as_str(), owner.kind.as_str()) == ("", "Service") {
+            let is_unapproved = event.kind != EventKind::Deleted
+                && (rollout.metadata.annotations.iter())
+                    .any(|all| all.contains_key(UNAPPROVED_ANNOTATION));
+            index.set_unapproved_service(&owner, is_unapproved);
+        }
+        let dependencies = index.dependencies_of(&owner);
+        let is_changed = |id: &&TemplateId| {
+            let object = RevisionObject {
+                group: id.group.clone(),
+                kind: id.kind.clone(),
+                namespace: id.namespace.clone(),
+                name: id.name.clone(),
+                snapshot: String::new(),
+            };
+            (before.as_ref()).is_none_or(|before| neighbours::changes(before, &object))
+        };
+        let neighbours: Vec<_> = (dependencies.iter())
+            .filter(|_| concerns_neighbours && event.kind != EventKind::Added)
+            .filter(is_changed)
+            .flat_map(|dependency| index.dependents_of(dependency))
+            .collect();
+        let affected = dependencies.into_iter().chain([owner]).chain(neighbours);
+        self.queue.add_all(self.inputs.keys_of(affected));
+    }
+}

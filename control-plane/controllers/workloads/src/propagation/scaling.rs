@@ -1,0 +1,179 @@
+//! What an autoscaler needs to know of a template: its replicas, its binding, and whether more replicas could be placed.
+
+use std::sync::Arc;
+
+use evenkeel_api::{
+    kind::{Kind, KindScope},
+    status::StatusError,
+};
+use evenkeel_autoscaling::decision::Obstacle;
+use evenkeel_control_plane_common::clock;
+use evenkeel_interpreter::{Interpreter, builtin};
+use evenkeel_placement::decision::reason;
+use evenkeel_propagation::{
+    binding, failover::handover, overrides::APPLIED_ANNOTATIONS, plan::dry_run_with, quota,
+    template::is_template_kind,
+};
+use evenkeel_shared::{autoscaling::ObjectReference, binding::ResourceBinding, condition};
+use evenkeel_store::Key;
+use serde_json::Value;
+
+use super::Scheduler;
+
+/// A template whose replicas can be read and set.
+pub(crate) struct ScaleTarget {
+    /// The template's kind, in the version in which it is stored.
+    pub kind: Arc<Kind>,
+    pub key: Key,
+    pub template: Value,
+    pub replicas: i32,
+    interpreter: Interpreter,
+}
+
+impl ScaleTarget {
+    /// Returns the template with other replicas.
+    pub fn with_replicas(&self, replicas: i32) -> Result<Value, String> {
+        let mut scaled = self.template.clone();
+        let revised = self.interpreter.revise_replicas(&mut scaled, replicas);
+        revised.map_err(|error| error.to_string())?;
+        Ok(scaled)
+    }
+}
+
+/// Returns whether a binding gives its clusters so many replicas: together, or in one copy if it is duplicated.
+fn has_placed(binding: &ResourceBinding, replicas: i32) -> bool {
+    let spec = &binding.spec;
+    let mut shares = spec.clusters.iter().map(|one| i64::from(one.replicas));
+    if spec.placement.as_ref().is_some_and(binding::divides) {
+        shares.sum::<i64>() >= replicas.into()
+    } else {
+        shares.any(|share| share >= replicas.into())
+    }
+}
+
+/// Returns what keeps the replicas that a template has from being placed, as its binding reports it.
+pub(crate) fn reported_obstacle(binding: &ResourceBinding, replicas: i32) -> Option<Obstacle> {
+    let scheduled = condition::find(&binding.status.as_ref()?.conditions, "Scheduled")?;
+    (scheduled.status == "False" && !has_placed(binding, replicas)).then(|| Obstacle {
+        reason: scheduled.reason.clone(),
+        message: scheduled.message.clone(),
+    })
+}
+
+impl Scheduler {
+    /// Returns the template that a reference names, or a sentence that says why it cannot be scaled.
+    pub(crate) fn scale_target(
+        &self,
+        namespace: &str,
+        reference: &ObjectReference,
+    ) -> Result<ScaleTarget, String> {
+        let ObjectReference {
+            api_version,
+            kind: kind_name,
+            name,
+        } = reference;
+        let table = self.inputs.registry.table();
+        let kind = (table.find_kind(reference.group(), kind_name))
+            .and_then(|kind| table.find_resource(&kind.resource()))
+            .filter(|kind| {
+                kind.scope == KindScope::Namespaced && is_template_kind(kind.group, kind.kind)
+            })
+            .ok_or_else(|| {
+                format!(
+                    "{kind_name} of {api_version} is not a namespaced kind of resource template."
+                )
+            })?;
+        let key = Key::new(kind.resource(), Some(namespace), name);
+        let template = (self
+            .inputs
+            .read_template(&key)
+            .map_err(|error| error.message)?)
+        .filter(|template| template["metadata"]["deletionTimestamp"].is_null())
+        .ok_or_else(|| format!("{kind_name} {name} does not exist."))?;
+        if builtin::kind(&template) == Some("Job") {
+            return Err("A Job is divided once, and cannot be scaled.".to_owned());
+        }
+        let (kind, interpreter) = self.inputs.interpreter(kind, &template);
+        let replicas = (interpreter.replicas(&template).map_err(|error| error.to_string())?)
+            .filter(|_| interpreter.can_divide(&template))
+            .ok_or_else(|| format!(
+                "The replicas of {kind_name} {name} are not known. A custom resource needs a value in its replicas field, and a scale subresource or a ResourceInterpreterCustomization with replicaResource and replicaRevision."
+            ))?;
+        Ok(ScaleTarget {
+            kind,
+            key,
+            template,
+            replicas: replicas.count,
+            interpreter,
+        })
+    }
+
+    pub(crate) fn binding_of(
+        &self,
+        target: &ScaleTarget,
+    ) -> Result<Option<ResourceBinding>, StatusError> {
+        Ok(self.inputs.locate(&target.kind, &target.key)?.1)
+    }
+
+    /// Returns the clusters whose pods do not follow their share, because dispatching is suspended or an override sets the replicas.
+    pub(crate) fn pinned_clusters<'a>(
+        &self,
+        target: &ScaleTarget,
+        binding: &'a ResourceBinding,
+    ) -> Vec<&'a str> {
+        let works = (self.inputs.has_overrides(&target.template))
+            .then(|| {
+                let (keys, _) = self.inputs.locate(&target.kind, &target.key).ok()?;
+                Some(self.inputs.works(&keys).ok()?.own)
+            })
+            .flatten();
+        let overridden = |cluster: &str| {
+            let work = works.as_ref()?.get(cluster)?;
+            let notes = work.metadata.annotations.as_ref()?;
+            let has = |key: &str| notes.contains_key(key);
+            if !APPLIED_ANNOTATIONS.into_iter().any(has) || has(handover::ANNOTATION) {
+                return None;
+            }
+            let manifest = work.spec.workload.manifests.first()?;
+            Some(target.interpreter.replicas(manifest).ok()??.count)
+        };
+        let pinned = binding.spec.clusters.iter().filter(|one| {
+            binding::is_suspended(&binding.spec, &one.name)
+                || overridden(&one.name).is_some_and(|replicas| replicas != one.replicas)
+        });
+        pinned.map(|one| one.name.as_str()).collect()
+    }
+
+    /// Schedules a template with other replicas, without writing anything. Returns what would keep some of them from being placed. A
+    /// quota would hold the whole change back, and every later edit with it.
+    pub(crate) fn growth_obstacle(
+        &self,
+        target: &ScaleTarget,
+        replicas: i32,
+    ) -> Result<Option<Obstacle>, StatusError> {
+        let scaled = target
+            .with_replicas(replicas)
+            .map_err(StatusError::internal)?;
+        let subject = self.inputs.subject(&target.kind, &target.key)?;
+        let (mut snapshot, context) = self.snapshot_with_others(&subject)?;
+        snapshot.template = Some(&scaled);
+        let may_preempt = context.moves.preemption.may_preempt;
+        let owner = |cluster: &str, work: &str| self.inputs.owner_of_pods(cluster, work);
+        let planned = dry_run_with(&snapshot, context.moves, clock::now(), owner);
+        Ok(planned.and_then(|(binding, decision)| {
+            // Only replicas that wait for capacity can preempt others.
+            let fits = decision.reason != quota::QUOTA_EXCEEDED
+                && (has_placed(&binding, replicas)
+                    || (may_preempt && decision.reason == reason::UNSCHEDULABLE));
+            let reason = if decision.scheduled {
+                reason::UNSCHEDULABLE
+            } else {
+                decision.reason
+            };
+            (!fits).then(|| Obstacle {
+                reason: reason.to_owned(),
+                message: decision.message,
+            })
+        }))
+    }
+}

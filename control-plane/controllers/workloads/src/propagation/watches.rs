@@ -1,0 +1,499 @@
+//! Watches the inputs of propagation, and enqueues the templates that a change affects.
+
+use std::{
+    collections::{BTreeSet, HashMap, HashSet},
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
+
+use evenkeel_api::{
+    authorship,
+    kind::{Kind, Storage, Table},
+    object::encode::without_managed_fields,
+};
+use evenkeel_control_plane_common::{
+    cache::{interpreters, quotas, restrictions, rollouts},
+    status_update::is_status_update,
+};
+use evenkeel_placement::fleet::ClusterView;
+use evenkeel_propagation::{
+    affected::{AffectedTemplates, affected_templates},
+    failover::GateState,
+    policies::Policy,
+    template::is_template_kind,
+};
+use evenkeel_runtime::{Runtime, WorkQueue};
+use evenkeel_shared::{
+    binding::{ResourceBinding, ResourceBindingSpec},
+    customization::ResourceInterpreterCustomization,
+    policy::ResourceSelector,
+    quota::FederatedResourceQuota,
+};
+use evenkeel_store::{Event, EventKind, Key, Object, Resource};
+use futures::future::join_all;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use serde::Deserialize;
+
+use super::{
+    Scheduler, decode,
+    inputs::{
+        dependents::crds, index::TemplateKey, overridden::OverridePolicy,
+        policy_cache::CachedPolicy, priority::priority_classes,
+    },
+    queue::Cause,
+};
+use crate::history;
+
+/// Changes of the fleet within this time are handled as one batch.
+const FLEET_DEBOUNCE: Duration = Duration::from_millis(200);
+
+#[derive(Deserialize)]
+struct BindingWithoutStatus {
+    metadata: ObjectMeta,
+    spec: ResourceBindingSpec,
+}
+
+type Handler = fn(&Scheduler, &Event);
+
+impl Scheduler {
+    /// Starts the informers, and returns the work queue once they are synced.
+    pub(super) async fn start_informers(
+        self: &Arc<Self>,
+        runtime: &Runtime,
+    ) -> WorkQueue<TemplateKey> {
+        let mut served = self.inputs.registry.changes();
+        let mut before = Arc::clone(&served.borrow_and_update());
+        let templates = self.new_templates(&before);
+        // A namespace is not a template, but is reconciled like one.
+        let templates = templates
+            .into_iter()
+            .chain([self.inputs.kinds.namespaces.resource()]);
+        let mut handlers: Vec<(Resource, Handler)> = Vec::new();
+        for resource in templates {
+            handlers.push((resource, Self::template_changed));
+        }
+        for kind in [
+            &self.inputs.kinds.bindings,
+            &self.inputs.kinds.cluster_bindings,
+        ] {
+            handlers.push((kind.resource(), Self::binding_changed));
+        }
+        handlers.push((self.inputs.kinds.works.resource(), Self::work_changed));
+        for resource in Policy::resources() {
+            handlers.push((resource, Self::policy_changed));
+        }
+        for resource in OverridePolicy::resources() {
+            handlers.push((resource, Self::override_policy_changed));
+        }
+        handlers.push((restrictions::resource(), Self::restriction_changed));
+        handlers.push((quotas::resource(), Self::quota_changed));
+        handlers.push((authorship::resource(), Self::authorship_changed));
+        handlers.push((rollouts::strategies(), Self::strategy_changed));
+        handlers.push((rollouts::snapshots(), Self::snapshot_changed));
+        for is_namespaced in [true, false] {
+            handlers.push((rollouts::rollouts(is_namespaced), Self::rollout_changed));
+        }
+        let (this, tasks) = (Arc::clone(self), runtime.clone());
+        runtime.spawn_task(async move {
+            while served.changed().await.is_ok() {
+                let table = Arc::clone(&served.borrow_and_update());
+                for resource in this.new_templates(&table) {
+                    this.watch(&tasks, resource, Self::template_changed).await;
+                }
+                this.enqueue_redefined(&before, &table);
+                before = table;
+            }
+        });
+        runtime.spawn_task(Arc::clone(self).watch_fleet());
+        let this = Arc::clone(self);
+        runtime.spawn_task(async move { this.reservations.watch_capacity().await });
+        let informers = handlers.into_iter();
+        join_all(informers.map(|(resource, handler)| self.watch(runtime, resource, handler))).await;
+        self.synced
+            .store(!runtime.stop.is_cancelled(), Ordering::Release);
+        self.explanation_changes.all_changed();
+        // The objects that existed at the start wait behind those that change from now on.
+        let keys = self.queue.keys();
+        keys.add_background(keys.take());
+        keys.clone()
+    }
+
+    async fn watch(self: &Arc<Self>, runtime: &Runtime, resource: Resource, handler: Handler) {
+        let (on_change, on_relist) = (Arc::clone(self), Arc::clone(self));
+        let handle = move |event: &Event| handler(&on_change, event);
+        // A reconcile may have read an object that came and went while the watch was behind.
+        let resync = move || on_relist.enqueue_bound("");
+        runtime.watch_with_resync(resource, handle, resync).await;
+    }
+
+    /// Records the served template kinds, and returns the resources that are not watched yet. A kind that is removed stays
+    /// watched, because its last objects are deleted with it, and it may be served again.
+    fn new_templates(&self, table: &Table) -> Vec<Resource> {
+        let mut known = self.inputs.templates.write();
+        let mut new = Vec::new();
+        // A resource may be served in several versions. As elsewhere, the first one represents it.
+        for kind in table.kinds.iter().rev() {
+            if matches!(kind.storage, Storage::Stored)
+                && is_template_kind(kind.group, kind.kind)
+                && known.insert(kind.resource(), Arc::clone(kind)).is_none()
+            {
+                new.push(kind.resource());
+            }
+        }
+        new
+    }
+
+    fn template_changed(&self, event: &Event) {
+        let key = &event.object.key;
+        if event
+            .previous
+            .iter()
+            .chain([&event.object])
+            .all(|object| history::is_record(object))
+        {
+            return;
+        }
+        let cause = if is_status_update(event) {
+            Cause::Status
+        } else {
+            self.queue.add_all(self.inputs.selecting_services(key));
+            Cause::Template
+        };
+        self.queue.changed(key, event, cause);
+        self.enqueue_selecting_dependents(event);
+        self.enqueue_staged_dependents(event);
+        if key.resource == interpreters::resource() {
+            self.enqueue_customized(event);
+        }
+        if key.resource == priority_classes() {
+            self.enqueue_bound("");
+        }
+        // The labels of a Namespace decide which restrictions apply to it.
+        if key.resource == self.inputs.kinds.namespaces.resource()
+            && event
+                .previous
+                .as_ref()
+                .is_some_and(|before| before.attributes.labels != event.object.attributes.labels)
+        {
+            self.enqueue_bound(key.name());
+        }
+    }
+
+    /// Enqueues the templates whose label selectors may have begun or ceased to select an object.
+    fn enqueue_selecting_dependents(&self, event: &Event) {
+        let (object, previous) = (&event.object, event.previous.as_ref());
+        if event.kind != EventKind::Modified
+            || previous.is_none_or(|before| before.attributes.labels != object.attributes.labels)
+        {
+            let selector = Key::new(object.key.resource.clone(), object.key.namespace(), "");
+            self.queue
+                .add_all(self.inputs.dependencies.dependents(&selector));
+        }
+    }
+
+    /// Enqueues the templates of the kinds that a customization interprets or interpreted.
+    fn enqueue_customized(&self, event: &Event) {
+        for object in event.previous.iter().chain([&event.object]) {
+            if let Ok(ResourceInterpreterCustomization { spec, .. }) = decode(&object.json) {
+                let (api_version, kind) = (spec.target.api_version, spec.target.kind);
+                self.enqueue_selected(
+                    "",
+                    &[ResourceSelector {
+                        api_version,
+                        kind,
+                        ..ResourceSelector::default()
+                    }],
+                );
+            }
+        }
+    }
+
+    /// Enqueues the templates of the CRDs that were served anew, because their subresources may have changed.
+    fn enqueue_redefined(&self, before: &Table, after: &Table) {
+        let is_same = |kind: &Arc<Kind>| {
+            before
+                .find(kind.group, kind.version, kind.plural)
+                .is_some_and(|old| Arc::ptr_eq(old, kind))
+        };
+        let redefined: HashSet<_> = after
+            .kinds
+            .iter()
+            .filter(|kind| kind.custom && !is_same(kind))
+            .map(|kind| kind.resource())
+            .collect();
+        if !redefined.is_empty() {
+            let mut bound = self.inputs.index.bound();
+            bound.retain(|key| redefined.contains(&key.resource));
+            self.queue.add_background(bound);
+        }
+    }
+
+    /// A request that names a default changes the authorship of a template, and not the template.
+    fn authorship_changed(&self, event: &Event) {
+        if let Some(template) = authorship::subject(&event.object) {
+            self.queue.add_all(self.inputs.staged_dependents(&template));
+            self.queue.changed(&template, event, Cause::Template);
+        }
+    }
+
+    fn restriction_changed(&self, _: &Event) {
+        self.enqueue_bound("");
+    }
+
+    fn quota_changed(&self, event: &Event) {
+        let limits = |object: &Object| {
+            decode::<FederatedResourceQuota>(&object.json)
+                .ok()
+                .map(|quota| quota.spec)
+        };
+        let before = event
+            .previous
+            .as_deref()
+            .filter(|_| event.kind == EventKind::Modified);
+        // Most changes are updates of the status.
+        if before.is_none_or(|before| limits(before) != limits(&event.object)) {
+            let namespace = event.object.key.namespace().unwrap_or_default();
+            self.reservations.forget_unused_quota_ledger(namespace);
+            self.enqueue_bound(namespace);
+        }
+    }
+
+    fn policy_changed(&self, event: &Event) {
+        self.inputs
+            .policies
+            .apply(event, |namespace, before, after| {
+                for policy in before.into_iter().chain(after) {
+                    if policy.undecodable {
+                        // The selectors of an unreadable policy are unknown, so it may hold any template.
+                        self.enqueue_bound(namespace);
+                    }
+                    self.enqueue_selected(namespace, &policy.spec.resource_selectors);
+                }
+            });
+    }
+
+    fn override_policy_changed(&self, event: &Event) {
+        self.inputs
+            .overrides
+            .apply(event, |namespace, before, after| {
+                self.enqueue_waiting();
+                // The policy may select a dependency.
+                self.enqueue_staged(namespace);
+                for policy in before.into_iter().chain(after) {
+                    let selectors = &policy.rules.spec.resource_selectors;
+                    if selectors.is_empty() {
+                        self.enqueue_bound(namespace);
+                        if namespace.is_empty() {
+                            self.enqueue_namespaces();
+                        }
+                    } else {
+                        self.enqueue_selected(namespace, selectors);
+                    }
+                }
+            });
+    }
+
+    fn binding_changed(&self, event: &Event) {
+        let (change, object, key) = (event.kind, &*event.object, &event.object.key);
+        let template = if change == EventKind::Deleted {
+            self.inputs.index.remove_binding(&key.path)
+        } else {
+            self.inputs
+                .index
+                .put_binding(object, &self.inputs.registry.table())
+        };
+        if let Some(template) = template {
+            let is_status_update = is_status_update(event);
+            if !is_status_update {
+                let json = || without_managed_fields(&object.json);
+                let binding = match change {
+                    EventKind::Deleted => {
+                        self.reservations.set(&template, None);
+                        None
+                    }
+                    // Bindings that this controller creates or updates got their reservation during planning.
+                    EventKind::Added if !self.reservations.remembers(&template) => {
+                        let whole = decode::<ResourceBinding>(&json()).ok();
+                        if let Some(whole) = &whole {
+                            self.reservations.restore(&template, whole);
+                        }
+                        whole.map(|ResourceBinding { metadata, spec, .. }| (metadata, spec))
+                    }
+                    _ => (decode(&json()).ok())
+                        .map(|BindingWithoutStatus { metadata, spec }| (metadata, spec)),
+                };
+                let binding = binding.map(|(metadata, spec)| ResourceBinding {
+                    metadata,
+                    spec,
+                    status: None,
+                });
+                self.inputs
+                    .preemptions
+                    .set_binding(&template, binding.as_ref());
+                self.queue
+                    .add_all(self.inputs.presence.set(&template, binding.as_ref()));
+                if change == EventKind::Added {
+                    self.queue
+                        .add_all(self.inputs.selecting_services(&template));
+                }
+            }
+            // The dependencies have to follow the binding's clusters.
+            let mut affected = Vec::from_iter(self.inputs.dependencies.dependencies_of(&template));
+            affected.extend(self.inputs.staged_dependencies(&template));
+            affected.extend(self.inputs.rollouts.dependents(&template));
+            self.queue.add_affected(affected, is_status_update);
+            let cause = if is_status_update {
+                Cause::Status
+            } else {
+                Cause::Edit
+            };
+            self.queue.changed(&template, event, cause);
+        }
+        // Other placement changes are written by this controller, which enqueues the Namespace itself.
+        if change == EventKind::Deleted
+            || (change == EventKind::Added && !self.inputs.has_namespace_works(object))
+        {
+            self.queue
+                .add_all(self.inputs.namespace_key(key.namespace()));
+        }
+    }
+
+    /// Enqueues all Namespaces, because their overrides or their policy's clusters may have changed.
+    fn enqueue_namespaces(&self) {
+        let all = ResourceSelector {
+            api_version: "v1".to_owned(),
+            kind: "Namespace".to_owned(),
+            ..ResourceSelector::default()
+        };
+        self.enqueue_selected("", &[all]);
+    }
+
+    fn work_changed(&self, event: &Event) {
+        let (change, object, key) = (event.kind, &*event.object, &event.object.key);
+        let template = if change == EventKind::Deleted {
+            self.inputs.index.remove_work(key)
+        } else {
+            self.inputs
+                .index
+                .put_bound_work(object, &self.inputs.registry.table(), |key| {
+                    self.inputs.store.get(key)
+                })
+        };
+        let Some(template) = template else { return };
+        if change == EventKind::Deleted {
+            self.left_behind.track(&template, object);
+        }
+        if change != EventKind::Modified {
+            // A CRD stays in the clusters that have custom resources of its kind.
+            let name = format!(
+                "{}.{}",
+                template.resource.plural(),
+                template.resource.group()
+            );
+            let crd = Key::new(crds(), None, &name);
+            if self.inputs.store.get(&crd).is_some() {
+                self.queue.add(crd);
+            }
+        }
+        let mut affected = Vec::from_iter(self.inputs.rollouts.dependents(&template));
+        affected.extend(self.inputs.staged_dependents(&template));
+        let is_report = is_status_update(event);
+        if !is_report {
+            // An override may have changed what the manifest of this cluster references.
+            affected.extend(self.inputs.dependencies.dependencies_of(&template));
+            affected.extend(self.inputs.selections.dependents(&template));
+        }
+        // At the start, the keys have to be in the queue when the informers have synced.
+        let is_new = change == EventKind::Added && self.is_synced();
+        self.queue.add_affected(affected, is_new || is_report);
+        let cause = match (is_report, is_new) {
+            (true, _) => Cause::Report,
+            (false, true) => Cause::Status,
+            (false, false) => Cause::Edit,
+        };
+        self.queue.changed(&template, event, cause);
+    }
+
+    /// Enqueues every template that has a binding in a namespace, or in all namespaces if `namespace` is empty.
+    pub(super) fn enqueue_bound(&self, namespace: &str) {
+        let mut bound = self.inputs.index.bound();
+        bound.retain(|key| namespace.is_empty() || key.namespace() == Some(namespace));
+        self.queue.add_background(bound);
+    }
+
+    fn enqueue_waiting(&self) {
+        self.queue.add_all(self.reservations.waiting());
+    }
+
+    /// Enqueues the templates that a policy's selectors may match. `namespace` is the policy's namespace.
+    pub(super) fn enqueue_selected(&self, namespace: &str, selectors: &[ResourceSelector]) {
+        self.queue
+            .add_selected(self.inputs.selected_by(namespace, selectors));
+    }
+
+    /// Watches the fleet. A change enqueues either all bound templates or only those in the changed cluster. A burst of changes
+    /// is handled as one batch.
+    async fn watch_fleet(self: Arc<Self>) {
+        let changed = self.inputs.fleet.subscribe();
+        let mut known = HashMap::<Arc<str>, Arc<ClusterView>>::new();
+        let mut fleet_unhealthy = self.is_fleet_unhealthy();
+        loop {
+            changed.wait().await;
+            tokio::time::sleep(FLEET_DEBOUNCE).await;
+            let names = changed.take();
+            if names.is_empty() {
+                continue;
+            }
+            self.explanation_changes.all_changed();
+            // Templates held by the unhealthy-fleet threshold have to be enqueued when it clears. Those held by the warm-up or
+            // the rate limit requeue themselves.
+            let before = std::mem::replace(&mut fleet_unhealthy, self.is_fleet_unhealthy());
+            // The views do not show the annotations that a policy may substitute.
+            let mut affects_all = before != fleet_unhealthy
+                || self
+                    .inputs
+                    .overrides
+                    .any(|policy| policy.options.substitute);
+            self.queue.add_unindexed();
+            let names = BTreeSet::from_iter(names);
+            for name in &names {
+                let view = self
+                    .inputs
+                    .fleet
+                    .get(name)
+                    .map(|summary| Arc::clone(&summary.view));
+                let before = match &view {
+                    Some(view) => known.insert(Arc::clone(name), Arc::clone(view)),
+                    None => known.remove(name),
+                };
+                match affected_templates(before.as_deref(), view.as_deref()) {
+                    AffectedTemplates::All => affects_all = true,
+                    AffectedTemplates::PlacedInCluster => {
+                        self.queue
+                            .add_all(self.inputs.index.templates_in_cluster(name));
+                    }
+                }
+            }
+            if affects_all {
+                self.queue.add_background(self.inputs.index.bound());
+                if self
+                    .inputs
+                    .overrides
+                    .any(|policy| policy.rules.is_for_namespaces())
+                    || self.inputs.policies.any(Policy::is_for_namespaces)
+                {
+                    self.enqueue_namespaces();
+                }
+            } else {
+                // A workload has no Work in a cluster while it waits for its stage or for a purge.
+                self.queue.add_all(self.inputs.presence.placed_in(&names));
+                // Spread constraints may become satisfiable when a cluster stops counting.
+                self.enqueue_waiting();
+            }
+        }
+    }
+
+    fn is_fleet_unhealthy(&self) -> bool {
+        self.inputs.eviction_gate.state().0.gate == GateState::FleetUnhealthy
+    }
+}

@@ -1,0 +1,33 @@
+//! Admission rules that keep a user within their permissions, and one command from destroying data or from silently doing nothing.
+
+mod authorship;
+mod autoscaling;
+mod deletion;
+mod hosted;
+mod interpreter;
+mod json;
+mod policy;
+mod restricted;
+mod secret_references;
+mod token_secrets;
+mod undelivered;
+mod unenforced;
+mod upgrade;
+mod upgraded_versions;
+mod work;
+
+pub use authorship::PolicyAuthorship;
+
+pub(crate) use autoscaling::AutoscalerChecks;
+pub use deletion::DeletionProtection;
+pub use hosted::HostedPreview;
+pub use interpreter::InterpreterChecks;
+pub use policy::PolicyChecks;
+pub use restricted::RestrictionWarnings;
+pub use secret_references::SecretReferences;
+pub use token_secrets::TokenSecrets;
+pub use undelivered::UndeliveredWarnings;
+pub use unenforced::UnenforcedWarnings;
+pub(crate) use upgrade::UpgradeChecks;
+pub(crate) use upgraded_versions::UpgradedVersions;
+pub(crate) use work::WorkFinalizer;

@@ -1,0 +1,127 @@
+# shellcheck shell=bash
+# A part of run.sh: the stages of the default run, and of `quick`.
+
+stage_format() { cargo fmt --all --check; }
+
+stage_licences() {
+    # A prebuilt package is preferred, because the build takes minutes.
+    cargo deny --version >/dev/null 2>&1 || conda cargo-deny cargo-deny || true
+    if ! tool deny; then
+        skip_stage cargo-deny
+        return
+    fi
+    cargo deny --all-features check --hide-inclusion-graph licenses bans sources
+    cargo deny --all-features check advisories || loud "advisories could not be checked, or there are some: see above"
+}
+
+# Runs ShellCheck, ESLint on all JavaScript, and the type checker on the web UI's source.
+stage_scripts() {
+    local modules
+    command -v shellcheck >/dev/null || apt shellcheck || { skip_stage shellcheck; return; }
+    shellcheck --external-sources --check-sourced tests/run.sh .cargo/compile.sh
+    modules=$(realpath -m "$target/clients/ui/node_modules")
+    node_modules "$target/clients/ui" tests/ui || { skip_stage npm; return; }
+    NODE_PATH=$modules "$modules/.bin/eslint" --config tests/ui/eslint.config.js --max-warnings 0 control-plane/server/ui tests/ui tests/clients
+    "$modules/.bin/tsc" --project tests/ui
+}
+
+# All targets are built together. Separately they enable different features, and the dependencies are built twice.
+build() {
+    [ ! -e "$work/build.log" ] || return 0
+    cargo build --locked --bins --tests --examples --bench '*' 2>&1 | tee "$work/build.log"
+}
+
+stage_build() { build; }
+
+# Clippy is the compiler of the build (.cargo/compile.sh), and cargo repeats the warnings of a crate that it need not build.
+stage_lint() {
+    clippy-driver --version || { skip_stage clippy; return; }
+    build
+    ! grep -E '^warning: .* generated [0-9]+ warning' "$work/build.log"
+}
+
+members=()
+
+# Starts the two real members that the delivery tests share.
+start_members() {
+    local index end=$((SECONDS + 240))
+    command -v kube-apiserver >/dev/null || return 0
+    for index in 0 1; do
+        "$target/debug/simulate" member --real --name "member-$index" --kubeconfig "$work/$index.kubeconfig" \
+            --agent-kubeconfig "$work/$index-agent.kubeconfig" &
+        members+=($!)
+    done
+    until [ -s "$work/0-agent.kubeconfig" ] && [ -s "$work/1-agent.kubeconfig" ]; do
+        if ! kill -0 "${members[0]}" || ! kill -0 "${members[1]}" || [ $SECONDS -gt $end ]; then
+            loud "the real members did not start"
+            return 1
+        fi
+        sleep 0.5
+    done
+    export EVENKEEL_TEST_MEMBERS=$work
+}
+
+stop_members() {
+    [ ${#members[@]} != 0 ] || return 0
+    kill "${members[@]}" 2>/dev/null || true
+    wait "${members[@]}" || true
+    members=()
+}
+
+# The stage "schedules" runs these tests, and the stage "test" does not.
+long=(hosted::crash::every_step_of_every_operation hosted::crash::every_step_of_creation_and_deletion hosted::load::two_thousand
+    hosted::launch_templates::template_operations_survive_a_crash_at_every_step failover::schedules::invariants_hold rollout::schedules:: rollout::neighbours::
+    failover::spread::the_spread_is_restored_after_random_faults e2e::simulation::property::)
+
+# nextest FLAG…: runs the tests that are not long.
+nextest() { counted cargo nextest run --locked "$@" -- "${names[@]}" "${long[@]/#/--skip=}"; }
+
+stage_unit() {
+    build
+    nextest --profile quick
+}
+
+stage_test() {
+    build
+    # rustdoc takes a minute to find no example, so it runs only if a comment has a block that is not marked as text.
+    if [ ${#names[@]} = 0 ] && has_examples; then counted cargo test --locked --doc; fi
+    start_members
+    mkdir -p "$work/traffic"
+    EVENKEEL_CLOUD_TRAFFIC=$work/traffic nextest
+}
+
+has_examples() {
+    grep -rhE --include='*.rs' --exclude-dir=target '^ *//[/!] +```' agent control-plane shared tests |
+        awk 'NR % 2 && !/```text$/ { found = 1 } END { exit !found }'
+}
+
+# Validates the requests that the tests sent to the simulated cloud, and its responses, against the providers' own API models.
+stage_models() {
+    local folder=$target/cloud-models wanted=tests/cloud-models/requirements.txt
+    if ! cmp -s "$wanted" "$folder/requirements.txt"; then
+        rm -rf "$folder"
+        [ -x "$target/clients/python/bin/python" ] || python_client "$target/clients/python" || true
+        if ! "$target/clients/python/bin/python" -m pip install -q --disable-pip-version-check --no-deps --no-compile \
+            --target "$folder" -r "$wanted"; then
+            skip_stage "the providers' API models"
+            return
+        fi
+        cp "$wanted" "$folder"
+    fi
+    if ! [ -d "$work/traffic" ]; then
+        mkdir "$work/traffic"
+        EVENKEEL_CLOUD_TRAFFIC=$work/traffic counted cargo test --locked --test integration -- hosted:: --skip e2e:: "${long[@]/#/--skip=}"
+    fi
+    python3 -B tests/cloud-models/validate.py "$folder" "$work/traffic"
+}
+
+stage_promises() {
+    build
+    "$target/debug/examples/promises" check
+}
+
+stage_demo() {
+    command -v kubectl >/dev/null || { skip_stage kubectl; return; }
+    build
+    ./deploy/demo.sh --once --bin-dir "$target/debug"
+}
