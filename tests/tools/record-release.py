@@ -47,14 +47,18 @@ ROLLOUTS = "/apis/rollout.evenkeel.io/v1alpha1"
 KEY_FILE = "--encryption-key-file=encryption.key"
 
 BINARIES, OUTPUT = (pathlib.Path(argument).resolve() for argument in sys.argv[1:3])
+ports = iter(range(19000, 20000))
 processes = []
 variables = {}
 
 
 def free_address():
-    with socket.socket() as listener:
-        listener.bind(("127.0.0.1", 0))
-        return f"127.0.0.1:{listener.getsockname()[1]}"
+    # The kernel gives no port of this range to a client before the program has bound it.
+    while True:
+        port = next(ports)
+        with socket.socket() as probe:
+            if probe.connect_ex(("127.0.0.1", port)):
+                return f"127.0.0.1:{port}"
 
 
 def start(program, *arguments):
@@ -96,7 +100,8 @@ class Client:
     @classmethod
     def from_kubeconfig(cls, path):
         text = pathlib.Path(path).read_text()
-        fields = dict(re.findall(r'([a-z-]+)"?: "?([^\s",]+)', text))
+        # The first server is the control plane itself, and the second that of the context `fleet`.
+        fields = dict(reversed(re.findall(r'([a-z-]+)"?: "?([^\s",]+)', text)))
         tls = ssl.create_default_context(cadata=base64.b64decode(fields["certificate-authority-data"]).decode())
         tls.verify_flags |= X509_V_FLAG_NO_CHECK_TIME
         if "client-key-data" in fields:

@@ -33,7 +33,7 @@ const UNPACKED: &str = "EVENKEEL_TEST_UNPACKED_RELEASE";
 /// API objects by their URL paths.
 pub type Objects = BTreeMap<String, Value>;
 
-/// The unpacked `state.tar.gz`, with the contents of its `expected.json`.
+/// An unpacked archive, with the contents of its `expected.json`.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Fixture {
@@ -47,38 +47,35 @@ pub struct Fixture {
     pub objects: Objects,
     /// The objects in each member cluster.
     pub members: BTreeMap<String, Objects>,
+    #[serde(default)]
     pub service_account_token: String,
+    #[serde(default)]
     pub cloud_writes: Vec<CloudWrite>,
 }
 
 impl Fixture {
     /// Runs the calling test again in a child process whose wall clock continues where the recording stopped, so that
     /// no certificate, token or timer has expired. Returns the fixture in the child, and `None` once the child passed.
-    pub fn at_recorded_time(release: Release, module: &str, test: &str) -> Option<Self> {
-        if let Some(folder) = std::env::var_os(UNPACKED) {
-            return Some(Self::read(release, Path::new(&folder)));
+    pub fn at_recorded_time(
+        release: Release,
+        archive: &str,
+        module: &str,
+        test: &str,
+    ) -> Option<Self> {
+        if let Some(folder) = folder_of_parent() {
+            return Some(Self::read(release, &folder));
         }
         let folder = Folder::new();
         let mut tar = Command::new("tar");
-        tar.arg("-xzf").arg(release.fixture_path("state.tar.gz"));
+        tar.arg("-xzf").arg(release.fixture_path(archive));
         let status = tar.current_dir(folder.path()).status().unwrap();
         assert!(status.success(), "failed to unpack the fixture");
-
-        let clock = FakeTime::new(folder.path().join("clock"));
-        let offset = Self::read(release, folder.path()).stopped_at + 1 - now().as_second();
-        clock.set(&format!("{offset:+}"));
-        let (_crate, module) = module.split_once("::").unwrap();
-        let output = Command::new(std::env::current_exe().unwrap())
-            .args(["--exact", &format!("{module}::{test}")])
-            .envs(clock.variables())
-            .env_remove("FAKETIME_NO_CACHE")
-            .env(UNPACKED, folder.path())
-            .output()
-            .unwrap();
-        let stdout = String::from_utf8_lossy(&output.stdout);
-        let stderr = String::from_utf8_lossy(&output.stderr);
-        let passed = output.status.success() && stdout.contains(" 1 passed;");
-        assert!(passed, "{stdout}{stderr}");
+        run_at(
+            Self::read(release, folder.path()).stopped_at + 1,
+            &folder,
+            module,
+            test,
+        );
         None
     }
 
@@ -153,31 +150,39 @@ impl Fixture {
     }
 
     /// Starts a simulated member with the recorded objects. They are written to its store directly to keep their UIDs,
-    /// because the UID of `kube-system` identifies the cluster.
-    pub async fn start_member(&self, cluster: &str) -> Target {
+    /// because the UID of `kube-system` identifies the cluster. A frozen member runs no controllers.
+    pub async fn start_member(&self, cluster: &str, is_frozen: bool) -> Target {
         let target = Target::simulated(cluster, "eu-west-1").await;
+        target
+            .switches()
+            .change(|state| state.frozen = is_frozen)
+            .unwrap();
         let (store, kinds) = (&target.member().store, target.member().registry.table());
-        for object in self.members[cluster].values() {
-            let kind = match object["kind"].as_str() {
-                Some("Namespace") => kinds.find("", "v1", "namespaces"),
-                _ => kinds.find("apps", "v1", "deployments"),
-            };
-            let kind = kind.unwrap();
+        // The garbage collector has to see all owners at once, and a terminating one after its dependents.
+        let mut objects: Vec<_> = self.members[cluster].values().collect();
+        objects.sort_by_key(|object| object["kind"] == "Deployment");
+        let mut writes = Vec::new();
+        for object in objects {
+            let group = object["apiVersion"].as_str().unwrap().split_once('/');
+            let group = group.map_or("", |(group, _)| group);
+            let kind = kinds
+                .find_kind(group, object["kind"].as_str().unwrap())
+                .unwrap();
             let mut object = object.clone();
             let metadata = object["metadata"].as_object_mut().unwrap();
             metadata.remove("resourceVersion");
             let field = |name: &str| object["metadata"][name].as_str();
             let key = Key::new(kind.resource(), field("namespace"), field("name").unwrap());
             let current = store.get(&key);
-            let write = Write {
+            writes.push(Write {
                 key,
                 precondition: current.map_or(Precondition::Absent, |current| {
                     Precondition::At(current.revision)
                 }),
                 change: Change::Put(evenkeel_api::encode(&object, kind)),
-            };
-            store.commit(vec![write]).await.unwrap();
+            });
         }
+        store.commit(writes).await.unwrap();
         target
     }
 
@@ -192,6 +197,29 @@ impl Fixture {
         agent.restart();
         agent
     }
+}
+
+/// Runs a test in a child process whose wall clock starts at `second`, and which gets `folder`.
+pub fn run_at(second: i64, folder: &Folder, module: &str, test: &str) {
+    let clock = FakeTime::new(folder.path().join("clock"));
+    clock.set(&format!("{:+}", second - now().as_second()));
+    let (_crate, module) = module.split_once("::").unwrap();
+    let output = Command::new(std::env::current_exe().unwrap())
+        .args(["--include-ignored", "--exact", &format!("{module}::{test}")])
+        .envs(clock.variables())
+        .env_remove("FAKETIME_NO_CACHE")
+        .env(UNPACKED, folder.path())
+        .output()
+        .unwrap();
+    let stdout = String::from_utf8_lossy(&output.stdout);
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    let passed = output.status.success() && stdout.contains(" 1 passed;");
+    assert!(passed, "{stdout}{stderr}");
+}
+
+/// Returns the folder that [`run_at`] gave to this process.
+pub fn folder_of_parent() -> Option<PathBuf> {
+    std::env::var_os(UNPACKED).map(PathBuf::from)
 }
 
 /// Copies the contents of a folder with their permissions.

@@ -1,4 +1,4 @@
-//! The rollout and the CA rotation that release 0.2.0 left in progress go on.
+//! The rollout and the CA rotation that releases from 0.2.0 on left in progress go on.
 
 use evenkeel_tests::harness::{ControlPlane, Target, eventually};
 use k8s_openapi::api::{apps::v1::Deployment, core::v1::Secret};

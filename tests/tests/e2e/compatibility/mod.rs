@@ -6,6 +6,7 @@
 mod cloud;
 mod fixture;
 mod in_progress;
+mod moves;
 mod public_names;
 mod stored_json;
 mod upgrade;
@@ -21,15 +22,18 @@ pub enum Release {
     V0_1,
     /// Commit 11c21bb, with an encrypted store of format 2.
     V0_2,
+    /// Commit 07b36f8, which added no format.
+    V0_3,
 }
 
 impl Release {
-    const ALL: [Self; 2] = [Self::V0_1, Self::V0_2];
+    const ALL: [Self; 3] = [Self::V0_1, Self::V0_2, Self::V0_3];
 
     fn fixture_path(self, name: &str) -> PathBuf {
         let folder = match self {
             Self::V0_1 => "tests/data/release-0.1.0",
             Self::V0_2 => "tests/data/release-0.2.0",
+            Self::V0_3 => "tests/data/release-0.3.0",
         };
         repository().join(folder).join(name)
     }

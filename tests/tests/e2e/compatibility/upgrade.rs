@@ -35,7 +35,7 @@ macro_rules! upgrades {
     ($($test:ident: $release:ident, $open:ident;)*) => {$(
         #[tokio::test(flavor = "multi_thread")]
         async fn $test() {
-            if let Some(fixture) = Fixture::at_recorded_time(Release::$release, module_path!(), stringify!($test)) {
+            if let Some(fixture) = Fixture::at_recorded_time(Release::$release, "state.tar.gz", module_path!(), stringify!($test)) {
                 $open(&fixture).await;
             }
         }
@@ -49,6 +49,9 @@ upgrades! {
     from_a_data_directory_of_0_2: V0_2, open_data_directory;
     from_a_backup_of_0_2: V0_2, open_backup;
     from_an_etcd_prefix_of_0_2: V0_2, open_etcd_prefix;
+    from_a_data_directory_of_0_3: V0_3, open_data_directory;
+    from_a_backup_of_0_3: V0_3, open_backup;
+    from_an_etcd_prefix_of_0_3: V0_3, open_etcd_prefix;
 }
 
 async fn open_data_directory(fixture: &Fixture) {
@@ -90,7 +93,7 @@ async fn prepare(fixture: &Fixture) -> (ControlPlane, Cloud) {
     // The removal that is in progress has to wait for its agent, however slow the machine is.
     let removal = "--cluster-removal-timeout=10m";
     let mut flags = vec!["--failover", "--hosted-refresh-interval=1s", removal];
-    flags.extend((fixture.release == Release::V0_2).then_some(key_file.as_str()));
+    flags.extend((fixture.release != Release::V0_1).then_some(key_file.as_str()));
     let mut control_plane = ControlPlane::start_with_env(variables(address), TIMINGS, &flags).await;
     control_plane.kill();
     fs::remove_dir_all(control_plane.data_dir()).unwrap();
@@ -126,10 +129,12 @@ async fn assert_unchanged(fixture: &Fixture, control_plane: &ControlPlane, prefi
 
 /// Lists the recorded values that `current` lacks. New fields and conditions are compatible, and so is a change of wording.
 fn compare(path: &str, recorded: &Value, current: &Value, differences: &mut Vec<String>) {
-    const VOLATILE: [&str; 7] = [
+    const VOLATILE: [&str; 8] = [
         ".metadata.resourceVersion",
         ".metadata.managedFields",
         ".status.lastRefreshTime",
+        // Like a resourceVersion, this one advances with each write of the status.
+        ".status.lastRevision",
         ".message",
         // A condition gets a new update time with a new message. Its transition time must stay.
         ".lastUpdateTime",
@@ -281,21 +286,21 @@ async fn assert_failover_timer_continues(fixture: &Fixture, control_plane: &Cont
 }
 
 async fn assert_eviction_and_removal_complete(fixture: &Fixture, control_plane: &mut ControlPlane) {
-    let alpha = fixture.start_member("alpha").await;
-    let beta = fixture.start_member("beta").await;
-    let leaving = fixture.start_member("leaving").await;
+    let alpha = fixture.start_member("alpha", false).await;
+    let beta = fixture.start_member("beta", false).await;
+    let leaving = fixture.start_member("leaving", false).await;
     let _agents =
         [&alpha, &beta, &leaving].map(|member| fixture.start_agent(control_plane, member));
 
     let mut on_alpha = vec![("divided", 3), ("evicted", 2), ("unhealthy", 2)];
     let mut on_beta = vec![("divided", 1)];
     let mut gamma = None;
-    if fixture.release == Release::V0_2 {
+    if fixture.release != Release::V0_1 {
         in_progress::assert_ca_rotation_waits(control_plane);
         on_alpha.extend([("drained", 1), ("staged", 1)]);
         on_alpha.sort_unstable();
         on_beta.push(("staged", 1));
-        let member = fixture.start_member("gamma").await;
+        let member = fixture.start_member("gamma", false).await;
         gamma = Some((fixture.start_agent(control_plane, &member), member));
     }
     wait_for_deployments(fixture, &alpha, &on_alpha).await;
