@@ -74,7 +74,11 @@ long=(hosted::crash::every_step_of_every_operation hosted::crash::every_step_of_
     failover::spread::the_spread_is_restored_after_random_faults e2e::simulation::property::)
 
 # nextest FLAG…: runs the tests that are not long.
-nextest() { counted cargo nextest run --locked "$@" -- "${names[@]}" "${long[@]/#/--skip=}"; }
+nextest() {
+    local name skips=()
+    for name in "${long[@]}"; do skips+=(--skip "$name"); done
+    counted cargo nextest run --locked "$@" -- "${names[@]}" "${skips[@]}"
+}
 
 stage_unit() {
     build

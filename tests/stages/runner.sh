@@ -30,13 +30,15 @@ say() { printf '\n==> %s\n' "$*"; }
 stages() {
     for current in "$@"; do
         say "$current"
-        (
-            start=$SECONDS result=FAILED
-            trap end_stage EXIT
-            "stage_${current//-/_}"
-            result=''
-        )
+        (run_stage)
     done
+}
+
+run_stage() {
+    start=$SECONDS result=FAILED
+    trap end_stage EXIT
+    "stage_${current//-/_}"
+    result=''
 }
 
 end_stage() {
