@@ -136,9 +136,17 @@ async fn a_replica_that_has_lost_its_node_preempts_although_no_victim_can_help_i
     m1.wait_for_available("copy", 1).await;
 
     // The extra pod of the update finds no node in either cluster, and m2 has no victim.
-    hub.run("set env deployment/urgent REVISION=2").await;
-    hub.wait_for_text(&binding("urgent-deployment"), "m2 (Deployment")
-        .await;
+    // m2 is updated first, because the planner knows of its pending pod only from its report.
+    for cluster in ["m2", "m1"] {
+        let update = format!(
+            "{{apiVersion: policy.karmada.io/v1alpha1, kind: OverridePolicy, metadata: {{name: {cluster}}}, spec: {{
+              resourceSelectors: [{{apiVersion: apps/v1, kind: Deployment, name: urgent}}], overrideRules: [{{targetCluster: {{clusterNames: [{cluster}]}},
+              overriders: {{plaintext: [{{operator: replace, path: /spec/template/spec/containers/0/image, value: 'endless:2'}}]}}}}]}}}}"
+        );
+        hub.apply(&update).await;
+        let pending = format!("{cluster} (Deployment");
+        (hub.wait_for_text(&binding("urgent-deployment"), &pending)).await;
+    }
     m1.assert_stays(
         "apps/v1/deployments/copy",
         "/status/availableReplicas",

@@ -74,22 +74,27 @@ impl ApiServer {
         self.run_with(arguments, "").await;
     }
 
-    /// Applies manifests as `kubectl apply --validate=false` does, and returns the warnings.
+    /// Applies manifests as [`Self::apply_with_kubectl`] does, but starts kubectl only from the first object on that needs it.
     pub async fn apply(&self, manifests: &str) -> String {
-        const APPLY: &str = "apply --validate=false -f -";
-        let Ok(objects) =
-            serde_saphyr::from_multiple::<Value>(&manifests.replace("$NS", &self.namespace))
-        else {
-            return self.run_with(APPLY, manifests).await;
+        let text = manifests.replace("$NS", &self.namespace);
+        let Ok(objects) = serde_saphyr::from_multiple::<Value>(&text) else {
+            return self.apply_with_kubectl(manifests).await;
         };
         let mut warnings = String::new();
-        for object in objects {
-            warnings += &match try_apply(&self.objects, &self.namespace, object.clone()).await {
-                Some(warnings) => warnings,
-                None => self.run_with(APPLY, &object.to_string()).await,
+        for (index, object) in objects.iter().enumerate() {
+            let Some(more) = try_apply(&self.objects, &self.namespace, object.clone()).await else {
+                let rest: Vec<_> = objects[index..].iter().map(Value::to_string).collect();
+                return warnings + &self.apply_with_kubectl(&rest.join("\n---\n")).await;
             };
+            warnings += &more;
         }
         warnings
+    }
+
+    /// Runs `kubectl apply`, and returns its warnings.
+    pub async fn apply_with_kubectl(&self, manifests: &str) -> String {
+        self.run_with("apply --validate=false -f -", manifests)
+            .await
     }
 
     pub async fn assert_rejects(&self, arguments: &str, expected: &str) {

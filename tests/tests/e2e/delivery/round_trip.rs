@@ -197,7 +197,10 @@ async fn every_built_in_kind_makes_the_round_trip() {
             !account.is_null()
         })
         .await;
-        tokio::join!(fleet.hub.apply(&manifests), twin.apply(&manifests));
+        tokio::join!(
+            fleet.hub.apply_with_kubectl(&manifests),
+            twin.apply_with_kubectl(&manifests)
+        );
         eventually(
             &format!("{stage:?}: the members are equal"),
             SETTLE_TIMEOUT,
@@ -232,7 +235,7 @@ async fn every_built_in_kind_makes_the_round_trip() {
             .await;
         let before = wait_until_stable(&fleet.m[0], &addresses).await;
         if stage == Stage::Delivered {
-            fleet.hub.apply(&manifests).await;
+            fleet.hub.apply_with_kubectl(&manifests).await;
             fleet.agents[0].restart();
             eventually(
                 "the agent has applied everything again",
