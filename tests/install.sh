@@ -18,7 +18,7 @@ cargo build --locked --bins --tests
 
 echo "==> The crates build from their packages alone"
 cargo package --locked --allow-dirty --no-verify --workspace --exclude evenkeel-tests --exclude evenkeel-simulate --exclude evenkeel-load \
-    --target-dir "$work/packaged"
+    --exclude evenkeel-promises --target-dir "$work/packaged"
 mkdir "$work/crates"
 printf '[workspace]\nresolver = "3"\nmembers = ["evenkeel-*"]\n[patch.crates-io]\n' >"$work/crates/Cargo.toml"
 for crate in "$work"/packaged/package/*.crate; do

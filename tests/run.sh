@@ -35,11 +35,13 @@ run_default() {
     beside tools format licences scripts
     stages build lint
     join
-    # The demo has short deadlines, which it would miss beside the tests.
-    beside promises
-    stages demo
+    # The demo mostly waits, but has short deadlines, so it goes before the tests for the processor.
+    beside demo
+    (
+        renice --priority 10 --pid $BASHPID >/dev/null
+        stages promises test models
+    )
     join
-    stages test models
 }
 
 case ${1:-} in

@@ -55,7 +55,7 @@ impl Pod {
     pub fn of(pod: &Value) -> Option<Self> {
         let (metadata, spec, status) = (&pod["metadata"], &pod["spec"], &pod["status"]);
         let container = &spec["containers"][0];
-        let mut volumes = spec["volumes"].as_array()?.iter();
+        let mut volumes = spec["volumes"].as_array().into_iter().flatten();
         let state = &status["containerStatuses"][0];
         let phase = match state["state"]["waiting"]["reason"].as_str() {
             _ if status["phase"] == "Succeeded" => Some(Phase::Succeeded),
@@ -65,9 +65,10 @@ impl Pod {
         };
         Some(Self {
             app: metadata["labels"]["app"].as_str()?.to_owned(),
-            image: Image::parse(container["image"].as_str()?)?,
+            image: Image::of(container["image"].as_str()?),
             config: volumes
-                .find_map(|volume| volume["configMap"]["name"].as_str())?
+                .find_map(|volume| volume["configMap"]["name"].as_str())
+                .unwrap_or_default()
                 .to_owned(),
             millicpus: millicpus(&container["resources"]["requests"]["cpu"]),
             has_gpu: !container["resources"]["requests"][GPU].is_null(),

@@ -4,7 +4,11 @@ use std::{process::Stdio, time::Duration};
 
 use tokio::{io::AsyncWriteExt as _, process::Command};
 
-use crate::{history::History, play::Outcome, simulated};
+use crate::{
+    history::History,
+    play::Outcome,
+    simulated::{self, Pause},
+};
 
 /// A history that takes longer is in a loop that never waits.
 const TIMEOUT: Duration = Duration::from_mins(3);
@@ -37,20 +41,17 @@ pub async fn simulate(history: &History) -> Result<Outcome, String> {
 }
 
 /// Is the child process: reads a history, and prints its outcome.
-pub fn serve() -> Result<(), Box<dyn std::error::Error>> {
+pub fn serve(pause: Pause) -> Result<(), Box<dyn std::error::Error>> {
     // tokio would keep the panic of a controller's task to itself.
     let report = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         report(panic);
         std::process::exit(101);
     }));
-    if let Ok(filter) = tracing_subscriber::EnvFilter::try_from_default_env() {
-        tracing_subscriber::fmt()
-            .with_env_filter(filter)
-            .with_writer(std::io::stderr)
-            .init();
-    }
     let history: History = serde_json::from_reader(std::io::stdin())?;
-    println!("{}", serde_json::to_string(&simulated::run(&history))?);
+    println!(
+        "{}",
+        serde_json::to_string(&simulated::run(pause, &history))?
+    );
     Ok(())
 }

@@ -52,6 +52,8 @@ impl Process {
         let child = command
             // A program that is killed while it holds libfaketime's shared semaphore would block the start of every later one.
             .env_remove("FAKETIME_SHARED")
+            // Go's garbage collector would take a quarter of the processor time of Kubernetes' servers.
+            .env("GOGC", "400")
             .stdin(Stdio::null())
             .stdout(output.try_clone()?)
             .stderr(output)

@@ -17,8 +17,13 @@ pub async fn within<T, E>(
 ) -> Result<T, E> {
     let start = Instant::now();
     loop {
+        let checked = Instant::now();
         match check().await {
-            Err(_) if start.elapsed() < deadline => pause(start).await,
+            Err(_) if start.elapsed() < deadline => {
+                // A costly check leaves the processor to what it waits for at least half of the time.
+                tokio::time::sleep(checked.elapsed().min(Duration::from_secs(2))).await;
+                pause(start).await;
+            }
             result => return result,
         }
     }

@@ -16,26 +16,17 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// patch, for a manifest that has not changed, and after any error.
 pub async fn try_apply(objects: &Objects, namespace: &str, mut object: Value) -> Option<String> {
     tokio::time::sleep(PAUSE).await;
+    let own_path = locate(objects, namespace, &mut object).await?;
+    let (path, _) = own_path.rsplit_once('/')?;
     let version = object["apiVersion"].as_str()?.to_owned();
     let group = version.split_once('/').map(|(group, _)| group);
-    let mut path = format!("/{}/{version}", group.map_or("api", |_| "apis"));
-    let discovery = objects.get(&path).await.ok()??;
-    let mut resources = discovery["resources"].as_array()?.iter();
-    let resource = resources
-        .find(|one| one["kind"] == object["kind"] && !one["name"].to_string().contains('/'))?;
     let metadata = object.get_mut("metadata")?.as_object_mut()?;
-    if resource["namespaced"] == true {
-        let own = metadata.entry("namespace").or_insert(namespace.into());
-        write!(path, "/namespaces/{}", own.as_str()?).ok()?;
-    }
-    write!(path, "/{}", resource["name"].as_str()?).ok()?;
-    let own_path = format!("{path}/{}", metadata.get("name")?.as_str()?);
     metadata.entry("annotations").or_insert(json!({}));
     let applied = format!("{object}\n");
     object["metadata"]["annotations"][LAST_APPLIED] = applied.as_str().into();
 
     let Some(current) = objects.get(&own_path).await.ok()? else {
-        return send(objects, Method::POST, &path, "application/json", &object).await;
+        return send(objects, Method::POST, path, "application/json", &object).await;
     };
     let last = current["metadata"]["annotations"][LAST_APPLIED].as_str()?;
     let is_built_in = group.is_none_or(|group| !group.contains('.') || group.ends_with(".k8s.io"));
@@ -51,6 +42,24 @@ pub async fn try_apply(objects: &Objects, namespace: &str, mut object: Value) ->
         &object,
     )
     .await
+}
+
+/// Returns the path of an object by discovery. Gives the object the namespace if it needs one and has none.
+pub async fn locate(objects: &Objects, namespace: &str, object: &mut Value) -> Option<String> {
+    let version = object["apiVersion"].as_str()?.to_owned();
+    let root = if version.contains('/') { "apis" } else { "api" };
+    let mut path = format!("/{root}/{version}");
+    let discovery = objects.get(&path).await.ok()??;
+    let mut resources = discovery["resources"].as_array()?.iter();
+    let resource = resources
+        .find(|one| one["kind"] == object["kind"] && !one["name"].to_string().contains('/'))?;
+    let metadata = object.get_mut("metadata")?.as_object_mut()?;
+    if resource["namespaced"] == true {
+        let own = metadata.entry("namespace").or_insert(namespace.into());
+        write!(path, "/namespaces/{}", own.as_str()?).ok()?;
+    }
+    write!(path, "/{}", resource["name"].as_str()?).ok()?;
+    Some(format!("{path}/{}", metadata.get("name")?.as_str()?))
 }
 
 /// Makes a merge patch delete the fields that only the last manifest had.

@@ -105,8 +105,6 @@ impl Kubectl {
             .arg(&self.kubeconfig)
             .args(arguments)
             .env("HOME", &self.home)
-            // A command ends before it has garbage worth collecting.
-            .env("GOGC", "off")
             .env_remove("KUBECONFIG")
             .stdin(Stdio::null())
             .stdout(Stdio::piped())

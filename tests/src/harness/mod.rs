@@ -6,6 +6,7 @@
 //! replaces the simulated member of [`target::Target::start`] and the control plane of [`server::Server::start`].
 
 pub mod agent;
+pub mod api;
 pub mod apply;
 pub mod control_plane;
 pub mod disk;
@@ -17,6 +18,7 @@ pub mod invariants;
 pub mod kubectl;
 pub mod link;
 pub mod machine;
+pub mod manifests;
 pub mod server;
 pub mod target;
 pub mod transcript;

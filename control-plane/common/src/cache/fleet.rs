@@ -18,6 +18,7 @@ use evenkeel_placement::{
     fleet::{Apis, ClusterView},
     topology::Topology,
 };
+use evenkeel_propagation::affected::{AffectedTemplates, affected_templates};
 use evenkeel_runtime::{Informer, Runtime, WorkQueue};
 use evenkeel_shared::{
     cluster::{
@@ -123,6 +124,8 @@ pub struct Fleet {
     ready_counts: Mutex<Option<(usize, usize)>>,
     /// Counts the changes that may have added capacity. It is updated under the write lock of `clusters`.
     changes: AtomicU64,
+    /// The count of `changes` at each cluster's [last opening](Self::last_opening). Lock it after `clusters`.
+    openings: Mutex<HashMap<Arc<str>, u64>>,
     subscribers: Mutex<Vec<WorkQueue<Arc<str>>>>,
     /// When each cluster last became Ready, if this process observed the transition.
     ready_since: Mutex<HashMap<Arc<str>, Instant>>,
@@ -184,6 +187,12 @@ impl Fleet {
     /// Returns when a cluster last became Ready, if this process observed the transition.
     pub fn ready_since(&self, name: &str) -> Option<Instant> {
         self.ready_since.lock().get(name).copied()
+    }
+
+    /// Identifies the last change by which a cluster may have become eligible for any template. Comparing two views does not show that
+    /// if the change has undone another between them.
+    pub fn last_opening(&self, name: &str) -> Option<u64> {
+        self.openings.lock().get(name).copied()
     }
 
     /// Subscribes to capacity changes. They never move scheduled replicas, but unschedulable workloads are retried on them.
@@ -303,7 +312,13 @@ impl Fleet {
                 *self.ready_counts.lock() = None;
             }
             if !is_alike || capacity_changed {
-                self.changes.fetch_add(1, Ordering::AcqRel);
+                let count = self.changes.fetch_add(1, Ordering::AcqRel);
+                let earlier = before.as_ref().map(|one| &*one.view);
+                if !is_alike
+                    && affected_templates(earlier, Some(&summary.view)) == AffectedTemplates::All
+                {
+                    self.openings.lock().insert(Arc::clone(name), count);
+                }
             }
             (before, summary, is_alike, capacity_changed)
         };
@@ -341,6 +356,7 @@ impl Fleet {
             let mut clusters = self.clusters.write();
             *self.views.lock() = None;
             *self.ready_counts.lock() = None;
+            self.openings.lock().remove(name);
             clusters.remove_entry(name)
         };
         if let Some((name, _)) = removed {

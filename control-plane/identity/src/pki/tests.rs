@@ -390,7 +390,9 @@ async fn the_serving_certificate_is_renewed_before_it_expires_and_swapped_under_
     let client = client(&pki.ca(), None, Arc::clone(&clock));
     let (mut old_near, mut old_far) = connect(&before, clock(), &client).await.unwrap();
 
-    tokio::time::sleep(DAY * 59).await;
+    // Sleeping through these days would run every periodic check.
+    tokio::time::advance(DAY * 59).await;
+    tokio::time::sleep(DAY / 24).await;
     assert!(!config.has_changed().unwrap(), "renewed too early");
     tokio::time::timeout(DAY * 2, config.changed())
         .await
@@ -416,7 +418,7 @@ async fn the_serving_certificate_is_renewed_before_it_expires_and_swapped_under_
     );
 
     // The first certificate has expired by now, but its successor is valid.
-    tokio::time::sleep(DAY * 40).await;
+    tokio::time::advance(DAY * 40).await;
     let (_near, _far) = connect(
         &config.borrow_and_update().clone(),
         clock(),

@@ -1,3 +1,6 @@
+use std::sync::LazyLock;
+
+use evenkeel_api::kind::Kind;
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
@@ -51,12 +54,14 @@ fn value() -> impl Strategy<Value = Value> {
     })
 }
 
+static KINDS: LazyLock<Vec<Kind>> = LazyLock::new(super::all);
+
 proptest! {
     /// For any JSON object and any kind, defaulting, validation and table printing do not panic, and defaulting is
     /// idempotent.
     #[test]
     fn no_object_breaks_a_kind(object in value().prop_filter("an object", Value::is_object), old in value()) {
-        for kind in super::all() {
+        for kind in KINDS.iter() {
             let mut new = object.clone();
             kind.strategy.default(&mut new);
             let mut again = new.clone();
@@ -66,7 +71,7 @@ proptest! {
             kind.strategy.validate_update(&new, &old);
             kind.strategy.is_volatile(&new, &old);
             kind.strategy.holds_deletion(&new);
-            super::cells(&kind, &new, "2024-01-01T00:00:00Z");
+            super::cells(kind, &new, "2024-01-01T00:00:00Z");
             let _ = kind.strategy.prepare_create(&super::context(), &mut new);
             kind.strategy.begin_delete(&mut again);
         }

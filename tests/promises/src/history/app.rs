@@ -99,6 +99,16 @@ pub enum Start {
 }
 
 impl Image {
+    /// Reads an image reference. Of the images that no history has, all start fast but `missing`.
+    pub fn of(reference: &str) -> Self {
+        let start = if reference == "missing" {
+            Start::Never
+        } else {
+            Start::Fast
+        };
+        Self::parse(reference).unwrap_or(Self { version: 0, start })
+    }
+
     /// Reads the tag of an image reference.
     pub fn parse(reference: &str) -> Option<Self> {
         let (version, start) = reference.rsplit_once(":v")?.1.split_once('-')?;

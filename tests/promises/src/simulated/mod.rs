@@ -15,7 +15,10 @@ use evenkeel_control_plane_cli::Cli;
 use evenkeel_control_plane_server::{config::Settings, server::ControlPlane};
 use evenkeel_shared::identity::{AGENTS_GROUP, agent_user};
 use evenkeel_simulate::{real::objects::Objects, scratch::Folder};
-use tokio::sync::{mpsc, watch};
+use tokio::{
+    runtime::Builder,
+    sync::{mpsc, watch},
+};
 
 use self::{
     disk::Disk,
@@ -25,25 +28,51 @@ use self::{
 use crate::{
     cloud::{Cloud, Version},
     fleet::{self, Fleet, Observer},
-    history::{Cluster, Crash, History, Nodes, Setup},
+    history::{Cluster, Crash, History, Nodes},
     member_admin,
     play::{Outcome, play},
 };
 
-/// Plays a history. A process can do so only once.
-pub fn run(history: &History) -> Result<Outcome, String> {
+/// [`Builder::start_paused`]. The caller brings it, so that tokio's feature `test-util` stays out of builds of the product.
+pub type Pause = fn(&mut Builder, bool) -> &mut Builder;
+
+/// Plays a history.
+pub(crate) fn run(pause: Pause, history: &History) -> Result<Outcome, String> {
+    let setup = &history.setup;
+    let clusters: Vec<_> = setup
+        .clusters()
+        .zip(setup.clusters.iter().copied())
+        .collect();
+    with_fleet(
+        pause,
+        history.seed,
+        &setup.control_plane_flags(),
+        &clusters,
+        async |fleet| play(history, fleet).await,
+    )?
+}
+
+/// Runs a function on a new fleet, whose control plane has these flags. Only the first run of a process is determined by its seed.
+/// `RUST_LOG` prints the programs' logs.
+pub fn with_fleet<T: Send>(
+    pause: Pause,
+    seed: u64,
+    flags: &[String],
+    clusters: &[(Cluster, Nodes)],
+    run: impl AsyncFnOnce(Fleet) -> T + Send,
+) -> Result<T, String> {
+    if let Ok(filter) = tracing_subscriber::EnvFilter::try_from_default_env() {
+        let log = tracing_subscriber::fmt().with_env_filter(filter);
+        drop(log.with_writer(std::io::stderr).try_init());
+    }
     let folder = Folder::new();
-    determinism::seed_randomness(history.seed);
+    determinism::seed_randomness(seed);
     let simulate = || {
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_time()
-            .start_paused(true)
-            .build();
+        let runtime = pause(Builder::new_current_thread().enable_time(), true).build();
         let runtime = runtime.map_err(|error| error.to_string())?;
         let outcome = runtime.block_on(async {
             determinism::follow_paused_clock();
-            let fleet = start(&history.setup, &folder).await?;
-            play(history, fleet).await
+            Ok(run(start(flags, clusters, &folder).await?).await)
         });
         // Dropping all tasks would take a noticeable share of the time, and the process ends anyway.
         std::mem::forget(runtime);
@@ -61,16 +90,20 @@ pub fn run(history: &History) -> Result<Outcome, String> {
     })
 }
 
-async fn start(setup: &Setup, folder: &Folder) -> Result<Fleet, String> {
+async fn start(
+    flags: &[String],
+    clusters: &[(Cluster, Nodes)],
+    folder: &Folder,
+) -> Result<Fleet, String> {
     let (observer, observations) = mpsc::unbounded_channel();
     let cloud = Cloud::new(observer.clone());
     let (crashes, crashed) = mpsc::unbounded_channel();
     let (serving, endpoint) = watch::channel(None);
-    let flags = [
+    let fixed = [
         "evenkeel-control-plane".to_owned(),
         format!("--data-dir={}", folder.path().display()),
     ];
-    let flags = Cli::try_parse_from(flags.into_iter().chain(setup.control_plane_flags()));
+    let flags = Cli::try_parse_from(fixed.iter().chain(flags));
     let settings = Settings::resolve(flags.map_err(|error| error.to_string())?.serve);
     let settings = settings.map_err(|error| error.to_string())?;
     tokio::spawn(run_control_plane(
@@ -81,11 +114,11 @@ async fn start(setup: &Setup, folder: &Folder) -> Result<Fleet, String> {
         crashed,
     ));
     let mut members = Vec::new();
-    for (cluster, nodes) in setup.clusters().zip(&setup.clusters) {
+    for &(cluster, nodes) in clusters {
         members.push(
             start_member(
                 cluster,
-                *nodes,
+                nodes,
                 endpoint.clone(),
                 observer.clone(),
                 cloud.clone(),

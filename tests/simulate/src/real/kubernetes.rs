@@ -153,8 +153,6 @@ impl Kubernetes {
             Command::new(folder.map_or_else(|| program.into(), |folder| folder.join(program)));
         command
             .args(flags.split_whitespace())
-            // Go's garbage collector would take a quarter of these servers' processor time.
-            .env("GOGC", "400")
             .current_dir(self.folder.path());
         let log = self.folder.path().join(format!("{program}.log"));
         let process = Process::start(program, &mut command, &log);

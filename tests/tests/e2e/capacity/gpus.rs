@@ -3,19 +3,12 @@
 use serde_json::json;
 
 use super::policy;
-use crate::e2e::delivery::fixture::{Fleet, workload};
-
-pub const IN_M1: &str = "clusterAffinity: {clusterNames: [m1]}";
+use crate::e2e::delivery::fixture::{Fleet, priority_classes, workload};
+pub use crate::e2e::delivery::fixture::{IN_M1, class};
 
 pub fn pod(gpus: u32) -> String {
     format!(
         "containers: [{{name: app, image: endless, resources: {{limits: {{$NS.test/gpu: {gpus}}}}}}}]"
-    )
-}
-
-pub fn class(name: &str) -> String {
-    format!(
-        "schedulePriority: {{priorityClassSource: KubePriorityClass, priorityClassName: {name}}}"
     )
 }
 
@@ -53,18 +46,11 @@ pub async fn set_gpus(fleet: &Fleet, member: usize, node: usize, gpus: Option<u3
 }
 
 pub async fn start() -> Fleet {
-    start_with("--failover-interval=100ms").await
-}
-
-pub async fn start_with(interval: &str) -> Fleet {
-    let fleet = Fleet::with_flags(2, &["--preemption", "--failover", interval]).await;
-    let classes = [("low", 10, ""), ("high", 1000, ""), ("polite", 1000, "preemptionPolicy: Never"), ("top", 2000, "")].map(|(name, value, more)| {
-        format!("{{apiVersion: scheduling.k8s.io/v1, kind: PriorityClass, metadata: {{name: {name}}}, value: {value}, {more}}}")
-    });
-    fleet.hub.apply(&classes.join("\n---\n")).await;
-    let restriction =
-        "{apiVersion: policy.evenkeel.io/v1alpha1, kind: PlacementRestriction, metadata: {name: r},
-        spec: {allowedPriorityClasses: [low, high, polite]}}";
-    fleet.hub.apply(restriction).await;
+    let fleet = Fleet::with_flags(
+        2,
+        &["--preemption", "--failover", "--failover-interval=100ms"],
+    )
+    .await;
+    fleet.hub.apply(&priority_classes()).await;
     fleet
 }

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::{
     DYNAMIC,
-    gpus::{IN_M1, app, class, pod, set_gpus, start, start_with},
+    gpus::{IN_M1, app, class, pod, set_gpus, start},
     policy,
 };
 use crate::e2e::{
@@ -92,26 +92,6 @@ async fn a_preemptor_evicts_the_cheapest_victims_and_only_if_it_then_fits() {
     hub.wait_for_condition(&binding("copy-deployment"), "Scheduled", "True")
         .await;
     set_gpus(&fleet, 0, 0, None).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn pending_pods_preempt_although_their_application_failover_is_on_hold() {
-    let fleet = start().await;
-    let (hub, m1) = (&fleet.hub, &fleet.m[0]);
-    set_gpus(&fleet, 0, 1, Some(2)).await;
-    hub.apply(&app("copy", (1, 2), IN_M1, "")).await;
-    m1.wait_for_available("copy", 1).await;
-    let urgent = |name: &str| {
-        let failover = "failover: {application: {decisionConditions: {tolerationSeconds: 1}}}";
-        let spec = format!("propagateDeps: true, {failover}, {}", class(name));
-        app("urgent", (1, 2), IN_M1, &spec)
-    };
-    hub.apply(&urgent("polite")).await;
-    hub.wait_for_text(&binding("urgent-deployment"), "is on hold")
-        .await;
-    hub.apply(&urgent("high")).await;
-    m1.wait_for_available("urgent", 1).await;
-    set_gpus(&fleet, 0, 1, None).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -225,27 +205,6 @@ async fn nothing_is_evicted_beyond_a_quota_or_again_in_vain() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_rate_limit_does_not_return_capacity_to_the_victim_of_a_drain() {
-    let fleet = start_with("--failover-interval=10m").await;
-    let (hub, m2) = (&fleet.hub, &fleet.m[1]);
-    for (member, name, spec) in [(0, "boss", class("high")), (1, "low", String::new())] {
-        set_gpus(&fleet, member, 0, Some(1)).await;
-        hub.apply(&app(name, (1, 1), DYNAMIC, &spec)).await;
-        fleet.m[member].wait_for_available(name, 1).await;
-    }
-    let drain = json!({"key": "cluster.evenkeel.io/drain", "effect": "NoExecute"});
-    hub.patch(
-        "/cluster.karmada.io/v1alpha1/clusters/m1",
-        json!({"spec": {"taints": [drain]}}),
-    )
-    .await;
-    m2.wait_for_available("boss", 1).await;
-    for member in 0..2 {
-        set_gpus(&fleet, member, 0, None).await;
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn a_victim_moves_before_a_job_takes_its_nodes_as_a_whole() {
     let fleet = start().await;
     let (hub, [m1, m2]) = (&fleet.hub, &fleet.m[..]) else {
@@ -281,57 +240,5 @@ async fn a_victim_moves_before_a_job_takes_its_nodes_as_a_whole() {
     );
     for member in 0..2 {
         set_gpus(&fleet, member, 1, None).await;
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn nothing_is_evicted_for_a_suspended_preemptor_or_from_a_victim_that_cannot_be_scheduled() {
-    const VICTIM: &str = "apps/v1/deployments/victim";
-    let fleet = start().await;
-    let (hub, m1) = (&fleet.hub, &fleet.m[0]);
-    set_gpus(&fleet, 0, 0, Some(2)).await;
-    let placement = format!("{IN_M1}, {DYNAMIC}");
-    hub.apply(&app("victim", (1, 2), &placement, &class("low")))
-        .await;
-    hub.wait_for_value(VICTIM, "/status/availableReplicas", 1)
-        .await;
-    let stays = async || {
-        for _ in 0..3 {
-            m1.assert_stays(VICTIM, "/metadata/name", "victim").await;
-        }
-    };
-
-    let suspended = format!("{}, suspension: {{dispatching: true}}", class("high"));
-    hub.apply(&app("urgent", (1, 2), &placement, &suspended))
-        .await;
-    stays().await;
-    hub.run("delete priorityclass low").await;
-    (hub.wait_for_text(&binding("victim-deployment"), "AwaitingPriorityClass")).await;
-    hub.apply(&app("urgent", (1, 2), &placement, &class("high")))
-        .await;
-    stays().await;
-    hub.run("create priorityclass low --value=10").await;
-    m1.wait_for_deletion(VICTIM).await;
-    set_gpus(&fleet, 0, 0, None).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_victim_whose_replacement_cannot_come_leaves_after_the_timeout() {
-    const VICTIM: &str = "apps/v1/deployments/victim";
-    let fleet = start_with("--graceful-eviction-timeout=5s").await;
-    let hub = &fleet.hub;
-    set_gpus(&fleet, 0, 0, Some(2)).await;
-    let blocked = "failover: {cluster: {purgeMode: Directly}}, suspension: {dispatchingOnClusters: {clusterNames: [m2]}}";
-    hub.apply(&app("victim", (1, 2), DYNAMIC, blocked)).await;
-    hub.wait_for_value(VICTIM, "/status/availableReplicas", 1)
-        .await;
-    set_gpus(&fleet, 1, 0, Some(2)).await;
-
-    let placement = format!("{IN_M1}, {DYNAMIC}");
-    hub.apply(&app("urgent", (1, 2), &placement, &class("high")))
-        .await;
-    fleet.m[0].wait_for_deletion(VICTIM).await;
-    for member in 0..2 {
-        set_gpus(&fleet, member, 0, None).await;
     }
 }

@@ -159,50 +159,6 @@ async fn a_simulation_says_when_pods_that_are_pending_already_may_take_freed_cap
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_simulation_gives_what_a_preemptor_leaves_by_priority_and_warns_of_equal_ones() {
-    let fleet = start().await;
-    let hub = &fleet.hub;
-    set_gpus(&fleet, 0, 0, Some(2)).await;
-    let by_capacity = format!("{IN_M1}, {DYNAMIC}");
-    hub.apply(&app("victim", (2, 1), &by_capacity, "")).await;
-    fleet.m[0].wait_for_available("victim", 2).await;
-    // The end of a reservation would make the simulation try the waiting workloads anyway.
-    tokio::time::sleep(std::time::Duration::from_secs(16)).await;
-    let urgent = app("urgent", (1, 1), &by_capacity, &class("high"))
-        .replace("\n---\n", ",")
-        .replace("metadata: {name:", "metadata: {namespace: $NS, name:");
-    let simulation = format!(
-        "{{apiVersion: placement.evenkeel.io/v1alpha1, kind: PlacementSimulation, spec: {{apply: [{urgent}]}}}}"
-    );
-    let elsewhere = format!("clusterAffinity: {{clusterNames: [m2]}}, {DYNAMIC}");
-    for (placement, spec, expected) in [
-        (&elsewhere, String::new(), (1, false)),
-        (&by_capacity, String::new(), (1, true)),
-        (&by_capacity, class("polite"), (2, false)),
-    ] {
-        hub.apply(&app("waiter", (1, 1), placement, &spec)).await;
-        hub.wait_for_condition(&binding("waiter-deployment"), "Scheduled", "False")
-            .await;
-        eventually("the simulation has the victim", ARRIVES, async || {
-            let printed = hub.try_with("create -o json -f -", &simulation).await;
-            let answer: Value = serde_json::from_str(&printed.stdout).expect(&printed.stderr);
-            let mut workloads = answer["status"]["workloads"]
-                .as_array()
-                .into_iter()
-                .flatten();
-            let is_expected = workloads.any(|one| {
-                one["resource"]["name"] == "victim"
-                    && one["unplacedReplicas"] == expected.0
-                    && one["message"].to_string().contains("waits too") == expected.1
-            });
-            is_expected.then_some(()).ok_or(printed.stdout)
-        })
-        .await;
-    }
-    set_gpus(&fleet, 0, 0, None).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn a_simulation_says_when_pending_pods_may_send_a_later_workload_elsewhere() {
     let fleet = Fleet::start(1).await;
     set_gpus(&fleet, 0, 0, Some(2)).await;

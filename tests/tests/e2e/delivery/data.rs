@@ -3,17 +3,13 @@
 use serde_json::Value;
 
 use super::fixture::{
-    APP, Fleet, WEB, WIDGET_CRD, binding, deployment, policy, renaming_policy, widget_crd,
+    APP, Fleet, WEB, WIDGET_CRD, binding, deployment, policy, renaming_policy, widget, widget_crd,
 };
 
 const CLAIM: &str = "v1/persistentvolumeclaims/data";
 const MANAGED: &str = "/metadata/labels/karmada.io~1managed";
 const DATA: &str = "{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: data},
     spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}";
-
-fn widget(name: &str) -> String {
-    format!("{{apiVersion: $NS.test/v1, kind: Widget, metadata: {{name: {name}}}}}")
-}
 
 async fn place_crd(fleet: &Fleet, clusters: &str) {
     let kinds = "apiextensions.k8s.io/v1/CustomResourceDefinition";
@@ -295,43 +291,6 @@ async fn renaming_a_claim_releases_the_old_one() {
         .wait_for_object("v1/persistentvolumeclaims/renamed")
         .await;
     fleet.m[0].wait_for_release(CLAIM).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_crd_is_delivered_again_after_its_binding_was_deleted() {
-    let fleet = Fleet::start(1).await;
-    fleet.hub.apply(&widget_crd("")).await;
-    place_crd(&fleet, "m1").await;
-    fleet.m[0]
-        .wait_for_condition(WIDGET_CRD, "Established", "True")
-        .await;
-    fleet.apply_policy("$NS.test/v1/Widget", "m1", "", "").await;
-    fleet.hub.apply(&widget("placed")).await;
-    let placed = fleet.m[0]
-        .wait_for_object("$NS.test/v1/widgets/placed")
-        .await;
-    // kubectl's own wait can take the next binding of the same name for the deleted one.
-    let (hub, all) = (
-        &fleet.hub,
-        "/work.karmada.io/v1alpha2/clusterresourcebindings",
-    );
-    let deleted = hub.field(all, "/items/0/metadata/uid").await;
-    hub.run("delete clusterresourcebindings --all --wait=false")
-        .await;
-    hub.wait_until(all, "the binding is created again", |list| {
-        let uid = &list["items"][0]["metadata"]["uid"];
-        uid.is_string() && *uid != deleted
-    })
-    .await;
-    fleet.hub.run("label crd widgets.$NS.test edit=one").await;
-    tokio::time::sleep(std::time::Duration::from_secs(30)).await;
-    fleet.m[0]
-        .wait_for_value(WIDGET_CRD, "/metadata/labels/edit", "one")
-        .await;
-    let uid = fleet.m[0]
-        .field("$NS.test/v1/widgets/placed", "/metadata/uid")
-        .await;
-    assert_eq!(uid, placed["metadata"]["uid"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -4,15 +4,13 @@ use evenkeel_tests::harness::eventually;
 use serde_json::{Value, json};
 
 use super::fixture::{
-    APP, DIVIDED, Fleet, ONE_CLUSTER, SETTLE_TIMEOUT, WEB, binding, deployment, policy, workload,
+    APP, DIRECTLY, DIVIDED, Fleet, MAINTENANCE, ONE_CLUSTER, SETTLE_TIMEOUT, TOLERATING, WEB,
+    binding, deployment, policy, workload,
 };
 use crate::e2e::operations::{assert_has, remote};
 
-pub(super) const DEPLOYMENT: &str = "apps/v1/Deployment";
-pub(super) const DIRECTLY: &str = "failover: {cluster: {purgeMode: Directly}}";
-const TOLERATING: &str = "clusterTolerations: [{key: cluster.evenkeel.io/drain, operator: Exists}]";
-const STATE: &str = "/metadata/annotations/cluster.evenkeel.io~1maintenance";
-pub(super) const M1: &str = "/cluster.karmada.io/v1alpha1/clusters/m1";
+const DEPLOYMENT: &str = "apps/v1/Deployment";
+const M1: &str = "/cluster.karmada.io/v1alpha1/clusters/m1";
 const M2: &str = "/cluster.karmada.io/v1alpha1/clusters/m2";
 
 async fn assert_prints(fleet: &Fleet, arguments: &str, expected: &[&str]) {
@@ -111,25 +109,12 @@ async fn a_cluster_is_not_drained_while_a_workload_is_due_there() {
     fleet.m[0].wait_for_text(POD, "deletionTimestamp").await;
 
     let drained = remote(&fleet.control_plane, "drain m2 --timeout=3s").await;
-    let state = hub.field(M2, STATE).await;
+    let state = hub.field(M2, MAINTENANCE).await;
     fleet.m[0].patch(POD, finalizers(Value::Null)).await;
     assert!(
         drained.is_err() && state != "Drained",
         "{drained:?}, {state}"
     );
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_drained_cluster_drains_again_when_a_toleration_ends() {
-    let fleet = Fleet::start(1).await;
-    fleet.hub.apply(&deployment("", APP)).await;
-    fleet.apply_policy(DEPLOYMENT, "m1", TOLERATING, "").await;
-    fleet.m[0].wait_for_object(WEB).await;
-    assert_prints(&fleet, "drain m1 --timeout=60s", &["cluster/m1 drained"]).await;
-    fleet.hub.wait_for_value(M1, STATE, "Drained").await;
-    fleet.hub.assert_stays(M1, STATE, "Drained").await;
-    fleet.apply_policy(DEPLOYMENT, "m1", "", "").await;
-    fleet.hub.wait_for_value(M1, STATE, "Draining").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -164,22 +149,4 @@ async fn uncordoning_restores_a_workload_that_is_never_purged() {
     (hub.wait_for_value(&state, "/spec/gracefulEvictionTasks", Value::Null)).await;
     fleet.m[1].wait_for_value(WEB, "/spec/replicas", 1).await;
     assert_eq!(fleet.m[0].field(WEB, "/spec/replicas").await, 1);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn uncordoning_late_does_not_return_to_a_copy_that_is_never_purged() {
-    let fleet = Fleet::with_flags(2, &["--failover", "--graceful-eviction-timeout=1s"]).await;
-    let never = "failover: {cluster: {purgeMode: Never}}";
-    fleet.hub.apply(&deployment("replicas: 2", APP)).await;
-    (fleet.apply_policy(DEPLOYMENT, "m1, m2", DIVIDED, never)).await;
-    (fleet
-        .hub
-        .wait_for_value(WEB, "/status/availableReplicas", 2))
-    .await;
-    let drained = remote(&fleet.control_plane, "drain m1 --timeout=1s").await;
-    assert!(drained.is_err());
-    fleet.m[1].wait_for_value(WEB, "/spec/replicas", 2).await;
-    fleet.m[1].assert_stays(WEB, "/spec/replicas", 2).await;
-    assert_prints(&fleet, "uncordon m1", &["uncordoned"]).await;
-    fleet.m[1].assert_stays(WEB, "/spec/replicas", 2).await;
 }

@@ -22,74 +22,6 @@ async fn place_apart(fleet: &Fleet, kind: &str, (manifest, address): (&str, &str
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_follower_stays_for_a_workload_of_another_policy_that_names_it() {
-    const MAP: &str = "v1/configmaps/a";
-    let fleet = Fleet::start(2).await;
-    let (hub, member) = (&fleet.hub, &fleet.m[1]);
-    let map = "{apiVersion: v1, kind: ConfigMap, metadata: {name: a}}";
-    place_apart(&fleet, "v1/ConfigMap", (map, MAP)).await;
-    let pod = "containers: [{name: app, image: app, envFrom: [{configMapRef: {name: a}}]}]";
-    (hub.apply(&workload("StatefulSet", "db", "replicas: 1", pod))).await;
-    let kind = "apps/v1/StatefulSet";
-    (hub.apply(&policy("PropagationPolicy", "q", kind, "m2", "", ""))).await;
-    member.wait_for_object("apps/v1/statefulsets/db").await;
-
-    let uid = member.field(MAP, "/metadata/uid").await;
-    hub.run("delete deployment web").await;
-    member.wait_for_deletion(WEB).await;
-    member.assert_stays(MAP, "/metadata/uid", uid).await;
-    hub.run("delete statefulset db").await;
-    member.wait_for_deletion(MAP).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn objects_stay_for_a_workload_of_another_policy_that_they_select() {
-    const KINDS: &str = "policy/v1/PodDisruptionBudget networking.k8s.io/v1/NetworkPolicy autoscaling/v2/HorizontalPodAutoscaler";
-    let fleet = Fleet::start(2).await;
-    let (hub, member) = (&fleet.hub, &fleet.m[0]);
-    let addresses = |name: &str| {
-        [
-            "policy/v1/poddisruptionbudgets",
-            "networking.k8s.io/v1/networkpolicies",
-            "autoscaling/v2/horizontalpodautoscalers",
-        ]
-        .map(|kind| format!("{kind}/{name}"))
-    };
-    for name in ["web", "other"] {
-        let (metadata, pods) = (
-            format!("metadata: {{name: {name}}}"),
-            format!("{{matchLabels: {{app: {name}}}}}"),
-        );
-        hub.apply(&format!(
-            "{{apiVersion: policy/v1, kind: PodDisruptionBudget, {metadata}, spec: {{maxUnavailable: 1, selector: {pods}}}}}\n---\n\
-             {{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, {metadata}, spec: {{podSelector: {pods}}}}}\n---\n\
-             {{apiVersion: autoscaling/v2, kind: HorizontalPodAutoscaler, {metadata},
-               spec: {{maxReplicas: 3, scaleTargetRef: {{apiVersion: apps/v1, kind: Deployment, name: {name}}}}}}}"
-        ))
-        .await;
-    }
-    hub.apply(&deployment("replicas: 1", APP)).await;
-    (fleet.apply_policy("apps/v1/Deployment", "m1", "", "")).await;
-    (hub.apply(&policy("PropagationPolicy", "q", KINDS, "m1", "", ""))).await;
-    member.wait_for_object(WEB).await;
-    for address in [addresses("web"), addresses("other")].concat() {
-        member.wait_for_object(&address).await;
-    }
-
-    (hub.apply(&policy("PropagationPolicy", "q", KINDS, "m2", "", ""))).await;
-    for address in addresses("other") {
-        member.wait_for_deletion(&address).await;
-    }
-    for address in addresses("web") {
-        (member.assert_stays(&address, "/metadata/name", "web")).await;
-    }
-    hub.run("delete deployment web").await;
-    for address in addresses("web") {
-        member.wait_for_deletion(&address).await;
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn a_network_policy_stays_for_a_daemon_set_and_for_the_labels_that_a_cluster_has() {
     const KIND: &str = "networking.k8s.io/v1/NetworkPolicy";
     let fleet = Fleet::start(2).await;
@@ -151,22 +83,6 @@ async fn a_follower_stays_when_the_member_stops_serving_its_version() {
     fleet.m[1].wait_for_value(WEB, "/spec/replicas", 2).await;
     (fleet.m[1].assert_stays(WIDGET, "/metadata/uid", uid)).await;
     fleet.hub.wait_for_text(&binding("w-widget"), "m2").await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_follower_stays_with_its_workload_when_their_policy_is_deleted() {
-    const ROLE: &str = "rbac.authorization.k8s.io/v1/roles/a";
-    let fleet = Fleet::start(2).await;
-    let (hub, member) = (&fleet.hub, &fleet.m[1]);
-    let role = "{apiVersion: rbac.authorization.k8s.io/v1, kind: Role, metadata: {name: a}}";
-    place_apart(&fleet, "rbac.authorization.k8s.io/v1/Role", (role, ROLE)).await;
-
-    let uid = member.field(ROLE, "/metadata/uid").await;
-    hub.run("delete propagationpolicy p").await;
-    (hub.wait_for_text(&binding("a-role"), "No policy claims")).await;
-    member.assert_stays(ROLE, "/metadata/uid", uid).await;
-    hub.run("delete deployment web").await;
-    member.wait_for_deletion(ROLE).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,13 +1,13 @@
 //! Delivery to real Kubernetes members, by agents with the RBAC permissions of the shipped manifest.
 
 mod admission;
+mod api_server;
 mod authorship;
 mod claims;
 mod data;
 mod drains;
 mod finalizers;
 pub mod fixture;
-mod fleet_changes;
 mod followers;
 mod groups;
 mod jobs;

@@ -148,35 +148,6 @@ async fn a_drain_repeats_no_pod_and_waits_for_no_address_that_was_missing_before
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn application_failover_takes_no_service_from_its_pods() {
-    const SERVICE: &str = "v1/services/web";
-    let fleet = Fleet::with_flags(2, &["--failover"]).await;
-    let kinds = "apps/v1/Deployment v1/Service";
-    let failover = "propagateDeps: true, failover: {application: {decisionConditions: {tolerationSeconds: 1}, purgeMode: Directly}}";
-    fleet.hub.apply(&deployment("replicas: 1", APP)).await;
-    fleet
-        .hub
-        .run("create service loadbalancer web --tcp=80")
-        .await;
-    fleet.apply_policy(kinds, "m1", ONE_CLUSTER, "").await;
-    fleet
-        .hub
-        .wait_for_value(WEB, "/status/availableReplicas", 1)
-        .await;
-    let uid = fleet.m[0].wait_for_object(SERVICE).await["metadata"]["uid"].clone();
-
-    fleet
-        .apply_policy(kinds, "m1, m2", ONE_CLUSTER, failover)
-        .await;
-    for _ in 0..3 {
-        fleet.m[0]
-            .assert_stays(SERVICE, "/metadata/uid", uid.clone())
-            .await;
-    }
-    assert_eq!(fleet.m[1].get(SERVICE).await, Value::Null);
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn a_dry_run_names_a_copy_that_is_never_purged() {
     let fleet = Fleet::start(2).await;
     let never = "failover: {cluster: {purgeMode: Never}}";

@@ -2,48 +2,15 @@
 
 use serde_json::{Value, json};
 
-use super::fixture::{APP, DIVIDED, Fleet, ONE_CLUSTER, WEB, binding, deployment, workload};
+use super::fixture::{
+    APP, DIVIDED, Fleet, ONE_CLUSTER, WEB, binding, broken_in, deployment, replacing, workload,
+};
 use crate::e2e::operations::{assert_has, remote};
 
 const STATEFUL_SET: &str = "apps/v1/StatefulSet";
 const DB: &str = "apps/v1/statefulsets/db";
 const SERVICE: &str = "v1/services/web";
 const SECRET: &str = "v1/secrets/registry";
-
-/// Returns an OverridePolicy with which no pod of a Deployment starts in a cluster.
-pub(super) fn broken_in(cluster: &str) -> String {
-    replacing(cluster, "/spec/template/spec/containers/0/image", "missing")
-}
-
-/// Returns an OverridePolicy that replaces a field of every Deployment in a cluster.
-fn replacing(cluster: &str, path: &str, value: &str) -> String {
-    format!(
-        "{{apiVersion: policy.karmada.io/v1alpha1, kind: OverridePolicy, metadata: {{name: broken}}, spec: {{
-          resourceSelectors: [{{apiVersion: apps/v1, kind: Deployment}}], overrideRules: [{{targetCluster: {{clusterNames: [{cluster}]}},
-          overriders: {{plaintext: [{{operator: replace, path: {path}, value: {value}}}]}}}}]}}}}"
-    )
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn objects_without_pods_are_exempt_from_the_eviction_rate_limit() {
-    let fleet = Fleet::with_flags(2, &["--failover", "--failover-interval=10m"]).await;
-    let (hub, old) = (&fleet.hub, &fleet.m[0]);
-    for name in ["a", "b"] {
-        hub.run(&format!("create configmap {name}")).await;
-    }
-    hub.apply(&deployment("", APP)).await;
-    (fleet.apply_policy("apps/v1/Deployment v1/ConfigMap", "m1, m2", "", "")).await;
-    let all = [WEB, "v1/configmaps/a", "v1/configmaps/b"];
-    for address in all {
-        old.wait_for_object(address).await;
-    }
-    let taint = json!({"key": "cluster.evenkeel.io/drain", "effect": "NoExecute"});
-    let drain = json!({"spec": {"taints": [taint]}});
-    (hub.patch("/cluster.karmada.io/v1alpha1/clusters/m1", drain)).await;
-    for address in all {
-        old.wait_for_deletion(address).await;
-    }
-}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn directly_waits_until_the_old_pods_have_ended() {
@@ -172,32 +139,6 @@ async fn an_aborted_drain_restores_a_division_by_capacity() {
         &run("drain m1 --dry-run").await.unwrap(),
         &["/web: would move to m2, and lose 2 replica(s): An override"],
     );
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_move_delivers_no_part_of_an_edit_that_a_quota_holds() {
-    const IMAGE: &str = "/spec/template/spec/containers/0/image";
-    let fleet = Fleet::start(2).await;
-    let hub = &fleet.hub;
-    let edit = async |replicas: i32, image: &str| {
-        let pod = format!(
-            "containers: [{{name: app, image: {image}, resources: {{requests: {{cpu: 100m}}}}}}]"
-        );
-        hub.apply(&deployment(&format!("replicas: {replicas}"), &pod))
-            .await;
-    };
-    hub.apply("{apiVersion: policy.karmada.io/v1alpha1, kind: FederatedResourceQuota, metadata: {name: team}, spec: {overall: {cpu: 200m}}}").await;
-    edit(2, "app").await;
-    fleet.apply_policy("apps/v1/Deployment", "m1", "", "").await;
-    (hub.wait_for_value(WEB, "/status/availableReplicas", 2)).await;
-    edit(3, "next").await;
-    (hub.wait_for_text(&binding("web-deployment"), "QuotaExceeded")).await;
-
-    fleet.apply_policy("apps/v1/Deployment", "m2", "", "").await;
-    fleet.m[0].wait_for_deletion(WEB).await;
-    fleet.m[1].assert_stays(WEB, IMAGE, "app").await;
-    hub.run("delete federatedresourcequota team").await;
-    fleet.m[1].wait_for_value(WEB, IMAGE, "next").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -449,42 +390,4 @@ async fn directly_waits_for_the_pods_of_a_cluster_that_is_deleted() {
         .hub
         .wait_for_deletion("/cluster.karmada.io/v1alpha1/clusters/m1"))
     .await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_suspended_copy_that_has_stopped_serving_replaces_no_other() {
-    let mut fleet = Fleet::start(2).await;
-    let (kind, state) = ("apps/v1/Deployment", binding("web-deployment"));
-    let suspended = "suspension: {dispatchingOnClusters: {clusterNames: [m2]}}";
-    fleet.hub.apply(&deployment("replicas: 1", APP)).await;
-    fleet.apply_policy(kind, "m1, m2", "", "").await;
-    (fleet
-        .hub
-        .wait_for_value(WEB, "/status/availableReplicas", 2))
-    .await;
-    fleet.apply_policy(kind, "m1, m2", "", suspended).await;
-    let works = "/work.karmada.io/v1alpha1/namespaces/karmada-es-m2/works";
-    fleet.hub.wait_for_text(works, "in a suspended state").await;
-
-    for (replicas, available) in [(2, 3), (3, 4), (0, 1)] {
-        (fleet.m[1].run(&format!("scale deployment web --replicas={replicas}"))).await;
-        (fleet
-            .hub
-            .wait_for_value(WEB, "/status/availableReplicas", available))
-        .await;
-        if replicas == 2 {
-            fleet.agents[1].restart();
-        }
-    }
-    fleet.apply_policy(kind, "m2", "", suspended).await;
-    fleet
-        .hub
-        .wait_for_text(&state, "The copy in m1 waits")
-        .await;
-    fleet.m[0]
-        .assert_stays(WEB, "/status/availableReplicas", 1)
-        .await;
-    fleet.apply_policy(kind, "m2", "", "").await;
-    fleet.m[0].wait_for_deletion(WEB).await;
-    assert_eq!(fleet.m[1].field(WEB, "/status/availableReplicas").await, 1);
 }

@@ -3,7 +3,7 @@
 use evenkeel_tests::harness::etcd::Etcd;
 use serde_json::{Value, json};
 
-use super::fixture::{APP, Fleet, WEB, binding, deployment, policy, renaming_policy};
+use super::fixture::{APP, Fleet, binding, deployment, policy, renaming_policy};
 
 fn override_policy(kind: &str, name: &str, path: &str, value: &Value) -> String {
     json!({"apiVersion": "policy.karmada.io/v1alpha1", "kind": kind, "metadata": {"name": name}, "spec": {
@@ -270,129 +270,6 @@ async fn a_large_override_arrives_and_a_work_that_cannot_be_stored_is_reported()
         .wait_for_condition(&binding("large-configmap"), "FullyApplied", "False")
         .await;
     assert!(message.contains("m1"), "{message}");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_lazy_policy_waits_for_an_edit_of_the_template() {
-    const MAP: &str = "v1/configmaps/a";
-    let fleet = Fleet::start(2).await;
-    let lazy = "activationPreference: Lazy";
-    fleet.hub.run("create configmap a").await;
-    fleet.apply_policy("v1/ConfigMap", "m1", "", lazy).await;
-    fleet.hub.run("create configmap later").await;
-    fleet.m[0].wait_for_object("v1/configmaps/later").await;
-    fleet
-        .hub
-        .wait_for_event("ConfigMap", "AwaitingActivation", "is Lazy")
-        .await;
-    assert_eq!(fleet.m[0].get(MAP).await, Value::Null);
-    fleet.hub.patch(MAP, json!({"data": {"k": "1"}})).await;
-    fleet.m[0].wait_for_object(MAP).await;
-
-    fleet.apply_policy("v1/ConfigMap", "m2", "", lazy).await;
-    fleet.m[1].assert_stays(MAP, "", Value::Null).await;
-    fleet.hub.patch(MAP, json!({"data": {"k": "2"}})).await;
-    fleet.m[1].wait_for_object(MAP).await;
-
-    fleet.hub.apply(&deployment("", APP)).await;
-    fleet
-        .hub
-        .apply(&policy(
-            "PropagationPolicy",
-            "eager",
-            "apps/v1/Deployment",
-            "m1",
-            "",
-            "",
-        ))
-        .await;
-    fleet.m[0].wait_for_object(WEB).await;
-    let preempting = policy(
-        "PropagationPolicy",
-        "q",
-        "apps/v1/Deployment",
-        "m2",
-        "",
-        &format!("{lazy}, priority: 9, preemption: Always"),
-    );
-    fleet
-        .hub
-        .apply(&preempting.replace("'Deployment'", "Deployment, name: web"))
-        .await;
-    fleet
-        .hub
-        .wait_for_value(
-            &binding("web-deployment"),
-            "/metadata/annotations/propagationpolicy.karmada.io~1name",
-            "q",
-        )
-        .await;
-    fleet.m[1].assert_stays(WEB, "", Value::Null).await;
-    fleet.hub.run("label deployment web edit=one").await;
-    fleet.m[1].wait_for_object(WEB).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_lazy_policy_keeps_a_dependency_until_its_workload_propagates_it() {
-    const MAP: &str = "v1/configmaps/a";
-    const CLAIM: &str = "/metadata/annotations/propagationpolicy.karmada.io~1name";
-    let fleet = Fleet::start(2).await;
-    let lazy = "activationPreference: Lazy";
-    fleet.control_plane.command(&["cordon", "m2"]);
-    fleet
-        .apply_policy("apps/v1/Deployment v1/ConfigMap", "m1, m2", "", lazy)
-        .await;
-    fleet.hub.run("create configmap a").await;
-    let pod = format!("{APP}, volumes: [{{name: a, configMap: {{name: a}}}}]");
-    fleet.hub.apply(&deployment("", &pod)).await;
-    fleet.m[0].wait_for_object(MAP).await;
-    fleet.m[0].wait_for_object(WEB).await;
-
-    let spec = format!("{lazy}, propagateDeps: true");
-    fleet
-        .apply_policy("apps/v1/Deployment", "m1, m2", "", &spec)
-        .await;
-    fleet.hub.patch(MAP, json!({"data": {"k": "1"}})).await;
-    fleet.m[0].wait_for_value(MAP, "/data/k", "1").await;
-    fleet.control_plane.command(&["uncordon", "m2"]);
-    fleet.m[1].wait_for_object(WEB).await;
-    fleet.m[1].wait_for_object(MAP).await;
-
-    fleet.hub.run("label deployment web edit=one").await;
-    fleet
-        .hub
-        .wait_for_value(&binding("a-configmap"), CLAIM, Value::Null)
-        .await;
-    fleet.m[1].assert_stays(MAP, "/data/k", "1").await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_dependency_stays_when_a_policy_selects_it_and_cannot_place_it() {
-    const MAP: &str = "v1/configmaps/a";
-    let fleet = Fleet::start(2).await;
-    fleet
-        .apply_policy("apps/v1/Deployment", "m1, m2", "", "propagateDeps: true")
-        .await;
-    fleet.hub.run("create configmap a").await;
-    let pod = format!("{APP}, volumes: [{{name: a, configMap: {{name: a}}}}]");
-    fleet.hub.apply(&deployment("", &pod)).await;
-    let mut uids = Vec::new();
-    for member in &fleet.m {
-        member.wait_for_object(MAP).await;
-        uids.push(member.field(MAP, "/metadata/uid").await);
-    }
-
-    let two = "spreadConstraints: [{spreadByField: cluster, minGroups: 2, maxGroups: 2}]";
-    fleet
-        .apply_policy("apps/v1/Deployment v1/ConfigMap", "m1", two, "")
-        .await;
-    fleet
-        .hub
-        .wait_for_condition(&binding("a-configmap"), "Scheduled", "False")
-        .await;
-    for (member, uid) in fleet.m.iter().zip(uids) {
-        member.assert_stays(MAP, "/metadata/uid", uid).await;
-    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -2,10 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::{
-    fixture::{APP, DIVIDED, Fleet, WEB, binding, deployment},
-    moves::broken_in,
-};
+use super::fixture::{APP, DIVIDED, Fleet, WEB, binding, broken_in, deployment};
 
 /// Returns a fleet in which m1 refuses to delete objects with the label `frozen`.
 async fn with_change_freeze() -> Fleet {

@@ -2,9 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::fixture::{APP, Fleet, workload};
-
-const DIRECTLY: &str = "failover: {cluster: {purgeMode: Directly}}";
+use super::fixture::{APP, DIRECTLY, Fleet, workload};
 
 async fn waits_for_the_pod_of_a_deleted_copy(kind: &str, plural: &str) {
     let fleet = Fleet::start(2).await;

@@ -1,11 +1,11 @@
-//! Rollouts of objects that are paused, have no address or keep their pods.
+//! Rollouts of objects that are paused or immutable, or keep their pods.
 
 use super::{
     IMAGE, ROLLOUT,
     stages::{STAGED, start, wait_for_rollout},
     strategy,
 };
-use crate::e2e::delivery::fixture::{APP, WEB, binding, deployment, workload};
+use crate::e2e::delivery::fixture::{APP, WEB, approval, deployment, policy, using, workload};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_paused_edit_waits_and_a_rollback_resumes_the_stable_revision() {
@@ -49,34 +49,6 @@ async fn a_new_cluster_starts_the_pods_of_a_stable_revision_that_is_paused() {
     (fleet.apply_policy("apps/v1/Deployment", "m1, m2", "", STAGED)).await;
     (fleet.m[1].wait_for_value(WEB, "/status/availableReplicas", 1)).await;
     assert_eq!(fleet.m[1].field(WEB, IMAGE).await, "app");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_revision_needs_no_address_that_the_stable_one_lacked() {
-    const SERVICE: &str = "v1/services/web";
-    let rollout = "rollout.evenkeel.io/v1alpha1/stagedrollouts/web-service";
-    let fleet = start(&[], &strategy("", "", "progressDeadline: 12s")).await;
-    let hub = &fleet.hub;
-    hub.run("create service clusterip web --tcp=80").await;
-    fleet.apply_policy("v1/Service", "m1, m2", "", STAGED).await;
-    hub.wait_for_value(rollout, "/status/phase", "Succeeded")
-        .await;
-    hub.patch(
-        SERVICE,
-        serde_json::json!({"spec": {"type": "LoadBalancer"}}),
-    )
-    .await;
-    hub.wait_for_value(rollout, "/status/phase", "RolledBack")
-        .await;
-
-    hub.run("create service loadbalancer edge --tcp=80").await;
-    let edge = binding("edge-service");
-    hub.wait_for_text(&edge, "It is not healthy in m1, m2")
-        .await;
-    hub.run("label service edge renewed=yes").await;
-    fleet.m[1]
-        .wait_for_value("v1/services/edge", "/metadata/labels/renewed", "yes")
-        .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -159,4 +131,48 @@ async fn a_revision_that_takes_all_pods_from_a_daemon_set_is_rolled_back() {
     hub.wait_for_value(rollout, "/status/phase", "RolledBack")
         .await;
     assert_eq!(fleet.m[1].field(SET, "/metadata/generation").await, 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_immutable_dependency_is_replaced_stage_by_stage() {
+    const MAP: &str = "v1/configmaps/a";
+    let fleet = start(&[], &strategy("", "requireApproval: true", "")).await;
+    let hub = &fleet.hub;
+    let map = |value: &str| {
+        format!(
+            "{{apiVersion: v1, kind: ConfigMap, metadata: {{name: a}}, immutable: true, data: {{v: {value}}}}}"
+        )
+    };
+    hub.apply(&map("old")).await;
+    hub.apply(&using("a")).await;
+    let spec = format!("{STAGED}, propagateDeps: true");
+    (fleet.apply_policy("apps/v1/Deployment", "m1, m2", "", &spec)).await;
+    wait_for_rollout(&fleet).await;
+
+    hub.run("delete configmap a").await;
+    hub.apply(&map("new")).await;
+    fleet.m[0].wait_for_value(MAP, "/data/v", "new").await;
+    fleet.m[1].wait_for_value(MAP, "/data/v", "old").await;
+    hub.wait_for_text(ROLLOUT, "Waiting for the approval").await;
+
+    // A cluster whose dispatching is suspended would not get the object back.
+    let uid = fleet.m[0].field(MAP, "/metadata/uid").await;
+    let suspended = "suspension: {dispatchingOnClusters: {clusterNames: [m1]}}";
+    let own = |spec| policy("PropagationPolicy", "q", "v1/ConfigMap", "m1, m2", "", spec);
+    hub.apply(&own(suspended)).await;
+    let works = "/work.karmada.io/v1alpha1/namespaces/karmada-es-m1/works";
+    hub.wait_for_text(works, "in a suspended state").await;
+    let revision = hub.field(ROLLOUT, "/status/revision").await;
+    let rejection = approval(revision.as_i64().unwrap(), "production, reject: true");
+    hub.apply(&rejection).await;
+    (hub.wait_for_value(ROLLOUT, "/status/phase", "RolledBack")).await;
+    fleet.m[0].assert_stays(MAP, "/metadata/uid", uid).await;
+    hub.apply(&own("")).await;
+    fleet.m[0].wait_for_value(MAP, "/data/v", "old").await;
+
+    hub.run("set image deployment/web app=next").await;
+    hub.wait_for_text(ROLLOUT, "Waiting for the approval").await;
+    let revision = hub.field(ROLLOUT, "/status/revision").await;
+    (hub.apply(&approval(revision.as_i64().unwrap(), "production"))).await;
+    fleet.m[1].wait_for_value(MAP, "/data/v", "new").await;
 }

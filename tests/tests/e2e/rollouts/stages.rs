@@ -3,12 +3,11 @@
 use serde_json::{Value, json};
 
 use super::{IMAGE, ROLLOUT, SNAPSHOTS, approval, strategy};
+pub(super) use crate::e2e::delivery::fixture::STAGED;
 use crate::e2e::{
     delivery::fixture::{APP, DIVIDED, Fleet, WEB, binding, deployment, workload},
     operations::{assert_has, remote},
 };
-
-pub(super) const STAGED: &str = "rolloutStrategyName: staged";
 
 pub(super) async fn start(flags: &[&str], strategy: &str) -> Fleet {
     let fleet = Fleet::with_flags(2, flags).await;
@@ -128,40 +127,6 @@ async fn a_bad_image_reaches_only_the_canary_and_is_rolled_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_closed_window_holds_a_revision_but_no_rollback_scaling_or_drain() {
-    const CLOSED: &str = "blackoutDates: ['2020-01-01/2099-01-01']";
-    let fleet = start(&[], &strategy("", CLOSED, "")).await;
-    let (hub, canary, production) = (&fleet.hub, &fleet.m[0], &fleet.m[1]);
-    hub.apply(&deployment("replicas: 2", APP)).await;
-    fleet
-        .apply_policy("apps/v1/Deployment", "m1, m2", DIVIDED, STAGED)
-        .await;
-    wait_for_rollout(&fleet).await;
-    hub.run("set image deployment/web app=second").await;
-    hub.wait_for_text(
-        ROLLOUT,
-        "the window of stage production, which opens at 2099-01-02",
-    )
-    .await;
-    hub.run("scale deployment/web --replicas=4").await;
-    production.wait_for_value(WEB, "/spec/replicas", 2).await;
-    assert_eq!(production.field(WEB, IMAGE).await, "app");
-    hub.apply(&strategy("", "", "")).await;
-    production.wait_for_value(WEB, IMAGE, "second").await;
-    wait_for_rollout(&fleet).await;
-
-    hub.run("set image deployment/web app=missing").await;
-    canary.wait_for_value(WEB, IMAGE, "missing").await;
-    hub.apply(&strategy(CLOSED, CLOSED, "progressDeadline: 8s"))
-        .await;
-    canary.wait_for_value(WEB, IMAGE, "second").await;
-    remote(&fleet.control_plane, "drain m1").await.unwrap();
-    production
-        .wait_for_value(WEB, "/status/availableReplicas", 4)
-        .await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn the_rollback_of_a_stateful_set_replaces_its_stuck_pod() {
     let fleet = start(&[], &strategy("", "", "progressDeadline: 8s")).await;
     let rollout = "rollout.evenkeel.io/v1alpha1/stagedrollouts/db-statefulset";
@@ -191,36 +156,6 @@ async fn the_rollback_of_a_stateful_set_replaces_its_stuck_pod() {
             .await,
         "app"
     );
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_drain_waits_for_a_first_revision_and_can_be_aborted_before_its_purge() {
-    let first_revision = |soak| strategy(soak, "requireApproval: true", "stageFirstRevision: true");
-    let fleet = start(&[], &first_revision("soak: 10m")).await;
-    let (hub, web) = (&fleet.hub, binding("web-deployment"));
-    let run = async |arguments| remote(&fleet.control_plane, arguments).await;
-    let one_cluster = "spreadConstraints: [{spreadByField: cluster, minGroups: 1, maxGroups: 1}]";
-    let directly = format!("{STAGED}, failover: {{cluster: {{purgeMode: Directly}}}}");
-    run("cordon m2").await.unwrap();
-    fleet
-        .apply_policy("apps/v1/Deployment", "m1, m2", one_cluster, &directly)
-        .await;
-    hub.apply(&deployment("replicas: 1", APP)).await;
-    hub.wait_for_text(ROLLOUT, "Waiting for the soak").await;
-    let uid = fleet.m[0].field(WEB, "/metadata/uid").await;
-    run("uncordon m2").await.unwrap();
-    run("drain m1 --timeout=1s").await.unwrap_err();
-    hub.wait_for_text(&web, "the first revision has yet to pass its stage")
-        .await;
-
-    hub.apply(&first_revision("")).await;
-    hub.wait_for_text(&web, "The replacement in m2 waits for the rollout")
-        .await;
-    run("uncordon m1").await.unwrap();
-    hub.wait_for_value(&web, "/spec/gracefulEvictionTasks", Value::Null)
-        .await;
-    assert_eq!(hub.field(&web, "/spec/clusters/0/name").await, "m1");
-    assert_eq!(fleet.m[0].field(WEB, "/metadata/uid").await, uid);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -488,93 +423,31 @@ async fn a_secret_follows_its_workload_across_a_restart_and_stays_encrypted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_pruned_dependency_stays_until_no_rollback_can_need_it() {
-    let fleet = start(&[], &strategy("", "", "progressDeadline: 10s")).await;
-    let (hub, canary) = (&fleet.hub, &fleet.m[0]);
-    let web = |config: &str| {
-        deployment(
-            "replicas: 1",
-            &format!(
-                "containers: [{{name: app, image: app, envFrom: [{{configMapRef: {{name: {config}}}}}]}}]"
-            ),
-        )
-    };
-    hub.run("create configmap old").await;
-    hub.run("create configmap new").await;
-    hub.apply(&web("old")).await;
-    fleet
-        .apply_policy(
-            "apps/v1/Deployment",
-            "m1, m2",
-            "",
-            &format!("{STAGED}, propagateDeps: true"),
-        )
-        .await;
-    wait_for_rollout(&fleet).await;
-
-    // The revision is healthy in the canary, and an override breaks it in production.
-    hub.apply(&format!(
-        "{{apiVersion: policy.karmada.io/v1alpha1, kind: OverridePolicy, metadata: {{name: o}}, spec: {{
-          resourceSelectors: [{{apiVersion: apps/v1, kind: Deployment}}], overrideRules: [{{targetCluster: {{clusterNames: [m2]}},
-          overriders: {{plaintext: [{{operator: replace, path: {IMAGE}, value: missing}}]}}}}]}}}}"
-    ))
-    .await;
-    hub.apply(&web("new")).await;
-    hub.run("delete configmap old").await;
-    hub.wait_for_text(ROLLOUT, "failed in stage production and was rolled back")
-        .await;
-    for member in &fleet.m {
-        member
-            .wait_for_value(
-                WEB,
-                "/spec/template/spec/containers/0/envFrom/0/configMapRef/name",
-                "old",
-            )
-            .await;
-        assert_eq!(member.field(WEB, IMAGE).await, "app");
-    }
-    for member in &fleet.m {
-        assert_ne!(member.get("v1/configmaps/old").await, Value::Null);
-    }
-
-    hub.run("delete overridepolicy o").await;
-    hub.wait_for_value(ROLLOUT, "/status/phase", "Succeeded")
-        .await;
-    wait_for_rollout(&fleet).await;
-    canary.wait_for_deletion("v1/configmaps/old").await;
-    hub.wait_for_deletion("work.karmada.io/v1alpha2/resourcebindings/old-configmap")
-        .await;
-    // What the template still names is deleted at once.
-    hub.run("delete configmap new").await;
-    canary.wait_for_deletion("v1/configmaps/new").await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_quota_counts_the_revision_that_runs_and_not_only_the_template() {
-    let fleet = start(&[], &strategy("requireApproval: true", "", "")).await;
-    let hub = &fleet.hub;
-    let web = |replicas: u32, cpu: &str| {
-        deployment(
-            &format!("replicas: {replicas}"),
-            &format!(
-                "containers: [{{name: app, image: app, resources: {{requests: {{cpu: {cpu}}}}}}}]"
-            ),
-        )
-    };
-    hub.apply("{apiVersion: policy.karmada.io/v1alpha1, kind: FederatedResourceQuota, metadata: {name: team}, spec: {overall: {cpu: 250m}}}").await;
-    hub.apply(&web(2, "100m")).await;
-    fleet
-        .apply_policy("apps/v1/Deployment", "m1", DIVIDED, STAGED)
-        .await;
-    wait_for_rollout(&fleet).await;
-    hub.apply(&web(5, "1m")).await;
-    hub.wait_for_text(
-        "work.karmada.io/v1alpha2/resourcebindings/web-deployment",
-        "QuotaExceeded",
+async fn the_stable_revision_can_be_approved_after_a_later_one_was_rolled_back() {
+    let fleet = start(
+        &[],
+        &strategy("", "requireApproval: true", "progressDeadline: 8s"),
     )
     .await;
-    assert_eq!(fleet.m[0].field(WEB, "/spec/replicas").await, 2);
-    hub.wait_for_text(ROLLOUT, "Waiting for the approval").await;
-    hub.run_with("create -f -", &approval(2, "canary")).await;
-    fleet.m[0].wait_for_value(WEB, "/spec/replicas", 5).await;
+    let (hub, production) = (&fleet.hub, &fleet.m[1]);
+    hub.apply(&deployment("", APP)).await;
+    fleet
+        .apply_policy("apps/v1/Deployment", "m1", "", STAGED)
+        .await;
+    wait_for_rollout(&fleet).await;
+    hub.run("set image deployment/web app=second").await;
+    hub.wait_for_value(ROLLOUT, "/status/stableRevision", 2)
+        .await;
+    hub.run("set image deployment/web app=missing").await;
+    hub.wait_for_value(ROLLOUT, "/status/phase", "RolledBack")
+        .await;
+
+    fleet
+        .apply_policy("apps/v1/Deployment", "m1, m2", "", STAGED)
+        .await;
+    (hub.wait_for_text(ROLLOUT, "m2 (approve revision 2 for stage production)")).await;
+    let namespace = &fleet.members[0].namespace;
+    let approve = format!("approve deploy/web -n {namespace} --revision 2 --stage production");
+    remote(&fleet.control_plane, &approve).await.unwrap();
+    production.wait_for_value(WEB, IMAGE, "second").await;
 }

@@ -15,13 +15,7 @@ use evenkeel_control_plane_common::{
     cache::{interpreters, quotas, restrictions, rollouts},
     status_update::is_status_update,
 };
-use evenkeel_placement::fleet::ClusterView;
-use evenkeel_propagation::{
-    affected::{AffectedTemplates, affected_templates},
-    failover::GateState,
-    policies::Policy,
-    template::is_template_kind,
-};
+use evenkeel_propagation::{failover::GateState, policies::Policy, template::is_template_kind};
 use evenkeel_runtime::{Runtime, WorkQueue};
 use evenkeel_shared::{
     binding::{ResourceBinding, ResourceBindingSpec},
@@ -435,7 +429,7 @@ impl Scheduler {
     /// is handled as one batch.
     async fn watch_fleet(self: Arc<Self>) {
         let changed = self.inputs.fleet.subscribe();
-        let mut known = HashMap::<Arc<str>, Arc<ClusterView>>::new();
+        let mut openings = HashMap::new();
         let mut fleet_unhealthy = self.is_fleet_unhealthy();
         loop {
             changed.wait().await;
@@ -457,21 +451,16 @@ impl Scheduler {
             self.queue.add_unindexed();
             let names = BTreeSet::from_iter(names);
             for name in &names {
-                let view = self
-                    .inputs
-                    .fleet
-                    .get(name)
-                    .map(|summary| Arc::clone(&summary.view));
-                let before = match &view {
-                    Some(view) => known.insert(Arc::clone(name), Arc::clone(view)),
-                    None => known.remove(name),
+                let opening = self.inputs.fleet.last_opening(name);
+                let seen = match opening {
+                    Some(opening) => openings.insert(Arc::clone(name), opening),
+                    None => openings.remove(name),
                 };
-                match affected_templates(before.as_deref(), view.as_deref()) {
-                    AffectedTemplates::All => affects_all = true,
-                    AffectedTemplates::PlacedInCluster => {
-                        self.queue
-                            .add_all(self.inputs.index.templates_in_cluster(name));
-                    }
+                if opening.is_some() && opening != seen {
+                    affects_all = true;
+                } else {
+                    self.queue
+                        .add_all(self.inputs.index.templates_in_cluster(name));
                 }
             }
             if affects_all {

@@ -2,12 +2,14 @@
 //!
 //! A [`history`] comes from a seed. A driver, [`simulated`] or [`real`], provides a [`fleet`] on which it is [`play`]ed, and the
 //! [`checker`] judges what it observes. A [`campaign`] plays many, and compares their violations with the [`known`] ones.
+//!
+//! The folder `cases` has tests that run on the simulated driver.
 
 mod admission;
 mod campaign;
 mod checker;
 mod cloud;
-mod fleet;
+pub mod fleet;
 mod history;
 mod known;
 mod kubelet;
@@ -15,21 +17,20 @@ mod member_admin;
 mod play;
 mod real;
 mod shrink;
-mod simulated;
+pub mod simulated;
 mod worker;
 
 use std::{collections::BTreeSet, process::ExitCode, time::Duration};
 
 use clap::Parser;
 
+pub use crate::history::{Cluster, Crash, Nodes};
 use crate::{
     campaign::Campaign,
     checker::Rule,
     history::generate::{self, Driver},
+    simulated::Pause,
 };
-
-#[global_allocator]
-static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 /// The seeds that CI plays. They are few, because its build is not optimized, and were chosen to catch the most faults.
 const FIXED_SEEDS: [u64; 8] = [9, 0, 2, 19, 28, 29, 57, 81];
@@ -104,9 +105,10 @@ enum Command {
     Worker,
 }
 
-fn main() -> ExitCode {
+/// Runs the command line.
+pub fn main(pause: Pause) -> ExitCode {
     let outcome = match Command::parse() {
-        Command::Worker => worker::serve().map_err(|error| error.to_string()),
+        Command::Worker => worker::serve(pause).map_err(|error| error.to_string()),
         command => tokio::runtime::Runtime::new()
             .map_err(|error| error.to_string())
             .and_then(|runtime| runtime.block_on(run(command))),

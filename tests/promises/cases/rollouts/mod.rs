@@ -1,0 +1,21 @@
+//! Staged rollouts to a canary `m1` and a production cluster `m2`.
+
+mod dependencies;
+mod gates;
+mod services;
+mod stages;
+
+use crate::fleet::*;
+
+async fn stage(fleet: &Fleet, strategy: &str) {
+    fleet.hub.label(M1, "ring", "canary").await;
+    fleet.hub.apply(strategy).await;
+}
+
+async fn wait_for_rollout(fleet: &Fleet) {
+    fleet.hub.wait_for_pods("web").await;
+    fleet
+        .hub
+        .wait_for_value(ROLLOUT, "/status/phase", "Succeeded")
+        .await;
+}

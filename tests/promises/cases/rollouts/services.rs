@@ -1,0 +1,210 @@
+//! Services under a strategy, whose selector may change together with the labels of their pods.
+
+use super::*;
+
+const SERVICE: &str = "v1/services/web";
+const SERVICE_ROLLOUT: &str = "rollout.evenkeel.io/v1alpha1/stagedrollouts/web-service";
+const SERVICE_BINDING: &str = "work.karmada.io/v1alpha2/resourcebindings/web-service";
+const TARGET_PORT: &str = "/spec/ports/0/targetPort";
+const VERSION: &str = "/spec/selector/version";
+
+fn labelled(version: &str, image: &str) -> String {
+    let pod = requesting(1, image);
+    let labels = format!("{{labels: {{app: web, version: {version}}}}}");
+    deployment("replicas: 1", &pod).replace("{labels: {app: web}}", &labels)
+}
+
+fn selecting(version: &str) -> String {
+    let spec = format!(
+        "{{selector: {{app: web, version: {version}}}, ports: [{{port: 80, targetPort: http-{version}}}]}}"
+    );
+    format!("{{apiVersion: v1, kind: Service, metadata: {{name: web}}, spec: {spec}}}")
+}
+
+async fn release(fleet: &Fleet, version: &str, image: &str) {
+    let objects = format!("{}\n---\n{}", labelled(version, image), selecting(version));
+    fleet.hub.apply(&objects).await;
+}
+
+async fn place_service(fleet: &Fleet, clusters: &str) {
+    let policy = policy(
+        "PropagationPolicy",
+        "service",
+        "v1/Service",
+        clusters,
+        "",
+        "",
+    );
+    fleet.hub.apply(&policy).await;
+}
+
+async fn release_first(fleet: &Fleet, strategy: &str) {
+    stage(fleet, strategy).await;
+    release(fleet, "a", "app").await;
+    fleet
+        .apply_policy("apps/v1/Deployment v1/Service", "m1, m2", "", STAGED)
+        .await;
+    wait_for_rollout(fleet).await;
+    fleet
+        .hub
+        .wait_for_value(SERVICE_ROLLOUT, "/status/phase", "Succeeded")
+        .await;
+}
+
+#[test]
+fn a_new_selector_is_rolled_back_with_the_pods_that_it_selects() {
+    case(2, &[], async |fleet| {
+        release_first(&fleet, &strategy("", "", "progressDeadline: 20s")).await;
+        release(&fleet, "b", "missing").await;
+        fleet
+            .hub
+            .wait_for_value(ROLLOUT, "/status/phase", "RolledBack")
+            .await;
+        fleet.m[0].wait_for_value(SERVICE, VERSION, "a").await;
+        fleet.m[1].assert_stays(SERVICE, VERSION, "a").await;
+
+        release(&fleet, "b", "app").await;
+        for member in &fleet.m {
+            member.wait_for_value(SERVICE, VERSION, "b").await;
+        }
+        fleet
+            .hub
+            .wait_for_value(SERVICE_ROLLOUT, "/status/phase", "Succeeded")
+            .await;
+    });
+}
+
+#[test]
+fn a_new_selector_reaches_a_cluster_after_the_pods_that_it_selects() {
+    case(2, &[], async |fleet| {
+        release_first(&fleet, &strategy("", "requireApproval: true", "")).await;
+        let (hub, production) = (&fleet.hub, &fleet.m[1]);
+        release(&fleet, "b", "app").await;
+        hub.wait_for_text(SERVICE_ROLLOUT, "Waiting for the approval")
+            .await;
+        let of_service = approval(2, "production").replace("web-deployment", "web-service");
+        hub.approve(&of_service.replace("{name: web}", "{name: service}"))
+            .await;
+        let why = "m2 (it keeps an earlier selector for the pods of Deployment web)";
+        hub.wait_for_text(SERVICE_BINDING, why).await;
+        production.assert_stays(SERVICE, VERSION, "a").await;
+        assert_eq!(production.field(SERVICE, TARGET_PORT).await, "http-a");
+
+        hub.approve(&approval(2, "production")).await;
+        production.wait_for_value(SERVICE, VERSION, "b").await;
+        assert_eq!(production.field(SERVICE, TARGET_PORT).await, "http-b");
+        hub.wait_for_value(SERVICE_ROLLOUT, "/status/phase", "Succeeded")
+            .await;
+    });
+}
+
+#[test]
+fn a_new_selector_goes_on_with_a_workload_whose_failure_is_tolerated() {
+    case(2, &[], async |fleet| {
+        let tolerant = strategy("", "", "progressDeadline: 20s, maxFailures: 1");
+        release_first(&fleet, &tolerant).await;
+        let hub = &fleet.hub;
+        hub.label(M2, "ring", "canary").await;
+        fleet.m[0].apply(&quota(1)).await;
+        fleet.m[0]
+            .wait_for_value("v1/resourcequotas/q", "/status/used/cpu", "1000m")
+            .await;
+        release(&fleet, "b", "app").await;
+        fleet.m[1].wait_for_value(SERVICE, VERSION, "b").await;
+        hub.wait_for_value(SERVICE_ROLLOUT, "/status/phase", "Succeeded")
+            .await;
+        assert_eq!(
+            hub.field(ROLLOUT, "/status/clusters/0/state").await,
+            "Failed"
+        );
+    });
+}
+
+#[test]
+fn a_selector_returns_with_a_workload_that_alone_is_undone_and_an_edit_of_it_still_counts() {
+    case(2, &[], async |fleet| {
+        release_first(&fleet, &strategy("", "", "")).await;
+        release(&fleet, "b", "app").await;
+        fleet.m[1].wait_for_value(SERVICE, VERSION, "b").await;
+        wait_for_rollout(&fleet).await;
+        fleet.hub.apply(&labelled("a", "app")).await;
+        for member in &fleet.m {
+            member.wait_for_value(SERVICE, VERSION, "a").await;
+        }
+
+        fleet.hub.apply(&selecting("none")).await;
+        for member in &fleet.m {
+            member.wait_for_value(SERVICE, VERSION, "none").await;
+        }
+    });
+}
+
+#[test]
+fn a_service_without_a_strategy_selects_the_stable_pods_in_a_cluster_that_joins() {
+    case(2, &[], async |fleet| {
+        stage(&fleet, &strategy("", "requireApproval: true", "")).await;
+        let (hub, production) = (&fleet.hub, &fleet.m[1]);
+        release(&fleet, "a", "app").await;
+        place_service(&fleet, "m1").await;
+        fleet
+            .apply_policy("apps/v1/Deployment", "m1, m2", "", STAGED)
+            .await;
+        wait_for_rollout(&fleet).await;
+        fleet.m[0].wait_for_value(SERVICE, VERSION, "a").await;
+        release(&fleet, "b", "app").await;
+        fleet.m[0].wait_for_value(SERVICE, VERSION, "b").await;
+
+        place_service(&fleet, "m1, m2").await;
+        production.wait_for_value(SERVICE, VERSION, "a").await;
+        hub.approve(&approval(2, "production")).await;
+        production.wait_for_value(SERVICE, VERSION, "b").await;
+    });
+}
+
+#[test]
+fn a_service_follows_a_workload_that_is_created_again_and_stays_beside_it() {
+    case(2, &[], async |fleet| {
+        stage(&fleet, &strategy("", "", "")).await;
+        let (hub, member) = (&fleet.hub, &fleet.m[1]);
+        release(&fleet, "a", "app").await;
+        place_service(&fleet, "m1, m2").await;
+        fleet
+            .apply_policy("apps/v1/Deployment", "m1, m2", "", "")
+            .await;
+        member.wait_for_value(SERVICE, VERSION, "a").await;
+        release(&fleet, "b", "app").await;
+        member.wait_for_value(SERVICE, VERSION, "b").await;
+        hub.delete_with(WEB, "Foreground").await;
+        member.assert_stays(SERVICE, VERSION, "b").await;
+
+        hub.apply(&labelled("a", "app")).await;
+        member.wait_for_value(SERVICE, VERSION, "a").await;
+        place_service(&fleet, "m1").await;
+        member.assert_stays(SERVICE, VERSION, "a").await;
+    });
+}
+
+#[test]
+fn a_revision_needs_no_address_that_the_stable_one_lacked() {
+    case(2, &[], async |fleet| {
+        stage(&fleet, &strategy("", "", "progressDeadline: 20s")).await;
+        let hub = &fleet.hub;
+        hub.apply(&service("web", "ClusterIP")).await;
+        fleet.apply_policy("v1/Service", "m1, m2", "", STAGED).await;
+        hub.wait_for_value(SERVICE_ROLLOUT, "/status/phase", "Succeeded")
+            .await;
+        hub.patch(SERVICE, json!({"spec": {"type": "LoadBalancer"}}))
+            .await;
+        hub.wait_for_value(SERVICE_ROLLOUT, "/status/phase", "RolledBack")
+            .await;
+
+        hub.apply(&service("edge", "LoadBalancer")).await;
+        let edge = binding("edge-service");
+        hub.wait_for_text(&edge, "It is not healthy in m1, m2")
+            .await;
+        hub.label("v1/services/edge", "renewed", "yes").await;
+        fleet.m[1]
+            .wait_for_value("v1/services/edge", "/metadata/labels/renewed", "yes")
+            .await;
+    });
+}
