@@ -1,8 +1,7 @@
 //! Benchmarks server-side apply of a Deployment through the whole handler, including defaulting, validation and warnings,
 //! but without sockets, RBAC or disk.
 //!
-//! `cargo bench -p evenkeel-control-plane --bench apply --profile release` measures the code as it is released. With the
-//! lighter link-time optimization of the bench profile, an apply takes a third longer.
+//! `cargo bench -p evenkeel-control-plane --bench apply`
 
 use std::sync::Arc;
 

@@ -54,7 +54,8 @@ stage_schedules() {
 }
 
 stage_known_violations() {
-    cargo run --locked --quiet --profile simulation --package evenkeel-promises --example promises -- known
+    build
+    "$target/debug/examples/promises" known
 }
 
 stage_real_promises() {
