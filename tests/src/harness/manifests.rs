@@ -12,6 +12,20 @@ pub fn deployment(spec: &str, pod: &str) -> String {
     workload("Deployment", "web", spec, pod)
 }
 
+/// Returns the Deployment `web`, whose pods have a label `version`.
+pub fn labelled(version: &str, pod: &str) -> String {
+    let labels = format!("{{labels: {{app: web, version: {version}}}}}");
+    deployment("replicas: 1", pod).replace("{labels: {app: web}}", &labels)
+}
+
+/// Returns the Service `web` for the pods of one version.
+pub fn selecting(version: &str) -> String {
+    let spec = format!(
+        "{{selector: {{app: web, version: {version}}}, ports: [{{port: 80, targetPort: http-{version}}}]}}"
+    );
+    format!("{{apiVersion: v1, kind: Service, metadata: {{name: web}}, spec: {spec}}}")
+}
+
 pub fn workload(kind: &str, name: &str, spec: &str, pod: &str) -> String {
     format!(
         "{{apiVersion: apps/v1, kind: {kind}, metadata: {{name: {name}}}, spec: {{selector: {{matchLabels: {{app: {name}}}}},

@@ -8,22 +8,9 @@ const SERVICE_BINDING: &str = "work.karmada.io/v1alpha2/resourcebindings/web-ser
 const TARGET_PORT: &str = "/spec/ports/0/targetPort";
 const VERSION: &str = "/spec/selector/version";
 
-fn labelled(version: &str, image: &str) -> String {
-    let pod = requesting(1, image);
-    let labels = format!("{{labels: {{app: web, version: {version}}}}}");
-    deployment("replicas: 1", &pod).replace("{labels: {app: web}}", &labels)
-}
-
-fn selecting(version: &str) -> String {
-    let spec = format!(
-        "{{selector: {{app: web, version: {version}}}, ports: [{{port: 80, targetPort: http-{version}}}]}}"
-    );
-    format!("{{apiVersion: v1, kind: Service, metadata: {{name: web}}, spec: {spec}}}")
-}
-
 async fn release(fleet: &Fleet, version: &str, image: &str) {
-    let objects = format!("{}\n---\n{}", labelled(version, image), selecting(version));
-    fleet.hub.apply(&objects).await;
+    let objects = [labelled(version, &requesting(1, image)), selecting(version)];
+    fleet.hub.apply(&objects.join("\n---\n")).await;
 }
 
 async fn place_service(fleet: &Fleet, clusters: &str) {
@@ -127,7 +114,7 @@ fn a_selector_returns_with_a_workload_that_alone_is_undone_and_an_edit_of_it_sti
         release(&fleet, "b", "app").await;
         fleet.m[1].wait_for_value(SERVICE, VERSION, "b").await;
         wait_for_rollout(&fleet).await;
-        fleet.hub.apply(&labelled("a", "app")).await;
+        fleet.hub.apply(&labelled("a", &requesting(1, "app"))).await;
         for member in &fleet.m {
             member.wait_for_value(SERVICE, VERSION, "a").await;
         }
@@ -177,7 +164,7 @@ fn a_service_follows_a_workload_that_is_created_again_and_stays_beside_it() {
         hub.delete_with(WEB, "Foreground").await;
         member.assert_stays(SERVICE, VERSION, "b").await;
 
-        hub.apply(&labelled("a", "app")).await;
+        hub.apply(&labelled("a", &requesting(1, "app"))).await;
         member.wait_for_value(SERVICE, VERSION, "a").await;
         place_service(&fleet, "m1").await;
         member.assert_stays(SERVICE, VERSION, "a").await;

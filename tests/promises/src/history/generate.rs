@@ -17,8 +17,8 @@ use super::{
     features::{FEATURES, FREQUENT, Feature},
     intent::Intent,
     settings::{
-        declare_out_of_service, give_all_services, let_members_delete_claims, make_scarce,
-        reject_every_other_revision,
+        declare_out_of_service, drain_for_a_moment, give_all_services, let_members_delete_claims,
+        make_scarce, reject_every_other_revision,
     },
     upgrade,
 };
@@ -119,11 +119,16 @@ pub fn history(seed: u64, driver: Driver) -> History {
         setup.settings.insert(Setting::ReleaseSelectors);
         give_all_services(&mut steps);
     }
+    if seed >= FIRST_FLICKERING_SEED && !upgrades && generator.random.random_ratio(25, 100) {
+        drain_for_a_moment(generator.focus, &mut steps);
+    }
     History { seed, setup, steps }
 }
 
 /// The first seed whose users reject revisions. The earlier ones keep the histories in which they found faults.
 const FIRST_REJECTING_SEED: u64 = 8000;
+/// The first seed that drains a cluster for a moment.
+const FIRST_FLICKERING_SEED: u64 = 72_000;
 
 impl Generator {
     fn chance(&mut self, percent: u32) -> bool {

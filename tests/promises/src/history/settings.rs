@@ -1,6 +1,6 @@
 //! Adapts the steps of a generated history to its settings.
 
-use super::{Action, MemberField, Setting, Setup, Step, app::Kind};
+use super::{Action, Cluster, MemberField, Setting, Setup, Step, app::Kind};
 
 /// Has all members set the policy on the first StatefulSets, once those have arrived.
 pub(super) fn let_members_delete_claims(setup: &Setup, steps: &mut Vec<Step>) {
@@ -67,5 +67,15 @@ pub(super) fn give_all_services(steps: &mut [Step]) {
         if let Action::Create(app) = &mut step.action {
             app.has_service = app.kind.serves();
         }
+    }
+}
+
+/// Has a cluster drained only while the first application is created, so that one batch of fleet changes can hold both ends of the drain.
+pub(super) fn drain_for_a_moment(cluster: Cluster, steps: &mut Vec<Step>) {
+    let is_creation = |step: &Step| matches!(step.action, Action::Create(_));
+    if let Some(index) = steps.iter().position(is_creation) {
+        let step = |wait, action| Step { wait, action };
+        steps.insert(index + 1, step(0, Action::Uncordon(cluster)));
+        steps.insert(index, step(10, Action::Drain(cluster)));
     }
 }

@@ -5,7 +5,9 @@ use serde_json::{Value, json};
 use super::{IMAGE, ROLLOUT, SNAPSHOTS, approval, strategy};
 pub(super) use crate::e2e::delivery::fixture::STAGED;
 use crate::e2e::{
-    delivery::fixture::{APP, DIVIDED, Fleet, WEB, binding, deployment, workload},
+    delivery::fixture::{
+        APP, DIVIDED, Fleet, WEB, binding, deployment, labelled, policy, selecting, workload,
+    },
     operations::{assert_has, remote},
 };
 
@@ -450,4 +452,28 @@ async fn the_stable_revision_can_be_approved_after_a_later_one_was_rolled_back()
     let approve = format!("approve deploy/web -n {namespace} --revision 2 --stage production");
     remote(&fleet.control_plane, &approve).await.unwrap();
     production.wait_for_value(WEB, IMAGE, "second").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_service_gets_its_new_selector_in_the_stage_that_gets_the_pods() {
+    let fleet = start(&[], &strategy("", "requireApproval: true", "")).await;
+    let (hub, canary, production) = (&fleet.hub, &fleet.m[0], &fleet.m[1]);
+    let (service, selected) = ("v1/services/web", "/spec/selector/version");
+    let release = |version: &str| [labelled(version, APP), selecting(version)].join("\n---\n");
+    hub.apply(&release("a")).await;
+    let plain = policy("PropagationPolicy", "s", "v1/Service", "m1, m2", "", "");
+    hub.apply(&plain).await;
+    fleet
+        .apply_policy("apps/v1/Deployment", "m1, m2", "", STAGED)
+        .await;
+    wait_for_rollout(&fleet).await;
+    production.wait_for_value(service, selected, "a").await;
+
+    hub.apply(&release("b")).await;
+    canary.wait_for_value(service, selected, "b").await;
+    hub.wait_for_text(&binding("web-service"), "m2 (it keeps an earlier selector")
+        .await;
+    assert_eq!(production.field(service, selected).await, "a");
+    approve(&fleet, 2).await;
+    production.wait_for_value(service, selected, "b").await;
 }
