@@ -217,3 +217,10 @@ fn an_agents_reports_arrive_in_order() {
 fn a_stale_report_deletes_nothing_after_a_restart() {
     run(1390);
 }
+
+/// In these schedules a backoff ends long after the last fault.
+#[test]
+fn a_workload_settles_after_its_return_to_a_cluster_in_which_it_failed() {
+    run(997);
+    run_schedule(745, None, true);
+}

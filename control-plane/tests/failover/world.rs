@@ -702,11 +702,28 @@ impl World {
         (divides || !placement.topology_spread_constraints.is_empty()).then_some(())
     }
 
+    /// Returns the seconds until the binding avoids no cluster, or `None` if it remembers no failure.
+    fn longest_backoff(&self) -> Option<u64> {
+        let annotations = self.binding.as_ref()?.metadata.annotations.as_ref()?;
+        let backoffs: BTreeMap<String, Value> =
+            serde_json::from_str(annotations.get("failover.evenkeel.io/avoided")?).unwrap();
+        let left = |backoff: &Value| {
+            let until: Timestamp = backoff["until"].as_str().unwrap().parse().unwrap();
+            u64::try_from(self.wall().duration_until(until).as_secs()).unwrap_or(0)
+        };
+        backoffs.values().map(left).max()
+    }
+
     /// Runs without faults until the fleet converges, and checks that the workload runs exactly where it is placed.
     pub fn converge(&mut self) {
         self.dies_after = None;
         self.report_delay = 0;
-        self.run(2 * GRACE + u64::try_from(RULES.timeout + RULES.toleration).unwrap() + 300);
+        let quiet = 2 * GRACE + u64::try_from(RULES.timeout + RULES.toleration).unwrap() + 300;
+        self.run(quiet);
+        // The workload may return to a cluster in which it failed, once the backoff has ended.
+        if let Some(seconds) = self.longest_backoff() {
+            self.run(seconds + quiet);
+        }
         // Rebalancing repairs a violated spread a few replicas at a time.
         for _ in 0..self.replicas() {
             if self.rebalances() {
