@@ -14,3 +14,11 @@
   cause: >-
     A report shares the slots of its namespace with the applies that a webhook hangs, and gets one about once a minute. Its write fails
     if the control plane is down just then, so the binding stays Healthy for minutes.
+
+# These faults are open too. They have no entry, because no seed is known in which a rule reports them.
+#
+# - A divided Job loses parallelism when a cluster becomes eligible after its start. With equal weights, cordon m2, create a Job with
+#   `completions: 80` and `parallelism: 4`, and uncordon m2. The binding then gives each cluster 2, but m2 gets no part, and m1's Job
+#   controller deletes running pods. The placement divides the parallelism again, although `jobs::assign` divides the completions once.
+# - A preemptor's update has evicted a victim in one cluster when that cluster reported a pending pod before the other did. The
+#   end-to-end test orders the two reports. The cause is suspected to be that race, and has not been confirmed.
