@@ -1,7 +1,8 @@
 //! Plays each simulated history in a process of its own, so that none depends on an earlier one, and a panic or a hang ends only it.
 
-use std::{process::Stdio, time::Duration};
+use std::{os::unix::process::ExitStatusExt as _, process::Stdio, time::Duration};
 
+use rustix::process::{Resource, getrlimit, setrlimit};
 use tokio::{io::AsyncWriteExt as _, process::Command};
 
 use crate::{
@@ -10,8 +11,10 @@ use crate::{
     simulated::{self, Pause},
 };
 
-/// A history that takes longer is in a loop that never waits.
-const TIMEOUT: Duration = Duration::from_mins(3);
+/// A history that takes more processor time is in a loop that never waits. The time on the clock depends on what else the machine runs.
+const PROCESSOR_TIME: Duration = Duration::from_mins(3);
+/// A history that takes longer is deadlocked.
+const TIMEOUT: Duration = Duration::from_mins(20);
 
 pub fn parallelism() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from)
@@ -36,12 +39,18 @@ pub async fn simulate(history: &History) -> Result<Outcome, String> {
         .await
         .map_err(|_| "the simulation does not end".to_owned())?;
     let output = output.map_err(|error| format!("failed to run the simulation: {error}"))?;
+    if output.status.signal() == Some(libc::SIGXCPU) {
+        return Err("the simulation does not end: it has used up its processor time".to_owned());
+    }
     serde_json::from_slice(&output.stdout)
         .unwrap_or_else(|_| Err(format!("the simulation ended with {}", output.status)))
 }
 
 /// Is the child process: reads a history, and prints its outcome.
 pub fn serve(pause: Pause) -> Result<(), Box<dyn std::error::Error>> {
+    let mut limit = getrlimit(Resource::Cpu);
+    limit.current = Some(PROCESSOR_TIME.as_secs());
+    setrlimit(Resource::Cpu, limit)?;
     // tokio would keep the panic of a controller's task to itself.
     let report = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
