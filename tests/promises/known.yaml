@@ -14,6 +14,12 @@
   cause: >-
     A report shares the slots of its namespace with the applies that a webhook hangs, and gets one about once a minute. Its write fails
     if the control plane is down just then, so the binding stays Healthy for minutes.
+- rule: SimulationWrong
+  with: [AffinityTerms, ByCapacity, CutOff, Deployment, LargePods, SlowImage, Strategy]
+  says: was predicted to have no unplaced replica
+  seed: 51898
+  cause: >-
+    The cause has not been found yet. A workload lacks pods in one cluster, although the simulation predicted no unplaced replica.
 
 # These faults are open too. They have no entry, because no seed is known in which a rule reports them.
 #
