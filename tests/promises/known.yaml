@@ -8,18 +8,13 @@
   cause: >-
     Two workloads that are placed together fit only if their pods go to certain nodes. The member's scheduler gives a small pod the only
     GPU of a node that a large pod needed. The large one stays pending, and its binding says so.
-- rule: HealthyWithoutPods
-  with: [Hangs, LosesNodes]
-  seed: 55406
-  cause: >-
-    A report shares the slots of its namespace with the applies that a webhook hangs, and gets one about once a minute. Its write fails
-    if the control plane is down just then, so the binding stays Healthy for minutes.
 - rule: SimulationWrong
   with: [AffinityTerms, ByCapacity, CutOff, Deployment, LargePods, SlowImage, Strategy]
   says: was predicted to have no unplaced replica
   seed: 51898
   cause: >-
-    The cause has not been found yet. A workload lacks pods in one cluster, although the simulation predicted no unplaced replica.
+    As above, three workloads that fail over together fit only if their pods go to certain nodes. The simulation counts no unplaced
+    replica, and only warns that the pods may be stuck.
 
 # These faults are open too. They have no entry, because no seed is known in which a rule reports them.
 #
@@ -28,3 +23,5 @@
 #   controller deletes running pods. The placement divides the parallelism again, although `jobs::assign` divides the completions once.
 # - A preemptor's update has evicted a victim in one cluster when that cluster reported a pending pod before the other did. The
 #   end-to-end test orders the two reports. The cause is suspected to be that race, and has not been confirmed.
+# - A Work's report shares the slots of its namespace with the applies that a webhook hangs, and gets one about once a minute. Its write
+#   fails if the control plane is down just then, so the binding stays Healthy for minutes (`HealthyWithoutPods`).
