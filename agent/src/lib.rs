@@ -11,6 +11,7 @@ mod contact;
 mod election;
 pub mod health;
 mod identity;
+mod instance;
 mod lease;
 mod location;
 pub mod metrics;

@@ -20,6 +20,7 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
+use crate::instance;
 use crate::{
     cluster_watch::ClusterSink,
     collector::StatusCollector,
@@ -273,11 +274,25 @@ async fn run_agent(
         };
         // The certificate predates the removal, but the token may be newer.
         tracing::warn!(%removed, "cluster removed, checking for a new bootstrap token");
-        identity = match rejoiner.wait_for_identity(membership.was_registered).await {
-            Some(identity) => identity,
-            None => return Err(removed.into()),
+        identity = tokio::select! {
+            rejoined = rejoiner.wait_for_identity(membership.was_registered) => rejoined.ok_or(removed)?,
+            () = wait_for_restore(&membership.control, &settings.cluster) => identity::load_or_bootstrap(&bootstrapper, &store).await?,
         };
         channel.set_credentials(identity.credentials()?);
+    }
+}
+
+/// Waits until the control plane accepts the certificate of a removed cluster again, as after a restore.
+async fn wait_for_restore(control: &ApiClient, cluster: &str) {
+    let (path, mut backoff) = (
+        format!("{CLUSTERS_PATH}/{cluster}"),
+        Backoff::new(INITIAL_REREGISTER_DELAY, MAX_BACKOFF),
+    );
+    loop {
+        tokio::time::sleep(backoff.wait()).await;
+        if control.find::<Cluster>(&path).await.is_ok() {
+            return;
+        }
     }
 }
 
@@ -309,12 +324,21 @@ impl Membership<'_> {
             let since = Instant::now();
             let mut tasks = JoinSet::new();
             let cluster_state = self.spawn_tasks(&mut tasks, cluster);
-            tokio::select! {
-                () = wait_for_removal(cluster_state) => {}
+            let (name, timings) = (&self.settings.cluster, &self.settings.timings);
+            let is_displaced = tokio::select! {
+                () = instance::hold(&self.control, cluster_state.clone(), timings.lease_interval) => true,
+                () = wait_for_removal(cluster_state) => false,
                 Some(ended) = tasks.join_next() => return Err(task_exited(ended)),
-            }
+            };
             // The objects that were applied to the member are left in place.
             tasks.shutdown().await;
+            if is_displaced {
+                let why = "another agent has the identity of this Cluster and has run longer, so this one stands by";
+                tracing::error!("{why}");
+                self.readiness.set_registration(Some(why));
+                instance::stand_by(&self.control, name, timings.lease_interval).await;
+                continue;
+            }
             if since.elapsed() > MAX_REREGISTER_DELAY {
                 backoff.reset();
             }

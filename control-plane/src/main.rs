@@ -7,6 +7,7 @@ use evenkeel_control_plane_cli::{
     Cli, Command, approve, backup, ca, cordon, discover, doctor, drain, encryption, import,
     kubeconfig, migrate, reports, restore, revoke, survivability, token, ui, unjoin,
 };
+use evenkeel_control_plane_cli::{pause, recover};
 use evenkeel_control_plane_server::{
     config::{ServeFlags, Settings},
     server::{ControlPlane, log, notify, open_files},
@@ -66,6 +67,10 @@ async fn run(cli: Cli) -> Outcome {
         Some(Command::Ui(flags)) => ui::run(&flags).await?,
         Some(Command::Cordon(flags)) => cordon::cordon(&flags).await?,
         Some(Command::Uncordon(flags)) => cordon::uncordon(&flags).await?,
+        Some(Command::Pause(flags)) => pause::pause(&flags).await?,
+        Some(Command::Resume(flags)) => pause::resume(&flags).await?,
+        Some(Command::Confirm(flags)) => recover::confirm(&flags).await?,
+        Some(Command::DeleteLeftover(flags)) => recover::delete_leftover(&flags).await?,
         Some(Command::Drain(flags)) => drain::run(&flags).await?,
         Some(Command::Unjoin(flags)) => unjoin::run(&flags).await?,
         Some(Command::Approve(flags)) => approve::run(&flags, false).await?,

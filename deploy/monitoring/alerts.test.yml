@@ -56,6 +56,16 @@ tests:
             exp_annotations: {summary: "The replica a gets no response from etcd."}
   - interval: 1m
     input_series:
+      - {series: 'evenkeel_store_writable{instance="a"}', values: 1 0x9}
+    alert_rule_test:
+      - {eval_time: 1m, alertname: EvenkeelStoreNotWritable}
+      - eval_time: 3m
+        alertname: EvenkeelStoreNotWritable
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: a}
+            exp_annotations: {summary: "The store of a takes no writes. kubectl evenkeel status says why."}
+  - interval: 1m
+    input_series:
       - {series: 'evenkeel_certificate_expiration_timestamp_seconds{certificate="ca"}', values: 3000000x10}
       - {series: 'evenkeel_certificate_expiration_timestamp_seconds{certificate="serving"}', values: 3000000x10}
     alert_rule_test:

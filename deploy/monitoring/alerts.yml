@@ -39,6 +39,13 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The replica {{ $labels.instance }} gets no response from etcd."
+      - alert: EvenkeelStoreNotWritable
+        expr: >-
+          evenkeel_store_writable == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The store of {{ $labels.instance }} takes no writes. kubectl evenkeel status says why."
       - alert: EvenkeelCertificateExpiresSoon
         expr: >-
           evenkeel_certificate_expiration_timestamp_seconds{certificate="ca"} - time() < 90 * 86400
@@ -78,7 +85,7 @@ groups:
           summary: "Workloads in {{ $labels.workload_namespace }} do not run as asked. Run kubectl evenkeel status -A."
       - alert: EvenkeelWorkloadsNeedAttention
         expr: >-
-          sum by (job, workload_namespace, state) (evenkeel_workloads{state=~"NeedsApproval|NoPolicy|OutOfSync|Moving|Deleting"} and on (job, instance) evenkeel_leader == 1) > 0
+          sum by (job, workload_namespace, state) (evenkeel_workloads{state=~"AwaitingConfirmation|NeedsApproval|NoPolicy|OutOfSync|Moving|Deleting"} and on (job, instance) evenkeel_leader == 1) > 0
         for: 1h
         labels: {severity: warning}
         annotations:

@@ -20,6 +20,17 @@ pub const APPLIED_ANNOTATION: &str = "work.evenkeel.io/applied";
 /// On an imported binding and its Works: the UID that the template had in the control plane from which it was imported.
 pub const FORMER_UID_ANNOTATION: &str = "placement.evenkeel.io/former-uid";
 
+/// On a binding, a Work or a Cluster: a deletion with `--cascade=orphan` has reached it, so its objects stay in the members.
+pub const ORPHANED_ANNOTATION: &str = "delivery.evenkeel.io/orphaned";
+/// On a Cluster, with the value `true`: its deletion also deletes the objects that are available nowhere else.
+pub const PURGE_ANNOTATION: &str = "cluster.evenkeel.io/purge";
+/// On a Cluster: the ID of the agent process that counts and, after a comma, that of a second one which it has displaced.
+pub const INSTANCE_ANNOTATION: &str = "agent.evenkeel.io/instance";
+/// On a Cluster: when a second agent last said that it stands by.
+pub const DUPLICATE_ANNOTATION: &str = "agent.evenkeel.io/duplicate-seen";
+/// The reason of a Cluster's Ready condition while the credential for its member is missing or rejected. The member may be healthy.
+pub const CREDENTIALS_INVALID: &str = "CredentialsInvalid";
+
 /// Says which parts of an object its users have written.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]

@@ -30,6 +30,8 @@ pub mod explanation;
 )]
 pub mod field;
 pub mod health;
+#[doc(hidden)]
+pub mod holdings;
 pub mod hosted;
 pub mod identity;
 pub mod job;
@@ -39,6 +41,8 @@ pub mod moves;
 pub mod names;
 pub mod openapi;
 pub mod overrides;
+#[doc(hidden)]
+pub mod pause;
 pub mod placement;
 pub mod policy;
 pub mod proxy;

@@ -12,6 +12,8 @@ use serde::{
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub enum WorkloadState {
+    /// A restore would take a member back.
+    AwaitingConfirmation,
     /// The latest revision has failed or was rejected, and the clusters have the stable one.
     RolledBack,
     /// The rollout does not go on by itself.

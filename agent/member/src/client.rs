@@ -76,6 +76,10 @@ impl From<kube::Error> for RequestError {
 
 /// Formats an error and its sources as one line, and skips sources whose text is already included.
 pub fn error_chain(error: &(dyn Error + 'static)) -> String {
+    let mut chain = std::iter::successors(Some(error), |error| (*error).source());
+    if let Some(text) = chain.find_map(without_content) {
+        return text;
+    }
     let mut text = error.to_string();
     let mut cause = error.source();
     while let Some(error) = cause {
@@ -87,6 +91,32 @@ pub fn error_chain(error: &(dyn Error + 'static)) -> String {
         cause = error.source();
     }
     text
+}
+
+/// Describes an error whose own text quotes a kubeconfig or the output of its credential plugin. Either may hold a token.
+fn without_content(error: &(dyn Error + 'static)) -> Option<String> {
+    use kube::{client::AuthError, config::KubeconfigError};
+
+    if let Some(KubeconfigError::Parse(error)) = error.downcast_ref() {
+        let place = error
+            .location()
+            .map(|at| format!(" in line {}, column {}", at.line(), at.column()));
+        return Some(format!(
+            "the kubeconfig has invalid YAML or a wrong value{}",
+            place.unwrap_or_default()
+        ));
+    }
+    match error.downcast_ref()? {
+        AuthError::AuthExecRun { out, .. } => Some(format!(
+            "the kubeconfig's credential plugin failed with {}: {}",
+            out.status,
+            String::from_utf8_lossy(&out.stderr).trim()
+        )),
+        AuthError::AuthExecParse(_) => {
+            Some("the kubeconfig's credential plugin printed no ExecCredential".to_owned())
+        }
+        _ => None,
+    }
 }
 
 /// A client that applies a timeout to every request.
@@ -112,10 +142,33 @@ impl ApiClient {
         content_type: &'static str,
         body: Vec<u8>,
     ) -> Result<T, RequestError> {
+        self.send_accepting("application/json", method, path, content_type, body)
+            .await
+    }
+
+    /// Gets a list with only the metadata of its items, if the server offers that.
+    pub(crate) async fn list_metadata(
+        &self,
+        path: &str,
+    ) -> Result<serde_json::Value, RequestError> {
+        let accept =
+            "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1,application/json";
+        self.send_accepting(accept, Method::GET, path, "application/json", Vec::new())
+            .await
+    }
+
+    async fn send_accepting<T: DeserializeOwned>(
+        &self,
+        accept: &'static str,
+        method: Method,
+        path: &str,
+        content_type: &'static str,
+        body: Vec<u8>,
+    ) -> Result<T, RequestError> {
         let request = Request::builder()
             .method(method)
             .uri(path)
-            .header(header::ACCEPT, "application/json")
+            .header(header::ACCEPT, accept)
             .header(header::CONTENT_TYPE, content_type)
             .body(body)
             .map_err(|error| RequestError::Garbled(error.to_string()))?;
@@ -243,4 +296,22 @@ impl ApiClient {
 
 fn encode<B: Serialize>(body: &B) -> Result<Vec<u8>, RequestError> {
     serde_json::to_vec(body).map_err(|error| RequestError::Garbled(error.to_string()))
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_error_of_a_kubeconfig_names_its_line_and_quotes_nothing() {
+        for text in [
+            "users:\n- name: a\n  user:\n    token: secret\n\tusername: a",
+            "kind: Config\nusers: secret",
+        ] {
+            let message =
+                super::error_chain(&kube::config::Kubeconfig::from_yaml(text).unwrap_err());
+            assert!(
+                message.contains("line") && !message.contains("secret"),
+                "{message}"
+            );
+        }
+    }
 }

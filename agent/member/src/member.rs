@@ -133,15 +133,7 @@ impl MemberRuntime {
             asked: pod_locations,
             metrics: metrics.clone(),
         };
-        tasks.spawn(engine.run_for(move || {
-            current
-                .borrow()
-                .cluster
-                .metadata
-                .uid
-                .clone()
-                .unwrap_or_default()
-        }));
+        tasks.spawn(engine.run_for(Some(current)));
         StatusSource {
             cache,
             discovery: served,

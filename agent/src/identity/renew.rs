@@ -54,6 +54,7 @@ pub async fn rotate_certificate(
             renewal_due(identity.not_before, identity.not_after, rand::random()).max(not_before);
         let (ca_pem, needs_renewal) = tokio::select! {
             () = wait_until(due) => (identity.ca_pem.clone(), true),
+            () = wait_for_clock_before(identity.not_before) => (identity.ca_pem.clone(), true),
             change = wait_for_ca_change(&identity, &caller, ca_period) => change,
         };
         let mut next = Identity {
@@ -142,6 +143,16 @@ async fn request_renewal(
     }
     let client = request::certificate(caller, &bootstrapper.cluster, &KeyPair::generate()?).await?;
     Identity::new(identity.ca_pem.clone(), client, &bootstrapper.cluster)
+}
+
+/// Waits until the clock is before the start of a certificate. That was then issued while the control plane's clock was ahead.
+async fn wait_for_clock_before(start: Timestamp) {
+    loop {
+        tokio::time::sleep(MAX_SLEEP).await;
+        if clock::now() < start {
+            return;
+        }
+    }
 }
 
 async fn wait_until(time: Timestamp) {

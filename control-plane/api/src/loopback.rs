@@ -459,3 +459,20 @@ pub(crate) fn with_type_meta(mut object: Value, kind: &Kind) -> Value {
     }
     object
 }
+
+impl Client {
+    /// Sets an annotation in memory, where the watchers of this replica see it although the store takes no writes. It is internal.
+    #[doc(hidden)]
+    pub fn annotate_in_memory(&self, kind: &Kind, name: &str, (key, value): (&str, &str)) -> bool {
+        let store = self.server().store();
+        store
+            .get(&evenkeel_store::Key::new(kind.resource(), None, name))
+            .is_some_and(|stored| {
+                let mut object = encode::decode(&stored, kind);
+                object["metadata"]["annotations"][key] = value.into();
+                store
+                    .renew_from(&stored, encode::encode(&object, kind))
+                    .is_ok()
+            })
+    }
+}

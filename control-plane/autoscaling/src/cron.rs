@@ -17,6 +17,7 @@ use crate::schedule::Schedule;
 pub const DEFAULT_HISTORY_LIMIT: i32 = 3;
 const MAX_HISTORY_LIMIT: i32 = 32;
 const MAX_NAME_BYTES: usize = 32;
+const MAX_SCHEDULE_BYTES: usize = 1024;
 const MAX_RULES: usize = 100;
 
 /// What the due rules set, together.
@@ -134,6 +135,10 @@ pub fn validate(spec: &CronSpec) -> Vec<FieldError> {
     let mut errors = Vec::new();
     for (index, rule) in spec.rules.iter().enumerate() {
         let path = |field: &str| format!("spec.rules[{index}].{field}");
+        if rule.schedule.len() > MAX_SCHEDULE_BYTES {
+            errors.push(FieldError::too_long(path("schedule"), MAX_SCHEDULE_BYTES));
+            continue;
+        }
         if rule.name.is_empty() {
             errors.push(FieldError::required(path("name"), ""));
         } else if rule.name.len() > MAX_NAME_BYTES {

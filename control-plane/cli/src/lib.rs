@@ -18,6 +18,8 @@ pub mod encryption;
 pub mod import;
 pub mod kubeconfig;
 pub mod migrate;
+pub mod pause;
+pub mod recover;
 pub mod remote;
 pub mod reports;
 pub mod restore;
@@ -93,7 +95,15 @@ pub enum Command {
     Uncordon(cordon::ClusterFlags),
     /// Cordon a cluster, and move its workloads to others. Each leaves once its replacement is healthy
     Drain(drain::DrainFlags),
-    /// Remove a cluster from the fleet. The objects that were delivered to it are deleted
+    /// Stop all changes to the members of the fleet, or of some clusters. Heartbeats, status and the proxy go on
+    Pause(pause::PauseFlags),
+    /// Let changes reach paused clusters again, or list them first
+    Resume(pause::ResumeFlags),
+    /// After a restore, let the store replace what is newer in the members, or list that first
+    Confirm(recover::ConfirmFlags),
+    /// Delete a delivered object that no Work names from its member
+    DeleteLeftover(recover::DeleteLeftoverFlags),
+    /// Remove a cluster from the fleet, and delete the objects in it that are available in other clusters
     Unjoin(unjoin::UnjoinFlags),
     /// Show the diff of a revision that waits for an approval, and let it enter its stage
     Approve(approve::ApproveFlags),

@@ -361,7 +361,10 @@ impl AdminClient {
         let (mut kept, mut next) = (Vec::new(), String::new());
         loop {
             let page = self
-                .get(&format!("{path}?limit={PAGE_SIZE}&continue={next}"))
+                .get(&format!(
+                    "{path}{}limit={PAGE_SIZE}&continue={next}",
+                    if path.contains('?') { '&' } else { '?' }
+                ))
                 .await?;
             kept.extend(
                 page["items"]

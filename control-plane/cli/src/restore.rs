@@ -133,7 +133,7 @@ pub async fn run(flags: &RestoreFlags) -> Result<String, RestoreError> {
     if access.is_encrypted {
         lines.push("its Secrets are encrypted: start with the --encryption-key-file of the time of the backup, or a later one that kept those keys".to_owned());
     }
-    lines.push("a workload that has moved since the backup runs in both clusters until you delete the leftover in the member".to_owned());
+    lines.push("what has changed or moved in the members since the backup stays as it is; `status` lists it once the agents have reported".to_owned());
     if !access.cloud_operations.is_empty() {
         lines.push(format!(
             "these cloud operations were pending, and now wait for a confirmation:\n  {}",

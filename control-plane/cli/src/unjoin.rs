@@ -31,6 +31,9 @@ pub struct UnjoinFlags {
         requires = "cluster_kubeconfig"
     )]
     pub cluster_context: Option<String>,
+    /// Also delete the objects that are available in no other cluster, unless they are protected
+    #[arg(long, env = "EVENKEEL_UNJOIN_PURGE")]
+    pub purge: bool,
     /// How long to wait for the Cluster to be deleted
     #[arg(
         long,
@@ -99,9 +102,20 @@ pub async fn run(flags: &UnjoinFlags) -> Result<String, Box<dyn Error>> {
         return Err(format!("the HostedCluster {name} would install its agent again: set its spec.installAgent to false first").into());
     }
     let member = member(flags, &cluster).await?;
+    if flags.purge {
+        let patch = serde_json::json!({"metadata": {"annotations": {evenkeel_shared::delivery::PURGE_ANNOTATION: "true"}}});
+        super::pause::patch_all(&client, std::slice::from_ref(&path), &patch).await?;
+    }
     client.delete(&path).await?;
     if condition(&cluster, well_known::READY)["status"] == "True" {
-        println!("cluster/{name} is terminating, and its delivered objects are being deleted");
+        let rest = if flags.purge {
+            ""
+        } else {
+            ", except those that are available in no other cluster and the ones that they may need"
+        };
+        println!(
+            "cluster/{name} is terminating, and its delivered objects are being deleted{rest}"
+        );
     } else {
         println!(
             "cluster/{name} is not Ready, so its delivered objects stay in the member; they have the label {}=true",

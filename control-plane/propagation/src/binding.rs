@@ -146,6 +146,13 @@ pub fn is_bound_to(binding: &ResourceBinding, template: &TemplateInfo) -> bool {
 pub fn has_former_owner(binding: &ResourceBinding, template: &TemplateInfo) -> bool {
     let mut owners = binding.metadata.owner_references.iter().flatten();
     owners.any(|owner| owner.kind == template.kind && owner.uid != template.uid)
+        || (is_orphaned(binding) && !is_bound_to(binding, template))
+}
+
+/// Returns whether a deletion with `--cascade=orphan` has reached a binding. It is internal.
+#[doc(hidden)]
+pub fn is_orphaned(binding: &ResourceBinding) -> bool {
+    annotation(binding, evenkeel_shared::delivery::ORPHANED_ANNOTATION).is_some()
 }
 
 /// Returns the desired binding. Its clusters are still those of `current`, if that exists.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use evenkeel_shared::pause::Confirmation;
 use evenkeel_shared::{
     binding::ResourceBindingStatus,
     condition,
@@ -45,8 +46,10 @@ pub(crate) fn update(
 ) -> Option<TemplateEvent> {
     let why = "the agent has neither deleted the object nor reported a cause";
     let overdue = condition::new(IN_SYNC, "False", DELETION_BLOCKED, why, now);
+    // Such a Work waits for its stage, which matters more.
     let differences: Vec<_> = works
         .iter()
+        .filter(|(_, work)| Confirmation::of(work) != Some(Confirmation::Edited))
         .filter_map(|(cluster, work)| {
             let unreported = (deadlines.get(cluster.as_str()) == Some(&0)).then_some(&overdue);
             Some((cluster, work.current_condition(IN_SYNC).or(unreported)?))

@@ -158,10 +158,18 @@ impl Tunnels {
             Arc::clone(server),
             evenkeel_control_plane_identity::auth::controller_user(),
         );
-        client
+        match client
             .patch_merge(&kind, None, cluster, None, &patch, CONTROL_PLANE_MANAGER)
             .await
-            .map(drop)
+        {
+            Err(failure)
+                if !failure.code.is_server_error()
+                    || !client.annotate_in_memory(&kind, cluster, (DIAL_ANNOTATION, &call)) =>
+            {
+                Err(failure)
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Takes the connection of an agent, or passes it on to the replica that asked for it.

@@ -60,6 +60,9 @@ pub struct Summary {
     pub since: Option<Timestamp>,
     /// Those of its clusters that are not Ready.
     pub stale_clusters: Vec<String>,
+    /// Whether it is a workload that stays placed although no policy claims it any longer.
+    #[serde(skip)]
+    pub has_lost_policy: bool,
 }
 
 impl Summary {
@@ -89,6 +92,9 @@ impl Summary {
             state,
             message: ready.map(|ready| ready.message.clone()).unwrap_or_default(),
             since: since.map(|time| time.0),
+            has_lost_policy: binding::claiming_policy(binding).is_none()
+                && binding.spec.placement.is_some()
+                && binding::runs_pods(&binding.spec),
             stale_clusters: (items.filter(|item| item.applied_message.contains(STALE)))
                 .map(|item| item.cluster_name.clone())
                 .collect(),

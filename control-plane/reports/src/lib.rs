@@ -4,6 +4,7 @@
 //! - [`status`], [`fleet`]: what needs a person
 //! - [`workload`], [`application`]: what runs where, and why
 //! - [`autoscaling`]: what the autoscalers measure and decide
+//! - `accidents`: pauses, leftovers, and what would change after them
 //! - [`revisions`]: what changed
 //! - [`upgrades`]: what the Kubernetes upgrades wait for
 //!
@@ -13,6 +14,7 @@
 
 #![doc(hidden)]
 
+mod accidents;
 pub mod application;
 pub mod autoscaling;
 pub mod census;
@@ -31,6 +33,7 @@ use evenkeel_api::{
     server::NonResourceHandler,
     status::StatusError,
 };
+use evenkeel_control_plane_common::cache::fleet::Fleet;
 use evenkeel_control_plane_common::{
     admin_route::json_response,
     clock,
@@ -52,6 +55,7 @@ pub const PATH: &str = "/evenkeel/reports";
 pub struct Reports {
     census: Arc<Census>,
     fleet: FleetProblems,
+    clusters: Arc<Fleet>,
     authorizers: Authorizers,
     /// It knows the scheduler of the present term.
     simulations: Simulations,
@@ -87,6 +91,11 @@ impl Reader<'_> {
         let workload = || Workload::find(self, query);
         Ok(match route {
             "/status" => json!(status::report(self, namespace, clock::now())?),
+            "/pending" => json!(accidents::pending_changes(
+                self,
+                query.text("confirmed") == "true",
+                clock::now()
+            )?),
             "/application" => json!(application::report(self, namespace)?),
             "/where" => json!(workload()?.report()?),
             "/why" => json!(workload()?.why(cluster)?),
@@ -101,6 +110,7 @@ impl Reader<'_> {
 impl Reports {
     pub fn new(
         census: Arc<Census>,
+        clusters: Arc<Fleet>,
         pki: Arc<Pki>,
         authorizers: Authorizers,
         simulations: Simulations,
@@ -108,6 +118,7 @@ impl Reports {
         Self {
             census,
             fleet: FleetProblems::new(pki),
+            clusters,
             authorizers,
             simulations,
         }

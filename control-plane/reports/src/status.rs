@@ -174,6 +174,10 @@ pub(super) fn next_step(one: &Summary, now: Timestamp) -> Option<String> {
             " shows the revision. Correct the template, or remove the cause",
         ),
         State::Unplaced => ("why", ""),
+        State::AwaitingConfirmation => (
+            "confirm",
+            " --dry-run lists what would change. Confirm it, or apply its newer manifest",
+        ),
         State::ApplyFailed | State::Degraded | State::OutOfSync => ("where", ""),
         State::NeedsApproval => ("approve", ", or reject"),
         State::Moving | State::Progressing | State::Deleting if is_stuck => ("where", ""),
@@ -220,6 +224,15 @@ pub(super) fn report(
         // One dead cluster is one problem.
         let is_consequence = !one.stale_clusters.is_empty()
             && matches!(one.state, State::Unplaced | State::Moving | State::Deleting);
+        if one.has_lost_policy && one.state != State::Deleting {
+            problems.push(Problem {
+                kind: one.kind.clone(), namespace: one.namespace.clone(), name: one.name.clone(), binding: one.binding.clone(),
+                state: State::NoPolicy.to_string(),
+                message: "Its policy is gone. It stays in its clusters, and neither fails over nor moves.".to_owned(),
+                next_step: "Create a policy that selects it, or delete it".to_owned(),
+                ..Problem::default()
+            });
+        }
         let Some(next_step) = next_step(&one, now).filter(|_| !is_consequence) else {
             continue;
         };
@@ -266,7 +279,18 @@ pub(super) fn report(
     }
     problems.extend(super::autoscaling::problems(reader, namespace));
     problems.extend(status.upgrades.iter().filter_map(super::upgrades::problem));
-    problems.sort_by_key(|one| (one.severity, one.state != fleet::NOT_READY));
+    problems.extend(super::accidents::problems(reader, namespace, now));
+    let first = ["NotWritable", "SecondInstance", fleet::NOT_READY, "Paused"];
+    problems.sort_by_key(|one| {
+        (
+            one.severity,
+            first
+                .iter()
+                .position(|state| one.state == *state)
+                .unwrap_or(first.len()),
+            one.state == "Leftover",
+        )
+    });
     status.problem_count = problems.len();
     problems.truncate(MAX_PROBLEMS);
     for problem in &mut problems {

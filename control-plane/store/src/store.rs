@@ -42,6 +42,8 @@ struct Inner {
     engine: Box<dyn Engine>,
     cipher: Arc<Cipher>,
     maintenance: Mutex<Option<AbortOnDropHandle<()>>>,
+    /// Whether a write has failed since a probe last succeeded, and the error of the last probe.
+    probe: Mutex<(bool, Option<String>)>,
 }
 
 impl Store {
@@ -139,6 +141,7 @@ impl Store {
                     Arc::clone(&options.attributes),
                 )),
                 maintenance: Mutex::default(),
+                probe: Mutex::default(),
             }),
         }
     }
@@ -199,6 +202,7 @@ impl Store {
             engine,
             cipher,
             maintenance: Mutex::default(),
+            probe: Mutex::default(),
         });
         let upkeep = tokio::spawn(maintenance(
             Arc::downgrade(&inner),
@@ -276,7 +280,10 @@ impl Store {
             .await
             .map_err(|error| match error {
                 TransactError::Conflict(key) => self.conflict(key),
-                TransactError::Engine(error) => error.into(),
+                TransactError::Engine(error) => {
+                    self.inner.probe.lock().0 |= matches!(error, EngineError::Failed(_));
+                    error.into()
+                }
             })
     }
 
@@ -452,6 +459,32 @@ impl Store {
     /// Returns why writes currently fail, for readiness checks. The failure clears itself when the disk or etcd recovers.
     pub fn failure(&self) -> Option<String> {
         self.inner.engine.failure().map(|error| error.to_string())
+    }
+
+    /// Returns why the store takes no writes. Unlike [`Self::failure`], that lasts until [`Self::probe`] succeeds. It is internal.
+    #[doc(hidden)]
+    pub fn write_failure(&self) -> Option<String> {
+        self.inner.probe.lock().1.clone().or_else(|| self.failure())
+    }
+
+    /// After a failed write, tries one of an ordinary object's largest size. Small ones may still fit into a full disk. It is internal.
+    #[doc(hidden)]
+    pub async fn probe(&self) {
+        const NAME: &str = "probe";
+        if !std::mem::take(&mut self.inner.probe.lock().0) {
+            return;
+        }
+        let written = match self.set_state(NAME, vec![b' '; 512 << 10].into()).await {
+            Ok(()) | Err(CommitError::TooLarge(_)) => {
+                self.set_state(NAME, Bytes::from_static(b" ")).await
+            }
+            failed => failed,
+        };
+        let mut probe = self.inner.probe.lock();
+        *probe = (
+            probe.0 || written.is_err(),
+            written.err().map(|error| error.to_string()),
+        );
     }
 
     /// Returns how many compactions etcd has not carried out.

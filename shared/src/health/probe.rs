@@ -28,6 +28,10 @@ pub enum ProbeResponse {
     Nothing(String),
 }
 
+/// The start of the text of [`Observation::Unreachable`] if only the credentials are at fault. The released enum takes no further variant.
+const INVALID_CREDENTIALS: &str =
+    "the cluster's health is not known, so it gets no new work and nothing is evicted: ";
+
 /// The health of a member according to one probe.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Observation {
@@ -40,6 +44,12 @@ pub enum Observation {
 }
 
 impl Observation {
+    /// Returns the observation of a member whose credentials are missing or rejected. It is internal.
+    #[doc(hidden)]
+    pub fn without_credentials(why: &str) -> Self {
+        Self::Unreachable(format!("{INVALID_CREDENTIALS}{why}"))
+    }
+
     /// Returns whether the member is healthy.
     pub fn is_healthy(&self) -> bool {
         *self == Self::Healthy
@@ -50,6 +60,9 @@ impl Observation {
         match self {
             Self::Healthy => REASON_CLUSTER_READY,
             Self::Unhealthy(_) => REASON_CLUSTER_NOT_READY,
+            Self::Unreachable(why) if why.starts_with(INVALID_CREDENTIALS) => {
+                crate::delivery::CREDENTIALS_INVALID
+            }
             Self::Unreachable(_) => REASON_CLUSTER_NOT_REACHABLE,
         }
     }
@@ -61,6 +74,7 @@ impl Observation {
             Self::Unhealthy(why) => {
                 format!("cluster is reachable but health endpoint responded without ok: {why}")
             }
+            Self::Unreachable(why) if why.starts_with(INVALID_CREDENTIALS) => why.clone(),
             Self::Unreachable(why) => format!("cluster is not reachable: {why}"),
         }
     }
@@ -85,11 +99,11 @@ pub fn classify_response(response: &ProbeResponse) -> Observation {
     match response {
         ProbeResponse::Nothing(why) => Observation::Unreachable(why.clone()),
         ProbeResponse::Status { code: 200, .. } => Observation::Healthy,
-        ProbeResponse::Status { code: 401, .. } => Observation::Unreachable(
-            "the member's API server rejected the credentials (401)".to_owned(),
+        ProbeResponse::Status { code: 401, .. } => Observation::without_credentials(
+            "the member's API server rejected the credentials (401)",
         ),
-        ProbeResponse::Status { code: 403, .. } => Observation::Unreachable(
-            "the credentials may not read the member's health endpoint (403)".to_owned(),
+        ProbeResponse::Status { code: 403, .. } => Observation::without_credentials(
+            "the credentials may not read the member's health endpoint (403)",
         ),
         ProbeResponse::Status { code, body } => {
             Observation::Unhealthy(describe_failure(*code, body))
@@ -159,10 +173,10 @@ mod tests {
             (
                 "credentials",
                 status(401, ""),
-                "ClusterNotReachable",
+                "CredentialsInvalid",
                 "credentials",
             ),
-            ("not allowed", status(403, ""), "ClusterNotReachable", "403"),
+            ("not allowed", status(403, ""), "CredentialsInvalid", "403"),
             (
                 "refused",
                 ProbeResponse::Nothing("connection refused".into()),

@@ -2,6 +2,7 @@
 
 use std::{ops::Deref, time::Duration};
 
+use evenkeel_promises::simulated::stores::Stores;
 use evenkeel_promises::{Cluster, Crash, Nodes, fleet::Member, simulated::with_fleet};
 use evenkeel_shared::well_known::{NO_EXECUTE, NO_SCHEDULE, TAINT_DRAIN, TAINT_UNSCHEDULABLE};
 pub use evenkeel_tests::harness::manifests::*;
@@ -42,6 +43,8 @@ pub fn case(size: usize, flags: &[&str], test: impl AsyncFnOnce(Fleet) + Send) {
                     .map(|member| Server::new(&member.objects))
                     .collect(),
                 members: started.members,
+                stores: started.stores.unwrap(),
+                crashes: started.crashes,
             };
             // The control plane starts in the background.
             sleep(Duration::from_secs(1)).await;
@@ -101,6 +104,8 @@ pub struct Fleet {
     pub hub: Server,
     pub m: Vec<Server>,
     members: Vec<Member>,
+    stores: Stores,
+    crashes: tokio::sync::mpsc::UnboundedSender<Crash>,
 }
 
 impl Fleet {
@@ -112,7 +117,23 @@ impl Fleet {
 
     /// Cuts a member's agent off from the control plane.
     pub fn disconnect(&self, member: usize) {
-        self.members[member].connected.send_replace(false);
+        self.set_connected(member, false);
+    }
+
+    pub fn set_connected(&self, member: usize, is_connected: bool) {
+        self.members[member].connected.send_replace(is_connected);
+    }
+
+    pub fn back_up(&self) {
+        self.stores.back_up();
+    }
+
+    pub async fn restore(&self) {
+        self.stores.restore(&self.crashes).await;
+    }
+
+    pub async fn lose_store(&self) {
+        self.stores.lose(&self.crashes).await;
     }
 
     pub async fn restart_agent(&self, member: usize) {

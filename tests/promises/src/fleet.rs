@@ -62,6 +62,8 @@ pub struct Fleet {
     pub members: Vec<Member>,
     /// The cloud of the members, if they can be upgraded.
     pub cloud: Option<Cloud>,
+    /// The control plane's stores, if they can be replaced.
+    pub stores: Option<crate::simulated::stores::Stores>,
     pub observations: mpsc::UnboundedReceiver<Observation>,
 }
 

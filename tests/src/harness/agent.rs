@@ -177,6 +177,36 @@ impl Agent {
         }
     }
 
+    /// Starts another agent with a copy of this one's identity.
+    #[must_use]
+    pub fn duplicate(&self) -> Self {
+        let (folder, health) = (Folder::new(), free_port());
+        let copied = std::process::Command::new("cp")
+            .arg("-r")
+            .arg(self.folder.path().join("identity"))
+            .arg(folder.path())
+            .status();
+        assert!(copied.is_ok_and(|status| status.success()));
+        let mut flags = self.flags.clone();
+        flags.retain(|flag| {
+            !flag.starts_with("--identity-dir=") && !flag.starts_with("--health-bind=")
+        });
+        flags.push(format!(
+            "--identity-dir={}",
+            folder.path().join("identity").display()
+        ));
+        flags.push(format!("--health-bind=127.0.0.1:{health}"));
+        Self::run(
+            &program(PROGRAM),
+            &self.cluster,
+            folder,
+            health,
+            flags,
+            Vec::new(),
+            None,
+        )
+    }
+
     pub fn process(&mut self) -> &mut Process {
         &mut self.process
     }

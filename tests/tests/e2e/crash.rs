@@ -355,6 +355,18 @@ async fn writes_resume_once_a_full_disk_has_free_space() {
         assert!(rejection.contains("No space left"), "{rejection}");
         // Reads still work.
         control_plane.object(CONFIG_MAPS).await.unwrap();
+        evenkeel_tests::harness::throughout(
+            "the failure shows",
+            Duration::from_secs(4),
+            async || match (
+                control_plane.object("/readyz").await,
+                control_plane.try_command(&["status"]),
+            ) {
+                (Err(_), Err(status)) if status.contains("NotWritable") => Ok(()),
+                other => Err(format!("{other:?}")),
+            },
+        )
+        .await;
         disk.restore_capacity();
         let name = format!("r{round}-after");
         eventually("writes succeed", Duration::from_secs(30), async || {

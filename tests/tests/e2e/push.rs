@@ -81,7 +81,7 @@ async fn the_control_plane_probes_the_health_of_a_push_mode_cluster() {
     let reason = control_plane
         .wait_for_ready_status(NAME, "False", JOINS)
         .await;
-    assert_eq!(reason, "ClusterNotReachable");
+    assert_eq!(reason, "CredentialsInvalid");
     wait_for_ready_message(&control_plane, "Secret karmada-cluster/pushed not found").await;
     wait_for_taints(
         &control_plane,

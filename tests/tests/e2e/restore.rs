@@ -63,7 +63,7 @@ fn restore_credentials(data: &Path, old: &Path) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn restoring_an_old_backup_reapplies_it_and_deletes_no_newer_workload() {
+async fn restoring_an_old_backup_takes_no_workload_back_until_it_is_edited() {
     let mut fleet = Fleet::with_policy(2, &only_cluster("alpha"), 3).await;
     wait_for_deployment(&fleet.members[0], "web", 2).await;
     wait_for_status(&fleet, "web").await;
@@ -90,7 +90,6 @@ async fn restoring_an_old_backup_reapplies_it_and_deletes_no_newer_workload() {
         .control_plane
         .wait_for_ready_status("alpha", "True", JOINS)
         .await;
-    wait_for_deployment(&fleet.members[0], "web", 2).await;
     throughout(
         "nothing is deleted",
         Duration::from_secs(3),
@@ -100,6 +99,8 @@ async fn restoring_an_old_backup_reapplies_it_and_deletes_no_newer_workload() {
         },
     )
     .await;
+
+    wait_for_deployment(&fleet.members[0], "web", 3).await;
 
     // The recreated template adopts its Deployment in the member, and later changes are propagated.
     create_late(&fleet).await;
@@ -138,6 +139,7 @@ async fn a_control_plane_with_an_empty_store_deletes_nothing_in_members() {
         .control_plane
         .wait_for_ready_status("alpha", "True", JOINS)
         .await;
+    fleet.control_plane.command(&["uncordon", "alpha"]);
     let namespace = fleet.namespace.clone();
     let body = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace}});
     create(&fleet.control_plane, "/api/v1/namespaces", &body).await;

@@ -24,6 +24,7 @@ use super::{
     reconcile::{AppliedObject, ReconcileOutcome, Reconciler},
     record::{self, Record},
     redact::redact_secret_error,
+    removal_decision::is_replaced,
     shrink,
     status::ApplyOutcome,
     tombstone,
@@ -129,6 +130,17 @@ impl Reconciler {
                     let why = namespace.and_then(|state| state.failure());
                     return Err(ApplyOutcome::Failed(
                         why.map_or_else(|| failure.to_string(), str::to_owned),
+                    ));
+                }
+                Err(failure) if live.is_some_and(|live| is_replaced(live, &failure)) => {
+                    let mut options = member::delete_options(live.unwrap_or(&Value::Null), false);
+                    options["propagationPolicy"] = "Orphan".into();
+                    return Err(ApplyOutcome::Unavailable(
+                        match self.member.delete(&path, &options).await {
+                            Ok(()) => "the orphaned object is being replaced, and its pods stay"
+                                .to_owned(),
+                            Err(failure) => failure.to_string(),
+                        },
                     ));
                 }
                 Err(failure) if shared && conflict(&failure).is_some() => {
@@ -274,7 +286,7 @@ impl Reconciler {
                 retained
             });
         let (record, mut live) = (
-            Record::new(&self.cluster_uid, work, manifest),
+            Record::new(&self.cluster_uid, work, manifest, live),
             live.cloned(),
         );
         let mut retains_claims = false;

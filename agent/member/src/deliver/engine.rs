@@ -20,11 +20,13 @@ use super::{
     autoscaler::{self, AutoscalerSink},
     cached_work::{CachedWork, trim, work_version},
     entries::{ControllerState, Observation},
+    gate::Gate,
     manifest::ObjectKey,
     member::RestMapping,
     order,
     queue::Urgency,
     reconcile::{ReconcileOutcome, Reconciler},
+    scanner::Scanner,
 };
 use crate::{
     client::{ApiClient, RequestError},
@@ -61,13 +63,29 @@ pub fn works_path(cluster: &str) -> String {
 enum ControllerEvent {
     Work(Event<Box<Work>>),
     Object(RestMapping, Event<Value>),
+    /// The Cluster, as it was after a list of Works had begun to arrive.
+    Cluster(Gate),
 }
 
-struct WorkSink(mpsc::Sender<ControllerEvent>, Arc<PodLocationIndex>);
+struct WorkSink {
+    events: mpsc::Sender<ControllerEvent>,
+    asked: Arc<PodLocationIndex>,
+    /// The client and the name with which the Cluster is read, if there is one.
+    cluster: Option<(ApiClient, String)>,
+    /// Whether a list has been asked for, and nothing of it has arrived.
+    is_listing: bool,
+}
 
 impl Sink<Work> for WorkSink {
     async fn take(&mut self, event: Event<Work>) {
-        self.1.see(&event);
+        self.asked.see(&event);
+        if std::mem::replace(&mut self.is_listing, matches!(event, Event::Restart))
+            && !self.is_listing
+            && let Some((control, name)) = &self.cluster
+            && let Some(gate) = Gate::read(control, name).await
+        {
+            let _ = self.events.send(ControllerEvent::Cluster(gate)).await;
+        }
         let event = match event {
             Event::Restart => Event::Restart,
             Event::Listed(work) => Event::Listed(Box::new(trim(work))),
@@ -76,7 +94,7 @@ impl Sink<Work> for WorkSink {
             Event::Deleted(work) => Event::Deleted(Box::new(trim(work))),
         };
         // The receiver is dropped only at shutdown.
-        let _ = self.0.send(ControllerEvent::Work(event)).await;
+        let _ = self.events.send(ControllerEvent::Work(event)).await;
     }
 
     fn trouble(&mut self, failure: &RequestError) {
@@ -104,37 +122,58 @@ impl Sink<Value> for ObjectSink {
 impl WorkController {
     /// Runs the controller until its task is aborted.
     pub async fn run(self) {
-        self.run_for(String::new).await;
+        self.run_for(None).await;
     }
 
-    /// Runs the controller for the Cluster whose present UID `cluster_uid` returns.
-    pub(crate) async fn run_for(mut self, cluster_uid: impl Fn() -> String) {
+    /// Runs the controller. With the state of its Cluster, it obeys pauses and reports the member's holdings.
+    pub(crate) async fn run_for(
+        mut self,
+        mut cluster: Option<watch::Receiver<watchers::ClusterState>>,
+    ) {
         let (sender, mut events) = mpsc::channel(CHANNEL_CAPACITY);
         let mut watchers = JoinSet::new();
-        watchers.spawn(list_and_watch(
-            self.control.client().clone(),
-            WatchTarget {
-                path: works_path(&self.cluster),
-                selector: String::new(),
-            },
-            self.metrics.clone(),
-            WorkSink(sender.clone(), Arc::clone(&self.asked)),
-        ));
+        let mut works = watchers.spawn(self.watch_works(&sender, cluster.is_some()));
         let (autoscaler_sender, mut autoscaler_changes) =
             mpsc::channel::<Option<String>>(CHANNEL_CAPACITY);
         let mut reconciles: JoinSet<(Arc<Work>, ReconcileOutcome)> = JoinSet::new();
         let (mut state, mut running) = (ControllerState::default(), HashMap::new());
+        let (mut scanner, mut watched) = (Scanner::default(), Gate::default());
         loop {
-            state.cluster_uid = cluster_uid();
+            if let Some(cluster) = &mut cluster {
+                let gate = Gate::of(&cluster.borrow_and_update().cluster);
+                if gate != watched {
+                    // The member is compared only with Works that were listed after the restore.
+                    if gate.restored.is_some()
+                        && gate.restored != watched.restored
+                        && gate.restored != state.listed_restore
+                    {
+                        works.abort();
+                        works = watchers.spawn(self.watch_works(&sender, true));
+                    }
+                    watched = gate.clone();
+                    state.set_gate(gate);
+                }
+                scanner.start(&self, &mut state);
+            }
             state.enqueue_expired(Instant::now());
             running.extend(self.start_reconciles(&mut state, &mut reconciles));
             let timer = state.timers.first().map(|(due, _)| *due);
-            let timer = timer.into_iter().chain(state.queue.next_diagnosis()).min();
+            let timer = [timer, state.queue.next_diagnosis(), scanner.due]
+                .into_iter()
+                .flatten()
+                .min();
             tokio::select! {
                 event = events.recv() => match event {
                     Some(ControllerEvent::Work(event)) => state.handle_work_event(event),
+                    Some(ControllerEvent::Cluster(gate)) => {
+                        state.needs_scan |= gate.restored.is_some();
+                        state.listed_restore.clone_from(&gate.restored);
+                        if gate.uid != watched.uid || gate.version > watched.version {
+                            state.set_gate(gate);
+                        }
+                    }
                     Some(ControllerEvent::Object(served, event)) => {
-                        if let Some((key, uid)) = self.handle_object_event(&mut state, &served, event) {
+                        if let Some((key, uid)) = self.handle_object_event(&mut state, &served, event).filter(|_| !state.gate.is_paused) {
                             watchers.spawn(self.reconciler(&state).remove_restored(key, uid));
                         }
                     }
@@ -153,6 +192,8 @@ impl WorkController {
                         state.queue.finish(&running.remove(&error.id()).unwrap_or_default());
                     }
                 },
+                Some(Ok(step)) = scanner.tasks.join_next() => scanner.finish(&self, &mut state, step),
+                Some(()) = async { cluster.as_mut()?.changed().await.ok() } => {}
                 // Both senders live as long as the agent.
                 Ok(()) = self.served.changed() => self.apis_changed(&mut state),
                 Ok(()) = self.ready.changed() => {
@@ -165,6 +206,27 @@ impl WorkController {
         }
     }
 
+    fn watch_works(
+        &self,
+        events: &mpsc::Sender<ControllerEvent>,
+        reads_cluster: bool,
+    ) -> impl Future<Output = ()> + use<> {
+        list_and_watch(
+            self.control.client().clone(),
+            WatchTarget {
+                path: works_path(&self.cluster),
+                selector: String::new(),
+            },
+            self.metrics.clone(),
+            WorkSink {
+                events: events.clone(),
+                asked: Arc::clone(&self.asked),
+                cluster: reads_cluster.then(|| (self.control.clone(), self.cluster.clone())),
+                is_listing: false,
+            },
+        )
+    }
+
     fn reconciler(&self, state: &ControllerState) -> Reconciler {
         Reconciler {
             control: self.control.clone(),
@@ -172,7 +234,8 @@ impl WorkController {
             catalogue: Arc::<DiscoveredApis>::clone(&self.served.borrow().catalogue),
             may_remove: state.is_synced(),
             diagnose: false,
-            cluster_uid: state.cluster_uid.clone(),
+            cluster_uid: state.gate.uid.clone(),
+            is_paused: state.gate.is_paused,
             namespace: None,
             fight: None,
             awaited_workload: None,

@@ -7,10 +7,12 @@ use std::{
 };
 
 use evenkeel_interpreter::builtin::retention::drift_checked_fields;
+use evenkeel_shared::pause::Confirmation;
 use evenkeel_shared::{coalesce::Coalescer, names, work::Work};
 use serde_json::Value;
 use tokio::{task::AbortHandle, time::Instant};
 
+use super::gate::Gate;
 use super::{
     cached_work::{CachedStatus, CachedWork, work_version},
     census::Census,
@@ -164,7 +166,11 @@ pub struct ControllerState {
     pub namespaces: HashMap<String, NamespaceState>,
     /// Whether a list of Works has ever been complete. Until then, the Work of a Namespace may be unseen.
     pub has_listed: bool,
-    pub cluster_uid: String,
+    pub gate: Gate,
+    /// The restore that the Cluster named when the Works were last listed.
+    pub listed_restore: Option<String>,
+    /// Whether the member may have delivered objects that no Work names, and that have not been reported.
+    pub needs_scan: bool,
     /// The names of the Works seen so far by the list in progress.
     listing: Option<HashSet<String>>,
     /// The Works whose removals are deferred until the list of Works is complete.
@@ -275,6 +281,15 @@ impl ControllerState {
         self.listing.is_none()
     }
 
+    /// Takes a new state of the Cluster. When a pause ends, every Work is reconciled, which costs no request for one that is in sync.
+    pub fn set_gate(&mut self, gate: Gate) {
+        if std::mem::replace(&mut self.gate, gate).is_paused && !self.gate.is_paused {
+            for name in self.entries.keys().cloned().collect::<BTreeSet<_>>() {
+                self.enqueue(&name);
+            }
+        }
+    }
+
     /// Requeues a Work with deferred removals as soon as the list of Works is complete.
     pub fn enqueue_after_sync(&mut self, name: &str) {
         if self.is_synced() {
@@ -298,6 +313,7 @@ impl ControllerState {
                 let Some(listing) = self.listing.take() else {
                     return;
                 };
+                self.needs_scan |= !self.has_listed;
                 self.has_listed = true;
                 let lost: Vec<_> = self
                     .entries
@@ -312,13 +328,20 @@ impl ControllerState {
                         work = name,
                         "Work vanished from the control plane without a deletion; keeping its objects in the member cluster"
                     );
+                    self.needs_scan = true;
                     self.forget(&name);
                 }
                 for name in std::mem::take(&mut self.awaiting_sync) {
                     self.enqueue(&name);
                 }
             }
-            Event::Deleted(work) => self.forget(work.name()),
+            Event::Deleted(work) => {
+                // The agent had not finished with it, so a user has removed its finalizer.
+                let entry = self.entries.get(work.name());
+                self.needs_scan |=
+                    entry.is_some_and(|entry| !entry.running && !entry.objects.is_empty());
+                self.forget(work.name());
+            }
         }
     }
 
@@ -338,6 +361,7 @@ impl ControllerState {
                 let before = std::mem::replace(&mut entry.work, CachedWork::new(work)).decode();
                 if before.spec != work.spec
                     || Rules::of(&before) != Rules::of(work)
+                    || Confirmation::of(&before) != Confirmation::of(work)
                     || before.metadata.generation != work.metadata.generation
                     || before.metadata.deletion_timestamp != work.metadata.deletion_timestamp
                     || (work.metadata.deletion_timestamp.is_some()

@@ -17,6 +17,7 @@
 //! | Drift detection | [`observations`], [`projection`], [`lost_field`], [`fight`] |
 //! | Applying only what differs, and all of that | [`record`], [`aliases`] |
 //! | Fairness, and Namespaces before their workloads | [`queue`], [`namespace`] |
+//! | Emergency stops, restores, and objects that no Work names | [`gate`], [`suspended`], [`holdings`], [`scanner`] |
 //! | Status reporting | [`interpreter`], [`diagnosis`], [`redact`], [`suspended`] |
 
 mod abridged;
@@ -33,6 +34,8 @@ mod engine;
 mod entries;
 mod fight;
 mod finalizers;
+mod gate;
+mod holdings;
 mod interpreter;
 mod job;
 mod lost_field;
@@ -50,6 +53,7 @@ mod record;
 mod redact;
 mod removal;
 mod removal_decision;
+mod scanner;
 mod shrink;
 mod status;
 mod survivors;

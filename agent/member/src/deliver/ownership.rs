@@ -13,6 +13,9 @@ use serde_json::Value;
 
 use super::{managed_fields, record::Record};
 
+/// In place of the template from which an object was released: a user has orphaned it, and the next template of its name adopts it.
+pub const ANY_TEMPLATE: &str = "*";
+
 /// The ownership of a live object, which determines how a manifest is applied.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Ownership {
@@ -36,11 +39,12 @@ pub fn is_managed(object: &Value) -> bool {
 }
 
 /// Returns whether an agent released this object. It returns only to the template that it came
-/// from. A CRD returns to any template, since applying a CRD takes nobody's data.
+/// from. A CRD returns to any template, since applying a CRD takes nobody's data, and so does an object that a user has orphaned.
 fn was_released(live: &Value, desired: &Value) -> bool {
     let template = &live["metadata"]["annotations"][RELEASED_FROM_ANNOTATION];
     template.is_string()
-        && (desired["kind"] == "CustomResourceDefinition"
+        && (template == ANY_TEMPLATE
+            || desired["kind"] == "CustomResourceDefinition"
             || *template == desired["metadata"]["annotations"][TEMPLATE_UID_ANNOTATION])
 }
 
@@ -50,9 +54,12 @@ fn has_copied_marks(live: &Value, desired: &Value) -> bool {
     let [theirs, ours] = [live, desired].map(|object| &object["metadata"]["annotations"]);
     theirs[PLACED_BY_ANNOTATION].is_string()
         && theirs[WORK_NAME_ANNOTATION] != ours[WORK_NAME_ANNOTATION]
-        && managed_fields::entries(live)
-            .iter()
-            .all(|entry| entry["manager"] != AGENT_MANAGER)
+        && !is_delivered(live)
+}
+
+/// Returns whether an agent has written an object. A controller may have copied the marks of its parent to it.
+pub fn is_delivered(live: &Value) -> bool {
+    (managed_fields::entries(live).iter()).any(|entry| entry["manager"] == AGENT_MANAGER)
 }
 
 /// Returns the name of the Work in `namespace` that owns an object.

@@ -7,6 +7,7 @@ use evenkeel_interpreter::builtin::retention::{
 };
 use evenkeel_shared::{
     delivery::{APPLIED_ANNOTATION, DELETION_BLOCKED},
+    pause::Confirmation,
     rollout::DIGEST_ANNOTATION,
     well_known::EXECUTION_FINALIZER,
     work::{Health, Work, WorkStatus},
@@ -15,7 +16,7 @@ use serde_json::{Value, json};
 
 use super::{
     abridged::is_abridged,
-    cached_work::CachedStatus,
+    cached_work::{CachedStatus, work_version},
     diagnosis,
     interpreter::{Interpretation, Rules},
     manifest::{ObjectKey, digest, with_tracking_metadata},
@@ -23,6 +24,7 @@ use super::{
     namespace::NamespaceState,
     order::AwaitedWorkload,
     projection::projection,
+    removal_decision::RemovalCause,
     status,
     status::{ApplyOutcome, PodDiagnosis},
 };
@@ -164,6 +166,8 @@ pub struct Reconciler {
     /// Whether to query the member for the reason why pods are not running.
     pub diagnose: bool,
     pub cluster_uid: String,
+    /// Whether the cluster is paused, so that nothing in the member may be changed.
+    pub is_paused: bool,
     /// The state of the Work's namespace, if another Work delivers that.
     pub namespace: Option<NamespaceState>,
     /// The cause of a lasting fight over one of the Work's objects.
@@ -185,10 +189,13 @@ impl Reconciler {
             return self.run(work, cached).await;
         }
         match self.find_work(work.namespace(), work.name()).await {
-            Ok(Some(whole)) if whole.metadata.uid == work.metadata.uid => {
+            Ok(Some(whole))
+                if whole.metadata.uid == work.metadata.uid
+                    && work_version(&whole) >= work_version(&work) =>
+            {
                 self.run(Arc::new(whole), cached).await
             }
-            // The watch is about to report that the Work is gone.
+            // The watch is about to report that the Work is gone, or that the control plane was restored.
             Ok(_) => ReconcileOutcome::new(cached),
             Err(failure) => {
                 let mut reconciled = ReconcileOutcome::new(cached);
@@ -202,7 +209,19 @@ impl Reconciler {
 
     /// Reconciles the Work once. `cached` holds the objects that earlier reconciles applied.
     pub async fn run(&self, work: Arc<Work>, cached: AppliedObjects) -> ReconcileOutcome {
-        if work.metadata.deletion_timestamp.is_some() {
+        let (is_terminating, confirmation) = (
+            work.metadata.deletion_timestamp.is_some(),
+            Confirmation::of(&work),
+        );
+        // The control plane removes the label from the Work of a template, once its binding is known to want it.
+        let is_bound = RemovalCause::WorkDeleted(&work).is_bound();
+        if self.is_paused
+            || confirmation
+                .is_some_and(|one| one == Confirmation::Awaited || (is_bound && !is_terminating))
+        {
+            return self.observe_paused(&work, cached).await;
+        }
+        if is_terminating {
             return self.finalize(&work, cached).await;
         }
         if work.spec.suspend_dispatching {

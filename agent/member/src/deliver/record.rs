@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
 use super::{
+    cached_work::work_version,
     interpreter::Rules,
     lost_field::{LostField, has_all},
     managed_fields, shrink,
@@ -23,6 +24,9 @@ pub struct Record {
     pub cluster: String,
     /// The digest of the manifest and of its interpreter's rules.
     manifest: String,
+    /// The revision of the first Work that had this manifest. A restored control plane lacks the revisions after its backup.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub revision: Option<u64>,
     /// The digest of a Job's pod template.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pods: Option<String>,
@@ -51,13 +55,23 @@ fn pull_secrets(object: &Value) -> &[Value] {
 }
 
 impl Record {
-    pub fn new(cluster: &str, work: &Work, manifest: &Value) -> Self {
+    /// Returns the record for an apply to the `live` object.
+    pub fn new(cluster: &str, work: &Work, manifest: &Value, live: Option<&Value>) -> Self {
+        let own = digest(&(manifest, Rules::of(work).text()));
+        let earlier =
+            (live.and_then(Self::of)).filter(|one| one.manifest == own && one.cluster == cluster);
         Self {
             cluster: cluster.to_owned(),
-            manifest: digest(&(manifest, Rules::of(work).text())),
+            manifest: own,
+            revision: earlier.map_or(Some(work_version(work)), |one| one.revision),
             pods: is_job(manifest).then(|| digest(&manifest["spec"]["template"])),
             pull_secrets: pull_secrets(manifest).to_vec(),
         }
+    }
+
+    /// Returns whether this is the record of a manifest.
+    pub fn is_of(&self, work: &Work, manifest: &Value) -> bool {
+        self.manifest == digest(&(manifest, Rules::of(work).text()))
     }
 
     /// Reads the record of an object. One that an older agent has applied has none.

@@ -19,7 +19,7 @@ use super::{
     manifest::ObjectKey,
     member,
     member::{RestMapping, with_effective_namespace},
-    ownership::owning_work,
+    ownership::{ANY_TEMPLATE, owning_work},
     reconcile::{AppliedObjects, ReconcileOutcome, Reconciler},
     removal_decision::{
         FINALIZERS, Instances, PODS_END, REPLACEMENTS, Removal, RemovalCause, decide, serving,
@@ -225,7 +225,8 @@ impl Reconciler {
             }
             Removal::Skip | Removal::Wait(_) => {}
             Removal::Release => {
-                let template = metadata["annotations"][TEMPLATE_UID_ANNOTATION].as_str();
+                let template = (cause.is_orphaned().then_some(ANY_TEMPLATE))
+                    .or(metadata["annotations"][TEMPLATE_UID_ANNOTATION].as_str());
                 member::release(&self.member, &mapping, &key, template).await?;
             }
             Removal::Delete => {

@@ -1,9 +1,12 @@
-//! Decides what becomes of an object that is to be removed. [`decide`] is the only function that allows the deletion of a Work's object.
+//! Decides what becomes of an object that is to be removed. [`decide`] is the only function that allows the deletion of a Work's
+//! object, and [`is_replaced`] that of an orphaned one.
 
 use evenkeel_shared::{
-    delivery::Authorship,
+    delivery::{Authorship, ORPHANED_ANNOTATION},
     moves::{DELETION_ANNOTATION, Deletion, SERVING_ELSEWHERE_ANNOTATION},
-    well_known::{BINDING_NAME_ANNOTATION, CLUSTER_BINDING_NAME_ANNOTATION},
+    well_known::{
+        BINDING_NAME_ANNOTATION, CLUSTER_BINDING_NAME_ANNOTATION, RELEASED_FROM_ANNOTATION,
+    },
     work::Work,
 };
 use serde_json::Value;
@@ -11,10 +14,10 @@ use serde_json::Value;
 use super::{
     finalizers,
     manifest::with_tracking_metadata,
-    ownership::{belongs_to, other_cluster},
+    ownership::{ANY_TEMPLATE, belongs_to, is_managed, other_cluster},
     tombstone,
 };
-use crate::clock;
+use crate::{client::RequestError, clock};
 
 pub(super) const FINALIZERS: &str = "its finalizers";
 pub(super) const PODS_END: &str = "its pods to end";
@@ -53,13 +56,17 @@ impl<'a> RemovalCause<'a> {
             .cloned()
     }
 
+    pub(super) fn is_orphaned(self) -> bool {
+        self.annotation(ORPHANED_ANNOTATION).is_some()
+    }
+
     pub(super) fn asks_for(self, deletion: &Deletion) -> bool {
         matches!(self, Self::WorkDeleted(_))
             && self.annotation(DELETION_ANNOTATION).as_deref() == Some(deletion.as_str())
     }
 
     /// Returns whether the object comes from a template, and not from a Work that a user has written.
-    fn is_bound(self) -> bool {
+    pub(super) fn is_bound(self) -> bool {
         matches!(self, Self::Restored(_))
             || [BINDING_NAME_ANNOTATION, CLUSTER_BINDING_NAME_ANNOTATION]
                 .iter()
@@ -178,6 +185,17 @@ pub(super) fn decide(
         (_, Instances::None) if cause.is_unreplaced(live) => Removal::Wait(REPLACEMENTS),
         (_, Instances::None) => Removal::Delete,
     }
+}
+
+/// Returns whether an orphaned object is deleted without its pods, because the member rejects the manifest of its next template. That is
+/// how users change an immutable field.
+pub(super) fn is_replaced(live: &Value, rejection: &RequestError) -> bool {
+    rejection.code() == Some(422)
+        && live["metadata"]["annotations"][RELEASED_FROM_ANNOTATION] == ANY_TEMPLATE
+        && !is_managed(live)
+        && !is_never_moved(live)
+        && live["kind"] != "CustomResourceDefinition"
+        && finalizers::of(live).is_empty()
 }
 
 pub(super) fn serving(live: &Value) -> i64 {

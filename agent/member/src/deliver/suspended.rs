@@ -1,18 +1,23 @@
-//! A Work whose dispatching is suspended changes nothing in the member, and still reports its objects. Moves count on those reports.
+//! A Work that is suspended or paused changes nothing in the member, and still reports its objects. Moves count on those reports.
 
+use evenkeel_interpreter::builtin::retention::drift_checked_fields;
 use evenkeel_shared::{
-    well_known::DEGRADED,
-    work::{Health, ManifestStatus, Work},
+    condition,
+    pause::CHANGES_PAUSED,
+    well_known::{DEGRADED, DISPATCHING},
+    work::{Health, ManifestStatus, Work, WorkStatus},
 };
 use serde_json::Value;
 
 use super::{
     interpreter::Rules,
     job,
+    lost_field::LostField,
     manifest::{ObjectKey, digest, with_tracking_metadata},
     member::{self, RestMapping, with_effective_namespace},
     ownership::belongs_to,
     reconcile::{AppliedObject, AppliedObjects, ReconcileOutcome, Reconciler},
+    record::Record,
     status,
 };
 use crate::{client::RequestError, clock};
@@ -23,6 +28,55 @@ impl Reconciler {
         work: &Work,
         cached: AppliedObjects,
     ) -> ReconcileOutcome {
+        let (mut reconciled, mut status, _) = self.observe(work, cached).await;
+        status.conditions.retain(|one| one.reason != CHANGES_PAUSED);
+        self.write_status(work, &status, &mut reconciled).await;
+        reconciled
+    }
+
+    /// Observes the Work of a paused cluster, or one that awaits a confirmation, and reports what applying it would change.
+    pub(super) async fn observe_paused(
+        &self,
+        work: &Work,
+        cached: AppliedObjects,
+    ) -> ReconcileOutcome {
+        let (mut reconciled, mut status, mut difference) = self.observe(work, cached).await;
+        if work.metadata.deletion_timestamp.is_some() {
+            difference = Some("The object is deleted when changes resume".to_owned());
+        } else if work.spec.suspend_dispatching {
+            difference = None;
+        }
+        if !work.spec.suspend_dispatching {
+            let before = work
+                .status
+                .as_ref()
+                .and_then(|one| condition::find(&one.conditions, DISPATCHING));
+            status
+                .conditions
+                .retain(|one| one.type_ != DISPATCHING || before.is_some());
+            for (now, before) in (status
+                .conditions
+                .iter_mut()
+                .filter(|one| one.type_ == DISPATCHING))
+            .zip(before)
+            {
+                now.clone_from(before);
+            }
+        }
+        if reconciled.error.is_none() {
+            let difference = difference.as_deref().map(|text| (CHANGES_PAUSED, text));
+            status::set_difference(&mut status, work, difference, clock::now());
+        }
+        self.write_status(work, &status, &mut reconciled).await;
+        reconciled
+    }
+
+    /// Reads the objects of a Work. Also returns how the first one differs from its manifest.
+    async fn observe(
+        &self,
+        work: &Work,
+        cached: AppliedObjects,
+    ) -> (ReconcileOutcome, WorkStatus, Option<String>) {
         let manifests = work.spec.workload.manifests.iter();
         let desired: Vec<_> = manifests
             .map(|one| with_tracking_metadata(one, work))
@@ -31,40 +85,42 @@ impl Reconciler {
             .all(|hash| cached.values().any(|applied| applied.manifest_hash == hash));
         let mut reconciled = ReconcileOutcome::new(cached);
         let mut status = status::suspended(work, unchanged, clock::now());
+        let mut difference = (status.manifest_statuses.is_empty() && !desired.is_empty())
+            .then(|| "The object is applied when changes resume".to_owned());
         for reported in &mut status.manifest_statuses {
             let manifest = usize::try_from(reported.identifier.ordinal)
                 .ok()
                 .and_then(|at| desired.get(at));
-            if let Some(manifest) = manifest
-                && let Err(failure) = self
-                    .refresh(work, manifest, reported, &mut reconciled.objects)
-                    .await
+            let Some(manifest) = manifest else { continue };
+            match self
+                .refresh(work, manifest, reported, &mut reconciled.objects)
+                .await
             {
-                reconciled.fail(format!(
-                    "failed to read the object of a suspended Work: {failure}"
-                ));
+                Ok(differs) => difference = difference.or(differs),
+                Err(failure) => reconciled.fail(format!(
+                    "failed to read the object of a Work that is not applied: {failure}"
+                )),
             }
         }
         if (status.manifest_statuses.iter()).all(|one| one.health == Some(Health::Healthy)) {
             status.conditions.retain(|one| one.type_ != DEGRADED);
         }
-        self.write_status(work, &status, &mut reconciled).await;
-        reconciled
+        (reconciled, status, difference)
     }
 
-    /// Reads the object of a manifest into its `reported` status, and keeps it watched.
+    /// Reads the object of a manifest into its `reported` status, and keeps it watched. Returns how the two differ.
     async fn refresh(
         &self,
         work: &Work,
         desired: &Value,
         reported: &mut ManifestStatus,
         objects: &mut AppliedObjects,
-    ) -> Result<(), RequestError> {
+    ) -> Result<Option<String>, RequestError> {
         let key = ObjectKey::of(desired).map(|key| with_effective_namespace(&self.catalogue, key));
         let Some((key, mapping)) = (key.ok().filter(|key| key.name == reported.identifier.name))
             .and_then(|key| Some((key.clone(), RestMapping::find(&self.catalogue, &key)?)))
         else {
-            return Ok(());
+            return Ok(None);
         };
         match member::read(&self.member, &mapping, &key).await? {
             Some(live) if belongs_to(&live, work.namespace(), work.name()) => {
@@ -75,14 +131,22 @@ impl Reconciler {
                 // What has drifted, or was never seen to be applied, is applied when dispatching resumes.
                 seen.manifest_hash = (objects.get(&key).filter(|known| known.projection.is_some()))
                     .map_or(0, |known| known.manifest_hash);
+                let is_other = Record::of(&live).is_some_and(|record| !record.is_of(work, desired));
+                let lost = LostField::find(&drift_checked_fields(desired, &live), &live);
+                let difference = (is_other || lost.is_some()).then(|| {
+                    format!("{key} differs from its Work, and is updated when changes resume")
+                });
                 objects.insert(key, seen);
+                Ok(difference)
             }
             // The status of a Job is the record that it ran.
             None if !job::is_job(&key) => {
                 (reported.status, reported.health) = (None, Some(Health::Unknown));
+                Ok(Some(format!(
+                    "{key} is missing, and is created when changes resume"
+                )))
             }
-            _ => {}
+            _ => Ok(None),
         }
-        Ok(())
     }
 }

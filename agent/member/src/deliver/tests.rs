@@ -70,6 +70,7 @@ impl Fixture {
 
     async fn reconcile(&mut self) -> ReconcileOutcome {
         let reconciler = Reconciler {
+            is_paused: false,
             control: self.control.client(),
             member: self.member.client(),
             catalogue: Arc::clone(&self.catalogue),

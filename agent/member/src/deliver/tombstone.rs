@@ -28,6 +28,11 @@ pub fn is_newer(work: &Work, live: &Value) -> bool {
     read(live).is_none_or(|(_, applied)| work_version(work) >= applied)
 }
 
+/// Returns the revision of the Work that first applied an object, or 0.
+pub fn revision(live: &Value) -> u64 {
+    read(live).map_or(0, |(_, revision)| revision)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -36,7 +36,9 @@ pub async fn probe(client: &kube::Client, timeout: Duration) -> Observation {
             return observation;
         }
     }
-    Observation::Unreachable("the credentials may read neither the namespace kube-system nor the nodes; restore their roles in the member".to_owned())
+    Observation::without_credentials(
+        "the credentials may read neither the namespace kube-system nor the nodes; restore their roles in the member",
+    )
 }
 
 async fn request_health(

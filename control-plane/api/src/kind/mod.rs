@@ -221,6 +221,10 @@ pub trait Strategy: Send + Sync {
     #[doc(hidden)]
     fn orphan(&self, _object: &mut Value) {}
 
+    /// Changes an object whose owner a client has asked to delete without its dependents. It is internal.
+    #[doc(hidden)]
+    fn lose_owner(&self, _object: &mut Value) {}
+
     /// Returns the metadata fields that a status update cannot change. It may change the others.
     fn kept_by_status(&self) -> &'static [&'static str] {
         &[]

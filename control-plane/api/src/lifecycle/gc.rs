@@ -125,8 +125,23 @@ impl GarbageCollector {
         let finalizers = meta::finalizers(value);
         let uid = meta::uid(value);
         if finalizers.contains(&ORPHAN) {
+            let table = self.client.server().registry().table();
+            let is_requested = !value["metadata"]["annotations"]
+                [crate::server::verb::delete::ORPHAN_REQUESTED]
+                .is_null()
+                || (table.find_resource(&key.resource))
+                    .is_some_and(|kind| kind.strategy.orphans_by_default().is_none());
             for dependent in self.all_dependents(uid).await {
                 consume_budget().await;
+                if let Some(kind) = table
+                    .find_resource(&dependent.resource)
+                    .filter(|_| is_requested)
+                {
+                    patch_object(&self.client, &dependent, |object| {
+                        kind.strategy.lose_owner(object);
+                    })
+                    .await?;
+                }
                 remove_owner_references(&self.client, &dependent, &[uid]).await?;
             }
             return remove_finalizer(&self.client, key, uid, ORPHAN).await;

@@ -52,7 +52,7 @@ impl Body {
     ) -> Self {
         server.metrics.watches.inc();
         let watch = Watch {
-            events: Box::pin(events),
+            events: Box::pin(server.watch_memory.bound(Box::pin(events))),
             access: None,
             _permit: permit,
         };

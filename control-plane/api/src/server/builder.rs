@@ -39,6 +39,7 @@ impl ServerBuilder {
                 authenticators: Vec::new(),
                 authorizers: Vec::new(),
                 admissions: Vec::new(),
+                watch_memory: Arc::default(),
                 observers: Vec::new(),
                 audit: None,
                 priority_levels: PriorityLevels::new(&limits),

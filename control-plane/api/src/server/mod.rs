@@ -38,6 +38,7 @@ mod user_limits;
 pub(crate) mod verb;
 pub mod version;
 mod watch_access;
+mod watch_memory;
 
 use std::sync::Arc;
 
@@ -123,6 +124,7 @@ pub struct Server {
     authenticators: Vec<Arc<dyn Authenticator>>,
     authorizers: Vec<Arc<dyn Authorizer>>,
     admissions: Vec<Arc<dyn Admission>>,
+    watch_memory: Arc<watch_memory::WatchMemory>,
     observers: Vec<Arc<dyn Observer>>,
     audit: Option<Audit>,
     limits: Limits,

@@ -48,6 +48,12 @@ pub(super) async fn check(
         .map(|date| date.duration_since(clock::now()))
         .unwrap_or_default();
     Report::pass("connection", &format!("{} answers", client.server()));
+    if let Err(error) = get_text(client, "/readyz/store").await {
+        report.fail(
+            "store",
+            &format!("the store takes no writes, and `status` says why: {error}"),
+        );
+    }
     let checks = get_text(client, "/readyz?verbose").await;
     match &checks {
         Ok(_) => Report::pass("readiness", "the control plane is ready"),

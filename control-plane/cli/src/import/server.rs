@@ -79,7 +79,8 @@ impl Server {
             |why: String| ImportError::Server(format!("{flag}: {}: {why}", kubeconfig.display()));
         evenkeel_program::text::check_is_finite(kubeconfig)
             .map_err(|error| invalid(error.to_string()))?;
-        let file = Kubeconfig::read_from(kubeconfig).map_err(|error| invalid(error.to_string()))?;
+        let file = Kubeconfig::read_from(kubeconfig)
+            .map_err(|error| invalid(evenkeel_member::client::error_chain(&error)))?;
         let options = KubeConfigOptions {
             context,
             ..KubeConfigOptions::default()

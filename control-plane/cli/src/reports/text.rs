@@ -7,6 +7,7 @@ use evenkeel_control_plane_reports::{
     status::{Severity, Status},
     workload::{Reasons, WorkloadReport},
 };
+use evenkeel_propagation::plan::pending::Change;
 use evenkeel_propagation::{
     binding::full_name,
     placements::Entry,
@@ -185,6 +186,25 @@ fn autoscaler(report: &AutoscalerReport) -> Vec<String> {
     }));
     lines.extend(report.problems.iter().cloned());
     lines
+}
+
+/// Lays out the changes that wait for members.
+pub fn changes(changes: &[Change]) -> String {
+    if changes.is_empty() {
+        return "Nothing would change.".to_owned();
+    }
+    let row = |one: &Change| {
+        [
+            format!("{:?}", one.effect),
+            one.cluster.clone(),
+            format!("{} {}", one.kind, full_name((&one.namespace, &one.name))),
+            one.detail.clone(),
+        ]
+    };
+    join(table(
+        ["CHANGE", "CLUSTER", "OBJECT", "DETAIL"],
+        changes.iter().map(row),
+    ))
 }
 
 pub fn workload(report: &WorkloadReport) -> String {

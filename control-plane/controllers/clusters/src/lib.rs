@@ -10,4 +10,5 @@ pub mod drain;
 pub mod hosted;
 pub mod inventory;
 pub mod push;
+pub mod restore;
 pub mod upgrade;

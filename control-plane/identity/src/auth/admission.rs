@@ -130,6 +130,9 @@ impl Write<'_> {
                 }
             }
             ("", "secrets", "") => self.check_name(&secret_names(cluster)),
+            ("", "configmaps", "") => {
+                self.check_name(&[evenkeel_shared::holdings::CONFIG_MAP.to_owned()])
+            }
             ("work.karmada.io", "works", "") => self.check_work(),
             ("" | "events.k8s.io", "events", "") => self.check_event(cluster),
             _ => Ok(()),

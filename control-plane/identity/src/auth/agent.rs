@@ -93,6 +93,10 @@ pub fn authorize_agent(
             }
         }
         ("autoscaling.evenkeel.io", "metricsreports", "") => verb == "create",
+        ("", "configmaps", "") => {
+            request.namespace == execution_namespace(cluster)
+                && own(evenkeel_shared::holdings::CONFIG_MAP)
+        }
         ("config.karmada.io", _, "") => reads,
         ("", "services", "") => reads && named(super::karmada::NO_SERVICE),
         ("", "namespaces", "") => {

@@ -18,6 +18,7 @@ use crate::{
 /// An agent certificate issued before its cluster was removed loses all permissions.
 pub struct ClientCertAuthenticator {
     inner: CertificateAuthenticator,
+    clock: Clock,
     fleet: Arc<ClusterIndex>,
     pki: Arc<Pki>,
 }
@@ -25,7 +26,8 @@ pub struct ClientCertAuthenticator {
 impl ClientCertAuthenticator {
     pub fn new(clock: Clock, fleet: Arc<ClusterIndex>, pki: Arc<Pki>) -> Self {
         Self {
-            inner: CertificateAuthenticator::new(clock),
+            inner: CertificateAuthenticator::new(Arc::clone(&clock)),
+            clock,
             fleet,
             pki,
         }
@@ -40,11 +42,19 @@ impl Authenticator for ClientCertAuthenticator {
         let Some(der) = credentials.certificate else {
             return Ok(None);
         };
+        let (identity, now) = (CertificateAuthenticator::identity(der)?, (self.clock)());
+        // An agent that has renewed its certificate while the clock was ahead needs it for the next renewal.
+        let is_early = now < identity.not_before
+            && agent_cluster(&identity.user.name, &identity.user.groups).is_some();
         let Identity {
             mut user,
             not_before,
             ..
-        } = self.inner.valid(der)?;
+        } = if is_early {
+            identity
+        } else {
+            self.inner.valid(der)?
+        };
         // A connection or a resumed TLS session can outlive the CA that its handshake was verified against.
         if !self.pki.authority().still_trusts(der) {
             return Err(BadCredential(
@@ -65,7 +75,7 @@ impl Authenticator for ClientCertAuthenticator {
         }
         if let Some(cluster) = agent_cluster(&user.name, &user.groups)
             && let Some(removal) = self.fleet.removals().of(cluster)
-            && pki::issued_at(not_before) < removal.done
+            && (is_early || pki::issued_at(not_before) < removal.done)
         {
             user.groups = vec![REMOVED_AGENTS_GROUP.to_owned()];
         }

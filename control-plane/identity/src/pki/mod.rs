@@ -52,6 +52,9 @@ use tokio_util::sync::CancellationToken;
 
 /// How often certificates are checked for renewal.
 const RENEWAL_CHECK_PERIOD: Duration = Duration::from_hours(1);
+/// How often the wall clock is checked for having been set back, and by how much it has to be.
+const CLOCK_CHECK_PERIOD: Duration = Duration::from_secs(5);
+const MAX_CLOCK_JITTER: Duration = Duration::from_mins(1);
 /// How often the files of the operator are reloaded.
 const RELOAD_PERIOD: Duration = Duration::from_mins(1);
 
@@ -132,10 +135,17 @@ impl fmt::Debug for Pki {
     }
 }
 
-/// Returns whether less than a third of a certificate's lifetime is left.
+/// Returns whether less than a third of a certificate's lifetime is left, or more than all of it because the clock was set back.
 fn needs_renewal(not_after: Timestamp, lifetime: Duration, now: Timestamp) -> bool {
     let left = not_after.duration_since(now);
     left < SignedDuration::try_from(lifetime / 3).unwrap_or(SignedDuration::MAX)
+        || is_early(not_after, lifetime, now)
+}
+
+/// Returns whether a certificate is not valid yet, because it was issued while the clock was ahead.
+fn is_early(not_after: Timestamp, lifetime: Duration, now: Timestamp) -> bool {
+    Duration::try_from(not_after.duration_since(now))
+        .is_ok_and(|left| left > lifetime + MAX_CLOCK_JITTER)
 }
 
 impl Pki {
@@ -339,10 +349,13 @@ impl Pki {
                 RENEWAL_CHECK_PERIOD
             });
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut latest = clock();
         loop {
-            tokio::select! {
-                () = stop.cancelled() => return,
-                _ = ticks.tick() => self.refresh(clock()),
+            tokio::select! { () = stop.cancelled() => return, _ = ticks.tick() => self.refresh(clock()),
+                () = tokio::time::sleep(CLOCK_CHECK_PERIOD) => {
+                    let now = clock();
+                    if std::mem::replace(&mut latest, now) > now { self.refresh(now); }
+                }
             }
         }
     }

@@ -298,7 +298,24 @@ async fn client_certificates_are_optional_and_identify_the_user() {
 }
 
 #[tokio::test]
-async fn foreign_expired_and_future_certificates_fail_the_handshake_and_say_why() {
+async fn certificates_that_were_issued_while_the_clock_was_ahead_lock_no_agent_out() {
+    let directory = tempfile::tempdir().unwrap();
+    let pki = open(directory.path());
+    let admin = |pki: &Pki| not_after(&pki.admin().certificate).unwrap();
+    let before = admin(&pki);
+    pki.refresh(days(400));
+    let early = client_certificate(&pki.ca(), DAY, days(400));
+    pki.refresh(start());
+    assert_eq!(admin(&pki), before);
+    let (server, agent) = (
+        pki.server_config().borrow().clone(),
+        client(&pki.ca(), Some(early), fixed(start())),
+    );
+    connect(&server, start(), &agent).await.unwrap();
+}
+
+#[tokio::test]
+async fn foreign_and_expired_certificates_fail_the_handshake_and_say_why() {
     let (ours, theirs) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (ours, theirs) = (open(ours.path()), open(theirs.path()));
     let server = ours.server_config().borrow().clone();
@@ -321,12 +338,6 @@ async fn foreign_expired_and_future_certificates_fail_the_handshake_and_say_why(
             with(&ours.ca(), start()),
             days(2),
             "certificate expired",
-        ),
-        (
-            "future",
-            with(&ours.ca(), days(5)),
-            start(),
-            "not valid yet",
         ),
     ] {
         let error = connect(&server, server_time, &client)

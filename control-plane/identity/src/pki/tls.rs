@@ -2,10 +2,18 @@
 
 use std::sync::Arc;
 
+use evenkeel_api::auth::certificate::CertificateAuthenticator;
+use evenkeel_shared::identity::AGENTS_GROUP;
 use rustls::{
     CertificateError, RootCertStore, ServerConfig,
     crypto::CryptoProvider,
     server::{NoServerSessionStorage, ProducesTickets, WebPkiClientVerifier},
+};
+use rustls::{
+    DigitallySignedStruct, DistinguishedName, SignatureScheme,
+    client::danger::HandshakeSignatureValid,
+    pki_types::{CertificateDer, UnixTime},
+    server::danger::{ClientCertVerified, ClientCertVerifier},
 };
 
 use super::{
@@ -41,7 +49,7 @@ pub(super) fn server_config(
         .map_err(|error| PkiError::Tls(rustls::Error::General(error.to_string())))?;
     let mut config = ServerConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()?
-        .with_client_cert_verifier(verifier)
+        .with_client_cert_verifier(Arc::new(AcceptsEarly(verifier)))
         .with_cert_resolver(Arc::new(Resolver {
             own: serving.certified_key()?,
             sni,
@@ -54,6 +62,61 @@ pub(super) fn server_config(
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 1;
     Ok(Arc::new(config))
+}
+
+/// Accepts an agent's certificate that is not valid yet, because it was issued while the clock was ahead.
+#[derive(Debug)]
+struct AcceptsEarly(Arc<dyn ClientCertVerifier>);
+
+impl ClientCertVerifier for AcceptsEarly {
+    fn verify_client_cert(
+        &self,
+        leaf: &CertificateDer<'_>,
+        chain: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<ClientCertVerified, rustls::Error> {
+        match self.0.verify_client_cert(leaf, chain, now) {
+            Err(rustls::Error::InvalidCertificate(CertificateError::NotValidYetContext {
+                not_before,
+                ..
+            })) if CertificateAuthenticator::identity(leaf)
+                .is_ok_and(|one| one.user.is_in(AGENTS_GROUP)) =>
+            {
+                self.0.verify_client_cert(leaf, chain, not_before)
+            }
+            verified => verified,
+        }
+    }
+
+    fn client_auth_mandatory(&self) -> bool {
+        self.0.client_auth_mandatory()
+    }
+
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        self.0.root_hint_subjects()
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        leaf: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        self.0.verify_tls12_signature(message, leaf, signed)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        leaf: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        self.0.verify_tls13_signature(message, leaf, signed)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.0.supported_verify_schemes()
+    }
 }
 
 /// Returns a readable message for a rustls certificate error.

@@ -140,6 +140,32 @@ impl ClusterIndex {
         }
     }
 
+    /// Returns whether the store has a request for a cluster's certificate, as it does for an hour after a join.
+    pub fn has_joined(&self, cluster: &str) -> bool {
+        let user = evenkeel_shared::identity::agent_user(cluster);
+        let is_own = |object: &Object| {
+            object.key.name().contains(cluster)
+                && serde_json::from_slice::<super::CertificateRequest>(&object.json).is_ok_and(
+                    |request| {
+                        request.spec.username != user
+                            && request
+                                .subject()
+                                .is_ok_and(|subject| subject.common_name == user)
+                    },
+                )
+        };
+        // Only the leader has the claims.
+        let requests = evenkeel_store::Scope::all(Resource::new(
+            "certificates.k8s.io",
+            "certificatesigningrequests",
+        ));
+        self.state.read().claims.contains_key(cluster)
+            || (self
+                .store
+                .list(&requests, &evenkeel_store::ListQuery::default(), &is_own))
+            .is_ok_and(|found| !found.objects.is_empty())
+    }
+
     /// Releases the claim of a deleted request.
     pub fn release(&self, request: &str) {
         self.state.write().claims.retain(|_, claims| {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use evenkeel_shared::identity::AGENT_SIGNER;
+use evenkeel_shared::identity::agent_cluster;
 use jiff::Timestamp;
 use rcgen::{
     CertificateParams, CertificateSigningRequestParams, ExtendedKeyUsagePurpose, KeyUsagePurpose,
@@ -24,16 +25,22 @@ pub struct Lifetimes {
 const MIN_LIFETIME: Duration = Duration::from_mins(10);
 
 impl Lifetimes {
-    /// The upper limit of any lifetime: 30 days.
-    pub const MAX: Duration = Duration::from_hours(30 * 24);
+    /// The upper limit of any lifetime: 120 days.
+    pub const MAX: Duration = Duration::from_hours(120 * 24);
+
+    /// An agent renews after at most 72% of the lifetime, so it outlasts an outage of 33 days whenever that begins.
+    const OF_AGENTS: Self = Self {
+        default: Self::MAX,
+        max: Self::MAX,
+    };
 }
 
 impl Default for Lifetimes {
-    /// The default is one week. An agent renews well before that, and a member can be disconnected for several days.
+    /// These are the lifetimes for people.
     fn default() -> Self {
         Self {
             default: Duration::from_hours(7 * 24),
-            max: Self::MAX,
+            max: Duration::from_hours(30 * 24),
         }
     }
 }
@@ -82,6 +89,8 @@ pub fn sign(
             &parsed.public_key,
             if requested.is_registrar() {
                 MIN_LIFETIME
+            } else if agent_cluster(&requested.common_name, &requested.organizations).is_some() {
+                Lifetimes::OF_AGENTS.of(request)
             } else {
                 lifetimes.of(request)
             },
@@ -149,10 +158,10 @@ mod tests {
     #[test]
     fn lifetimes_are_honoured_within_bounds() {
         for (requested_lifetime, hours) in [
-            (Value::Null, 7 * 24),
+            (Value::Null, 120 * 24),
             (json!(3600), 1),
-            (json!(31_536_000), 30 * 24),
-            (json!(-1), 7 * 24),
+            (json!(31_536_000), 120 * 24),
+            (json!(-1), 120 * 24),
         ] {
             let mut request = agent_request("south");
             request["spec"]["expirationSeconds"] = requested_lifetime.clone();

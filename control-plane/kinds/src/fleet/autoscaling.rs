@@ -32,6 +32,8 @@ use crate::{
 
 /// Each metric is a request to every member in every period.
 const MAX_METRICS: usize = 20;
+/// The most bytes of one metric, with its names and selectors.
+const MAX_METRIC_BYTES: usize = 4096;
 
 const AUTOSCALER: Typed<AutoscalerSpec, AutoscalerStatus> = Typed {
     default: |spec| {
@@ -74,6 +76,12 @@ fn validate_autoscaler(spec: &AutoscalerSpec) -> Vec<FieldError> {
         errors.push(FieldError::too_many("spec.metrics", count, MAX_METRICS));
     }
     for (index, metric) in spec.metrics.iter().enumerate() {
+        if json!(metric).to_string().len() > MAX_METRIC_BYTES {
+            errors.push(FieldError::too_long(
+                format!("spec.metrics[{index}]"),
+                MAX_METRIC_BYTES,
+            ));
+        }
         let path = |source: &str, field: &str| format!("spec.metrics[{index}].{source}.{field}");
         if (metric.external.as_ref()).is_some_and(|one| one.scope.is_none()) {
             errors.push(FieldError::required(

@@ -239,6 +239,11 @@ impl ClusterStrategy {
 }
 
 impl Strategy for ClusterStrategy {
+    fn orphan(&self, object: &mut Value) {
+        object["metadata"]["annotations"][evenkeel_shared::delivery::ORPHANED_ANNOTATION] =
+            "true".into();
+    }
+
     fn default(&self, object: &mut Value) {
         if let Some(spec) = object.get_mut("spec").filter(|spec| spec.is_object()) {
             let zone = text(spec, "/zone").to_owned();

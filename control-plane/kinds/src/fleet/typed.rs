@@ -295,6 +295,23 @@ where
     S: DeserializeOwned + Shape + Send + Sync + 'static,
     T: DeserializeOwned + Shape + Send + Sync + 'static,
 {
+    fn orphan(&self, object: &mut Value) {
+        if ["Work", "ResourceBinding", "ClusterResourceBinding"]
+            .iter()
+            .any(|kind| object["kind"] == *kind)
+        {
+            object["metadata"]["annotations"][evenkeel_shared::delivery::ORPHANED_ANNOTATION] =
+                "true".into();
+            object["spec"]["preserveResourcesOnDeletion"] = true.into();
+        }
+    }
+
+    fn lose_owner(&self, object: &mut Value) {
+        if object["kind"] != "Work" {
+            self.orphan(object);
+        }
+    }
+
     fn prune(&self, object: &mut Value) -> Vec<String> {
         let known = if self.status.is_some() {
             &["spec", "status"][..]

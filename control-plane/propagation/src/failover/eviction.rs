@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use evenkeel_placement::decision::Decision;
+use evenkeel_placement::{affinity, fleet::ClusterView};
+use evenkeel_shared::placement::Placement;
 use evenkeel_shared::{
     binding::{GracefulEvictionTask, ResourceBinding, ResourceBindingSpec, TargetCluster},
     moves::{DELETION_ANNOTATION, Deletion},
@@ -10,7 +12,8 @@ use evenkeel_shared::{
 };
 
 use super::{
-    APPLICATION_PRODUCER, FailoverRules, PLACEMENT_PRODUCER, PLACEMENT_REASON, application,
+    APPLICATION_PRODUCER, FailoverRules, PLACEMENT_PRODUCER, PLACEMENT_REASON, RELABELLED_REASON,
+    RELABELLED_SECONDS, application,
     exit::{Moves, lacking},
     graceful_eviction,
     graceful_eviction::EndReason,
@@ -172,6 +175,20 @@ pub(crate) fn remove_ended_tasks(
         .collect()
 }
 
+/// Returns whether a placement selects by labels, and none of its terms matches a cluster.
+fn lacks_labels(placement: &Placement, cluster: &ClusterView) -> bool {
+    let terms = || {
+        (placement.cluster_affinity.iter()).chain(placement.cluster_affinities.iter().flat_map(
+            |term| {
+                std::iter::once(&term.affinity)
+                    .chain(term.overflow_affinities.iter().map(|one| &one.affinity))
+            },
+        ))
+    };
+    terms().any(|term| term.label_selector.is_some())
+        && !terms().any(|term| affinity::matches(term, cluster))
+}
+
 /// Starts an eviction from a cluster that the placement no longer has.
 fn leave(
     spec: &mut ResourceBindingSpec,
@@ -297,6 +314,7 @@ impl AdjustedDecision {
         binding: &mut ResourceBinding,
         observed: ObservedState<'_>,
         needed_in: &BTreeSet<String>,
+        is_placement_new: bool,
     ) {
         let before = &binding.spec.clusters;
         let clusters = &self.decision.clusters;
@@ -316,7 +334,15 @@ impl AdjustedDecision {
         let serves = |target: &TargetCluster| observed.serves_fully(&target.name);
         let is_spare =
             || !is_replaced && (directly || (is_complete && clusters.iter().any(serves)));
-        let dropped: Vec<String> = before
+        // A label that is back within a minute, as when it is renamed in two steps, costs no workload.
+        let is_relabelled = |name: &str| {
+            !is_placement_new
+                && !is_replaced
+                && !directly
+                && (binding.spec.placement.as_ref().zip(observed.cluster(name)))
+                    .is_some_and(|(placement, view)| lacks_labels(placement, view))
+        };
+        let dropped: Vec<(String, bool)> = before
             .iter()
             .map(|target| &target.name)
             .filter(|name| !chosen(name))
@@ -327,17 +353,24 @@ impl AdjustedDecision {
                 (observed.has_live_work(name) || is_ending)
                     && (needed_in.contains(*name)
                         || !is_spare()
+                        || is_relabelled(name)
                         || (!directly && observed.runs_jobs(name)))
             })
-            .cloned()
+            .map(|name| (name.clone(), is_relabelled(name)))
             .collect();
-        for cluster in dropped {
+        for (cluster, is_relabelled) in dropped {
             let message = if directly {
                 "the placement changed, and purgeMode Directly deletes the old object first"
             } else {
                 "the placement changed"
             };
             let event = leave(&mut binding.spec, cluster, purge.clone(), message, observed);
+            if let Some(task) =
+                (binding.spec.graceful_eviction_tasks.last_mut()).filter(|_| is_relabelled)
+            {
+                (task.reason, task.grace_period_seconds) =
+                    (RELABELLED_REASON.to_owned(), Some(RELABELLED_SECONDS));
+            }
             self.events.push(event);
         }
     }

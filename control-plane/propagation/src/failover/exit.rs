@@ -164,6 +164,13 @@ impl<'a> Moves<'a> {
         if self.needed_in.contains(from) {
             return Err("the workloads that may use it to leave".to_owned());
         }
+        if task.reason == super::RELABELLED_REASON
+            && remaining_seconds(task, observed, self.rules) > 0
+        {
+            return Err(
+                "a minute to pass, in which its cluster may get its labels back".to_owned(),
+            );
+        }
         if cluster.ready
             && !observed.is_fresh(from)
             && task.producer == TAINT_PRODUCER

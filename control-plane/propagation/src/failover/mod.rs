@@ -54,6 +54,10 @@ pub const APPLICATION_PRODUCER: &str = "ApplicationFailover";
 pub const APPLICATION_REASON: &str = "ApplicationFailure";
 /// The `producer` of eviction tasks for clusters that a new placement drops.
 pub const PLACEMENT_PRODUCER: &str = "Placement";
+/// The reason of the eviction task of a cluster that has lost a label which the placement selects, and that no other replaces.
+const RELABELLED_REASON: &str = "ClusterLabelsChanged";
+/// The seconds for which the workload stays in such a cluster.
+const RELABELLED_SECONDS: i32 = 60;
 /// The task's `reason` when the placement changed.
 pub const PLACEMENT_REASON: &str = "Rescheduled";
 

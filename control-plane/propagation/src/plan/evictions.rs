@@ -140,7 +140,9 @@ pub(super) fn adjust(
     }
     adjusted.events.splice(..0, pending.finished);
     adjusted.cancel_if_chosen_again(binding);
-    adjusted.evict_dropped_clusters(binding, observed, &snapshot.needed_in);
+    let is_placement_new = (snapshot.binding.as_ref())
+        .is_none_or(|stored| stored.spec.placement != binding.spec.placement);
+    adjusted.evict_dropped_clusters(binding, observed, &snapshot.needed_in, is_placement_new);
     if snapshot.binding.is_none() {
         adjusted.inherit_purges(binding, observed);
     }

@@ -5,6 +5,8 @@ mod action;
 mod aggregate;
 mod autoscaled;
 pub(crate) mod capacity;
+#[doc(hidden)]
+pub mod clock_step;
 mod displaced;
 #[doc(hidden)]
 pub mod evacuation;
@@ -17,6 +19,8 @@ mod last_resort;
 mod last_run;
 mod outgoing;
 pub(crate) mod paused;
+#[doc(hidden)]
+pub mod pending;
 mod place;
 #[doc(hidden)]
 pub mod preemption;
@@ -36,6 +40,8 @@ pub(crate) mod stuck;
 #[doc(hidden)]
 pub mod twins;
 mod volumes;
+#[doc(hidden)]
+pub mod withhold;
 mod works;
 
 use std::{borrow::Borrow, convert::Infallible, sync::Arc};
@@ -133,6 +139,13 @@ fn plan_binding(
         return removal::terminating(snapshot, current, template.now);
     }
     let Some((object, info)) = template.template else {
+        // The garbage collector marks the binding before it removes this finalizer.
+        let finalizers = snapshot
+            .template
+            .and_then(|one| one["metadata"]["finalizers"].as_array());
+        if finalizers.is_some_and(|all| all.iter().any(|name| name == "orphan")) {
+            return Plan::default();
+        }
         let deletion = step(Action::DeleteBinding, "the template is gone");
         return Plan::of((!imported::awaits_template(current)).then_some(deletion));
     };

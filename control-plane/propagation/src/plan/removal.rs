@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use evenkeel_interpreter::builtin;
+use evenkeel_shared::delivery::ORPHANED_ANNOTATION;
 use evenkeel_shared::{
     binding::{ResourceBinding, ResourceBindingStatus},
     condition,
@@ -169,7 +170,10 @@ pub(super) fn remove_work(
     }
     let is_still_used =
         binding.is_some_and(|binding| preserved_in(binding).any(|name| name == cluster));
-    let preserves = is_still_used || preserves(existing, cause, binding);
+    let is_orphaned = binding.is_some_and(binding::is_orphaned);
+    let preserves = is_still_used || is_orphaned || preserves(existing, cause, binding);
+    let lacks_mark =
+        is_orphaned && crate::work::annotation(existing, ORPHANED_ANNOTATION).is_none();
     let is_away = find_cluster(snapshot.fleet, cluster).is_some_and(|view| !view.ready);
     let how = deletion((cluster, is_away), existing, cause, binding)
         .filter(|_| !preserves)
@@ -180,12 +184,19 @@ pub(super) fn remove_work(
         .as_ref()
         .and_then(|all| all.get(DELETION_ANNOTATION));
     let cluster = cluster.to_owned();
-    if preserves == existing.spec.preserve_resources_on_deletion && told == how.as_ref() {
+    if preserves == existing.spec.preserve_resources_on_deletion
+        && told == how.as_ref()
+        && !lacks_mark
+    {
         return Some(step(Action::DeleteWork { cluster }, cause.reason()));
     }
     let mut work = existing.clone();
     work.status = None;
     work.spec.preserve_resources_on_deletion = preserves;
+    if is_orphaned {
+        (work.metadata.annotations.get_or_insert_default())
+            .insert(ORPHANED_ANNOTATION.to_owned(), "true".to_owned());
+    }
     if let Some(annotations) = &mut work.metadata.annotations {
         annotations.remove(DELETION_ANNOTATION);
     }

@@ -7,6 +7,7 @@ use evenkeel_api::{
     kind::{KindScope, Registry, Storage},
     status::StatusError,
 };
+use evenkeel_control_plane_clusters::cluster::departure;
 use evenkeel_control_plane_clusters::cluster::system_namespaces;
 use evenkeel_control_plane_common::cache::fleet;
 use evenkeel_shared::{names, well_known::DELETION_PROTECTED_LABEL};
@@ -15,17 +16,18 @@ use serde_json::Value;
 
 const ALWAYS: &str = "Always";
 
-/// Rejects the deletion of an object with the label `deletion-protected: Always`, of the namespace or CRD that holds such an
-/// object, of a system namespace, and of the namespace of a live Cluster's Works.
+/// Rejects the deletion of an object with the label `deletion-protected: Always`, of the namespace, CRD, binding or Work that
+/// holds such an object, of a system namespace, and of the namespace of a live Cluster's Works. Warns of what a Cluster's deletion does.
 pub struct DeletionProtection {
     pub store: Store,
     pub registry: Arc<Registry>,
+    pub fleet: Arc<fleet::Fleet>,
 }
 
 impl Admission for DeletionProtection {
     fn admit(
         &self,
-        _: &UserInfo,
+        user: &UserInfo,
         attributes: &Attributes,
         old: Option<&Value>,
         new: Option<&mut Value>,
@@ -39,6 +41,11 @@ impl Admission for DeletionProtection {
                 "it has the label {DELETION_PROTECTED_LABEL}={ALWAYS}; remove the label first"
             )),
             ("", "namespaces") => self.namespace_protection(name),
+            ("work.karmada.io", _)
+                if user.name != evenkeel_shared::well_known::CONTROL_PLANE_MANAGER =>
+            {
+                self.delivery_protection(object)
+            }
             ("apiextensions.k8s.io", "customresourcedefinitions") => {
                 name.split_once('.').and_then(|(plural, group)| {
                     self.protected_content(&Scope::all(Resource::new(group, plural)))
@@ -55,9 +62,52 @@ impl Admission for DeletionProtection {
             ))
         })
     }
+
+    fn deletion_warnings(&self, attributes: &Attributes, object: &Value) -> Vec<String> {
+        let name = (object["metadata"]["name"].as_str()).filter(|_| {
+            attributes.group == "cluster.karmada.io" && attributes.resource == "clusters"
+        });
+        Vec::from_iter(name.and_then(|name| departure::warning(&self.store, &self.fleet, name)))
+    }
 }
 
 impl DeletionProtection {
+    /// Returns why a Work or a binding may not be deleted: that would delete a protected object in a member.
+    fn delivery_protection(&self, object: &Value) -> Option<String> {
+        let (spec, text) = (&object["spec"], |value: &Value| {
+            value.as_str().unwrap_or_default().to_owned()
+        });
+        let template = || {
+            let (reference, table) = (&spec["resource"], self.registry.table());
+            let group = text(&reference["apiVersion"])
+                .rsplit_once('/')
+                .map(|(group, _)| group.to_owned());
+            let kind = table.find_kind(&group.unwrap_or_default(), reference["kind"].as_str()?)?;
+            let namespace = reference["namespace"]
+                .as_str()
+                .filter(|name| !name.is_empty());
+            let stored = self.store.get(&Key::new(
+                kind.resource(),
+                namespace,
+                reference["name"].as_str()?,
+            ))?;
+            serde_json::from_slice::<Value>(&stored.json).ok()
+        };
+        let manifests = spec["workload"]["manifests"]
+            .as_array()
+            .filter(|_| spec["preserveResourcesOnDeletion"] != true);
+        let protected =
+            (manifests.into_iter().flatten().cloned().chain(template())).find(|one| {
+                one["metadata"]["labels"][DELETION_PROTECTED_LABEL] == ALWAYS
+                    && one["metadata"]["deletionTimestamp"].is_null()
+            })?;
+        Some(format!(
+            "it delivers {} {}, which has the label {DELETION_PROTECTED_LABEL}={ALWAYS}; remove the label from the template first",
+            text(&protected["kind"]),
+            text(&protected["metadata"]["name"])
+        ))
+    }
+
     /// Returns why a namespace may not be deleted.
     fn namespace_protection(&self, name: &str) -> Option<String> {
         if system_namespaces::NAMESPACES.contains(&name) {

@@ -556,6 +556,24 @@ pub struct ServeFlags {
     )]
     pub max_cpu_per_identity: Option<f64>,
 
+    /// Maximum number of objects in one namespace. Further ones get 403. 0 disables the limit [default: 200000]
+    #[arg(
+        long,
+        env = "EVENKEEL_MAX_OBJECTS_PER_NAMESPACE",
+        value_name = "COUNT",
+        help_heading = "Limits"
+    )]
+    pub max_objects_per_namespace: Option<usize>,
+
+    /// Maximum size of all objects in one namespace. A write beyond it gets 403. 0 disables the limit [default: 1073741824]
+    #[arg(
+        long,
+        env = "EVENKEEL_MAX_BYTES_PER_NAMESPACE",
+        value_name = "BYTES",
+        help_heading = "Limits"
+    )]
+    pub max_bytes_per_namespace: Option<usize>,
+
     /// Maximum number of open watches. Further ones get 429 [default: 200000]
     #[arg(
         long,
@@ -693,6 +711,7 @@ impl ServeFlags {
             max_requests_in_flight_per_identity max_request_rate_per_identity max_watches max_request_body
             request_timeout shutdown_timeout log_format log_level audit_log audit_level audit_max_size
             audit_max_backups extra_ca_cert encryption_key_file reinitialize cluster_removal_timeout max_cpu_per_identity
+            max_objects_per_namespace max_bytes_per_namespace
             status_aggregation authentication_config peer_address max_proxy_streams_per_identity per_cluster_metrics
             horizontal_pod_autoscaler_sync_period ui ui_oidc_client_id ui_oidc_client_secret_file ui_oidc_scopes
         }

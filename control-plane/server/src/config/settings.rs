@@ -28,6 +28,7 @@ use super::{
     placement,
     storage::{EtcdTlsFiles, Storage},
 };
+use crate::admission::NamespaceSize;
 use crate::config::audit;
 
 /// The default of `--cluster-removal-timeout`.
@@ -115,6 +116,7 @@ pub struct Settings {
     pub cloud_env: EnvVars,
     pub limits: Limits,
     pub cores_per_identity: f64,
+    pub namespace_limit: NamespaceSize,
     pub proxy_streams_per_identity: usize,
     /// Whether `/metrics` has series for each cluster.
     pub per_cluster_metrics: bool,
@@ -178,6 +180,10 @@ impl Settings {
                 .map_or_else(|| AGENT_IMAGE.to_owned(), |image| image.0.clone()),
             cloud_env: cloud_env(),
             limits: limits(&flags)?,
+            namespace_limit: NamespaceSize {
+                objects: flags.max_objects_per_namespace.unwrap_or(200_000),
+                bytes: flags.max_bytes_per_namespace.unwrap_or(1 << 30),
+            },
             cores_per_identity: match flags
                 .max_cpu_per_identity
                 .unwrap_or(DEFAULT_CORES_PER_IDENTITY)

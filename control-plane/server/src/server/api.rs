@@ -82,6 +82,11 @@ pub(super) fn build(
         .admission(Arc::new(admission::DeletionProtection {
             store: store.clone(),
             registry: Arc::clone(registry),
+            fleet: Arc::clone(fleet),
+        }))
+        .admission(Arc::new(admission::ClusterPauses {
+            fleet: Arc::clone(fleet),
+            registrations: Arc::clone(&chains.fleet),
         }))
         .admission(Arc::new(admission::PolicyChecks {
             store: store.clone(),
@@ -129,6 +134,12 @@ pub(super) fn build(
         }))
         .admission(Arc::new(admission::WorkFinalizer(store.clone())))
         .admission(Arc::new(admission::UpgradedVersions))
+        .admission(Arc::new(admission::NamespaceLimit {
+            store: store.clone(),
+            registry: Arc::clone(registry),
+            limit: settings.namespace_limit,
+            sizes: parking_lot::Mutex::default(),
+        }))
         .admission(Arc::new(admission::UpgradeChecks {
             store: store.clone(),
             authorizers: Arc::clone(&chains.authorizers),
@@ -162,6 +173,7 @@ pub(super) fn build(
     let census = Arc::new(Census::new(store.clone(), Arc::clone(registry), skipped));
     let reports = Reports::new(
         Arc::clone(&census),
+        Arc::clone(fleet),
         Arc::clone(pki),
         Arc::clone(&chains.authorizers),
         operations.simulations.clone(),
@@ -215,7 +227,7 @@ pub(super) fn build(
         .public_path(CA_BUNDLE_PATH)
         .readiness(
             "store",
-            Arc::new(move || writable.failure().map_or(Ok(()), Err)),
+            Arc::new(move || writable.write_failure().map_or(Ok(()), Err)),
         )
         .readiness("controllers", Arc::new(move || ready.check_controllers()))
         .readiness(

@@ -16,6 +16,7 @@ use evenkeel_api::{
     lifecycle,
     loopback::Client,
 };
+use evenkeel_control_plane_clusters::restore;
 use evenkeel_control_plane_clusters::{
     cluster::{controller::Controller as Clusters, system_namespaces},
     cluster_health::{
@@ -69,6 +70,8 @@ use crate::config::Settings;
 /// How long a leader that failed to start its controllers waits before it resigns and campaigns again.
 const CAMPAIGN_BACKOFF: Duration = Duration::from_secs(1);
 
+/// How often a store that has failed a write is probed.
+const PROBE_PERIOD: Duration = Duration::from_secs(2);
 /// How often the leader checks that cluster-info has the current CAs.
 const CLUSTER_INFO_PERIOD: Duration = Duration::from_millis(250);
 
@@ -162,7 +165,17 @@ impl ControllerContext {
         stop: &CancellationToken,
     ) -> Result<(), ServeError> {
         let runtime = self.server.runtime(controllers.clone(), stop.clone());
+        let kinds = Kinds::of(&self.registry.table()).map_err(ServeError::MissingKind)?;
+        (restore::mark_clusters(&self.client, &self.store, &kinds).await)
+            .map_err(|error| ServeError::Prerequisites(Box::new(error)))?;
         self.fleet.start(&runtime);
+        let store = self.store.clone();
+        runtime.spawn_task(async move {
+            loop {
+                tokio::time::sleep(PROBE_PERIOD).await;
+                store.probe().await;
+            }
+        });
         self.operations.revoker.start(&runtime);
         self.operations.ca_rotation.start(&runtime);
         self.operations.encryption.start_reloading(&runtime);
@@ -378,6 +391,14 @@ impl ControllerContext {
             policies: parking_lot::RwLock::default(),
         };
         runtime.spawn(clusters);
+        runtime.spawn(restore::Controller {
+            store: self.store.clone(),
+            client: self.client.clone(),
+            fleet: Arc::clone(&self.fleet),
+            kinds: kinds.clone(),
+            stopwatch: Stopwatch::start(),
+            handled: parking_lot::Mutex::default(),
+        });
         runtime.spawn(drain::Controller {
             store: self.store.clone(),
             client: self.client.clone(),

@@ -110,6 +110,12 @@ impl Collector for StoreCollector {
             "Transactions queued for the store's writer",
             stats.pending_writes,
         )?;
+        gauge(
+            &mut encoder,
+            "evenkeel_store_writable",
+            "1 if the store takes writes, otherwise 0",
+            self.store.write_failure().is_none().into(),
+        )?;
         counter(
             &mut encoder,
             "evenkeel_store_late_writes",

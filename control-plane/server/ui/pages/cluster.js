@@ -7,6 +7,7 @@ import { keyOf } from "../live.js";
 import { badge, button, chips, conditionTable, facts, heading, healthBadge, link, loaded, meter, muted, notice, pending, section, staleIf, table } from "../widgets.js";
 import { capacity, CLUSTERS, CORDON, DRAIN, hasTaint, heartbeats, isSameTaint, isStale, providerOf, readiness, zonesOf } from "./cluster-state.js";
 import { eventSection } from "./events.js";
+import { emergencyStop, isPaused } from "./stop.js";
 import { workloadLink } from "./workloads.js";
 
 /** @typedef {import("../page.js").Page} Page */
@@ -63,6 +64,7 @@ export function clusterPage(page, name) {
   /** What a drain would do, while it waits to be confirmed. @type {{lines?: string[], error?: ApiError} | undefined} */
   let plan;
   const path = pathOf(CLUSTER_API, "clusters", { name });
+  const stop = emergencyStop(page, name);
 
   /** Returns the taints of a cluster, with those of cordon and drain replaced. @param {Cluster} cluster @param {Taint[]} wanted */
   function withTaints(cluster, wanted) {
@@ -101,6 +103,7 @@ export function clusterPage(page, name) {
         ? button(page, "Uncordon", () => setTaints(cluster, [], `Cluster ${name} takes workloads again.`))
         : button(page, "Cordon", () => setTaints(cluster, [CORDON], `Cluster ${name} takes no new workloads.`)),
       !hasTaint(cluster, DRAIN) && button(page, "Drain…", () => planDrain(cluster)),
+      stop.buttons({ canPause: !isPaused(cluster), canResume: isPaused(cluster) }),
     ];
   }
 
@@ -132,6 +135,7 @@ export function clusterPage(page, name) {
     const isHosted = cluster.metadata.annotations?.["hosted.evenkeel.io/provider"];
     return [
       heading(name, [badge(tone, text), reason], [isHosted && link(["hosted", name], "Hosted cluster"), link(["what-if", "cluster", name], "What if it is lost?"), actions(cluster)]),
+      stop.question(),
       plan && drainQuestion(cluster),
       hasTaint(cluster, DRAIN) && blockedDrain(),
       isStale(cluster) && notice(tone, ["Its numbers are those of its last report. Check that its agent runs and can reach the control plane. ", h("code", `kubectl evenkeel doctor ${name}`), " says more."]),

@@ -4,6 +4,7 @@ import { h } from "../dom.js";
 import { ago, count } from "../format.js";
 import { address, badge, heading, link, muted, notice, reported, section } from "../widgets.js";
 import { stateBadge, templateLink, urgency } from "./state.js";
+import { emergencyStop } from "./stop.js";
 
 /** @param {Problem} problem @param {boolean} mayReadClusters */
 function subject(problem, mayReadClusters) {
@@ -11,7 +12,7 @@ function subject(problem, mayReadClusters) {
   // An autoscaler has no page of its own.
   const isFleet = !problem.binding && (!namespace || kind.endsWith("FederatedHPA"));
   const page = { HostedCluster: ["hosted", name], FleetUpgrade: ["upgrades"], Cluster: mayReadClusters && ["clusters", name] }[kind];
-  const own = !isFleet ? templateLink(problem) : page ? link(page, name) : name;
+  const own = !isFleet && !["Leftover", "SecondInstance"].includes(problem.state) ? templateLink(problem) : page ? link(page, name) : name;
   return h("strong", h("span.muted", `${kind} `), namespace && [link(["workloads", namespace], namespace), " / "], own);
 }
 
@@ -20,7 +21,7 @@ function problemItem(problem, mayReadClusters) {
   const { kind, namespace, name, state, severity, message, since, nextStep, affected, affectedCount } = problem;
   const tone = severity === "Critical" ? "bad" : "warn";
   const item = (/** @type {Summary} */ one) => h("li", h("span", `${one.kind} ${one.namespace && `${one.namespace} / `}`, templateLink(one)), stateBadge(one.state));
-  const [, command, rest] = /^((?:kubectl|evenkeel-control-plane) .*?)((?: shows |, or ).*)?$/.exec(nextStep) ?? [];
+  const [, command, rest] = /^((?:kubectl|evenkeel-control-plane) .*?)((?: shows | lists |, or ).*)?$/.exec(nextStep) ?? [];
   return h(
     `li.problem.${tone}`,
     { key: `${kind}/${namespace}/${name}/${state}` },
@@ -50,6 +51,7 @@ function tiles({ problemCount, states, readyClusters, clusters }) {
 
 /** @param {import("../page.js").Page} page @returns {import("../page.js").View} */
 export function overviewPage(page) {
+  const stop = emergencyStop(page);
   /** @param {Status} status */
   const view = (status) => {
     const { problems, problemCount, clusters } = status;
@@ -63,5 +65,11 @@ export function overviewPage(page) {
       ),
     ];
   };
-  return () => [heading("Overview"), reported(page.report("status", {}), "the overview", view)];
+  return () => {
+    /** @type {{value?: Status}} */
+    const report = page.report("status", {});
+    const stops = report.value?.problems.filter((one) => one.state === "Paused") ?? [];
+    const state = { canPause: Boolean(report.value?.clusters) && stops.every((one) => one.name !== "all"), canResume: stops.length > 0 };
+    return [heading("Overview", undefined, stop.buttons(state)), stop.question(), reported(report, "the overview", view)];
+  };
 }

@@ -11,6 +11,7 @@ const STATES = {
   Unplaced: ["bad", "Unplaced"],
   ApplyFailed: ["bad", "Apply failed"],
   Degraded: ["bad", "Degraded"],
+  AwaitingConfirmation: ["warn", "Awaiting confirmation"],
   RolledBack: ["warn", "Rolled back"],
   RolloutPaused: ["warn", "Rollout paused"],
   OutOfSync: ["warn", "Out of sync"],

@@ -1,6 +1,7 @@
 //! The event queue of one watcher. Ten thousand agents hold a few watches each, so an idle queue must be small: it allocates
 //! nothing before the first event and frees its buffer after a burst.
 
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::{
     collections::VecDeque,
     sync::Arc,
@@ -14,6 +15,35 @@ use crate::{Event, Lagged, Revision};
 /// The largest capacity, in events, that a drained queue keeps. A larger buffer is freed.
 const MAX_IDLE_CAPACITY: usize = 8;
 
+/// The bytes of the events in all queues of the process, beyond which a queue that is behind overflows.
+const MAX_TOTAL_BYTES: usize = 1 << 30;
+/// The bytes from which a queue counts as behind. Only such a queue adds to [`TOTAL_BYTES`], so that others share no cache line.
+const BEHIND_BYTES: usize = 256 << 10;
+static TOTAL_BYTES: AtomicUsize = AtomicUsize::new(0);
+
+fn size(event: &Event) -> usize {
+    event.object.json.len() + event.previous.as_ref().map_or(0, |one| one.json.len())
+}
+
+impl State {
+    fn set_bytes(&mut self, bytes: usize) {
+        let counted = |bytes: usize| if bytes < BEHIND_BYTES { 0 } else { bytes };
+        let (before, after) = (
+            counted(std::mem::replace(&mut self.bytes, bytes)),
+            counted(bytes),
+        );
+        if before != after {
+            TOTAL_BYTES.fetch_add(after.wrapping_sub(before), Ordering::Relaxed);
+        }
+    }
+}
+
+impl Drop for State {
+    fn drop(&mut self) {
+        self.set_bytes(0);
+    }
+}
+
 /// A bounded queue of the events that one watcher has not received yet.
 pub(crate) struct Queue {
     state: Mutex<State>,
@@ -24,6 +54,7 @@ pub(crate) struct Queue {
 
 struct State {
     events: VecDeque<Arc<Event>>,
+    bytes: usize,
     waker: Option<Waker>,
     phase: Phase,
 }
@@ -42,6 +73,7 @@ impl Queue {
         Self {
             state: Mutex::new(State {
                 events: VecDeque::new(),
+                bytes: 0,
                 waker: None,
                 phase: Phase::Open,
             }),
@@ -59,7 +91,15 @@ impl Queue {
         if state.phase != Phase::Open {
             return false;
         }
-        let has_capacity = state.events.len() < self.capacity;
+        let is_behind = state.bytes >= BEHIND_BYTES && state.events.len() > 1;
+        let has_capacity = state.events.len() < self.capacity
+            && !(is_behind && TOTAL_BYTES.load(Ordering::Relaxed) > MAX_TOTAL_BYTES);
+        let bytes = if has_capacity {
+            state.bytes + size(event)
+        } else {
+            0
+        };
+        state.set_bytes(bytes);
         if has_capacity {
             state.events.push_back(Arc::clone(event));
         } else {
@@ -73,6 +113,8 @@ impl Queue {
     pub fn poll(&self, cx: &Context<'_>) -> Poll<Option<Result<Arc<Event>, Lagged>>> {
         let mut state = self.state.lock();
         if let Some(event) = state.events.pop_front() {
+            let bytes = state.bytes - size(&event);
+            state.set_bytes(bytes);
             if state.events.is_empty() && state.events.capacity() > MAX_IDLE_CAPACITY {
                 state.events = VecDeque::new();
             }

@@ -46,6 +46,19 @@ impl Default for Inner {
 }
 
 impl MemoryEngine {
+    /// Returns an engine with the present objects, as the restore of a backup would have them. It is internal.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn restored(&self) -> Self {
+        let (inner, mut engine) = (self.inner.lock(), Self::default());
+        let copy = engine.inner.get_mut();
+        (copy.objects, copy.revision) = (
+            inner.objects.clone(),
+            Revision(inner.revision.0 + crate::restore::REVISION_GAP),
+        );
+        engine
+    }
+
     /// Creates an empty engine that sends its changes to `sink`.
     pub fn following(sink: Arc<dyn Sink>) -> Self {
         let engine = Self::default();

@@ -192,7 +192,8 @@ spec:
             failureThreshold: 3
           readinessProbe:
             httpGet:
-              path: /readyz
+              # A store that takes no writes still serves reads and the proxy.
+              path: /readyz?exclude=store
               port: https
               scheme: HTTPS
             periodSeconds: 5

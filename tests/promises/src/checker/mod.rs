@@ -12,6 +12,7 @@
 //! - [`quota`]: what a team requests
 //! - [`upgrade`]: what a cloud is asked to do
 
+pub mod accident;
 mod autoscaling;
 mod changes;
 mod circumstances;

@@ -59,6 +59,9 @@ pub enum Rule {
     UpgradeUnfinished,
     EvacuatedForGood,
     OperationOutsideGate,
+    AccidentReachedMember,
+    AccidentStartedWriter,
+    LeftoverUnreported,
     CloudEditOverwritten,
 }
 
@@ -111,6 +114,9 @@ impl Rule {
             DeliveryStarved | HeartbeatLost => (12, "Fair"),
             SimulationWrong | ExplanationIncomplete => (13, "The plan is the deed"),
             OperationOutsideGate => (14, "Upgrades keep to their gates"),
+            AccidentReachedMember | AccidentStartedWriter | LeftoverUnreported => {
+                (15, "Our accidents stay ours")
+            }
         }
     }
 }

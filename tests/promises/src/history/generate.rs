@@ -122,6 +122,9 @@ pub fn history(seed: u64, driver: Driver) -> History {
     if seed >= FIRST_FLICKERING_SEED && !upgrades && generator.random.random_ratio(25, 100) {
         drain_for_a_moment(generator.focus, &mut steps);
     }
+    if seed >= super::accident::FIRST_SEED && driver == Driver::Simulated {
+        setup.accident = super::accident::Accident::draw(&mut generator.random, steps.len());
+    }
     History { seed, setup, steps }
 }
 
@@ -181,6 +184,7 @@ impl Generator {
             clusters: clusters.collect(),
             failover: self.chance(92) || driver == Driver::Real,
             restart: self.chance(40),
+            accident: None,
             rehearsal: self.chance(40).then(|| Action::CutOff(self.cluster())),
             settings: BTreeSet::new(),
         }

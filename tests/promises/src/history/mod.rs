@@ -6,6 +6,7 @@
 //! - [`upgrade`]: Kubernetes upgrades and time windows
 //! - [`generate`]: a random history from a seed
 
+pub mod accident;
 pub mod app;
 mod autoscaling;
 mod features;
@@ -104,6 +105,9 @@ pub struct Setup {
     /// The last step, which is simulated before it is taken: the loss of a cluster, or an edit.
     pub rehearsal: Option<Action>,
     pub settings: BTreeSet<Setting>,
+    /// The accident with which the history ends.
+    #[serde(default)]
+    pub accident: Option<accident::Accident>,
 }
 
 impl Setup {

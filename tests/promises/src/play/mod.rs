@@ -1,8 +1,9 @@
 //! Plays a history on a fleet of either driver, and feeds the checker.
 //!
 //! After its steps, a history is judged up to four times, each time once the fleet has settled: with its faults still in force,
-//! after they have ended, after a restart of all programs, and after a last step that was simulated beforehand.
+//! after they have ended, after a restart of all programs, and after a last step that was simulated beforehand. It may then end with an accident.
 
+mod accident;
 mod upgrade;
 
 use std::time::Duration;
@@ -12,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
+use crate::history::accident::Accident;
 use crate::{
     checker::{Checker, Violation},
     fleet::{Fleet, Observation},
@@ -63,8 +65,17 @@ pub async fn play(history: &History, fleet: Fleet) -> Result<Outcome, String> {
         returns_until: 0,
     };
     player.prepare().await?;
-    for step in &history.steps {
+    let mut backup = None;
+    for (index, step) in history.steps.iter().enumerate() {
         player.wait(step.wait.into()).await;
+        // A history that has been shrunk may lack the step.
+        if let Some((Accident::Restore(at), stores)) =
+            setup.accident.zip(player.fleet.stores.as_ref())
+            && index == at.min(history.steps.len() - 1)
+        {
+            stores.back_up();
+            backup = Some(player.delivered().await);
+        }
         player.take(&step.action).await?;
     }
     if setup.has(Setting::Windows) {
@@ -92,6 +103,9 @@ pub async fn play(history: &History, fleet: Fleet) -> Result<Outcome, String> {
     }
     if let Some(action) = &setup.rehearsal {
         player.rehearse(action).await?;
+    }
+    if let Some(accident) = setup.accident.filter(|_| !history.steps.is_empty()) {
+        player.play_accident(accident, backup.as_ref()).await?;
     }
     Ok(player.checker.finish())
 }

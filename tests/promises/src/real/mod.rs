@@ -69,6 +69,7 @@ pub async fn run(history: &History) -> Result<Outcome, Box<dyn Error>> {
         members.push(driver.start_member(cluster, *nodes).await?);
     }
     let fleet = Fleet {
+        stores: None,
         control_plane,
         crashes,
         members,

@@ -28,7 +28,7 @@ static OPTIONS: LazyLock<StoreOptions> =
 
 #[derive(Clone)]
 pub struct Disk {
-    memory: Arc<MemoryEngine>,
+    pub(super) memory: Arc<MemoryEngine>,
     /// The member whose store this is, or `None` for the control plane.
     cluster: Option<Cluster>,
     observer: Observer,

@@ -22,6 +22,8 @@ pub struct Link {
     pub endpoint: Endpoint,
     pub user: Arc<UserInfo>,
     pub connected: Option<watch::Receiver<bool>>,
+    /// Whether the user has authenticated with a certificate.
+    pub is_certified: Option<watch::Receiver<bool>>,
     /// The behaviours of the member, if its webhook applies to this client.
     pub webhook: Option<Behaviours>,
     /// The fuse of the client's program.
@@ -41,6 +43,7 @@ impl Link {
                 ..UserInfo::default()
             }),
             connected: None,
+            is_certified: None,
             webhook: None,
             fuse: Fuse::default(),
         }
@@ -71,7 +74,11 @@ impl Link {
             return Ok(response.body(body.map_err(BoxError::from).boxed_unsync())?);
         }
         // A request that has arrived is carried out, even if its client goes away.
-        let user = Arc::clone(&self.user);
+        let mut user = Arc::clone(&self.user);
+        if self.is_certified.as_ref().is_some_and(|is| *is.borrow()) {
+            let id = "authentication.kubernetes.io/credential-id".to_owned();
+            Arc::make_mut(&mut user).extra.insert(id, Vec::new());
+        }
         let response = tokio::spawn(async move { server.answer_as(user, request).await }).await?;
         Ok(response.map(|body| {
             let frames = BodyStream::new(body).map(|frame| frame.map_err(BoxError::from));

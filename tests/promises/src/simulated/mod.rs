@@ -6,6 +6,7 @@ mod disk;
 mod fuse;
 mod link;
 mod member;
+pub mod stores;
 
 use std::sync::Arc;
 
@@ -99,6 +100,7 @@ async fn start(
     let cloud = Cloud::new(observer.clone());
     let (crashes, crashed) = mpsc::unbounded_channel();
     let (serving, endpoint) = watch::channel(None);
+    let stores = stores::Stores::default();
     let fixed = [
         "evenkeel-control-plane".to_owned(),
         format!("--data-dir={}", folder.path().display()),
@@ -108,7 +110,7 @@ async fn start(
     let settings = settings.map_err(|error| error.to_string())?;
     tokio::spawn(run_control_plane(
         settings,
-        Disk::new(None, observer.clone()),
+        (Disk::new(None, observer.clone()), stores.clone()),
         cloud.clone(),
         serving,
         crashed,
@@ -119,7 +121,7 @@ async fn start(
             start_member(
                 cluster,
                 nodes,
-                endpoint.clone(),
+                (endpoint.clone(), stores.is_certified.subscribe()),
                 observer.clone(),
                 cloud.clone(),
             )
@@ -131,18 +133,20 @@ async fn start(
         crashes,
         members,
         cloud: Some(cloud),
+        stores: Some(stores),
         observations,
     })
 }
 
 async fn run_control_plane(
     settings: Settings,
-    disk: Disk,
+    (mut disk, stores): (Disk, stores::Stores),
     cloud: Cloud,
     serving: watch::Sender<Option<Arc<evenkeel_api::Server>>>,
     mut crashes: mpsc::UnboundedReceiver<Crash>,
 ) {
     loop {
+        disk.memory = Arc::clone(&stores.current.lock());
         let fuse = Fuse::default();
         let started = ControlPlane::start_in_process(
             settings.clone(),
@@ -163,7 +167,7 @@ async fn run_control_plane(
 async fn start_member(
     cluster: Cluster,
     nodes: Nodes,
-    control_plane: Endpoint,
+    (control_plane, is_certified): (Endpoint, watch::Receiver<bool>),
     observer: Observer,
     cloud: Cloud,
 ) -> Result<fleet::Member, String> {
@@ -201,6 +205,7 @@ async fn start_member(
     let links = [
         Link {
             connected: Some(connected.subscribe()),
+            is_certified: Some(is_certified),
             ..Link::new(
                 control_plane,
                 &agent_user(&cluster.to_string()),

@@ -1,5 +1,6 @@
 //! Delivery to real Kubernetes members, by agents with the RBAC permissions of the shipped manifest.
 
+mod accidents;
 mod admission;
 mod api_server;
 mod authorship;

@@ -29,6 +29,9 @@ pub(crate) const FOREGROUND: &str = "foregroundDeletion";
 /// The finalizer that orphans the dependents of an owner.
 pub(crate) const ORPHAN: &str = "orphan";
 
+/// On an object whose kind orphans by default: the client has asked for that.
+pub(crate) const ORPHAN_REQUESTED: &str = "api.evenkeel.io/orphan-requested";
+
 /// The propagation policy of a deletion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum PropagationPolicy {
@@ -206,6 +209,9 @@ async fn try_delete(
     meta::set_finalizers(&mut new, finalizers(&old, propagation));
     if propagation == Some(PropagationPolicy::Orphan) {
         kind.strategy.orphan(&mut new);
+        if options.propagation.is_some() && kind.strategy.orphans_by_default().is_some() {
+            new["metadata"]["annotations"][ORPHAN_REQUESTED] = "true".into();
+        }
     } else if request.is_external {
         for admission in server.admissions() {
             warnings.extend(admission.deletion_warnings(&request.attributes, &old));

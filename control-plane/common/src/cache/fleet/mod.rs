@@ -17,6 +17,7 @@ use std::{
 use evenkeel_placement::{capacity::nodes::NodeCapacity, fleet::ClusterView, topology::Topology};
 use evenkeel_propagation::affected::{AffectedTemplates, affected_templates};
 use evenkeel_runtime::{Informer, Runtime, WorkQueue};
+use evenkeel_shared::pause::{EmergencyStop, Pause};
 use evenkeel_store::{Event, EventKind, Object, Resource};
 use parking_lot::{Mutex, RwLock};
 use tokio::{sync::watch, time::Instant};
@@ -106,7 +107,18 @@ impl Fleet {
         })
     }
 
-    /// Returns when a cluster last became Ready, if this process observed the transition.
+    /// Returns the emergency stop of the whole fleet, if a cluster still has it.
+    pub fn emergency_stop(&self) -> Option<EmergencyStop> {
+        self.clusters
+            .read()
+            .values()
+            .find_map(|cluster| match cluster.pause()? {
+                Pause::Stop(stop) if stop.fleet => Some(stop),
+                _ => None,
+            })
+    }
+
+    /// Returns when a cluster last became Ready or was resumed, if this process observed the transition.
     pub fn ready_since(&self, name: &str) -> Option<Instant> {
         self.ready_since.lock().get(name).copied()
     }
@@ -259,7 +271,9 @@ impl Fleet {
         let was_ready = before
             .as_ref()
             .is_none_or(|before| before.readiness() == Ready::True);
-        if !was_ready && summary.readiness() == Ready::True {
+        let is_resumed =
+            before.as_ref().is_some_and(|one| one.is_stopped()) && !summary.is_stopped();
+        if (!was_ready || is_resumed) && summary.readiness() == Ready::True {
             self.ready_since
                 .lock()
                 .insert(Arc::clone(name), Instant::now());

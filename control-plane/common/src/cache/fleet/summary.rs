@@ -14,6 +14,7 @@ use evenkeel_shared::{
     },
     well_known,
 };
+use evenkeel_shared::{delivery::CREDENTIALS_INVALID, pause::Pause};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, ObjectMeta, Time};
 use parking_lot::Mutex;
 use serde::Deserialize;
@@ -47,6 +48,26 @@ impl ClusterSummary {
         self.ready
             .as_ref()
             .map_or(Ready::Never, |ready| Ready::from_status(&ready.status))
+    }
+
+    /// Returns why nothing may be changed in the cluster.
+    pub fn pause(&self) -> Option<Pause> {
+        Pause::of(&self.annotations, &self.taints)
+    }
+
+    /// Returns whether an administrator has paused the cluster.
+    pub fn is_stopped(&self) -> bool {
+        self.annotations
+            .contains_key(evenkeel_shared::pause::PAUSED_ANNOTATION)
+    }
+
+    pub fn is_pulled(&self) -> bool {
+        self.mode == Mode::Pull
+    }
+
+    /// Returns whether the cluster is not Ready only because the credential for its member is missing or rejected.
+    pub fn lacks_credentials(&self) -> bool {
+        (self.ready.as_ref()).is_some_and(|ready| ready.reason == CREDENTIALS_INVALID)
     }
 
     /// Returns whether the two summaries are equal apart from capacity and topology.

@@ -52,6 +52,24 @@ impl Controller {
             }
             Action::Update { taints } => self.update(cluster, taints.as_deref()).await?,
             Action::Revoke => self.revoke_overdue(cluster).await?,
+            Action::PreserveWork(work) => {
+                let patch = json!({"spec": {"preserveResourcesOnDeletion": true}});
+                (self.client.patch_merge(
+                    &self.kinds.works,
+                    Some(&namespace),
+                    work,
+                    None,
+                    &patch,
+                    well_known::CONTROL_PLANE_MANAGER,
+                ))
+                .await?;
+            }
+            Action::DeleteWork(work) => {
+                (self
+                    .client
+                    .delete(&self.kinds.works, Some(&namespace), work, &no_preconditions))
+                .await?;
+            }
             Action::RemoveWorkFinalizer(work) => {
                 let kind = &self.kinds.works;
                 self.remove_finalizer(

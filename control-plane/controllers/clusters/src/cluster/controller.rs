@@ -29,6 +29,7 @@ use parking_lot::{Mutex, RwLock};
 use serde::Deserialize;
 use serde_json::Value;
 
+use super::departure;
 use super::{
     plan::{Leftover, NamespaceState, State, WorkState, plan_cluster},
     taints,
@@ -39,6 +40,9 @@ use super::{
 const CONCURRENCY: usize = 32;
 /// The requeue delay for a terminating cluster, and after a write conflict.
 const TERMINATING_REQUEUE: Duration = Duration::from_millis(500);
+
+/// The time after the deletion of a Cluster, in which others that the same command deletes stop counting as its replacements.
+const DEPARTURE_DELAY: Duration = Duration::from_secs(3);
 
 /// Reconciles each Cluster's execution namespace, taints and finalizer.
 pub struct Controller {
@@ -165,7 +169,7 @@ impl Controller {
         summary: &ClusterSummary,
     ) -> (TaintChanges, Option<Duration>) {
         let policies = self.policies.read();
-        if policies.is_empty() {
+        if policies.is_empty() || summary.lacks_credentials() {
             return (TaintChanges::default(), None);
         }
         let now = self.stopwatch.read();
@@ -211,7 +215,7 @@ impl Controller {
     fn state(&self, name: &str, summary: &ClusterSummary, taint_changes: TaintChanges) -> State {
         let namespace = names::execution_namespace(name);
         let mut state = State {
-            failover: self.failover,
+            failover: self.failover && !summary.lacks_credentials(),
             ready: summary.readiness(),
             terminating: summary.terminating,
             is_overdue: false,
@@ -222,6 +226,7 @@ impl Controller {
             namespace: self.namespace(&namespace),
             works: Vec::new(),
             bound: false,
+            departures: None,
             leftovers: Vec::new(),
         };
         if let Some(since) = self.deletion_times.lock().get(name).copied() {
@@ -231,6 +236,10 @@ impl Controller {
                 && !self.awaits_purge(name, summary);
             let removal = self.cluster_index.removals().of(name);
             state.is_revoked = removal.is_some_and(|removal| removal.asked >= since);
+            let age = clock::now().duration_since(since).unsigned_abs();
+            let is_final = state.ready != Ready::True || age > self.removal_timeout / 2;
+            state.departures = (is_final || age >= DEPARTURE_DELAY)
+                .then(|| departure::decide(&self.store, &self.fleet, (name, summary), is_final));
         }
         if summary.terminating {
             state.works = self.works(&namespace);

@@ -7,6 +7,7 @@
 
 mod actions;
 pub mod controller;
+pub mod departure;
 mod narrowing;
 pub mod plan;
 pub mod system_namespaces;

@@ -4,6 +4,7 @@ use evenkeel_control_plane_common::cache::readiness::Ready;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Taint;
 
+use super::departure::{Departure, Fate};
 use super::taints::{self, TaintChanges};
 use crate::cluster_health::conditions;
 
@@ -44,6 +45,9 @@ pub struct State {
     pub namespace: NamespaceState,
     /// The cluster's Works. Set only while the cluster is terminating.
     pub works: Vec<WorkState>,
+    /// What becomes of the objects of its live Works. It is `None` in the first seconds of the deletion, in which one command may
+    /// delete further Clusters.
+    pub departures: Option<Vec<Departure>>,
     /// Whether a binding still lists the cluster. Set only while the cluster is terminating.
     pub bound: bool,
     /// The cluster's remaining Lease and Secrets. Set only while the cluster is terminating.
@@ -69,6 +73,9 @@ pub enum Action {
     },
     /// Revokes the agent's credentials before it has cleaned up.
     Revoke,
+    /// Tells the agent to leave the object of the named Work in the member.
+    PreserveWork(String),
+    DeleteWork(String),
     /// Removes the execution finalizer from the named Work.
     RemoveWorkFinalizer(String),
     Delete(Leftover),
@@ -87,8 +94,8 @@ pub struct PlannedAction {
 ///
 /// A live cluster gets its execution namespace, the taints that its conditions imply, and the finalizer. On deletion:
 ///
-/// 1. The execution namespace is deleted with its Works. If the cluster is Ready, its agent (or the control plane in push mode)
-///    deletes the member objects and then removes each Work's finalizer.
+/// 1. Once every [departure](super::departure) is decided, the execution namespace is deleted with its Works. If the cluster is Ready,
+///    its agent (or the control plane in push mode) deletes or orphans the member objects, and then removes each Work's finalizer.
 /// 2. If the cluster is not Ready, this controller removes those finalizers and the member objects are orphaned. So it does once
 ///    the deletion is overdue, and then it first revokes the agent's credentials.
 /// 3. Once the namespace is gone and no binding lists the cluster, its Lease and Secrets are deleted, and then its finalizer.
@@ -144,10 +151,25 @@ fn plan_deletion(state: &State) -> Vec<PlannedAction> {
         }
     }
     match state.namespace {
-        NamespaceState::Active | NamespaceState::Unlabelled => steps.push(step(
-            Action::DeleteNamespace,
-            "the cluster is being deleted",
-        )),
+        NamespaceState::Active | NamespaceState::Unlabelled => {
+            let departures = state.departures.iter().flatten();
+            let is_decided = state.departures.is_some()
+                && departures.clone().all(|one| one.fate != Fate::Undecided);
+            steps.extend(departures.filter_map(|one| match one.fate {
+                Fate::Stay if is_decided && !one.is_preserved => Some(step(
+                    Action::PreserveWork(one.work.clone()),
+                    "its object stays",
+                )),
+                Fate::DeleteAtOnce => Some(step(
+                    Action::DeleteWork(one.work.clone()),
+                    "its replacement waits",
+                )),
+                _ => None,
+            }));
+            steps.extend(
+                is_decided.then(|| step(Action::DeleteNamespace, "the cluster is being deleted")),
+            );
+        }
         NamespaceState::Terminating => {}
         NamespaceState::Absent if state.bound => {}
         NamespaceState::Absent if !state.leftovers.is_empty() => {
@@ -190,6 +212,7 @@ mod tests {
             namespace: NamespaceState::Active,
             works: Vec::new(),
             bound: false,
+            departures: Some(Vec::new()),
             leftovers: Vec::new(),
         }
     }

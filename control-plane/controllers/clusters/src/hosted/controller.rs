@@ -3,6 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use evenkeel_api::{auth::Clock, kind::Kind, loopback::Client};
+use evenkeel_control_plane_common::cache::fleet;
 use evenkeel_control_plane_common::event::EventRecord;
 use evenkeel_hosted::{
     provider::{Class, Cloud, CloudError, Clouds, Target},
@@ -11,7 +12,9 @@ use evenkeel_hosted::{
 };
 use evenkeel_runtime::{ReconcileResult, Runtime, WorkQueue};
 use evenkeel_shared::hosted::{GROUP, HostedCluster, VERSION};
+use evenkeel_shared::pause::{EmergencyStop, PAUSED_ANNOTATION};
 use evenkeel_store::{Event, EventKind, Key, Object, Store, restore::REVISION_GAP};
+use evenkeel_store::{ListQuery, Scope};
 use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::time::Instant;
@@ -131,6 +134,9 @@ impl evenkeel_runtime::Controller for Controller {
             Some(wait) if !wait.is_zero() => return ReconcileResult::RequeueAfter(wait),
             Some(_) => {}
         }
+        if self.is_stopped(&name) {
+            return ReconcileResult::RequeueAfter(Duration::from_secs(5));
+        }
         let account = snapshot.cloud_ref.account;
         let backoff = self.limiter.remaining_backoff(&account);
         if !backoff.is_zero() {
@@ -201,6 +207,30 @@ impl Controller {
             state,
             secret,
         })
+    }
+
+    /// Returns whether an emergency stop covers a cluster, and so its cloud. For one without a Cluster, the fleet's first stands in.
+    fn is_stopped(&self, name: &str) -> bool {
+        let own = self.store.get(&Key::new(fleet::resource(), None, name));
+        let first = || {
+            let query = ListQuery {
+                limit: Some(1),
+                ..ListQuery::default()
+            };
+            self.store
+                .list(&Scope::all(fleet::resource()), &query, &|_| true)
+                .ok()?
+                .objects
+                .pop()
+        };
+        let cluster = own
+            .clone()
+            .or_else(first)
+            .and_then(|one| serde_json::from_slice::<Value>(&one.json).ok());
+        (cluster
+            .as_ref()
+            .and_then(|one| one["metadata"]["annotations"][PAUSED_ANNOTATION].as_str()))
+        .is_some_and(|stop| own.is_some() || EmergencyStop::parse(stop).fleet)
     }
 
     /// Returns whether the store has been restored since the last reconcile that wrote a status. A restore skips revisions.

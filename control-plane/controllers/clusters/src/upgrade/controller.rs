@@ -64,6 +64,15 @@ impl evenkeel_runtime::Controller for Controller {
         self.checks
             .retain(all.iter().filter(|upgrade| !has_succeeded(upgrade)));
         for index in 0..all.len() {
+            let mut clusters = all[index].status.iter().flat_map(|status| &status.clusters);
+            if clusters.any(|one| {
+                self.inspector
+                    .fleet
+                    .get(&one.name)
+                    .is_some_and(|cluster| cluster.is_stopped())
+            }) {
+                continue;
+            }
             let started = Instant::now();
             let status = off_worker_thread(|| self.next_status(&all[index], &all));
             planning += started.elapsed();

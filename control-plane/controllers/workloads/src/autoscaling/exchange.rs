@@ -1,5 +1,6 @@
 //! The queries for each cluster and their latest samples. They live in the leader's memory only, so a report causes no write.
 
+use std::collections::HashSet;
 use std::{
     collections::{BTreeMap, HashMap},
     sync::Arc,
@@ -151,11 +152,71 @@ impl Exchange {
                     self.autoscalers.add(slot.autoscaler.clone());
                 }
             }
-            queries.extend(slots.values().map(|slot| Arc::clone(&slot.query)));
+            let left_out = beyond_share(slots.values().map(|slot| &*slot.query));
+            for slot in slots.values_mut() {
+                if left_out.contains(&slot.query.id) {
+                    let error = format!(
+                        "the autoscalers of its namespace exceed their share of the {MAX_ANSWER_BYTES} bytes that one cluster is asked"
+                    );
+                    let sample = WorkloadSample {
+                        id: slot.query.id.clone(),
+                        error,
+                        ..WorkloadSample::default()
+                    };
+                    (slot.sample, slot.since) = (Some(Arc::new(sample)), Instant::now());
+                } else {
+                    queries.push(Arc::clone(&slot.query));
+                }
+            }
         }
         Queries {
             period_milliseconds: self.period.as_millis().try_into().unwrap_or(u64::MAX),
             queries: queries.into_iter().map(Arc::unwrap_or_clone).collect(),
         }
+    }
+}
+
+/// The most bytes of a cluster's queries. An agent reads 16 MiB.
+const MAX_ANSWER_BYTES: usize = 8 << 20;
+
+/// Returns the IDs of the queries that do not fit into one answer. They are the last of the namespaces that ask for the most.
+fn beyond_share<'a>(queries: impl Iterator<Item = &'a WorkloadQuery>) -> HashSet<String> {
+    let (mut queries, mut used) = (queries.collect::<Vec<_>>(), HashMap::<&str, usize>::new());
+    queries.sort_by_key(|query| &query.id);
+    let ranked = queries.into_iter().map(|query| {
+        let bytes = serde_json::to_vec(query).map_or(0, |json| json.len());
+        let sum = used.entry(&query.namespace).or_default();
+        *sum += bytes;
+        (*sum, bytes, &query.id)
+    });
+    let mut ranked: Vec<_> = ranked.collect();
+    ranked.sort_unstable();
+    let mut total = 0;
+    ranked.retain(|(_, bytes, _)| {
+        total += bytes;
+        total > MAX_ANSWER_BYTES
+    });
+    ranked.into_iter().map(|(.., id)| id.clone()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_namespace_that_asks_for_the_most_loses_queries() {
+        let query = |namespace: &str, index: usize| WorkloadQuery {
+            id: format!("{namespace}/{index}"),
+            namespace: namespace.to_owned(),
+            selector: "s".repeat(80_000),
+            ..WorkloadQuery::default()
+        };
+        let all: Vec<_> = (0..200)
+            .map(|index| query("a", index))
+            .chain((0..20).map(|index| query("b", index)))
+            .collect();
+        let left_out = beyond_share(all.iter());
+        assert!(left_out.iter().all(|id| id.starts_with("a/")));
+        assert_eq!(all.len() - left_out.len(), MAX_ANSWER_BYTES / 80_100);
     }
 }

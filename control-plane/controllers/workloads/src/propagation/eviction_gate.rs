@@ -22,6 +22,7 @@ use evenkeel_propagation::{
     plan::preemption::PREEMPTED,
 };
 use evenkeel_store::Key;
+use jiff::SignedDuration;
 use jiff::Timestamp;
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -54,6 +55,8 @@ pub struct EvictionGate {
     limiter: Mutex<EvictionLimiter<Key>>,
     /// The time since the controllers started.
     stopwatch: Stopwatch,
+    /// The reading of `stopwatch` at the last step of the wall clock.
+    stepped_at: Mutex<Duration>,
     metrics: Metrics,
 }
 
@@ -89,6 +92,7 @@ impl EvictionGate {
             fleet,
             limiter: Mutex::new(EvictionLimiter::new(config.interval)),
             stopwatch: Stopwatch::start(),
+            stepped_at: Mutex::default(),
             metrics,
         }
     }
@@ -106,7 +110,7 @@ impl EvictionGate {
         }
         drop(hold);
         self.metrics.fleet_unhealthy.set(i64::from(is_unhealthy));
-        let age = self.stopwatch.read();
+        let age = self.age();
         if age < self.config.warm_up {
             gate = GateState::WarmingUp;
             retry_after = Some(self.config.warm_up.saturating_sub(age));
@@ -114,6 +118,26 @@ impl EvictionGate {
             gate = GateState::FleetUnhealthy;
         }
         (FailoverState { rules, gate }, retry_after)
+    }
+
+    /// Returns the time since the start, or since the last step of the wall clock.
+    fn age(&self) -> Duration {
+        self.stopwatch
+            .read()
+            .saturating_sub(*self.stepped_at.lock())
+    }
+
+    /// Begins a new warm-up after a step of the wall clock, in which the times of taints follow it.
+    pub fn follow_clock(&self, step: SignedDuration) {
+        let (earlier, mut hold) = (
+            self.earlier_hold_end.get().copied().flatten(),
+            self.hold.lock(),
+        );
+        hold.1 = hold
+            .1
+            .or(earlier)
+            .and_then(|ended| ended.checked_add(step).ok());
+        *self.stepped_at.lock() = self.stopwatch.read();
     }
 
     /// Returns whether so few clusters are Ready that evictions are held.
@@ -141,12 +165,18 @@ impl EvictionGate {
         };
         let now = Instant::now();
         let clusters = clusters.filter_map(|name| {
-            let remaining =
-                remaining(now.saturating_duration_since(self.fleet.ready_since(name)?))?;
+            // A stop must not count against a rollout or an application.
+            let is_stopped = self.fleet.get(name).is_some_and(|one| one.is_stopped());
+            let since = if is_stopped {
+                now
+            } else {
+                self.fleet.ready_since(name)?
+            };
+            let remaining = remaining(now.saturating_duration_since(since))?;
             Some((name.clone(), remaining))
         });
         RecentlyReady {
-            all: remaining(self.stopwatch.read()),
+            all: remaining(self.age()),
             clusters: clusters.collect(),
         }
     }

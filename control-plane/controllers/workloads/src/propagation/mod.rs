@@ -3,8 +3,10 @@
 //!
 //! `watches` enqueues the templates that a change affects, and the `queue` knows which of them have only received reports. `cooldown`
 //! and `pacing` limit the work under load. `explain` and [`simulation`] plan without a writer, so every replica serves them.
-//! `scaling` does so for autoscalers.
+//! `scaling` does so for autoscalers. `brakes` withholds the writes that may not reach a member yet, and `clock_step` keeps waits true.
 
+mod brakes;
+mod clock_step;
 mod cooldown;
 pub mod eviction_gate;
 pub mod eviction_metrics;
@@ -77,6 +79,7 @@ pub struct Scheduler {
     pacing: Pacing,
     metrics: Metrics,
     left_behind: LeftBehindTracker,
+    brakes: brakes::BrakeInputs,
     /// Whether the informers have delivered the objects that existed at the start.
     synced: AtomicBool,
     /// Notifies the watchers of explanations when an input of the scheduler changes.
@@ -88,6 +91,7 @@ impl Scheduler {
         let queue = TemplateQueue::default();
         Self {
             reservations: Reservations::new(inputs.clone(), queue.clone()),
+            brakes: brakes::BrakeInputs::new(inputs.store.revision()),
             inputs,
             queue,
             pacing: Pacing::default(),
@@ -195,6 +199,7 @@ pub struct Controller {
     scheduler: Arc<Scheduler>,
     writer: Writer,
     cooldowns: Cooldowns,
+    clock_steps: clock_step::ClockSteps,
 }
 
 impl evenkeel_runtime::Controller for Controller {
@@ -203,6 +208,13 @@ impl evenkeel_runtime::Controller for Controller {
     const CONCURRENCY: usize = CONCURRENCY;
 
     async fn start(self: &Arc<Self>, runtime: &Runtime) -> WorkQueue<Self::Key> {
+        let this = Arc::clone(self);
+        runtime.spawn_task(async move {
+            loop {
+                tokio::time::sleep(clock_step::CHECK_PERIOD).await;
+                this.follow_clock().await;
+            }
+        });
         self.scheduler.start_informers(runtime).await
     }
 
@@ -216,6 +228,7 @@ impl evenkeel_runtime::Controller for Controller {
         }
         let scheduler = &self.scheduler;
         scheduler.metrics.reconciles.inc();
+        Box::pin(self.follow_clock()).await;
         self.writer
             .report_left_behind(&key, scheduler.left_behind.take(&key))
             .await;
@@ -270,6 +283,7 @@ impl Controller {
             ),
             scheduler,
             cooldowns: Cooldowns::default(),
+            clock_steps: clock_step::ClockSteps::new(),
         }
     }
 
@@ -309,12 +323,19 @@ impl Controller {
         let subject = inputs.subject(kind, key)?;
         let (mut snapshot, context) = self.scheduler.read(&subject)?;
         took(Stage::Read);
+        if let Some(plan) = self.next_shift(key, &snapshot) {
+            let (target, mut taken) = ((key, &subject.kind, &context.keys), plan.clone());
+            let write = self.carry_out(target, &snapshot, &mut taken, outcome);
+            Box::pin(self.record_shift(key, &plan, write)).await?;
+            return Ok(Some(CONFLICT_RETRY_DELAY));
+        }
 
         let now = clock::now();
         let (plan, held_for) = self.scheduler.plan(&subject, &mut snapshot, &context, now);
         let Some(mut plan) = plan else {
             return Ok(held_for);
         };
+        self.scheduler.withhold(key, &snapshot, &mut plan, now);
         self.cooldowns.start(key, started_at.elapsed());
         if snapshot.interpreter.exceeded_limit() {
             self.cooldowns.start_for_kind(key, started_at.elapsed());

@@ -150,6 +150,7 @@ impl Scheduler {
         let cause = if is_status_update(event) {
             Cause::Status
         } else {
+            self.brakes.see(event);
             self.queue.add_all(self.inputs.selecting_services(key));
             Cause::Template
         };

@@ -1,9 +1,11 @@
 //! The HTTP proxy for cloud APIs (`HTTPS_PROXY`, `NO_PROXY`).
 
+use std::sync::Arc;
 use std::{fmt, net::IpAddr};
 
 use base64::{Engine, prelude::BASE64_STANDARD};
 use http::{HeaderValue, Uri, uri::Scheme};
+use hyper_util::client::proxy::matcher::Matcher;
 use percent_encoding::percent_decode_str;
 
 /// An error in the proxy configuration.
@@ -24,7 +26,8 @@ pub struct Proxy {
     pub(super) authorization: Option<HeaderValue>,
     /// The URL with its user and password.
     url: Uri,
-    exempt: Vec<String>,
+    /// It intercepts the hosts that `NO_PROXY` does not list, and none if that has `*`.
+    matcher: Option<Arc<Matcher>>,
 }
 
 impl fmt::Debug for Proxy {
@@ -37,7 +40,7 @@ impl fmt::Debug for Proxy {
 
 impl Proxy {
     /// Parses a URL like `http://user:password@host:port` and a comma-separated `NO_PROXY` list. An entry of the list is a host
-    /// name (which also matches its subdomains), an IP address, or `*` for all hosts.
+    /// name (which also matches its subdomains), an IP address, a CIDR, or `*` for all hosts.
     pub fn new(url: &str, direct: &str) -> Result<Self, ProxyError> {
         let url = url.trim();
         let url = if url.contains("://") {
@@ -72,11 +75,14 @@ impl Proxy {
             uri: uri.parse().map_err(|_| ProxyError::Url)?,
             url: url.parse().map_err(|_| ProxyError::Url)?,
             authorization,
-            exempt: direct
-                .split(',')
-                .map(|host| host.trim().trim_start_matches('.').to_ascii_lowercase())
-                .filter(|host| !host.is_empty())
-                .collect(),
+            matcher: (direct.split(',').all(|host| host.trim() != "*")).then(|| {
+                Arc::new(
+                    Matcher::builder()
+                        .https("http://proxy")
+                        .no(direct.to_ascii_lowercase())
+                        .build(),
+                )
+            }),
         })
     }
 
@@ -94,14 +100,17 @@ impl Proxy {
             Ok(IpAddr::V6(address)) => address.is_loopback() || address.is_unicast_link_local(),
             Err(_) => host == "localhost" || host == "metadata.google.internal",
         };
-        let listed = self.exempt.iter().any(|direct| {
-            direct == "*"
-                || host == *direct
-                || host
-                    .strip_suffix(direct.as_str())
-                    .is_some_and(|rest| rest.ends_with('.'))
-        });
-        !is_local && !listed
+        let uri = if host.contains(':') {
+            format!("https://[{host}]")
+        } else {
+            format!("https://{host}")
+        };
+        !is_local
+            && (self.matcher.as_ref()).is_some_and(|matcher| {
+                uri.parse()
+                    .ok()
+                    .is_none_or(|uri| matcher.intercept(&uri).is_some())
+            })
     }
 }
 
@@ -151,7 +160,7 @@ mod tests {
 
     #[test]
     fn local_and_listed_hosts_bypass_the_proxy() {
-        let direct = ".internal.example, 10.1.2.3,Exact.Example";
+        let direct = ".internal.example, 10.1.2.3,Exact.Example,172.16.0.0/12,fd00::/8";
         let table = [
             ("eks.eu-west-1.amazonaws.com", true),
             ("a.internal.example", false),
@@ -160,6 +169,9 @@ mod tests {
             ("exact.example", false),
             ("10.1.2.3", false),
             ("110.1.2.3", true),
+            ("172.20.0.9", false),
+            ("172.32.0.9", true),
+            ("[fd12::1]", false),
             ("127.0.0.1", false),
             ("169.254.169.254", false),
             ("[::1]", false),

@@ -152,6 +152,26 @@ impl Inputs {
                 });
             }
         }
+        // An orphaned workload keeps running, and its binding stays until this one preserves its objects too.
+        for known in listed
+            .iter()
+            .filter(|known| !live.contains(&known.name))
+            .collect::<Vec<_>>()
+        {
+            let binding = self.binding(&Key::new(
+                self.kinds.bindings.resource(),
+                Some(&known.namespace),
+                &known.name,
+            ))?;
+            if binding.is_some_and(|one| {
+                evenkeel_propagation::binding::is_orphaned(&one)
+                    && one.metadata.deletion_timestamp.is_none()
+            }) {
+                found.inherited.preserve = true;
+                found.required_by.push(known.clone());
+                live.insert(known.name.clone());
+            }
+        }
         let deleted = listed.iter().filter(|known| !live.contains(&known.name));
         let clusters = deleted.flat_map(|known| &known.clusters);
         found.deleted_in = clusters.map(|target| target.name.clone()).collect();

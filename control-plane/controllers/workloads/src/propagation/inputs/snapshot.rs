@@ -20,6 +20,7 @@ use evenkeel_propagation::{
     rollout::{self, RolloutInputs},
     template::TemplateInfo,
 };
+use evenkeel_shared::pause::Confirmation;
 use evenkeel_shared::{binding::ResourceBinding, moves::Fencing};
 use evenkeel_store::{Key, Resource};
 use serde_json::Value;
@@ -29,6 +30,9 @@ use super::{
     services::any_workload,
 };
 use crate::history;
+
+/// The seconds after which a template that awaits a confirmation is looked at again.
+const AWAITED_RECHECK_SECONDS: i64 = 60;
 
 /// A template and the fleet at one moment. A [`Snapshot`] borrows from it.
 pub(crate) struct Subject<'a> {
@@ -181,7 +185,7 @@ impl Inputs {
         }
         let (failover, warm_up_left) = self.eviction_gate.state();
         let (priority, preemption) = self.priority(key, claim.as_ref());
-        let snapshot = Snapshot {
+        let mut snapshot = Snapshot {
             template,
             interpreter: subject.interpreter.clone(),
             status_aggregation: Some(self.status_aggregation.clone()),
@@ -221,6 +225,11 @@ impl Inputs {
             explain: false,
             fleet: &subject.fleet.get_or_init(|| self.fleet.views()).0,
         };
+        // A member that is ahead of a restored store must not count against a rollout or an application.
+        let awaited = (snapshot.works.iter())
+            .filter(|(_, work)| Confirmation::of(work) == Some(Confirmation::Awaited));
+        (snapshot.recently_ready.clusters)
+            .extend(awaited.map(|(cluster, _)| (cluster.clone(), AWAITED_RECHECK_SECONDS)));
         let pod_labels = self.pod_labels(key, &snapshot);
         let context = Context {
             keys,

@@ -71,6 +71,10 @@ impl Writer {
         }
     }
 
+    pub fn client(&self) -> &Client {
+        &self.client
+    }
+
     /// Makes the writes of a plan, which it takes out of it. `is_steady` says that no plan has to follow it.
     pub async fn write(
         &self,

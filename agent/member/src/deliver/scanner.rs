@@ -1,0 +1,102 @@
+//! Decides when the member is scanned for its [holdings](super::holdings), and runs one scan or report at a time.
+
+use std::collections::BTreeSet;
+
+use evenkeel_shared::holdings::Holdings;
+use tokio::{task::JoinSet, time::Instant};
+
+use super::{
+    engine::WorkController,
+    entries::ControllerState,
+    holdings::{self, Found, RECHECK_PERIOD},
+};
+use crate::client::RequestError;
+
+/// The result of a task.
+pub enum Step {
+    Scanned(Vec<Found>),
+    Published,
+}
+
+#[derive(Default)]
+pub struct Scanner {
+    pub tasks: JoinSet<Result<Step, RequestError>>,
+    /// The time of the next scan of the leftovers' kinds, or of the next attempt.
+    pub due: Option<Instant>,
+    /// Whether the running scan is of all kinds.
+    is_full: bool,
+    /// The Works and the restore at the start of the running scan.
+    started_with: (BTreeSet<String>, Option<String>),
+    last: Holdings,
+}
+
+impl Scanner {
+    /// Starts a scan if one is due.
+    pub fn start(&mut self, controller: &WorkController, state: &mut ControllerState) {
+        let is_due = self.due.take_if(|due| *due <= Instant::now()).is_some();
+        let served = controller.served.borrow();
+        if !self.tasks.is_empty() || !state.has_listed || !state.is_synced() || !served.known {
+            state.needs_scan |= is_due;
+            return;
+        }
+        if !is_due && !state.needs_scan {
+            return;
+        }
+        self.is_full |= std::mem::take(&mut state.needs_scan);
+        self.due = None;
+        let mut kinds = holdings::all_kinds(&served.catalogue);
+        kinds.retain(|kind| {
+            self.is_full || self.last.leftovers.iter().any(|one| one.kind == kind.kind)
+        });
+        self.started_with = (
+            state.entries.keys().cloned().collect(),
+            state.listed_restore.clone(),
+        );
+        let scan = holdings::scan(controller.member.clone(), controller.cluster.clone(), kinds);
+        self.tasks.spawn(async { scan.await.map(Step::Scanned) });
+    }
+
+    /// Takes the result of a task.
+    pub fn finish(
+        &mut self,
+        controller: &WorkController,
+        state: &mut ControllerState,
+        step: Result<Step, RequestError>,
+    ) {
+        let recheck = Some(Instant::now() + RECHECK_PERIOD);
+        match step {
+            // The Works have changed under the scan.
+            Ok(Step::Scanned(_))
+                if !state.is_synced() || state.listed_restore != self.started_with.1 =>
+            {
+                state.needs_scan = true;
+            }
+            Ok(Step::Scanned(found)) => {
+                let (known, restored) = std::mem::take(&mut self.started_with);
+                let earlier = (&known, &self.last.leftovers[..]);
+                let restored = restored.as_deref().filter(|_| self.is_full);
+                let holdings = holdings::compare(&found, state, earlier, restored);
+                if self.is_full {
+                    self.last = holdings;
+                } else if self.last.leftovers == holdings.leftovers {
+                    self.due = recheck;
+                    return;
+                } else {
+                    self.last.leftovers = holdings.leftovers;
+                }
+                let (control, cluster) = (controller.control.clone(), controller.cluster.clone());
+                let report = holdings::publish(control, cluster, self.last.clone());
+                self.tasks
+                    .spawn(async { report.await.map(|()| Step::Published) });
+            }
+            Ok(Step::Published) => {
+                self.is_full = false;
+                self.due = recheck.filter(|_| !self.last.leftovers.is_empty());
+            }
+            Err(failure) => {
+                tracing::debug!(error = %failure, "failed to report the member's delivered objects, retrying");
+                (self.is_full, self.due) = (true, recheck);
+            }
+        }
+    }
+}

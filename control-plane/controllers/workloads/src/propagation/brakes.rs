@@ -1,0 +1,211 @@
+//! Keeps what [`withhold`] reads besides a snapshot: the templates that users have edited, and the leftovers that members report.
+
+use std::collections::{BTreeSet, HashMap, HashSet};
+
+use evenkeel_propagation::plan::{
+    Action, Plan, Snapshot,
+    pending::{self, Change},
+    withhold::{self, Brakes},
+};
+use evenkeel_shared::{
+    binding::ResourceBinding,
+    holdings::{self, Holdings},
+    moves::TAINT_OUT_OF_SERVICE,
+    names,
+    pause::Confirmation,
+};
+use evenkeel_store::{Event, EventKind, ListQuery, Object, Revision, Scope};
+use jiff::Timestamp;
+use parking_lot::Mutex;
+use serde_json::Value;
+
+use super::{Scheduler, TemplateKey, decode};
+use crate::autoscaling::MANAGER as AUTOSCALER;
+
+pub(super) struct BrakeInputs {
+    /// The store's revision when the controller started. A restore comes with a start.
+    started_at: Revision,
+    start_time: Timestamp,
+    edited: Mutex<HashSet<TemplateKey>>,
+    /// The names of the Works of each cluster's leftovers.
+    leftovers: Mutex<HashMap<String, HashSet<String>>>,
+}
+
+impl BrakeInputs {
+    pub fn new(started_at: Revision) -> Self {
+        Self {
+            started_at,
+            start_time: evenkeel_control_plane_common::clock::now(),
+            edited: Mutex::default(),
+            leftovers: Mutex::default(),
+        }
+    }
+
+    /// Takes an event of a template's kind that is no status update.
+    pub fn see(&self, event: &Event) {
+        let (object, key) = (&event.object, &event.object.key);
+        let cluster = key.namespace().and_then(names::cluster_of_namespace);
+        if let Some(cluster) = cluster.filter(|_| key.name() == holdings::CONFIG_MAP) {
+            let report =
+                Holdings::of_config_map(&object.json).filter(|_| event.kind != EventKind::Deleted);
+            let works: HashSet<_> = (report.into_iter().flat_map(|one| one.leftovers))
+                .map(|one| one.work)
+                .collect();
+            let mut all = self.leftovers.lock();
+            all.insert(cluster.to_owned(), works);
+            all.retain(|_, works| !works.is_empty());
+        } else if event.kind == EventKind::Deleted {
+            self.edited.lock().remove(key);
+        } else if event
+            .previous
+            .as_ref()
+            .map_or(object.created > self.started_at, |before| {
+                !is_autoscaled(before, object)
+            })
+        {
+            self.edited.lock().insert(key.clone());
+        }
+    }
+}
+
+/// Returns whether a FederatedHPA has made a change.
+fn is_autoscaled(before: &Object, after: &Object) -> bool {
+    if !std::str::from_utf8(&after.json).is_ok_and(|json| json.contains(AUTOSCALER)) {
+        return false;
+    }
+    let [before, after] = [before, after].map(|one| decode::<Value>(&one.json).unwrap_or_default());
+    let mut entries = after["metadata"]["managedFields"]
+        .as_array()
+        .into_iter()
+        .flatten();
+    before["spec"]["replicas"] != after["spec"]["replicas"]
+        && entries.any(|entry| entry["manager"] == AUTOSCALER)
+}
+
+impl Scheduler {
+    /// Takes the writes out of a plan that may not be made yet.
+    pub(super) fn withhold(
+        &self,
+        key: &TemplateKey,
+        snapshot: &Snapshot<'_>,
+        plan: &mut Plan,
+        now: Timestamp,
+    ) {
+        let fleet = &self.inputs.fleet;
+        let is_deleted =
+            (snapshot.template).is_none_or(|one| !one["metadata"]["deletionTimestamp"].is_null());
+        let brakes = Brakes {
+            pause: &|cluster| fleet.get(cluster)?.pause(),
+            is_edited: (is_deleted && self.was_deleted_lately(snapshot))
+                || self.brakes.edited.lock().contains(key),
+            leftovers: self.clusters_with_leftover(snapshot),
+        };
+        withhold::apply(snapshot, plan, &brakes, now);
+        if snapshot
+            .binding
+            .as_ref()
+            .is_some_and(|binding| self.awaits_dependencies(binding))
+        {
+            plan.steps
+                .retain(|step| step.action != Action::DeleteBinding);
+            plan.requeue_after = Some(1);
+        }
+    }
+
+    /// Returns whether the deletion of a template is a user's answer to a restore, and not one that the backup had pending.
+    fn was_deleted_lately(&self, snapshot: &Snapshot<'_>) -> bool {
+        (snapshot.binding.as_ref())
+            .and_then(|binding| binding.metadata.deletion_timestamp.as_ref())
+            .is_some_and(|since| since.0.as_second() >= self.brakes.start_time.as_second())
+    }
+
+    fn clusters_with_leftover(&self, snapshot: &Snapshot<'_>) -> BTreeSet<String> {
+        let all = self.brakes.leftovers.lock();
+        let Some(resource) = (snapshot.binding.as_ref())
+            .map(|one| &one.spec.resource)
+            .filter(|_| !all.is_empty())
+        else {
+            return BTreeSet::new();
+        };
+        let (kind, name, namespace) = (&resource.kind, &resource.name, &resource.namespace);
+        let group = resource
+            .api_version
+            .rsplit_once('/')
+            .map_or("", |(group, _)| group);
+        let own = [
+            names::work_name(kind, name, namespace),
+            names::unique_name(group, kind, namespace, name),
+        ];
+        let is_in_service = |cluster: &str| {
+            (self.inputs.fleet.get(cluster)).is_some_and(|one| {
+                one.taints
+                    .iter()
+                    .all(|taint| taint.key != TAINT_OUT_OF_SERVICE)
+            })
+        };
+        (all.iter())
+            .filter(|(cluster, works)| {
+                own.iter().any(|name| works.contains(name)) && is_in_service(cluster)
+            })
+            .map(|(cluster, _)| cluster.clone())
+            .collect()
+    }
+
+    /// Returns whether a binding is orphaned, and one of its dependencies has yet to learn that it stays too.
+    fn awaits_dependencies(&self, binding: &ResourceBinding) -> bool {
+        if binding.metadata.deletion_timestamp.is_some()
+            || !evenkeel_propagation::binding::is_orphaned(binding)
+        {
+            return false;
+        }
+        let is_unaware = |object: &Object| {
+            decode::<ResourceBinding>(&object.json).is_ok_and(|other| {
+                other.metadata.deletion_timestamp.is_none()
+                    && other.spec.preserve_resources_on_deletion != Some(true)
+                    && other
+                        .spec
+                        .required_by
+                        .iter()
+                        .any(|one| one.name == binding.name())
+            })
+        };
+        let scope = Scope::namespace(self.inputs.kinds.bindings.resource(), binding.namespace());
+        (self
+            .inputs
+            .store
+            .list(&scope, &ListQuery::default(), &is_unaware))
+        .is_ok_and(|found| !found.objects.is_empty())
+    }
+
+    /// Returns what the withheld writes of all templates would change: those to the clusters that are `resumed`, and with
+    /// `confirmed` those that await a confirmation.
+    pub fn pending_changes(
+        &self,
+        resumed: &dyn Fn(&str) -> bool,
+        confirmed: bool,
+        now: Timestamp,
+    ) -> Vec<Change> {
+        let of_template = |key: &TemplateKey| {
+            let subject = self.inputs.subject(&self.inputs.kind_of(key)?, key).ok()?;
+            let (mut snapshot, context) = self.inputs.snapshot(&subject).ok()?;
+            let is_awaited = snapshot
+                .works
+                .values()
+                .any(|work| Confirmation::of(work).is_some());
+            snapshot.recently_ready.clusters.clear();
+            let mut changes = pending::of_template(&snapshot, &context.moves, now);
+            changes.retain(|change| {
+                if is_awaited {
+                    confirmed
+                } else {
+                    resumed(&change.cluster)
+                }
+            });
+            Some(changes)
+        };
+        (self.inputs.index.bound().iter())
+            .filter_map(of_template)
+            .flatten()
+            .collect()
+    }
+}

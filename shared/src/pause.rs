@@ -1,0 +1,109 @@
+//! What keeps changes from reaching members: an emergency stop, the check after a restore, and the review of a cluster that the store
+//! did not know. The module is internal.
+
+use std::collections::BTreeMap;
+
+use jiff::Timestamp;
+use k8s_openapi::api::core::v1::Taint;
+use serde::{Deserialize, Serialize};
+
+use crate::{well_known::TAINT_UNSCHEDULABLE, work::Work};
+
+/// On a Cluster: an [`EmergencyStop`] as JSON. Any other value pauses the cluster too.
+pub const PAUSED_ANNOTATION: &str = "delivery.evenkeel.io/paused";
+/// On a Cluster, from a restore until its member has been compared with the store: the last revision of its Works in the backup, a
+/// slash, and a revision that tells this restore from others.
+pub const RESTORED_ANNOTATION: &str = "delivery.evenkeel.io/restored";
+/// The value of the cordon taint on a cluster that has registered with a certificate that the store does not know.
+pub const UNREVIEWED: &str = "unreviewed";
+
+/// On a Work that would take its member back to a backup: its [`Confirmation`]. The agent does not apply such a Work.
+pub const CONFIRMATION_LABEL: &str = "delivery.evenkeel.io/confirmation";
+/// Beside [`CONFIRMATION_LABEL`]: what a member has that the store lacks.
+pub const CONFIRMATION_CAUSE_ANNOTATION: &str = "delivery.evenkeel.io/confirmation-cause";
+/// The reason of a Work's `InSync` condition while its object differs from it, and may not be changed.
+pub const CHANGES_PAUSED: &str = "ChangesPaused";
+
+/// An administrator's order to change nothing in a cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct EmergencyStop {
+    /// The user who gave the order. The API server sets it.
+    pub user: String,
+    /// The time of the order. The API server sets it.
+    pub since: Option<Timestamp>,
+    /// The user's reason.
+    pub reason: String,
+    /// Whether the order is for the whole fleet. Clusters that join meanwhile are then paused too.
+    pub fleet: bool,
+}
+
+impl EmergencyStop {
+    /// Reads the value of [`PAUSED_ANNOTATION`]. Text that is not such an object is the reason.
+    pub fn parse(text: &str) -> Self {
+        serde_json::from_str(text).unwrap_or_else(|_| Self {
+            reason: text.to_owned(),
+            ..Self::default()
+        })
+    }
+}
+
+/// Why nothing is changed in a cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Pause {
+    /// An administrator has ordered it.
+    Stop(EmergencyStop),
+    /// The store did not know the cluster, and no administrator has uncordoned it yet.
+    Unreviewed,
+    /// The store has been restored, and the member has yet to be compared with it.
+    Restored,
+}
+
+impl Pause {
+    /// Reads the pause of a Cluster. Of several, the first variant counts.
+    pub fn of(annotations: &BTreeMap<String, String>, taints: &[Taint]) -> Option<Self> {
+        let is_unreviewed = |taint: &Taint| {
+            taint.key == TAINT_UNSCHEDULABLE && taint.value.as_deref() == Some(UNREVIEWED)
+        };
+        match annotations.get(PAUSED_ANNOTATION) {
+            Some(text) => Some(Self::Stop(EmergencyStop::parse(text))),
+            None if taints.iter().any(is_unreviewed) => Some(Self::Unreviewed),
+            None => (annotations.contains_key(RESTORED_ANNOTATION)).then_some(Self::Restored),
+        }
+    }
+}
+
+/// Returns the last revision of a cluster's Works in the backup, from the value of [`RESTORED_ANNOTATION`].
+pub fn backup_revision(restored: &str) -> u64 {
+    let revision = restored.split('/').next().unwrap_or_default();
+    revision.parse().unwrap_or(0)
+}
+
+/// How far a Work has come that would take its member back to a backup.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Confirmation {
+    /// No Work of the template is written, applied or deleted.
+    Awaited,
+    /// A user has edited the template since the restore. The Work is applied once it has that edit.
+    Edited,
+    /// The Work is applied as soon as its binding still wants it.
+    Given,
+}
+
+impl Confirmation {
+    /// Reads the label of a Work. An unknown value confirms nothing.
+    pub fn of(work: &Work) -> Option<Self> {
+        let value = work.metadata.labels.as_ref()?.get(CONFIRMATION_LABEL)?;
+        let known = [Self::Edited, Self::Given];
+        Some((known.into_iter().find(|one| one.as_str() == value)).unwrap_or(Self::Awaited))
+    }
+
+    /// Returns the value of [`CONFIRMATION_LABEL`].
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Awaited => "Awaited",
+            Self::Edited => "Edited",
+            Self::Given => "Given",
+        }
+    }
+}

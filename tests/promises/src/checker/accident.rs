@@ -1,0 +1,114 @@
+//! Promise 15: an accident in the control plane takes nothing back in a member, deletes nothing there and starts no second writer.
+
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+
+use super::{Checker, Rule, world::text};
+use crate::history::{Cluster, accident::Accident};
+
+/// The delivered objects of all members, by their cluster and their kind, namespace and name.
+pub type Delivered = BTreeMap<(Cluster, String), Value>;
+
+/// Returns what tells one delivery of an object from the next. Only an agent changes it.
+fn delivery(object: &Value) -> [&Value; 2] {
+    [
+        &object["metadata"]["uid"],
+        &object["metadata"]["annotations"]["work.evenkeel.io/applied"],
+    ]
+}
+
+fn content(object: &Value) -> [&Value; 4] {
+    let metadata = &object["metadata"];
+    [
+        &metadata["uid"],
+        &metadata["deletionTimestamp"],
+        &object["spec"],
+        &object["data"],
+    ]
+}
+
+impl Checker {
+    pub fn begin_accident(&mut self, accident: Accident) {
+        self.note(format!("* The control plane has the accident {accident:?}"));
+    }
+
+    /// Compares the members with what they had `before` an accident. After a restore, what they had at the `backup` already may
+    /// change, because the restored store goes on from there.
+    pub fn check_accident(
+        &mut self,
+        backup: Option<&Delivered>,
+        before: &Delivered,
+        now: &Delivered,
+    ) {
+        for (key @ (cluster, name), object) in before {
+            let is_known = backup
+                .and_then(|all| all.get(key))
+                .is_some_and(|old| delivery(old) == delivery(object));
+            let after = now.get(key);
+            if !is_known
+                && object["metadata"]["deletionTimestamp"].is_null()
+                && after.map(content) != Some(content(object))
+            {
+                let how = if after.is_some() {
+                    "changed"
+                } else {
+                    "deleted"
+                };
+                let subject = text(&object["metadata"]["name"]);
+                self.report(
+                    Rule::AccidentReachedMember,
+                    subject,
+                    None,
+                    format!("is {how} in {cluster}, as {name}"),
+                );
+            }
+        }
+        for ((cluster, name), object) in now.iter().filter(|(key, _)| !before.contains_key(key)) {
+            let app = text(&object["metadata"]["name"]);
+            let is_single_writer = object["spec"]["replicas"].as_i64() > Some(0)
+                && (self.intent.now().apps.get(app)).is_some_and(|one| one.active.directly);
+            let is_unknown =
+                |key: &(Cluster, String)| backup.is_none_or(|all| !all.contains_key(key));
+            let rival = (before.keys())
+                .find(|key| key.1 == *name && now.contains_key(key) && is_unknown(key));
+            if let Some((other, _)) = rival.filter(|_| is_single_writer) {
+                self.report(
+                    Rule::AccidentStartedWriter,
+                    app,
+                    None,
+                    format!("starts in {cluster}, while {other} has it"),
+                );
+            }
+        }
+    }
+
+    /// Checks that `status` names each workload in the members that has no Work. `works` has each Work's namespace and name.
+    pub fn check_leftovers(&mut self, now: &Delivered, works: &[Value], status: &Value) {
+        for ((cluster, name), object) in now
+            .iter()
+            .filter(|(_, one)| one["spec"]["template"].is_object())
+        {
+            let (metadata, marks) = (&object["metadata"], &object["metadata"]["annotations"]);
+            let has_work = works.iter().any(|work| {
+                work["metadata"]["name"] == marks["work.karmada.io/name"]
+                    && work["metadata"]["namespace"] == marks["work.karmada.io/namespace"]
+            });
+            let is_named = super::world::items(&status["problems"]).any(|problem| {
+                problem["name"] == metadata["name"]
+                    && text(&problem["message"]).starts_with(&format!("{cluster} has"))
+            });
+            if marks["work.karmada.io/name"].is_string() && !has_work && !is_named {
+                let message = format!(
+                    "runs in {cluster} as {name} without a Work, and status does not say so"
+                );
+                self.report(
+                    Rule::LeftoverUnreported,
+                    text(&metadata["name"]),
+                    None,
+                    message,
+                );
+            }
+        }
+    }
+}

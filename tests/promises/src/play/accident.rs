@@ -1,0 +1,139 @@
+//! Plays the accident with which a history ends. The other rules do not apply to it, since users no longer get what they wrote.
+
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use tokio::time::sleep;
+
+use super::Player;
+use crate::{
+    checker::accident::Delivered,
+    fleet::HELD,
+    history::{accident::Accident, manifests},
+};
+
+const CLUSTERS: &str = "/apis/cluster.karmada.io/v1alpha1/clusters";
+/// The members are looked at this often, and this many times.
+const PERIOD: Duration = Duration::from_secs(5);
+const LOOKS: usize = 48;
+
+impl Player<'_> {
+    /// Returns the objects in the members that agents have delivered, or have released since.
+    pub(super) async fn delivered(&self) -> Delivered {
+        let mut all = Delivered::new();
+        for (cluster, member) in self.setup.clusters().zip(&self.fleet.members) {
+            for collection in HELD.iter().filter(|one| !one.ends_with("pods")) {
+                for object in member.objects.list(collection).await.unwrap_or_default() {
+                    let (metadata, text) = (&object["metadata"], |value: &Value| {
+                        value.as_str().unwrap_or_default().to_owned()
+                    });
+                    if !metadata["annotations"]["work.evenkeel.io/placed-by"].is_null()
+                        || !metadata["annotations"]["work.evenkeel.io/released-from"].is_null()
+                    {
+                        let name = format!(
+                            "{collection} {}/{}",
+                            text(&metadata["namespace"]),
+                            text(&metadata["name"])
+                        );
+                        all.insert((cluster, name), object);
+                    }
+                }
+            }
+        }
+        all
+    }
+
+    async fn delete_applied(
+        &mut self,
+        is_meant: impl Fn(&str) -> bool,
+        propagation: &str,
+    ) -> Result<(), String> {
+        let meant =
+            (self.applied.iter()).filter(|one| is_meant(one["kind"].as_str().unwrap_or_default()));
+        for path in meant.map(manifests::path).collect::<Vec<_>>() {
+            self.request(async |fleet| {
+                match fleet.control_plane.delete(&path, propagation).await {
+                    Err(error) if error.is_not_found() => Ok(()),
+                    result => result,
+                }
+            })
+            .await?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn play_accident(
+        &mut self,
+        accident: Accident,
+        backup: Option<&Delivered>,
+    ) -> Result<(), String> {
+        let (before, stores) = (
+            self.delivered().await,
+            self.fleet
+                .stores
+                .clone()
+                .ok_or("the driver has no backups")?,
+        );
+        let is_workload =
+            |kind: &str| ["Deployment", "StatefulSet", "Job", "Database"].contains(&kind);
+        self.checker.begin_accident(accident);
+        match accident {
+            Accident::Restore(_) => stores.restore(&self.fleet.crashes).await,
+            Accident::LostStore => {
+                stores.lose(&self.fleet.crashes).await;
+                // The rules of a Ready fleet do not hold, so the checker is not fed while a kind is not served yet.
+                for object in [manifests::crd(true)].iter().chain(&self.applied) {
+                    let path = manifests::path(object);
+                    (self.fleet.control_plane.apply(&path, object).await)
+                        .map_err(|error| error.to_string())?;
+                    sleep(Duration::from_secs(1)).await;
+                }
+            }
+            Accident::EmergencyStop => {
+                let stop = json!({"metadata": {"annotations": {"delivery.evenkeel.io/paused": "a drill"}}});
+                for cluster in self.setup.clusters() {
+                    self.request(async |fleet| {
+                        fleet
+                            .control_plane
+                            .merge(&format!("{CLUSTERS}/{cluster}"), &stop)
+                            .await
+                    })
+                    .await?;
+                }
+                self.delete_applied(|kind| kind != "CustomResourceDefinition", "Background")
+                    .await?;
+            }
+            Accident::PoliciesDeleted => {
+                self.delete_applied(|kind| kind.ends_with("PropagationPolicy"), "Background")
+                    .await?;
+                self.delete_applied(|kind| kind.ends_with("OverridePolicy"), "Background")
+                    .await?;
+            }
+            Accident::ClustersDeleted => {
+                stores.certify_agents();
+                for cluster in self.setup.clusters() {
+                    self.delete(&format!("{CLUSTERS}/{cluster}")).await?;
+                }
+            }
+            Accident::WorkloadsOrphaned => self.delete_applied(is_workload, "Orphan").await?,
+        }
+        for _ in 0..LOOKS {
+            sleep(PERIOD).await;
+            self.checker.advance(self.now());
+            let now = self.delivered().await;
+            self.checker.check_accident(backup, &before, &now);
+        }
+        let (hub, now) = (&self.fleet.control_plane, self.delivered().await);
+        let works = hub
+            .list("/apis/work.karmada.io/v1alpha1/works")
+            .await
+            .map_err(|error| error.to_string())?;
+        let status = hub
+            .get("/evenkeel/reports/status")
+            .await
+            .map_err(|error| error.to_string())?;
+        self.checker
+            .check_leftovers(&now, &works, &status.unwrap_or_default());
+        Ok(())
+    }
+}
