@@ -1,6 +1,7 @@
 //! Registers the member's Cluster object: creates it, or reuses it after a restart, but never takes over another cluster's.
 
 use evenkeel_member::client::{ApiClient, RequestError};
+use evenkeel_shared::identity::AGENT_VERSION_ANNOTATION;
 use evenkeel_shared::{
     cluster::{Cluster, ClusterSpec, SyncMode},
     identity::{IGNORED_SPEC_ANNOTATION, REMOVED},
@@ -231,10 +232,17 @@ pub async fn register(
         );
     }
     match plan_registration(existing.as_ref(), &registration) {
-        RegistrationAction::Create(cluster) => control
-            .create(CLUSTERS_PATH, &cluster)
-            .await
-            .map_err(to_error),
+        RegistrationAction::Create(mut cluster) => {
+            let version = (
+                AGENT_VERSION_ANNOTATION.to_owned(),
+                env!("CARGO_PKG_VERSION").to_owned(),
+            );
+            cluster.metadata.annotations = Some([version].into());
+            control
+                .create(CLUSTERS_PATH, &cluster)
+                .await
+                .map_err(to_error)
+        }
         RegistrationAction::Patch(patch) => {
             let cluster: Cluster = control.merge(&path, &patch).await.map_err(to_error)?;
             if let Some(ignored) = ignored_spec(&cluster) {

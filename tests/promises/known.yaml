@@ -25,3 +25,13 @@
 #   end-to-end test orders the two reports. The cause is suspected to be that race, and has not been confirmed.
 # - A Work's report shares the slots of its namespace with the applies that a webhook hangs, and gets one about once a minute. Its write
 #   fails if the control plane is down just then, so the binding stays Healthy for minutes (`HealthyWithoutPods`).
+
+# - A step of the clock shifts the waits of workloads only, and not a FleetUpgrade's soak, the hosted timers or a Cluster's removal timeout.
+# - An agent's certificate that was issued while the clock was ahead becomes valid again at its start time, despite a removal in between.
+# - A Cluster that is deleted with `--cascade=orphan` keeps a workload with `purgeMode: Directly`, whose replacement starts beside it.
+# - A restore of etcd without `--bump-revision` is not noticed, so the members follow it at once.
+
+# - A namespace that is deleted during an emergency stop stays Terminating, so its templates cannot be applied again before `resume`.
+# - A finished Job that is orphaned and applied again unchanged is adopted, and does not run again.
+# - A drain that is cancelled during an emergency stop takes a canary cluster back to the earlier revision until its stage reopens.
+# - Deleting an override policy just before its propagation policy, in one command, removes the override from the members.

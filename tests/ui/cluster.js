@@ -75,6 +75,14 @@ await scenario(async (open) => {
   await sees(page, "Ready, drained");
   await clickUntil(["Uncordon"], "theirs");
 
+  const stop = () => kubectl(["get", "cluster", "paris", "-o", "jsonpath={.metadata.annotations.delivery\\.evenkeel\\.io/paused}"]);
+  await page.getByRole("button", { name: "Pause changes" }).click();
+  await page.getByRole("button", { name: "Resume…" }).click();
+  assert.match(await stop(), /"user":"[^"]/);
+  await sees(page, "Nothing would change.");
+  await page.getByRole("button", { name: "Resume paris" }).click();
+  await eventually(stop, "");
+
   // Another origin in the same browser can neither write as the user nor frame the page.
   const origin = new URL(address).origin;
   const other = createServer((_, response) => response.setHeader("Content-Type", "text/html").end(`<iframe src="${origin}/ui/"></iframe>`)).listen(0, "127.0.0.1").unref();

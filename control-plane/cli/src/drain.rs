@@ -14,6 +14,7 @@ use evenkeel_shared::{
     binding::{ResourceBinding, TargetCluster},
     moves::{REPLACEMENT_BLOCKED, TAINT_OUT_OF_SERVICE},
     names,
+    pause::PAUSED_ANNOTATION,
     policy::PurgeMode,
     simulation::{PlacementSimulationStatus, SimulatedWorkload},
     well_known,
@@ -273,7 +274,9 @@ pub async fn run(flags: &DrainFlags) -> Result<String, Box<dyn Error>> {
             );
         }
         if Instant::now() >= deadline {
-            let cause = if condition(&object, well_known::READY)["status"] == "True" {
+            let cause = if !object["metadata"]["annotations"][PAUSED_ANNOTATION].is_null() {
+                ", whose changes are paused"
+            } else if condition(&object, well_known::READY)["status"] == "True" {
                 ""
             } else {
                 ", which is not Ready and cannot delete them"

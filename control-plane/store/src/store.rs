@@ -281,7 +281,16 @@ impl Store {
             .map_err(|error| match error {
                 TransactError::Conflict(key) => self.conflict(key),
                 TransactError::Engine(error) => {
-                    self.inner.probe.lock().0 |= matches!(error, EngineError::Failed(_));
+                    if matches!(error, EngineError::Failed(_)) {
+                        let mut probe = self.inner.probe.lock();
+                        // In etcd, a write also fails when its leader has lost the election.
+                        *probe = (
+                            true,
+                            (!self.is_shared())
+                                .then(|| error.to_string())
+                                .or(probe.1.take()),
+                        );
+                    }
                     error.into()
                 }
             })

@@ -465,6 +465,19 @@ async fn a_slow_watcher_gets_lagged_and_is_closed() {
 }
 
 #[tokio::test]
+async fn stalled_watchers_are_closed_once_they_hold_a_gibibyte_together() {
+    let store = Store::in_memory(options());
+    let stalled: Vec<_> = (0..2000).map(|_| store.list_and_watch(&all()).1).collect();
+    let (_, mut reader) = store.list_and_watch(&all());
+    for n in 0..8 {
+        commit_create(&store, &key("n", &n.to_string()), &"1".repeat(256 << 10)).await;
+        assert!(reader.next().await.unwrap().is_ok());
+    }
+    // Each holds 2 MiB by now.
+    assert!((1..=stalled.len() * 3 / 10).contains(&store.statistics().watchers));
+}
+
+#[tokio::test]
 async fn revisions_before_the_ring_expire_lists_and_collapse_watch_events() {
     let mut options = options();
     options.ring_events = 4;

@@ -160,6 +160,23 @@ fn a_template_that_is_created_again_during_a_stop_keeps_its_object() {
 }
 
 #[test]
+fn a_namespace_that_is_deleted_during_a_stop_returns_with_a_restore() {
+    case(1, &[], async |fleet| {
+        fleet.run_web("m1", "", "").await;
+        let uid = fleet.m[0].field(WEB, UID).await;
+        fleet.back_up();
+        fleet.set_pause(M1, Some("")).await;
+        let namespace = fleet.hub.path("/v1/namespaces/$NS");
+        (fleet.hub.objects.delete(&namespace, "Background").await).unwrap();
+        fleet.hub.wait_for_deletion(WEB).await;
+        fleet.restore().await;
+        fleet.hub.apply(&web(3, "v1")).await;
+        fleet.m[0].wait_for_value(WEB, REPLICAS, 3).await;
+        assert_eq!(fleet.m[0].field(WEB, UID).await, uid);
+    });
+}
+
+#[test]
 fn what_is_newer_than_a_backup_stays_until_it_is_edited_or_confirmed() {
     case(1, &[], async |fleet| {
         let (hub, member) = (&fleet.hub, &fleet.m[0]);
@@ -189,6 +206,11 @@ fn what_is_newer_than_a_backup_stays_until_it_is_edited_or_confirmed() {
         member.wait_for_object("v1/configmaps/deleted").await;
         fleet.problem("AwaitingConfirmation", "web").await;
         fleet.problem("Leftover", "created").await;
+        hub.patch(
+            WEB,
+            json!({"metadata": {"annotations": {"note": "from a tool"}}}),
+        )
+        .await;
         hub.apply(&config_map("same", 2)).await;
         member
             .wait_for_value("v1/configmaps/same", "/data/value", "2")
@@ -258,6 +280,7 @@ fn a_single_writer_that_has_moved_since_a_backup_does_not_start_in_its_old_clust
             fleet.problem("AwaitingConfirmation", "web").await;
             fleet.set_connected(1, true);
             fleet.problem("SecondInstance", "web").await;
+            sleep(Duration::from_secs(10)).await;
             fleet.confirm_all().await;
             fleet.assert_absent(0, WEB).await;
             fleet.apply_policy(DEPLOYMENT, "m2", "", DIRECTLY).await;

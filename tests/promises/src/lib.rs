@@ -33,7 +33,7 @@ use crate::{
 };
 
 /// The seeds that CI plays. They are few, because its build is not optimized, and were chosen to catch the most faults.
-const FIXED_SEEDS: [u64; 8] = [9, 0, 2, 19, 28, 29, 57, 81];
+const FIXED_SEEDS: [u64; 9] = [9, 0, 2, 19, 28, 29, 57, 81, 80_002];
 /// The seeds that have shown a violation whose cause is fixed, in the product or in the checker.
 const REGRESSION_SEEDS: [u64; 301] = [
     0, 4, 5, 6, 8, 9, 10, 13, 14, 20, 22, 25, 27, 33, 38, 40, 51, 52, 55, 57, 63, 66, 71, 94, 111,

@@ -29,10 +29,10 @@ pub struct Validity {
 }
 
 impl Validity {
-    /// Valid from an hour ago until a day from now.
-    pub const DAY: Self = Self {
+    /// Valid from an hour ago until a year from now.
+    pub const YEAR: Self = Self {
         from: jiff::SignedDuration::from_hours(-1),
-        until: jiff::SignedDuration::from_hours(24),
+        until: jiff::SignedDuration::from_hours(365 * 24),
     };
     /// Expired an hour ago.
     pub const EXPIRED: Self = Self {
@@ -81,7 +81,7 @@ impl TestCa {
             .subject_alt_names
             .extend(addresses.iter().map(|address| SanType::IpAddress(*address)));
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
-        self.sign(params, "server", &[], Validity::DAY, &KeyPair::generate()?)
+        self.sign(params, "server", &[], Validity::YEAR, &KeyPair::generate()?)
     }
 
     /// Issues a client certificate for the user `name` in the first of `groups`.

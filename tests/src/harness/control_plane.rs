@@ -518,7 +518,7 @@ pub fn agent_identity(ca: &TestCa, cluster: &str) -> Identity {
     ca.client(
         &format!("system:karmada:agent:{cluster}"),
         &["system:karmada:agents"],
-        Validity::DAY,
+        Validity::YEAR,
     )
     .unwrap_or_else(|error| panic!("failed to sign the agent's certificate: {error}"))
 }

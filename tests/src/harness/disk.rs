@@ -71,12 +71,20 @@ impl Disk {
 
     /// Shrinks the tmpfs to its used size, so that it is full.
     pub fn fill(&self) {
-        let used = run("df", &["--output=used", "-k", &self.mount_point()]);
-        let used = used.lines().last().unwrap_or_default().trim().to_owned();
-        run(
-            "mount",
-            &["-o", &format!("remount,size={used}k"), &self.mount_point()],
-        );
+        // A tmpfs does not shrink below its contents, which a running program adds to.
+        let shrink = |_| {
+            let used = run("df", &["--output=used", "-k", &self.mount_point()]);
+            let size = format!(
+                "remount,size={}k",
+                used.lines().last().unwrap_or_default().trim()
+            );
+            let mount = Command::new("mount")
+                .args(["-o", &size])
+                .arg(&self.at)
+                .output();
+            mount.is_ok_and(|output| output.status.success())
+        };
+        assert!((0..50).any(shrink), "the tmpfs does not shrink");
     }
 
     /// Restores the original size of the tmpfs.

@@ -207,16 +207,9 @@ async fn workloads_are_propagated_to_a_push_mode_cluster() {
 
     let path = format!("{CLUSTERS}/{NAME}");
     let endpoint = control_plane.admin_endpoint();
-    let response = endpoint.once(Method::DELETE, &path, None).await.unwrap();
-    assert!(response.code.is_success(), "{}", response.text());
-    eventually("the Cluster is deleted", ARRIVES, async || {
-        let found = endpoint.once(Method::GET, &path, None).await;
-        match found.map(|response| response.code) {
-            Ok(StatusCode::NOT_FOUND) => Ok(()),
-            other => Err(format!("{other:?}")),
-        }
-    })
-    .await;
+    control_plane.command(&["unjoin", NAME, "--purge"]);
+    let found = endpoint.once(Method::GET, &path, None).await.unwrap();
+    assert_eq!(found.code, StatusCode::NOT_FOUND);
     assert!(api.get_opt("web").await.unwrap().is_none());
     invariants.assert_holds().await;
 }

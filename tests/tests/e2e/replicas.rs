@@ -279,6 +279,19 @@ async fn a_full_etcd_leaves_clusters_ready_and_replicas_serving_reads() {
         assert_eq!(rejected.headers[header::RETRY_AFTER], "1");
         let why = rejected.text();
         assert!(why.contains("database space exceeded"), "{why}");
+        eventually(
+            "the replica says that it takes no writes",
+            JOINS,
+            async || {
+                let writable = replica.try_metric("evenkeel_store_writable").await?;
+                if writable < 1.0 {
+                    Ok(())
+                } else {
+                    Err("it is writable".to_owned())
+                }
+            },
+        )
+        .await;
     }
     let span = Timings::SHORT.monitor_grace * 2;
     let is_ready = async || check_ready(&first, "fed").await;

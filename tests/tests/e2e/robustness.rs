@@ -220,7 +220,7 @@ async fn bad_certificates_and_tokens_are_rejected() {
     for (name, identity) in [
         (
             "from another CA",
-            foreign.client("admin", &groups, Validity::DAY).unwrap(),
+            foreign.client("admin", &groups, Validity::YEAR).unwrap(),
         ),
         (
             "expired",

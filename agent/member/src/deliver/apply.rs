@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use super::{
     autoscaler,
     conflict::{Conflict, conflict},
-    duplicate_keys,
+    duplicate_keys, emptied,
     interpreter::{Interpretation, Rules},
     job,
     lost_field::has_all,
@@ -132,7 +132,10 @@ impl Reconciler {
                         why.map_or_else(|| failure.to_string(), str::to_owned),
                     ));
                 }
-                Err(failure) if live.is_some_and(|live| is_replaced(live, &failure)) => {
+                Err(failure)
+                    if live.is_some_and(|live| is_replaced(live, &failure))
+                        && member::is_valid(&self.member, &path, &manifest).await =>
+                {
                     let mut options = member::delete_options(live.unwrap_or(&Value::Null), false);
                     options["propagationPolicy"] = "Orphan".into();
                     return Err(ApplyOutcome::Unavailable(
@@ -331,6 +334,17 @@ impl Reconciler {
             && conflict(failure) == Some(Conflict::Changed)
         {
             stored = self.apply_or_patch(path, &sent, live.as_ref(), true).await;
+        }
+        if let (Err(failure), Some(live)) = (&stored, &live)
+            && let Some(patch) = emptied::patch(failure, &sent, live)
+        {
+            let patched: Value = self.member.merge(path, &patch).await?;
+            if let Some(version) = sent.pointer_mut("/metadata/resourceVersion") {
+                version.clone_from(&patched["metadata"]["resourceVersion"]);
+            }
+            stored = self
+                .apply_or_patch(path, &sent, Some(&patched), overwrite)
+                .await;
         }
         // A Job's pod template is immutable, so what the member has changed in it has to stay.
         if let (Err(failure), Some(live), Some(_)) = (&stored, &live, &record.pods)

@@ -12,15 +12,16 @@ use evenkeel_shared::{
     holdings::{CONFIG_MAP, Holdings, KEY, Leftover},
     names::execution_namespace,
     pause::backup_revision,
-    well_known::TEMPLATE_UID_ANNOTATION,
+    well_known::{RELEASED_FROM_ANNOTATION, TEMPLATE_UID_ANNOTATION},
     work::Work,
 };
 use serde_json::{Value, json};
 
 use super::{
     entries::ControllerState,
+    lost_field::has_all,
     manifest::{ObjectKey, with_tracking_metadata},
-    member::RestMapping,
+    member::{self, RestMapping, with_effective_namespace},
     order::runs_pods,
     ownership::{is_delivered, owning_work},
     record::Record,
@@ -102,6 +103,66 @@ pub async fn scan(
         }
     }
     Ok(found)
+}
+
+/// The object that a Work of a restored store names.
+pub struct Named {
+    work: String,
+    key: ObjectKey,
+    mapping: RestMapping,
+    /// The manifest without its metadata.
+    content: Value,
+}
+
+/// Returns the objects of all Works, other than Namespaces.
+pub fn named(state: &ControllerState, catalogue: &DiscoveredApis) -> Vec<Named> {
+    let works = state.entries.iter().filter(|(_, one)| one.work.rank != 0);
+    let manifests = works.flat_map(|(name, one)| {
+        std::iter::repeat(name).zip(one.work.decode().spec.workload.manifests)
+    });
+    manifests
+        .filter_map(|(work, mut content)| {
+            let key = with_effective_namespace(catalogue, ObjectKey::of(&content).ok()?);
+            content["metadata"].take();
+            Some(Named {
+                work: work.clone(),
+                mapping: RestMapping::find(catalogue, &key)?,
+                key,
+                content,
+            })
+        })
+        .collect()
+}
+
+/// Adds the released objects that differ from their Works, as newer than any backup. A scan does not find them, and a Work would adopt them.
+pub async fn add_released(
+    member: &ApiClient,
+    named: Vec<Named>,
+    found: &mut Vec<Found>,
+) -> Result<(), RequestError> {
+    let present: BTreeSet<_> = found.iter().map(|one| one.object.work.clone()).collect();
+    for one in named.into_iter().filter(|one| !present.contains(&one.work)) {
+        let live = match member::read(member, &one.mapping, &one.key).await {
+            Err(failure) if failure.is_passing() && !one.key.api_version.contains('.') => {
+                return Err(failure);
+            }
+            read => read.ok().flatten().unwrap_or_default(),
+        };
+        if live["metadata"]["annotations"][RELEASED_FROM_ANNOTATION].is_string()
+            && !has_all(&one.content, &live)
+        {
+            let object = Leftover {
+                work: one.work,
+                revision: u64::MAX,
+                ..Leftover::default()
+            };
+            found.push(Found {
+                object,
+                record: None,
+            });
+        }
+    }
+    Ok(())
 }
 
 impl Found {

@@ -168,6 +168,17 @@ pub async fn create(
     member.create(&collection, manifest).await
 }
 
+/// Returns whether the member would create an object from a manifest if its name were free.
+pub async fn is_valid(member: &ApiClient, path: &str, manifest: &Value) -> bool {
+    let collection = path.rsplit_once('/').map_or(path, |(parent, _)| parent);
+    let dry_run = format!("{collection}?dryRun=All");
+    let answer = member.create::<_, Value>(&dry_run, manifest).await;
+    // A quota is checked after the validation, and still counts the object that has the name.
+    (answer.err()).is_none_or(|failure| {
+        failure.code() == Some(409) || failure.to_string().contains("exceeded quota")
+    })
+}
+
 /// Replaces the managedFields of an object, if `entries` are given, and returns the resulting object.
 pub async fn set_managed_fields(
     member: &ApiClient,

@@ -30,6 +30,7 @@ mod claims;
 mod conflict;
 mod diagnosis;
 mod duplicate_keys;
+mod emptied;
 mod engine;
 mod entries;
 mod fight;

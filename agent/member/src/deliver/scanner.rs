@@ -52,8 +52,14 @@ impl Scanner {
             state.entries.keys().cloned().collect(),
             state.listed_restore.clone(),
         );
-        let scan = holdings::scan(controller.member.clone(), controller.cluster.clone(), kinds);
-        self.tasks.spawn(async { scan.await.map(Step::Scanned) });
+        let named = (self.is_full && state.listed_restore.is_some())
+            .then(|| holdings::named(state, &served.catalogue));
+        let (member, cluster) = (controller.member.clone(), controller.cluster.clone());
+        self.tasks.spawn(async move {
+            let mut found = holdings::scan(member.clone(), cluster, kinds).await?;
+            holdings::add_released(&member, named.unwrap_or_default(), &mut found).await?;
+            Ok(Step::Scanned(found))
+        });
     }
 
     /// Takes the result of a task.

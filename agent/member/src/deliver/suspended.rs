@@ -42,7 +42,12 @@ impl Reconciler {
     ) -> ReconcileOutcome {
         let (mut reconciled, mut status, mut difference) = self.observe(work, cached).await;
         if work.metadata.deletion_timestamp.is_some() {
-            difference = Some("The object is deleted when changes resume".to_owned());
+            let fate = if work.spec.preserve_resources_on_deletion {
+                "released"
+            } else {
+                "deleted"
+            };
+            difference = Some(format!("The object is {fate} when changes resume"));
         } else if work.spec.suspend_dispatching {
             difference = None;
         }

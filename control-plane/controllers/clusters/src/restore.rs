@@ -77,6 +77,17 @@ pub async fn mark_clusters(
     let now = store.revision().0;
     let mut clusters = list(store, &Scope::all(fleet::resource()));
     clusters.retain(|cluster| now.saturating_sub(cluster.revision.0) >= REVISION_GAP);
+    // The agent of a cluster whose Works are all being deleted could not store its report. It deletes nothing that is newer than its Work.
+    clusters.retain(|cluster| {
+        let namespace = store.get(&Key::new(
+            kinds.namespaces.resource(),
+            None,
+            &execution_namespace(cluster.key.name()),
+        ));
+        namespace
+            .and_then(|one| serde_json::from_slice::<Value>(&one.json).ok())
+            .is_some_and(|one| one["metadata"]["deletionTimestamp"].is_null())
+    });
     if !clusters.is_empty() {
         tracing::warn!(
             clusters = clusters.len(),
@@ -286,7 +297,7 @@ impl Controller {
         Ok(())
     }
 
-    /// Labels the Works of a name in all clusters, except those that have the label already.
+    /// Labels the Works of a name in all clusters.
     async fn label(&self, name: &str, cause: &str) -> Result<(), StatusError> {
         let patch = json!({"metadata": {
             "labels": {CONFIRMATION_LABEL: Confirmation::Awaited.as_str()},
@@ -295,7 +306,7 @@ impl Controller {
         for cluster in self.fleet.names() {
             if self
                 .work(&cluster, name)
-                .is_some_and(|work| Confirmation::of(&work).is_none())
+                .is_some_and(|work| Confirmation::of(&work) != Some(Confirmation::Awaited))
             {
                 let namespace = execution_namespace(&cluster);
                 (self.client.patch_merge(

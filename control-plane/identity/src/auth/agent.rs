@@ -308,6 +308,7 @@ mod tests {
     ];
 
     const NAMES: &[&str] = &[
+        "evenkeel-holdings",
         "",
         "north",
         "south",
@@ -346,6 +347,8 @@ mod tests {
         get                                /namespaces - karmada-es-north
         get                                /namespaces - karmada-cluster
         get                                /namespaces - karmada-system
+        create /configmaps karmada-es-north -
+        create,get,list,watch,update,patch /configmaps karmada-es-north evenkeel-holdings
         get,create,update,patch            /secrets karmada-cluster north
         get,create,update,patch            /secrets karmada-cluster north-impersonator
         create                             /secrets karmada-cluster -

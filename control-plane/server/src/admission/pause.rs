@@ -10,7 +10,7 @@ use evenkeel_control_plane_common::{cache::fleet::Fleet, clock};
 use evenkeel_control_plane_identity::registration::ClusterIndex;
 use evenkeel_shared::{
     condition::whole_second,
-    identity::AGENTS_GROUP,
+    identity::{AGENT_VERSION_ANNOTATION, AGENTS_GROUP},
     pause::{EmergencyStop, PAUSED_ANNOTATION, UNREVIEWED},
     well_known::{NO_SCHEDULE, TAINT_UNSCHEDULABLE},
 };
@@ -55,7 +55,7 @@ impl Admission for ClusterPauses {
         if let Some(stop) = stop {
             new["metadata"]["annotations"][PAUSED_ANNOTATION] = json!(stop).to_string().into();
         }
-        if old.is_none() && self.is_unknown(user, &attributes.name) {
+        if old.is_none() && self.is_unknown(user, &attributes.name, new) {
             let mut taints = new["spec"]["taints"]
                 .as_array()
                 .cloned()
@@ -71,9 +71,11 @@ impl Admission for ClusterPauses {
 }
 
 impl ClusterPauses {
-    /// Returns whether an agent creates its Cluster with a certificate that the store has no request for.
-    fn is_unknown(&self, user: &UserInfo, name: &str) -> bool {
-        user.is_in(AGENTS_GROUP)
+    /// Returns whether an agent creates its Cluster with a certificate that the store has no request for. Only Evenkeel's agent
+    /// names its version, and other clients may have their certificates from elsewhere.
+    fn is_unknown(&self, user: &UserInfo, name: &str, cluster: &Value) -> bool {
+        !cluster["metadata"]["annotations"][AGENT_VERSION_ANNOTATION].is_null()
+            && user.is_in(AGENTS_GROUP)
             && user
                 .extra
                 .contains_key("authentication.kubernetes.io/credential-id")

@@ -83,7 +83,7 @@ impl Checker {
         }
     }
 
-    /// Checks that `status` names each workload in the members that has no Work. `works` has each Work's namespace and name.
+    /// Checks that `status` names each workload without a Work in the members that are not cut off. `works` has each Work's namespace and name.
     pub fn check_leftovers(&mut self, now: &Delivered, works: &[Value], status: &Value) {
         for ((cluster, name), object) in now
             .iter()
@@ -98,7 +98,11 @@ impl Checker {
                 problem["name"] == metadata["name"]
                     && text(&problem["message"]).starts_with(&format!("{cluster} has"))
             });
-            if marks["work.karmada.io/name"].is_string() && !has_work && !is_named {
+            if marks["work.karmada.io/name"].is_string()
+                && !has_work
+                && !is_named
+                && !self.intent.now().cut_off.contains(cluster)
+            {
                 let message = format!(
                     "runs in {cluster} as {name} without a Work, and status does not say so"
                 );

@@ -314,6 +314,14 @@ async fn assert_eviction_and_removal_complete(fixture: &Fixture, control_plane: 
     })
     .await;
 
+    wait_for(
+        control_plane,
+        CLUSTERS,
+        "the members are compared with a restored store",
+        |list| !list.to_string().contains("delivery.evenkeel.io/restored"),
+    )
+    .await;
+
     // After a start, evictions wait for one grace period. The agents run now, so that period can be short.
     let grace = "--cluster-monitor-grace-period";
     control_plane.restart_without(&format!("{grace}=2m")).await;

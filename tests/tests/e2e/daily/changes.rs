@@ -112,7 +112,7 @@ async fn an_approver_sees_the_diff_without_secrets_and_rejects_or_approves() {
     fleet.m[1].wait_for_value(WEB, IMAGE, "app:3").await;
     assert_eq!(
         admin
-            .sees("status", &["Nothing needs a person."])
+            .sees("status -n $NS", &["Nothing needs a person."])
             .await
             .code,
         Some(0)

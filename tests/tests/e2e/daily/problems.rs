@@ -26,9 +26,10 @@ async fn command_table_and_gauge_agree_on_each_state() {
         Person::admin(&fleet),
         &fleet.members[0].namespace,
     );
+    // The members are shared, so other namespaces have the leftovers of other tests.
     let clean = admin
         .sees(
-            "status",
+            "status -n $NS",
             &["Nothing needs a person. 1 of 1 clusters are Ready."],
         )
         .await;
@@ -160,7 +161,7 @@ async fn a_dead_cluster_is_one_problem_and_its_failover_stays_in_the_history() {
         )
         .await;
     admin
-        .sees("status", &["Nothing needs a person.", "2 Healthy"])
+        .sees("status -n $NS", &["Nothing needs a person.", "2 Healthy"])
         .await;
     let copies = &admin.json("where deploy/web -n $NS").await["clusters"];
     assert_eq!(

@@ -3,9 +3,12 @@
 use std::{fs, time::Duration};
 
 use evenkeel_tests::harness::{ControlPlane, FakeTime, Target, Timings, eventually, throughout};
+use evenkeel_tests::{harness::disk::Disk, real::objects::Objects};
 use serde_json::{Value, json};
 
-use super::fixture::{APP, Fleet, IMAGE, SETTLE_TIMEOUT, WEB, deployment, workload};
+use super::fixture::{
+    APP, Fleet, IMAGE, SETTLE_TIMEOUT, WEB, binding, deployment, widget_crd, workload,
+};
 
 const DEPLOYMENT: &str = "apps/v1/Deployment";
 const DB: &str = "apps/v1/statefulsets/db";
@@ -63,6 +66,34 @@ async fn a_stateful_set_that_is_orphaned_and_created_again_keeps_its_pods() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_orphan_is_not_deleted_for_a_template_that_the_member_would_not_create() {
+    let mut fleet = Fleet::start(1).await;
+    fleet.install_widgets().await;
+    let (hub, member, address) = (&fleet.hub, &fleet.m[0], "$NS.test/v1/widgets/w");
+    member
+        .apply(&widget_crd("size: {type: integer, maximum: 5}"))
+        .await;
+    let widget = |size: u32| {
+        format!(
+            "{{apiVersion: $NS.test/v1, kind: Widget, metadata: {{name: w}}, spec: {{size: {size}}}}}"
+        )
+    };
+    hub.apply(&widget(1)).await;
+    fleet.apply_policy("$NS.test/v1/Widget", "m1", "", "").await;
+    let uid = member.wait_for_object(address).await["metadata"]["uid"].clone();
+    hub.objects
+        .delete(&hub.path(address), "Orphan")
+        .await
+        .unwrap();
+    hub.wait_for_deletion(address).await;
+    member.wait_for_text(address, "released-from").await;
+    hub.apply(&widget(9)).await;
+    hub.wait_for_text(&binding("w-widget"), "less than or equal to 5")
+        .await;
+    assert_eq!(member.field(address, "/metadata/uid").await, uid);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_stop_survives_a_restart_and_lists_what_waits() {
     let mut fleet = Fleet::start(1).await;
     fleet.hub.apply(&web(2, "web:1")).await;
@@ -93,11 +124,17 @@ async fn a_stop_survives_a_restart_and_lists_what_waits() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn after_a_restore_a_user_confirms_what_is_newer_and_deletes_a_leftover() {
+async fn after_a_restore_a_revoked_agent_returns_and_a_user_confirms_what_is_newer() {
     let (mut fleet, late) = (Fleet::start(1).await, "apps/v1/deployments/late");
     fleet.hub.apply(&web(1, "web:1")).await;
     fleet.apply_policy(DEPLOYMENT, "m1", "", "").await;
     fleet.hub.wait_for_available("web", 1).await;
+    let orphan = "apps/v1/deployments/orphan";
+    fleet
+        .hub
+        .apply(&workload("Deployment", "orphan", "", APP))
+        .await;
+    fleet.hub.wait_for_available("orphan", 1).await;
     let (folder, data) = (
         fleet.control_plane.folder.path().to_owned(),
         fleet.control_plane.data_dir(),
@@ -115,6 +152,20 @@ async fn after_a_restore_a_user_confirms_what_is_newer_and_deletes_a_leftover() 
     fleet.m[0].wait_for_object(late).await;
     fleet.m[0].wait_for_value(WEB, IMAGE, "web:2").await;
 
+    fleet
+        .hub
+        .objects
+        .delete(&fleet.hub.path(orphan), "Orphan")
+        .await
+        .unwrap();
+    fleet.hub.wait_for_deletion(orphan).await;
+    fleet.m[0].wait_for_text(orphan, "released-from").await;
+    fleet.m[0]
+        .patch(orphan, json!({"spec": {"replicas": 2}}))
+        .await;
+
+    fleet.control_plane.command(&["revoke", "--cluster", "m1"]);
+    fleet.agents[0].wait_for_readyz(503, SETTLE_TIMEOUT).await;
     fleet.control_plane.kill();
     fs::rename(&data, &old).unwrap();
     fleet.control_plane.command(&["restore", "--from", &backup]);
@@ -136,6 +187,12 @@ async fn after_a_restore_a_user_confirms_what_is_newer_and_deletes_a_leftover() 
     wait_for_output(control_plane, &["status", "-A"], "late: Leftover").await;
     wait_for_output(
         control_plane,
+        &["status", "-A"],
+        "orphan: AwaitingConfirmation",
+    )
+    .await;
+    wait_for_output(
+        control_plane,
         &["confirm", "--all", "--dry-run"],
         "replicas 2 -> 1",
     )
@@ -144,6 +201,7 @@ async fn after_a_restore_a_user_confirms_what_is_newer_and_deletes_a_leftover() 
     control_plane.command(&["confirm", "deployment/web", "-n", namespace]);
     member.wait_for_value(WEB, IMAGE, "web:1").await;
     assert_ne!(member.get(late).await, Value::Null);
+    assert_eq!(member.field(orphan, "/spec/replicas").await, 2);
     control_plane.command(&[
         "delete-leftover",
         "deployment/late",
@@ -217,7 +275,7 @@ async fn a_full_namespace_refuses_growth_and_names_its_limit() {
         control_plane.client().await,
         "/api/v1/namespaces/default/configmaps",
     );
-    let objects = evenkeel_tests::real::objects::Objects(client);
+    let objects = Objects(client);
     let create = async |name: &str, bytes: usize| {
         let object = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}, "data": {"a": "a".repeat(bytes)}});
         objects
@@ -247,6 +305,68 @@ async fn a_full_namespace_refuses_growth_and_names_its_limit() {
         .unwrap();
     eventually("there is room again", SETTLE_TIMEOUT, async || {
         create("d", 10).await
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_proxy_goes_on_while_the_disk_is_full() {
+    Disk::require_mount();
+    let mut fleet = Fleet::start(1).await;
+    fleet
+        .control_plane
+        .process()
+        .terminate(SETTLE_TIMEOUT)
+        .await;
+    let disk = Disk::mount_over(&fleet.control_plane.data_dir());
+    fleet.control_plane.restart().await;
+    disk.fill();
+    let (hub, control_plane) = (&fleet.hub, &fleet.control_plane);
+    for bytes in [500_000, 20_000, 500] {
+        let object = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"generateName": "filler-"}, "data": {"a": "a".repeat(bytes)}});
+        while hub
+            .objects
+            .create(&hub.path("v1/configmaps"), &object)
+            .await
+            .is_ok()
+        {}
+    }
+    let version = "/apis/cluster.karmada.io/v1alpha1/clusters/m1/proxy/version";
+    eventually("the proxy answers", SETTLE_TIMEOUT, async || {
+        control_plane.object(version).await
+    })
+    .await;
+    assert!(
+        control_plane
+            .try_command(&["doctor"])
+            .unwrap_err()
+            .contains("the store takes no writes")
+    );
+    fleet.control_plane.kill();
+    disk.unmount();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_push_mode_cluster_without_its_secret_gets_no_taint_that_evicts() {
+    let control_plane = ControlPlane::start_with(Timings::SHORT, &["--failover"]).await;
+    let (objects, clusters) = (
+        Objects(control_plane.client().await),
+        "/apis/cluster.karmada.io/v1alpha1/clusters",
+    );
+    let cluster = json!({"apiVersion": "cluster.karmada.io/v1alpha1", "kind": "Cluster", "metadata": {"name": "m1"},
+        "spec": {"syncMode": "Push", "apiEndpoint": "https://127.0.0.1:1", "secretRef": {"namespace": "default", "name": "lost"}}});
+    objects.create(clusters, &cluster).await.unwrap();
+    control_plane
+        .wait_for_ready_status("m1", "False", SETTLE_TIMEOUT)
+        .await;
+    throughout("nothing is evicted", Duration::from_secs(2), async || {
+        let taints =
+            control_plane.object(&format!("{clusters}/m1")).await?["spec"]["taints"].to_string();
+        if taints.contains("NoExecute") {
+            Err(taints)
+        } else {
+            Ok(())
+        }
     })
     .await;
 }

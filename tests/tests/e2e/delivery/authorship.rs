@@ -169,3 +169,25 @@ async fn a_write_that_changes_no_template_changes_no_member() {
         )
         .await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_last_field_of_a_custom_resource_is_removed() {
+    let mut fleet = Fleet::start(1).await;
+    fleet.install_widgets().await;
+    let widget = |spec: &str| {
+        format!(
+            "{{apiVersion: $NS.test/v1, kind: Widget, metadata: {{name: w}}, spec: {{{spec}}}}}"
+        )
+    };
+    let member = &fleet.m[0];
+    fleet.hub.apply(&widget("size: 1")).await;
+    fleet.apply_policy("$NS.test/v1/Widget", "m1", "", "").await;
+    member.wait_for_value(WIDGET, "/spec/size", 1).await;
+    fleet
+        .hub
+        .patch(WIDGET, json!({"spec": {"size": null}}))
+        .await;
+    member.wait_for_value(WIDGET, "/spec", json!({})).await;
+    fleet.hub.apply(&widget("size: 2")).await;
+    member.wait_for_value(WIDGET, "/spec/size", 2).await;
+}

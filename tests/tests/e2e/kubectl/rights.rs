@@ -22,7 +22,7 @@ async fn rbac_is_enforced_and_reported_by_can_i() {
     kubectl.ok(&["create", "namespace", "team"]).await;
 
     let ca = control_plane.signing_ca();
-    let reader = ca.client("reader", &["readers"], Validity::DAY).unwrap();
+    let reader = ca.client("reader", &["readers"], Validity::YEAR).unwrap();
     let config = evenkeel_tests::kubeconfig::with_certificate(
         "reader",
         &format!("https://{}", control_plane.address),

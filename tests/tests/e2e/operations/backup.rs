@@ -5,6 +5,7 @@ use std::{
     os::unix::fs::{PermissionsExt as _, symlink},
 };
 
+use evenkeel_tests::harness::manifests::binding;
 use evenkeel_tests::harness::{ControlPlane, Folder, Timings, process::program};
 use tokio::process::Command;
 
@@ -81,6 +82,11 @@ async fn the_manual_restores_a_fleet_with_its_keys() {
             .await,
         &["Yg=="],
     );
+    (fleet
+        .hub
+        .wait_for_text(&binding("web-deployment"), "AwaitingConfirmation"))
+    .await;
+    fleet.control_plane.command(&["confirm", "--all"]);
     fleet.m[0].wait_for_value(WEB, "/spec/replicas", 1).await;
     assert_eq!(fleet.m[0].field(WEB, "/metadata/uid").await, uid);
 }

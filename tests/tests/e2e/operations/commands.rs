@@ -194,7 +194,7 @@ async fn doctor_finds_a_dead_agent_and_unjoin_removes_its_cluster() {
         ],
     );
     assert_ne!(fleet.m[1].get(WEB).await, Value::Null);
-    assert!(!run("unjoin m1").await.unwrap().contains("WARNING"));
+    assert!(!run("unjoin m1 --purge").await.unwrap().contains("WARNING"));
     fleet.m[0].wait_for_deletion(WEB).await;
     assert_eq!(
         fleet.hub.get("/cluster.karmada.io/v1alpha1/clusters").await["items"],

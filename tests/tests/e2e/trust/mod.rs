@@ -37,7 +37,7 @@ pub async fn start_alone(flags: &[&str]) -> (ControlPlane, ApiServer) {
 fn user_identity(control_plane: &ControlPlane, name: &str) -> Identity {
     control_plane
         .signing_ca()
-        .client(name, &[], Validity::DAY)
+        .client(name, &[], Validity::YEAR)
         .unwrap()
 }
 

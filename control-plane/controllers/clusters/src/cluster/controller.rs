@@ -231,13 +231,14 @@ impl Controller {
         };
         if let Some(since) = self.deletion_times.lock().get(name).copied() {
             state.is_overdue = since
-                .checked_add(self.removal_timeout)
+                .checked_add(self.removal_timeout.max(DEPARTURE_DELAY * 2))
                 .is_ok_and(|deadline| clock::now() > deadline)
                 && !self.awaits_purge(name, summary);
             let removal = self.cluster_index.removals().of(name);
             state.is_revoked = removal.is_some_and(|removal| removal.asked >= since);
             let age = clock::now().duration_since(since).unsigned_abs();
-            let is_final = state.ready != Ready::True || age > self.removal_timeout / 2;
+            let is_final =
+                state.ready != Ready::True || age > (self.removal_timeout / 2).max(DEPARTURE_DELAY);
             state.departures = (is_final || age >= DEPARTURE_DELAY)
                 .then(|| departure::decide(&self.store, &self.fleet, (name, summary), is_final));
         }

@@ -139,6 +139,17 @@ pub fn decide(
         let fate = match &binding {
             _ if cluster.annotations.contains_key(ORPHANED_ANNOTATION) => Fate::Stay,
             _ if is_direct && is_taken_over => Fate::DeleteAtOnce,
+            // Until the planner has acted, it is unknown whether a replacement would start beside it.
+            Some(binding)
+                if is_direct
+                    && binding
+                        .spec
+                        .clusters
+                        .iter()
+                        .any(|target| target.name == name) =>
+            {
+                Fate::Undecided
+            }
             _ if manifest["metadata"]["labels"][DELETION_PROTECTED_LABEL] == "Always" => Fate::Stay,
             _ if is_purged => Fate::Delete,
             Some(binding) => by_availability(binding, name, fleet, is_overdue),
@@ -183,8 +194,8 @@ pub fn decide(
 pub fn warning(store: &Store, fleet: &Fleet, name: &str) -> Option<String> {
     let cluster = fleet.get(name).filter(|one| one.view.ready)?;
     let all = decide(store, fleet, (name, &cluster), true);
-    let (staying, deleted): (Vec<_>, Vec<_>) =
-        (all.iter().filter(|one| one.workload.is_some())).partition(|one| one.fate == Fate::Stay);
+    let (staying, deleted): (Vec<_>, Vec<_>) = (all.iter().filter(|one| one.workload.is_some()))
+        .partition(|one| matches!(one.fate, Fate::Stay | Fate::Undecided));
     let names: Vec<_> = (staying
         .iter()
         .filter_map(|one| one.workload.as_deref())

@@ -18,8 +18,6 @@ mod query;
 mod requests;
 mod scaler;
 
-pub(crate) use scaler::MANAGER;
-
 use std::{sync::Arc, time::Duration};
 
 use evenkeel_api::{kind::Registry, loopback::Client};

@@ -19,8 +19,7 @@ use serde_json::{Value, json};
 use super::metrics::Metrics;
 use crate::propagation::Scheduler;
 
-/// The field manager of the replicas and the bounds that an autoscaler sets, and the component of its events.
-pub(crate) const MANAGER: &str = "evenkeel-autoscaler";
+pub(super) use crate::propagation::AUTOSCALER_MANAGER as MANAGER;
 /// How often a write is tried that the aggregation of the template's status keeps overtaking.
 const ATTEMPTS: usize = 10;
 const CONFLICT_RETRY_DELAY: std::time::Duration = std::time::Duration::from_millis(50);

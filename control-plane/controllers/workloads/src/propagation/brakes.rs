@@ -17,10 +17,9 @@ use evenkeel_shared::{
 use evenkeel_store::{Event, EventKind, ListQuery, Object, Revision, Scope};
 use jiff::Timestamp;
 use parking_lot::Mutex;
-use serde_json::Value;
+use serde_json::{Map, Value};
 
-use super::{Scheduler, TemplateKey, decode};
-use crate::autoscaling::MANAGER as AUTOSCALER;
+use super::{AUTOSCALER_MANAGER, Scheduler, TemplateKey, decode};
 
 pub(super) struct BrakeInputs {
     /// The store's revision when the controller started. A restore comes with a start.
@@ -56,30 +55,31 @@ impl BrakeInputs {
             all.retain(|_, works| !works.is_empty());
         } else if event.kind == EventKind::Deleted {
             self.edited.lock().remove(key);
-        } else if event
-            .previous
-            .as_ref()
-            .map_or(object.created > self.started_at, |before| {
-                !is_autoscaled(before, object)
+        } else if !self.is_edited(key)
+            && (event.previous.as_ref()).map_or(object.created > self.started_at, |before| {
+                is_edit(before, object)
             })
         {
             self.edited.lock().insert(key.clone());
         }
     }
+
+    fn is_edited(&self, key: &TemplateKey) -> bool {
+        self.edited.lock().contains(key)
+    }
 }
 
-/// Returns whether a FederatedHPA has made a change.
-fn is_autoscaled(before: &Object, after: &Object) -> bool {
-    if !std::str::from_utf8(&after.json).is_ok_and(|json| json.contains(AUTOSCALER)) {
-        return false;
-    }
-    let [before, after] = [before, after].map(|one| decode::<Value>(&one.json).unwrap_or_default());
-    let mut entries = after["metadata"]["managedFields"]
-        .as_array()
-        .into_iter()
-        .flatten();
-    before["spec"]["replicas"] != after["spec"]["replicas"]
-        && entries.any(|entry| entry["manager"] == AUTOSCALER)
+/// Returns whether a change is a user's. Tools annotate and label what they find, and a FederatedHPA scales it.
+fn is_edit(before: &Object, after: &Object) -> bool {
+    let [mut before, mut after] =
+        [before, after].map(|one| decode::<Map<String, Value>>(&one.json).unwrap_or_default());
+    before.remove("metadata");
+    let metadata = after.remove("metadata").unwrap_or_default();
+    let (before, after) = (Value::from(before), Value::from(after));
+    let mut entries = metadata["managedFields"].as_array().into_iter().flatten();
+    let is_autoscaled = before["spec"]["replicas"] != after["spec"]["replicas"]
+        && entries.any(|entry| entry["manager"] == AUTOSCALER_MANAGER);
+    before != after && !is_autoscaled
 }
 
 impl Scheduler {
@@ -97,7 +97,7 @@ impl Scheduler {
         let brakes = Brakes {
             pause: &|cluster| fleet.get(cluster)?.pause(),
             is_edited: (is_deleted && self.was_deleted_lately(snapshot))
-                || self.brakes.edited.lock().contains(key),
+                || self.brakes.is_edited(key),
             leftovers: self.clusters_with_leftover(snapshot),
         };
         withhold::apply(snapshot, plan, &brakes, now);
