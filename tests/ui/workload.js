@@ -160,6 +160,7 @@ await scenario(async (open) => {
   assert.equal(await page.locator(".heading .good, .chart .good").count(), 0, "a workload in a dead cluster is shown as healthy");
   await agree(page, "ClusterNotReady", "Cluster not ready");
   await page.getByRole("link", { name: "Overview" }).click();
-  await sees(page, "problem needs a person", "It affects 2 objects", "kubectl evenkeel doctor m2");
+  // The members are shared, so the count may include the leftovers of other tests.
+  await sees(page, /problems? needs? a person/, "It affects 2 objects", "kubectl evenkeel doctor m2");
   await check(page, "overview");
 });

@@ -314,12 +314,13 @@ async fn assert_eviction_and_removal_complete(fixture: &Fixture, control_plane: 
     })
     .await;
 
-    wait_for(
-        control_plane,
-        CLUSTERS,
-        "the members are compared with a restored store",
-        |list| !list.to_string().contains("delivery.evenkeel.io/restored"),
-    )
+    // A cluster whose member lacks an object stays paused for most of a minute, because that object may have moved.
+    let what = "the members are compared with a restored store";
+    eventually(what, 3 * ARRIVES, async || {
+        let clusters = control_plane.object(CLUSTERS).await?.to_string();
+        let is_compared = !clusters.contains("delivery.evenkeel.io/restored");
+        is_compared.then_some(()).ok_or("one is marked".to_owned())
+    })
     .await;
 
     // After a start, evictions wait for one grace period. The agents run now, so that period can be short.

@@ -59,7 +59,7 @@ async fn command_table_and_gauge_agree_on_each_state() {
 
     let status = admin
         .sees(
-            "status -A",
+            "status -n $NS",
             &[
                 "broken: Degraded",
                 "ImagePullBackOff",
@@ -70,6 +70,10 @@ async fn command_table_and_gauge_agree_on_each_state() {
         )
         .await;
     assert_eq!(status.code, FOUND);
+    assert_has(
+        &admin.ask("status -A").await.stdout,
+        &["broken: Degraded", "forgotten: NoPolicy"],
+    );
     assert_has(
         &status.stdout,
         &[
@@ -186,7 +190,7 @@ async fn a_dead_cluster_is_one_problem_and_its_failover_stays_in_the_history() {
         .await;
     admin
         .sees(
-            "status",
+            "status -n $NS",
             &[
                 "Cluster m2: NotReady",
                 "Affects:",
