@@ -255,12 +255,19 @@ fn aggregated_status_matches_karmada() {
         .filter(|case| case["expect"].get("error").is_none())
         .filter_map(|case| {
             let object = &case["input"]["object"];
-            let items: Vec<AggregatedStatusItem> =
+            let mut items: Vec<AggregatedStatusItem> =
                 serde_json::from_value(case["input"]["items"].clone()).expect("items decode");
+            // Karmada does not show a claim's capacity, without which a claim can be shrunk.
+            for status in items.iter_mut().filter_map(|item| item.status.as_mut()) {
+                status.get_mut("capacity").map(Value::take);
+            }
+            // It also counts a claim as Bound in a member that has not reported it.
+            let is_unreported = object["kind"] == "PersistentVolumeClaim"
+                && items.iter().any(|item| item.status.is_none());
             // Karmada does not sum `fullyLabeledReplicas`, without which kstatus never counts a ReplicaSet as current.
             let counts_labeled = object["kind"] == "ReplicaSet"
                 && case["input"].to_string().contains("fullyLabeledReplicas");
-            if counts_labeled || is_known_stateful_set_deviation(object, &items) {
+            if counts_labeled || is_unreported || is_known_stateful_set_deviation(object, &items) {
                 return None;
             }
             let got = aggregate(object, &items, now);
@@ -303,6 +310,17 @@ fn a_stateful_set_is_observed_once_members_have_the_templates_generation() {
     assert_eq!(behind["observedGeneration"], Value::Null);
     let there = aggregate(&object, &items(9), now).unwrap();
     assert_eq!(there["observedGeneration"], 9);
+}
+
+#[test]
+fn a_claim_is_pending_until_each_member_has_reported_it() {
+    let items: Vec<AggregatedStatusItem> = serde_json::from_value(
+        json!([{"clusterName": "m1", "status": {"phase": "Bound"}}, {"clusterName": "m2"}]),
+    )
+    .unwrap();
+    let claim = json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim"});
+    let status = aggregate(&claim, &items, "2026-01-02T03:04:05Z".parse().unwrap());
+    assert_eq!(status.unwrap()["phase"], "Pending");
 }
 
 #[test]

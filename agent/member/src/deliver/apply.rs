@@ -24,7 +24,7 @@ use super::{
     reconcile::{AppliedObject, ReconcileOutcome, Reconciler},
     record::{self, Record},
     redact::redact_secret_error,
-    removal_decision::is_replaced,
+    removal_decision::is_replaceable,
     shrink,
     status::ApplyOutcome,
     tombstone,
@@ -92,6 +92,14 @@ impl Reconciler {
                 None => None,
             };
             let path = mapping.path(key);
+            // A Work that has been applied comes from a restored store, and its Job has run already.
+            if job::is_job(key)
+                && !work.is_applied()
+                && live.is_some_and(|live| job::finished(&live["status"]).is_some())
+                && let Some(outcome) = self.replace_orphan(&path, live, desired).await
+            {
+                return Err(outcome);
+            }
             attempts -= 1;
             // Once the agent has seen an object, only an autoscaler leads here without a reason to doubt the Work's status.
             let trusts_status = reconciled
@@ -133,18 +141,10 @@ impl Reconciler {
                     ));
                 }
                 Err(failure)
-                    if live.is_some_and(|live| is_replaced(live, &failure))
-                        && member::is_valid(&self.member, &path, &manifest).await =>
+                    if failure.code() == Some(422)
+                        && let Some(outcome) = self.replace_orphan(&path, live, desired).await =>
                 {
-                    let mut options = member::delete_options(live.unwrap_or(&Value::Null), false);
-                    options["propagationPolicy"] = "Orphan".into();
-                    return Err(ApplyOutcome::Unavailable(
-                        match self.member.delete(&path, &options).await {
-                            Ok(()) => "the orphaned object is being replaced, and its pods stay"
-                                .to_owned(),
-                            Err(failure) => failure.to_string(),
-                        },
-                    ));
+                    return Err(outcome);
                 }
                 Err(failure) if shared && conflict(&failure).is_some() => {
                     reconciled.has_conflicts = true;
@@ -170,6 +170,27 @@ impl Reconciler {
                 }
             }
         }
+    }
+
+    /// Deletes an orphan without its pods, if the member would create its successor. Returns `None` if the object stays.
+    async fn replace_orphan(
+        &self,
+        path: &str,
+        live: Option<&Value>,
+        manifest: &Value,
+    ) -> Option<ApplyOutcome> {
+        let live = live.filter(|live| is_replaceable(live))?;
+        if !member::is_valid(&self.member, path, manifest).await {
+            return None;
+        }
+        let mut options = member::delete_options(live, false);
+        options["propagationPolicy"] = "Orphan".into();
+        Some(ApplyOutcome::Unavailable(
+            match self.member.delete(path, &options).await {
+                Ok(()) => "the orphaned object is being replaced, and its pods stay".to_owned(),
+                Err(failure) => failure.to_string(),
+            },
+        ))
     }
 
     /// Interprets an object that has not taken its manifest, and says whether that would have left its count to an autoscaler.

@@ -17,7 +17,7 @@ use super::{
     ownership::{ANY_TEMPLATE, belongs_to, is_managed, other_cluster},
     tombstone,
 };
-use crate::{client::RequestError, clock};
+use crate::clock;
 
 pub(super) const FINALIZERS: &str = "its finalizers";
 pub(super) const PODS_END: &str = "its pods to end";
@@ -187,11 +187,10 @@ pub(super) fn decide(
     }
 }
 
-/// Returns whether an orphaned object is deleted without its pods, because the member rejects the manifest of its next template. That is
-/// how users change an immutable field.
-pub(super) fn is_replaced(live: &Value, rejection: &RequestError) -> bool {
-    rejection.code() == Some(422)
-        && live["metadata"]["annotations"][RELEASED_FROM_ANNOTATION] == ANY_TEMPLATE
+/// Returns whether an object is an orphan that its next template may replace. That is how users change an immutable field, and how they
+/// run a Job again.
+pub(super) fn is_replaceable(live: &Value) -> bool {
+    live["metadata"]["annotations"][RELEASED_FROM_ANNOTATION] == ANY_TEMPLATE
         && !is_managed(live)
         && !is_never_moved(live)
         && live["kind"] != "CustomResourceDefinition"

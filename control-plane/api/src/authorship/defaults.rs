@@ -1,6 +1,7 @@
 //! Finds the fields of an object that only defaulting has written.
 //!
-//! 1. A field that the server has added in this write is a default.
+//! 1. A field that the server has added in this write is a default, except an `imagePullPolicy` that has ever changed. A member
+//!    would keep that of an earlier image.
 //! 2. A default stays one until its value changes or a request names it. Sending back what was read names nothing.
 
 use std::collections::BTreeMap;
@@ -168,7 +169,11 @@ impl Search<'_> {
             .old
             .as_ref()
             .and_then(|(pointer, _)| self.known?.get(pointer));
-        let is_default = field.sent.is_none()
+        let is_changed = self.is_builtin
+            && field.pointer.ends_with("/imagePullPolicy")
+            && field.old.is_some()
+            && before != Some(value);
+        let is_default = (field.sent.is_none() && !is_changed)
             || (before == Some(value) && field.named.iter().all(Option::is_none));
         if is_default {
             self.found.insert(field.pointer.clone(), value.clone());

@@ -65,6 +65,31 @@ async fn a_default_is_the_members_until_a_user_writes_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_default_that_a_replacement_changes_reaches_the_member() {
+    let fleet = Fleet::start(1).await;
+    fleet.apply_policy("apps/v1/Deployment", "m1", "", "").await;
+    for (verb, images, policy) in [
+        ("create", &["app:1"][..], "IfNotPresent"),
+        ("replace", &["app:latest"], "Always"),
+        ("replace", &["app:2", "app:3"], "IfNotPresent"),
+        ("replace", &["app:latest", "other:latest"], "Always"),
+    ] {
+        // The member sees only the last of these.
+        fleet
+            .control_plane
+            .command(&["pause", "--reason", "a test"]);
+        for image in images {
+            let pods = format!("containers: [{{name: app, image: '{image}'}}]");
+            let manifest = deployment("replicas: 0", &pods);
+            fleet.hub.run_with(&format!("{verb} -f -"), &manifest).await;
+        }
+        fleet.control_plane.command(&["resume"]);
+        let field = "/spec/template/spec/containers/0/imagePullPolicy";
+        fleet.m[0].wait_for_value(WEB, field, policy).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn overrides_find_defaults_and_are_not_hindered_by_them() {
     let fleet = Fleet::start(1).await;
     let (hub, member) = (&fleet.hub, &fleet.m[0]);

@@ -1,6 +1,6 @@
 //! Protection against accidental data loss: PersistentVolumeClaims, CRDs, dependencies and deletion protection.
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::fixture::{
     APP, Fleet, WEB, WIDGET_CRD, binding, deployment, policy, renaming_policy, widget, widget_crd,
@@ -309,4 +309,40 @@ async fn the_log_names_garbage_that_cannot_be_collected() {
     hub.run("label configmap kept resourcetemplate.karmada.io/deletion-protected-")
         .await;
     hub.wait_for_deletion("v1/configmaps/kept").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_claim_does_not_shrink_below_its_capacity_and_a_refused_size_can_be_taken_back() {
+    let fleet = Fleet::start(2).await;
+    let hub = &fleet.hub;
+    hub.apply(&DATA.replace("1Gi", "2Gi")).await;
+    fleet
+        .apply_policy("v1/PersistentVolumeClaim", "m1, m2", "", "")
+        .await;
+    for member in &fleet.members {
+        member.delete_on_drop(&hub.path("/v1/persistentvolumes/$NS"));
+    }
+    for (member, size) in fleet.m.iter().zip(["10Gi", "2Gi"]) {
+        member.wait_for_object(CLAIM).await;
+        let volume = format!(
+            "{{apiVersion: v1, kind: PersistentVolume, metadata: {{name: $NS}}, spec: {{capacity: {{storage: {size}}},
+              accessModes: [ReadWriteOnce], hostPath: {{path: /data}}, claimRef: {{namespace: $NS, name: data}}}}}}"
+        );
+        member.apply(&volume).await;
+        (member.wait_for_value(CLAIM, "/status/capacity/storage", size)).await;
+    }
+    (hub.wait_for_value(CLAIM, "/status/capacity/storage", "10Gi")).await;
+    hub.wait_for_value(CLAIM, "/status/phase", "Bound").await;
+    assert!(hub.try_with("get pvc", "").await.stdout.contains("10Gi"));
+    let resize = |size: &str| {
+        let patch = json!({"spec": {"resources": {"requests": {"storage": size}}}});
+        format!("patch pvc data -p {patch}")
+    };
+    hub.assert_rejects(&resize("1Gi"), "status.capacity").await;
+
+    // A volume without a class cannot grow.
+    hub.run(&resize("20Gi")).await;
+    (hub.wait_for_value(CLAIM, "/status/capacity", Value::Null)).await;
+    hub.run(&resize("2Gi")).await;
+    (hub.wait_for_value(CLAIM, "/status/capacity/storage", "10Gi")).await;
 }

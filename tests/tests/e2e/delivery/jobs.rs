@@ -260,3 +260,20 @@ async fn a_drain_says_that_it_cannot_move_the_part_of_a_job() {
     run("drain m1 --force").await.unwrap();
     fleet.m[0].wait_for_deletion(JOB).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_finished_job_that_is_orphaned_and_applied_again_runs_again() {
+    let fleet = Fleet::start(1).await;
+    let (hub, member) = (&fleet.hub, &fleet.m[0]);
+    fleet.apply_policy("batch/v1/Job", "m1", "", "").await;
+    let mut runs = Vec::new();
+    for _ in 0..2 {
+        hub.apply(&job("", "work")).await;
+        hub.wait_for_condition(JOB, "Complete", "True").await;
+        runs.push(member.field(JOB, "/metadata/uid").await);
+        hub.objects.delete(&hub.path(JOB), "Orphan").await.unwrap();
+        hub.wait_for_deletion(JOB).await;
+        member.wait_for_release(JOB).await;
+    }
+    assert_ne!(runs[0], runs[1]);
+}

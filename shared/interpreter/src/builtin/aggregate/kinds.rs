@@ -1,6 +1,6 @@
 //! Status aggregation for Services, Ingresses, volumes, PodDisruptionBudgets, autoscalers and Pods.
 
-use evenkeel_shared::binding::AggregatedStatusItem;
+use evenkeel_shared::{binding::AggregatedStatusItem, quantity::Quantity};
 use serde_json::{Map, Value, json};
 
 use super::total;
@@ -21,11 +21,7 @@ pub(super) fn aggregate_kind(
             &["Failed", "Pending", "Available", "Bound", "Released"],
         )
         .map_or_else(|| json!({}), |phase| json!({"phase": phase})),
-        // A claim is Bound unless a member reports Lost or Pending.
-        "PersistentVolumeClaim" => {
-            let worst = phase(items, "Bound", &["Lost", "Pending"]);
-            json!({"phase": worst.unwrap_or("Bound")})
-        }
+        "PersistentVolumeClaim" => claim(items),
         "PodDisruptionBudget" => disruption_budget(items),
         "HorizontalPodAutoscaler" => sums(items, &["currentReplicas", "desiredReplicas"]),
         "Pod" if items.is_empty() => return None,
@@ -37,6 +33,19 @@ pub(super) fn aggregate_kind(
 
 fn reported(items: &[AggregatedStatusItem]) -> impl Iterator<Item = &Value> + Clone {
     items.iter().filter_map(|item| item.status.as_ref())
+}
+
+/// A claim is Bound once all members report that. Its capacity, below which it cannot be shrunk, is the largest in the members that have
+/// taken its manifest, so a size that they refuse can be taken back.
+fn claim(items: &[AggregatedStatusItem]) -> Value {
+    let worst = phase(items, "Pending", &["Lost", "Pending"]);
+    let mut status = json!({"phase": worst.unwrap_or("Bound")});
+    let sizes = (items.iter().filter(|item| item.applied))
+        .filter_map(|item| item.status.as_ref()?["capacity"]["storage"].as_str());
+    if let Some(largest) = sizes.filter_map(|size| size.parse::<Quantity>().ok()).max() {
+        status["capacity"] = json!({"storage": largest});
+    }
+    status
 }
 
 /// Returns the distinct load balancer addresses of all members, sorted by host name. Those without one follow, sorted by IP.
