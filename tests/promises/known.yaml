@@ -1,37 +1,233 @@
 # The violations that the product is known to have. `promises` fails on any other.
 #
 # An entry covers the violations of its `rule` that have all circumstances in `with`, and the words of `says` in their message. Keep
-# it as narrow as its cause. `promises shrink SEED RULE` prints its history. Delete an entry together with its cause.
+# it as narrow as its cause. Its `history` is a file in the folder `known`. Delete an entry together with its cause.
+
+# Promise 2: Service stays.
+- rule: ServingReplicasRemoved
+  with: [Duplicated, Removal, Timeout]
+  history: timeout-removes-partial-copy
+  cause: >-
+    After the eviction timeout, a copy that serves some of its replicas is deleted if the others serve as many. Those have served all
+    along, and the workload already has fewer than it needs.
+- rule: ServingReplicasRemoved
+  with: [Drain, Removal, Upgrades]
+  says: while 0 serve elsewhere
+  history: late-deletion
+  cause: >-
+    An eviction ends while its copy serves nothing. The deletion comes 46 s later, after two crashes of the control plane, when that copy
+    is the only one that serves.
+- rule: JobPodsRemoved
+  with: [Job]
+  says: parallelism
+  history: job-loses-parallelism
+  cause: >-
+    The placement divides a running Job's parallelism again, although its completions are divided only once. The member then deletes
+    running pods.
+- rule: PreemptedWithoutCause
+  with: [Preempted]
+  says: again, although nothing has changed
+  history: victim-returns-early
+  cause: >-
+    A victim returns to capacity that its preemptor has not taken yet, and is preempted a second time.
+
+# Promise 3: One writer.
+- rule: TwoWriters
+  with: [Job, Recreated]
+  history: recreated-job-overlaps
+  cause: >-
+    A Job that is deleted and created again starts while the pods of its predecessor are still ending in another cluster.
+
+# Promise 4: Applications stay whole.
+- rule: DependencyMissing
+  with: [SelectedDependencies, Strategy]
+  history: selected-dependency-withheld
+  cause: >-
+    A dependency that the policy selects has a rollout of its own. A cluster that returns gets the workload, and not that dependency.
+- rule: DependencyMissing
+  with: [Recreated, RejectsDeletion]
+  history: recreation-takes-dependencies
+  cause: >-
+    When a workload is deleted and created again, its old dependencies leave a member that refuses to delete the old copy.
+- rule: ServiceSelectsNothing
+  with: [ReleaseSelectors, ServicePolicies, Strategy]
+  says: the earlier release
+  history: service-policy-lags
+  cause: >-
+    A Service that another policy places passes the stages by itself, so it still selects the old pods where the workload's rollout is
+    ahead.
+- rule: ServiceSelectsNothing
+  with: [CutOff, ReleaseSelectors, Strategy]
+  says: the earlier release
+  history: service-lags-after-outage
+  cause: >-
+    A workload that is created again while its canary is dead gets its new pods before its Service selects them.
+
+# Promises 5 and 6: A dead cluster costs only itself, and Progress.
+- rule: ReplicasUnplaced
+  with: [AffinityGroup, CutOff]
+  says: affinity group
+  history: group-in-dead-cluster
+  cause: >-
+    An affinity group whose other workloads are in a dead cluster keeps a new workload out of every live one.
+- rule: RolloutUnfinished
+  with: [SharedSecrets]
+  says: which shares Secret
+  history: shared-secret-holds-rollout
+  cause: >-
+    After an edit of a shared Secret, the rollback of one workload holds every later revision of the others.
+- rule: GoodRevisionRolledBack
+  with: [ApplicationFailover, Autoscaler, StatefulSet]
+  history: rollback-overrules-autoscaler
+  cause: >-
+    A canary that a member's autoscaler enlarges starts its pods one by one, and counts as failed after the toleration of application
+    failover.
+
+# Promise 7: Gates hold.
+- rule: CanarySkipped
+  with: [CutOff, Strategy]
+  says: has never served fully in m0
+  history: dead-canary-is-skipped
+  cause: >-
+    Once a workload has left its dead canary, that stage counts as empty, and a revision that no pod has proven goes on.
+- rule: SuspendedCopyChanged
+  with: [Drain]
+  says: is deleted
+  history: drain-deletes-suspended-copy
+  cause: >-
+    A suspension holds the updates of a Work, and not its deletion at the end of a move.
+
+# Promise 8: Limits hold.
 - rule: CapacityOverbooked
   with: [Gpu, LargePods]
-  seed: 40718
+  history: pods-need-certain-nodes
   cause: >-
     Two workloads that are placed together fit only if their pods go to certain nodes. The member's scheduler gives a small pod the only
     GPU of a node that a large pod needed. The large one stays pending, and its binding says so.
-- rule: SimulationWrong
-  with: [AffinityTerms, ByCapacity, CutOff, Deployment, LargePods, SlowImage, Strategy]
-  says: was predicted to have no unplaced replica
-  seed: 51898
-  cause: >-
-    As above, three workloads that fail over together fit only if their pods go to certain nodes. The simulation counts no unplaced
-    replica, and only warns that the pods may be stuck.
 
-# These faults are open too. They have no entry, because no seed is known in which a rule reports them.
+# Promise 10: Only what was written.
+- rule: AutoscalerOverruled
+  says: whose autoscaler wants 1
+  history: autoscaler-is-content
+  cause: >-
+    An autoscaler that is content with the count has never written it. A larger share is then applied, even beyond that autoscaler's
+    maximum.
+- rule: AutoscalerOverruled
+  with: [Strategy]
+  says: goes to 1 replicas
+  history: rollback-overrules-autoscaler
+  cause: >-
+    When a move ends during a rollback, the replacement gets its share, although its autoscaler wants more.
+
+# Promise 11: Quiet.
+- rule: WritesAtRest
+  with: [ApplicationFailover]
+  history: held-eviction-counts-seconds
+  cause: >-
+    The message of an eviction that is on hold counts the seconds, so the binding and its event are written twice a minute.
+
+# Promise 13: Plans come true. A simulation gives one outcome, and at most warns that it may be another.
+- rule: SimulationWrong
+  with: [ApplicationFailover]
+  says: Application failover moves it
+  history: simulation-misses-failover
+  cause: >-
+    The replacements do not all fit, so application failover moves them again.
+- rule: SimulationWrong
+  says: may be stuck in
+  history: simulation-hedges-stuck-pods
+  cause: >-
+    The pods of several workloads fit only on certain nodes, and those that are stuck move on.
+- rule: SimulationWrong
+  with: [ByCapacity]
+  says: do not fit without
+  history: simulation-misses-packing
+  cause: >-
+    The free capacity depends on the nodes that the pods of other workloads get, and the real placement sees those.
+- rule: SimulationWrong
+  with: [TopologySpread]
+  says: Rebalancing moves replicas
+  history: simulation-misses-rebalancing
+  cause: >-
+    Rebalancing changes the shares after the failover.
+- rule: SimulationWrong
+  with: [Preemption]
+  says: preempt
+  history: simulation-misses-preemption
+  cause: >-
+    A victim's pods count until its agent has reported them as gone, so other workloads see less capacity than the simulation did.
+- rule: SimulationWrong
+  says: gets more replicas than fit
+  history: simulation-misses-reservation
+  cause: >-
+    Replicas that do not fit reserve capacity until their agent has reported them, so other workloads choose another cluster.
+
+# Promise 15: Our accidents stay ours.
+- rule: AccidentReachedMember
+  with: [WorkloadsOrphaned]
+  says: is deleted
+  history: orphan-loses-kept-config
+  cause: >-
+    A rollout keeps a deleted ConfigMap for its old pods. Orphaning the workload deletes that ConfigMap, although the pods stay.
+- rule: AccidentReachedMember
+  with: [FederatedHPA, Restore]
+  says: is changed
+  history: autoscaler-ends-restore-hold
+  cause: >-
+    After a restore, a FederatedHPA scales a workload without a confirmation.
+
+# Promise 16: One member is a plain cluster.
+- rule: DiffersFromPlainCluster
+  with: [patch, job/job]
+  says: spec parallelism
+  history: finished-job-keeps-parallelism
+  cause: >-
+    A finished Job is not placed again, so an edit of its parallelism does not reach the member.
+- rule: DiffersFromPlainCluster
+  with: [after --cascade=orphan]
+  says: pods of pod
+  history: orphaned-pod-is-edited
+  cause: >-
+    An orphan is edited for its next template, and not created anew. A Pod therefore keeps running.
+- rule: DiffersFromPlainCluster
+  with: [after --cascade=orphan]
+  says: pods of daemonset
+  history: orphaned-daemon-set-rolls
+  cause: >-
+    For the same reason, a DaemonSet updates its pods. A new one takes the orphans for current ones.
+- rule: DiffersFromPlainCluster
+  with: [after --cascade=orphan]
+  says: updateStrategy rollingUpdate
+  history: orphan-keeps-strategy
+  cause: >-
+    For the same reason, a workload keeps the defaults of its earlier strategy.
+- rule: DiffersFromPlainCluster
+  with: [after --cascade=orphan]
+  says: imagePullPolicy
+  history: orphan-keeps-pull-policy
+  cause: >-
+    For the same reason, it keeps the pull policy of its earlier image.
+- rule: DiffersFromPlainCluster
+  with: [after --cascade=orphan, rollout]
+  says: revision
+  history: orphan-loses-history
+  cause: >-
+    The revisions in the control plane start again with a new template, while the member counts on.
+
+# These faults are open too. They have no entry, because no history is known in which a rule reports them.
 #
-# - A divided Job loses parallelism when a cluster becomes eligible after its start. With equal weights, cordon m2, create a Job with
-#   `completions: 80` and `parallelism: 4`, and uncordon m2. The binding then gives each cluster 2, but m2 gets no part, and m1's Job
-#   controller deletes running pods. The placement divides the parallelism again, although `jobs::assign` divides the completions once.
 # - A preemptor's update has evicted a victim in one cluster when that cluster reported a pending pod before the other did. The
 #   end-to-end test orders the two reports. The cause is suspected to be that race, and has not been confirmed.
 # - A Work's report shares the slots of its namespace with the applies that a webhook hangs, and gets one about once a minute. Its write
 #   fails if the control plane is down just then, so the binding stays Healthy for minutes (`HealthyWithoutPods`).
-
+# - Scaling undoes what a webhook changed when the object was created, which replaces every pod. No simulation predicts that.
 # - A step of the clock shifts the waits of workloads only, and not a FleetUpgrade's soak, the hosted timers or a Cluster's removal timeout.
 # - An agent's certificate that was issued while the clock was ahead becomes valid again at its start time, despite a removal in between.
 # - A Cluster that is deleted with `--cascade=orphan` keeps a workload with `purgeMode: Directly`, whose replacement starts beside it.
 # - A restore of etcd without `--bump-revision` is not noticed, so the members follow it at once.
-
 # - A namespace that is deleted during an emergency stop stays Terminating, so its templates cannot be applied again before `resume`.
-# - A finished Job that is orphaned and applied again unchanged is adopted, and does not run again.
+# - A finished Job that is deleted and created again during an emergency stop takes over the old result, even with another image.
 # - A drain that is cancelled during an emergency stop takes a canary cluster back to the earlier revision until its stage reopens.
 # - Deleting an override policy just before its propagation policy, in one command, removes the override from the members.
+# - Once a replacement has changed a container's default `imagePullPolicy`, a cluster whose override sets another tag gets that policy too.
+# - `kubectl describe pvc` shows no capacity, because a template names no volume.

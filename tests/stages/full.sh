@@ -58,6 +58,29 @@ stage_known_violations() {
     "$target/debug/examples/promises" known
 }
 
+# Builds a copy of the source with all planted faults. A variable switches each on, so one build serves for all.
+stage_planted_faults() {
+    local folder
+    folder=$(realpath -m "$target/faults")
+    rm -rf "$folder/source"
+    git init -q "$folder/source"
+    git ls-files -z --cached --others --exclude-standard | tar -c --null --ignore-failed-read -T - | tar -x -C "$folder/source"
+    cd "$folder/source" || return
+    git apply tests/promises/faults/*.patch
+    CARGO_TARGET_DIR=$folder/target RUSTC_WORKSPACE_WRAPPER='' cargo run --locked -p evenkeel-promises --example promises -- faults
+}
+
+# Runs the scripts of the known and of the fixed differences, and then EVENKEEL_SCRIPTS generated ones.
+stage_plain_cluster() {
+    local seeds
+    command -v kube-apiserver >/dev/null || { skip_stage kube-apiserver; return; }
+    command -v helm >/dev/null || { skip_stage helm; return; }
+    build
+    mapfile -t seeds < <(seq "${EVENKEEL_SCRIPTS:-300}")
+    "$target/debug/examples/promises" compare
+    "$target/debug/examples/promises" compare "${seeds[@]}"
+}
+
 stage_real_promises() {
     command -v kube-apiserver >/dev/null || { skip_stage kube-apiserver; return; }
     build

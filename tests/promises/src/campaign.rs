@@ -1,29 +1,30 @@
-//! Plays many seeds, and tells known violations from new ones.
+//! Plays many histories, and tells known violations from new ones.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use futures::StreamExt as _;
 use tokio::time::Instant;
 
 use crate::{
     checker::{Rule, Violation},
-    history::{
-        History, Time,
-        generate::{self, Driver},
-    },
+    history::{History, Time, generate::Driver},
     known::{self, Known},
     play::Outcome,
     shrink::shrink,
+    source::Source,
     worker,
 };
 
 /// What a number of histories have shown.
 pub struct Campaign {
     pub known: Vec<Known>,
-    /// The seeds that have shown each known violation.
-    pub seen: Vec<Vec<u64>>,
-    /// The new violations of each rule, with their seeds.
-    new: BTreeMap<Rule, Vec<(u64, Violation)>>,
+    /// The histories that have shown each known violation.
+    pub seen: Vec<Vec<Source>>,
+    /// The new violations of each rule, with their histories.
+    new: BTreeMap<Rule, Vec<(Source, Violation)>>,
     errors: usize,
     histories: usize,
     simulated: Time,
@@ -44,32 +45,44 @@ impl Campaign {
         })
     }
 
+    /// Returns the scripts, or else the histories, that show the known violations.
+    pub fn sources(&self, are_scripts: bool) -> BTreeSet<Source> {
+        let chosen = self
+            .known
+            .iter()
+            .filter(|known| known.is_script() == are_scripts);
+        chosen.map(Known::source).collect()
+    }
+
     pub fn elapsed(&self) -> Duration {
         self.start.elapsed()
     }
 
-    /// Simulates seeds on all processors, until they or the time have run out.
-    pub async fn simulate(&mut self, seeds: impl Iterator<Item = u64>, time: Duration) {
+    /// Simulates histories on all processors, until they or the time have run out.
+    pub async fn simulate(&mut self, sources: impl IntoIterator<Item = Source>, time: Duration) {
         let start = self.start;
-        let seeds = futures::stream::iter(seeds.take_while(|_| start.elapsed() < time));
-        let outcomes = seeds.map(async |seed| {
-            (
-                seed,
-                worker::simulate(&generate::history(seed, Driver::Simulated)).await,
-            )
+        let sources = sources.into_iter().take_while(|_| start.elapsed() < time);
+        let outcomes = futures::stream::iter(sources).map(async |source| {
+            let outcome =
+                async { worker::simulate(&source.history(Driver::Simulated)?).await }.await;
+            (source, outcome)
         });
         let mut outcomes = Box::pin(outcomes.buffer_unordered(worker::parallelism()));
-        while let Some((seed, outcome)) = outcomes.next().await {
-            self.record(seed, outcome.as_ref());
+        while let Some((source, outcome)) = outcomes.next().await {
+            self.record(&source, outcome.as_ref());
         }
     }
 
-    pub fn record(&mut self, seed: u64, outcome: Result<&Outcome, &String>) {
+    pub fn has_news(&self, outcome: &Outcome) -> bool {
+        (outcome.violations.iter()).any(|one| !known::is_known(&self.known, one))
+    }
+
+    pub fn record(&mut self, source: &Source, outcome: Result<&Outcome, &String>) {
         self.histories += 1;
         let outcome = match outcome {
             Ok(outcome) => outcome,
             Err(error) => {
-                println!("Seed {seed} could not be played: {error}");
+                println!("{source} could not be played: {error}");
                 self.errors += 1;
                 return;
             }
@@ -82,35 +95,37 @@ impl Campaign {
                 .zip(&mut self.seen)
                 .filter(|(known, _)| known.matches(violation))
             {
-                seen.push(seed);
+                seen.push(source.clone());
             }
             if !known::is_known(&self.known, violation) {
-                println!("Seed {seed}: {violation}");
+                println!("{source}: {violation}");
                 self.new
                     .entry(violation.rule)
                     .or_default()
-                    .push((seed, violation.clone()));
+                    .push((source.clone(), violation.clone()));
             }
         }
     }
 
-    /// Prints the first new violation with its shrunk history.
-    pub async fn explain(&self) -> Result<(), String> {
-        match self.new.values().flatten().min_by_key(|(seed, _)| *seed) {
-            Some((seed, violation)) => {
-                print_shrunk(*seed, |other| {
-                    other.rule == violation.rule && !known::is_known(&self.known, other)
-                })
-                .await
-            }
-            None => Ok(()),
+    /// Returns an error that lists the chosen entries of known.yaml which their own histories have not shown.
+    pub fn require_known(&self, is_chosen: impl Fn(&Known) -> bool) -> Result<(), String> {
+        let unseen: Vec<_> = (self.known.iter().zip(&self.seen))
+            .filter(|(known, seen)| is_chosen(known) && !seen.contains(&known.source()))
+            .map(|(known, _)| format!("\n{:?} in {}: {}", known.rule, known.source(), known.cause))
+            .collect();
+        if unseen.is_empty() {
+            return Ok(());
         }
+        Err(format!(
+            "these entries of known.yaml do not occur. Delete each whose cause is fixed, and give the others a new history:{}",
+            unseen.concat()
+        ))
     }
 
     /// Prints the totals, and returns an error if anything is new.
     pub fn conclude(&self) -> Result<(), String> {
         let (shown, new) = (
-            self.seen.iter().filter(|seeds| !seeds.is_empty()).count(),
+            self.seen.iter().filter(|seen| !seen.is_empty()).count(),
             self.new.values().flatten().count(),
         );
         println!(
@@ -123,7 +138,7 @@ impl Campaign {
         match (new, self.errors) {
             (0, 0) => Ok(()),
             (_, 0) => Err(format!(
-                "these rules are broken in a new way: {:?}",
+                "these rules are broken in a new way: {:?}. `promises shrink` finds a short history for one",
                 self.new.keys()
             )),
             (_, errors) => Err(format!("{errors} histories could not be played")),
@@ -131,12 +146,15 @@ impl Campaign {
     }
 }
 
-/// Shrinks the history of a seed to a violation, and prints it.
-pub async fn print_shrunk(seed: u64, is_wanted: impl Fn(&Violation) -> bool) -> Result<(), String> {
-    let history = generate::history(seed, Driver::Simulated);
+/// Shrinks a history to a violation, prints what happens in it, and returns it.
+pub async fn print_shrunk(
+    source: &Source,
+    is_wanted: impl Fn(&Violation) -> bool,
+) -> Result<History, String> {
+    let history = source.history(Driver::Simulated)?;
     let outcome = worker::simulate(&history).await?;
     if !outcome.violations.iter().any(&is_wanted) {
-        return Err(format!("seed {seed} does not show that violation"));
+        return Err(format!("{source} does not show that violation"));
     }
     let (history, mut outcome) = shrink(history, outcome, &is_wanted).await;
     outcome.violations.retain(is_wanted);
@@ -146,7 +164,7 @@ pub async fn print_shrunk(seed: u64, is_wanted: impl Fn(&Violation) -> bool) -> 
         outcome.log.truncate(end.map_or(usize::MAX, |end| end + 1));
     }
     print(&history, &outcome);
-    Ok(())
+    Ok(history)
 }
 
 /// Prints the violations of a history, and what happened. Steps are marked with `*`, and violations with `!`.

@@ -24,7 +24,7 @@ pub const REPORTED: [&str; 8] = [
 ];
 
 /// The collections of a member that the checker reads.
-pub const HELD: [&str; 11] = [
+pub const HELD: [&str; 14] = [
     "/api/v1/namespaces",
     "/api/v1/pods",
     "/api/v1/services",
@@ -34,7 +34,10 @@ pub const HELD: [&str; 11] = [
     "/api/v1/persistentvolumeclaims",
     "/apis/apps/v1/deployments",
     "/apis/apps/v1/statefulsets",
+    "/apis/apps/v1/daemonsets",
     "/apis/batch/v1/jobs",
+    "/apis/batch/v1/cronjobs",
+    "/apis/policy/v1/poddisruptionbudgets",
     "/apis/example.com/v1/databases",
 ];
 
@@ -42,6 +45,9 @@ pub const HELD: [&str; 11] = [
 pub fn plural(collection: &'static str) -> &'static str {
     collection.rsplit('/').next().unwrap_or(collection)
 }
+
+/// The resource of an observation that only has the key of a write to the control plane's store.
+pub const WRITES: &str = "writes";
 
 /// A write to an object.
 pub struct Observation {
@@ -85,7 +91,7 @@ pub fn agent_flags(cluster: Cluster) -> Vec<String> {
     };
     vec![
         format!("--cluster-name={cluster}"),
-        format!("--cluster-labels=ring={ring}"),
+        format!("--cluster-labels=ring={ring},name={cluster}"),
         "--cluster-proxy=false".to_owned(),
     ]
 }

@@ -4,7 +4,11 @@ use std::collections::BTreeSet;
 
 use serde::Deserialize;
 
-use crate::checker::{Rule, Violation};
+use crate::{
+    checker::{Rule, Violation},
+    history::file,
+    source::Source,
+};
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -16,12 +20,21 @@ pub struct Known {
     /// Words that its message has to have.
     #[serde(default)]
     pub says: String,
-    /// A seed that shows it.
-    pub seed: u64,
+    /// The name of the file in the folder `known` that shows it.
+    pub history: String,
     pub cause: String,
 }
 
 impl Known {
+    pub fn source(&self) -> Source {
+        let extension = if self.is_script() { "txt" } else { "json" };
+        Source::File(file::stored(&format!("known/{}.{extension}", self.history)))
+    }
+
+    pub fn is_script(&self) -> bool {
+        self.rule == Rule::DiffersFromPlainCluster
+    }
+
     pub fn matches(&self, violation: &Violation) -> bool {
         self.rule == violation.rule
             && self.with.is_subset(&violation.circumstances)

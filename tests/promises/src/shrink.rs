@@ -4,7 +4,7 @@ use futures::StreamExt as _;
 
 use crate::{
     checker::Violation,
-    history::{Action, History, app::App},
+    history::{Action, History, Step, app::App, intent::Intent},
     play::Outcome,
     worker,
 };
@@ -18,7 +18,7 @@ pub async fn shrink(
     mut outcome: Outcome,
     is_wanted: impl Fn(&Violation) -> bool,
 ) -> (History, Outcome) {
-    for stage in [endings, applications, steps, options, steps] {
+    for stage in [endings, applications, halves, steps, settings, options] {
         let mut pending = stage(&history);
         while !pending.is_empty() {
             let candidates = pending.iter().enumerate().filter_map(|(index, simplify)| {
@@ -52,9 +52,35 @@ pub async fn shrink(
 
 fn endings(_: &History) -> Vec<Simplification> {
     vec![
+        Box::new(|history| history.setup.accident.take().is_some()),
         Box::new(|history| history.setup.rehearsal.take().is_some()),
         Box::new(|history| std::mem::take(&mut history.setup.restart)),
     ]
+}
+
+/// Removes the last half of the steps, and then the last quarter of the rest, twice.
+fn halves(_: &History) -> Vec<Simplification> {
+    let removal = |part: usize| -> Simplification {
+        Box::new(move |history| {
+            let count = history.steps.len() / part;
+            history.steps.truncate(history.steps.len() - count);
+            count > 1
+        })
+    };
+    [2, 4, 4].map(removal).into()
+}
+
+fn settings(history: &History) -> Vec<Simplification> {
+    let removal = |setting| -> Simplification {
+        Box::new(move |history| history.setup.settings.remove(&setting))
+    };
+    history
+        .setup
+        .settings
+        .iter()
+        .copied()
+        .map(removal)
+        .collect()
 }
 
 /// Removes a step. The later ones keep their times.
@@ -65,20 +91,32 @@ fn remove(history: &mut History, index: usize) {
     }
 }
 
-/// Removes the creation of each application, which leaves its other steps without effect.
+/// Removes the creation of each application, and with it its other steps.
 fn applications(history: &History) -> Vec<Simplification> {
-    removals(history, |action| matches!(action, Action::Create(_)))
-}
-
-fn steps(history: &History) -> Vec<Simplification> {
-    removals(history, |_| true)
+    let names = history.steps.iter().filter_map(|step| match &step.action {
+        Action::Create(app) => Some(app.name.clone()),
+        _ => None,
+    });
+    let removal = |name: String| -> Simplification {
+        Box::new(move |history| {
+            let mut intent = Intent::default();
+            let is_void = |step: &Step| {
+                matches!(&step.action, Action::Create(app) if app.name == name)
+                    || !intent.apply(&step.action)
+            };
+            let void: Vec<_> = history.steps.iter().map(is_void).collect();
+            for index in (0..void.len()).rev().filter(|index| void[*index]) {
+                remove(history, index);
+            }
+            true
+        })
+    };
+    names.map(removal).collect()
 }
 
 /// The last step comes first, so that a removal leaves the other indexes as they are.
-fn removals(history: &History, matches: fn(&Action) -> bool) -> Vec<Simplification> {
-    let indexes = (0..history.steps.len())
-        .rev()
-        .filter(|index| matches(&history.steps[*index].action));
+fn steps(history: &History) -> Vec<Simplification> {
+    let indexes = (0..history.steps.len()).rev();
     let removal = |index| -> Simplification {
         Box::new(move |history| {
             remove(history, index);
@@ -103,7 +141,13 @@ fn options(history: &History) -> Vec<Simplification> {
         |app| app.policy.high_priority = false,
         |app| app.policy.application_failover = false,
         |app| app.policy.directly = false,
-        |app| app.kind = App::default().kind,
+        |app| {
+            app.kind = if app.millicpus > 0 {
+                App::default().kind
+            } else {
+                app.kind
+            }
+        },
     ];
     let reset = |index: usize, reset: fn(&mut App)| -> Simplification {
         Box::new(move |history| match &mut history.steps[index].action {

@@ -22,10 +22,16 @@ pub fn parallelism() -> usize {
 
 /// Plays a history in a child process.
 pub async fn simulate(history: &History) -> Result<Outcome, String> {
+    simulate_with(history, None).await
+}
+
+/// Does so with the variable that switches a planted fault on.
+pub async fn simulate_with(history: &History, fault: Option<&str>) -> Result<Outcome, String> {
     let run = async {
         let mut command = Command::new(std::env::current_exe()?);
         let mut child = command
             .arg("worker")
+            .envs(fault.map(|name| (name, "1")))
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .kill_on_drop(true)

@@ -56,6 +56,7 @@ impl Checker {
             // A quota holds back the change to a duplicated policy, so the replicas are still divided.
             Some(binding)
                 if binding.waits_for_quota
+                    && intent.quotas.contains_key(&app.team())
                     && binding.clusters.values().sum::<u32>() == app.replicas =>
             {
                 1
@@ -63,7 +64,7 @@ impl Checker {
             Some(binding) if !written.active.mode.is_divided() => {
                 // A cluster that a rollout gives no revision gets no copy. Nor does a replacement that awaits a purge. A member may
                 // refuse the pods of a copy.
-                let is_purging = binding.evictions.values().any(|(_, is_direct)| *is_direct);
+                let is_purging = self.awaits_purge(written, |_| true);
                 let running = (binding.clusters.keys()).filter(|cluster| {
                     let held = self.held(**cluster);
                     let is_coming = !is_purging && !self.is_withheld(written, **cluster);
@@ -94,12 +95,12 @@ impl Checker {
             .clusters()
             .any(|cluster| intent.is_autoscaled(&app.name, cluster));
         let conditions = &autoscaler["status"]["conditions"];
-        (app.replicas != needed && !is_tolerated && !has_own && !items(conditions).any(explains))
-            .then(|| {
-                format!(
-                    "has {} replicas, and its load needs {needed}: {conditions}",
-                    app.replicas
-                )
-            })
+        let is_explained = self.may_be_limited(written) && items(conditions).any(explains);
+        (app.replicas != needed && !is_tolerated && !has_own && !is_explained).then(|| {
+            format!(
+                "has {} replicas, and its load needs {needed}: {conditions}",
+                app.replicas
+            )
+        })
     }
 }

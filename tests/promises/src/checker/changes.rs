@@ -3,12 +3,10 @@
 //! A change may carry out a decision from as long ago as the member's [horizon](Checker::horizon). It is therefore excused by
 //! whatever would have justified it at any time since.
 
-use super::{Checker, DELIVERY, REACTION, Rule, world::Copy};
+use super::{Checker, DELIVERY, REACTION, Rule, is_obstructing, world::Copy};
 use crate::{
     history::{
-        Action,
-        Behaviour::RejectsDeletion,
-        Cluster, MemberField, Setting, Time,
+        Action, Cluster, MemberField, Setting, Time,
         app::{Kind, Mode},
         intent::{Intent, Written},
         manifests::DELETE_VOLUMES,
@@ -38,6 +36,8 @@ impl Checker {
             );
         }
         if let Some((before, after)) = before.zip(same) {
+            self.check_autoscaler_stays(cluster, app, before, after);
+            self.check_job_stays(cluster, app, before, after);
             for field in MemberField::ALL
                 .into_iter()
                 .filter(|field| field.is_set(&before.object) && !field.is_set(&after.object))
@@ -49,6 +49,7 @@ impl Checker {
         }
         let is_drift = self.has_step(self.now - REACTION, |step| matches!(step, Action::DeleteInMember(name, at) if name == app && *at == cluster));
         if let Some(before) = before.filter(|_| !is_drift) {
+            self.check_suspension(cluster, app, before, same);
             if same.is_none() {
                 self.check_cause_of_deletion(cluster, app, before);
                 if before.object["metadata"]["finalizers"]
@@ -58,7 +59,7 @@ impl Checker {
                     self.check_claim_deletion(cluster, app, DELETE_VOLUMES, before.created);
                 }
             }
-            if before.kind.serves() {
+            if before.kind.serves() || before.kind == Kind::DaemonSet {
                 self.check_service_stays(
                     cluster,
                     &written,
@@ -76,6 +77,7 @@ impl Checker {
             .is_some_and(|(before, after)| before.image.version < after.image.version)
         {
             self.check_window(cluster, app, horizon);
+            self.check_concurrency(cluster, app, after);
         }
         let is_repair = self.has_step(
             horizon,
@@ -134,7 +136,7 @@ impl Checker {
     }
 
     /// Returns the replicas that a template has had from `start` on.
-    fn counts_since(&self, app: &str, start: Time) -> impl Iterator<Item = u32> {
+    pub(super) fn counts_since(&self, app: &str, start: Time) -> impl Iterator<Item = u32> {
         (self.intent.since(start))
             .filter_map(move |intent| Some(intent.apps.get(app)?.app.replicas))
     }
@@ -173,109 +175,46 @@ impl Checker {
         }
     }
 
-    /// Promise 2: serving replicas go only once as many serve elsewhere, unless a user has ordered it.
-    fn check_service_stays(
+    /// Promise 10: the replicas that a member's autoscaler has set stay, unless the workload stops.
+    fn check_autoscaler_stays(&mut self, cluster: Cluster, app: &str, before: &Copy, after: &Copy) {
+        let key = (app.to_owned(), cluster);
+        let is_pinned = |intent: &Intent| intent.autoscalers.get(&key) == Some(&before.replicas);
+        if ![0, before.replicas].contains(&after.replicas)
+            && self.intent.always(self.now - REACTION, is_pinned)
+        {
+            let message = format!(
+                "goes to {} replicas in {cluster}, whose autoscaler wants {}",
+                after.replicas, before.replicas
+            );
+            self.report(Rule::AutoscalerOverruled, app, Some(cluster), message);
+        }
+    }
+
+    /// Promise 7: a copy whose dispatching is suspended stays as it is.
+    fn check_suspension(
         &mut self,
         cluster: Cluster,
-        written: &Written,
+        app: &str,
         before: &Copy,
-        left: u32,
+        after: Option<&Copy>,
     ) {
-        let (app, horizon) = (written.app.name.as_str(), self.horizon(cluster));
-        // No report can have told of a pod that became Ready only just before the decision, which a crash may keep from the member.
-        let decided = (self
-            .reported
-            .released
-            .get(&(app.to_owned(), cluster))
-            .copied())
-        .filter(|at| *at >= self.horizon_despite(cluster, Some(&RejectsDeletion)))
-        .filter(|at| {
-            self.has_step(at - 5, |step| matches!(step, Action::Crash(..)))
-                || self
-                    .intent
-                    .ever(*at, |intent| intent.cut_off.contains(&cluster))
-        })
-        .unwrap_or(self.now);
-        let reported = self.held(cluster).serving_since(app, decided - 1).min();
-        let serving = reported.unwrap_or(0).min(before.replicas);
-        if serving <= left {
-            return;
-        }
-        // An eviction or a handover may end a timeout after the order that began it.
-        let since = horizon - self.setup.eviction_timeout();
-        let is_unwanted = |intent: &Intent, written: &Written| {
-            !written.active.mode.is_divided() && !intent.allows(written, cluster)
-        };
-        // An autoscaler that wants fewer replicas in the new cluster scales down as a user would.
-        let is_capped = |intent: &Intent| {
-            (intent.autoscalers.iter())
-                .any(|((name, at), wanted)| name == app && *at != cluster && *wanted < serving)
-        };
-        let is_ordered = self.was_scaled_down(app, since)
-            || self.was_preempted(app, Some(cluster), since - REACTION)
-            || self.intent.ever(horizon, is_capped)
-            || (self.setup.has(Setting::ForcedDrains)
-                && self
-                    .intent
-                    .ever(horizon, |intent| intent.draining.contains(&cluster)))
-            || !self.has_always(app, before.created.min(since), |_, _| true)
-            || !self.has_always(app, since, |intent, written| {
-                !written.active.directly && !is_unwanted(intent, written)
-            });
+        let start = self.horizon_by(cluster, |intent| is_obstructing(intent, cluster));
         let is_autoscaled = self
             .intent
-            .ever(horizon, |intent| intent.is_autoscaled(app, cluster));
-        let was_unreachable = self
-            .reported
-            .ready
-            .ever(horizon, |ready| !ready.contains(&cluster));
-        if is_ordered || was_unreachable || (is_autoscaled && left > 0) {
-            return;
-        }
-        let others = || self.setup.clusters().filter(|other| *other != cluster);
-        // The control plane knows of another cluster what that one last reported.
-        let elsewhere_since = |start: Time| -> u32 {
-            let most = |other: Cluster| {
-                let since = start.min(self.horizon(other));
-                self.held(other).serving_since(app, since).max()
-            };
-            others().filter_map(most).sum()
+            .ever(start, |intent| intent.is_autoscaled(app, cluster));
+        let how = match after {
+            None => "deleted",
+            Some(after) if after.image != before.image => "updated",
+            Some(after) if after.replicas != before.replicas && !is_autoscaled => "scaled",
+            Some(_) => return,
         };
-        let mut elsewhere = elsewhere_since(horizon);
-        let least = self.counts_since(app, since).min().unwrap_or(0);
-        // No copy grows for a duplicated one that goes without a replacement, so the template's replicas are enough.
-        let is_replaced = self.has_always(app, since, |_, one| one.active.mode.is_divided())
-            || !self
-                .reported
-                .unreplaced
-                .contains(&(app.to_owned(), cluster));
-        let needed = if is_autoscaled && is_replaced {
-            serving
-        } else {
-            (serving - left).min(least.saturating_sub(left))
-        };
-        // A deletion that the member has only refused is decided again when the member allows it.
-        let recently = elsewhere_since(self.horizon_despite(cluster, Some(&RejectsDeletion)));
-        if left == 0 && recently < least {
-            elsewhere = recently;
-        }
-        if elsewhere < needed {
-            let message = format!(
-                "goes from {serving} serving replicas to {left} in {cluster}, while {elsewhere} serve elsewhere"
-            );
-            self.report(Rule::ServingReplicasRemoved, app, None, message);
-            self.add_circumstance(
-                Rule::ServingReplicasRemoved,
+        if self.has_always(app, start, |intent, _| intent.is_suspended(app, cluster)) {
+            self.report(
+                Rule::SuspendedCopyChanged,
                 app,
-                if left > 0 { "Handover" } else { "Removal" },
+                None,
+                format!("is {how} in {cluster}, where it is suspended"),
             );
-            if self.reported.evictions.iter().any(|one| {
-                one.app == app
-                    && one.cluster == cluster
-                    && one.at <= self.now - self.setup.eviction_timeout() + REACTION
-            }) {
-                self.add_circumstance(Rule::ServingReplicasRemoved, app, "Timeout");
-            }
         }
     }
 }

@@ -10,7 +10,7 @@ use crate::history::{
 };
 
 impl Checker {
-    /// Returns what was ever true of an application and of `cluster`, or of any cluster without one.
+    /// Returns the settings, and what was ever true of an application and of `cluster`, or of any cluster without one.
     pub(super) fn circumstances(&self, app: &str, cluster: Option<Cluster>) -> BTreeSet<String> {
         let mut all = BTreeSet::new();
         for intent in self.intent.since(0) {
@@ -36,6 +36,14 @@ impl Checker {
             ];
             all.extend(present(faults).map(str::to_owned));
         }
+        all.extend(
+            self.setup
+                .settings
+                .iter()
+                .map(|setting| format!("{setting:?}")),
+        );
+        let accident = self.setup.accident.map(|one| format!("{one:?}"));
+        all.extend(accident.and_then(|name| Some(name.split('(').next()?.to_owned())));
         if self.was_preempted(app, None, 0) {
             all.insert("Preempted".to_owned());
         }
@@ -79,6 +87,8 @@ fn of_application(intent: &Intent, written: &Written) -> impl Iterator<Item = &'
         (app.instance_type.is_some(), "NodeSelector"),
         (app.image.start == Start::Slow, "SlowImage"),
         (app.image.start == Start::Never, "BrokenImage"),
+        (app.partition > 0, "Partition"),
+        (intent.suspended.contains_key(&app.name), "Suspension"),
         (app.replicas == 0, "ScaledToZero"),
         (written.incarnation > 0, "Recreated"),
         (quota.is_some(), "Quota"),

@@ -3,99 +3,161 @@
 use serde_json::Value;
 
 use super::{Checker, DELIVERY, Rule, world::Copy};
-use crate::{
-    history::{
-        Action, Cluster, Setting, Time,
-        app::Strategy,
-        intent::{Intent, Written},
-        upgrade::is_window_open,
-    },
-    kubelet::Pod,
+use crate::history::{
+    Action, Cluster, SOAK, Setting, Time,
+    app::Strategy,
+    intent::{Intent, Written},
+    manifests::secret_value,
+    upgrade::is_window_open,
 };
 
 impl Checker {
-    /// Promise 7: a new image reaches a cluster after the canary only once it has served there, and is approved.
-    pub(super) fn check_gates(&mut self, cluster: Cluster, written: &Written, copy: &Copy) {
-        let (app, version) = (written.app.name.as_str(), copy.image.version);
-        let has_version = |intent: &Intent| {
-            intent
-                .apps
-                .get(app)
-                .is_some_and(|written| written.app.image.version == version)
-        };
-        let is_first_staged = self.setup.has(Setting::StagedFirstRevision);
-        let Some(edited) = self
+    /// Returns when a user wrote a version of an application, if that version has to pass the stages.
+    fn staged_at(&self, app: &str, version: u32) -> Option<Time> {
+        let edited = self
             .intent
-            .first(has_version)
-            .filter(|_| version > 0 || is_first_staged)
-        else {
-            return;
-        };
+            .first(|intent| has_version(intent, app, version))?;
+        (version > 0 || self.setup.has(Setting::StagedFirstRevision)).then_some(edited)
+    }
+
+    /// Returns whether an application has met a condition since before a version was written.
+    fn has_throughout(
+        &self,
+        app: &str,
+        version: u32,
+        edited: Time,
+        holds: impl Fn(&Intent, &Written) -> bool,
+    ) -> bool {
         let start = if version == 0 {
             edited + 1
         } else {
             edited - DELIVERY
         };
-        let throughout = |holds: &dyn Fn(&Intent, &Written) -> bool| {
-            self.intent.always(start, |intent| {
-                intent
-                    .apps
-                    .get(app)
-                    .is_some_and(|written| holds(intent, written))
-            })
+        self.intent.always(start, |intent| {
+            intent
+                .apps
+                .get(app)
+                .is_some_and(|written| holds(intent, written))
+        })
+    }
+
+    /// A new image reaches a cluster only once it has served in each earlier stage for the soak, and is approved.
+    pub(super) fn check_gates(&mut self, cluster: Cluster, written: &Written, copy: &Copy) {
+        let (app, image) = (written.app.name.as_str(), copy.image);
+        let Some(edited) = self.staged_at(app, image.version) else {
+            return;
         };
-        let is_approved = self.intent.periods(has_version).any(|(from, until)| {
+        let is_approved = (self
+            .intent
+            .periods(|intent| has_version(intent, app, image.version)))
+        .any(|(from, until)| {
             (self.steps.iter()).any(|(at, _, step)| {
                 (from..=until).contains(at) && matches!(step, Action::Approve(name) if name == app)
             })
         });
-        let is_warned = self
-            .reported
-            .warnings
-            .iter()
-            .any(|warning| warning.object == app && warning.at >= edited);
-        let is_proven = self
-            .held(Cluster::CANARY)
-            .proven
-            .contains(&(app.to_owned(), version));
-        let image = copy.image;
-        let (rule, message) = if !is_approved
-            && throughout(&|_, written| written.app.policy.strategy == Some(Strategy::Approval))
-        {
-            (
-                Rule::ApprovalSkipped,
-                format!("gets {image} in {cluster} without an approval"),
-            )
-        } else if !is_proven
-            && !is_warned
-            && copy.replicas > 0
-            && throughout(&|intent, written| {
-                written.app.policy.strategy.is_some() && intent.allows(written, Cluster::CANARY)
-            })
-        {
-            (
-                Rule::CanarySkipped,
-                format!("gets {image} in {cluster}, although it never served in the canary"),
-            )
+        let needs_approval = self.setup.is_production(cluster)
+            && self.has_throughout(app, image.version, edited, |_, written| {
+                written.app.policy.strategy == Some(Strategy::Approval)
+            });
+        let found = if needs_approval && !is_approved {
+            Some((Rule::ApprovalSkipped, "without an approval".to_owned()))
         } else {
-            return;
+            let mut earlier = self
+                .setup
+                .stages_before(cluster)
+                .filter(|_| copy.replicas > 0);
+            earlier.find_map(|earlier| self.missing_proof(earlier, app, image.version, edited))
         };
-        self.report(rule, app, None, message);
+        let Some((rule, why)) = found else { return };
+        self.report(rule, app, None, format!("gets {image} in {cluster}, {why}"));
         if copy.created == self.now {
             self.add_circumstance(rule, app, "NewCopy");
         }
-        if self
-            .binding(written)
-            .is_none_or(|binding| binding.share(Cluster::CANARY) == 0)
+    }
+
+    /// Returns what an earlier stage, which has this one cluster, has not proven of a version.
+    fn missing_proof(
+        &self,
+        cluster: Cluster,
+        app: &str,
+        version: u32,
+        edited: Time,
+    ) -> Option<(Rule, String)> {
+        let is_staged = |intent: &Intent, written: &Written| {
+            written.app.policy.strategy.is_some() && intent.allows(written, cluster)
+        };
+        let held = self.held(cluster);
+        let was_empty = held
+            .replicas
+            .get(app)
+            .is_none_or(|series| series.ever(edited, |replicas| *replicas == 0));
+        let is_warned = (self.reported.warnings.iter())
+            .any(|one| one.object == app && one.reason == "RolloutUnstaged" && one.at >= edited);
+        if !self.has_throughout(app, version, edited, is_staged) || (was_empty && is_warned) {
+            return None;
+        }
+        match held
+            .proven
+            .get(&(app.to_owned(), version))
+            .map(|at| self.now - at)
         {
-            self.add_circumstance(rule, app, "EmptyCanary");
+            None if was_empty => Some((
+                Rule::CanarySkipped,
+                format!("although {cluster} had no pods, and no event says so"),
+            )),
+            None => Some((
+                Rule::CanarySkipped,
+                format!("although it has never served fully in {cluster}"),
+            )),
+            // Both times are rounded to seconds.
+            Some(soaked) if soaked < SOAK - 2 => Some((
+                Rule::SoakSkipped,
+                format!("although it has served in {cluster} for only {soaked} s"),
+            )),
+            Some(_) => None,
         }
     }
 
-    /// Promise 7: a copy after the canary gets a newer image only inside a window.
+    /// With a `maxConcurrency` of one, no copy is updated while another cluster of its stage has not finished the same update.
+    pub(super) fn check_concurrency(&mut self, cluster: Cluster, app: &str, copy: &Copy) {
+        let version = copy.image.version;
+        let Some(edited) = self.staged_at(app, version) else {
+            return;
+        };
+        let is_limited = self.setup.has(Setting::OneAtATime)
+            && self.setup.is_production(cluster)
+            && self.has_throughout(app, version, edited, |_, written| {
+                written.app.policy.strategy.is_some()
+            });
+        let is_updating = |other: &Cluster| {
+            let held = self.held(*other);
+            *other != cluster
+                && self.setup.is_production(*other)
+                && held.live(app).is_some_and(|one| {
+                    one.image == copy.image && one.replicas > 0 && one.created < edited
+                })
+                && !held.proven.contains_key(&(app.to_owned(), version))
+        };
+        // An update that a fault has delayed was decided earlier.
+        let is_prompt = self.horizon(cluster) == self.now - DELIVERY;
+        if let Some(other) = self
+            .setup
+            .clusters()
+            .find(is_updating)
+            .filter(|_| is_limited && is_prompt)
+        {
+            let message = format!(
+                "gets {} in {cluster}, while {other} is still being updated",
+                copy.image
+            );
+            self.report(Rule::ConcurrencyExceeded, app, None, message);
+        }
+    }
+
+    /// A copy in the last stage gets a newer image only inside a window.
     pub(super) fn check_window(&mut self, cluster: Cluster, app: &str, horizon: Time) {
         let is_gated = self.setup.has(Setting::Windows)
-            && cluster != Cluster::CANARY
+            && self.setup.is_production(cluster)
             && self.has_always(app, 0, |_, written| written.active.strategy.is_some());
         if is_gated && !(horizon..=self.now + 1).any(is_window_open) {
             self.report(
@@ -107,16 +169,56 @@ impl Checker {
         }
     }
 
-    /// Promise 7: an edit of a workload's ConfigMap reaches a cluster after the canary only once it is approved.
     pub(super) fn check_config_change(&mut self, cluster: Cluster, app: &str, config: &Value) {
-        let has_setting = |intent: &Intent| {
-            intent.apps.get(app).is_some_and(|written| {
+        let is_used = self
+            .held(cluster)
+            .live(app)
+            .is_some_and(|copy| config["metadata"]["name"] == copy.config.as_str());
+        let what = if is_used {
+            "current ConfigMap"
+        } else {
+            "next ConfigMap"
+        };
+        self.check_dependency(cluster, app, what, |intent| {
+            (intent.apps.get(app)).is_some_and(|written| {
                 config["data"]["setting"] == written.app.setting.to_string().as_str()
             })
-        };
+        });
+    }
+
+    pub(super) fn check_secret_change(&mut self, cluster: Cluster, secret: &Value) {
+        let users = (self.intent.now().apps.values())
+            .filter(|one| {
+                secret["metadata"]["name"] == one.app.team().to_string().as_str()
+                    && self.reads_secret(&one.app.name)
+            })
+            .map(|one| (one.app.name.clone(), one.app.team()));
+        for (app, team) in users.collect::<Vec<_>>() {
+            self.check_dependency(cluster, &app, "shared Secret", |intent| {
+                secret["data"]["key"] == secret_value(intent, team).as_str()
+            });
+        }
+    }
+
+    /// Returns whether `propagateDeps` has always placed the team's Secret for an application.
+    pub(super) fn reads_secret(&self, app: &str) -> bool {
+        self.setup.has(Setting::SharedSecrets)
+            && self.has_always(app, 0, |_, one| {
+                !one.active.selects_dependencies || one.active.application_failover
+            })
+    }
+
+    /// An edit of a workload's dependency reaches the last stage only once it is approved. `is_written` recognizes that edit.
+    fn check_dependency(
+        &mut self,
+        cluster: Cluster,
+        app: &str,
+        what: &str,
+        is_written: impl Fn(&Intent) -> bool,
+    ) {
         let Some((edited, copy)) = self
             .intent
-            .first(has_setting)
+            .first(&is_written)
             .zip(self.held(cluster).live(app))
         else {
             return;
@@ -125,9 +227,8 @@ impl Checker {
         let is_gated =
             |_: &Intent, written: &Written| written.active.strategy == Some(Strategy::Approval);
         // Only an edit is staged, and not the return to an earlier revision.
-        let is_latest = has_setting(self.intent.now());
-        if cluster != Cluster::CANARY
-            && is_latest
+        if self.setup.is_production(cluster)
+            && is_written(self.intent.now())
             && copy.created < start
             && self.has_always(app, start, is_gated)
             && !self.has_step(
@@ -135,13 +236,12 @@ impl Checker {
                 |step| matches!(step, Action::Approve(name) if name == app),
             )
         {
-            let is_used = Pod::of(&copy.object["spec"]["template"])
-                .is_some_and(|pod| config["metadata"]["name"] == pod.config.as_str());
-            let message = format!(
-                "gets an edit of its {} ConfigMap in {cluster} without an approval",
-                if is_used { "current" } else { "next" }
-            );
+            let message = format!("gets an edit of its {what} in {cluster} without an approval");
             self.report(Rule::DependencyUnapproved, app, None, message);
         }
     }
+}
+
+fn has_version(intent: &Intent, app: &str, version: u32) -> bool {
+    (intent.apps.get(app)).is_some_and(|written| written.app.image.version == version)
 }

@@ -2,18 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::Value;
-
 use super::{
-    Checker, Rule, is_obstructing,
-    world::{Binding, items, text},
+    Checker, DELIVERY, Rule,
+    world::{items, text},
 };
 use crate::{
     history::{
-        Action, Behaviour, Cluster, Program, Setting, Team, Time,
-        app::Start,
-        intent::{Intent, Written},
-        manifests::RELEASE_LABEL,
+        Action, Behaviour, Cluster, Program, Team, Time,
+        app::{Kind, Start},
+        intent::Written,
     },
     kubelet::{Phase, Pod},
 };
@@ -22,8 +19,10 @@ use crate::{
 const PERIOD: Time = 5;
 /// The time that a program needs after a crash.
 const CRASH: Time = 20;
-/// How long a difference may last: the minute of promise 9, and one crash. Each further crash of the control plane adds to it.
-const PATIENCE: Time = 60 + CRASH;
+/// How long a difference may last: the minute of promise 9. Each crash of the control plane or of the agent adds to it.
+const PATIENCE: Time = 60;
+/// The same for what pods need beside them, which only has to be delivered.
+const PATIENCE_OF_PODS: Time = 15;
 /// The writes to one object within a minute that make a fight.
 const FIGHT: usize = 6;
 
@@ -65,13 +64,27 @@ impl Checker {
         for (key, message) in found {
             let since = *self.differences.entry(key.clone()).or_insert(self.now);
             let crashes = self.steps.iter().filter(|(at, _, step)| {
-                *at >= since && matches!(step, Action::Crash(Program::ControlPlane, _))
+                let programs = [Program::ControlPlane, Program::Agent(key.2)];
+                *at >= since - CRASH
+                    && matches!(step, Action::Crash(program, _) if programs.contains(program))
             });
-            let further: Time = crashes.skip(1).map(|_| CRASH).sum();
-            if self.now - since >= PATIENCE + further {
+            let patience = match key.0 {
+                Rule::DeliveryStarved if self.is_prompt_despite_others(&key.1, key.2) => PERIOD,
+                rule if rule.promise().0 == 4 => PATIENCE_OF_PODS,
+                _ => PATIENCE,
+            };
+            if self.now - since >= patience + crashes.map(|_| CRASH).sum::<Time>() {
                 self.report(key.0, &key.1, None, format!("{message}, since {since} s"));
             }
         }
+    }
+
+    /// Returns whether nothing but the other team's webhook can delay an application's delivery to a cluster.
+    fn is_prompt_despite_others(&self, app: &str, cluster: Cluster) -> bool {
+        self.written(app).is_some_and(|written| {
+            let other = Behaviour::Hangs(Team(1 - written.app.team));
+            self.horizon_despite(cluster, Some(&other)) == self.now - DELIVERY
+        })
     }
 
     fn differences_in(
@@ -86,10 +99,13 @@ impl Checker {
         let is_target =
             exists && binding.is_some_and(|binding| binding.clusters.contains_key(&cluster));
         let is_leaving = binding.is_some_and(|binding| binding.evictions.contains_key(&cluster));
-        let is_green = binding.is_none_or(|one| one.is_green() || one.state == "Healthy");
-        let is_warned = |object: &str| {
+        let is_unreported = binding.is_none_or(|one| !one.blames(cluster));
+        let said = binding.map_or(&[][..], |one| &one.complaints);
+        let is_warned = |object: &str, reason: Option<&str>| {
             (self.reported.warnings.iter()).any(|warning| {
-                warning.object == object && warning.message.contains(&cluster.to_string())
+                warning.object == object
+                    && warning.message.contains(&cluster.to_string())
+                    && reason.is_none_or(|reason| warning.reason == reason)
             })
         };
         let is_staged = self.reported.rollouts.contains_key(&app.binding_name());
@@ -98,54 +114,11 @@ impl Checker {
 
         let team = app.team().to_string();
 
-        // Promise 4.
-        if exists && !is_obstructing(intent, cluster) && app.kind.serves() {
-            let mut needed: Vec<_> = held
-                .pods_of(name)
-                .filter(|pod| pod.serves())
-                .map(|pod| ("configmaps", pod.config.as_str()))
-                .collect();
-            if !needed.is_empty() {
-                needed.push(("serviceaccounts", name));
-                let propagates = |_: &Intent, one: &Written| {
-                    !one.active.selects_dependencies || one.active.application_failover
-                };
-                if self.setup.has(Setting::SharedSecrets) && self.has_always(name, 0, propagates) {
-                    needed.push(("secrets", &team));
-                }
-                if app.has_service && held.get("services", name).is_none() {
-                    found.push((
-                        Rule::ServiceMissing,
-                        format!("serves in {cluster} without its Service"),
-                    ));
-                }
-            }
-            found.extend(
-                self.lost_selector(cluster, name)
-                    .map(|why| (Rule::ServiceSelectsNothing, why)),
-            );
-            // Only a rollout keeps a ConfigMap that its user has deleted, and nothing brings it back once the strategy was removed.
-            let is_kept = |object: &str| {
-                let states = self.intent.since(0).filter_map(|one| one.apps.get(name));
-                states.fold(true, |is_kept, state| {
-                    (state.configs.keys()).any(|config| app.config_name(*config) == object)
-                        || (is_kept && state.active.strategy.is_some())
-                })
-            };
-            needed.retain(|(resource, object)| *resource != "configmaps" || is_kept(object));
-            // By promise 7, an object that a policy has stopped selecting keeps its gates, although the policy has dropped them.
-            needed.retain(|(resource, object)| {
-                let binding = format!("{object}-{}", resource.trim_end_matches('s'));
-                written.active.strategy.is_some() || !self.is_binding_withheld(&binding, cluster)
-            });
-            let lacks =
-                |(resource, object): &&(&'static str, &str)| held.get(resource, object).is_none();
-            found.extend(needed.iter().find(lacks).map(|(resource, object)| {
-                (
-                    Rule::DependencyMissing,
-                    format!("serves in {cluster} without {resource}/{object}"),
-                )
-            }));
+        // The other obstacles hold only workloads.
+        let is_blocked = intent.behaves(cluster, Behaviour::Hangs(app.team()))
+            || intent.behaves(cluster, Behaviour::RejectsNamespaceLabel);
+        if exists && !is_blocked {
+            found.extend(self.missing_parts(cluster, written));
         }
 
         // Promise 9.
@@ -153,41 +126,44 @@ impl Checker {
             && binding.is_some_and(|binding| {
                 binding.share(cluster) > 0 || !written.active.mode.is_divided()
             });
-        if is_green && is_planned && is_stale && app.kind != crate::history::app::Kind::Job {
+        if is_unreported && is_planned && is_stale && app.kind != Kind::Job {
             found.push((
                 Rule::DifferenceUnreported,
-                format!("is green, although {cluster} lacks {}", app.image),
-            ));
-        }
-        if is_green && exists && is_leaving && is_stale && held.serving(name) > 0 {
-            found.push((
-                Rule::FrozenCopyUnreported,
                 format!(
-                    "is green, although the copy that serves in {cluster} lacks {}",
+                    "lacks {} in {cluster}, which no condition names: {said:?}",
                     app.image
                 ),
             ));
         }
-        let is_kept_job = exists && app.kind == crate::history::app::Kind::Job;
-        if is_green
+        if is_unreported && exists && is_leaving && is_stale && held.serving(name) > 0 {
+            found.push((
+                Rule::FrozenCopyUnreported,
+                format!(
+                    "lacks {} in the copy that leaves {cluster}, which no condition names: {said:?}",
+                    app.image
+                ),
+            ));
+        }
+        let is_kept_job = exists && app.kind == Kind::Job;
+        if is_unreported
             && !is_target
             && !is_leaving
             && !is_kept_job
             && held.copies.contains_key(name)
-            && !is_warned(name)
+            && !is_warned(name, Some("DeletionBlocked"))
         {
             found.push((
                 Rule::RemainingCopyUnreported,
-                format!("is still in {cluster}, and nothing says so"),
+                format!("is still in {cluster}, which no condition names: {said:?}"),
             ));
         }
         let lacks_label = held
             .get("namespaces", &team)
             .is_some_and(|namespace| namespace["metadata"]["labels"]["env"].is_null());
-        if is_green && is_target && copy.is_some() && lacks_label && !is_warned(&team) {
+        if is_unreported && is_target && copy.is_some() && lacks_label && !is_warned(&team, None) {
             found.push((
                 Rule::NamespaceLabelUnreported,
-                format!("is green, although its namespace lacks a label in {cluster}"),
+                format!("lacks a label of its namespace in {cluster}, which no condition names: {said:?}"),
             ));
         }
         let account = held.objects.get(&("serviceaccounts", name.to_owned()));
@@ -197,8 +173,8 @@ impl Checker {
             .reported
             .bindings
             .get(&format!("{name}-serviceaccount"))
-            .is_some_and(Binding::is_green)
-            && !is_warned(name)
+            .is_some_and(|one| !one.blames(cluster))
+            && !is_warned(name, Some("NotInSync"))
         {
             found.push((
                 Rule::FightUnreported,
@@ -261,21 +237,24 @@ impl Checker {
                     && matches!(behaviour, Behaviour::Hangs(team) if (*team == app.team()) == own)
             })
         };
-        let is_held = binding.is_some_and(|binding| {
-            binding
-                .complaints
-                .iter()
-                .any(|complaint| !complaint.starts_with("FullyApplied"))
-        });
+        let is_held = self.may_be_limited(written)
+            && binding.is_some_and(|binding| {
+                binding
+                    .complaints
+                    .iter()
+                    .any(|one| !one.starts_with("FullyApplied"))
+            });
         // By promise 3, a replacement waits for the old pods to end.
-        let awaits_purge =
-            binding.is_some_and(|one| one.evictions.values().any(|(_, is_direct)| *is_direct));
+        let awaits_purge = self.awaits_purge(written, |_| true);
         // A copy cannot be created again while a finalizer holds the earlier one.
         let is_finalizing = copy.is_none()
             && held.copies.contains_key(name)
             && intent.behaves(cluster, Behaviour::HoldsFinalizer);
-        let is_held =
-            is_held || awaits_purge || is_finalizing || self.is_withheld(written, cluster);
+        let is_held = is_held
+            || awaits_purge
+            || intent.is_suspended(name, cluster)
+            || is_finalizing
+            || self.is_withheld(written, cluster);
         if is_planned && is_stale && !is_held && app.kind.serves() && hangs(false) && !hangs(true) {
             found.push((
                 Rule::DeliveryStarved,
@@ -286,19 +265,6 @@ impl Checker {
             ));
         }
         found
-    }
-
-    /// Promise 4: a Service selects the pods of the copy beside it, unless its own rollout has yet to give it their selector.
-    fn lost_selector(&self, cluster: Cluster, app: &str) -> Option<String> {
-        let held = self.held(cluster);
-        let release = |labels: &Value| text(&labels[RELEASE_LABEL]).parse::<u32>().ok();
-        let selected = release(&held.get("services", app)?["spec"]["selector"])?;
-        let labelled = release(&held.live(app)?.object["spec"]["template"]["metadata"]["labels"])?;
-        let is_staged = (self.reported.rollouts.get(&format!("{app}-service")))
-            .is_some_and(|status| status["phase"] != "Succeeded");
-        (selected > labelled || (selected < labelled && !is_staged)).then(|| {
-            format!("has pods of release {labelled} in {cluster}, where its Service selects release {selected}")
-        })
     }
 
     /// Returns whether the image to which a copy was rolled back could serve.

@@ -1,10 +1,13 @@
 //! States the promises over observations: what users wrote, what members held, and what the control plane reported. It uses none
-//! of the product's code, and none of its types.
+//! of the product's code, and none of its types. An excuse follows from the history: what the product says may be required, and
+//! never suffices. LIMITS.md lists what the model leaves out.
 //!
 //! - [`changes`]: what a single change in a member must not do
+//! - [`service`]: when serving replicas may go
 //! - [`moves`]: what a change in a binding must not do
 //! - [`gates`]: stages, approvals and windows
 //! - [`lasting`]: differences that may not last
+//! - [`whole`]: what pods need in their cluster
 //! - [`settled`]: what holds once the fleet has settled, judged with a [`search`] for a placement
 //! - [`prediction`]: simulations and explanations
 //! - [`preemption`]: who may evict whom
@@ -25,9 +28,11 @@ mod preemption;
 mod quota;
 mod search;
 mod series;
+mod service;
 mod settled;
 mod upgrade;
 mod violation;
+mod whole;
 pub mod world;
 
 use std::{
@@ -43,6 +48,7 @@ use self::{
 use crate::{
     history::{
         Action, Behaviour, Cluster, Program, Setup, Time,
+        app::Start,
         intent::{Intent, Written},
     },
     play::Outcome,
@@ -60,6 +66,8 @@ pub struct Checker {
     /// Each step, with the times at which it began and ended.
     steps: Vec<(Time, Time, Action)>,
     members: Vec<Held>,
+    /// The pods of each application that serve in all members together.
+    serving: BTreeMap<String, Series<u32>>,
     reported: Reported,
     /// The times at which the placement of each application changed.
     moves: BTreeMap<String, Vec<Time>>,
@@ -85,6 +93,7 @@ impl Checker {
             now: 0,
             intent: Series::default(),
             steps: Vec::new(),
+            serving: BTreeMap::new(),
             reported: Reported::default(),
             moves: BTreeMap::new(),
             placed_before_move: BTreeMap::new(),
@@ -200,14 +209,13 @@ impl Checker {
 
     /// Returns whether a rollout gives a cluster no revision yet, as promise 7 demands.
     fn is_withheld(&self, written: &Written, cluster: Cluster) -> bool {
-        self.is_binding_withheld(&written.app.binding_name(), cluster)
-    }
-
-    fn is_binding_withheld(&self, binding: &str, cluster: Cluster) -> bool {
-        self.reported.rollouts.get(binding).is_some_and(|status| {
-            world::items(&status["clusters"])
-                .any(|one| one["name"] == cluster.to_string().as_str() && one["revision"] == 0)
-        })
+        self.reported
+            .rollouts
+            .get(&written.app.binding_name())
+            .is_some_and(|status| {
+                world::items(&status["clusters"])
+                    .any(|one| one["name"] == cluster.to_string().as_str() && one["revision"] == 0)
+            })
     }
 
     /// Returns whether an application has existed, without a re-creation, and has met a condition, from `start` on.
@@ -233,6 +241,47 @@ impl Checker {
         })
     }
 
+    fn was_ever(&self, app: &str, holds: impl Fn(&Written) -> bool) -> bool {
+        self.intent
+            .ever(0, |intent| intent.apps.get(app).is_some_and(&holds))
+    }
+
+    /// Returns whether an application's replacements wait for its old pods in one of the chosen clusters, as its user has asked.
+    fn awaits_purge(&self, written: &Written, is_chosen: impl Fn(Cluster) -> bool) -> bool {
+        let mut evictions = self
+            .binding(written)
+            .into_iter()
+            .flat_map(|one| &one.evictions);
+        evictions.any(|(cluster, (_, is_direct))| *is_direct && is_chosen(*cluster))
+            && self.was_ever(&written.app.name, |one| one.active.directly)
+    }
+
+    /// Returns whether anything in the history so far can keep an application from growing or from getting an edit.
+    fn may_be_limited(&self, written: &Written) -> bool {
+        let (name, team) = (&written.app.name, written.app.team());
+        let is_limiting = |intent: &Intent| {
+            intent.quotas.contains_key(&team)
+                || intent.restrictions.contains_key(&team)
+                || intent.suspended.contains_key(name)
+                || !(intent.cut_off.is_empty() && intent.draining.is_empty())
+                || intent
+                    .behaviours
+                    .iter()
+                    .any(|(_, one)| !matches!(one, Behaviour::Hangs(other) if *other != team))
+                || intent
+                    .apps
+                    .values()
+                    .any(|one| one.app.millicpus >= 1000 || one.app.gpu)
+        };
+        self.intent.ever(0, is_limiting)
+            || self.was_ever(name, |Written { app, .. }| {
+                app.policy.strategy.is_some()
+                    || app.instance_type.is_some()
+                    || app.image.start == Start::Never
+                    || app.policy.spread.is_some()
+            })
+    }
+
     fn has_step(&self, start: Time, matches: impl Fn(&Action) -> bool) -> bool {
         self.steps
             .iter()
@@ -247,10 +296,15 @@ impl Checker {
 
     /// Returns the horizon as if one behaviour of the member delayed nothing.
     fn horizon_despite(&self, cluster: Cluster, ignored: Option<&Behaviour>) -> Time {
-        let delays = |intent: &Intent| {
-            intent.cut_off.contains(&cluster)
-                || obstacles(intent, cluster).any(|one| Some(one) != ignored)
-        };
+        self.horizon_by(cluster, |intent| {
+            obstacles(intent, cluster).any(|one| Some(one) != ignored)
+                || intent.suspended.values().any(|one| *one == cluster)
+        })
+    }
+
+    /// Returns the horizon that outages, crashes and these further delays lead to.
+    fn horizon_by(&self, cluster: Cluster, is_delayed: impl Fn(&Intent) -> bool) -> Time {
+        let delays = |intent: &Intent| intent.cut_off.contains(&cluster) || is_delayed(intent);
         let crashes = self
             .steps
             .iter()

@@ -7,10 +7,7 @@ use super::{
     world::{Binding, Eviction},
 };
 use crate::{
-    history::{
-        APPLICATION_TOLERATION, Action, Cluster, FAILOVER_TOLERATION, Setting,
-        app::{Edit, Kind},
-    },
+    history::{APPLICATION_TOLERATION, Action, Cluster, FAILOVER_TOLERATION, Setting, app::Edit},
     kubelet::Pod,
 };
 
@@ -30,29 +27,32 @@ impl Checker {
         // An earlier eviction from the same cluster was cancelled, or has ended.
         let own = self.reported.evictions.iter().filter(|one| one.app == app);
         let latest: BTreeMap<_, _> = own.map(|one| (one.cluster, one)).collect();
-        // A cluster keeps its part of a divided Job if none joins. What ends that part is the user's deletion, and nothing replaces it.
-        let is_deleted_part = |eviction: &Eviction| {
-            copy.kind == Kind::Job
-                && (self.written(app)).is_some_and(|one| one.active.mode.is_divided())
-                && (self.reported.unreplaced).contains(&(app.to_owned(), eviction.cluster))
-                && self.has_step(
-                    eviction.at,
-                    |step| matches!(step, Action::Recreate(name, _) if name == app),
-                )
+        // A copy that existed replaces pods by growing, unless a user or an autoscaler has asked for more.
+        let started = |eviction: &Eviction| {
+            if !eviction.copies.contains(copy.uid()) {
+                return Some(copy.created);
+            }
+            let (start, sizes) = (eviction.at - DELIVERY, &self.held(cluster).replicas[app]);
+            let is_ordered = self.counts_since(app, start).min()
+                != self.counts_since(app, start).max()
+                || (self.intent).ever(start, |intent| intent.is_autoscaled(app, cluster));
+            (!is_ordered && sizes.ever(eviction.at, |size| *size < copy.replicas))
+                .then_some(self.now)
         };
         let is_overlap = |eviction: &&Eviction| {
+            let Some(started) = started(eviction) else {
+                return false;
+            };
             eviction.is_direct
-                && !is_deleted_part(eviction)
                 && !eviction.has_returned
                 && eviction.cluster != cluster
-                && !eviction.copies.contains(copy.uid())
                 && (eviction.shares.get(&cluster)).is_none_or(|share| delivered > *share)
                 && self.intent.always(eviction.at - DELIVERY, |intent| {
                     !intent.out_of_service.contains(&eviction.cluster)
                 })
                 && ((self.setup.has(Setting::Fencing)
                     && self.has_always(app, eviction.at, |_, written| written.active.directly))
-                    || (copy.created <= eviction.at + self.setup.eviction_timeout()
+                    || (started <= eviction.at + self.setup.eviction_timeout()
                         && self.horizon(eviction.cluster) > eviction.at - 2 * DELIVERY
                         && self.intent.always(eviction.at - DELIVERY, |intent| {
                             !intent.cut_off.contains(&eviction.cluster)
@@ -78,15 +78,6 @@ impl Checker {
     }
 
     pub(super) fn check_binding_change(&mut self, app: &str, before: &Binding, after: &Binding) {
-        let has_new = (after.clusters.keys()).any(|cluster| !before.clusters.contains_key(cluster));
-        for cluster in before.clusters.keys().chain(after.clusters.keys()) {
-            let key = (app.to_owned(), *cluster);
-            if has_new || after.clusters.contains_key(cluster) {
-                self.reported.unreplaced.remove(&key);
-            } else {
-                self.reported.unreplaced.insert(key);
-            }
-        }
         for cluster in self.setup.clusters() {
             let has = |one: &Binding| {
                 one.clusters.contains_key(&cluster) || one.evictions.contains_key(&cluster)
@@ -108,16 +99,25 @@ impl Checker {
             eviction.has_returned |= after.clusters.contains_key(&eviction.cluster)
                 && !before.clusters.contains_key(&eviction.cluster);
         }
-        for (cluster, (reason, is_direct)) in after
-            .evictions
-            .iter()
+        // The user's policy says whether the old pods end first, also if the binding drops a cluster without an eviction task.
+        let is_ordered = self.has_always(app, self.now - REACTION, |_, one| one.active.directly);
+        let dropped = (before.clusters.keys())
+            .filter(|one| {
+                is_ordered
+                    && !after.clusters.is_empty()
+                    && !after.clusters.contains_key(one)
+                    && !after.evictions.contains_key(one)
+            })
+            .map(|one| (one, "", false));
+        let started = (after.evictions.iter())
             .filter(|(cluster, _)| !before.evictions.contains_key(cluster))
-        {
+            .map(|(cluster, (reason, is_direct))| (cluster, reason.as_str(), *is_direct));
+        for (cluster, reason, is_direct) in started.chain(dropped) {
             self.reported.evictions.push(Eviction {
                 at: self.now,
                 app: app.to_owned(),
                 cluster: *cluster,
-                is_direct: *is_direct,
+                is_direct: is_direct || is_ordered,
                 is_first: (self.intent).always(self.now - DELIVERY, |intent| {
                     intent.draining.iter().all(|other| other == cluster)
                 }) || !(self.reported.evictions.iter()).any(|one| {
@@ -130,7 +130,7 @@ impl Checker {
                     .filter_map(|held| Some(held.live(app)?.uid().clone()))
                     .collect(),
                 shares: before.clusters.clone(),
-                reason: reason.clone(),
+                reason: reason.to_owned(),
                 message: after.messages.get(cluster).cloned(),
             });
             if reason == "Preempted" {

@@ -11,7 +11,7 @@ use super::{
 use crate::{
     fleet::Observation,
     history::{Behaviour, Cluster, app::Kind},
-    kubelet::Pod,
+    kubelet::{Phase, Pod},
 };
 
 impl Checker {
@@ -22,6 +22,14 @@ impl Checker {
             object,
             is_deleted,
         } = observation;
+        if *resource == crate::fleet::WRITES {
+            return self
+                .reported
+                .writes
+                .entry(text(object).to_owned())
+                .or_default()
+                .push(self.now);
+        }
         let metadata = &object["metadata"];
         (
             self.now,
@@ -59,6 +67,7 @@ impl Checker {
                 self.reported.warnings.push(Warning {
                     at: self.now,
                     object: about.to_owned(),
+                    reason: text(&object["reason"]).to_owned(),
                     message: message.to_owned(),
                 });
             }
@@ -78,6 +87,10 @@ impl Checker {
             .copies
             .extend(after.clone().map(|after| (app.to_owned(), after)));
         let [before, after] = [before, after].map(|copy| copy.filter(|copy| !copy.is_terminating));
+        let held = &mut self.members[cluster.0];
+        let replicas = after.as_ref().map_or(0, |copy| copy.replicas);
+        (held.replicas.entry(app.to_owned()).or_default()).set(self.now, replicas);
+        held.record_proof(app, self.now);
         let essence = |copy: &Option<Copy>| {
             copy.as_ref().map(|Copy { object, .. }| {
                 let metadata = &object["metadata"];
@@ -109,9 +122,17 @@ impl Checker {
         );
         let before = held.pods.remove(&uid);
         let has_started =
-            !is_deleted && pod.runs() && before.is_none_or(|before| before.node.is_none());
-        if pod.serves() {
-            held.proven.insert((app.clone(), pod.image.version));
+            !is_deleted && pod.runs() && before.as_ref().is_none_or(|before| before.node.is_none());
+        if pod.phase == Some(Phase::Succeeded)
+            && before.is_none_or(|before| before.phase != pod.phase)
+        {
+            held.succeeded
+                .entry(app.clone())
+                .or_default()
+                .push(self.now);
+        }
+        if object["status"]["conditions"][0]["reason"] == "Unschedulable" {
+            held.unschedulable.insert(app.clone());
         }
         held.pods.extend((!is_deleted).then_some((uid, pod)));
         let (before, serving) = (held.serving(&app), held.count_pods(&app, Pod::serves));
@@ -119,6 +140,9 @@ impl Checker {
             .entry(app.clone())
             .or_default()
             .set(self.now, serving);
+        held.record_proof(&app, self.now);
+        let total = self.members.iter().map(|held| held.serving(&app)).sum();
+        (self.serving.entry(app.clone()).or_default()).set(self.now, total);
         self.changed.insert(app.clone(), self.now);
         if before != serving {
             // Pods come and go in bursts, of which the end is enough.
@@ -176,6 +200,9 @@ impl Checker {
                 );
             }
         }
+        if resource == "secrets" && !before.is_null() && before["data"] != object["data"] {
+            self.check_secret_change(cluster, object);
+        }
         writes.push(self.now);
         if !is_deleted {
             self.members[cluster.0]
@@ -222,18 +249,6 @@ impl Checker {
         {
             return;
         }
-        let rebalancing = &object["metadata"]["annotations"]["placement.evenkeel.io/rebalance"];
-        if text(rebalancing).contains("\"moving\"") {
-            self.reported.rebalanced.insert(app.to_owned(), self.now);
-        }
-        let stuck = text(&object["metadata"]["annotations"]["placement.evenkeel.io/stuck"]);
-        let stuck: Value = serde_json::from_str(stuck).unwrap_or_default();
-        let named = (self.setup.clusters()).filter(|one| stuck[one.to_string()].is_object());
-        (self.reported.stuck).extend(named.map(|one| ((app.to_owned(), one), self.now)));
-        let is_barred = |record: &Value| record["until"].is_string() && record["mayReturn"] != true;
-        let left = (self.setup.clusters())
-            .filter(|one| is_barred(&stuck[one.to_string()]) && after.share(*one) == 0);
-        (self.reported.left_stuck).extend(left.map(|cluster| (app.to_owned(), cluster)));
         let is_routine = |complaint: &str| {
             ["Work not created", "the agent"]
                 .iter()
@@ -269,6 +284,10 @@ impl Checker {
 
     fn observe_rollout(&mut self, name: &str, object: &Value, is_deleted: bool) {
         let (app, status) = (text(&object["spec"]["resource"]["name"]), &object["status"]);
+        // A rollout excuses waits, so it counts only if a user has asked for one.
+        if !self.was_ever(app, |written| written.app.policy.strategy.is_some()) {
+            return;
+        }
         let before = self.reported.rollouts.remove(name).unwrap_or_default();
         self.reported
             .rollouts

@@ -6,13 +6,13 @@ use serde_json::Value;
 
 use super::{
     Checker, Rule,
-    world::{Copy, items, text},
+    world::{Copy, count, items, text},
 };
 use crate::{
     history::{
         Behaviour, Cluster, Time,
-        app::Kind,
-        intent::{Intent, Written},
+        app::{Kind, Start},
+        intent::Written,
     },
     kubelet::Pod,
 };
@@ -21,11 +21,10 @@ use crate::{
 pub struct Prediction {
     app: String,
     before: BTreeMap<Cluster, u32>,
-    clusters: BTreeSet<Cluster>,
+    shares: BTreeMap<Cluster, u32>,
     has_unplaced_replicas: bool,
     waits_for_quota: bool,
     at: Time,
-    /// It says which moves may follow.
     message: String,
 }
 
@@ -57,7 +56,12 @@ impl Checker {
             let workload = items(&simulation["status"]["workloads"]).find(is_own);
             let after = workload.map(|workload| {
                 items(&workload["after"])
-                    .filter_map(|target| Cluster::named(text(&target["name"])))
+                    .filter_map(|target| {
+                        Some((
+                            Cluster::named(text(&target["name"]))?,
+                            count(&target["replicas"]),
+                        ))
+                    })
                     .collect()
             });
             (is_settled && written.app.kind.serves()).then(|| Prediction {
@@ -66,7 +70,7 @@ impl Checker {
                 waits_for_quota: binding.waits_for_quota,
                 at: self.now,
                 message: workload.map_or("", |one| text(&one["message"])).to_owned(),
-                clusters: after.unwrap_or_else(|| binding.clusters.keys().copied().collect()),
+                shares: after.unwrap_or_else(|| binding.clusters.clone()),
                 has_unplaced_replicas: workload
                     .is_some_and(|workload| workload["unplacedReplicas"].as_i64() > Some(0)),
             })
@@ -77,7 +81,7 @@ impl Checker {
     pub fn check_prediction(&mut self, predictions: &[Prediction]) {
         for Prediction {
             app,
-            clusters,
+            shares,
             has_unplaced_replicas,
             waits_for_quota,
             at,
@@ -87,32 +91,21 @@ impl Checker {
         {
             let has_failed_over = (self.reported.evictions.iter())
                 .any(|one| one.app == *app && one.at >= *at && one.reason == "ApplicationFailure");
-            let has_rebalanced = self.reported.rebalanced.get(app) > Some(at);
-            let has_preempted =
-                (self.intent.now().apps.keys()).any(|one| self.was_preempted(one, None, *at));
-            let was_stuck = (self.reported.evictions.iter()).any(|one| {
-                one.app == *app
-                    && one.at >= *at
-                    && message.contains(&format!("may be stuck in {},", one.cluster))
-            });
-            if was_stuck
-                || (has_failed_over && message.contains("Application failover moves it"))
-                || (has_rebalanced && message.contains("Rebalancing moves replicas"))
-                || message.contains("the same priority preempts too")
-                || message.contains("What its topology spread allows depends")
-                || (has_preempted && message.contains("capacity that a preemption frees"))
-            {
-                continue;
-            }
-            let Some(binding) = self.written(app).and_then(|written| self.binding(written)) else {
+            // No simulation knows whether pods will fail.
+            let fails = self.was_ever(app, |one| one.app.image.start != Start::Fast)
+                || (self.setup.clusters()).any(|one| {
+                    self.intent
+                        .now()
+                        .behaves(one, Behaviour::BreaksPods(app.clone()))
+                });
+            let Some(binding) = self
+                .written(app)
+                .and_then(|written| self.binding(written))
+                .filter(|_| !(has_failed_over && fails))
+            else {
                 continue;
             };
-            let actual: BTreeSet<_> = binding.clusters.keys().copied().collect();
-            let may_fit = (message.split_once("More of its replicas may fit in "))
-                .and_then(|(_, rest)| rest.split_once(", depending"))
-                .map_or("", |(names, _)| names);
-            let is_as_predicted = actual.is_superset(clusters)
-                && (actual.difference(clusters)).all(|one| may_fit.contains(&one.to_string()));
+            let actual = &binding.clusters;
             let lacks_pods = |cluster: &&Cluster| {
                 let held = self.held(**cluster);
                 // A simulation cannot know what an autoscaler in the member will add, to this application or to one that arrives too.
@@ -139,39 +132,31 @@ impl Checker {
                             && held.pods_of(app).all(Pod::runs))
                 })
             };
-            let differing = || actual.symmetric_difference(clusters);
+            let differing = || {
+                self.setup
+                    .clusters()
+                    .filter(|one| actual.get(one) != shares.get(one))
+            };
             let by_capacity = (self.written(app))
                 .is_some_and(|written| written.active.mode.uses_capacity())
                 || self.was_preempted(app, None, *at);
-            let is_exchanged = actual.len() == clusters.len()
-                && message.contains("until its agent has reported them");
-            let has_spread = (self.written(app)).is_some_and(|one| one.active.spread.is_some());
-            let is_diverted = (by_capacity || (has_spread && is_exchanged))
+            let is_diverted = by_capacity
                 && !actual.is_empty()
-                && differing().all(|cluster| self.reported.ready.now().contains(cluster))
+                && differing().all(|cluster| !self.intent.now().cut_off.contains(&cluster))
                 && differing().any(|cluster| {
-                    is_exchanged
-                        || self
-                            .intent
-                            .now()
-                            .apps
-                            .keys()
-                            .any(|other| other != app && self.is_resized(other, *cluster, *at))
+                    (self.intent.now().apps.keys())
+                        .any(|other| other != app && self.is_resized(other, cluster, *at))
                 });
-            // Scaling undoes what a webhook has set at the creation. The update that follows may find no node for its extra pod.
-            let is_updated = |cluster: &Cluster| {
-                let mutates =
-                    |intent: &Intent| intent.behaves(*cluster, Behaviour::MutatesOnCreate);
-                self.intent.ever(0, mutates)
-                    && self.reported.stuck.get(&(app.clone(), *cluster)) > Some(at)
-            };
-            let message = match actual.iter().find(lacks_pods) {
-                _ if is_diverted || clusters.iter().any(is_updated) => continue,
-                _ if !is_as_predicted => {
-                    format!("is in {actual:?}, and was predicted to be in {clusters:?}")
-                }
+            let message = match actual.keys().find(lacks_pods) {
+                _ if is_diverted => continue,
+                _ if actual.keys().ne(shares.keys()) => format!(
+                    "is in {actual:?}, and was predicted to be in other clusters, {shares:?}: {message:?}"
+                ),
+                _ if actual != shares => format!(
+                    "has {actual:?}, and was predicted to have other shares, {shares:?}: {message:?}"
+                ),
                 Some(cluster) if !has_unplaced_replicas => format!(
-                    "lacks pods in {cluster}, and was predicted to have no unplaced replica"
+                    "lacks pods in {cluster}, and was predicted to have no unplaced replica: {message:?}"
                 ),
                 _ => continue,
             };

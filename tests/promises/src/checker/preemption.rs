@@ -63,32 +63,7 @@ impl Checker {
                 && Some(&one.message) == cause
                 && one.at > self.disturbed + REACTION
         });
-        // An autoscaler grows a copy that starts in between, whatever is reserved for the preemptor.
-        let held = self.held(cluster);
-        let is_grown = |app: &String| {
-            let share = match self.reported.evictions.last().filter(|_| app == victim) {
-                Some(eviction) => eviction.shares.get(&cluster).copied(),
-                None => (self.written(app).and_then(|written| self.binding(written)))
-                    .and_then(|binding| binding.clusters.get(&cluster).copied()),
-            };
-            self.intent.now().is_autoscaled(app, cluster)
-                && (held.live(app).zip(share)).is_some_and(|(copy, share)| copy.replicas > share)
-        };
-        // A replica that is stuck elsewhere preempts here only once its move is due, and the victim may serve until then.
-        let is_stuck_elsewhere = |other: &Written| {
-            (self.setup.clusters().filter(|one| *one != cluster))
-                .any(|one| (self.held(one).pods_of(&other.app.name)).any(|pod| pod.node.is_none()))
-        };
-        let is_named = |other: &Written| {
-            (cause.and_then(Option::as_ref)).is_some_and(|cause| {
-                cause.ends_with(&other.app.name) || cause.ends_with("namespace")
-            })
-        };
-        let has_second_cause = held.copies.keys().any(is_grown)
-            || (self.intent.now().apps.values()).any(|other| {
-                self.may_preempt(other) && is_named(other) && is_stuck_elsewhere(other)
-            });
-        if undisturbed.count() > 1 + usize::from(has_second_cause) {
+        if undisturbed.count() > 1 {
             let message = format!("is preempted in {cluster} again, although nothing has changed");
             self.report(Rule::PreemptedWithoutCause, victim, None, message);
         }

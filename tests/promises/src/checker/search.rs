@@ -30,7 +30,7 @@ impl<'a> Search<'a> {
         Self {
             checker,
             written,
-            millicpus: written.app.millicpus,
+            millicpus: written.app.millicpus.max(1),
             excluded: BTreeSet::new(),
             is_relaxed: false,
             // A victim goes only where it fits.
@@ -67,13 +67,8 @@ impl<'a> Search<'a> {
     fn withheld(&self, cluster: Cluster) -> (u32, u32) {
         let checker = self.checker;
         let waiting = checker.intent.now().apps.values().filter(|other| {
-            let mut evictions = checker
-                .binding(other)
-                .into_iter()
-                .flat_map(|one| &one.evictions);
             other.app.name != self.written.app.name
-                && (checker.is_withheld(other, cluster)
-                    || evictions.any(|(_, (_, is_direct))| *is_direct))
+                && (checker.is_withheld(other, cluster) || checker.awaits_purge(other, |_| true))
         });
         waiting.fold((0, 0), |(millicpus, gpus), other| {
             let replicas = (checker.binding(other).map_or(0, |one| one.share(cluster)))

@@ -8,7 +8,7 @@ use super::{
 };
 use crate::history::{
     Action, Cluster, Time,
-    app::Kind,
+    app::{Kind, Mode},
     intent::{Intent, Written},
     upgrade::{UpgradeStep, is_window_open},
 };
@@ -34,6 +34,7 @@ impl Checker {
             serde_json::from_value(request["cluster"].clone()).expect("a cluster");
         let title = text(&request["title"]);
         self.note(format!("the cloud of {cluster} is asked to {title}"));
+        self.changed.insert(cluster.to_string(), self.now);
         let (rule, why) = match self.objection(cluster, request) {
             _ if request["raise"].is_null() => {
                 (Rule::CloudEditOverwritten, "which no user has asked for")
@@ -156,12 +157,8 @@ impl Checker {
             // A cluster that took replicas only because another was drained does not get them back.
             let written = (self.intent.now().apps.get(&one.app))
                 .filter(|written| one.is_first && written.app.kind != Kind::Job);
-            let is_rebalanced = self
-                .reported
-                .rebalanced
-                .get(&one.app)
-                .is_some_and(|at| *at >= one.at);
-            !is_rebalanced
+            // Rebalancing may move the replicas of a topology spread elsewhere.
+            written.is_some_and(|one| !matches!(one.active.mode, Mode::Zones { .. }))
                 && written
                     .and_then(|written| self.binding(written))
                     .is_some_and(|binding| !binding.clusters.contains_key(&one.cluster))

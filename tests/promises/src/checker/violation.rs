@@ -12,6 +12,7 @@ pub enum Rule {
     ClaimDeleted,
     CopyDeletedWithoutCause,
     ServingReplicasRemoved,
+    JobPodsRemoved,
     EvictedWhileServing,
     PreemptedWithoutCause,
     TwoWriters,
@@ -34,9 +35,13 @@ pub enum Rule {
     EditUndelivered,
     DeletionUnfinished,
     RolloutUnfinished,
+    JobUnfinished,
     GoodRevisionRolledBack,
     ApprovalSkipped,
     CanarySkipped,
+    SoakSkipped,
+    ConcurrencyExceeded,
+    SuspendedCopyChanged,
     DependencyUnapproved,
     RestrictionBroken,
     QuotaExceeded,
@@ -49,7 +54,9 @@ pub enum Rule {
     HealthyWithoutPods,
     RollbackIncomplete,
     MemberFieldOverwritten,
+    AutoscalerOverruled,
     NeverSettles,
+    WritesAtRest,
     RestartChangesMember,
     DeliveryStarved,
     HeartbeatLost,
@@ -63,6 +70,7 @@ pub enum Rule {
     AccidentStartedWriter,
     LeftoverUnreported,
     CloudEditOverwritten,
+    DiffersFromPlainCluster,
 }
 
 impl Rule {
@@ -72,9 +80,10 @@ impl Rule {
         use Rule::*;
         match self {
             ClaimDeleted | CopyDeletedWithoutCause => (1, "Data stays"),
-            ServingReplicasRemoved | EvictedWhileServing | PreemptedWithoutCause => {
-                (2, "Service stays")
-            }
+            ServingReplicasRemoved
+            | JobPodsRemoved
+            | EvictedWhileServing
+            | PreemptedWithoutCause => (2, "Service stays"),
             TwoWriters => (3, "One writer"),
             DependencyMissing | ServiceMissing | ServiceSelectsNothing => {
                 (4, "Applications stay whole")
@@ -95,12 +104,12 @@ impl Rule {
             | EditUndelivered
             | DeletionUnfinished
             | RolloutUnfinished
+            | JobUnfinished
             | UpgradeUnfinished
             | EvacuatedForGood
             | GoodRevisionRolledBack => (6, "Progress"),
-            ApprovalSkipped | CanarySkipped | DependencyUnapproved | WindowIgnored => {
-                (7, "Gates hold")
-            }
+            ApprovalSkipped | CanarySkipped | SoakSkipped | ConcurrencyExceeded
+            | SuspendedCopyChanged | DependencyUnapproved | WindowIgnored => (7, "Gates hold"),
             RestrictionBroken | QuotaExceeded | CapacityOverbooked => (8, "Limits hold"),
             DifferenceUnreported
             | FrozenCopyUnreported
@@ -109,14 +118,17 @@ impl Rule {
             | FightUnreported
             | HealthyWithoutPods
             | RollbackIncomplete => (9, "Status is true"),
-            MemberFieldOverwritten | CloudEditOverwritten => (10, "Only what was written"),
-            NeverSettles | RestartChangesMember => (11, "Quiet"),
+            MemberFieldOverwritten | AutoscalerOverruled | CloudEditOverwritten => {
+                (10, "Only what was written")
+            }
+            NeverSettles | WritesAtRest | RestartChangesMember => (11, "Quiet"),
             DeliveryStarved | HeartbeatLost => (12, "Fair"),
-            SimulationWrong | ExplanationIncomplete => (13, "The plan is the deed"),
+            SimulationWrong | ExplanationIncomplete => (13, "Plans come true"),
             OperationOutsideGate => (14, "Upgrades keep to their gates"),
             AccidentReachedMember | AccidentStartedWriter | LeftoverUnreported => {
                 (15, "Our accidents stay ours")
             }
+            DiffersFromPlainCluster => (16, "One member is a plain cluster"),
         }
     }
 }

@@ -21,7 +21,7 @@ pub fn items(value: &Value) -> impl Iterator<Item = &Value> {
     value.as_array().into_iter().flatten()
 }
 
-fn count(value: &Value) -> u32 {
+pub fn count(value: &Value) -> u32 {
     value
         .as_u64()
         .and_then(|count| count.try_into().ok())
@@ -39,8 +39,14 @@ pub struct Held {
     pub objects: BTreeMap<(&'static str, String), (Value, Vec<Time>)>,
     /// The pods that serve, by application.
     pub serving: BTreeMap<String, Series<u32>>,
-    /// The versions of each application's image that have ever served.
-    pub proven: BTreeSet<(String, u32)>,
+    /// The replicas of each application's copy, which are 0 without one.
+    pub replicas: BTreeMap<String, Series<u32>>,
+    /// When each version of an application's image first served with all the replicas of its copy.
+    pub proven: BTreeMap<(String, u32), Time>,
+    /// When each pod of an application has succeeded.
+    pub succeeded: BTreeMap<String, Vec<Time>>,
+    /// The applications that have had a pod for which the scheduler found no node.
+    pub unschedulable: BTreeSet<String>,
 }
 
 impl Held {
@@ -78,6 +84,20 @@ impl Held {
         self.serving.get(app).map_or(0, |series| *series.now())
     }
 
+    /// Records the proof of a copy's version, if all its replicas serve, and those beyond its partition with that version.
+    pub fn record_proof(&mut self, app: &str, now: Time) {
+        let Some(copy) = self.live(app) else { return };
+        let updated = self.count_pods(app, |pod| pod.serves() && pod.image == copy.image);
+        if copy.replicas > 0
+            && self.serving(app) >= copy.replicas
+            && updated + copy.partition() >= copy.replicas
+        {
+            self.proven
+                .entry((app.to_owned(), copy.image.version))
+                .or_insert(now);
+        }
+    }
+
     /// Returns the copy of an application, unless it is being deleted.
     pub fn live(&self, app: &str) -> Option<&Copy> {
         self.copies.get(app).filter(|copy| !copy.is_terminating)
@@ -93,6 +113,8 @@ pub struct Copy {
     pub image: Image,
     pub reference: String,
     pub millicpus: u32,
+    /// The ConfigMap that its pod template names.
+    pub config: String,
     pub is_terminating: bool,
     pub created: Time,
     /// The replicas with which the copy was created.
@@ -103,28 +125,34 @@ impl Copy {
     /// Reads an object that is seen at `now`. `earlier` is the last state of the same object.
     pub fn of(kind: Kind, object: &Value, now: Time, earlier: Option<&Self>) -> Self {
         let spec = &object["spec"];
-        let (replicas, reference) = match kind {
-            Kind::Database => (1, &spec["image"]),
-            Kind::Job => (
-                count(&spec["parallelism"]),
-                &spec["template"]["spec"]["containers"][0]["image"],
-            ),
-            _ => (
-                count(&spec["replicas"]),
-                &spec["template"]["spec"]["containers"][0]["image"],
-            ),
+        let (replicas, template) = match kind {
+            Kind::Deployment | Kind::StatefulSet => (count(&spec["replicas"]), &spec["template"]),
+            Kind::Job => (count(&spec["parallelism"]), &spec["template"]),
+            Kind::CronJob => (1, &spec["jobTemplate"]["spec"]["template"]),
+            Kind::DaemonSet | Kind::Database => (1, &spec["template"]),
         };
+        let reference = spec
+            .get("image")
+            .unwrap_or(&template["spec"]["containers"][0]["image"]);
+        let (millicpus, config) = Pod::of(template)
+            .map(|pod| (pod.millicpus, pod.config))
+            .unwrap_or_default();
         Self {
             kind,
             object: object.clone(),
             replicas,
             image: Image::parse(text(reference)).unwrap_or_default(),
             reference: text(reference).to_owned(),
-            millicpus: Pod::of(&spec["template"]).map_or(0, |pod| pod.millicpus),
+            millicpus,
+            config,
             is_terminating: !object["metadata"]["deletionTimestamp"].is_null(),
             created: earlier.map_or(now, |earlier| earlier.created),
             first_replicas: earlier.map_or(replicas, |earlier| earlier.first_replicas),
         }
+    }
+
+    pub fn partition(&self) -> u32 {
+        count(&self.object["spec"]["updateStrategy"]["rollingUpdate"]["partition"])
     }
 
     pub fn uid(&self) -> &Value {
@@ -146,18 +174,12 @@ pub struct Reported {
     pub upgrade: Value,
     pub warnings: Vec<Warning>,
     pub evictions: Vec<Eviction>,
-    /// The clusters that each application's placement has given up without gaining another.
-    pub unreplaced: BTreeSet<(String, Cluster)>,
     /// When the share of a cluster last changed.
     pub resized: BTreeMap<(String, Cluster), Time>,
     /// When a binding let a copy go, unless it has returned to that cluster since.
     pub released: BTreeMap<(String, Cluster), Time>,
-    /// When each application was last seen in a move that restores its topology spread.
-    pub rebalanced: BTreeMap<String, Time>,
-    /// When a binding last named a cluster in which replicas are stuck.
-    pub stuck: BTreeMap<(String, Cluster), Time>,
-    /// The clusters that each application has left as a whole because it was stuck there, twice or against the estimate.
-    pub left_stuck: BTreeSet<(String, Cluster)>,
+    /// When the control plane has written each object to its store.
+    pub writes: BTreeMap<String, Vec<Time>>,
 }
 
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -234,6 +256,12 @@ impl Binding {
     pub fn is_green(&self) -> bool {
         self.complaints.is_empty()
     }
+
+    /// Returns whether it reports a problem that names a cluster.
+    pub fn blames(&self, cluster: Cluster) -> bool {
+        self.state != "Healthy"
+            && (self.complaints.iter()).any(|one| one.contains(&cluster.to_string()))
+    }
 }
 
 /// An event of the type Warning.
@@ -241,6 +269,7 @@ pub struct Warning {
     pub at: Time,
     /// The name of the object that it is about.
     pub object: String,
+    pub reason: String,
     pub message: String,
 }
 
@@ -249,6 +278,7 @@ pub struct Eviction {
     pub at: Time,
     pub app: String,
     pub cluster: Cluster,
+    /// Whether the user's policy or the binding asks for `Directly`.
     pub is_direct: bool,
     /// Whether the application cannot have come to the cluster because of a drain that has only just ended, or still lasts.
     pub is_first: bool,

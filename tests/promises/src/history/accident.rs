@@ -3,9 +3,6 @@
 use rand::{RngExt as _, rngs::StdRng};
 use serde::{Deserialize, Serialize};
 
-/// The seeds below this have no accident, so that their histories stay as they were.
-pub const FIRST_SEED: u64 = 80_000;
-
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Accident {
     /// A backup from before this step is restored.
@@ -21,16 +18,19 @@ pub enum Accident {
 }
 
 impl Accident {
+    pub const ALL: [Self; 6] = [
+        Self::LostStore,
+        Self::EmergencyStop,
+        Self::PoliciesDeleted,
+        Self::ClustersDeleted,
+        Self::WorkloadsOrphaned,
+        Self::Restore(0),
+    ];
+
+    /// Ends a third of the histories with an accident, and half of those with a restore.
     pub fn draw(random: &mut StdRng, steps: usize) -> Option<Self> {
-        let others = [
-            Self::LostStore,
-            Self::EmergencyStop,
-            Self::PoliciesDeleted,
-            Self::ClustersDeleted,
-            Self::WorkloadsOrphaned,
-        ];
-        match random.random_range(0..12) {
-            drawn @ 0..5 => Some(others[drawn]),
+        match random.random_range(0..30) {
+            drawn @ 0..5 => Some(Self::ALL[drawn]),
             5..10 => Some(Self::Restore(random.random_range(0..steps.max(1)))),
             _ => None,
         }

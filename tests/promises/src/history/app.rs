@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::{Cluster, Team};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
 pub struct App {
     pub name: String,
     pub team: usize,
@@ -26,6 +27,8 @@ pub struct App {
     /// Whether a pod also requests one GPU.
     pub gpu: bool,
     pub instance_type: Option<usize>,
+    /// The pods of a StatefulSet that keep their revision.
+    pub partition: u32,
     pub has_service: bool,
     /// The cluster for which an override policy changes the image's registry.
     pub override_in: Option<Cluster>,
@@ -45,20 +48,26 @@ pub enum Kind {
     Job,
     /// A custom resource without pods.
     Database,
+    /// Its pods request nothing.
+    DaemonSet,
+    /// Its schedule is never due within a history.
+    CronJob,
 }
 
 impl Kind {
-    pub const ALL: [Self; 4] = [
+    pub const ALL: [Self; 6] = [
         Self::Deployment,
         Self::StatefulSet,
         Self::Job,
         Self::Database,
+        Self::DaemonSet,
+        Self::CronJob,
     ];
 
     pub fn api_version(self) -> &'static str {
         match self {
-            Self::Deployment | Self::StatefulSet => "apps/v1",
-            Self::Job => "batch/v1",
+            Self::Deployment | Self::StatefulSet | Self::DaemonSet => "apps/v1",
+            Self::Job | Self::CronJob => "batch/v1",
             Self::Database => "example.com/v1beta1",
         }
     }
@@ -74,10 +83,17 @@ impl Kind {
             Self::StatefulSet => "statefulsets",
             Self::Job => "jobs",
             Self::Database => "databases",
+            Self::DaemonSet => "daemonsets",
+            Self::CronJob => "cronjobs",
         }
     }
 
-    /// Returns whether its pods are meant to keep running.
+    /// Returns whether it has a number of replicas or of completions. Any other kind is whole in each of its clusters.
+    pub fn has_replicas(self) -> bool {
+        self.serves() || self == Self::Job
+    }
+
+    /// Returns whether it has replicas that are meant to keep running.
     pub fn serves(self) -> bool {
         matches!(self, Self::Deployment | Self::StatefulSet)
     }
@@ -85,6 +101,7 @@ impl Kind {
 
 /// An image. Its tag says how its pods start, so that both drivers' kubelets know.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
 pub struct Image {
     pub version: u32,
     pub start: Start,
@@ -134,6 +151,7 @@ impl fmt::Display for Image {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
 pub struct Policy {
     pub mode: Mode,
     /// The clusters of each affinity term. Without a term, all clusters are candidates.
@@ -194,6 +212,7 @@ pub enum Edit {
     Label,
     Millicpus(u32),
     InstanceType(Option<usize>),
+    Partition(u32),
     Policy(Policy),
 }
 
@@ -223,6 +242,7 @@ impl App {
             Edit::Label => self.label += 1,
             Edit::Millicpus(millicpus) => self.millicpus = *millicpus,
             Edit::InstanceType(instance_type) => self.instance_type = *instance_type,
+            Edit::Partition(partition) => self.partition = *partition,
             Edit::Policy(policy) => self.policy = policy.clone(),
         }
     }
@@ -294,6 +314,7 @@ impl fmt::Display for Edit {
             Self::Label => write!(formatter, "a new label"),
             Self::Millicpus(millicpus) => write!(formatter, "requests of {millicpus}m"),
             Self::InstanceType(wanted) => write!(formatter, "instance type {wanted:?}"),
+            Self::Partition(partition) => write!(formatter, "the partition {partition}"),
             Self::Policy(policy) => write!(formatter, "the policy {policy}"),
         }
     }

@@ -31,6 +31,9 @@ pub enum Feature {
     Quotas,
     Restrictions,
     Drains,
+    /// A user moves the partition of a StatefulSet.
+    StagedUpdates,
+    Suspension,
     // Faults.
     Outages,
     Partitions,
@@ -50,7 +53,7 @@ pub enum Feature {
 }
 
 /// Each feature, with the percentage of the seeds that have it.
-pub const FEATURES: [(Feature, u32); 41] = {
+pub const FEATURES: [(Feature, u32); 43] = {
     #[expect(clippy::enum_glob_use, reason = "the table lists every variant")]
     use Feature::*;
     [
@@ -81,6 +84,8 @@ pub const FEATURES: [(Feature, u32); 41] = {
         (Quotas, 25),
         (Restrictions, 15),
         (Drains, 45),
+        (StagedUpdates, 15),
+        (Suspension, 15),
         (Outages, 55),
         (Partitions, 12),
         (Crashes, 40),
@@ -146,30 +151,48 @@ pub enum Setting {
     MembersDeleteClaims,
     /// The pods have the number of their release as a label, and their Service selects by it.
     ReleaseSelectors,
+    /// Every policy also selects a disruption budget for the application's pods.
+    Budgets,
+    /// The strategies have a stage between the canary and production.
+    ThreeStages,
+    /// The last stage of the strategies updates one cluster at a time.
+    OneAtATime,
+    /// Each Service has a policy of its own, for all clusters.
+    ServicePolicies,
 }
 
-impl Setting {
-    pub const ALL: [Self; 8] = [
-        Self::Fencing,
-        Self::ForcedDrains,
-        Self::OutOfService,
-        Self::StagedFirstRevision,
-        Self::ScalingDeletesClaims,
-        Self::ManifestFinalizers,
-        Self::Substitution,
-        Self::Fights,
-    ];
+/// Each setting, with the percentage of the seeds that have it.
+pub const SETTINGS: [(Setting, u32); 21] = {
+    #[expect(clippy::enum_glob_use, reason = "the table lists every variant")]
+    use Setting::*;
+    [
+        (Fencing, 15),
+        (ForcedDrains, 15),
+        (OutOfService, 15),
+        (StagedFirstRevision, 15),
+        (ScalingDeletesClaims, 15),
+        (ManifestFinalizers, 15),
+        (Substitution, 15),
+        (Fights, 15),
+        (Gpus, 30),
+        (Preemption, 30),
+        (FleetAutoscalers, 30),
+        (Upgrades, 25),
+        (Windows, 15),
+        (LateClaims, 25),
+        (SharedSecrets, 40),
+        (MembersDeleteClaims, 40),
+        (ReleaseSelectors, 40),
+        (Budgets, 25),
+        (ThreeStages, 30),
+        (OneAtATime, 30),
+        (ServicePolicies, 25),
+    ]
+};
 
-    /// The first seed that draws the settings for scarce capacity. The earlier ones keep the histories in which they found faults.
-    pub const FIRST_SCARCE_SEED: u64 = 4000;
-    /// The first seed that draws [`Self::FleetAutoscalers`].
-    pub const FIRST_AUTOSCALING_SEED: u64 = 9000;
-    /// The first seed that draws [`Self::Upgrades`] and [`Self::Windows`], which only the simulation has.
-    pub const FIRST_UPGRADING_SEED: u64 = 10_000;
-    /// The first seed that draws [`Self::LateClaims`], which only the simulation has.
-    pub const FIRST_CLAIMING_SEED: u64 = 11_000;
-    /// The first seed that draws [`Self::SharedSecrets`] and [`Self::MembersDeleteClaims`].
-    pub const FIRST_SHARING_SEED: u64 = 30_000;
-    /// The first seed that draws [`Self::ReleaseSelectors`].
-    pub const FIRST_SELECTING_SEED: u64 = 40_000;
+impl Setting {
+    /// Returns whether it needs the model's cloud, clock or volumes.
+    pub fn is_only_simulated(self) -> bool {
+        matches!(self, Self::Upgrades | Self::Windows | Self::LateClaims)
+    }
 }

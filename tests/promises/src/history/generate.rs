@@ -14,11 +14,11 @@ use super::{
     Step, Team,
     app::{App, Edit, Kind, Mode, Policy, Start, Strategy},
     autoscaling,
-    features::{FEATURES, FREQUENT, Feature},
+    features::{FEATURES, FREQUENT, Feature, SETTINGS},
     intent::Intent,
     settings::{
         declare_out_of_service, drain_for_a_moment, give_all_services, let_members_delete_claims,
-        make_scarce, reject_every_other_revision,
+        make_scarce, reject_every_other_revision, rotate_secrets,
     },
     upgrade,
 };
@@ -65,73 +65,40 @@ pub fn history(seed: u64, driver: Driver) -> History {
         let first = generator.intent.apps.keys().next().cloned();
         setup.rehearsal = first.and_then(|name| generator.action(Feature::Scaling, name));
     }
-    setup.settings = Setting::ALL
-        .into_iter()
-        .filter(|_| generator.chance(15))
-        .collect();
-    if seed >= Setting::FIRST_SCARCE_SEED && generator.chance(40) {
-        let scarce = generator.one_of(&[
-            &[Setting::Gpus][..],
-            &[Setting::Gpus, Setting::Preemption],
-            &[Setting::Gpus, Setting::Preemption],
-            &[Setting::Preemption],
-        ]);
-        setup.settings.extend(scarce);
-    }
-    let rejects = seed >= FIRST_REJECTING_SEED && generator.chance(30);
-    let autoscales = seed >= Setting::FIRST_AUTOSCALING_SEED && generator.chance(30);
-    let has_clouds = seed >= Setting::FIRST_UPGRADING_SEED && driver == Driver::Simulated;
-    let upgrades = has_clouds && generator.chance(40);
-    setup.settings.extend(
-        (has_clouds && generator.uses(Feature::Strategies, 50)).then_some(Setting::Windows),
-    );
-    let mut steps = generator.steps;
-    if rejects {
+    let settings = SETTINGS.into_iter().filter(|(setting, percent)| {
+        generator.chance(*percent) && (driver == Driver::Simulated || !setting.is_only_simulated())
+    });
+    setup.settings = settings.map(|(setting, _)| setting).collect();
+    let (mut steps, mut random) = (generator.steps, generator.random);
+    if random.random_ratio(30, 100) {
         reject_every_other_revision(&mut steps);
     }
     make_scarce(&setup, &mut steps);
     if setup.has(Setting::OutOfService) {
         declare_out_of_service(&mut steps);
     }
-    if autoscales {
-        setup.settings.insert(Setting::FleetAutoscalers);
+    if setup.has(Setting::FleetAutoscalers) {
         steps = autoscaling::hand_over(&mut setup, steps);
     }
-    if upgrades {
-        upgrade::add_steps(&mut generator.random, &mut setup, &mut steps);
-    }
-    let has_claims = seed >= Setting::FIRST_CLAIMING_SEED && driver == Driver::Simulated;
-    if has_claims && generator.random.random_ratio(25, 100) {
-        setup.settings.insert(Setting::LateClaims);
-    }
-    if seed >= Setting::FIRST_SHARING_SEED {
-        let drawn = [Setting::SharedSecrets, Setting::MembersDeleteClaims];
-        (setup.settings).extend(
-            drawn
-                .into_iter()
-                .filter(|_| generator.random.random_ratio(40, 100)),
-        );
+    if setup.has(Setting::Upgrades) {
+        upgrade::add_steps(&mut random, &mut setup, &mut steps);
+    } else if random.random_ratio(25, 100) {
+        drain_for_a_moment(generator.focus, &mut steps);
     }
     if setup.has(Setting::MembersDeleteClaims) {
         let_members_delete_claims(&setup, &mut steps);
     }
-    if seed >= Setting::FIRST_SELECTING_SEED && generator.random.random_ratio(50, 100) {
-        setup.settings.insert(Setting::ReleaseSelectors);
+    if setup.has(Setting::ReleaseSelectors) {
         give_all_services(&mut steps);
     }
-    if seed >= FIRST_FLICKERING_SEED && !upgrades && generator.random.random_ratio(25, 100) {
-        drain_for_a_moment(generator.focus, &mut steps);
+    if setup.has(Setting::SharedSecrets) {
+        rotate_secrets(&mut random, &mut steps);
     }
-    if seed >= super::accident::FIRST_SEED && driver == Driver::Simulated {
-        setup.accident = super::accident::Accident::draw(&mut generator.random, steps.len());
+    if driver == Driver::Simulated {
+        setup.accident = super::accident::Accident::draw(&mut random, steps.len());
     }
     History { seed, setup, steps }
 }
-
-/// The first seed whose users reject revisions. The earlier ones keep the histories in which they found faults.
-const FIRST_REJECTING_SEED: u64 = 8000;
-/// The first seed that drains a cluster for a moment.
-const FIRST_FLICKERING_SEED: u64 = 72_000;
 
 impl Generator {
     fn chance(&mut self, percent: u32) -> bool {
@@ -168,9 +135,14 @@ impl Generator {
             Driver::Real => 3,
         };
         self.focus = self.shuffled_clusters()[0];
-        for kind in [Kind::StatefulSet, Kind::Job, Kind::Database] {
-            if self.chance(25) || (kind == Kind::Database && self.has(Feature::Versions)) {
-                self.kinds.push(kind);
+        for kind in &Kind::ALL[1..] {
+            let is_needed = match kind {
+                Kind::Database => self.has(Feature::Versions),
+                Kind::StatefulSet => self.has(Feature::StagedUpdates),
+                _ => false,
+            };
+            if self.chance(20) || is_needed {
+                self.kinds.push(*kind);
             }
         }
         self.modes = (0..3)
@@ -331,6 +303,12 @@ impl Generator {
                 edit(Edit::InstanceType(self.one_of(&[None, Some(0), Some(1)])))
             }
             Feature::PolicyEdits => edit(Edit::Policy(self.edited_policy(&app))),
+            Feature::StagedUpdates if self.chance(40) => edit(self.release()),
+            Feature::StagedUpdates => edit(Edit::Partition(self.one_of(&[0, 1, 1, 2]))),
+            Feature::Suspension => {
+                let resumes = self.intent.suspended.contains_key(&name);
+                Action::Suspend(name, (!resumes).then_some(cluster))
+            }
             Feature::Recreation => Action::Recreate(name, self.release()),
             Feature::Deletion if self.chance(50) => self.create(),
             Feature::Deletion => Action::Delete(name),
@@ -410,6 +388,9 @@ impl Generator {
             policy: self.policy(kind),
             ..App::default()
         };
+        if matches!(kind, Kind::DaemonSet | Kind::CronJob) {
+            (app.millicpus, app.storage) = (0, false);
+        }
         if self.uses(Feature::SlowImages, 40) {
             app.image.start = Start::Slow;
         }
@@ -426,7 +407,7 @@ impl Generator {
         }
         let modes = self.modes.clone();
         let mode = match self.one_of(&modes) {
-            _ if kind == Kind::Database => Mode::Duplicated,
+            _ if !kind.has_replicas() => Mode::Duplicated,
             0 => Mode::Duplicated,
             1 => Mode::Weighted(
                 (0..self.clusters)
@@ -455,7 +436,7 @@ impl Generator {
     }
 
     fn strategy(&mut self, kind: Kind) -> Option<Strategy> {
-        (kind.serves() && self.uses(Feature::Strategies, 70))
+        ((kind.serves() || kind == Kind::DaemonSet) && self.uses(Feature::Strategies, 70))
             .then(|| self.one_of(&[Strategy::Soak, Strategy::Approval]))
     }
 

@@ -15,6 +15,10 @@ pub struct Intent {
     /// The applications that were deleted, as they last were.
     pub deleted: BTreeMap<String, Written>,
     pub bulk: BTreeMap<Team, u32>,
+    /// How often each team has edited its Secret.
+    pub secrets: BTreeMap<Team, u32>,
+    /// The cluster to which each application's dispatching is suspended.
+    pub suspended: BTreeMap<String, Cluster>,
     pub quotas: BTreeMap<Team, Quota>,
     pub restrictions: BTreeMap<Team, BTreeSet<Cluster>>,
     pub draining: BTreeSet<Cluster>,
@@ -79,8 +83,15 @@ impl Intent {
                 let Some(written) = self.apps.get_mut(name) else {
                     return false;
                 };
-                let is_mutable = matches!(edit, Edit::Label | Edit::Setting | Edit::Policy(_));
-                if written.app.kind == Kind::Job && !is_mutable && !is_new {
+                let kind = written.app.kind;
+                let is_possible = match edit {
+                    Edit::Label | Edit::Setting | Edit::Policy(_) => true,
+                    Edit::Partition(_) => kind == Kind::StatefulSet,
+                    Edit::Image(_) | Edit::Release(_) => kind != Kind::Job || is_new,
+                    _ if kind == Kind::Job => is_new,
+                    _ => kind.serves() || kind == Kind::Database,
+                };
+                if !is_possible {
                     return false;
                 }
                 written.edit(edit);
@@ -94,6 +105,7 @@ impl Intent {
                 true
             }
             Action::Delete(name) => {
+                self.suspended.remove(name);
                 let written = self.apps.remove_entry(name);
                 self.deleted.extend(written.clone());
                 written.is_some()
@@ -107,6 +119,14 @@ impl Intent {
             Action::Bulk(team) => {
                 *self.bulk.entry(*team).or_default() += 1;
                 true
+            }
+            Action::RotateSecret(team) => {
+                *self.secrets.entry(*team).or_default() += 1;
+                true
+            }
+            Action::Suspend(name, cluster) => {
+                (self.apps.get(name)).is_some_and(|written| !written.app.lazy)
+                    && set(&mut self.suspended, name.clone(), *cluster)
             }
             Action::Quota(team, quota) => set(&mut self.quotas, *team, *quota),
             Action::Restrict(team, allowed) => set(&mut self.restrictions, *team, allowed.clone()),
@@ -155,6 +175,10 @@ impl Intent {
         self.autoscalers.contains_key(&(app.to_owned(), cluster))
     }
 
+    pub fn is_suspended(&self, app: &str, cluster: Cluster) -> bool {
+        self.suspended.get(app) == Some(&cluster)
+    }
+
     /// Returns whether a PlacementRestriction keeps a team out of a cluster.
     pub fn forbids(&self, team: Team, cluster: Cluster) -> bool {
         (self.restrictions.get(&team)).is_some_and(|allowed| !allowed.contains(&cluster))
@@ -172,6 +196,7 @@ impl Intent {
         let behaviours = self.behaviours.iter().cloned();
         (behaviours.map(|(cluster, behaviour)| Action::End(cluster, behaviour)))
             .chain(self.cut_off.iter().copied().map(Action::Reconnect))
+            .chain((self.suspended.keys()).map(|name| Action::Suspend(name.clone(), None)))
             .chain(self.apps.keys().cloned().map(Action::Approve))
             .collect()
     }

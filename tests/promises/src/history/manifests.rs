@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::{
-    APPLICATION_TOLERATION, Cluster, EVICTION_TIMEOUT, Setting, Setup, Team,
+    APPLICATION_TOLERATION, Cluster, EVICTION_TIMEOUT, SOAK, Setting, Setup, Team,
     app::{App, Kind, Mode, Policy, Strategy},
     intent::{Intent, Written},
 };
@@ -46,8 +46,8 @@ pub fn path(object: &Value) -> String {
 pub fn all(setup: &Setup, intent: &Intent) -> Vec<Value> {
     let mut objects = vec![
         json!({"apiVersion": "scheduling.k8s.io/v1", "kind": "PriorityClass", "metadata": {"name": "high"}, "value": 1000}),
-        strategy(Strategy::Soak),
-        strategy(Strategy::Approval),
+        strategy(setup, Strategy::Soak),
+        strategy(setup, Strategy::Approval),
     ];
     for team in Team::ALL {
         let labels = json!({"team": team.to_string(), "env": "production"});
@@ -55,7 +55,7 @@ pub fn all(setup: &Setup, intent: &Intent) -> Vec<Value> {
         objects.extend(limits(setup, intent, team));
         if setup.has(Setting::SharedSecrets) {
             let metadata = json!({"name": team.to_string(), "namespace": team.to_string()});
-            objects.push(json!({"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "data": {"key": "dmFsdWU="}}));
+            objects.push(json!({"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "data": {"key": secret_value(intent, team)}}));
         }
         objects.extend(
             intent
@@ -71,30 +71,39 @@ pub fn all(setup: &Setup, intent: &Intent) -> Vec<Value> {
             "spec": {"namespaceSelector": {"matchLabels": {"team": Team(0).to_string()}}, "allowedPriorityClasses": ["high"]},
         }));
     }
+    if setup.has(Setting::ServicePolicies) {
+        let served = intent.apps.values().filter(|one| one.app.has_service);
+        objects.extend(served.map(|written| service_policy(&written.app)));
+    }
     objects.extend(intent.apps.values().flat_map(application));
     objects.extend((intent.apps.values()).flat_map(|written| autoscalers(&written.app, intent)));
     if setup.has(Setting::LateClaims) {
         objects.extend(intent.apps.values().map(|written| claim(&written.app)));
     }
+    if setup.has(Setting::Budgets) {
+        let serving = intent.apps.values().filter(|one| one.app.kind.serves());
+        objects.extend(serving.map(|written| budget(&written.app)));
+    }
     for object in &mut objects {
-        if let Some(Value::Array(selectors)) = (object.pointer_mut("/spec/resourceSelectors"))
-            .filter(|all| all[1]["kind"] == "Service" && setup.has(Setting::LateClaims))
-        {
-            let mut claims = selectors[1].clone();
-            claims["kind"] = "PersistentVolumeClaim".into();
-            selectors.push(claims);
+        let name = object["metadata"]["name"].as_str().unwrap_or_default();
+        if object["kind"] == "PropagationPolicy" && intent.apps.contains_key(name) {
+            let suspended = intent.suspended.get(name);
+            extend_policy(&mut object["spec"], setup, suspended);
         }
         let team = object["metadata"]["namespace"].clone();
-        if let Some(container) = (object.pointer_mut("/spec/template/spec/containers/0"))
-            .filter(|_| setup.has(Setting::SharedSecrets))
+        let job = if object["kind"] == "CronJob" {
+            "/spec/jobTemplate"
+        } else {
+            ""
+        };
+        if let Some(container) = (object
+            .pointer_mut(&format!("{job}/spec/template/spec/containers/0")))
+        .filter(|_| setup.has(Setting::SharedSecrets))
         {
             container["envFrom"] = json!([{"secretRef": {"name": team}}]);
         }
         if setup.has(Setting::ReleaseSelectors) {
             label_release(object, intent);
-        }
-        if object["kind"] == "RolloutStrategy" && setup.has(Setting::Windows) {
-            super::upgrade::add_windows(&mut object["spec"]["stages"][1]);
         }
         if object["kind"] == "Database" && setup.has(Setting::ManifestFinalizers) {
             object["metadata"]["finalizers"] = json!([DELETE_VOLUMES]);
@@ -109,9 +118,6 @@ pub fn all(setup: &Setup, intent: &Intent) -> Vec<Value> {
                 format!("${{cluster.name}}.${{cluster.labels.registry:={OVERRIDDEN_REGISTRY}}}")
                     .into();
         }
-        if object["kind"] == "RolloutStrategy" && setup.has(Setting::StagedFirstRevision) {
-            object["spec"]["stageFirstRevision"] = true.into();
-        }
         if let Some(failover) = object
             .pointer_mut("/spec/failover/cluster")
             .filter(|_| setup.has(Setting::Fencing))
@@ -123,6 +129,42 @@ pub fn all(setup: &Setup, intent: &Intent) -> Vec<Value> {
         }
     }
     objects
+}
+
+/// Returns what a team's Secret holds, in Base64.
+pub fn secret_value(intent: &Intent, team: Team) -> String {
+    format!("{:04}", intent.secrets.get(&team).unwrap_or(&0))
+}
+
+fn extend_policy(spec: &mut Value, setup: &Setup, suspended: Option<&Cluster>) {
+    for (setting, version, kind) in [
+        (Setting::LateClaims, "v1", "PersistentVolumeClaim"),
+        (Setting::Budgets, "policy/v1", "PodDisruptionBudget"),
+    ] {
+        if let Some(all) = spec["resourceSelectors"]
+            .as_array_mut()
+            .filter(|_| setup.has(setting))
+        {
+            all.push(json!({"apiVersion": version, "kind": kind, "labelSelector": all[1]["labelSelector"]}));
+        }
+    }
+    if let Some(cluster) = suspended {
+        spec["suspension"] = json!({"dispatchingOnClusters": {"clusterNames": names([cluster])}});
+    }
+}
+
+fn service_policy(app: &App) -> Value {
+    let spec = json!({
+        "resourceSelectors": [{"apiVersion": "v1", "kind": "Service", "name": app.name}], "priority": 1, "placement": {},
+        "rolloutStrategyName": app.policy.strategy.map(strategy_name),
+    });
+    let metadata = metadata(app, &format!("{}-service", app.name));
+    json!({"apiVersion": KARMADA_POLICY, "kind": "PropagationPolicy", "metadata": metadata, "spec": spec})
+}
+
+fn budget(app: &App) -> Value {
+    let spec = json!({"maxUnavailable": 1, "selector": {"matchLabels": {"app": app.name}}});
+    json!({"apiVersion": "policy/v1", "kind": "PodDisruptionBudget", "metadata": metadata(app, &app.name), "spec": spec})
 }
 
 fn label_release(object: &mut Value, intent: &Intent) {
@@ -159,14 +201,26 @@ fn strategy_name(strategy: Strategy) -> String {
     format!("{strategy:?}").to_lowercase()
 }
 
-fn strategy(strategy: Strategy) -> Value {
+fn strategy(setup: &Setup, strategy: Strategy) -> Value {
+    let soaked = |name: &str, labels: Value| json!({"name": name, "labelSelector": {"matchLabels": labels}, "soak": format!("{SOAK}s")});
+    let mut stages = vec![soaked("canary", json!({"ring": "canary"}))];
+    if setup.has(Setting::ThreeStages) {
+        stages.push(soaked(
+            "staging",
+            json!({"name": Cluster::STAGING.to_string()}),
+        ));
+    }
+    let mut production = json!({"name": "production", "labelSelector": {}, "requireApproval": strategy == Strategy::Approval});
+    if !setup.has(Setting::OneAtATime) {
+        production["maxConcurrency"] = "100%".into();
+    }
+    if setup.has(Setting::Windows) {
+        super::upgrade::add_windows(&mut production);
+    }
+    stages.push(production);
     json!({
-        "apiVersion": "rollout.evenkeel.io/v1alpha1", "kind": "RolloutStrategy",
-        "metadata": {"name": strategy_name(strategy)},
-        "spec": {"progressDeadline": "60s", "stages": [
-            {"name": "canary", "labelSelector": {"matchLabels": {"ring": "canary"}}, "soak": "15s"},
-            {"name": "production", "labelSelector": {}, "maxConcurrency": "100%", "requireApproval": strategy == Strategy::Approval},
-        ]},
+        "apiVersion": "rollout.evenkeel.io/v1alpha1", "kind": "RolloutStrategy", "metadata": {"name": strategy_name(strategy)},
+        "spec": {"progressDeadline": "60s", "stageFirstRevision": setup.has(Setting::StagedFirstRevision), "stages": stages},
     })
 }
 
@@ -305,7 +359,15 @@ pub fn workload(app: &App) -> Value {
             json!({"completions": app.replicas.max(1), "parallelism": app.replicas.max(1), "template": pod})
         }
         Kind::Database => json!({"image": image}),
+        Kind::DaemonSet => json!({"selector": {"matchLabels": labels}, "template": pod}),
+        Kind::CronJob => {
+            pod["spec"]["restartPolicy"] = "Never".into();
+            json!({"schedule": "0 0 29 2 *", "jobTemplate": {"spec": {"template": pod}}})
+        }
     };
+    if app.partition > 0 {
+        spec["updateStrategy"] = json!({"rollingUpdate": {"partition": app.partition}});
+    }
     if let Some(spec) = spec.as_object_mut().filter(|_| app.is_fleet_autoscaled) {
         spec.remove("replicas");
     }

@@ -5,11 +5,15 @@
 //! - [`manifests`]: that state as objects of the control plane
 //! - [`upgrade`]: Kubernetes upgrades and time windows
 //! - [`generate`]: a random history from a seed
+//! - [`mod@file`]: a history as a file
+//! - [`coverage`]: the features and settings that a history uses
 
 pub mod accident;
 pub mod app;
 mod autoscaling;
+pub mod coverage;
 mod features;
+pub mod file;
 pub mod generate;
 pub mod intent;
 pub mod manifests;
@@ -34,6 +38,9 @@ pub const EVICTION_TIMEOUT: Time = 60;
 /// The `tolerationSeconds` of application failover.
 pub const APPLICATION_TOLERATION: Time = 20;
 
+/// The `soak` of every stage before the last.
+pub const SOAK: Time = 15;
+
 /// A member, by its index.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Cluster(pub usize);
@@ -41,6 +48,8 @@ pub struct Cluster(pub usize);
 impl Cluster {
     /// The only cluster of the first stage of a rollout.
     pub const CANARY: Self = Self(0);
+    /// The only cluster of the second stage, with [`Setting::ThreeStages`].
+    pub const STAGING: Self = Self(1);
 
     pub fn named(name: &str) -> Option<Self> {
         name.strip_prefix('m')?.parse().ok().map(Self)
@@ -88,13 +97,16 @@ named!(Cluster, "m");
 named!(Team, "team");
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct History {
+    /// The seed of the simulation's delays and UIDs.
     pub seed: u64,
     pub setup: Setup,
     pub steps: Vec<Step>,
 }
 
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
 pub struct Setup {
     /// Whether the control plane runs with `--failover`.
     pub failover: bool,
@@ -106,7 +118,6 @@ pub struct Setup {
     pub rehearsal: Option<Action>,
     pub settings: BTreeSet<Setting>,
     /// The accident with which the history ends.
-    #[serde(default)]
     pub accident: Option<accident::Accident>,
 }
 
@@ -117,6 +128,21 @@ impl Setup {
 
     pub fn clusters(&self) -> impl Iterator<Item = Cluster> + Clone + use<> {
         (0..self.clusters.len()).map(Cluster)
+    }
+
+    /// Returns the clusters whose stages come before that of a cluster. Each of those stages has one cluster.
+    pub fn stages_before(&self, cluster: Cluster) -> impl Iterator<Item = Cluster> + use<> {
+        let staging = self.has(Setting::ThreeStages).then_some(Cluster::STAGING);
+        [Cluster::CANARY]
+            .into_iter()
+            .chain(staging)
+            .filter(move |earlier| *earlier < cluster)
+    }
+
+    /// Returns whether a cluster is in the last stage, which has the approval, the windows and the limit on concurrency.
+    pub fn is_production(&self, cluster: Cluster) -> bool {
+        self.stages_before(Cluster(usize::MAX))
+            .all(|earlier| earlier != cluster)
     }
 
     /// Returns the timeout of a move. Without failover it cannot be set.
@@ -186,6 +212,10 @@ pub enum Action {
     Rebalance(String),
     /// Creates or edits many ConfigMaps for all clusters.
     Bulk(Team),
+    /// Edits the Secret that a team's applications share.
+    RotateSecret(Team),
+    /// Suspends the dispatching of an application to a cluster, or resumes it.
+    Suspend(String, Option<Cluster>),
     Quota(Team, Option<Quota>),
     /// Sets the clusters that a PlacementRestriction allows.
     Restrict(Team, Option<BTreeSet<Cluster>>),
@@ -308,6 +338,9 @@ impl fmt::Display for Action {
             Self::Approve(app) => format!("A user approves the latest revision of {app}"),
             Self::Rebalance(app) => format!("A user rebalances {app}"),
             Self::Bulk(team) => format!("A user of {team} writes many ConfigMaps"),
+            Self::RotateSecret(team) => format!("A user edits the Secret of {team}"),
+            Self::Suspend(app, Some(cluster)) => format!("A user suspends {app} in {cluster}"),
+            Self::Suspend(app, None) => format!("A user resumes {app}"),
             Self::Quota(team, Some(quota)) => format!("A user gives {team} the {quota:?}"),
             Self::Quota(team, None) => format!("A user deletes the quota of {team}"),
             Self::Restrict(team, Some(to)) => format!("A user restricts {team} to {to:?}"),

@@ -1,6 +1,8 @@
 //! Adapts the steps of a generated history to its settings.
 
-use super::{Action, Cluster, MemberField, Setting, Setup, Step, app::Kind};
+use rand::{RngExt as _, rngs::StdRng};
+
+use super::{Action, Cluster, MemberField, Setting, Setup, Step, Team, app::Kind};
 
 /// Has all members set the policy on the first StatefulSets, once those have arrived.
 pub(super) fn let_members_delete_claims(setup: &Setup, steps: &mut Vec<Step>) {
@@ -38,7 +40,7 @@ pub(super) fn make_scarce(setup: &Setup, steps: &mut [Step]) {
         _ => None,
     });
     for (index, app) in created.enumerate() {
-        app.gpu = setup.has(Setting::Gpus) && index % 3 != 2;
+        app.gpu = setup.has(Setting::Gpus) && index % 3 != 2 && app.millicpus > 0;
         app.policy.high_priority |= setup.has(Setting::Preemption) && index % 2 == 1;
     }
 }
@@ -77,5 +79,14 @@ pub(super) fn drain_for_a_moment(cluster: Cluster, steps: &mut Vec<Step>) {
         let step = |wait, action| Step { wait, action };
         steps.insert(index + 1, step(0, Action::Uncordon(cluster)));
         steps.insert(index, step(10, Action::Drain(cluster)));
+    }
+}
+
+/// Adds up to two edits of the Secrets that the teams' applications share.
+pub(super) fn rotate_secrets(random: &mut StdRng, steps: &mut Vec<Step>) {
+    for _ in 0..random.random_range(0..3) {
+        let action = Action::RotateSecret(Team(random.random_range(0..3) / 2));
+        let index = random.random_range(steps.len() / 3..=steps.len());
+        steps.insert(index, Step { wait: 10, action });
     }
 }

@@ -112,7 +112,6 @@ pub(super) fn add_steps(random: &mut StdRng, setup: &mut Setup, steps: &mut Vec<
     setup
         .settings
         .retain(|one| ![Setting::ForcedDrains, Setting::OutOfService].contains(one));
-    setup.settings.insert(Setting::Upgrades);
     let minor = FIRST_MINOR + random.random_range(1..=2);
     let create = Create(Upgrade {
         minor,

@@ -9,7 +9,7 @@ use super::Player;
 use crate::{
     checker::accident::Delivered,
     fleet::HELD,
-    history::{accident::Accident, manifests},
+    history::{accident::Accident, app::Kind, manifests},
 };
 
 const CLUSTERS: &str = "/apis/cluster.karmada.io/v1alpha1/clusters";
@@ -74,8 +74,7 @@ impl Player<'_> {
                 .clone()
                 .ok_or("the driver has no backups")?,
         );
-        let is_workload =
-            |kind: &str| ["Deployment", "StatefulSet", "Job", "Database"].contains(&kind);
+        let is_workload = |kind: &str| Kind::ALL.iter().any(|one| format!("{one:?}") == kind);
         self.checker.begin_accident(accident);
         match accident {
             Accident::Restore(_) => stores.restore(&self.fleet.crashes).await,

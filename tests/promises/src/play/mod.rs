@@ -25,7 +25,7 @@ use crate::{
 };
 
 /// The bound within which a fleet has to settle, in quiet periods.
-const PROGRESS_BOUND: Time = 6;
+const PROGRESS_BOUND: Time = 12;
 /// The bound on the start of a fleet, and on one step of a user while the control plane restarts.
 const START_BOUND: Time = 180;
 
@@ -237,6 +237,8 @@ impl Player<'_> {
             | Action::Edit(..)
             | Action::Delete(_)
             | Action::Bulk(_)
+            | Action::RotateSecret(_)
+            | Action::Suspend(..)
             | Action::ScheduleMinimum(..)
             | Action::Quota(..)
             | Action::Restrict(..) => {
@@ -317,12 +319,16 @@ impl Player<'_> {
         Ok(true)
     }
 
-    /// Approves or rejects an application's rollout. Its Service has one of its own, which is approved with it.
+    /// Approves or rejects an application's rollout. Its Service and its budget have their own, which are approved with it.
     async fn approve(&mut self, name: &str, reject: bool) -> Result<(), String> {
         let app = &self.intent.apps[name].app;
         let (workload, team) = (app.binding_name(), app.team());
-        if app.has_service && !reject {
-            self.approve_rollout(team, &format!("{name}-service"), false)
+        let others = [
+            (app.has_service, "service"),
+            (self.setup.has(Setting::Budgets), "poddisruptionbudget"),
+        ];
+        for (_, kind) in others.into_iter().filter(|(has, _)| *has && !reject) {
+            self.approve_rollout(team, &format!("{name}-{kind}"), false)
                 .await?;
         }
         self.approve_rollout(team, &workload, reject).await
@@ -405,7 +411,7 @@ impl Player<'_> {
 
     async fn settle(&mut self) -> Result<(), String> {
         let deadline = self.now() + PROGRESS_BOUND * self.setup.quiet_period();
-        while self.now() < deadline && !self.checker.has_settled() {
+        while self.now() < deadline && !self.checker.can_be_judged() {
             self.wait(1).await;
         }
         self.checker.check_settled();

@@ -1,6 +1,7 @@
 //! The real driver: the built programs and real Kubernetes members on loopback, in real time. Only the [`kubelet`] is a fake.
 
 mod kubelet;
+pub mod plain;
 mod watch;
 mod webhook;
 
@@ -55,15 +56,11 @@ struct Driver {
 /// Plays a history on a new fleet.
 pub async fn run(history: &History) -> Result<Outcome, Box<dyn Error>> {
     let (observer, observations) = mpsc::unbounded_channel();
-    let folder = Folder::new();
-    let mut driver = Driver {
-        tasks: JoinSet::new(),
-        observer,
-        port: free_port(),
-        data_dir: folder.path().join("control-plane"),
-        folder,
-    };
-    let (control_plane, crashes) = driver.start_control_plane(history).await;
+    let mut driver = Driver::new(observer);
+    let (control_plane, crashes) = driver
+        .start_control_plane(&history.setup.control_plane_flags())
+        .await;
+    driver.observe(&control_plane, None, &fleet::REPORTED);
     let mut members = Vec::new();
     for (cluster, nodes) in history.setup.clusters().zip(&history.setup.clusters) {
         members.push(driver.start_member(cluster, *nodes).await?);
@@ -85,16 +82,43 @@ pub async fn run(history: &History) -> Result<Outcome, Box<dyn Error>> {
 }
 
 impl Driver {
+    fn new(observer: Observer) -> Self {
+        let folder = Folder::new();
+        Self {
+            tasks: JoinSet::new(),
+            observer,
+            port: free_port(),
+            data_dir: folder.path().join("control-plane"),
+            folder,
+        }
+    }
+
+    fn observe(
+        &mut self,
+        server: &Objects,
+        cluster: Option<Cluster>,
+        collections: &[&'static str],
+    ) {
+        for collection in collections {
+            self.tasks.spawn(watch::observe(
+                server.0.clone(),
+                cluster,
+                collection,
+                self.observer.clone(),
+            ));
+        }
+    }
+
     async fn start_control_plane(
         &mut self,
-        history: &History,
+        flags: &[String],
     ) -> (Objects, mpsc::UnboundedSender<Crash>) {
         let mut command = Command::new(program("evenkeel-control-plane"));
         command
             .arg("--data-dir")
             .arg(&self.data_dir)
             .arg(format!("--bind=127.0.0.1:{}", self.port));
-        command.args(history.setup.control_plane_flags());
+        command.args(flags);
         let crashes = self.supervise("control-plane", command);
         let kubeconfig = self.data_dir.join("admin.kubeconfig");
         let objects = eventually("the control plane serves", START_TIMEOUT, async || {
@@ -109,14 +133,6 @@ impl Driver {
                 .map_err(|error| error.to_string())
         })
         .await;
-        for collection in fleet::REPORTED {
-            self.tasks.spawn(watch::observe(
-                objects.0.clone(),
-                None,
-                collection,
-                self.observer.clone(),
-            ));
-        }
         (objects, crashes)
     }
 
@@ -145,14 +161,7 @@ impl Driver {
             .spawn(webhook::install(&objects, behaviours.subscribe()).await?);
         self.tasks
             .spawn(kubelet::run(objects.clone(), behaviours.subscribe()));
-        for collection in fleet::HELD {
-            self.tasks.spawn(watch::observe(
-                objects.0.clone(),
-                Some(cluster),
-                collection,
-                self.observer.clone(),
-            ));
-        }
+        self.observe(&objects, Some(cluster), &fleet::HELD);
         let agent_crashes = self
             .start_agent(cluster, &kubernetes.kubeconfig, &connected)
             .await?;

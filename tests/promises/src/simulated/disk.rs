@@ -59,6 +59,14 @@ impl Disk {
     }
 
     fn report(&self, object: &Object, is_deleted: bool) {
+        if self.cluster.is_none() && object.key.resource.plural() != "leases" {
+            drop(self.observer.send(Observation {
+                cluster: None,
+                resource: fleet::WRITES,
+                object: format!("{}/{}", object.key.resource.plural(), object.key.name()).into(),
+                is_deleted,
+            }));
+        }
         let collections = self
             .cluster
             .map_or(&fleet::REPORTED[..], |_| &fleet::HELD[..]);

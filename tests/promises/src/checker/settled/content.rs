@@ -12,7 +12,7 @@ use crate::{
         Action, Behaviour, Cluster,
         app::{Edit, Start, Strategy},
         intent::{Intent, Written},
-        manifests::OVERRIDDEN_REGISTRY,
+        manifests::{OVERRIDDEN_REGISTRY, secret_value},
     },
 };
 
@@ -49,6 +49,10 @@ impl Settled<'_> {
             self.binding.clusters.contains_key(cluster)
                 && !self.intent.forbids(app.team(), **cluster)
         });
+        // A Secret that applications share waits for the rollouts of all of them.
+        let is_secret_due = self.checker.reads_secret(self.name)
+            && (self.intent.apps.values())
+                .all(|one| one.app.team != app.team || one.app.policy.strategy.is_none());
         for cluster in targets {
             let held = self.checker.held(*cluster);
             let Some(copy) = held.live(self.name) else {
@@ -76,6 +80,17 @@ impl Settled<'_> {
                         config["data"]["setting"] != app.setting.to_string().as_str()
                     }),
                     "ConfigMap",
+                ),
+                (copy.partition() != app.partition, "partition"),
+                (
+                    is_secret_due
+                        && held
+                            .get("secrets", &app.team().to_string())
+                            .is_some_and(|secret| {
+                                secret["data"]["key"]
+                                    != secret_value(self.intent, app.team()).as_str()
+                            }),
+                    "Secret",
                 ),
             ];
             if let Some((_, what)) = lacking.into_iter().find(|(lacks, _)| *lacks) {
@@ -144,14 +159,18 @@ impl Settled<'_> {
             |step| matches!(step, Action::Approve(own) if own == name),
         );
         let is_needed = |cluster: &Cluster| self.intent.allows(self.written, *cluster);
+        // By promise 5, a dead cluster blocks no stage that has another one with pods.
+        let has_live_peer = |dead: Cluster| {
+            checker.setup.is_production(dead)
+                && self
+                    .live
+                    .iter()
+                    .any(|one| checker.setup.is_production(*one) && self.binding.share(*one) > 0)
+        };
         checker.has_always(name, 0, is_sound)
             && !checker.has_step(0, |step| matches!(step, Action::Reject(own) if own == name))
             && (is_approved || self.written.active.strategy == Some(Strategy::Soak))
-            && !self
-                .intent
-                .cut_off
-                .iter()
-                .chain(&self.intent.draining)
-                .any(is_needed)
+            && !self.intent.draining.iter().any(is_needed)
+            && !(self.intent.cut_off.iter()).any(|one| is_needed(one) && !has_live_peer(*one))
     }
 }

@@ -66,7 +66,7 @@ impl Settled<'_> {
             );
             if self.binding.clusters.contains_key(&cluster) {
                 let as_it_runs = Search {
-                    millicpus: copy.millicpus.max(self.written.app.millicpus),
+                    millicpus: copy.millicpus.max(self.search().millicpus),
                     is_relaxed: is_dead,
                     must_fit: true,
                     excluded: self.unfit_for_stable_revision(),
@@ -105,7 +105,7 @@ impl Settled<'_> {
                 } else {
                     is_draining
                 };
-                let has_replicas = self.binding.share(cluster) > 0 || copy.kind == Kind::Database;
+                let has_replicas = self.binding.share(cluster) > 0 || !copy.kind.has_replicas();
                 let is_forced = is_draining && !is_dead && checker.setup.has(Setting::ForcedDrains);
                 if is_lost && has_replicas && (is_forced || as_it_runs.best(total) == Some(total)) {
                     let state = if is_dead { "dead" } else { "draining" };

@@ -3,7 +3,9 @@
 mod content;
 mod departures;
 mod followers;
+mod jobs;
 mod placement;
+mod quiet;
 
 use super::{
     Checker, Rule, is_obstructing,
@@ -51,9 +53,13 @@ impl Checker {
                     .collect(),
                 found: Vec::new(),
             };
+            settled.check_rests();
             if !self.is_at_rest(name) {
-                settled.check_rests();
-            } else if !is_obstructed {
+                settled.found.push((
+                    Rule::NeverSettles,
+                    "keeps changing, long after the last step".to_owned(),
+                ));
+            } else if !is_obstructed && !intent.suspended.contains_key(name) {
                 settled.check();
             }
             found.extend(
@@ -66,6 +72,7 @@ impl Checker {
         for (rule, subject, message) in found {
             self.report(rule, &subject, None, message);
         }
+        self.check_writes();
     }
 }
 
@@ -74,31 +81,12 @@ impl Settled<'_> {
         Search::new(self.checker, self.written)
     }
 
-    /// Promise 11: without input, the placement stops changing.
-    fn check_rests(&mut self) {
-        let Checker {
-            moves, disturbed, ..
-        } = self.checker;
-        let late = moves
-            .get(self.name)
-            .into_iter()
-            .flatten()
-            .filter(|at| **at > disturbed + 3 * self.checker.setup.quiet_period())
-            .count();
-        if late >= 3 {
-            self.found.push((
-                Rule::NeverSettles,
-                format!("has moved {late} times, long after the last step"),
-            ));
-        }
-    }
-
     fn check(&mut self) {
         if !self.intent.apps.contains_key(self.name) {
             return self.check_deletion();
         }
         if self.written.app.kind == Kind::Job {
-            return;
+            return self.check_job();
         }
         let unfollowed = self.checker.unfollowed_load(self.written);
         self.found
@@ -123,10 +111,10 @@ impl Settled<'_> {
     }
 
     fn wanted(&self) -> u32 {
-        if self.written.app.kind == Kind::Database {
-            1
-        } else {
+        if self.written.app.kind.has_replicas() {
             self.written.app.replicas
+        } else {
+            1
         }
     }
 
@@ -150,10 +138,16 @@ impl Settled<'_> {
     fn serves_fully(&self, cluster: Cluster) -> bool {
         let (held, is_live) = (self.checker.held(cluster), self.live.contains(&cluster));
         let is_complete = |copy: &Copy| {
-            copy.kind == Kind::Database
-                || held.count_pods(self.name, |pod| pod.serves() && pod.image == copy.image)
-                    >= copy.replicas
-                    && held.count_pods(self.name, |_| true) == copy.replicas
+            let (serving, all) = (
+                held.serving(self.name),
+                held.count_pods(self.name, |_| true),
+            );
+            let updated = held.count_pods(self.name, |pod| pod.image == copy.image);
+            match copy.kind {
+                Kind::Database | Kind::CronJob => true,
+                Kind::DaemonSet => serving > 0 && serving == all,
+                _ => serving == all && all == copy.replicas && updated + copy.partition() >= all,
+            }
         };
         is_live && held.live(self.name).is_some_and(is_complete)
     }

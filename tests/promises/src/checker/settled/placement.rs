@@ -21,8 +21,7 @@ impl Settled<'_> {
         });
         let near: BTreeSet<_> = (peers.filter_map(|peer| checker.binding(peer)))
             .flat_map(|binding| binding.clusters.keys().copied())
-            // Another rule says whether the peer has to leave a cluster that is lost.
-            .filter(|cluster| search.is_usable(*cluster) || !self.live.contains(cluster))
+            .filter(|cluster| search.is_usable(*cluster))
             .collect();
         let is_confined = self.binding.clusters.is_empty() && !near.is_empty();
         (checker.setup.clusters())
@@ -66,7 +65,7 @@ impl Settled<'_> {
             } else {
                 self.binding
                     .share(cluster)
-                    .max(u32::from(self.written.app.kind == Kind::Database))
+                    .max(u32::from(!self.written.app.kind.has_replicas()))
             }
         };
         let shares = self.binding.clusters.keys().map(|cluster| share(*cluster));
@@ -76,11 +75,8 @@ impl Settled<'_> {
             shares.min().unwrap_or(0)
         };
         // With `Directly`, a replacement waits for an old copy that cannot be deleted.
-        let waits_for_purge = self
-            .binding
-            .evictions
-            .iter()
-            .any(|(cluster, (_, is_direct))| *is_direct && !self.live.contains(cluster));
+        let waits_for_purge =
+            checker.awaits_purge(self.written, |cluster| !self.live.contains(&cluster));
         // By promise 7, a cluster runs nothing before its stage is reached.
         let is_gated =
             (checker.setup.clusters()).any(|cluster| checker.is_withheld(self.written, cluster));
@@ -199,9 +195,10 @@ impl Settled<'_> {
             // By promise 1, a replica leaves its claim behind only if failover is on.
             let is_bound = self.written.app.kind == Kind::StatefulSet && !checker.setup.failover;
             // A cluster in which the application has failed, or was stuck as a whole, is avoided for longer than a history lasts.
-            let left = (checker.reported.left_stuck.iter())
-                .filter(|(app, _)| app == name)
-                .map(|(_, cluster)| *cluster);
+            let left = checker.setup.clusters().filter(|cluster| {
+                checker.held(*cluster).unschedulable.contains(name)
+                    && checker.held(*cluster).live(name).is_none()
+            });
             let failures = (checker.reported.evictions.iter())
                 .filter(|one| one.app == name && one.reason == "ApplicationFailure");
             let unfailed = Search {

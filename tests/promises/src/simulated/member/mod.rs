@@ -1,9 +1,12 @@
 //! The model of a member. Its API server and garbage collector are Evenkeel's generic ones, with server-side apply, finalizers and
 //! CRDs. Kubernetes' controllers are modelled: they plan over a [`view`] of the store, and write to it directly.
 //!
-//! - [`deployment`], [`stateful_set`], [`job`]: the workload controllers. A Deployment owns its pods without a ReplicaSet.
+//! - [`deployment`], [`stateful_set`], [`daemon_set`], [`job`]: the workload controllers. A Deployment owns its pods without a ReplicaSet.
+//! - [`budget`]: the status of disruption budgets
 //! - [`pods`]: the creation of pods within a quota, the scheduler and the kubelet
 
+mod budget;
+mod daemon_set;
 mod deployment;
 mod job;
 mod pods;
@@ -118,6 +121,7 @@ async fn run_controllers(
 ) {
     let (mut cache, mut kubelet, start) =
         (Cache::default(), pods::Kubelet::default(), Instant::now());
+    let mut revisions = stateful_set::Revisions::new();
     loop {
         let mut view = View::read(server, &mut cache, start.elapsed().as_secs().cast_signed());
         for (path, replicas) in rescaled(&view) {
@@ -129,7 +133,9 @@ async fn run_controllers(
         }
         kubelet.reconcile(&mut view, &behaviours.borrow_and_update());
         deployment::reconcile_all(&mut view);
-        stateful_set::reconcile_all(&mut view);
+        stateful_set::reconcile_all(&mut view, &mut revisions);
+        daemon_set::reconcile_all(&mut view);
+        budget::reconcile_all(&mut view);
         job::reconcile_all(&mut view);
         pods::report_quotas(&mut view);
         pods::bind_claims(&mut view);

@@ -47,6 +47,16 @@ pub fn bind_claims(view: &mut View<'_>) {
 
 /// Creates a pod from a workload's template. Returns `false` if a ResourceQuota rejects it.
 pub fn create(view: &mut View<'_>, workload: &Stored, name: Option<String>) -> bool {
+    create_on(view, workload, name, None)
+}
+
+/// Does the same for a pod that may have its node already.
+pub fn create_on(
+    view: &mut View<'_>,
+    workload: &Stored,
+    name: Option<String>,
+    node: Option<&str>,
+) -> bool {
     let namespace = workload.key.namespace().unwrap_or_default();
     let is_local = |stored: &&std::sync::Arc<Stored>| stored.key.namespace() == Some(namespace);
     let used = used_in(view, namespace);
@@ -56,7 +66,7 @@ pub fn create(view: &mut View<'_>, workload: &Stored, name: Option<String>) -> b
         .min();
     let requested = view.requested.entry(namespace.to_owned()).or_default();
     let request = workload.pod.as_ref().map_or(0, |pod| pod.millicpus);
-    if limit.is_some_and(|limit| used + *requested + request > limit) {
+    if request > 0 && limit.is_some_and(|limit| used + *requested + request > limit) {
         return false;
     }
     *requested += request;
@@ -66,6 +76,9 @@ pub fn create(view: &mut View<'_>, workload: &Stored, name: Option<String>) -> b
     // The generic API server deletes a pod at once, so a finalizer stands in for the grace period.
     pod["metadata"]["finalizers"] = json!(["example.com/kubelet"]);
     pod["status"] = json!({"phase": "Pending"});
+    if let Some(node) = node {
+        pod["spec"]["nodeName"] = node.into();
+    }
     let name =
         name.unwrap_or_else(|| format!("{}-{:08x}", workload.key.name(), rand::random::<u32>()));
     view.create("pods", &name, pod, workload);

@@ -10,38 +10,61 @@ use super::{
     view::{Stored, View},
 };
 
-pub fn reconcile_all(view: &mut View<'_>) {
+/// A state of each StatefulSet for each of its pod templates, by its UID and their hash.
+pub type Revisions = BTreeMap<(String, String), Arc<Stored>>;
+
+const PARTITION: &str = "/spec/updateStrategy/rollingUpdate/partition";
+
+pub fn reconcile_all(view: &mut View<'_>, revisions: &mut Revisions) {
     for set in view.all("statefulsets").to_vec() {
+        let key = |hash: &str| (set.object["metadata"]["uid"].to_string(), hash.to_owned());
+        revisions
+            .entry(key(&set.hash))
+            .or_insert_with(|| Arc::clone(&set));
+        let current = set.object["status"]["currentRevision"].as_str();
+        let current = current
+            .and_then(|hash| revisions.get(&key(hash)))
+            .unwrap_or(&set);
         let ordinal =
             |pod: Arc<Stored>| Some((pod.key.name().rsplit('-').next()?.parse().ok()?, pod));
         let pods: BTreeMap<usize, _> = view.pods_of(&set).into_iter().filter_map(ordinal).collect();
         if !set.is_terminating() {
-            advance(view, &set, &pods);
+            advance(view, &set, current, &pods);
         }
         report(view, &set, &pods);
     }
 }
 
-/// Takes the next step: creates the first missing pod, deletes the last surplus one, or replaces the last outdated one.
-fn advance(view: &mut View<'_>, set: &Stored, pods: &BTreeMap<usize, Arc<Stored>>) {
-    let desired = set.count("/spec/replicas");
+/// Takes the next step: creates the first missing pod, deletes the last surplus one, or replaces the last outdated one. The pods below
+/// the partition have the `current` revision.
+fn advance(
+    view: &mut View<'_>,
+    set: &Stored,
+    current: &Stored,
+    pods: &BTreeMap<usize, Arc<Stored>>,
+) {
+    let (desired, partition) = (set.count("/spec/replicas"), set.count(PARTITION));
     for ordinal in 0..desired {
         match pods.get(&ordinal) {
             Some(pod) if pod.serves() => {}
             Some(_) => return,
+            None if ordinal < partition => return create(view, current, ordinal),
             None => return create(view, set, ordinal),
         }
     }
     let mut descending = pods.iter().rev();
-    let next = descending.find(|(ordinal, pod)| **ordinal >= desired || pod.hash != set.hash);
-    if let Some((ordinal, pod)) = next.filter(|(_, pod)| !pod.is_terminating()) {
+    let next = descending.find(|(ordinal, pod)| {
+        **ordinal >= desired || (**ordinal >= partition && pod.hash != set.hash)
+    });
+    if let Some((_, pod)) = next.filter(|(_, pod)| !pod.is_terminating()) {
         pods::delete(view, pod);
-        let policy = &set.object["spec"]["persistentVolumeClaimRetentionPolicy"];
-        if *ordinal >= desired
-            && policy["whenScaled"] == "Delete"
-            && let Some(claim) = find(view, "persistentvolumeclaims", &claim_name(pod.key.name()))
-        {
-            view.remove(&claim);
+    }
+    // The policy acts for as long as a surplus pod exists, also one that is terminating.
+    if set.object["spec"]["persistentVolumeClaimRetentionPolicy"]["whenScaled"] == "Delete" {
+        for pod in pods.range(desired..).map(|(_, pod)| pod) {
+            if let Some(claim) = find(view, "persistentvolumeclaims", &claim_name(pod.key.name())) {
+                view.remove(&claim);
+            }
         }
     }
 }

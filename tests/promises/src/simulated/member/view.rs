@@ -12,14 +12,16 @@ use serde_json::{Value, json};
 
 use crate::{history::Time, kubelet::Pod};
 
-const RESOURCES: [(&str, &str); 8] = [
+const RESOURCES: [(&str, &str); 10] = [
     ("", "nodes"),
     ("", "pods"),
     ("", "resourcequotas"),
     ("", "persistentvolumeclaims"),
     ("apps", "deployments"),
     ("apps", "statefulsets"),
+    ("apps", "daemonsets"),
     ("batch", "jobs"),
+    ("policy", "poddisruptionbudgets"),
     ("autoscaling", "horizontalpodautoscalers"),
 ];
 
