@@ -230,4 +230,4 @@
 # - A drain that is cancelled during an emergency stop takes a canary cluster back to the earlier revision until its stage reopens.
 # - Deleting an override policy just before its propagation policy, in one command, removes the override from the members.
 # - Once a replacement has changed a container's default `imagePullPolicy`, a cluster whose override sets another tag gets that policy too.
-# - `kubectl describe pvc` shows no capacity, because a template names no volume.
+# - `kubectl get pvc` and `describe` print no capacity, although the status has one, because a template names no volume.

@@ -40,7 +40,7 @@ pub fn claim_columns() -> Vec<Column> {
             "Capacity",
             "string",
             "capacity represents the actual resources of the underlying volume.",
-            |object, _| text(object, "/status/capacity/storage").into(),
+            |object, _| if_bound(object, text(object, "/status/capacity/storage")),
         ),
         shown(
             "Access Modes",
