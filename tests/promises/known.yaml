@@ -3,99 +3,12 @@
 # An entry covers the violations of its `rule` that have all circumstances in `with`, and the words of `says` in their message. Keep
 # it as narrow as its cause. Its `history` is a file in the folder `known`. Delete an entry together with its cause.
 
-# Promise 2: Service stays.
-- rule: ServingReplicasRemoved
-  with: [Duplicated, Removal, Timeout]
-  history: timeout-removes-partial-copy
-  cause: >-
-    After the eviction timeout, a copy that serves some of its replicas is deleted if the others serve as many. Those have served all
-    along, and the workload already has fewer than it needs.
-- rule: ServingReplicasRemoved
-  with: [Drain, Removal, Upgrades]
-  says: while 0 serve elsewhere
-  history: late-deletion
-  cause: >-
-    An eviction ends while its copy serves nothing. The deletion comes 46 s later, after two crashes of the control plane, when that copy
-    is the only one that serves.
-- rule: JobPodsRemoved
-  with: [Job]
-  says: parallelism
-  history: job-loses-parallelism
-  cause: >-
-    The placement divides a running Job's parallelism again, although its completions are divided only once. The member then deletes
-    running pods.
-- rule: PreemptedWithoutCause
-  with: [Preempted]
-  says: again, although nothing has changed
-  history: victim-returns-early
-  cause: >-
-    A victim returns to capacity that its preemptor has not taken yet, and is preempted a second time.
-
-# Promise 3: One writer.
-- rule: TwoWriters
-  with: [Job, Recreated]
-  history: recreated-job-overlaps
-  cause: >-
-    A Job that is deleted and created again starts while the pods of its predecessor are still ending in another cluster.
-
 # Promise 4: Applications stay whole.
-- rule: DependencyMissing
-  with: [SelectedDependencies, Strategy]
-  history: selected-dependency-withheld
-  cause: >-
-    A dependency that the policy selects has a rollout of its own. A cluster that returns gets the workload, and not that dependency.
 - rule: DependencyMissing
   with: [Recreated, RejectsDeletion]
   history: recreation-takes-dependencies
   cause: >-
     When a workload is deleted and created again, its old dependencies leave a member that refuses to delete the old copy.
-- rule: ServiceSelectsNothing
-  with: [ReleaseSelectors, ServicePolicies, Strategy]
-  says: the earlier release
-  history: service-policy-lags
-  cause: >-
-    A Service that another policy places passes the stages by itself, so it still selects the old pods where the workload's rollout is
-    ahead.
-- rule: ServiceSelectsNothing
-  with: [CutOff, ReleaseSelectors, Strategy]
-  says: the earlier release
-  history: service-lags-after-outage
-  cause: >-
-    A workload that is created again while its canary is dead gets its new pods before its Service selects them.
-
-# Promises 5 and 6: A dead cluster costs only itself, and Progress.
-- rule: ReplicasUnplaced
-  with: [AffinityGroup, CutOff]
-  says: affinity group
-  history: group-in-dead-cluster
-  cause: >-
-    An affinity group whose other workloads are in a dead cluster keeps a new workload out of every live one.
-- rule: RolloutUnfinished
-  with: [SharedSecrets]
-  says: which shares Secret
-  history: shared-secret-holds-rollout
-  cause: >-
-    After an edit of a shared Secret, the rollback of one workload holds every later revision of the others.
-- rule: GoodRevisionRolledBack
-  with: [ApplicationFailover, Autoscaler, StatefulSet]
-  history: rollback-overrules-autoscaler
-  cause: >-
-    A canary that a member's autoscaler enlarges starts its pods one by one, and counts as failed after the toleration of application
-    failover.
-
-# Promise 7: Gates hold.
-- rule: CanarySkipped
-  with: [CutOff, Strategy]
-  says: has never served fully in m0
-  history: dead-canary-is-skipped
-  cause: >-
-    Once a workload has left its dead canary, that stage counts as empty, and a revision that no pod has proven goes on.
-- rule: SuspendedCopyChanged
-  with: [Drain]
-  says: is deleted
-  history: drain-deletes-suspended-copy
-  cause: >-
-    A suspension holds the updates of a Work, and not its deletion at the end of a move.
 
 # Promise 8: Limits hold.
 - rule: CapacityOverbooked
@@ -112,19 +25,6 @@
   cause: >-
     An autoscaler that is content with the count has never written it. A larger share is then applied, even beyond that autoscaler's
     maximum.
-- rule: AutoscalerOverruled
-  with: [Strategy]
-  says: goes to 1 replicas
-  history: rollback-overrules-autoscaler
-  cause: >-
-    When a move ends during a rollback, the replacement gets its share, although its autoscaler wants more.
-
-# Promise 11: Quiet.
-- rule: WritesAtRest
-  with: [ApplicationFailover]
-  history: held-eviction-counts-seconds
-  cause: >-
-    The message of an eviction that is on hold counts the seconds, so the binding and its event are written twice a minute.
 
 # Promise 13: Plans come true. A simulation gives one outcome, and at most warns that it may be another.
 - rule: SimulationWrong

@@ -43,7 +43,7 @@ stage_semver() {
 check_api() {
     cargo semver-checks --release-type minor --baseline-rustdoc "$1" --current-rustdoc "$2" >"$work/semver.log" && return
     # The checker cannot follow an alias into another crate. control-plane/api/tests/compat.rs and the tests of rollouts use those aliases instead.
-    local findings moved='control-plane/api/src/(object/parse|object/bounds|show/jsonpath)\.rs|propagation/src/rollout/strategy\.rs'
+    local findings moved='control-plane/api/src/(object/parse|object/bounds|show/jsonpath)\.rs|propagation/src/rollout(/strategy)?\.rs'
     findings=$(sed -n '/^Failed in:/,/^$/s/^  //p' "$work/semver.log")
     if [ -z "$findings" ] || grep -qvE "$moved" <<<"$findings"; then
         cat "$work/semver.log"

@@ -9,7 +9,9 @@ use std::{
 use clap::Args;
 use evenkeel_control_plane_clusters::drain::progress::{self, Drain, Progress};
 use evenkeel_control_plane_server::config::value::Span;
-use evenkeel_propagation::{binding::full_name, failover::taint_eviction::purge_mode};
+use evenkeel_propagation::{
+    binding::full_name, failover::taint_eviction::purge_mode, plan::preemption::PREEMPTED,
+};
 use evenkeel_shared::{
     binding::{ResourceBinding, TargetCluster},
     moves::{REPLACEMENT_BLOCKED, TAINT_OUT_OF_SERVICE},
@@ -145,7 +147,8 @@ fn describe(effect: &SimulatedWorkload, cluster: &str, is_forced: bool, is_direc
             "would be deleted without a replacement, and stay in {} other cluster(s)",
             after.len()
         ),
-        (gaining, 0) => format!("would move to {gaining}"),
+        (gaining, 0) if message.is_empty() => format!("would move to {gaining}"),
+        (gaining, 0) => format!("would move to {gaining}. {message}"),
         _ if effect.reason == "InsufficientCapacity" && !is_forced && !is_direct => {
             format!("would block the drain: {message}")
         }
@@ -200,10 +203,10 @@ async fn dry_run(
         .into_iter()
         .map(unchanged)
         .collect();
-    for effect in simulated
-        .workloads
-        .iter()
-        .filter(|effect| effect.before.iter().any(|target| target.name == cluster))
+    let is_drained =
+        |effect: &SimulatedWorkload| effect.before.iter().any(|target| target.name == cluster);
+    for effect in
+        (simulated.workloads.iter()).filter(|one| is_drained(one) || one.reason == PREEMPTED)
     {
         let resource = &effect.resource;
         let name = format!(
@@ -211,7 +214,9 @@ async fn dry_run(
             resource.kind,
             full_name((&resource.namespace, &resource.name))
         );
-        let line = if needed.contains(&name) && effect.reason.is_empty() {
+        let line = if !is_drained(effect) {
+            format!("would be preempted: {}", effect.message)
+        } else if needed.contains(&name) && effect.reason.is_empty() {
             format!("would stay, because {}", progress::NEEDED)
         } else {
             describe(effect, cluster, is_forced, direct.contains(&name))

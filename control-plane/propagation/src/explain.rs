@@ -21,10 +21,15 @@ use jiff::Timestamp;
 
 use super::{
     binding::{claiming_policy, full_name},
-    failover::{backoff, taint_eviction},
-    plan::{Snapshot, capacity, find_cluster},
-    status,
     work::targets,
+};
+use crate::{
+    planner::{
+        input::{Snapshot, find_cluster},
+        observe::{memory::Memory, policy::format_taint},
+        report::shortages::shortages,
+    },
+    status,
 };
 
 /// The maximum number of clusters that a group names. Its count includes all of them.
@@ -240,7 +245,13 @@ pub fn add_unconsidered(
         .iter()
         .flat_map(|group| &group.names)
         .chain(status.clusters.iter().map(|one| &one.name));
-    let (listed, avoided): (BTreeSet<_>, _) = (listed.collect(), backoff::avoided(binding, now));
+    let (listed, avoided): (BTreeSet<_>, _) = (
+        listed.collect(),
+        Memory::read(binding)
+            .avoided(now)
+            .map(|(name, until)| (name.clone(), until))
+            .collect::<BTreeMap<_, _>>(),
+    );
     let mut groups = BTreeMap::<String, Vec<String>>::new();
     for cluster in snapshot
         .fleet
@@ -255,7 +266,7 @@ pub fn add_unconsidered(
             (Some(until), _) => {
                 format!("is avoided until {until}, because the workload failed there")
             }
-            (None, Some(taint)) => format!("has the taint {}", taint_eviction::format_taint(taint)),
+            (None, Some(taint)) => format!("has the taint {}", format_taint(taint)),
             (None, None) => "was not considered".to_owned(),
         };
         groups.entry(reason).or_default().push(cluster.name.clone());
@@ -290,7 +301,7 @@ pub fn add_shortages(
         };
         let clusters =
             (groups[at].names.iter()).filter_map(|name| find_cluster(snapshot.fleet, name));
-        let causes = capacity::shortages(snapshot, binding, clusters).into_iter();
+        let causes = shortages(snapshot, binding, clusters).into_iter();
         let split = causes.map(|(cause, names)| ClusterGroup {
             reason: format!("{full} ({cause})"),
             count: count(names.len()),

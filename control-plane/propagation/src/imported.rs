@@ -7,7 +7,7 @@ use evenkeel_shared::binding::ResourceBinding;
 
 use crate::{
     binding::{annotation, claiming_policy, full_name},
-    plan::Snapshot,
+    planner::input::Snapshot,
     status::join_truncated,
 };
 

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use evenkeel_shared::pause::Confirmation;
 use evenkeel_shared::{
     binding::ResourceBindingStatus,
     condition,
     delivery::{DELETION_BLOCKED, IN_SYNC},
+    pause::Confirmation,
     well_known,
     work::Work,
 };
@@ -14,7 +14,7 @@ use jiff::Timestamp;
 
 use crate::{
     events::TemplateEvent,
-    plan::{Snapshot, find_cluster},
+    planner::input::{Snapshot, find_cluster},
     status::join_truncated,
 };
 

@@ -5,7 +5,8 @@
 //!    Neither that cluster nor a replacement runs that part again.
 //! 3. The completions of an existing Work never change: Kubernetes rejects that. A cluster that leaves the placement hands
 //!    its unfinished share to the clusters that join. If none joins, it keeps its Work, unless it is preempted.
-//! 4. An Indexed Job is never divided, because every part would count its indexes from zero.
+//! 4. If a part finishes while it moves, its replacement is withdrawn.
+//! 5. An Indexed Job is never divided, because every part would count its indexes from zero.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,9 +24,9 @@ use serde_json::{Value, json};
 
 use super::{
     binding::{annotate, annotation},
-    plan::preemption::is_preempted_in,
     work::{desired_clusters, prune},
 };
+use crate::planner::observe::{memory::is_preempted_in, tasks::has_joined};
 
 /// On a binding, until the whole Job has finished: the [`Outcome`] by cluster, as JSON.
 const FINISHED_ANNOTATION: &str = "propagation.evenkeel.io/finished-in";
@@ -253,6 +254,17 @@ pub fn assign(
     assignment
         .idle
         .extend(done.into_iter().map(|target| target.name));
+    // These have begun to replace a part that has finished since.
+    let finished = (spec.graceful_eviction_tasks.iter())
+        .filter(|task| outcomes.contains_key(&task.from_cluster));
+    let is_replacement = |name: &str| {
+        !outcomes.contains_key(name) && finished.clone().any(|task| has_joined(task, name))
+    };
+    let started = (spec
+        .clusters
+        .iter()
+        .filter(|one| live.contains_key(one.name.as_str()) && is_replacement(&one.name)))
+    .cloned();
     // A Job that was divided once stays so, whatever its placement says later.
     let shares = assignment.completions.values().copied();
     let smallest = shares
@@ -266,7 +278,7 @@ pub fn assign(
         let replaced = outcomes
             .keys()
             .filter(|name| !desired.contains(name.as_str()));
-        let replacements = joining.into_iter().take(replaced.count());
+        let replacements = (started.chain(joining)).take(replaced.count());
         assignment
             .idle
             .extend(replacements.map(|target| target.name));
@@ -279,7 +291,11 @@ pub fn assign(
         .partition(|(name, _)| desired.contains(name.as_str()));
     let covered = staying.iter().map(|(_, share)| *share);
     let covered = covered.chain(outcomes.values().map(|outcome| outcome.share));
-    let mut rest = covered.fold(total, i64::saturating_sub).max(0);
+    let mut rest = covered.fold(total, i64::saturating_sub);
+    if rest < 0 {
+        assignment.idle.extend(started.map(|target| target.name));
+    }
+    rest = rest.max(0);
     if joining.is_empty() {
         for (name, share) in leaving {
             if rest > 0 && !is_preempted_in(binding, &name) {

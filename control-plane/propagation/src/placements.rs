@@ -10,7 +10,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     binding,
-    failover::eviction::{EvictionEvent, RebalanceStage, Transition},
+    planner::{
+        observe::memory::Memory,
+        output::{EvictionEvent, RebalanceStage, Transition},
+    },
     status::join_truncated,
 };
 
@@ -121,7 +124,7 @@ fn cause<'a>(
                 "a user asked for a fresh placement".to_owned(),
             )
         } else if let Some(target) = (after.clusters.iter()).find(|target| {
-            current.is_some_and(|current| crate::plan::evacuation::is_due_in(current, &target.name))
+            current.is_some_and(|current| Memory::read(current).evacuation.is_due_in(&target.name))
         }) {
             (
                 "Returned",

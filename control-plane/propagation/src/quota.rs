@@ -167,3 +167,7 @@ pub fn overall_used(overall: &ResourceList, usage: &ResourceList) -> ResourceLis
     let used = |name: &String| Some((name.clone(), amount_of(usage, requested_resource(name)?)));
     overall.keys().filter_map(used).collect()
 }
+
+pub(crate) fn describe_uncountable(cluster: &str, why: &str) -> String {
+    format!("A FederatedResourceQuota cannot count the manifest for {cluster}: {why}")
+}

@@ -13,10 +13,21 @@ use evenkeel_shared::binding::{ReplicaRequirements, ResourceBinding};
 use jiff::Timestamp;
 
 use crate::{
-    binding,
-    failover::copy::CopyView,
-    jobs,
-    plan::{self, Interpreted, Placed, Snapshot},
+    binding, jobs,
+    planner::{
+        decide,
+        input::{Snapshot, find_cluster},
+        observe::{
+            Interpreted,
+            copy::CopyView,
+            reports::{has_failing_pod, refused_by_quota},
+        },
+        place::{
+            Placed,
+            need::Reports,
+            preemption::{Nomination, needs_victims},
+        },
+    },
     status,
 };
 
@@ -53,6 +64,54 @@ pub fn place_and_reserve<'a, K: Clone + Eq + Hash + Ord>(
     template: &Interpreted<'a>,
     choose: impl FnOnce(&Snapshot<'a>, Option<&mut Placed>, &ReservationTracker<K>) -> Reserve,
 ) -> (Option<Placed>, Vec<K>) {
+    with_others(tracker, request, snapshot, template, |snapshot, tracker| {
+        let mut placed = decide(snapshot, template, None);
+        let choice = choose(snapshot, placed.as_mut(), tracker);
+        (placed, choice)
+    })
+}
+
+/// Checks a nomination against what others have reserved since a template was `placed`, and reserves for the result. It is internal.
+#[doc(hidden)]
+pub fn confirm_and_reserve<'a, K: Clone + Eq + Hash + Ord>(
+    tracker: &mut ReservationTracker<K>,
+    request: &ReservationRequest<'_, K>,
+    (snapshot, template): (&mut Snapshot<'a>, &Interpreted<'a>),
+    placed: Placed,
+    nomination: &mut Option<Nomination<K>>,
+) -> (Option<Placed>, Vec<K>) {
+    with_others(tracker, request, snapshot, template, |snapshot, tracker| {
+        snapshot.others.taken = tracker.unobserved();
+        *nomination =
+            (nomination.take()).and_then(|one| one.confirm(template.facts(snapshot)?, &placed));
+        (
+            Some(placed),
+            (nomination.as_ref()).map_or(Reserve::Placed, |one| {
+                Reserve::Nominated(Box::new(one.binding.clone()))
+            }),
+        )
+    })
+}
+
+/// Returns whether a template is `placed` with less than it needs, and may preempt for the rest. It is internal.
+#[doc(hidden)]
+pub fn lacks_capacity(
+    snapshot: &Snapshot<'_>,
+    template: &Interpreted<'_>,
+    placed: &Placed,
+) -> bool {
+    template
+        .facts(snapshot)
+        .is_some_and(|facts| needs_victims(facts, placed, Reports::Real))
+}
+
+fn with_others<'a, K: Clone + Eq + Hash + Ord>(
+    tracker: &mut ReservationTracker<K>,
+    request: &ReservationRequest<'_, K>,
+    snapshot: &mut Snapshot<'a>,
+    template: &Interpreted<'a>,
+    place: impl FnOnce(&mut Snapshot<'a>, &ReservationTracker<K>) -> (Option<Placed>, Reserve),
+) -> (Option<Placed>, Vec<K>) {
     let claimed = template.info().zip(snapshot.claim.as_ref());
     let groups = claimed.and_then(|(info, claim)| binding::groups(info, &claim.spec.placement));
     let namespace = template.info().map_or("", |info| &info.namespace);
@@ -73,15 +132,14 @@ pub fn place_and_reserve<'a, K: Clone + Eq + Hash + Ord>(
     }
     let relieved: BTreeSet<_> = request.released.iter().map(|(name, ..)| name).collect();
     for cluster in relieved {
-        if let Some(view) = plan::find_cluster(snapshot.fleet, cluster)
+        if let Some(view) = find_cluster(snapshot.fleet, cluster)
             && let Some(resources) = &view.resources
             && let Some(taken) = Arc::make_mut(&mut snapshot.others.taken).get_mut(cluster)
         {
             taken.yield_to_pending(resources);
         }
     }
-    let mut placed = plan::place(snapshot, template);
-    let mut choice = choose(snapshot, placed.as_mut(), tracker);
+    let (placed, mut choice) = place(snapshot, tracker);
     if let (Reserve::Nominated(nominated), Some(placed)) = (&mut choice, &placed) {
         add_shares(nominated, &placed.binding);
     }
@@ -198,7 +256,7 @@ fn to_be_created<'a>(copy: ClusterReplicas<'a>, snapshot: &Snapshot<'_>) -> Clus
     let view = CopyView::of(work, true);
     let wanted = if !view.is_applied || !view.has_count || view.assigned != copy.replicas {
         copy.replicas
-    } else if plan::stuck::has_failing_pod(work) || plan::stuck::refused_by_quota(work).is_some() {
+    } else if has_failing_pod(work) || refused_by_quota(work).is_some() {
         view.wanted.min(copy.seen)
     } else {
         view.wanted

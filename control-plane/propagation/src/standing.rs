@@ -5,9 +5,10 @@ use evenkeel_stages::clock::Health;
 
 use crate::{
     binding,
-    failover::{backoff, copy::CopyView},
-    plan::evacuation,
-    rollout::why_unhealthy,
+    planner::{
+        observe::{copy::CopyView, memory::Memory},
+        revise::rollout::why_unhealthy,
+    },
 };
 
 /// Returns whether a Work's object has a health of its own, which an upgrade could harm. A Job ends by itself.
@@ -34,11 +35,11 @@ pub fn health(binding: &ResourceBinding, work: Option<&Work>, cluster: &str) -> 
         Health::Healthy
     } else if is_target {
         Health::Unhealthy(why_unhealthy(work).replace("the revision", "the manifest"))
-    } else if backoff::has_failed_in(binding, cluster) {
+    } else if Memory::read(binding).backoffs.contains_key(cluster) {
         Health::Unhealthy("application failover has moved it away".to_owned())
-    } else if evacuation::lacks_capacity_in(binding, cluster) {
+    } else if Memory::read(binding).evacuation.full.contains(cluster) {
         Health::Unhealthy("it no longer fits into the cluster".to_owned())
-    } else if evacuation::is_due_in(binding, cluster) {
+    } else if Memory::read(binding).evacuation.is_due_in(cluster) {
         Health::Waiting("it has yet to return".to_owned())
     } else if let Some(unscheduled) = scheduled.filter(|one| one.status != "True") {
         Health::Unhealthy(unscheduled.message.clone())

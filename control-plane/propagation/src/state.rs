@@ -12,7 +12,7 @@ use evenkeel_shared::{
 };
 use jiff::Timestamp;
 
-use crate::status::{Delivery, Problems, SUSPENDED, join_truncated};
+use crate::status::{Delivery, Problems, join_truncated};
 
 /// What decides on a state, besides the binding's status.
 pub(crate) struct Facts<'a> {
@@ -22,6 +22,8 @@ pub(crate) struct Facts<'a> {
     /// Whether the template is a Job or a Pod that has ended.
     pub is_finished: bool,
     pub is_ready: &'a dyn Fn(&str) -> bool,
+    /// The clusters that a suspension keeps from the latest change.
+    pub suspended: Vec<String>,
 }
 
 /// Sets the `Ready` condition from the other conditions of a binding.
@@ -96,13 +98,18 @@ fn judge(status: &ResourceBindingStatus, facts: Facts<'_>) -> (State, String) {
             State::ClusterNotReady,
             "Its state is not known in",
             not_ready.collect(),
-        ),
+        )
+        .map(|(state, message)| {
+            // What a failover waits for matters more than its cause.
+            let moving = find(MOVING, "True").map(|one| format!("{message} {}", one.message));
+            (state, moving.unwrap_or(message))
+        }),
         because(State::Moving, MOVING, "True"),
         unapplied(State::FollowsRollout, !delivery.staged.is_empty()),
         named(
             State::Suspended,
             "The latest change is not dispatched to",
-            reporting(|item| item.applied_message == SUSPENDED),
+            facts.suspended,
         ),
         unapplied(
             State::Progressing,

@@ -27,21 +27,25 @@ use super::{
     binding::{binding_annotations, id_label, is_assigned, is_suspended, permanent_id},
     claim_marks, jobs,
     overrides::{self, OverrideError, Policy},
-    plan::stuck,
     template::{TemplateInfo, is_volume},
 };
 use crate::{
     events::TemplateEvent,
-    failover::{graceful_eviction, state_preservation},
+    planner::{
+        input::content::Content,
+        observe::{
+            memory::is_stuck_in, reports::stuck_cause, state_preservation,
+            tasks::clusters_keeping_work,
+        },
+    },
     render_inputs::RenderInputs,
-    rollout::content::Content,
 };
 
 /// Returns the clusters that should have a Work: the binding's targets, those of the bindings that depend on it, and those
 /// with a graceful eviction in progress.
 pub fn targets(binding: &ResourceBindingSpec) -> BTreeSet<&str> {
     let mut targets = desired_clusters(binding);
-    targets.extend(graceful_eviction::clusters_keeping_work(binding));
+    targets.extend(clusters_keeping_work(binding));
     targets
 }
 
@@ -92,14 +96,13 @@ pub(crate) fn annotation<'a>(work: &'a Work, key: &str) -> Option<&'a String> {
     work.metadata.annotations.as_ref()?.get(key)
 }
 
-/// Gives a Work an annotation as another has it, or removes it if that one lacks it.
-pub(crate) fn copy_annotation(from: &Work, to: &mut Work, key: &str) {
-    if let Some(value) = annotation(from, key) {
-        let annotations = to.metadata.annotations.get_or_insert_default();
-        annotations.insert(key.to_owned(), value.clone());
-    } else if let Some(annotations) = &mut to.metadata.annotations {
-        annotations.remove(key);
-    }
+/// Sets or removes an annotation of a Work.
+pub(crate) fn annotate(work: &mut Work, key: &str, value: Option<String>) {
+    let annotations = work.metadata.annotations.get_or_insert_default();
+    match value {
+        Some(value) => annotations.insert(key.to_owned(), value),
+        None => annotations.remove(key),
+    };
 }
 
 /// Returns the generation of the template from which a Work was rendered.
@@ -131,6 +134,7 @@ pub enum RenderError {
 }
 
 /// What the Works of one template have in common.
+#[derive(Clone)]
 pub struct Renderer<'a> {
     metadata: &'a Value,
     /// The template after [`prune`], which gives the same result for hundreds of clusters.
@@ -344,9 +348,9 @@ impl<'a> Renderer<'a> {
         });
         // Without the agent's count, pods that it has shown to have a node would count as stuck again.
         let is_counted = current.is_some_and(|work| {
-            stuck::cause(work).is_some() && work.status.iter().any(|one| !one.cells.is_empty())
+            stuck_cause(work).is_some() && work.status.iter().any(|one| !one.cells.is_empty())
         });
-        if spreads || is_counted || stuck::is_stuck_in(binding, cluster) {
+        if spreads || is_counted || is_stuck_in(binding, cluster) {
             work_annotations.insert(REPORT_CELLS_ANNOTATION.to_owned(), "true".to_owned());
         } else {
             work_annotations.remove(REPORT_CELLS_ANNOTATION);
@@ -456,4 +460,11 @@ pub(super) fn derived_id(binding: &str, cluster: &str) -> String {
     uuid::Builder::from_custom_bytes(bytes)
         .into_uuid()
         .to_string()
+}
+
+/// Returns whether an override policy has changed a Work's manifest.
+pub(crate) fn has_overrides(work: &Work) -> bool {
+    overrides::APPLIED_ANNOTATIONS
+        .iter()
+        .any(|key| annotation(work, key).is_some())
 }

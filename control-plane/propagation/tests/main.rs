@@ -2,3 +2,4 @@
 
 mod override_vectors;
 mod plan;
+mod taints;

@@ -392,7 +392,7 @@ fn table() -> Vec<(&'static str, Coverage)> {
         (
             "failover.application.gracePeriodSeconds",
             TestedIn(
-                "control-plane/propagation/src/failover/graceful_eviction.rs",
+                "control-plane/propagation/src/planner/observe/tasks.rs",
                 "grace_period_counts_from_the_creation_of_the_task",
             ),
         ),

@@ -173,7 +173,8 @@ fn a_move_to_a_lost_cluster_is_cancelled_although_evictions_are_on_hold() {
     }
     world.run(900);
     assert_eq!(stages(&world).last(), Some(&RebalanceStage::Cancelled));
-    assert_eq!(world.regions(), [0, 8]);
+    // The source is lost too, and gains nothing.
+    assert_eq!(world.regions(), [1, 7]);
 }
 
 #[test]

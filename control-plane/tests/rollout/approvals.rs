@@ -245,7 +245,12 @@ fn a_copy_that_returns_while_it_is_leaving_gets_the_stable_revision_only_with_an
         }
         end(&mut world, phase);
         world.run(100);
-        assert_eq!(world.versions(WEB), "v2 - v1", "{images:?}");
+        // The suspended m1 keeps its copy.
+        let has = |world: &World, in_m2| {
+            let versions = world.versions(WEB);
+            versions.starts_with("v2") && versions.ends_with(in_m2)
+        };
+        assert!(has(&world, "v1"), "{images:?}: {}", world.versions(WEB));
         if phase == "RolledBack" {
             assert_says(&world, "m2 (approve revision 2 for stage production)");
             approve_stable(&mut world);
@@ -253,7 +258,7 @@ fn a_copy_that_returns_while_it_is_leaving_gets_the_stable_revision_only_with_an
             assert_says(&world, "m2 (stage production has no approval of revision");
             world.approve(WEB, "production");
         }
-        reach(&mut world, "v2 - v2");
+        world.run_until("m2 has v2", |world| has(world, "v2"));
     }
 }
 

@@ -35,7 +35,7 @@ fn a_shared_dependency_changes_only_where_every_rollout_has_arrived() {
     );
     assert_says(
         &world,
-        "m1 (ConfigMap config follows the rollout of another workload too)",
+        "m1 (ConfigMap config also follows the rollout of Deployment other, which waits for the approval",
     );
     world.approve("other", "production");
     end(&mut world, "Succeeded");
@@ -49,33 +49,41 @@ fn a_shared_dependency_changes_only_where_every_rollout_has_arrived() {
 }
 
 #[test]
-fn rollouts_that_share_a_dependency_end_and_return_together() {
+fn a_failed_image_does_not_hold_the_edit_of_a_shared_dependency() {
     let mut world = duplicated(json!({"requireApproval": true}), json!({}));
     world.add_workload("other", &json!({}));
     world.set_config("c2");
     world.set_image("v2");
-    world.run(START + SOAK + 5);
-    assert_eq!(world.versions(WEB), "v2 v1 v1 v1");
-
-    let image = "/spec/template/spec/containers/0/image";
-    world.edit("other", image, "bad");
-    reach(&mut world, "v1 v1 v1 v1");
-    world.approve(WEB, "production");
+    world.edit("other", "/spec/template/spec/containers/0/image", "bad");
     world.run(1000);
-    assert_eq!(world.versions(CONFIG), "c1 c1 c1 c1");
-    assert_eq!(world.versions(WEB), "v1 v1 v1 v1");
+    world.approve(WEB, "production");
+    world.run(100);
+    assert_eq!(world.versions(CONFIG), "c2 c1 c1 c1");
     assert_says(
         &world,
-        "other, which shares ConfigMap config, is rolled back",
+        "the rollout of Deployment other, which waits for the approval",
     );
-
-    world.edit("other", image, "v3");
-    world.run(START + SOAK + 5);
-    assert_eq!(world.versions(WEB), "v2 v1 v1 v1");
     world.approve("other", "production");
     end(&mut world, "Succeeded");
     assert_eq!(world.versions(CONFIG), "c2 c2 c2 c2");
     assert_eq!(world.versions(WEB), "v2 v2 v2 v2");
+    assert_eq!(world.versions("other"), "v1 v1 v1 v1");
+}
+
+#[test]
+fn an_edit_of_a_dependency_during_a_rollback_goes_out_with_the_stable_template() {
+    let mut world = duplicated(json!({}), json!({}));
+    world.set_image("bad");
+    end(&mut world, "RolledBack");
+    for config in ["c2", "c3"] {
+        world.set_config(config);
+        world.run(5);
+        assert_eq!(world.versions(WEB), "v1 v1 v1 v1");
+        end(&mut world, "Succeeded");
+        assert_eq!(world.versions(CONFIG), [config; 4].join(" "));
+    }
+    world.set_image("v2");
+    reach(&mut world, "v2 v2 v2 v2");
 }
 
 #[test]

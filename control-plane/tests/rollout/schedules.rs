@@ -47,6 +47,8 @@ struct Observer {
     exempt: BTreeSet<(String, &'static str)>,
     /// The production clusters that have got the latest change, and have not been healthy with it yet.
     updating: BTreeSet<String>,
+    /// The versions of the revisions that were rolled back. An edit of the other object alone goes out without them.
+    rolled_back: BTreeSet<String>,
     seen_revision: i64,
 }
 
@@ -106,6 +108,9 @@ impl Observer {
     fn observe(&mut self) {
         let deliveries = std::mem::take(&mut self.world.deliveries);
         let (wanted, world) = (self.in_rollout(), &self.world);
+        if world.phase() == "RolledBack" {
+            self.rolled_back.extend(wanted.clone());
+        }
         let canaries = world
             .members
             .iter()
@@ -212,6 +217,7 @@ fn run(seed: u64) -> String {
         approved: BTreeSet::new(),
         exempt: BTreeSet::new(),
         updating: BTreeSet::new(),
+        rolled_back: BTreeSet::new(),
         seen_revision: 1,
     };
     for change in 2..rng.random_range(8..24) {
@@ -262,15 +268,18 @@ fn run(seed: u64) -> String {
         );
         return "Paused".to_owned();
     }
-    let is_bad = latest.iter().any(|version| version.starts_with("bad"));
+    let is_bad = (observer.in_rollout().iter()).any(|version| version.starts_with("bad"));
     world.check(
-        if is_bad {
-            world.status().has_failed()
+        if is_bad || world.phase() == "RolledBack" {
+            world.status().has_failed() && latest.iter().any(|version| version.starts_with("bad"))
         } else {
             world.phase() == "Succeeded"
         },
         || format!("{latest:?} ends as {}", world.phase()),
     );
+    let is_expected = |(running, latest): (&&str, &String)| {
+        running == latest || (observer.rolled_back.contains(latest) && !running.starts_with("bad"))
+    };
     for target in world.templates[WEB]
         .binding
         .iter()
@@ -279,7 +288,7 @@ fn run(seed: u64) -> String {
     {
         let running = world.running_in(&target.name);
         world.check(
-            running.is_some_and(|running| is_bad || running == latest),
+            running.is_some_and(|running| is_bad || running.iter().zip(&latest).all(is_expected)),
             || format!("{} ends with {running:?}", target.name),
         );
     }

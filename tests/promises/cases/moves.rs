@@ -32,19 +32,18 @@ fn objects_without_pods_are_exempt_from_the_eviction_rate_limit() {
 fn a_move_delivers_no_part_of_an_edit_that_a_quota_holds() {
     case(2, &[], async |fleet| {
         let hub = &fleet.hub;
-        let edit = async |replicas: i32, image: &str| {
+        let edit = async |cpu: &str, image: &str| {
             let pod = format!(
-                "containers: [{{name: app, image: {image}, resources: {{requests: {{cpu: 100m}}}}}}]"
+                "containers: [{{name: app, image: {image}, resources: {{requests: {{cpu: {cpu}}}}}}}]"
             );
-            hub.apply(&deployment(&format!("replicas: {replicas}"), &pod))
-                .await;
+            hub.apply(&deployment("replicas: 2", &pod)).await;
         };
         hub.apply("{apiVersion: policy.karmada.io/v1alpha1, kind: FederatedResourceQuota, metadata: {name: team}, spec: {overall: {cpu: 200m}}}").await;
-        edit(2, "app").await;
+        edit("100m", "app").await;
         fleet.apply_policy("apps/v1/Deployment", "m1", "", "").await;
         hub.wait_for_value(WEB, "/status/availableReplicas", 2)
             .await;
-        edit(3, "next").await;
+        edit("150m", "next").await;
         hub.wait_for_text(&binding("web-deployment"), "QuotaExceeded")
             .await;
 

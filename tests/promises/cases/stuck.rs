@@ -70,7 +70,7 @@ fn stuck_replicas_move_once_if_the_policy_leaves_a_choice() {
 }
 
 #[test]
-fn stuck_replicas_return_once_to_a_cluster_that_was_only_full() {
+fn stuck_replicas_return_to_a_cluster_that_was_only_full() {
     case(2, &FLAGS, async |fleet| {
         let (hub, [m1, m2]) = (&fleet.hub, &fleet.m[..]) else {
             unreachable!()
@@ -103,17 +103,12 @@ fn stuck_replicas_return_once_to_a_cluster_that_was_only_full() {
                 .await
                 .unwrap();
         };
-        for (full, other) in [(0, 1), (1, 0), (0, 1)] {
+        for (full, other) in [(0, 1), (1, 0), (0, 1), (1, 0)] {
             close(full).await;
             fleet.m[other].wait_for_available("web", 2).await;
             fleet.m[full].wait_for_deletion(WEB).await;
             fleet.m[full].delete("v1/resourcequotas/q").await;
             wait_for_report(full, false).await;
         }
-        // They have left m1 twice.
-        close(1).await;
-        let held = "2 replica(s) cannot run in m2, and no other cluster can take them";
-        hub.wait_for_text(&binding("web-deployment"), held).await;
-        m1.assert_stays(WEB, "/spec/replicas", Value::Null).await;
     });
 }

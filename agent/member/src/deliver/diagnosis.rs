@@ -148,10 +148,22 @@ fn is_stuck(pod: &Value, workload: &Value) -> bool {
         && revision.is_string()
         && match ["currentRevision", "updateRevision"].map(|field| *revision == status[field]) {
             [false, false] => true,
-            [true, false] => gets_update && diagnose_pod(pod).is_some(),
+            [true, false] => gets_update && (diagnose_pod(pod).is_some() || fails_probe(pod)),
             [false, true] => is_below && diagnose_pod(pod).is_some(),
             [true, true] => false,
         }
+}
+
+/// Returns whether a pod runs, and has not been Ready for half a minute.
+fn fails_probe(pod: &Value) -> bool {
+    let since = condition(pod, "Ready", "False").and_then(|one| {
+        one["lastTransitionTime"]
+            .as_str()?
+            .parse::<jiff::Timestamp>()
+            .ok()
+    });
+    pod["status"]["phase"] == "Running"
+        && since.is_some_and(|since| crate::clock::now().duration_since(since).as_secs() >= 30)
 }
 
 fn items(list: &Value) -> impl Iterator<Item = &Value> {

@@ -4,7 +4,7 @@
 //! 2. Otherwise the totals decide, as far as the cells allow.
 //! 3. Resource models that a user wrote, and the namespace's ResourceQuotas in the member, lower either result.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use evenkeel_shared::{
     binding::{Component, ResourceBindingSpec},
@@ -42,9 +42,9 @@ pub struct Bounds {
     pub pod: PodTraits,
     /// The static assignments of the namespace, by cluster. One counts until its cluster reports the ResourceQuota.
     pub assignments: BTreeMap<String, Vec<QuotaReport>>,
-    /// By how many replicas the estimate has proved too high, by cluster.
-    pub discounts: BTreeMap<String, i64>,
-    /// The workload's own pods in clusters that it has left, and that refuse to delete them. It would take them over.
+    /// The clusters whose free capacity is left to a workload of higher priority.
+    pub contested: BTreeSet<String>,
+    /// The workload's own pods in clusters that it is leaving, or that refuse to delete them. It would take them over.
     pub kept: BTreeMap<String, i64>,
 }
 
@@ -83,6 +83,9 @@ impl<'a> Estimator<'a> {
         counts_potential: bool,
     ) -> i64 {
         let name = cluster.name.as_str();
+        if self.bounds.contested.contains(name) {
+            return 0;
+        }
         let unreported = self.others.and_then(|others| others.unreported.get(name));
         let seen = seen - unreported.copied().unwrap_or(0);
         let (reserved, coming) = (self.reserved(cluster), (own - seen).max(0));
@@ -93,10 +96,8 @@ impl<'a> Estimator<'a> {
         let admitted = self
             .quota_limit(cluster)
             .map_or(i64::MAX, |limit| limit.pods - coming);
-        let discount = self.bounds.discounts.get(name).copied().unwrap_or(0);
         let kept = self.bounds.kept.get(name).filter(|_| own == 0);
-        (on_nodes.min(admitted).saturating_sub(discount).max(0))
-            .saturating_add(kept.copied().unwrap_or(0))
+        (on_nodes.min(admitted).max(0)).saturating_add(kept.copied().unwrap_or(0))
     }
 
     /// Returns whether no reported node can take a further replica beside the `running` ones. Pending pods do not count.
@@ -191,6 +192,9 @@ impl<'a> Estimator<'a> {
 
     /// Returns whether all components of the workload fit into a cluster together.
     pub fn holds_components(&self, cluster: &ClusterView) -> bool {
+        if self.bounds.contested.contains(&cluster.name) {
+            return false;
+        }
         if self.bounds.kept.contains_key(&cluster.name) {
             return true;
         }

@@ -80,19 +80,13 @@ impl Estimator<'_> {
                 largest: Some(limit.free),
             };
         }
-        let discount = self
-            .bounds
-            .discounts
-            .get(&cluster.name)
-            .copied()
-            .unwrap_or(0);
-        if room > 0 && discount >= room {
-            return Shortage::of("replicas have recently stayed pending there");
+        if room > 0 && self.bounds.contested.contains(&cluster.name) {
+            return Shortage::of("a workload of higher priority waits for the free capacity");
         }
         if room == 0 && self.on_nodes(cluster, own, None) > 0 {
             return Shortage::of("the free capacity is reserved for other workloads");
         }
-        let fitting = (room - discount).max(0);
+        let fitting = room.max(0);
         let Some(nodes) = resources.reported.as_deref() else {
             return self.by_totals(resources, fitting);
         };

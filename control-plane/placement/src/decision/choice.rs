@@ -1,6 +1,4 @@
-//! Selects among the eligible clusters and assigns replicas to them.
-
-use std::collections::HashMap;
+//! Assigns replicas to the clusters that are selected among the eligible ones.
 
 use evenkeel_shared::{
     binding::TargetCluster,
@@ -9,18 +7,16 @@ use evenkeel_shared::{
 
 use super::{
     SchedulingRequest, cells,
-    cells::{Constraints, UnplacedReplicas},
+    cells::UnplacedReplicas,
     explanation::TermResult,
+    offers::{Limit, Offers, Round, Shortfall},
+    selection::{SelectedClusters, shares},
     ties::break_ties,
 };
 pub use crate::compat::decision_choice::*;
 use crate::{
-    capacity::estimate::{Bounds, Estimator},
-    cluster_spread::{
-        extend::{extend, is_full},
-        order::{Candidate, CapacityNeed},
-        select::{SelectError, select},
-    },
+    capacity::estimate::Bounds,
+    cluster_spread::{order::Candidate, select::SelectError},
     division::{
         assign,
         assign::{DivisionError, DivisionRequest, assign},
@@ -61,9 +57,6 @@ pub struct Assignment {
     pub short: Option<UnplacedReplicas>,
 }
 
-/// The score of a cluster that already has the workload.
-const CURRENT_CLUSTER_SCORE: i64 = 100;
-
 /// The capacity value that stands for "unlimited".
 pub(super) const UNLIMITED_CAPACITY: i64 = i32::MAX as i64;
 
@@ -76,144 +69,238 @@ pub fn choose(
     eligible: &[(&ClusterView, u32)],
     term_explanation: Option<&mut TermResult>,
 ) -> Result<Assignment, AssignmentError> {
-    choose_within(request, &Bounds::default(), eligible, term_explanation)
+    let round = Round {
+        bounds: &Bounds::default(),
+        offers: &Offers::default(),
+        is_last: false,
+        previous: &request.binding.clusters,
+    };
+    choose_within(request, round, eligible, term_explanation).map(|choice| choice.assignment)
+}
+
+/// An assignment within some offers.
+pub(super) struct Bounded {
+    pub assignment: Assignment,
+    pub shortfall: Option<Shortfall>,
+    /// See [`super::offers::Solution::is_capped`].
+    pub is_capped: bool,
+}
+
+impl Bounded {
+    fn of(mut clusters: Vec<TargetCluster>) -> Self {
+        clusters.sort_by(|a, b| a.name.cmp(&b.name));
+        Self {
+            assignment: Assignment {
+                clusters,
+                short: None,
+            },
+            shortfall: None,
+            is_capped: false,
+        }
+    }
+
+    fn lacking(self, limit: Limit, replicas: i64) -> Self {
+        Self {
+            shortfall: Some(Shortfall { limit, replicas }),
+            ..self
+        }
+    }
+}
+
+impl AssignmentError {
+    pub(super) fn limit(&self) -> Limit {
+        match self {
+            Self::Groups(SelectError::TooLittleRoom { .. }) | Self::Division(_) => Limit::Capacity,
+            Self::Groups(_) => Limit::MinGroups,
+            Self::Spread(_) => Limit::Skew,
+        }
+    }
+}
+
+pub(super) fn placed(targets: &[TargetCluster]) -> i64 {
+    targets
+        .iter()
+        .map(|target| i64::from(target.replicas))
+        .sum()
+}
+
+fn not_enough(available: i64) -> AssignmentError {
+    DivisionError::NotEnough {
+        context: "",
+        available,
+    }
+    .into()
 }
 
 pub(super) fn choose_within(
     request: &SchedulingRequest<'_>,
-    bounds: &Bounds,
+    round: Round<'_>,
     eligible: &[(&ClusterView, u32)],
     mut term_explanation: Option<&mut TermResult>,
-) -> Result<Assignment, AssignmentError> {
-    let SelectedClusters {
-        demand,
-        clusters: chosen,
-        constraints,
-    } = SelectedClusters::new(request, bounds, eligible, term_explanation.as_deref_mut())?;
-    if !constraints.list.is_empty() {
-        return cells::spread(demand, &chosen, &constraints, request, term_explanation);
+) -> Result<Bounded, AssignmentError> {
+    let selected =
+        SelectedClusters::new(request, round, eligible, term_explanation.as_deref_mut())?;
+    if selected.clusters.is_empty() && selected.lacks_copy {
+        return Err(not_enough(0));
     }
-    let own: HashMap<&str, i64> = current_replicas(demand).collect();
-    let parties: Vec<_> = chosen
-        .iter()
-        .map(|one| assign::Candidate {
-            cluster: one.cluster,
-            allocatable: one.available - own.get(one.cluster.name.as_str()).unwrap_or(&0),
-            tier: one.tier,
-        })
-        .collect();
-    let mut clusters = assign(demand, &parties)?;
-    if let Some(placement) = &request.binding.placement {
-        break_ties(
-            demand,
-            &parties,
-            &placement.spread_constraints,
-            &mut clusters,
-        );
-    }
-    Ok(Assignment {
-        clusters,
-        short: None,
+    let choice = if selected.constraints.list.is_empty() {
+        divide(request, round, &selected)?
+    } else {
+        spread(request, round, &selected, term_explanation)?
+    };
+    Ok(match choice.shortfall {
+        None if selected.violates_min_groups => choice.lacking(Limit::MinGroups, 0),
+        None if selected.lacks_copy => choice.lacking(Limit::Capacity, 0),
+        _ => choice,
     })
 }
 
-/// Returns the current replicas of each cluster.
-fn current_replicas(demand: DivisionRequest<'_>) -> impl Iterator<Item = (&str, i64)> {
-    let targets = demand.previous.iter();
-    targets.map(|target| (target.name.as_str(), i64::from(target.replicas.max(0))))
-}
-
-/// The clusters among which replicas are divided or spread.
-pub(super) struct SelectedClusters<'a> {
-    pub demand: DivisionRequest<'a>,
-    pub clusters: Vec<Candidate<'a>>,
-    /// The topology spread constraints; empty if replicas are divided instead.
-    pub constraints: Constraints,
-}
-
-impl<'a> SelectedClusters<'a> {
-    /// Selects clusters according to the placement's `spreadConstraints`.
-    pub fn new(
-        request: &SchedulingRequest<'a>,
-        bounds: &Bounds,
-        eligible: &[(&'a ClusterView, u32)],
-        term_explanation: Option<&mut TermResult>,
-    ) -> Result<Self, SelectError> {
-        let binding = request.binding;
-        let none = Placement::default();
-        let placement = binding.placement.as_ref().unwrap_or(&none);
-        let demand = DivisionRequest::of(binding, request.fresh);
-        let topology = cells::constraints(placement, request.pod, request.defaults);
-        let spreads = !topology.list.is_empty() && demand.replicas > 0;
-        let uses_capacity = spreads || divides_by_capacity(placement);
-        let needs_estimate =
-            demand.replicas > 0 && (uses_capacity || !placement.spread_constraints.is_empty());
-
-        let own: HashMap<&str, i64> = current_replicas(demand).collect();
-        let own = |cluster: &ClusterView| own.get(cluster.name.as_str()).copied();
-        let seen: HashMap<&str, i64> = request.seen.iter().copied().collect();
-        let mut estimator = Estimator::new(binding, bounds, request.others);
-        let mut estimate = |&(cluster, tier): &(&'a ClusterView, u32)| {
-            let had = own(cluster).unwrap_or(0);
-            let capacity = if needs_estimate {
-                let seen = seen.get(cluster.name.as_str()).copied().unwrap_or(0);
-                estimator.additional(cluster, (had, seen), spreads)
-            } else {
-                UNLIMITED_CAPACITY
-            };
-            Candidate {
-                cluster,
-                score: own(cluster).map_or(0, |_| CURRENT_CLUSTER_SCORE),
-                available: capacity.saturating_add(had),
-                tier,
-            }
-        };
-        let need = if uses_capacity {
-            CapacityNeed::Shares(demand.replicas)
+/// Divides by the policy's strategy. A cluster that would exceed its bound gets just that, and the others divide the rest.
+fn divide(
+    request: &SchedulingRequest<'_>,
+    round: Round<'_>,
+    selected: &SelectedClusters<'_>,
+) -> Result<Bounded, AssignmentError> {
+    let (mut demand, own) = (selected.demand, shares(selected.demand.previous));
+    let constraints = request
+        .binding
+        .placement
+        .as_ref()
+        .map_or(&[][..], |one| &one.spread_constraints);
+    let bound = |one: &Candidate<'_>| match (selected.is_divided, selected.uses_capacity) {
+        (true, true) => one.available,
+        (true, false) => round.max(&one.cluster.name),
+        (false, _) => i64::MAX,
+    };
+    let room = selected
+        .clusters
+        .iter()
+        .map(bound)
+        .fold(0, i64::saturating_add);
+    let unplaced = demand.replicas - demand.replicas.min(room);
+    if unplaced > 0 && (room == 0 || !round.offers.is_divisible) {
+        let kept = selected
+            .clusters
+            .iter()
+            .filter_map(|one| own.get(one.cluster.name.as_str()));
+        return Err(not_enough(if demand.fresh {
+            room
         } else {
-            CapacityNeed::Copies(demand.replicas)
-        };
-        let constraints = &placement.spread_constraints;
-        let extends = !request.fresh && !constraints.is_empty() && !demand.previous.is_empty();
-        let extended = |candidates: &[Candidate<'a>]| {
-            let has_workload = |one: &Candidate<'_>| own(one.cluster).is_some();
-            extends.then(|| extend(candidates, constraints, need, has_workload))?
-        };
-        let selected = |clusters| Self {
-            demand,
-            clusters,
-            constraints: if spreads {
-                topology
-            } else {
-                Constraints::default()
-            },
-        };
-        // Most decisions confirm the current clusters, and then need no estimate for the rest of the fleet.
-        if extends && term_explanation.is_none() && is_full(demand.previous.len(), constraints) {
-            let current = eligible.iter().filter(|one| own(one.0).is_some());
-            let current: Vec<_> = current.map(&mut estimate).collect();
-            if is_full(current.len(), constraints)
-                && let Some(chosen) = extended(&current)
-            {
-                return Ok(selected(chosen));
-            }
-        }
-        // Prefetch, as in `fleet::prefetch`: the previous decision changed these entries, probably on another CPU.
-        if let Some(others) = request.others.filter(|_| needs_estimate) {
-            for (name, taken) in others.taken.iter().take(eligible.len()) {
-                std::hint::black_box((name.bytes().next(), taken.pods()));
-            }
-        }
-        let candidates: Vec<_> = eligible.iter().map(estimate).collect();
-        let chosen = match extended(&candidates) {
-            Some(chosen) => Ok(chosen),
-            None => select(&candidates, constraints, need),
-        };
-        if let Some(term_explanation) = term_explanation {
-            term_explanation.record_selection(&candidates, chosen.as_deref().unwrap_or_default());
-        }
-        chosen.map(selected)
+            (room - kept.sum::<i64>()).max(0)
+        }));
     }
+    demand.replicas -= unplaced;
+    let (mut open, mut capped) = (selected.clusters.clone(), Vec::new());
+    let rest = loop {
+        let party =
+            |one: &Candidate<'_>| one.available - own.get(one.cluster.name.as_str()).unwrap_or(&0);
+        let parties: Vec<_> = (open.iter())
+            .map(|one| assign::Candidate {
+                cluster: one.cluster,
+                allocatable: party(one),
+                tier: one.tier,
+            })
+            .collect();
+        let mut clusters = assign(demand, &parties)?;
+        break_ties(demand, &parties, constraints, &mut clusters);
+        let (given, before) = (shares(&clusters), open.len());
+        for one in open.extract_if(.., |one| {
+            given.get(one.cluster.name.as_str()) > Some(&bound(one))
+        }) {
+            demand.replicas -= bound(&one);
+            capped.push(assign::target(&one.cluster.name, bound(&one)));
+        }
+        if open.len() == before {
+            break clusters;
+        }
+    };
+    let is_capped = !capped.is_empty();
+    capped.retain(|one| one.replicas > 0);
+    let choice = Bounded {
+        is_capped,
+        ..Bounded::of([rest, capped].concat())
+    };
+    let is_closed = |one: &Candidate<'_>| round.offers.of(&one.cluster.name).is_closed;
+    Ok(match unplaced {
+        0 => choice,
+        _ if selected.clusters.iter().all(is_closed) => choice.lacking(Limit::Closed, unplaced),
+        _ => choice.lacking(Limit::Capacity, unplaced),
+    })
+}
+
+/// Spreads over the cells of the open clusters what the closed ones do not keep.
+fn spread(
+    request: &SchedulingRequest<'_>,
+    round: Round<'_>,
+    selected: &SelectedClusters<'_>,
+    term_explanation: Option<&mut TermResult>,
+) -> Result<Bounded, AssignmentError> {
+    let (wanted, mut open) = (selected.demand.replicas, selected.clusters.clone());
+    let closed: Vec<_> = open
+        .extract_if(.., |one| round.offers.of(&one.cluster.name).is_closed)
+        .collect();
+    let is_kept =
+        |target: &&TargetCluster| closed.iter().any(|one| one.cluster.name == target.name);
+    let kept: Vec<_> = round.previous.iter().filter(is_kept).cloned().collect();
+    let within = |replicas: i64, constraints, term_explanation| {
+        let demand = DivisionRequest {
+            replicas: replicas - placed(&kept),
+            ..selected.demand
+        };
+        match cells::spread(demand, &open, constraints, request, term_explanation) {
+            Ok(Assignment { clusters, short }) => {
+                (Bounded::of([clusters, kept.clone()].concat()), short)
+            }
+            Err(AssignmentError::Spread(short)) => (Bounded::of(kept.clone()), Some(short)),
+            Err(_) => (Bounded::of(kept.clone()), None),
+        }
+    };
+    match wanted - placed(&kept) {
+        ..=0 => return Ok(Bounded::of(kept)),
+        unplaced if open.is_empty() => {
+            return Ok(Bounded::of(kept).lacking(Limit::Closed, unplaced));
+        }
+        _ => {}
+    }
+    let (mut strict, short) = within(wanted, &selected.constraints, term_explanation);
+    let Some(short) = short else {
+        return Ok(strict);
+    };
+    let held = placed(&strict.assignment.clusters);
+    let displaced = round
+        .offers
+        .lost
+        .as_ref()
+        .map_or(0, |_| round.offers.displaced.min(wanted));
+    if held < displaced {
+        let mut soft = selected.constraints.clone();
+        let of_policy = (request.binding.placement.as_ref())
+            .map_or(0, |one| one.topology_spread_constraints.len());
+        for constraint in &mut soft.list[..of_policy] {
+            (constraint.when_unsatisfiable, constraint.min_domains) =
+                ("ScheduleAnyway".to_owned(), None);
+        }
+        let (relaxed, short) = within(displaced, &soft, None);
+        let more = placed(&relaxed.assignment.clusters);
+        if more > held {
+            return Ok(relaxed.lacking(
+                if short.is_some() {
+                    Limit::Capacity
+                } else {
+                    Limit::Skew
+                },
+                wanted - more,
+            ));
+        }
+    }
+    if held == 0 {
+        return Err(AssignmentError::Spread(short));
+    }
+    strict.assignment.short = Some(UnplacedReplicas {
+        replicas: wanted.unsigned_abs(),
+        ..short
+    });
+    Ok(strict.lacking(Limit::Skew, wanted - held))
 }
 
 /// Returns whether a placement divides by dynamic weights, or packs. It is internal.

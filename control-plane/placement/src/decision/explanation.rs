@@ -75,18 +75,6 @@ impl ClusterOutcome {
     }
 }
 
-impl DecisionExplanation {
-    /// Starts recording the next affinity term.
-    pub(super) fn begin_term(&mut self, name: &str) -> &mut TermResult {
-        self.terms.push(TermResult {
-            name: name.to_owned(),
-            ..TermResult::default()
-        });
-        let last = self.terms.len() - 1;
-        &mut self.terms[last]
-    }
-}
-
 impl TermResult {
     pub(super) fn record_rejection(&mut self, cluster: &str, rejection: &Rejection) {
         self.clusters.push(ClusterResult {

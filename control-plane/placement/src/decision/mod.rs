@@ -1,6 +1,7 @@
 //! The scheduler's entry point: decides which clusters get a workload, and how many replicas each.
 //!
-//! - [`choice`]: selection among the eligible clusters, then replica division or topology spread
+//! - `solve`: tries the affinity terms, within the `offers` that the caller makes for each cluster
+//! - `selection`: selection among the eligible clusters; [`choice`]: replica division or topology spread
 //! - `ties`: which of several selected clusters of equal weight get a replica
 //! - [`cells`]: topology spread constraints across clusters; [`cell_capacity`]: the cells of those clusters
 //! - `cluster_limits`: topology spread in clusters that admit fewer replicas than their nodes would
@@ -15,7 +16,11 @@ pub mod choice;
 mod cluster_limits;
 pub mod eligible_nodes;
 pub mod explanation;
+#[doc(hidden)]
+pub mod offers;
 pub mod outcome;
+mod selection;
+mod solve;
 mod ties;
 
 use std::{borrow::Borrow, collections::HashSet};
@@ -23,20 +28,21 @@ use std::{borrow::Borrow, collections::HashSet};
 use evenkeel_shared::{
     binding::{ResourceBindingSpec, TargetCluster},
     placement::{ClusterAffinity, ClusterAffinityTerm, Placement},
-    well_known,
 };
 
 pub use self::outcome::{Decision, FilterCounts, reason};
+#[doc(hidden)]
+pub use self::solve::solve;
 use self::{
     balance::Balance,
     cell_capacity::ReportedPods,
     cells::{CellLayout, PodTemplateInfo},
-    choice::{Assignment, SelectedClusters, choose_within},
-    explanation::DecisionExplanation,
+    offers::{Offers, Round},
+    selection::SelectedClusters,
 };
 pub use crate::compat::decision::*;
 use crate::{
-    candidates::{Workload, candidates, no_fit_message},
+    candidates::{Workload, candidates},
     capacity::estimate::Bounds,
     fleet::ClusterView,
     reservations,
@@ -73,7 +79,7 @@ pub struct SchedulingRequest<'a> {
     pub others: Option<&'a reservations::OtherWorkloads>,
     /// The reason, if any, why scheduling must be postponed.
     pub held_back: Option<WaitReason<'a>>,
-    /// Whether to record a [`DecisionExplanation`].
+    /// Whether to record a [`explanation::DecisionExplanation`].
     pub accounted: bool,
 }
 
@@ -104,175 +110,7 @@ impl<'a> SchedulingRequest<'a> {
 /// 4. If no term succeeds, the current clusters are kept, so that a running workload is never left without a cluster.
 /// 5. In every case, a cluster that is deleted or being deleted is dropped.
 pub fn decide(request: SchedulingRequest<'_>, fleet: &[impl Borrow<ClusterView>]) -> Decision {
-    decide_within(request, &Bounds::default(), fleet)
-}
-
-/// Like [`decide`], with all inputs of the estimate. It is internal.
-#[doc(hidden)]
-pub fn decide_within(
-    request: SchedulingRequest<'_>,
-    bounds: &Bounds,
-    fleet: &[impl Borrow<ClusterView>],
-) -> Decision {
-    let SchedulingRequest {
-        binding,
-        affinity_in_use,
-        held_back,
-        ..
-    } = request;
-    let keep_current = |reason, message| Decision {
-        clusters: remaining_clusters(binding, fleet),
-        scheduled: false,
-        reason,
-        message,
-        affinity_name: affinity_in_use.to_owned(),
-        tally: FilterCounts::default(),
-        account: None,
-    };
-    let default_placement = Placement::default();
-    let placement = binding.placement.as_ref().unwrap_or(&default_placement);
-
-    if binding
-        .suspension
-        .as_ref()
-        .is_some_and(|suspension| suspension.scheduling == Some(true))
-    {
-        return keep_current(reason::SUSPENDED, "scheduling is suspended".into());
-    }
-    if !matches!(
-        binding.scheduler_name.as_str(),
-        "" | well_known::DEFAULT_SCHEDULER
-    ) {
-        return keep_current(
-            reason::SUSPENDED,
-            format!(
-                "scheduling is left to the scheduler {:?} (spec.schedulerName)",
-                binding.scheduler_name
-            ),
-        );
-    }
-    if let Some(WaitReason { reason, why }) = held_back {
-        return keep_current(reason, format!("{why}; nothing new was placed"));
-    }
-
-    let current = names(&binding.clusters);
-    let leaving = binding
-        .graceful_eviction_tasks
-        .iter()
-        .map(|task| task.from_cluster.clone())
-        .collect::<Vec<_>>();
-    let workload = Workload {
-        api_version: &binding.resource.api_version,
-        kind: &binding.resource.kind,
-        current: &current,
-        leaving: &leaving,
-        others: request.others,
-    };
-
-    let mut account = request.accounted.then(Box::<DecisionExplanation>::default);
-    let mut failure = (
-        reason::NO_CLUSTER_FIT,
-        String::new(),
-        FilterCounts::default(),
-    );
-    let terms = terms_to_try(placement, affinity_in_use, request.fresh);
-    // If no term takes all replicas, a last round returns to the one that takes the most.
-    let mut fullest: Option<(usize, u64)> = None;
-    for round in 0..=terms.len() {
-        let Some(term) = terms.get(round).or_else(|| {
-            let (index, _) = fullest?;
-            if let Some(account) = &mut account {
-                account.terms.remove(index);
-            }
-            terms.get(index)
-        }) else {
-            break;
-        };
-        let has_alternatives = terms.len() > 1 && round < terms.len();
-        let mut term_explanation = account
-            .as_mut()
-            .map(|account| account.begin_term(term.name));
-        let (fit, rejected) = candidates(
-            workload,
-            &term.tiers,
-            &placement.cluster_tolerations,
-            fleet.iter().map(Borrow::borrow),
-            |cluster, rejection| {
-                if let Some(term_explanation) = &mut term_explanation {
-                    term_explanation.record_rejection(&cluster.name, rejection);
-                }
-            },
-        );
-        let tally = FilterCounts {
-            fit: fit.len(),
-            rejected,
-        };
-        let (reason, message) = if fit.is_empty() {
-            (reason::NO_CLUSTER_FIT, no_fit_message(&tally.rejected))
-        } else {
-            match choose_within(&request, bounds, &fit, term_explanation.as_deref_mut()) {
-                Ok(Assignment {
-                    short: Some(short), ..
-                }) if has_alternatives => {
-                    if fullest.is_none_or(|(_, unplaced)| short.unplaced < unplaced) {
-                        fullest = Some((round, short.unplaced));
-                    }
-                    (reason::UNSCHEDULABLE, short.to_string())
-                }
-                Ok(choice) => {
-                    if let Some(term_explanation) = term_explanation {
-                        term_explanation.record_assignment(&choice.clusters);
-                    }
-                    return build_decision(choice, term.name, tally, account);
-                }
-                Err(error) => (reason::UNSCHEDULABLE, error.to_string()),
-            }
-        };
-        if let Some(term_explanation) = term_explanation {
-            term_explanation.record_failure(&message);
-        }
-        // A term that has clusters names the cause, because only its failure is retried when capacity is freed.
-        if reason == reason::UNSCHEDULABLE || failure.0 != reason::UNSCHEDULABLE {
-            failure = (reason, message, tally);
-        }
-    }
-    let (reason, message, tally) = failure;
-    let mut kept = keep_current(reason, message);
-    if !kept.clusters.is_empty() {
-        kept.message += " The previous placement is kept.";
-    }
-    Decision {
-        tally,
-        account,
-        ..kept
-    }
-}
-
-fn build_decision(
-    choice: Assignment,
-    term: &str,
-    tally: FilterCounts,
-    account: Option<Box<DecisionExplanation>>,
-) -> Decision {
-    let scheduled = choice.short.is_none();
-    let mut decision = Decision {
-        clusters: choice.clusters,
-        scheduled,
-        reason: if scheduled {
-            reason::SUCCESS
-        } else {
-            reason::UNSCHEDULABLE
-        },
-        message: String::new(),
-        affinity_name: term.to_owned(),
-        tally,
-        account,
-    };
-    decision.message = match choice.short {
-        None => decision.placement(),
-        Some(short) => short.to_string(),
-    };
-    decision
+    solve(request, &Bounds::default(), &Offers::default(), fleet).decision
 }
 
 /// Checks the topology spread of a binding's running pods over its eligible clusters, and proposes up to `max_moves` moves
@@ -314,7 +152,13 @@ pub fn balance_within(
     let fleet = fleet.iter().map(Borrow::borrow);
     let tolerations = &placement.cluster_tolerations;
     let (fit, _) = candidates(workload, &term.tiers, tolerations, fleet, |_, _| {});
-    let Ok(chosen) = SelectedClusters::new(&request, bounds, &fit, None) else {
+    let round = Round {
+        bounds,
+        offers: &Offers::default(),
+        is_last: false,
+        previous: &binding.clusters,
+    };
+    let Ok(chosen) = SelectedClusters::new(&request, round, &fit, None) else {
         return Balance::Unknown;
     };
     let is_selected = |target: &TargetCluster| {

@@ -181,7 +181,7 @@ fn divide(
 /// Replica counts by cluster name.
 type Shares<'a> = BTreeMap<&'a str, i64>;
 
-fn target(name: &str, replicas: i64) -> TargetCluster {
+pub(crate) fn target(name: &str, replicas: i64) -> TargetCluster {
     TargetCluster {
         name: name.to_owned(),
         replicas: i32::try_from(replicas).unwrap_or(i32::MAX),

@@ -10,8 +10,7 @@ use serde_json::Value;
 use super::fields::{self, FieldChange};
 use crate::{
     binding::full_name,
-    plan::{Snapshot, find_cluster},
-    rollout::content::Content,
+    planner::input::{Snapshot, content::Content, find_cluster},
     template::TemplateInfo,
     work::Renderer,
 };

@@ -18,10 +18,11 @@ use serde_json::Value;
 
 use crate::{
     binding,
-    failover::copy::CopyView,
     overrides::APPLIED_ANNOTATIONS,
-    plan::{Snapshot, find_cluster},
-    rollout::content::digest_in,
+    planner::{
+        input::{Snapshot, content::digest_in, find_cluster},
+        observe::copy::CopyView,
+    },
     work,
 };
 
@@ -72,11 +73,23 @@ pub fn clusters(snapshot: &Snapshot<'_>) -> Vec<ClusterReport> {
         if !find_cluster(snapshot.fleet, name).is_some_and(|view| view.ready) {
             "Unknown".clone_into(&mut report.health);
             "The cluster is not Ready, so this is its last report.".clone_into(&mut report.message);
-            if !targets.contains(name) {
+            if (snapshot.works.get(name))
+                .is_some_and(|work| work.metadata.deletion_timestamp.is_some())
+            {
                 report.message += " The copy is deleted when the cluster returns.";
             }
         } else if !targets.contains(name) {
             "Leaving".clone_into(&mut report.health);
+        }
+        if let Some(work) = snapshot
+            .works
+            .get(name)
+            .filter(|work| work.spec.suspend_dispatching)
+        {
+            report.message += if report.message.is_empty() { "" } else { " " };
+            report.message += "Dispatching is suspended.";
+            // The manifest is what the cluster is to get.
+            report.images.retain(|_| work.is_applied());
         }
         report
     };

@@ -9,11 +9,15 @@ use evenkeel_shared::{
     simulation::SimulatedWorkload,
 };
 
-use super::Simulator;
+use super::{Simulator, obstacles::Obstacle};
 use crate::{
     binding::is_divided,
-    failover::application,
-    plan::{self, Placed, Snapshot, capacity, find_cluster, replacement::Obstacle},
+    planner::{
+        input::{Snapshot, find_cluster},
+        observe::policy::{self, application_failover, has},
+        place::Placed,
+        report::shortages::describe_shortages,
+    },
     work,
 };
 
@@ -28,6 +32,8 @@ const MAY_FAIL_OVER: &str =
 const MAY_REBALANCE: &str = "Rebalancing moves replicas again if the pods that the members then run violate the topology spread.";
 const STARTS_AUTOSCALED: &str = "A copy that leaves has more replicas than its share. The replacement starts with those that an \
     autoscaler has added, which are not counted here.";
+const LEAVES_DATA: &str =
+    "Its volume claims stay behind, so the replacement starts without their data.";
 const MAX_MESSAGE_CHARS: usize = 1024;
 
 impl<K> Simulator<K> {
@@ -91,7 +97,7 @@ impl<K> Simulator<K> {
                 format!(
                     "The policy assigns more replicas than fit to {}.{}",
                     crate::status::join_truncated(overflowing.keys().cloned().collect()),
-                    capacity::describe_shortages(
+                    describe_shortages(
                         snapshot,
                         binding,
                         overflowing
@@ -127,11 +133,11 @@ impl<K> Simulator<K> {
         &self,
         effect: &mut SimulatedWorkload,
         binding: &ResourceBinding,
-        rebalances: bool,
+        (rebalances, has_claims): (bool, bool),
     ) {
         let (spec, rules) = (&binding.spec, self.failover.rules);
-        let may_fail_over = rules.enabled && application::behavior(spec).is_some();
-        let may_rebalance = rebalances && plan::rebalance::is_enabled(spec);
+        let may_fail_over = rules.enabled && application_failover(spec).is_some();
+        let may_rebalance = rebalances && policy::rebalances(spec);
         let is_autoscaled = effect.before.iter().any(|target| {
             let status = report(binding, &target.name).and_then(|item| item.status.as_ref());
             spec.resource.api_version == "apps/v1"
@@ -139,8 +145,14 @@ impl<K> Simulator<K> {
                 && status.and_then(|status| status[DESIRED_REPLICAS_FIELD].as_i64())
                     > Some(target.replicas.into())
         });
+        let is_moved = !effect.after.is_empty()
+            && effect
+                .before
+                .iter()
+                .any(|one| !has(&effect.after, &one.name));
         for (applies, caveat) in [
             (is_autoscaled && !effect.after.is_empty(), STARTS_AUTOSCALED),
+            (has_claims && is_moved, LEAVES_DATA),
             (may_fail_over, MAY_FAIL_OVER),
             (may_rebalance, MAY_REBALANCE),
         ] {

@@ -18,7 +18,7 @@ use evenkeel_shared::{
 };
 use jiff::Timestamp;
 
-use crate::{plan::find_cluster, quota};
+use crate::{planner::input::find_cluster, quota};
 
 /// What a cluster has reported about its nodes.
 #[derive(Default)]

@@ -2,12 +2,12 @@
 //!
 //! - `effect`: what becomes of one template
 //! - [`losses`]: takes lost clusters and nodes out of the fleet
-//! - `overflow`: the assigned replicas that do not fit
+//! - `obstacles`: what keeps the replacements of a move from running
 //! - [`summary`]: describes the outcome in a few lines
 
 mod effect;
 pub mod losses;
-pub(crate) mod overflow;
+mod obstacles;
 pub mod summary;
 
 use std::{
@@ -31,20 +31,28 @@ use jiff::Timestamp;
 
 use self::{
     effect::{INSUFFICIENT_CAPACITY, add_obstacles},
-    overflow::{forget_pending, overflow},
+    obstacles::obstacles_of,
 };
 use crate::{
     binding::{is_divided, total},
-    failover::{FailoverState, taint_eviction::purge_mode},
     jobs,
-    plan::{
-        self, Snapshot,
-        interpret::MoveInputs,
-        preemption::{
-            PREEMPTED,
-            search::{Nomination, Owner, Reports, nominate},
+    planner::{
+        input::{
+            MoveInputs, Snapshot,
+            failover::{FailoverState, PREEMPTION_PRODUCER},
+            preemption::PREEMPTED,
         },
-        replacement::obstacles_of,
+        nominate,
+        observe::{
+            interpret_with,
+            overflow::{forget_pending, overflow},
+            policy::{has, has_claims, purge_mode},
+        },
+        place::{
+            need::Reports,
+            preemption::{Nomination, Owner},
+        },
+        with_departures,
     },
     reservation::{ReservationRequest, Reserve, place_and_reserve, with_placement},
 };
@@ -192,12 +200,22 @@ impl<K: Clone + Eq + Hash + Ord> Simulator<K> {
             failover: self.failover,
             ..snapshot.clone()
         };
-        let assumed = (snapshot.binding.iter())
-            .flat_map(|binding| &binding.spec.clusters)
-            .filter(|target| stored.is_some_and(|stored| !stored.spec.clusters.contains(target)));
-        let template =
-            plan::interpret::interpret_with(&snapshot, simulated.inputs.clone(), self.now)
-                .assuming_shares(assumed.map(|target| target.name.clone()));
+        // The copies that an earlier round has left have released their capacity, and must not bring it along too.
+        if let Some((simulated, stored)) =
+            snapshot.binding.as_ref().zip(stored).filter(|_| is_retry)
+        {
+            let is_released = |name: &str| {
+                has(&stored.spec.clusters, name) && !has(&simulated.spec.clusters, name)
+            };
+            for (_, work) in snapshot
+                .works
+                .iter_mut()
+                .filter(|(name, _)| is_released(name))
+            {
+                work.status = None;
+            }
+        }
+        let template = interpret_with(&snapshot, simulated.inputs.clone(), self.now);
         let (mut overflowing, mut nomination) = (BTreeMap::new(), None);
         let is_finished = snapshot.template.is_some_and(jobs::is_finished);
         let wanted = template
@@ -216,7 +234,10 @@ impl<K: Clone + Eq + Hash + Ord> Simulator<K> {
             &mut snapshot,
             &template,
             |snapshot, placed, _| {
-                let placed = placed.map(|placed| &*placed);
+                let placed = placed.map(|placed| {
+                    with_departures(snapshot, &template, placed);
+                    &*placed
+                });
                 if let Some(placed) = placed {
                     overflowing = overflow(snapshot, stored, &placed.binding);
                     nomination = nominate(
@@ -235,7 +256,14 @@ impl<K: Clone + Eq + Hash + Ord> Simulator<K> {
                     &overflowing,
                 );
                 if let Some((effect, placed)) = effect.as_mut().zip(placed) {
-                    self.add_caveats(effect, &placed.binding, simulated.rebalances);
+                    self.add_caveats(
+                        effect,
+                        &placed.binding,
+                        (
+                            simulated.rebalances,
+                            snapshot.template.is_some_and(has_claims),
+                        ),
+                    );
                     let obstacles = obstacles_of(snapshot, &template, placed);
                     add_obstacles(effect, &obstacles, self.stranded(&placed.binding));
                 }
@@ -318,4 +346,18 @@ fn released(
             .map(|(cluster, count)| (cluster.into(), placement.requirements.cloned(), count))
             .collect()
     })
+}
+
+/// Changes a simulated binding as if its preempted copies were gone. It is internal.
+#[doc(hidden)]
+pub fn end_preemptions(binding: &mut ResourceBinding) {
+    for task in (binding.spec.graceful_eviction_tasks)
+        .extract_if(.., |task| task.producer == PREEMPTION_PRODUCER)
+    {
+        if let Some(status) = &mut binding.status {
+            status
+                .aggregated_status
+                .retain(|item| item.cluster_name != task.from_cluster);
+        }
+    }
 }

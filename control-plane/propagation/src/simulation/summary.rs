@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use evenkeel_shared::{moves::REPLACEMENT_BLOCKED, simulation::SimulatedWorkload};
 
 use crate::{
-    binding::full_name, plan::preemption::PREEMPTED, status::join_truncated, template::is_volume,
+    binding::full_name, planner::input::preemption::PREEMPTED, status::join_truncated,
+    template::is_volume,
 };
 
 /// The maximum number of lines, apart from the one that counts the others.

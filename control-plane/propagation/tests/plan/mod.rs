@@ -97,7 +97,7 @@ fn assert_twins_are_whole_works(snapshot: &Snapshot<'_>, steps: &[PlannedAction]
         works
     };
     let inputs = MoveInputs {
-        abbreviates_twins: true,
+        has_own_writer: true,
         ..MoveInputs::default()
     };
     let Ok(abbreviated) = plan_with(snapshot, inputs, now(), |snapshot, template| {

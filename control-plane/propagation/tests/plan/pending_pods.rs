@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use evenkeel_placement::{capacity::nodes::NodeCapacity, reservations::ReservationTracker};
 use evenkeel_propagation::{
-    plan::{interpret::MoveInputs, preemption::search::Owner},
+    plan::{interpret::MoveInputs, preemption::Owner},
     simulation::{SimulatedTemplate, Simulator},
 };
 use evenkeel_shared::{capacity::cells_digest, topology::ClusterTopologySpec};

@@ -6,10 +6,7 @@ use evenkeel_placement::{capacity::ReplicaRequests, fleet::ClusterView};
 use evenkeel_propagation::plan::{
     interpret::MoveInputs,
     place, plan_with,
-    preemption::{
-        PreemptionInputs, WorkloadName,
-        search::{Owner, Reports, nominate},
-    },
+    preemption::{Owner, PreemptionInputs, Reports, WorkloadName, nominate},
 };
 use evenkeel_shared::well_known::TAINT_DRAIN;
 use serde_json::{Value, json};
@@ -159,9 +156,9 @@ fn a_preemptor_reserves_the_capacity_that_only_pods_counted_twice_keep_from_it()
     let nominated = plan_with(snapshot, inputs, now(), |snapshot, template| {
         let placed = place(snapshot, template).unwrap();
         assert!(!placed.decision().scheduled);
-        let all_observed = Reports::Real(&Arc::default);
+        snapshot.others.taken = Arc::default();
         let owner = |_: &str, _: &str| Owner::<()>::Protected;
-        let nomination = nominate(snapshot, template, &placed, all_observed, owner).unwrap();
+        let nomination = nominate(snapshot, template, &placed, Reports::Real, owner).unwrap();
         Err((
             nomination.victims,
             nomination.binding.spec.clusters[0].replicas,

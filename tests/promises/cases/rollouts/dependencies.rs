@@ -101,7 +101,7 @@ fn the_dependency_of_a_revision_that_was_rolled_back_gets_no_unapproved_edit() {
 }
 
 #[test]
-fn a_workload_follows_the_rollback_of_another_that_shares_its_dependency() {
+fn a_failed_image_holds_no_workload_that_shares_its_dependency() {
     const MAP: &str = "v1/configmaps/shared";
     case(2, &[], async |fleet| {
         let [patient, impatient] =
@@ -130,14 +130,12 @@ fn a_workload_follows_the_rollback_of_another_that_shares_its_dependency() {
         hub.wait_for_text(ROLLOUT, "waits for the rollout of Deployment other")
             .await;
         hub.apply(&impatient).await;
-        member.wait_for_value(MAP, "/data/value", "1").await;
-        member.wait_for_value(WEB, IMAGE, "app").await;
-        hub.wait_for_text(&state, "which shares ConfigMap shared, is rolled back")
+        member
+            .wait_for_value("apps/v1/deployments/other", IMAGE, "app")
             .await;
-        assert_eq!(hub.field(ROLLOUT, "/status/stableRevision").await, 1);
-        hub.apply(&patient).await;
-        hub.set_image("other", "fixed").await;
         hub.wait_for_condition(&state, "Ready", "True").await;
+        hub.wait_for_text(&binding("other-deployment"), "was rolled back")
+            .await;
         assert_eq!(member.field(WEB, IMAGE).await, "app:2");
         assert_eq!(fleet.m[0].field(MAP, "/data/value").await, "2");
     });
@@ -146,9 +144,7 @@ fn a_workload_follows_the_rollback_of_another_that_shares_its_dependency() {
 #[test]
 fn a_rollback_passes_along_a_chain_of_shared_dependencies() {
     case(2, &[], async |fleet| {
-        let [patient, impatient] =
-            ["progressDeadline: 10m", "progressDeadline: 20s"].map(|limit| strategy("", "", limit));
-        stage(&fleet, &patient).await;
+        stage(&fleet, &strategy("soak: 10m", "requireApproval: true", "")).await;
         let (hub, member) = (&fleet.hub, &fleet.m[0]);
         for name in ["a", "b"] {
             hub.apply(&config_map(name, 1)).await;
@@ -169,19 +165,22 @@ fn a_rollback_passes_along_a_chain_of_shared_dependencies() {
             hub.wait_for_pods(name).await;
         }
 
-        hub.set_image("last", "missing").await;
         for address in ["v1/configmaps/b", "v1/configmaps/a"] {
             hub.patch(address, json!({"data": {"value": "2"}})).await;
             member.wait_for_value(address, "/data/value", "2").await;
         }
         hub.set_image("web", "app:2").await;
         member.wait_for_value(WEB, IMAGE, "app:2").await;
-        let awaited = "Deployment last, which shares ConfigMap b with Deployment middle";
-        hub.wait_for_text(ROLLOUT, awaited).await;
-        hub.apply(&impatient).await;
+        let rejection = approval(2, "production, reject: true");
+        hub.approve(&rejection.replace("web-deployment", "last-deployment"))
+            .await;
         member.wait_for_value(WEB, IMAGE, "app").await;
-        hub.apply(&patient).await;
-        hub.set_image("last", "fixed").await;
+        let awaited =
+            "Deployment last, which shares ConfigMap b with Deployment middle, is rolled back";
+        hub.wait_for_text(ROLLOUT, awaited).await;
+        hub.apply(&strategy("", "", "")).await;
+        hub.patch("v1/configmaps/b", json!({"data": {"value": "3"}}))
+            .await;
         hub.wait_for_value(ROLLOUT, "/status/phase", "Succeeded")
             .await;
         assert_eq!(member.field(WEB, IMAGE).await, "app:2");

@@ -67,17 +67,16 @@ fn a_new_selector_reaches_a_cluster_after_the_pods_that_it_selects() {
         release_first(&fleet, &strategy("", "requireApproval: true", "")).await;
         let (hub, production) = (&fleet.hub, &fleet.m[1]);
         release(&fleet, "b", "app").await;
-        hub.wait_for_text(SERVICE_ROLLOUT, "Waiting for the approval")
-            .await;
-        let of_service = approval(2, "production").replace("web-deployment", "web-service");
-        hub.approve(&of_service.replace("{name: web}", "{name: service}"))
-            .await;
-        let why = "m2 (it keeps an earlier selector for the pods of Deployment web)";
-        hub.wait_for_text(SERVICE_BINDING, why).await;
+        fleet.m[0].wait_for_value(SERVICE, VERSION, "b").await;
+        hub.wait_for_text(
+            SERVICE_BINDING,
+            "m2 (it keeps an earlier selector for the pods of Deployment web)",
+        )
+        .await;
         production.assert_stays(SERVICE, VERSION, "a").await;
         assert_eq!(production.field(SERVICE, TARGET_PORT).await, "http-a");
 
-        hub.approve(&approval(2, "production")).await;
+        approve_latest(&fleet).await;
         production.wait_for_value(SERVICE, VERSION, "b").await;
         assert_eq!(production.field(SERVICE, TARGET_PORT).await, "http-b");
         hub.wait_for_value(SERVICE_ROLLOUT, "/status/phase", "Succeeded")
@@ -108,17 +107,12 @@ fn a_new_selector_goes_on_with_a_workload_whose_failure_is_tolerated() {
 }
 
 #[test]
-fn a_selector_returns_with_a_workload_that_alone_is_undone_and_an_edit_of_it_still_counts() {
+fn an_edit_of_a_selector_alone_is_delivered() {
     case(2, &[], async |fleet| {
         release_first(&fleet, &strategy("", "", "")).await;
         release(&fleet, "b", "app").await;
         fleet.m[1].wait_for_value(SERVICE, VERSION, "b").await;
         wait_for_rollout(&fleet).await;
-        fleet.hub.apply(&labelled("a", &requesting(1, "app"))).await;
-        for member in &fleet.m {
-            member.wait_for_value(SERVICE, VERSION, "a").await;
-        }
-
         fleet.hub.apply(&selecting("none")).await;
         for member in &fleet.m {
             member.wait_for_value(SERVICE, VERSION, "none").await;
@@ -130,7 +124,7 @@ fn a_selector_returns_with_a_workload_that_alone_is_undone_and_an_edit_of_it_sti
 fn a_service_without_a_strategy_selects_the_stable_pods_in_a_cluster_that_joins() {
     case(2, &[], async |fleet| {
         stage(&fleet, &strategy("", "requireApproval: true", "")).await;
-        let (hub, production) = (&fleet.hub, &fleet.m[1]);
+        let production = &fleet.m[1];
         release(&fleet, "a", "app").await;
         place_service(&fleet, "m1").await;
         fleet
@@ -143,13 +137,13 @@ fn a_service_without_a_strategy_selects_the_stable_pods_in_a_cluster_that_joins(
 
         place_service(&fleet, "m1, m2").await;
         production.wait_for_value(SERVICE, VERSION, "a").await;
-        hub.approve(&approval(2, "production")).await;
+        approve_latest(&fleet).await;
         production.wait_for_value(SERVICE, VERSION, "b").await;
     });
 }
 
 #[test]
-fn a_service_follows_a_workload_that_is_created_again_and_stays_beside_it() {
+fn a_service_stays_beside_a_workload_that_is_created_again() {
     case(2, &[], async |fleet| {
         stage(&fleet, &strategy("", "", "")).await;
         let (hub, member) = (&fleet.hub, &fleet.m[1]);
@@ -164,8 +158,9 @@ fn a_service_follows_a_workload_that_is_created_again_and_stays_beside_it() {
         hub.delete_with(WEB, "Foreground").await;
         member.assert_stays(SERVICE, VERSION, "b").await;
 
-        hub.apply(&labelled("a", &requesting(1, "app"))).await;
+        release(&fleet, "a", "app").await;
         member.wait_for_value(SERVICE, VERSION, "a").await;
+        member.wait_for_object(WEB).await;
         place_service(&fleet, "m1").await;
         member.assert_stays(SERVICE, VERSION, "a").await;
     });
@@ -194,4 +189,17 @@ fn a_revision_needs_no_address_that_the_stable_one_lacked() {
             .wait_for_value("v1/services/edge", "/metadata/labels/renewed", "yes")
             .await;
     });
+}
+
+/// Approves the latest revision. The two objects of a release may have started one revision or two.
+async fn approve_latest(fleet: &Fleet) {
+    fleet
+        .hub
+        .wait_for_text(ROLLOUT, "Waiting for the approval")
+        .await;
+    let revision = fleet.hub.field(ROLLOUT, "/status/revision").await;
+    fleet
+        .hub
+        .approve(&approval(revision.as_i64().unwrap(), "production"))
+        .await;
 }

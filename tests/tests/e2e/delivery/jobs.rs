@@ -255,7 +255,7 @@ async fn a_drain_says_that_it_cannot_move_the_part_of_a_job() {
     // No eviction starts while the control plane warms up.
     run("drain m1 --timeout=1s").await.unwrap_err();
     (fleet.hub.wait_for_text(&binding("task-job"), why)).await;
-    (fleet.hub.wait_for_event("Job", "Evicted", "m1")).await;
+    (fleet.hub.wait_for_event("Job", "Evicting", "m1")).await;
     assert_has(&run("drain m1 --timeout=2s").await.unwrap_err(), &[why]);
     run("drain m1 --force").await.unwrap();
     fleet.m[0].wait_for_deletion(JOB).await;

@@ -229,7 +229,7 @@ async fn a_stuck_drain_is_aborted_or_forced() {
         &run("drain m1 --dry-run").await.unwrap(),
         &[
             "/web: would block the drain",
-            "m1 (cluster.",
+            "m1 (untolerated taint(s) cluster.evenkeel.io/drain",
             "is unchanged",
         ],
     );

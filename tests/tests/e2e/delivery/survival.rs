@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use super::fixture::{APP, Fleet, ONE_CLUSTER, WEB, binding, deployment, policy};
+use crate::e2e::operations::remote;
 
 const DEPLOYMENT: &str = "apps/v1/Deployment";
 const SUSPENDED: &str = "suspension: {dispatchingOnClusters: {clusterNames: [m2]}}";
@@ -113,7 +114,7 @@ async fn an_edit_towards_a_cluster_whose_override_fails_is_blocked() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_workload_that_a_quota_holds_does_not_survive_in_a_cluster_with_other_overrides() {
+async fn a_workload_that_a_quota_holds_survives_in_a_cluster_with_other_overrides() {
     let fleet = start().await;
     let (hub, state) = (&fleet.hub, binding("web-deployment"));
     override_in_m2(
@@ -129,8 +130,19 @@ async fn a_workload_that_a_quota_holds_does_not_survive_in_a_cluster_with_other_
     hub.wait_for_text(&state, "QuotaExceeded").await;
 
     let effect = simulate(&fleet, "without: {clusters: [m1]}").await;
-    assert_eq!(effect["reason"], "ReplacementBlocked", "{effect}");
-    assert_eq!(effect["unplacedReplicas"], 2, "{effect}");
+    assert_eq!(
+        effect["after"],
+        json!([{"name": "m2", "replicas": 2}]),
+        "{effect}"
+    );
+    assert_eq!(effect["unplacedReplicas"], 0, "{effect}");
+    remote(&fleet.control_plane, "drain m1").await.unwrap();
+    let moved = fleet.m[1].get(WEB).await;
+    assert_eq!(moved["spec"]["minReadySeconds"], 1);
+    assert_ne!(
+        moved["spec"]["template"]["spec"]["containers"][0]["resources"]["requests"]["cpu"],
+        "100m"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

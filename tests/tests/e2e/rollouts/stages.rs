@@ -161,7 +161,7 @@ async fn the_rollback_of_a_stateful_set_replaces_its_stuck_pod() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_first_revision_of_a_workload_waits_for_that_of_its_service() {
+async fn the_approval_of_a_first_revision_covers_the_service_of_its_pods() {
     let first_revision = strategy("", "requireApproval: true", "stageFirstRevision: true");
     let fleet = start(&[], &first_revision).await;
     let (hub, m2) = (&fleet.hub, &fleet.m[1]);
@@ -180,25 +180,12 @@ async fn the_first_revision_of_a_workload_waits_for_that_of_its_service() {
     ] {
         hub.apply(&manifest).await;
     }
-    let of_service = ROLLOUT.replace("web-deployment", "web-service");
-    hub.wait_for_text(&of_service, "Waiting for the approval")
-        .await;
+    hub.wait_for_text(ROLLOUT, "Waiting for the approval").await;
+    assert_eq!(m2.get("v1/services/web").await, Value::Null);
     approve(&fleet, 1).await;
-    hub.wait_for_text(
-        ROLLOUT,
-        "Waiting for the rollout of Service web to reach m2.",
-    )
-    .await;
-    assert_eq!(m2.get(WEB).await, Value::Null);
-
-    hub.apply(
-        &approval(1, "production")
-            .replace("web-deployment", "web-service")
-            .replace("name: web", "name: service"),
-    )
-    .await;
     wait_for_rollout(&fleet).await;
     m2.wait_for_object("v1/services/web").await;
+    assert_eq!(m2.get("v1/services/other").await, Value::Null);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -214,14 +201,13 @@ async fn a_workload_moves_only_where_its_service_is_approved() {
     m1.wait_for_object(service).await;
     hub.patch(service, json!({"spec": {"ports": [{"port": 81}]}}))
         .await;
-    let of_service = ROLLOUT.replace("web-deployment", "web-service");
-    hub.wait_for_value(&of_service, "/status/stableRevision", 2)
+    hub.wait_for_value(ROLLOUT, "/status/stableRevision", 2)
         .await;
 
     fleet.apply_policy(kinds, "m2", "", &direct).await;
     hub.wait_for_text(
         ROLLOUT,
-        "m2 (Service web has no approval for stage production)",
+        "m2 (stage production has no approval of revision 2)",
     )
     .await;
     hub.wait_for_text(&binding("web-deployment"), "NeedsApproval")
@@ -230,7 +216,7 @@ async fn a_workload_moves_only_where_its_service_is_approved() {
     assert_eq!(m2.get(WEB).await, Value::Null);
 
     let namespace = &fleet.members[0].namespace;
-    let approve = format!("approve service/web -n {namespace}");
+    let approve = format!("approve deployment/web -n {namespace}");
     let status = remote(
         &fleet.control_plane,
         &format!("where deploy/web -n {namespace}"),
@@ -474,6 +460,8 @@ async fn a_service_gets_its_new_selector_in_the_stage_that_gets_the_pods() {
     hub.wait_for_text(&binding("web-service"), "m2 (it keeps an earlier selector")
         .await;
     assert_eq!(production.field(service, selected).await, "a");
-    approve(&fleet, 2).await;
+    // The two objects may start one revision or two.
+    let revision = hub.field(ROLLOUT, "/status/revision").await;
+    approve(&fleet, revision.as_i64().unwrap()).await;
     production.wait_for_value(service, selected, "b").await;
 }

@@ -112,10 +112,15 @@ async fn quota_is_not_freed_while_the_pods_still_run() {
         &POD.replace("100m", "10m"),
     ))
     .await;
-    assert_usage("QuotaExceeded", r#""cpu":"200m""#).await;
+    // The smaller pods fit at the earlier size, and replace the others.
+    assert_usage("QuotaExceeded", r#""cpu":"20m""#).await;
+    let requested = "/spec/template/spec/containers/0/resources/requests/cpu";
+    fleet.m[0].wait_for_value(WEB, requested, "10m").await;
+    assert_eq!(fleet.m[0].field(WEB, "/spec/replicas").await, 2);
 
     hub.apply(&workload("Deployment", "web", "replicas: 2", POD))
         .await;
+    fleet.m[0].wait_for_value(WEB, requested, "100m").await;
     fleet
         .apply_policy(
             "apps/v1/Deployment",

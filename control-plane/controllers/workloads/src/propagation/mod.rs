@@ -168,7 +168,7 @@ impl Scheduler {
             plan_with(
                 snapshot,
                 MoveInputs {
-                    abbreviates_twins: true,
+                    has_own_writer: true,
                     ..context.moves.clone()
                 },
                 now,

@@ -2,10 +2,7 @@
 
 use evenkeel_control_plane_common::cache::rollouts::TemplateId;
 use evenkeel_propagation::rollout::neighbours;
-use evenkeel_shared::{
-    moves::UNAPPROVED_ANNOTATION,
-    rollout::{RevisionObject, StagedRollout, StagedRolloutStatus},
-};
+use evenkeel_shared::rollout::{RevisionObject, StagedRollout, StagedRolloutStatus};
 use evenkeel_store::{Event, EventKind, Object};
 
 use super::{Scheduler, decode};
@@ -18,7 +15,7 @@ fn milestone(status: &StagedRolloutStatus) -> impl PartialEq {
         status.phase.as_ref(),
         status.stage.is_empty(),
         clusters.collect::<Vec<_>>(),
-        neighbours::wait_of(status),
+        status.stage.is_empty().then_some(&status.message),
     )
 }
 
@@ -27,6 +24,9 @@ impl Scheduler {
     pub(super) fn enqueue_staged_dependents(&self, event: &Event) {
         let key = &event.object.key;
         self.queue.add_all(self.inputs.staged_dependents(key));
+        if self.inputs.selectors.apply(event) {
+            self.enqueue_staged(key.namespace().unwrap_or_default());
+        }
         if event.kind == EventKind::Added && !self.inputs.rollout_index.is_empty() {
             self.queue.add_all(self.inputs.dependencies.dependents(key));
         }
@@ -65,12 +65,6 @@ impl Scheduler {
         self.metrics.rollouts.set_phase(&event.object.key, phase);
         let owner = TemplateId::of(&rollout.spec.resource);
         let index = &self.inputs.rollout_index;
-        if (owner.group.as_str(), owner.kind.as_str()) == ("", "Service") {
-            let is_unapproved = event.kind != EventKind::Deleted
-                && (rollout.metadata.annotations.iter())
-                    .any(|all| all.contains_key(UNAPPROVED_ANNOTATION));
-            index.set_unapproved_service(&owner, is_unapproved);
-        }
         let dependencies = index.dependencies_of(&owner);
         let is_changed = |id: &&TemplateId| {
             let object = RevisionObject {

@@ -325,6 +325,13 @@ impl Scheduler {
                 self.inputs
                     .preemptions
                     .set_binding(&template, binding.as_ref());
+                // What the workload uses may have been frozen with it.
+                if let Some(namespace) = template
+                    .namespace()
+                    .filter(|name| self.inputs.presence.suspended(name).contains(&template))
+                {
+                    self.enqueue_bound(namespace);
+                }
                 self.queue
                     .add_all(self.inputs.presence.set(&template, binding.as_ref()));
                 if change == EventKind::Added {

@@ -4,9 +4,13 @@ use std::collections::BTreeMap;
 
 use evenkeel_interpreter::Interpreter;
 use evenkeel_placement::selector::Requirements;
+use evenkeel_store::{Event, EventKind};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
+use parking_lot::RwLock;
 use serde::Deserialize as _;
 use serde_json::Value;
+
+use super::index::TemplateKey;
 
 /// How an object names its workloads.
 pub(super) enum Attachment<'a> {
@@ -54,5 +58,46 @@ impl Attachment<'_> {
                 target["kind"] == workload["kind"] && target["name"] == workload["metadata"]["name"]
             }
         }
+    }
+}
+
+/// The selectors of the Services, disruption budgets and NetworkPolicies, by namespace.
+#[derive(Default)]
+pub(crate) struct PodSelectors(RwLock<BTreeMap<String, BTreeMap<TemplateKey, Requirements>>>);
+
+impl PodSelectors {
+    /// Applies an event of any template. Returns whether a selector has changed.
+    pub fn apply(&self, event: &Event) -> bool {
+        let key = &event.object.key;
+        if !["services", "poddisruptionbudgets", "networkpolicies"].contains(&key.resource.plural())
+        {
+            return false;
+        }
+        let object = serde_json::from_slice::<Value>(&event.object.json).ok();
+        let (mut all, namespace) = (self.0.write(), key.namespace().unwrap_or_default());
+        let known = all.entry(namespace.to_owned()).or_default();
+        let is_changed = match object.as_ref().and_then(of) {
+            Some(Attachment::Pods(Some(selector))) if event.kind != EventKind::Deleted => {
+                known.insert(key.clone(), selector.clone()) != Some(selector)
+            }
+            _ => known.remove(key).is_some(),
+        };
+        if known.is_empty() {
+            all.remove(namespace);
+        }
+        is_changed
+    }
+
+    /// Returns the objects of a namespace that select the pods of a workload.
+    pub(super) fn selecting(&self, namespace: &str, workload: &Value) -> Vec<TemplateKey> {
+        let (all, pods) = (self.0.read(), Interpreter::pod_templates(workload));
+        let selects = |selector: &Requirements| {
+            pods.iter()
+                .any(|pod| selector.matches_by(|key| pod["metadata"]["labels"][key].as_str()))
+        };
+        (all.get(namespace).into_iter().flatten())
+            .filter(|(_, selector)| selects(selector))
+            .map(|(key, _)| key.clone())
+            .collect()
     }
 }

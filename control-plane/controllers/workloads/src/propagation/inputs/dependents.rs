@@ -5,8 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use evenkeel_api::status::StatusError;
 use evenkeel_interpreter::Interpreter;
 use evenkeel_propagation::{
-    binding::{InheritedSettings, is_bound_to, propagates_dependencies},
+    binding::{InheritedSettings, is_bound_to, is_suspended, propagates_dependencies, runs_pods},
     failover::graceful_eviction,
+    plan::Snapshot,
     render_inputs,
     template::TemplateInfo,
 };
@@ -53,7 +54,9 @@ impl Inputs {
         let listed = current.map_or(&[][..], |binding| &binding.spec.required_by);
         let mut candidates = self.dependencies.dependents(key);
         // A rollback needs the dependencies of the stable revision, even if the template no longer names them.
-        let staged = self.staged_dependents(key);
+        let mut staged = self.staged_dependents(key);
+        // An object that selects their pods is propagated only by a policy.
+        staged.retain(|_| template.and_then(super::attachment::of).is_none());
         candidates.extend(staged.iter().cloned());
         for known in listed {
             let namespace = Some(known.namespace.as_str()).filter(|name| !name.is_empty());
@@ -179,6 +182,41 @@ impl Inputs {
             .required_by
             .sort_by(|a, b| (&a.namespace, &a.name).cmp(&(&b.namespace, &b.name)));
         Ok(found)
+    }
+
+    /// Returns the clusters in which dispatching is suspended for a workload that uses a template.
+    pub(super) fn frozen_in(
+        &self,
+        key: &TemplateKey,
+        snapshot: &Snapshot<'_>,
+    ) -> Result<BTreeSet<String>, StatusError> {
+        let mut frozen = BTreeSet::new();
+        if snapshot
+            .binding
+            .as_ref()
+            .is_none_or(|one| runs_pods(&one.spec))
+        {
+            return Ok(frozen);
+        }
+        for user in self.presence.suspended(key.namespace().unwrap_or_default()) {
+            let binding = self
+                .kind_of(&user)
+                .map(|kind| self.locate(&kind, &user))
+                .transpose()?;
+            let Some((binding, template)) = binding
+                .and_then(|(_, binding)| binding)
+                .zip(snapshot.template)
+            else {
+                continue;
+            };
+            let is_frozen = |name: &&String| {
+                is_suspended(&binding.spec, name)
+                    && self.has_work(&user, name)
+                    && self.may_use((&user, name), key, template)
+            };
+            frozen.extend(snapshot.works.keys().filter(is_frozen).cloned());
+        }
+        Ok(frozen)
     }
 
     /// Returns whether an object references a former or current dependency. While a script fails, it counts as doing so.

@@ -252,7 +252,7 @@ impl Inputs {
 
     /// Returns whether a workload references an object, or the object selects its pods or scales it. The templates of both count, and so do
     /// their manifests in a cluster, which a rollout, a suspension or an override makes differ.
-    fn may_use(
+    pub(super) fn may_use(
         &self,
         (workload, cluster): (&TemplateKey, &str),
         key: &TemplateKey,

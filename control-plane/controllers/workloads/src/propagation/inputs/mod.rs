@@ -84,6 +84,7 @@ pub struct Inputs {
     /// For each Service whose selector has changed, the workloads whose pod labels it follows.
     pub(super) selections: Arc<DependencyIndex>,
     pub(super) rollout_index: Arc<RolloutIndex>,
+    pub(super) selectors: Arc<attachment::PodSelectors>,
     /// Why the last writes for a template were rejected: by cluster, and under the empty name for its binding and status.
     pub(super) rejected: Arc<Mutex<HashMap<TemplateKey, BTreeMap<String, String>>>>,
     /// The watched template kinds, as they were last served. A kind that was removed is still needed to clean up its bindings.
@@ -122,6 +123,7 @@ impl Inputs {
             rollouts: Arc::default(),
             selections: Arc::default(),
             rollout_index: Arc::default(),
+            selectors: Arc::default(),
             rejected: Arc::default(),
             templates: Arc::default(),
             assumed: None,

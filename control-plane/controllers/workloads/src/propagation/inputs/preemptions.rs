@@ -9,8 +9,7 @@ use std::{
 };
 
 use evenkeel_propagation::plan::preemption::{
-    Preemptible, WorkloadName, has_pending_pods, is_replacing_pods,
-    search::{Nomination, Owner, RENEWAL_SECONDS},
+    Nomination, Owner, Preemptible, RENEWAL_SECONDS, WorkloadName, awaits_nodes, has_pending_pods,
 };
 use evenkeel_shared::binding::ResourceBinding;
 use parking_lot::RwLock;
@@ -22,15 +21,15 @@ use super::{Inputs, index::TemplateKey};
 const LIFETIME: Duration = Duration::from_secs(3 * RENEWAL_SECONDS.unsigned_abs());
 /// The time in which a preemptor's pods get their nodes before its victims return. A member would schedule both in any order.
 const HEAD_START: Duration = Duration::from_secs(10);
-/// The longest time for which a preemptor's update keeps its victims away. Each step of the update would evict them again.
+/// The longest time for which a preemptor's pending pods or its update keep its victims away. They would be evicted again.
 const UPDATE_TIME: Duration = Duration::from_mins(10);
 
 struct Nominated {
     victims: Vec<(TemplateKey, String)>,
     /// When each of these, and each victim of its earlier nominations, was last nominated.
     all_victims: BTreeMap<(TemplateKey, String), Instant>,
-    /// The clusters that the preemptor will have.
-    clusters: Vec<String>,
+    /// The binding that the preemptor will have.
+    binding: Box<ResourceBinding>,
     /// When it stopped waiting.
     ended: Option<Instant>,
     preemptor: WorkloadName,
@@ -97,9 +96,7 @@ impl Preemptions {
                 Nominated {
                     victims,
                     all_victims,
-                    clusters: (binding.spec.clusters.into_iter())
-                        .map(|target| target.name)
-                        .collect(),
+                    binding: Box::new(binding),
                     ended: None,
                     preemptor,
                     priority,
@@ -108,6 +105,16 @@ impl Preemptions {
             );
         }
         affected.into_iter().map(|(victim, _)| victim).collect()
+    }
+
+    /// Returns the binding that a template will have once the victims that it waits for have left.
+    pub fn nominated_binding(&self, key: &TemplateKey) -> Option<Box<ResourceBinding>> {
+        (self
+            .nominations
+            .read()
+            .get(key)
+            .filter(|one| one.is_current() && one.ended.is_none()))
+        .map(|one| one.binding.clone())
     }
 
     /// Returns whether a template has just been waiting for its victims.
@@ -123,7 +130,8 @@ impl Preemptions {
         (self.nominations.read().values())
             .filter(|one| one.priority > priority && one.is_current())
             .filter(|one| one.ended.is_none_or(|at| at.elapsed() < HEAD_START))
-            .flat_map(|one| one.clusters.iter().cloned())
+            .flat_map(|one| &one.binding.spec.clusters)
+            .map(|target| target.name.clone())
             .collect()
     }
 
@@ -160,17 +168,20 @@ impl Preemptions {
 impl Inputs {
     /// Returns the clusters whose free capacity a victim leaves to the workloads above its priority.
     pub(super) fn contested(&self, key: &TemplateKey, priority: i32) -> BTreeSet<String> {
-        let updating = (self
-            .preemptions
-            .recent_preemptors(key, priority)
-            .into_iter())
-        .filter(|(preemptor, cluster)| {
-            (self.work_in(preemptor, cluster)).is_some_and(|work| is_replacing_pods(&work))
-        })
-        .map(|(_, cluster)| cluster);
-        updating
-            .chain(self.preemptions.contested(priority))
-            .collect()
+        let (mut recent, mut contested) = (
+            self.preemptions.recent_preemptors(key, priority),
+            self.preemptions.contested(priority),
+        );
+        recent.retain(|(preemptor, cluster)| {
+            let binding = self
+                .kind_of(preemptor)
+                .and_then(|kind| self.locate(&kind, preemptor).ok()?.1);
+            binding.is_some_and(|one| {
+                awaits_nodes(&one, cluster, self.work_in(preemptor, cluster).as_ref())
+            })
+        });
+        contested.extend(recent.into_iter().map(|(_, cluster)| cluster));
+        contested
     }
 
     /// Returns the templates of which a pod waits for a node in a cluster.

@@ -86,6 +86,8 @@ struct Members {
 struct Inner {
     scope_of: HashMap<TemplateKey, Scope>,
     scopes: HashMap<Scope, Members>,
+    /// The workloads whose dispatching is suspended in some cluster.
+    suspended: BTreeSet<TemplateKey>,
 }
 
 #[derive(Default)]
@@ -97,7 +99,19 @@ impl Presence {
         let Inner {
             scope_of: known,
             scopes,
+            suspended,
         } = &mut *self.0.write();
+        let is_suspended = |binding: &ResourceBinding| {
+            runs_pods(&binding.spec)
+                && (binding.spec.suspension.iter()).any(|one| {
+                    one.dispatching == Some(true) || one.dispatching_on_clusters.is_some()
+                })
+        };
+        if binding.is_some_and(is_suspended) {
+            suspended.insert(key.clone());
+        } else {
+            suspended.remove(key);
+        }
         let scope = binding.map(scope_of);
         let before = match &scope {
             Some(scope) => known.insert(key.clone(), scope.clone()),
@@ -162,6 +176,18 @@ impl Presence {
             .into_iter()
             .flat_map(|members| members.counts.keys());
         all.filter(|cluster| select(cluster)).cloned().collect()
+    }
+
+    /// Returns the workloads of a namespace whose dispatching is suspended in some cluster.
+    pub fn suspended(&self, namespace: &str) -> Vec<TemplateKey> {
+        (self
+            .0
+            .read()
+            .suspended
+            .iter()
+            .filter(|key| key.namespace() == Some(namespace)))
+        .cloned()
+        .collect()
     }
 
     /// Returns the workloads whose bindings name one of some clusters.

@@ -21,8 +21,6 @@ type Links = HashMap<TemplateId, BTreeMap<Arc<str>, TemplateId>>;
 pub(crate) struct RolloutIndex {
     /// The links from the owners of snapshots to the copied objects, and back.
     links: RwLock<[Links; 2]>,
-    /// The Services whose stable revision lacks the approval of a stage, by namespace.
-    unapproved_services: RwLock<HashMap<String, BTreeSet<TemplateId>>>,
 }
 
 #[derive(Deserialize)]
@@ -76,23 +74,6 @@ impl RolloutIndex {
             }
         }
         Some([owner, copied])
-    }
-
-    pub fn set_unapproved_service(&self, service: &TemplateId, is_unapproved: bool) {
-        let mut all = self.unapproved_services.write();
-        let services = all.entry(service.namespace.clone()).or_default();
-        if is_unapproved {
-            services.insert(service.clone());
-        } else {
-            services.remove(service);
-        }
-        if services.is_empty() {
-            all.remove(&service.namespace);
-        }
-    }
-
-    pub fn unapproved_services(&self, namespace: &str) -> BTreeSet<TemplateId> {
-        (self.unapproved_services.read().get(namespace).cloned()).unwrap_or_default()
     }
 
     pub fn is_empty(&self) -> bool {

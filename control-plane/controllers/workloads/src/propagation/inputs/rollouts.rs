@@ -7,6 +7,7 @@ use std::{
 
 use evenkeel_api::{kind::Kind, status::StatusError};
 use evenkeel_control_plane_common::cache::rollouts::{self, TemplateId};
+use evenkeel_placement::fleet::ClusterView;
 use evenkeel_propagation::{
     plan::Snapshot,
     rollout::{self, Dependency, Dependent, Rollout, content::Content},
@@ -22,7 +23,7 @@ use evenkeel_shared::{
 use evenkeel_store::{Key, Resource};
 use serde_json::Value;
 
-use super::{Inputs, decode, dependents::clusters_of, index::TemplateKey};
+use super::{Inputs, attachment, decode, dependents::clusters_of, index::TemplateKey};
 
 #[expect(clippy::needless_pass_by_value, reason = "it is passed to map_err")]
 fn undecodable(error: serde_json::Error) -> StatusError {
@@ -114,7 +115,8 @@ impl Inputs {
                         .into_iter()
                         .map(|target| target.name)
                         .collect(),
-                    has_dropped: deleted.is_some_and(|deleted| self.has_dropped(owner, deleted)),
+                    has_dropped: !rollout::selects_pods(&id.group, &id.kind)
+                        && deleted.is_some_and(|deleted| self.has_dropped(owner, deleted)),
                     placement: binding.spec.placement,
                 });
             }
@@ -262,7 +264,79 @@ impl Inputs {
         })
     }
 
-    /// Reads the objects that a template references, for its rollout. They count whether or not the policy has `propagateDeps`.
+    /// Returns, for each cluster in which a workload without a strategy has yet to start, a dependency that its own rollout keeps from there.
+    pub(super) fn awaited_dependencies(
+        &self,
+        key: &TemplateKey,
+        snapshot: &Snapshot<'_>,
+    ) -> Result<BTreeMap<String, String>, StatusError> {
+        let unstaged = (snapshot.binding.iter())
+            .filter(|one| !self.rollout_index.is_empty() && rollout::strategy_name(one).is_none());
+        let new = (unstaged.flat_map(|one| &one.spec.clusters))
+            .filter(|one| !snapshot.works.contains_key(&one.name));
+        let (new, mut awaited): (Vec<_>, _) = (
+            new.filter_map(|one| self.fleet.get(&one.name)).collect(),
+            BTreeMap::new(),
+        );
+        for dependency in self
+            .dependencies
+            .dependencies_of(key)
+            .iter()
+            .filter(|_| !new.is_empty())
+        {
+            let Some(kind) = self.kind_of(dependency) else {
+                continue;
+            };
+            let (id, binding) = (id_of(&kind, dependency), self.locate(&kind, dependency)?.1);
+            let rollout = self.read_rollout(&id, binding.as_ref())?;
+            let is_withheld = |view: &&Arc<ClusterView>| {
+                rollout.withholds(view) && !self.has_work(dependency, &view.name)
+            };
+            let withheld = new.iter().map(|one| &one.view).filter(is_withheld);
+            awaited.extend(
+                withheld.map(|view| (view.name.clone(), format!("{} {}", id.kind, id.name))),
+            );
+        }
+        Ok(awaited)
+    }
+
+    /// Returns the objects that select the pods of a staged workload: now, or as one of its revisions has them.
+    fn selecting_objects(
+        &self,
+        key: &TemplateKey,
+        snapshot: &Snapshot<'_>,
+    ) -> BTreeSet<TemplateKey> {
+        let (own, namespace) = (&snapshot.rollout.own, key.namespace().unwrap_or_default());
+        let status = own.stored.as_ref().and_then(|one| one.status.as_ref());
+        let mut found: BTreeSet<_> = (snapshot.template.iter())
+            .flat_map(|one| self.selectors.selecting(namespace, one))
+            .collect();
+        for objects in (status.iter())
+            .flat_map(|one| [one.stable_revision, one.revision].map(|number| one.objects(number)))
+        {
+            let stored =
+                |object: &RevisionObject| Some(&own.snapshots.get(&object.snapshot)?.object);
+            let Some(workload) = objects.first().and_then(stored) else {
+                continue;
+            };
+            let selects = |one: &&RevisionObject| {
+                rollout::selects_pods(&one.group, &one.kind)
+                    && stored(one)
+                        .and_then(attachment::of)
+                        .is_some_and(|one| one.applies_to(workload))
+            };
+            let listed = (objects.iter().filter(selects))
+                .map(|one| TemplateId::new(&one.group, &one.kind, &one.namespace, &one.name));
+            found.extend(
+                self.keys_of(listed)
+                    .into_iter()
+                    .chain(self.selectors.selecting(namespace, workload)),
+            );
+        }
+        found
+    }
+
+    /// Reads the objects that a template references or that select its pods, for its rollout. They count whether or not the policy has `propagateDeps`.
     pub(crate) fn read_rollout_dependencies(
         &self,
         key: &TemplateKey,
@@ -277,9 +351,9 @@ impl Inputs {
             return Ok(Vec::new());
         }
         let (table, mut dependencies) = (self.registry.table(), Vec::new());
-        for referenced in self
-            .dependencies
-            .dependencies_of(key)
+        let mut all = self.selecting_objects(key, snapshot);
+        all.extend(self.dependencies.dependencies_of(key));
+        for referenced in all
             .iter()
             .filter(|other| !other.name().is_empty() && *other != key)
         {
@@ -294,11 +368,22 @@ impl Inputs {
                 .map(|(object, overrides)| {
                     Content::of(&object, &self.interpreter(kind, &object).1, &overrides)
                 });
-            // A first revision is not staged, so it must not carry a change that the dependency's own rollout holds back.
-            if snapshot.rollout.own.stored.is_none() && content.is_some() {
+            // An object enters the revisions unstaged, so it must not carry a change that its own rollout holds back.
+            let id = id_of(kind, referenced);
+            let is_entering = (snapshot
+                .rollout
+                .own
+                .stored
+                .iter()
+                .flat_map(|one| &one.status))
+            .all(|status| {
+                let mut listed = status.objects(status.revision).iter();
+                rollout::selects_pods(&id.group, &id.kind)
+                    && listed.all(|one| (&one.kind, &one.name) != (&id.kind, &id.name))
+            });
+            if is_entering && content.is_some() {
                 content = self.stable_content(kind, referenced)?.or(content);
             }
-            let id = id_of(kind, referenced);
             let is_shared = self.rollout_index.dependents_of(&id).len() > 1;
             let is_in_motion = snapshot.rollout.own.is_in_motion();
             let works = (is_in_motion || is_shared)

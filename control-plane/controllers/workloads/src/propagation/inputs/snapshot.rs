@@ -242,7 +242,9 @@ impl Inputs {
             moves: MoveInputs {
                 preemption,
                 neighbours: self.read_neighbours(&snapshot.rollout.own)?,
-                awaited_rollouts: self.withheld_services(key, &snapshot)?,
+
+                frozen_in: self.frozen_in(key, &snapshot)?,
+                awaited_dependencies: self.awaited_dependencies(key, &snapshot)?,
                 pod_labels: pod_labels.map(|all| all.into_values().collect()),
                 deleted_dependency: self.read_deleted_dependency(&id, &snapshot)?,
                 ..self.move_inputs(&snapshot)

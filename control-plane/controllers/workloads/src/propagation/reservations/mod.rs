@@ -20,13 +20,12 @@ use evenkeel_propagation::{
     failover::GateState,
     plan::{
         Interpreted, Placed, Snapshot,
-        preemption::{
-            search::{Reports, nominate},
-            waits_for_capacity,
-        },
+        preemption::{Nomination, Reports, nominate, waits_for_capacity},
         scheduler,
     },
-    reservation::{self, ReservationRequest, Reserve, place_and_reserve},
+    reservation::{
+        self, ReservationRequest, Reserve, confirm_and_reserve, lacks_capacity, place_and_reserve,
+    },
 };
 use evenkeel_runtime::off_worker_thread;
 use evenkeel_shared::{
@@ -94,7 +93,8 @@ impl Reservations {
             .unwrap_or_else(|| off_worker_thread(|| self.tracker.lock()))
     }
 
-    /// Places a template, and reserves its capacity and its quota atomically. `admit_move` is asked if the placement starts a move.
+    /// Places a template, and reserves its capacity and its quota atomically. The search for victims runs outside the lock.
+    /// `admit_move` is asked if the placement starts a move.
     pub fn place<'a>(
         &self,
         subject: &Subject<'_>,
@@ -118,7 +118,7 @@ impl Reservations {
         if !snapshot.quotas.quotas.is_empty() {
             snapshot.quotas.used_by_others = self.quota_used_by_others(key);
         }
-        let (mut declined, mut nomination) = (None, None);
+        let (mut declined, mut others) = (None, None);
         let request = ReservationRequest {
             key,
             moment,
@@ -142,17 +142,17 @@ impl Reservations {
                 let Some(placed) = placed.filter(|_| declined.is_none()) else {
                     return Reserve::Current;
                 };
-                nomination = nominate(
-                    snapshot,
-                    template,
-                    placed,
-                    Reports::Real(&|| tracker.unobserved()),
-                    |cluster, work| self.inputs.owner_of_pods(cluster, work),
-                );
-                nomination.as_ref().map_or(Reserve::Placed, |nomination| {
-                    nomination.announce(placed);
-                    Reserve::Nominated(Box::new(nomination.binding.clone()))
-                })
+                if !lacks_capacity(snapshot, template, placed) {
+                    return Reserve::Placed;
+                }
+                // A reserved pod counts twice for a moment once it is in a report, and that must cost no victim.
+                others = Some(OtherWorkloads {
+                    taken: tracker.unobserved(),
+                    ..snapshot.others.clone()
+                });
+                // Earlier victims must not take their capacity back during the search.
+                (self.inputs.preemptions.nominated_binding(key))
+                    .map_or(Reserve::Placed, Reserve::Nominated)
             },
         );
         if matches!(declined, Some(Declined::RateLimited(_)))
@@ -163,20 +163,61 @@ impl Reservations {
         if let Some(declined) = declined {
             return Err(declined);
         }
-        if let Some(nomination) = &nomination {
+        self.queue.add_all(affected);
+        let (placed, nomination) = match (placed, others) {
+            (Some(placed), Some(others)) => {
+                // A preemptor holds its quota too, or several could evict for the same one.
+                let held = self.inputs.preemptions.nominated_binding(key);
+                self.record_quota_usage(
+                    key,
+                    Some(held.as_deref().unwrap_or(&placed.binding)),
+                    Some(false),
+                );
+                snapshot.others = others;
+                let owner = |cluster: &str, work: &str| self.inputs.owner_of_pods(cluster, work);
+                let mut nomination = MutexGuard::unlocked(&mut tracker, || {
+                    off_worker_thread(|| {
+                        nominate(snapshot, template, &placed, Reports::Real, owner)
+                    })
+                });
+                if !snapshot.quotas.quotas.is_empty() {
+                    snapshot.quotas.used_by_others = self.quota_used_by_others(key);
+                }
+                let (placed, affected) = confirm_and_reserve(
+                    &mut tracker,
+                    &request,
+                    (snapshot, template),
+                    placed,
+                    &mut nomination,
+                );
+                self.queue.add_all(affected);
+                (placed, nomination)
+            }
+            (placed, _) => (placed, None),
+        };
+        Ok(self.record(key, snapshot, placed, nomination))
+    }
+
+    /// Records the quota and the victims of a decision.
+    fn record(
+        &self,
+        key: &TemplateKey,
+        snapshot: &Snapshot<'_>,
+        mut placed: Option<Placed>,
+        nomination: Option<Nomination<TemplateKey>>,
+    ) -> Option<Placed> {
+        if let Some((nomination, placed)) = nomination.as_ref().zip(placed.as_mut()) {
             let (victims, clusters) = (&nomination.victims, &nomination.binding.spec.clusters);
             tracing::debug!(?victims, ?clusters, "nominated victims");
+            nomination.announce(placed);
         }
-        // A preemptor holds its quota too, or several could evict for the same one.
-        let binding = (nomination.as_ref().map(|nomination| &nomination.binding))
-            .or(placed.as_ref().map(|placed| &placed.binding));
+        let binding = (nomination.as_ref().map(|one| &one.binding))
+            .or(placed.as_ref().map(|one| &one.binding));
         let waits = placed.as_ref().is_some_and(Placed::watches_quota);
         self.record_quota_usage(key, binding.or(snapshot.binding.as_ref()), Some(waits));
         self.queue
             .add_all(self.inputs.preemptions.nominate(key, nomination));
-        drop(tracker);
-        self.queue.add_all(affected);
-        Ok(placed)
+        placed
     }
 
     fn has_to_yield(

@@ -36,6 +36,10 @@ impl Writer {
                         left.map(|left| left.revision.0.to_string());
                     self.put(&snapshot_kind, None, encode(&snapshot)?).await?;
                 }
+                // The content that a quota has admitted belongs to no rollout.
+                if rollout.metadata.name.is_none() {
+                    return Ok(());
+                }
                 self.put(
                     &kind_of(&rollout)?,
                     rollout.metadata.namespace.as_deref(),

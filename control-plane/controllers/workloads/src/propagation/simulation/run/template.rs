@@ -6,12 +6,9 @@ use evenkeel_api::status::StatusError;
 use evenkeel_control_plane_common::cache::quotas;
 use evenkeel_propagation::{
     binding::runs_pods,
-    plan::{
-        interpret::MoveInputs,
-        preemption::{PreemptionInputs, end_preemptions},
-    },
+    plan::{interpret::MoveInputs, preemption::PreemptionInputs},
     quota,
-    simulation::SimulatedTemplate,
+    simulation::{SimulatedTemplate, end_preemptions},
     template::is_template_kind,
 };
 use evenkeel_shared::{binding::BindingSnapshot, placement::Placement};
@@ -113,7 +110,7 @@ impl Run {
                     preemptors,
                     ..context.moves.preemption
                 },
-                awaited_rollouts: context.moves.awaited_rollouts,
+
                 assumes_pods_have_nodes: self.have_nodes,
                 ..MoveInputs::default()
             },

@@ -1,0 +1,127 @@
+//! Report: what do users read? This pass turns the typed results of the others into sentences, conditions and events.
+
+pub(crate) mod decision;
+pub(crate) mod moves;
+pub(crate) mod shortages;
+pub(crate) mod status;
+pub(crate) mod template;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use evenkeel_shared::{binding::ResourceBinding, state::WorkloadState};
+
+use super::{
+    deliver::Writes,
+    input::failover::GateState,
+    observe::Facts,
+    output::Plan,
+    pace::Pace,
+    place::Placed,
+    revise::{Keep, Revision, rollout::RolloutPlan},
+};
+use crate::{binding, events::TemplateEvent, status::Delivery};
+
+/// Starts a plan, without writes, with the events of a placement and its pace.
+pub(crate) fn begin(facts: Facts<'_>, placed: &Placed, pace: &Pace<'_>) -> Plan {
+    let goal = &placed.goal;
+    let is_limited = facts.snapshot.failover.gate == GateState::RateLimited;
+    Plan {
+        evictions: moves::events(facts, goal, pace),
+        outcome: Some(placed.decision().reason),
+        requeue_after: goal
+            .causes
+            .requeue
+            .0
+            .into_iter()
+            .chain(pace.requeue.0)
+            .min(),
+        // What begins in spite of the rate limit would have left anyway.
+        started: if is_limited { 0 } else { goal.started() },
+        gated: goal.causes.gated,
+        ..Plan::default()
+    }
+}
+
+/// What the status of a binding says besides the reports of its Works.
+#[derive(Default)]
+pub(crate) struct Progress {
+    pub delivery: Delivery,
+    /// The replicas of each Work that the plan creates, by cluster.
+    pub created: BTreeMap<String, Option<i64>>,
+    /// A sentence for each copy that waits to go or to shrink.
+    pub moving: Vec<String>,
+    pub earlier_selectors: BTreeMap<String, String>,
+    /// The clusters in which the suspension of a workload keeps the object from its latest change.
+    pub frozen: BTreeSet<String>,
+    pub rollout: RolloutPlan,
+}
+
+impl Progress {
+    /// Also moves the writes and their events into the plan.
+    pub fn of(
+        facts: Facts<'_>,
+        (revision, pace): (&Revision<'_>, &Pace<'_>),
+        (writes, mut rollout): (Writes, RolloutPlan),
+        plan: &mut Plan,
+    ) -> Self {
+        let is_changed = !writes.outdated.is_empty() || !writes.created.is_empty();
+        let mut delivery = Delivery {
+            targets: pace.targets.iter().map(ToString::to_string).collect(),
+            outdated: writes.outdated,
+            errors: facts.snapshot.rejected.clone(),
+            held: BTreeSet::new(),
+            staged: writes.staged,
+            job: revision.job.clone(),
+        };
+        let mut frozen = BTreeSet::new();
+        for (cluster, keep) in writes.kept {
+            match keep {
+                Keep::Held => drop(delivery.held.insert(cluster)),
+                Keep::Frozen => drop(frozen.insert(cluster)),
+                _ => delivery
+                    .errors
+                    .extend(keep.error().map(|error| (cluster, error))),
+            }
+        }
+        delivery
+            .errors
+            .retain(|cluster, _| pace.targets.contains(cluster.as_str()));
+        delivery.outdated.extend(delivery.errors.keys().cloned());
+        if let Some((cluster, dependency)) = facts.inputs.awaited_dependencies.first_key_value() {
+            let message = format!(
+                "The workload starts in {cluster} once the rollout of {dependency} has reached it, which may need an approval."
+            );
+            rollout
+                .state
+                .get_or_insert((WorkloadState::NeedsApproval, message));
+        }
+        plan.steps
+            .extend(writes.steps.into_iter().chain(rollout.steps.drain(..)));
+        (plan.problem_events, plan.rollout_events) =
+            (writes.events, std::mem::take(&mut rollout.events));
+        plan.requeue_after = plan
+            .requeue_after
+            .into_iter()
+            .chain(rollout.requeue_after)
+            .min();
+        plan.problem_events
+            .extend(warn_of_partition(facts, revision.binding).filter(|_| is_changed));
+        Self {
+            delivery,
+            created: writes.created,
+            moving: moves::describe(pace),
+            earlier_selectors: writes.earlier_selectors,
+            frozen,
+            rollout,
+        }
+    }
+}
+
+fn warn_of_partition(facts: Facts<'_>, binding: &ResourceBinding) -> Option<TemplateEvent> {
+    let partition =
+        facts.object["spec"]["updateStrategy"]["rollingUpdate"]["partition"].as_i64()?;
+    (partition > 0 && binding::is_divided(&binding.spec) && binding.spec.clusters.len() > 1).then(|| {
+        let message = format!("The replicas are divided, and the partition counts in each cluster: the first {partition} pod(s) of each are not updated. To update some clusters first, use a rollout strategy.");
+        TemplateEvent::warning("PartitionNotDivided", &message)
+    })
+}

@@ -1,0 +1,413 @@
+//! Revise: which content may each cluster have? This pass alone advances rollouts and chooses manifests.
+
+pub(crate) mod baseline;
+pub(crate) mod paused;
+pub(crate) mod replacement;
+pub(crate) mod rollout;
+pub(crate) mod selection;
+pub(crate) mod selectors;
+
+use std::{cell::OnceCell, collections::BTreeMap};
+
+use evenkeel_interpreter::script::ScriptError;
+use evenkeel_placement::fleet::ClusterView;
+use evenkeel_shared::{
+    binding::ResourceBinding, delivery::AUTHORSHIP_ANNOTATION, names, rollout::DIGEST_ANNOTATION,
+    well_known::TEMPLATE_GENERATION_ANNOTATION, work::Work,
+};
+
+use self::selection::{Selection, Selector};
+use super::{
+    input::{Snapshot, content::Content},
+    observe::{Facts, policy::is_force_drained},
+    place::{Hold, Placed},
+};
+use crate::{
+    binding,
+    jobs::{self, Assignment},
+    overrides::APPLIED_ANNOTATIONS,
+    restriction,
+    template::group_of,
+    work::{self, RenderError, Renderer, WorkParams},
+};
+
+/// Why a cluster keeps its Work as it is, or gets none. The first reason that applies counts.
+#[derive(Debug)]
+pub(crate) enum Keep {
+    /// 1. A terminating Work is recreated once it is gone, and a terminating cluster gets none.
+    Terminating,
+    /// 2. The rollout that says which revision the cluster gets is not stored yet, or gives it none and it has no Work to scale.
+    ///    A new copy also waits for the rollouts of its dependencies.
+    RolloutUndecided,
+    /// 3. The manifest cannot be rendered, and an outdated one is safer than a wrong one.
+    Unrenderable(RenderError),
+    /// 4. A workload that uses the object is suspended there.
+    Frozen,
+    /// 5. A PlacementRestriction of this name forbids the cluster, and the Work does not shrink.
+    Restricted(String),
+    /// 6. A quota or a failing script holds the change, and the Work does not shrink.
+    Held,
+}
+
+/// The contents of one binding's Works.
+pub(crate) struct Revision<'a> {
+    facts: Facts<'a>,
+    pub binding: &'a ResourceBinding,
+    hold: Hold,
+    holds_content: bool,
+    pub selector: Selector<'a>,
+    pub job: Assignment,
+    names: WorkNames,
+    latest: OnceCell<Renderer<'a>>,
+    /// The renderers of the template's earlier contents, by digest.
+    earlier: OnceCell<BTreeMap<&'a str, Result<Renderer<'a>, ScriptError>>>,
+}
+
+impl<'a> Revision<'a> {
+    pub fn new(
+        facts: Facts<'a>,
+        binding: &'a ResourceBinding,
+        (hold, holds_content): (Hold, bool),
+    ) -> Self {
+        let (snapshot, object, info) = (facts.snapshot, facts.object, facts.info);
+        let observed = facts.observed;
+        let mut job = jobs::assign(object, binding, &snapshot.works);
+        job.give_up(|name| observed.cluster(name).is_some_and(is_force_drained));
+        let selector = Selector::new(snapshot, object, info, binding);
+        Self {
+            facts,
+            binding,
+            hold,
+            holds_content,
+            selector,
+            job,
+            names: WorkNames::of(binding),
+            latest: OnceCell::new(),
+            earlier: OnceCell::new(),
+        }
+    }
+
+    pub fn of(facts: Facts<'a>, placed: &'a Placed) -> Self {
+        Self::new(
+            facts,
+            &placed.binding,
+            (placed.hold, placed.goal.quota.holds_content),
+        )
+    }
+
+    pub fn renderer(&self, selection: Selection<'_>) -> Result<&Renderer<'a>, RenderError> {
+        let latest = self.latest.get_or_init(|| self.facts.renderer());
+        let rollouts = &self.facts.snapshot.rollout;
+        let content = match selection {
+            Selection::Earlier(content) => content,
+            Selection::Missing => return Err(RenderError::MissingSnapshot),
+            Selection::Unstaged | Selection::Latest(_) | Selection::Undecided(_) => {
+                return Ok(latest);
+            }
+        };
+        let earlier = self.earlier.get_or_init(|| {
+            let all = ([&rollouts.own]
+                .into_iter()
+                .chain(rollouts.dependents.iter().map(|one| &one.rollout)))
+            .flat_map(|one| one.snapshots.values());
+            let is_own = |one: &&Content| {
+                one.object["kind"] == self.facts.object["kind"]
+                    && one.object["metadata"]["name"] == self.facts.info.name.as_str()
+            };
+            all.filter(is_own)
+                .map(|one| (one.digest.as_str(), latest.for_content(one)))
+                .collect()
+        });
+        let renderer = earlier
+            .get(content.digest.as_str())
+            .ok_or(RenderError::MissingSnapshot)?;
+        renderer.as_ref().map_err(|error| error.clone().into())
+    }
+
+    /// Returns a cluster's replicas after overrides, or `None` if it has no overrides or they fail.
+    pub fn overridden_replicas(
+        &self,
+        sized: &ResourceBinding,
+        cluster: &ClusterView,
+    ) -> Option<i64> {
+        let renderer = self
+            .renderer(self.select(cluster).0)
+            .ok()
+            .filter(|one| one.has_overrides())?;
+        renderer.replicas_in(&renderer.overridden(sized, cluster)?)
+    }
+
+    /// Returns whether a cluster that gets the workload starts its pods.
+    pub fn can_start(&self, cluster: &ClusterView) -> bool {
+        !binding::is_suspended(&self.binding.spec, &cluster.name)
+            && !paused::blocks(&self.selector, self.selector.select(cluster), &cluster.name)
+    }
+
+    /// Returns whether all new Works have the same content.
+    pub fn is_uniform(&self) -> bool {
+        self.hold == Hold::Nothing
+            && self.facts.snapshot.overrides.is_empty()
+            && self.job.completions.is_empty()
+            && self.facts.inputs.pod_labels.is_none()
+            && self.facts.inputs.awaited_dependencies.is_empty()
+    }
+
+    pub fn name_in(&self, cluster: &str) -> &str {
+        let snapshot = self.facts.snapshot;
+        (snapshot.works.get(cluster))
+            .map_or_else(|| self.names.for_new_work(snapshot, cluster), Work::name)
+    }
+
+    /// Returns what a cluster's Work is rendered from, and whether that stands in for a content that a quota holds back.
+    fn select(&self, cluster: &ClusterView) -> (Selection<'_>, bool) {
+        let selection = self.selector.select(cluster);
+        match (
+            selection,
+            self.selector.own().admitted_content(&self.facts.info.uid),
+        ) {
+            _ if !self.holds_content => (selection, false),
+            (Selection::Earlier(content) | Selection::Latest(content), Some(admitted))
+                if content.digest == admitted.digest =>
+            {
+                (selection, false)
+            }
+            (_, admitted) => (admitted.map_or(selection, Selection::Earlier), true),
+        }
+    }
+
+    /// Returns a cluster's next Work with the replicas that `sized` gives it, or the reason against it.
+    pub fn work(&self, cluster: &ClusterView, sized: &ResourceBinding) -> Result<Work, Keep> {
+        let (snapshot, name) = (self.facts.snapshot, cluster.name.as_str());
+        let (current, (selection, is_stand_in)) = (snapshot.works.get(name), self.select(cluster));
+        if cluster.terminating
+            || current.is_some_and(|work| work.metadata.deletion_timestamp.is_some())
+        {
+            return Err(Keep::Terminating);
+        }
+
+        if matches!(selection, Selection::Undecided(content) if current.is_none_or(|current| !content.is_in(current)))
+        {
+            return Err(Keep::RolloutUndecided);
+        }
+        if current.is_none() && self.facts.inputs.awaited_dependencies.contains_key(name) {
+            return Err(Keep::RolloutUndecided);
+        }
+        let work = if self.selector.is_withheld(cluster) {
+            let scaled = |current| {
+                self.only_scaled(
+                    current,
+                    &self.render(Selection::Unstaged, cluster, sized).ok()?,
+                )
+            };
+            current.and_then(scaled).ok_or(Keep::RolloutUndecided)?
+        } else {
+            self.render(selection, cluster, sized)
+                .map_err(Keep::Unrenderable)?
+        };
+        if !is_stand_in && current.is_some_and(|current| current.spec == work.spec) {
+            return Ok(work);
+        }
+        if current.is_some_and(Work::is_applied)
+            && self.facts.inputs.frozen_in.contains(name)
+            && !work.spec.suspend_dispatching
+        {
+            return Err(Keep::Frozen);
+        }
+        let scaled_down = || current.and_then(|current| self.scaled_down(current, &work));
+        if let Some(restriction) = snapshot
+            .restrictions
+            .forbidding(cluster, &self.binding.spec)
+        {
+            return scaled_down().ok_or_else(|| Keep::Restricted(restriction.to_owned()));
+        }
+        // A count that cannot be read must not pass for a scale-down to zero.
+        if self.hold != Hold::Nothing && self.is_uncountable(&work) {
+            return Err(Keep::Held);
+        }
+        let grows = current.is_none_or(|current| work::replicas(current) < work::replicas(&work));
+        match current {
+            _ if self.hold == Hold::Everything && grows => Err(Keep::Held),
+            _ if !is_stand_in => Ok(work),
+            Some(current) => {
+                let mut kept = self.resized(current, &work).unwrap_or_else(|| Work {
+                    status: None,
+                    ..current.clone()
+                });
+                kept.spec.suspend_dispatching = work.spec.suspend_dispatching;
+                (kept.spec != current.spec)
+                    .then_some(kept)
+                    .ok_or(Keep::Held)
+            }
+            None if matches!(selection, Selection::Earlier(_)) => Ok(work),
+            None => self.like_sibling(work).ok_or(Keep::Held),
+        }
+    }
+
+    fn render(
+        &self,
+        selection: Selection<'_>,
+        cluster: &ClusterView,
+        sized: &ResourceBinding,
+    ) -> Result<Work, RenderError> {
+        let (snapshot, info, inputs) = (self.facts.snapshot, self.facts.info, self.facts.inputs);
+        let name = cluster.name.as_str();
+        if let Some(error) = &info.error {
+            return Err(error.clone().into());
+        }
+        let current = snapshot.works.get(name);
+        let generation = match selection {
+            // A Work that keeps its content keeps its generation too, so that the member sees no change.
+            Selection::Earlier(content) => (current
+                .filter(|current| content.is_in(current))
+                .and_then(work::template_generation))
+            .or(Some(content.generation)),
+            _ => None,
+        };
+        let params = WorkParams {
+            name: self.name_in(name),
+            completions: self.job.completions.get(name).copied(),
+            generation,
+            current,
+        };
+        let mut work = self.renderer(selection)?.render(sized, cluster, params)?;
+        paused::resume(&mut work, &self.selector, selection, name);
+        snapshot.restrictions.limit_conflict_resolution(&mut work);
+        if let Some(current) = current {
+            paused::mark_unchanged_pods(&mut work, current);
+            baseline::mark(&mut work, current, &self.selector);
+            jobs::keep_manifest(&mut work, current);
+        }
+        selectors::follow_pods(
+            &mut work,
+            name,
+            snapshot,
+            inputs.pod_labels.as_deref().unwrap_or_default(),
+        );
+        let digest = match selection {
+            Selection::Latest(content)
+            | Selection::Earlier(content)
+            | Selection::Undecided(content) => Some(content.digest.clone()),
+            Selection::Unstaged | Selection::Missing => None,
+        };
+        work::annotate(
+            &mut work,
+            DIGEST_ANNOTATION,
+            digest.filter(|_| self.selector.latest.is_some()),
+        );
+        Ok(work)
+    }
+
+    fn is_uncountable(&self, work: &Work) -> bool {
+        (work.spec.workload.manifests.iter())
+            .any(|one| self.facts.snapshot.interpreter.uncountable(one).is_some())
+    }
+
+    /// Returns the Work of a cluster that may get no revision. Scaling is not staged, but a count that other overrides lead to is part of
+    /// another revision. Only a copy of a revision in use grows, and not from zero, because that revision may never have run there.
+    fn only_scaled(&self, current: &Work, next: &Work) -> Option<Work> {
+        let (before, selector) = (work::replicas(current)?, &self.selector);
+        let may_grow = before > 0
+            && !selector.is_rolled_back()
+            && (selector.own().contents(&selector.info.uid)).any(|one| one.is_in(current));
+        let is_scaling = (may_grow || work::replicas(next) <= Some(before))
+            && !next.spec.suspend_dispatching
+            && has_same_overrides(current, next)
+            && !self.is_uncountable(next);
+        self.resized(current, if is_scaling { next } else { current })
+    }
+
+    /// Returns the `current` Work with the replicas of the `next`, if those are fewer and no suspension holds them.
+    fn scaled_down(&self, current: &Work, next: &Work) -> Option<Work> {
+        let is_suspended = next.spec.suspend_dispatching && !current.spec.suspend_dispatching;
+        (self.resized(current, next))
+            .filter(|_| !is_suspended && work::replicas(next) < work::replicas(current))
+    }
+
+    /// Returns the `current` Work with the replicas of the `next`, and no other change.
+    fn resized(&self, current: &Work, next: &Work) -> Option<Work> {
+        let count = work::replicas(next)?;
+        let mut work = Work {
+            status: None,
+            ..current.clone()
+        };
+        if Some(count) != work::replicas(current) {
+            let manifest = work.spec.workload.manifests.first_mut()?;
+            (self.facts.snapshot.interpreter)
+                .revise_replicas(manifest, count.try_into().ok()?)
+                .ok()?;
+        }
+        work::annotate(
+            &mut work,
+            work::REPLICAS_ANNOTATION,
+            work::annotation(next, work::REPLICAS_ANNOTATION).cloned(),
+        );
+        Some(work)
+    }
+
+    /// Gives a new Work the content that another cluster runs with the same overrides. Releases up to 0.3.0 stored no admitted content.
+    fn like_sibling(&self, mut work: Work) -> Option<Work> {
+        let siblings =
+            (self.facts.snapshot.works.values()).filter(|other| has_same_overrides(other, &work));
+        let mut last = self.resized(
+            siblings.max_by_key(|other| work::template_generation(other))?,
+            &work,
+        )?;
+        let manifest = work.spec.workload.manifests.first_mut()?;
+        let mut content = last.spec.workload.manifests.pop()?;
+        let before = std::mem::replace(&mut content["metadata"], manifest["metadata"].take());
+        let annotations = work::metadata_map(&mut content, "annotations");
+        for key in [TEMPLATE_GENERATION_ANNOTATION, AUTHORSHIP_ANNOTATION] {
+            annotations.remove(key);
+            annotations.extend(
+                before["annotations"]
+                    .get(key)
+                    .map(|value| (key.to_owned(), value.clone())),
+            );
+        }
+        *manifest = content;
+        Some(work)
+    }
+}
+
+fn has_same_overrides(first: &Work, second: &Work) -> bool {
+    (APPLIED_ANNOTATIONS.iter())
+        .all(|key| work::annotation(first, key) == work::annotation(second, key))
+}
+
+/// The names that the Works of a binding can have.
+pub(crate) struct WorkNames {
+    /// The name that Karmada would give, if it is valid.
+    karmada: Option<String>,
+    unique: String,
+}
+
+impl WorkNames {
+    pub fn of(binding: &ResourceBinding) -> Self {
+        let resource = &binding.spec.resource;
+        let karmada = names::work_name(&resource.kind, &resource.name, &resource.namespace);
+        let group = group_of(&resource.api_version);
+        Self {
+            karmada: names::is_valid(&karmada).then_some(karmada),
+            unique: names::unique_name(group, &resource.kind, &resource.namespace, &resource.name),
+        }
+    }
+
+    pub fn for_new_work(&self, snapshot: &Snapshot<'_>, cluster: &str) -> &str {
+        let free = self
+            .karmada
+            .as_ref()
+            .filter(|_| !snapshot.work_name_taken.contains(cluster));
+        free.unwrap_or(&self.unique)
+    }
+}
+
+impl Keep {
+    /// Returns the error that a user has to act on, if the reason is one.
+    pub fn error(&self) -> Option<String> {
+        match self {
+            Self::Unrenderable(error) => Some(error.to_string()),
+            Self::Restricted(name) => Some(restriction::forbidden_message(name)),
+            _ => None,
+        }
+    }
+}

@@ -1,0 +1,163 @@
+//! Keeps together the rollouts of workloads that share a changed dependency. A cluster has one content of it for all of them.
+//! The neighbours of a neighbour are neighbours too.
+//!
+//! 1. A revision does not become stable before its neighbours have passed their stages too, because a rollback of theirs sets the
+//!    dependency back.
+//! 2. A cluster gives up a superseded revision that it was still waiting for. The content of that would otherwise arrive as the oldest,
+//!    although no neighbour's stage was ever opened for it.
+//! 3. While a neighbour has rolled the dependency back, all clusters run the stable revision, which is the one that has that content.
+//!    The stages begin again when the neighbour goes on.
+
+use std::collections::VecDeque;
+
+use evenkeel_shared::{
+    rollout::{
+        ClusterRolloutState as State, RevisionObject, RolloutPhase, StagedRollout,
+        StagedRolloutStatus,
+    },
+    state::WorkloadState,
+};
+
+use super::{Draft, failure::return_to_stable, health::Participants, stages::is};
+use crate::{events::TemplateEvent, status::join_truncated};
+
+/// Returns whether the latest revision has another content of a dependency than the stable one. It is internal.
+#[doc(hidden)]
+pub fn changes(status: &StagedRolloutStatus, dependency: &RevisionObject) -> bool {
+    let snapshot = |revision: i64| {
+        let mut objects = status.objects(revision).iter();
+        let object = objects.find(|object| object.is_same_object(dependency))?;
+        Some(&object.snapshot).filter(|name| !name.is_empty())
+    };
+    (snapshot(status.revision).zip(snapshot(status.stable_revision)))
+        .is_some_and(|(latest, stable)| latest != stable)
+}
+
+/// Returns a dependency that two rollouts both change, if they have a cluster in common.
+fn shared<'a>(
+    own: &'a StagedRolloutStatus,
+    other: &StagedRolloutStatus,
+) -> Option<&'a RevisionObject> {
+    let mut dependencies = own.objects(own.revision).iter().skip(1);
+    (dependencies.find(|one| changes(own, one) && changes(other, one)))
+        .filter(|_| (other.clusters.iter()).any(|one| own.cluster(&one.name).is_some()))
+}
+
+/// Describes the nearest neighbour of `own` among `others` whose status satisfies `matches`.
+fn find(
+    own: &StagedRolloutStatus,
+    others: &[StagedRollout],
+    matches: impl Fn(&StagedRolloutStatus) -> bool,
+) -> Option<String> {
+    let mut unseen: Vec<_> = (others.iter())
+        .filter_map(|other| Some((&other.spec.resource, other.status.as_ref()?)))
+        .collect();
+    let mut reached = VecDeque::from([(String::new(), own)]);
+    while let Some((with, from)) = reached.pop_front() {
+        for (workload, status) in unseen.extract_if(.., |(_, one)| shared(from, one).is_some()) {
+            let name = format!("{} {}", workload.kind, workload.name);
+            if matches(status) {
+                let object = shared(from, status)?;
+                return Some(format!(
+                    "{name}, which shares {} {}{with}",
+                    object.kind, object.name
+                ));
+            }
+            reached.push_back((format!(" with {name}"), status));
+        }
+    }
+    None
+}
+
+/// Returns what a revision that has passed its stages waits for by rule 1. Its status names no stage meanwhile.
+pub(super) fn awaited(own: &StagedRolloutStatus, others: &[StagedRollout]) -> Option<String> {
+    let neighbour = find(own, others, |status| {
+        status.has_failed() || !status.stage.is_empty()
+    })?;
+    Some(format!(
+        "Revision {} has passed all stages, and waits for the rollout of {neighbour}.",
+        own.revision
+    ))
+}
+
+/// Applies rule 2.
+pub(super) fn give_up_superseded(
+    status: &mut StagedRolloutStatus,
+    participants: &Participants<'_>,
+) {
+    for cluster in &mut status.clusters {
+        if is(cluster, &State::Pending)
+            && (participants.get(cluster.name.as_str())).is_some_and(|one| one.is_blocked)
+            && let Some(previous) = cluster.previous_revision.take()
+        {
+            cluster.revision = previous;
+        }
+    }
+}
+
+/// Says whose rollout a cluster waits for, because it has not got the latest content of a shared `object` there.
+pub(super) fn describe_wait(
+    object: &str,
+    own: &StagedRolloutStatus,
+    others: &[StagedRollout],
+) -> String {
+    let describe = |other: &StagedRollout| {
+        let workload = &other.spec.resource;
+        let status = other
+            .status
+            .as_ref()
+            .filter(|status| shared(own, status).is_some())?;
+        let is_open = status.stages.iter().any(|stage| stage.name == status.stage);
+        let is_approved = status.approvals.iter().any(|one| one.stage == status.stage);
+        let what = if is_open || is_approved || status.stage.is_empty() {
+            String::new()
+        } else {
+            format!(
+                ", which waits for the approval or the window of stage {}",
+                status.stage
+            )
+        };
+        Some(format!("{} {}{what}", workload.kind, workload.name))
+    };
+    let names: Vec<_> = others.iter().filter_map(describe).collect();
+    if names.is_empty() {
+        format!("{object} follows the rollout of another workload too")
+    } else {
+        format!(
+            "{object} also follows the rollout of {}",
+            join_truncated(names)
+        )
+    }
+}
+
+/// Applies rule 3 to a running rollout. Returns whether a neighbour is rolled back.
+pub(super) fn follow_rollback(draft: &mut Draft, others: &[StagedRollout], first: &str) -> bool {
+    let status = &mut draft.status;
+    let Some(neighbour) = find(status, others, |status| {
+        status.phase == Some(RolloutPhase::RolledBack)
+    }) else {
+        return false;
+    };
+    let (revision, stable) = (status.revision, status.stable_revision);
+    (status.clusters.iter_mut())
+        .filter(|one| one.revision > 0 && !is(one, &State::Unchanged))
+        .for_each(|one| return_to_stable(one, stable, &draft.unapproved));
+    status.phase = Some(RolloutPhase::Progressing);
+    status.stages.clear();
+    first.clone_into(&mut status.stage);
+    let withheld = draft.unapproved.describe_clusters(status);
+    let except = if withheld.is_empty() {
+        String::new()
+    } else {
+        format!(", except {}", join_truncated(withheld))
+    };
+    let message = format!(
+        "The rollout of {neighbour}, is rolled back. Until that goes on, revision {revision} waits and its clusters return to revision {stable}{except}."
+    );
+    draft.obstacle = Some(WorkloadState::RolloutPaused);
+    if draft.status.message != message {
+        draft.record(TemplateEvent::warning("RolloutPaused", &message), "");
+        draft.status.message = message;
+    }
+    true
+}

@@ -1,3 +1,0 @@
-//! A decoded RolloutStrategy.
-
-pub use evenkeel_stages::strategy::{Stage, Strategy};
