@@ -118,6 +118,10 @@
 #
 # - A preemptor's update has evicted a victim in one cluster when that cluster reported a pending pod before the other did. The
 #   end-to-end test orders the two reports. The cause is suspected to be that race, and has not been confirmed.
+# - A NetworkPolicy or a Service that a staged release creates reaches all clusters at once, and stays after a rollback.
+# - A revision that has passed its stages at zero replicas is not judged when its first pods start, so a bad image stays everywhere.
+# - A CronJob's `suspend` is staged like any other edit, so it may wait for an approval while runs go on.
+# - A workload without a strategy whose edit a quota holds moves without a ConfigMap that was deleted with that edit.
 # - A Work's report shares the slots of its namespace with the applies that a webhook hangs, and gets one about once a minute. Its write
 #   fails if the control plane is down just then, so the binding stays Healthy for minutes (`HealthyWithoutPods`).
 # - Scaling undoes what a webhook changed when the object was created, which replaces every pod. No simulation predicts that.

@@ -68,10 +68,11 @@ fn a_revision_that_a_quota_has_held_back_waits_for_the_next_window() {
 }
 
 #[test]
-fn a_held_revision_that_changes_a_shared_dependency_has_started() {
+fn a_held_revision_that_changes_a_shared_dependency_waits_too() {
     let mut world = with_two_windows();
     world.add_workload("api", &json!({}));
     exceed_a_quota_for_one_window(&mut world);
+    assert_eq!(world.running_in("m0"), Some(["v1", "c1"]));
+    end(&mut world, "Succeeded");
     assert_eq!(world.running_in("m0"), Some(["v2", "c2"]));
-    assert_eq!(world.phase(), "Succeeded");
 }

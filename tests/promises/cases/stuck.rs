@@ -112,3 +112,27 @@ fn stuck_replicas_return_to_a_cluster_that_was_only_full() {
         }
     });
 }
+
+#[test]
+fn replicas_move_at_once_after_an_edit_with_which_they_do_not_fit() {
+    case(2, &["--rebalance-after=1h"], async |fleet| {
+        let (hub, [m1, m2]) = (&fleet.hub, &fleet.m[..]) else {
+            unreachable!()
+        };
+        let packed = "replicaScheduling: {replicaSchedulingType: Divided, replicaDivisionPreference: Aggregated}";
+        hub.apply(&own_policy("web", packed, "")).await;
+        hub.apply(&deployment("replicas: 4", &requesting(1, "app")))
+            .await;
+        hub.wait_for_value(WEB, "/status/availableReplicas", 4)
+            .await;
+        // The pods are in the next report of their cluster's capacity.
+        hub.assert_stays(WEB, "/status/availableReplicas", 4).await;
+        hub.apply(&deployment("replicas: 4", &requesting(3, "app")))
+            .await;
+        hub.wait_for_shares("web-deployment", json!({"m1": 2, "m2": 2}))
+            .await;
+        for member in [m1, m2] {
+            member.wait_for_available("web", 2).await;
+        }
+    });
+}

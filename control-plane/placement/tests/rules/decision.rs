@@ -26,7 +26,7 @@ pub fn decide(
     decide_asked(request, fleet)
 }
 
-fn cluster(name: &str) -> ClusterView {
+pub fn cluster(name: &str) -> ClusterView {
     ClusterView {
         name: name.into(),
         ready: true,

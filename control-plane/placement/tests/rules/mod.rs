@@ -8,4 +8,5 @@ mod decision;
 mod division;
 mod estimate;
 mod groups;
+mod offers;
 mod ties;

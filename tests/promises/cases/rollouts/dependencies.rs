@@ -273,3 +273,32 @@ fn a_pruned_dependency_stays_until_no_rollback_can_need_it() {
         canary.wait_for_deletion("v1/configmaps/new").await;
     });
 }
+
+#[test]
+fn an_edit_reaches_what_only_the_stable_pods_use_after_a_rollback() {
+    const OLD: &str = "v1/configmaps/old";
+    case(2, &[], async |fleet| {
+        stage(&fleet, &strategy("", "", "progressDeadline: 20s")).await;
+        let (hub, staged) = (&fleet.hub, format!("{STAGED}, propagateDeps: true"));
+        for name in ["old", "new"] {
+            hub.apply(&config_map(name, 1)).await;
+        }
+        hub.apply(&using("old")).await;
+        fleet
+            .apply_policy("apps/v1/Deployment", "m1, m2", "", &staged)
+            .await;
+        wait_for_rollout(&fleet).await;
+        hub.apply(&using("new").replace("image: app", "image: missing"))
+            .await;
+        hub.wait_for_value(ROLLOUT, "/status/phase", "RolledBack")
+            .await;
+        hub.assert_stays(ROLLOUT, "/status/phase", "RolledBack")
+            .await;
+
+        hub.patch(OLD, json!({"data": {"value": "2"}})).await;
+        for member in &fleet.m {
+            member.wait_for_value(OLD, "/data/value", "2").await;
+            assert_eq!(member.field(WEB, IMAGE).await, "app");
+        }
+    });
+}

@@ -203,3 +203,48 @@ async fn approve_latest(fleet: &Fleet) {
         .approve(&approval(revision.as_i64().unwrap(), "production"))
         .await;
 }
+
+#[test]
+fn neither_an_undo_of_the_workload_nor_a_label_releases_a_service_that_was_rolled_back() {
+    case(2, &[], async |fleet| {
+        release_first(&fleet, &strategy("", "", "progressDeadline: 20s")).await;
+        let (hub, canary) = (&fleet.hub, &fleet.m[0]);
+        release(&fleet, "b", "missing").await;
+        hub.wait_for_value(ROLLOUT, "/status/phase", "RolledBack")
+            .await;
+        canary.wait_for_value(SERVICE, TARGET_PORT, "http-a").await;
+        hub.label(SERVICE, "team", "shop").await;
+        canary.assert_stays(SERVICE, TARGET_PORT, "http-a").await;
+        hub.apply(&labelled("a", &requesting(1, "app"))).await;
+        hub.wait_for_text(
+            &binding("web-deployment"),
+            "The last edit of Service web was rolled back",
+        )
+        .await;
+        canary.assert_stays(SERVICE, TARGET_PORT, "http-a").await;
+
+        hub.apply(&labelled("b", &requesting(1, "missing"))).await;
+        canary.wait_for_value(SERVICE, TARGET_PORT, "http-b").await;
+    });
+}
+
+#[test]
+fn a_service_waits_with_pods_that_a_quota_holds() {
+    case(2, &[], async |fleet| {
+        release_first(&fleet, &strategy("", "", "")).await;
+        let (hub, canary) = (&fleet.hub, &fleet.m[0]);
+        hub.apply("{apiVersion: policy.karmada.io/v1alpha1, kind: FederatedResourceQuota, metadata: {name: team}, spec: {overall: {cpu: 3}}}").await;
+        hub.apply(&labelled("a", &requesting(2, "next"))).await;
+        hub.wait_for_text(ROLLOUT, "a quota holds the revision back")
+            .await;
+        hub.patch(
+            SERVICE,
+            json!({"spec": {"ports": [{"port": 80, "targetPort": 9090}]}}),
+        )
+        .await;
+        canary.assert_stays(SERVICE, TARGET_PORT, "http-a").await;
+        hub.delete("policy.karmada.io/v1alpha1/federatedresourcequotas/team")
+            .await;
+        fleet.m[1].wait_for_value(SERVICE, TARGET_PORT, 9090).await;
+    });
+}

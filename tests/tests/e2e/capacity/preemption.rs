@@ -1,5 +1,6 @@
 //! Workloads of different priorities compete for capacity.
 
+use evenkeel_tests::harness::eventually;
 use serde_json::{Value, json};
 
 use super::{
@@ -8,7 +9,9 @@ use super::{
     policy,
 };
 use crate::e2e::{
+    ARRIVES,
     delivery::fixture::{binding, workload},
+    operations::remote,
     trust::assert_contains,
 };
 
@@ -240,5 +243,35 @@ async fn a_victim_moves_before_a_job_takes_its_nodes_as_a_whole() {
     );
     for member in 0..2 {
         set_gpus(&fleet, member, 1, None).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_dry_run_of_a_drain_names_the_victims() {
+    let fleet = start().await;
+    let hub = &fleet.hub;
+    for member in 0..2 {
+        set_gpus(&fleet, member, 0, Some(2)).await;
+    }
+    let preferring = format!(
+        "clusterAffinities: [{{affinityName: a, clusterNames: [m1]}}, {{affinityName: b, clusterNames: [m2]}}], {DYNAMIC}"
+    );
+    hub.apply(&app("web", (1, 2), &preferring, &class("high")))
+        .await;
+    hub.apply(&app("batch", (1, 2), &IN_M1.replace("m1", "m2"), ""))
+        .await;
+    fleet.m[0].wait_for_available("web", 1).await;
+    fleet.m[1].wait_for_available("batch", 1).await;
+    eventually("the victim is named", ARRIVES, async || {
+        let plan = remote(&fleet.control_plane, "drain m1 --dry-run").await?;
+        if plan.contains("/batch: would be preempted") {
+            Ok(())
+        } else {
+            Err(plan)
+        }
+    })
+    .await;
+    for member in 0..2 {
+        set_gpus(&fleet, member, 0, None).await;
     }
 }

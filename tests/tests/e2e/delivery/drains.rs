@@ -150,3 +150,22 @@ async fn uncordoning_restores_a_workload_that_is_never_purged() {
     fleet.m[1].wait_for_value(WEB, "/spec/replicas", 1).await;
     assert_eq!(fleet.m[0].field(WEB, "/spec/replicas").await, 1);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_dry_run_says_that_claims_stay_behind() {
+    let fleet = Fleet::start(2).await;
+    let pod =
+        format!("{APP}, volumes: [{{name: data, persistentVolumeClaim: {{claimName: data}}}}]");
+    fleet.hub.apply(&deployment("", &pod)).await;
+    fleet.apply_policy(DEPLOYMENT, "m1", ONE_CLUSTER, "").await;
+    fleet.m[0].wait_for_object(WEB).await;
+    fleet
+        .apply_policy(DEPLOYMENT, "m1, m2", ONE_CLUSTER, "")
+        .await;
+    assert_prints(
+        &fleet,
+        "drain m1 --dry-run",
+        &["would move to m2. Its volume claims stay behind"],
+    )
+    .await;
+}

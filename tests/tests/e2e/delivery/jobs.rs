@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::fixture::{ApiServer, DIVIDED, Fleet, binding, renaming_policy};
+use super::fixture::{ApiServer, DIVIDED, Fleet, binding, broken_in, renaming_policy};
 use crate::e2e::operations::{assert_has, remote};
 
 const JOB: &str = "batch/v1/jobs/task";
@@ -276,4 +276,27 @@ async fn a_finished_job_that_is_orphaned_and_applied_again_runs_again() {
         member.wait_for_release(JOB).await;
     }
     assert_ne!(runs[0], runs[1]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_job_that_finishes_during_its_move_loses_its_replacement() {
+    let fleet = Fleet::start(2).await;
+    let (hub, [m1, m2]) = (&fleet.hub, &fleet.m[..]) else {
+        unreachable!()
+    };
+    hub.apply(&broken_in("m2").replace("apps/v1, kind: Deployment", "batch/v1, kind: Job"))
+        .await;
+    hub.apply(&job("", "endless")).await;
+    fleet.apply_policy("batch/v1/Job", "m1", "", "").await;
+    m1.wait_for_value(JOB, "/status/ready", 1).await;
+    fleet.apply_policy("batch/v1/Job", "m2", "", "").await;
+    m2.wait_for_value(JOB, "/status/active", 1).await;
+
+    let pod = m1.field("v1/pods", "/items/0/metadata/name").await;
+    let status = format!("v1/pods/{}/status", pod.as_str().unwrap());
+    m1.patch(&status, json!({"status": {"phase": "Succeeded"}}))
+        .await;
+    hub.wait_for_condition(JOB, "Complete", "True").await;
+    m2.wait_for_deletion(JOB).await;
+    assert_eq!(hub.field(JOB, "/status/succeeded").await, 1);
 }

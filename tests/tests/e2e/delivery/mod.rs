@@ -24,4 +24,5 @@ mod round_trip;
 mod status;
 mod survival;
 mod survivors;
+mod suspension;
 mod takeover;

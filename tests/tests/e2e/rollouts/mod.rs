@@ -3,6 +3,7 @@
 mod history;
 mod input;
 mod kinds;
+mod releases;
 mod stages;
 
 pub use evenkeel_tests::harness::manifests::{IMAGE, ROLLOUT, approval, strategy};

@@ -100,8 +100,9 @@ impl Rollout {
         revisions.filter_map(|revision| self.snapshots.get(&revision.objects.first()?.snapshot))
     }
 
-    /// Returns whether a content was rolled back, and the template has not been edited since.
-    pub(crate) fn has_rejected(&self, content: &Content) -> bool {
+    /// Returns whether a content was rolled back, and the template has not been edited since. It is internal.
+    #[doc(hidden)]
+    pub fn has_rejected(&self, content: &Content) -> bool {
         let is_stable = |name: &str| {
             let mut statuses = self.stored.iter().flat_map(|one| &one.status);
             statuses.any(|status| {

@@ -26,9 +26,7 @@ use crate::{
             order::Source,
             overflow::overflow,
             policy::{has, is_closed},
-            reports::{
-                has_failing_pod, has_unproven_pods, reported_status, stuck_cause, unschedulable,
-            },
+            reports::{has_failing_pod, has_unproven_pods, reported_status, unschedulable},
             tasks::awaits_fence,
         },
     },
@@ -198,9 +196,7 @@ pub(super) fn record_in_vain(
 /// Returns whether a preemptor has pods that are yet to get their nodes in a cluster. Its victims would be evicted again if they returned.
 pub fn awaits_nodes(binding: &ResourceBinding, cluster: &str, work: Option<&Work>) -> bool {
     let is_starting = |work: &Work| {
-        let is_updating = CopyView::of(work, true).is_updating
-            && stuck_cause(work).is_none()
-            && !has_failing_pod(work);
+        let is_updating = CopyView::of(work, true).is_updating && !has_failing_pod(work);
         let is_pending =
             unschedulable(work).is_some() && !Memory::read(binding).in_vain.contains_key(cluster);
         is_updating || is_pending || !work.is_applied()

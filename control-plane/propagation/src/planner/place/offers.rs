@@ -32,6 +32,7 @@ use crate::{
             policy::{
                 has, is_allowed, is_by_capacity, is_closed, is_force_drained, is_indivisible,
             },
+            reports::stuck_cause,
             state::ObservedState,
             tasks::{self, has_handed_over, has_joined},
         },
@@ -182,8 +183,15 @@ impl Terms {
         let failing = (spec.graceful_eviction_tasks.iter())
             .filter(|task| task.producer == APPLICATION_PRODUCER)
             .map(|task| &task.from_cluster);
+        // A copy that is leaving may have stuck pods too.
+        let stuck = (facts.snapshot.works.iter())
+            .filter(|(name, work)| {
+                is_flight && !has(&spec.clusters, name) && stuck_cause(work).is_some()
+            })
+            .map(|(name, _)| name);
         let avoided: BTreeSet<_> = (memory.avoided(facts.now).map(|(name, _)| name))
             .chain(memory.stuck.keys())
+            .chain(stuck)
             .chain(failing)
             .collect();
         for name in avoided

@@ -209,10 +209,19 @@ impl Inputs {
             else {
                 continue;
             };
+            // The member may run a manifest that names the template, although the Work no longer does.
+            let required = (snapshot
+                .binding
+                .iter()
+                .flat_map(|one| &one.spec.required_by))
+            .find(|one| one.name == binding.name());
+            let is_required = |name: &str| {
+                required.is_some_and(|one| one.clusters.iter().any(|target| target.name == name))
+            };
             let is_frozen = |name: &&String| {
                 is_suspended(&binding.spec, name)
                     && self.has_work(&user, name)
-                    && self.may_use((&user, name), key, template)
+                    && (is_required(name) || self.may_use((&user, name), key, template))
             };
             frozen.extend(snapshot.works.keys().filter(is_frozen).cloned());
         }

@@ -336,6 +336,26 @@ impl Inputs {
         found
     }
 
+    /// Returns the objects of the stable revision while the template is rolled back. Their edits go out on that revision's pods.
+    fn stable_dependencies(&self, snapshot: &Snapshot<'_>) -> Vec<TemplateKey> {
+        let own = &snapshot.rollout.own;
+        let is_rejected = |template| {
+            own.has_rejected(&Content::of(
+                template,
+                &snapshot.interpreter,
+                &snapshot.overrides,
+            ))
+        };
+        let status = (own.stored.iter().flat_map(|one| &one.status))
+            .filter(|_| snapshot.template.is_some_and(is_rejected));
+        let objects = status
+            .flat_map(|one| one.objects(one.stable_revision))
+            .filter(|one| !rollout::selects_pods(&one.group, &one.kind));
+        self.keys_of(
+            objects.map(|one| TemplateId::new(&one.group, &one.kind, &one.namespace, &one.name)),
+        )
+    }
+
     /// Reads the objects that a template references or that select its pods, for its rollout. They count whether or not the policy has `propagateDeps`.
     pub(crate) fn read_rollout_dependencies(
         &self,
@@ -353,6 +373,7 @@ impl Inputs {
         let (table, mut dependencies) = (self.registry.table(), Vec::new());
         let mut all = self.selecting_objects(key, snapshot);
         all.extend(self.dependencies.dependencies_of(key));
+        all.extend(self.stable_dependencies(snapshot));
         for referenced in all
             .iter()
             .filter(|other| !other.name().is_empty() && *other != key)

@@ -120,8 +120,7 @@ struct Draft {
     rejected: Vec<String>,
     proven: Option<i64>,
     failure: Option<String>,
-    /// Names the edits that are in no revision, because they were rolled back.
-    withheld: Option<(WorkloadState, String)>,
+    withheld: Option<rejected::Withheld>,
     events: Vec<RolloutEvent>,
     requeue_after: Option<i64>,
     now: Timestamp,
@@ -293,7 +292,7 @@ pub(crate) fn advance<'a>(facts: Facts<'a>, revision: &'a Revision<'a>) -> Rollo
     if draft.status.phase != Some(RolloutPhase::RolledBack) {
         neighbours::give_up_superseded(&mut draft.status, &clusters);
     }
-    stages::advance(&mut draft, selector, strategy_name, &clusters, inputs);
+    stages::advance(&mut draft, revision, strategy_name, &clusters);
     proof::update(&mut draft, selector);
     rejected::record(&mut draft, selector);
     let may_have_old_pods = is_next
@@ -310,22 +309,15 @@ pub(crate) fn advance<'a>(facts: Facts<'a>, revision: &'a Revision<'a>) -> Rollo
     // The template shows a failure only once it is stored, so that the Warning header on reads of the template has it too.
     let is_failure_stored = before.is_some_and(StagedRolloutStatus::has_failed) && !is_next;
     let withheld = draft.withheld.take();
+    let lacks_template =
+        (withheld.as_ref()).filter(|one| one.has_template && !is_next && has_succeeded(status));
     RolloutPlan {
         is_unfinished: !(has_succeeded(status) && before.is_none_or(has_succeeded)),
         failure: (is_failure_stored && status.has_failed())
             .then(|| status.message.clone())
-            .or_else(|| {
-                Some(
-                    withheld
-                        .as_ref()
-                        .filter(|_| !is_next && has_succeeded(status))?
-                        .1
-                        .clone(),
-                )
-            }),
-        state: draft
-            .state()
-            .or(withheld)
+            .or_else(|| Some(lacks_template?.message.clone())),
+        state: (draft.state())
+            .or(withheld.map(|one| (WorkloadState::RolledBack, one.message)))
             .or_else(|| health::set_back(&clusters)),
         requeue_after: draft.requeue_after,
         events: std::mem::take(&mut draft.events),

@@ -1,16 +1,17 @@
-//! Keeps what was rolled back out of later revisions, until the user edits it or the template.
+//! Keeps what was rolled back out of later revisions, until the user edits it or gives the template a new content.
 //!
 //! A rotated Secret therefore goes out with the stable pod template, and not with the image that has failed. An object that other
 //! workloads share is not blamed for the failure of a new pod template, and goes out in the same way, so that it holds none of their edits.
 
-use evenkeel_shared::{
-    rollout::{RevisionObject, RolloutPhase},
-    state::WorkloadState,
-};
+use evenkeel_interpreter::Interpreter;
+use evenkeel_shared::rollout::{RevisionObject, RolloutPhase, StagedRolloutStatus};
 
 use super::Draft;
 use crate::{
-    planner::{input::content::Content, revise::selection::Selector},
+    planner::{
+        input::{content::Content, rollouts::Rollout},
+        revise::selection::Selector,
+    },
     status::join_truncated,
 };
 
@@ -46,6 +47,100 @@ pub(super) fn record(
     }
 }
 
+/// The stored revisions of a rollout.
+struct Stored<'a> {
+    own: &'a Rollout,
+    status: &'a StagedRolloutStatus,
+}
+
+impl<'a> Stored<'a> {
+    fn listed(&self, number: i64, reference: &RevisionObject) -> Option<&'a RevisionObject> {
+        (self.status.objects(number).iter())
+            .find(|one| one.is_same_object(reference) && !one.snapshot.is_empty())
+    }
+
+    fn stable(&self, reference: &RevisionObject) -> Option<&'a Content> {
+        self.own.snapshots.get(
+            &self
+                .listed(self.status.stable_revision, reference)?
+                .snapshot,
+        )
+    }
+
+    fn has(&self, snapshot: &str, content: Option<&Content>) -> bool {
+        (self.own.snapshots.get(snapshot).zip(content))
+            .is_some_and(|(stored, content)| stored.digest == content.digest)
+    }
+
+    fn is_in(&self, number: i64, (reference, content): &Present<'_>) -> bool {
+        self.listed(number, reference)
+            .is_some_and(|one| self.has(&one.snapshot, *content))
+    }
+
+    /// Returns whether an object has a rejected content. For any but the template, an edit of its metadata does not change that.
+    fn is_rejected(&self, rejected: &[String], one @ (reference, content): &Present<'_>) -> bool {
+        let is_template = self
+            .status
+            .objects(self.status.revision)
+            .first()
+            .is_some_and(|first| first.is_same_object(reference));
+        let has_rejected_body = |name: &String| {
+            let contents = self
+                .own
+                .snapshots
+                .get(name)
+                .zip(*content)
+                .zip(self.stable(reference));
+            contents.is_some_and(|((failed, present), stable)| {
+                has_same_body(failed, present) && !has_same_body(stable, present)
+            })
+        };
+        !self.is_in(self.status.stable_revision, one)
+            && (rejected.iter())
+                .any(|name| self.has(name, *content) || (!is_template && has_rejected_body(name)))
+    }
+
+    /// Forgets what was rejected once the release is tried again: by a new template, or by an edit of an object that only the failed
+    /// template names. An undo of the template tries nothing again.
+    fn revise(
+        &self,
+        rejected: &mut Vec<String>,
+        present: &[Present<'_>],
+        interpreter: &Interpreter,
+    ) {
+        let (status, (reference, template)) = (self.status, present[0]);
+        let Some(first) = rejected.first_mut() else {
+            return;
+        };
+        let is_undone = || {
+            (self.stable(reference).zip(template))
+                .is_some_and(|(stable, template)| stable.is_like(template, interpreter))
+        };
+        let is_retried = |one: &Present<'_>| {
+            self.stable(one.0).is_none()
+                && self.listed(status.revision, one.0).is_some()
+                && one.1.is_some()
+                && !self.is_in(status.revision, one)
+        };
+        match self.listed(status.stable_revision, reference) {
+            _ if present.iter().any(is_retried) => rejected.clear(),
+            _ if self.has(first, template) => {}
+            Some(stable) if is_undone() => first.clone_from(&stable.snapshot),
+            _ => rejected.clear(),
+        }
+    }
+}
+
+/// Returns whether two contents are of one object, and differ at most in its metadata.
+fn has_same_body(first: &Content, second: &Content) -> bool {
+    let body = |content: &Content| {
+        let mut object = content.object.clone();
+        object["metadata"] = object["metadata"]["name"].take();
+        object
+    };
+    first.overrides == second.overrides && body(first) == body(second)
+}
+
 /// Returns the `present` objects with their stable contents in place of rejected ones, and whether any other has an edit to
 /// roll out.
 pub(super) fn leave_out<'a>(
@@ -58,59 +153,33 @@ pub(super) fn leave_out<'a>(
         draft.rejected.clear();
         return (present.to_vec(), true);
     };
-    let has = |name: &String, content: Option<&Content>| {
-        own.snapshots
-            .get(name)
-            .zip(content)
-            .is_some_and(|(stored, content)| stored.digest == content.digest)
-    };
-    let listed = |number: i64, reference: &RevisionObject| {
-        (status.objects(number).iter())
-            .find(|one| one.is_same_object(reference) && !one.snapshot.is_empty())
-    };
-    let is_in = |number: i64, (reference, content): &Present<'_>| {
-        listed(number, reference).is_some_and(|one| has(&one.snapshot, *content))
-    };
-    let is_rejected = |rejected: &[String], one: &Present<'_>| {
-        !is_in(status.stable_revision, one) && rejected.iter().any(|name| has(name, one.1))
-    };
-    // An edit of an object that only the failed template names is an edit of that release.
-    let is_retried = |one: &Present<'_>| {
-        listed(status.stable_revision, one.0).is_none()
-            && listed(status.revision, one.0).is_some()
-            && one.1.is_some()
-            && !is_in(status.revision, one)
-    };
-    if !draft
-        .rejected
-        .first()
-        .is_some_and(|name| has(name, present[0].1))
-        || present.iter().any(is_retried)
-    {
-        draft.rejected.clear();
-    }
+    let stored = Stored { own, status };
+    stored.revise(&mut draft.rejected, present, &selector.snapshot.interpreter);
     let (mut next, mut names, mut is_edited) = (Vec::new(), Vec::new(), draft.rejected.is_empty());
     for one @ (reference, content) in present {
-        let stable = listed(status.stable_revision, reference)
-            .and_then(|one| own.snapshots.get(&one.snapshot));
-        if stable.is_some() && is_rejected(&draft.rejected, one) {
+        let stable = stored.stable(reference);
+        if stable.is_some() && stored.is_rejected(&draft.rejected, one) {
             names.push(format!("{} {}", reference.kind, reference.name));
             next.push((*reference, stable));
         } else {
+            let differs =
+                |number| stored.listed(number, reference).is_some() && !stored.is_in(number, one);
             is_edited |= content.is_some()
                 && stable.is_some()
-                && !(is_in(status.revision, one) && is_in(status.stable_revision, one));
+                && (differs(status.revision) || differs(status.stable_revision));
             next.push(*one);
         }
     }
-    if is_rejected(&draft.rejected, &present[0]) {
+    let has_template = stored.is_rejected(&draft.rejected, &present[0]);
+    if has_template {
         // The stable template has its own dependencies.
         let content = |object: &'a RevisionObject| {
             let known = next
                 .iter()
-                .find(|(reference, _)| object.is_same_object(reference))
-                .copied();
-            known.unwrap_or((object, own.snapshots.get(&object.snapshot)))
+                .find(|(reference, _)| object.is_same_object(reference));
+            known
+                .copied()
+                .unwrap_or((object, own.snapshots.get(&object.snapshot)))
         };
         next = status
             .objects(status.stable_revision)
@@ -119,8 +188,14 @@ pub(super) fn leave_out<'a>(
             .collect();
     }
     draft.withheld = (!names.is_empty()).then(|| {
-        let message = format!("The last edit of {} was rolled back, and stays out of revision {}. Edit it again to retry.", join_truncated(names), status.revision);
-        (WorkloadState::RolledBack, message)
-    });
+let message = format!("The last edit of {} was rolled back, and stays out of revision {}. Edit it again to retry.", join_truncated(names), status.revision);
+Withheld { message, has_template }
+});
     (next, is_edited)
+}
+
+/// The edits that are in no revision, because they were rolled back.
+pub(super) struct Withheld {
+    pub message: String,
+    pub has_template: bool,
 }

@@ -39,7 +39,7 @@ use crate::{
     planner::{
         input::MoveInputs,
         observe::{memory::Memory, reports::is_refused, tasks},
-        revise::selection::Selector,
+        revise::{Revision, selection::Selector},
     },
     status::join_truncated,
 };
@@ -56,11 +56,11 @@ struct Progress<'a> {
 /// Advances a rollout as far as its clusters allow, and says what it waits for.
 pub(super) fn advance(
     draft: &mut Draft,
-    selector: &Selector<'_>,
+    revision: &Revision<'_>,
     strategy_name: &str,
     participants: &Participants<'_>,
-    inputs: &MoveInputs,
 ) {
+    let (selector, inputs) = (&revision.selector, revision.facts.inputs);
     if draft.status.phase == Some(RolloutPhase::RolledBack) {
         return watch_rollback(draft, participants);
     }
@@ -108,6 +108,11 @@ pub(super) fn advance(
                 progress.draft.await_window(stage);
             }
         }
+    } else if revision.holds_content && progress.draft.status.stages.is_empty() {
+        // The other objects of the release would go ahead of its pods.
+        let number = progress.draft.status.revision;
+        progress.draft.status.message =
+            format!("Revision {number} has not started, because a quota holds the revision back.");
     } else {
         progress.run();
     }
