@@ -96,7 +96,8 @@ stage_upgrade() {
     for version in "${!releases[@]}"; do
         build_previous "$version" dev debug
         [ -n "$previous" ] || continue
-        EVENKEEL_PREVIOUS_BIN_DIR=$previous counted cargo test --locked --test integration -- --include-ignored --test-threads=1 \
-            e2e::operations::upgrade:: e2e::rolling::
+        local tests=(e2e::operations::upgrade:: e2e::rolling::)
+        [ "$version" != 0.3.0 ] || tests+=(what_0_3_began)
+        EVENKEEL_PREVIOUS_BIN_DIR=$previous counted cargo test --locked --test integration -- --include-ignored --test-threads=1 "${tests[@]}"
     done
 }

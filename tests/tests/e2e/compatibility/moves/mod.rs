@@ -1,9 +1,10 @@
 //! This build opens a store that release 0.3.0 wrote in the middle of each kind of move, of a rollout, a preemption, an autoscaling
 //! decision and a FleetUpgrade. [`record`] brings that state about. It uses no kubectl, which would ignore the recorded time.
+//! In `./tests/run.sh upgrade`, that release and this build take turns as leader.
 
 mod record;
 
-use std::time::Duration;
+use std::{path::Path, time::Duration};
 
 use evenkeel_tests::harness::{ControlPlane, Timings, eventually, throughout};
 use serde_json::{Value, json};
@@ -77,10 +78,18 @@ async fn what_0_3_began_waits_as_before_and_then_ends() {
     // Health reports are acted on one grace period after the start.
     let recorded = CLUSTERS.map(|cluster| summary(fixture.members[cluster].values()));
     let span = TIMINGS.monitor_grace + Duration::from_secs(4);
-    throughout("no member changes", span, async || {
-        have(&members, &recorded).await
-    })
-    .await;
+    let assert_waits = async || {
+        throughout("no member changes", span, async || {
+            have(&members, &recorded).await
+        })
+        .await
+    };
+    assert_waits().await;
+    if lead_as_previous(&mut control_plane).await {
+        assert_waits().await;
+        control_plane.restart().await;
+        assert_waits().await;
+    }
 
     targets[1]
         .switches()
@@ -93,6 +102,10 @@ async fn what_0_3_began_waits_as_before_and_then_ends() {
                 .patch(&address, json!({"metadata": {"finalizers": null}}))
                 .await;
         }
+    }
+    if lead_as_previous(&mut control_plane).await {
+        tokio::time::sleep(span).await;
+        control_plane.restart().await;
     }
     hub.put(STRATEGY, &crate::e2e::rollouts::strategy("", "", ""))
         .await;
@@ -142,6 +155,16 @@ async fn what_0_3_began_waits_as_before_and_then_ends() {
             }
         }
     }
+}
+
+/// Restarts the control plane as the release in `EVENKEEL_PREVIOUS_BIN_DIR`. Returns false if that is not set.
+async fn lead_as_previous(control_plane: &mut ControlPlane) -> bool {
+    let Some(folder) = std::env::var_os("EVENKEEL_PREVIOUS_BIN_DIR") else {
+        return false;
+    };
+    control_plane.restart_as(&Path::new(&folder).join("evenkeel-control-plane"));
+    control_plane.ready().await;
+    true
 }
 
 fn items(list: &Value) -> impl Iterator<Item = &Value> {
