@@ -281,7 +281,13 @@ fn try_term(
             }
         },
     );
-    let mut solution = if fit.is_empty() {
+    let mut solution = if fit.is_empty() && rejected.is_empty() && !fleet.is_empty() {
+        failure(
+            request,
+            Limit::NoCluster,
+            format!("0/{} clusters are available.", fleet.len()),
+        )
+    } else if fit.is_empty() {
         failure(request, Limit::NoCluster, no_fit_message(&rejected))
     } else {
         match choose_within(request, round, &fit, explanation.as_mut()) {

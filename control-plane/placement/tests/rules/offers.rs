@@ -42,3 +42,18 @@ proptest! {
         prop_assert_eq!(solution.shortfall.is_some(), ordered > all);
     }
 }
+
+#[test]
+fn a_fleet_without_an_offer_is_not_called_empty() {
+    let mut offers = Offers::default();
+    let offer = offers.entry("a");
+    (offer.max, offer.last_resort) = (0, 0);
+    let spec = binding(&json!({}), &[]);
+    let solution = solve(
+        SchedulingRequest::of(&spec),
+        &Bounds::default(),
+        &offers,
+        &[cluster("a")],
+    );
+    assert_eq!(solution.decision.message, "0/1 clusters are available.");
+}

@@ -38,6 +38,16 @@ async fn a_daemon_set_is_not_given_up_for_one_without_pods() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cron_job_is_suspended_and_leaves_when_its_run_has_ended() {
+    move_cron_job(true).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cron_job_is_not_resumed_once_its_replacement_has_the_schedule() {
+    move_cron_job(false).await;
+}
+
+/// Moves a CronJob to m2 during a run. Unless m2 `has_copy` already, the move is then cancelled.
+async fn move_cron_job(has_copy: bool) {
     const CRON: &str = "batch/v1/cronjobs/report";
     let fleet = Fleet::start(2).await;
     // A suspended Job stays active.
@@ -46,10 +56,8 @@ async fn a_cron_job_is_suspended_and_leaves_when_its_run_has_ended() {
           jobTemplate: {{spec: {{suspend: true, template: {{spec: {{restartPolicy: Never, {APP}}}}}}}}}}}}}"
     );
     fleet.hub.apply(&cron).await;
-    fleet
-        .apply_policy("batch/v1/CronJob", "m1, m2", "", "")
-        .await;
-    fleet.m[1].wait_for_object(CRON).await;
+    let first = if has_copy { "m1, m2" } else { "m1" };
+    fleet.apply_policy("batch/v1/CronJob", first, "", "").await;
     fleet.m[0].wait_for_object(CRON).await;
     fleet.m[0].run("create job run --from=cronjob/report").await;
     let job = fleet.m[0].field("batch/v1/jobs/run", "/metadata").await;
@@ -68,7 +76,21 @@ async fn a_cron_job_is_suspended_and_leaves_when_its_run_has_ended() {
     fleet.apply_policy("batch/v1/CronJob", "m2", "", "").await;
     assert_waits(&fleet, "report-cronjob", "waits for its active Jobs to end").await;
     fleet.m[0].wait_for_value(CRON, "/spec/suspend", true).await;
-    assert_eq!(fleet.m[1].field(CRON, "/spec/suspend").await, false);
+    fleet.m[1]
+        .wait_for_value(CRON, "/spec/suspend", false)
+        .await;
+    if !has_copy {
+        // Resuming the old copy would repeat the replacement's last run.
+        fleet
+            .hub
+            .wait_for_condition(&binding("report-cronjob"), "FullyApplied", "True")
+            .await;
+        fleet
+            .apply_policy("batch/v1/CronJob", "m1, m2", "", "")
+            .await;
+        fleet.m[0].assert_stays(CRON, "/spec/suspend", true).await;
+        fleet.apply_policy("batch/v1/CronJob", "m2", "", "").await;
+    }
     fleet.m[0].run("delete job run").await;
     fleet.m[0].wait_for_deletion(CRON).await;
 }

@@ -7,7 +7,7 @@ use super::{
     stages::{STAGED, start, wait_for_rollout},
     strategy,
 };
-use crate::e2e::delivery::fixture::{WEB, binding, deployment, workload};
+use crate::e2e::delivery::fixture::{DIVIDED, Fleet, WEB, binding, deployment, workload};
 
 const SET: &str = "apps/v1/statefulsets/web";
 const SET_ROLLOUT: &str = "rollout.evenkeel.io/v1alpha1/stagedrollouts/web-statefulset";
@@ -119,5 +119,21 @@ async fn a_correction_replaces_a_stateful_set_s_pod_that_runs_and_is_not_ready()
     hub.apply(&stateful_set("app", 0)).await;
     canary
         .wait_for_value(SET, "/status/availableReplicas", 1)
+        .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_partition_of_a_divided_stateful_set_is_warned_of() {
+    let fleet = Fleet::start(2).await;
+    fleet
+        .hub
+        .apply(&stateful_set("app", 1).replace("replicas: 1", "replicas: 2"))
+        .await;
+    fleet
+        .apply_policy("apps/v1/StatefulSet", "m1, m2", DIVIDED, "")
+        .await;
+    fleet
+        .hub
+        .wait_for_event("StatefulSet", "PartitionNotDivided", "in each cluster")
         .await;
 }
