@@ -82,7 +82,7 @@ async fn what_0_3_began_waits_as_before_and_then_ends() {
         throughout("no member changes", span, async || {
             have(&members, &recorded).await
         })
-        .await
+        .await;
     };
     assert_waits().await;
     if lead_as_previous(&mut control_plane).await {
