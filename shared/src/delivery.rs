@@ -13,6 +13,8 @@ pub const IN_SYNC: &str = "InSync";
 pub const DELETION_BLOCKED: &str = "DeletionBlocked";
 /// In the message of [`DELETION_BLOCKED`]: the member has accepted the deletion, so the object cannot be kept any longer.
 pub const BEING_DELETED: &str = "is being deleted";
+/// The condition of a Work that names the last edits in the member that its agent has reverted, and the reason of the event for each.
+pub const DRIFT_REPAIRED: &str = "DriftRepaired";
 /// On the manifest in a Work: its [`Authorship`] as JSON. The manifest itself is whole, for agents that do not read this.
 pub const AUTHORSHIP_ANNOTATION: &str = "work.evenkeel.io/authorship";
 /// On a member object: the agent's record of its last apply.

@@ -22,7 +22,7 @@ pub enum WorkloadState {
     Unplaced,
     /// A manifest cannot be rendered, or a member rejects it.
     ApplyFailed,
-    /// Pods do not run.
+    /// Pods do not run, or a controller in a member reports a failure.
     Degraded,
     /// A member blocks a deletion, or keeps changing a field.
     OutOfSync,

@@ -222,6 +222,16 @@ impl ApiClient {
         self.send(Method::PATCH, &path, kind, encode(body)?).await
     }
 
+    /// Returns the object that a merge patch would store, and stores nothing.
+    pub(crate) async fn dry_run_merge<B: Serialize>(
+        &self,
+        path: &str,
+        body: &B,
+    ) -> Result<serde_json::Value, RequestError> {
+        let (path, kind) = (format!("{path}?dryRun=All"), "application/merge-patch+json");
+        self.send(Method::PATCH, &path, kind, encode(body)?).await
+    }
+
     /// Sends a JSON patch.
     pub(crate) async fn json_patch<B: Serialize>(
         &self,

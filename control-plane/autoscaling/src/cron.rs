@@ -120,6 +120,29 @@ pub fn latest_failure(history: &ExecutionHistory) -> Option<&Execution> {
     (history.failed_executions.first()).filter(|one| one.execution_time.as_ref() > succeeded)
 }
 
+/// Returns a warning for each rule that an autoscaler with these bounds rejects, whichever other rules have been executed before.
+pub fn unreachable_bounds(spec: &CronSpec, (min, max): (i32, i32)) -> Vec<String> {
+    let rules = || spec.rules.iter().filter(|rule| rule.suspend != Some(true));
+    let lowest = rules()
+        .filter_map(|rule| rule.target_min_replicas)
+        .fold(min, i32::min);
+    let highest = rules()
+        .filter_map(|rule| rule.target_max_replicas)
+        .fold(max, i32::max);
+    let fault = |rule: &CronRule| match (rule.target_min_replicas, rule.target_max_replicas) {
+        (Some(least), None) if least > highest => Some(format!(
+            "the rule {:?} will fail, because its targetMinReplicas of {least} exceeds the maxReplicas of {highest}; set targetMaxReplicas too",
+            rule.name
+        )),
+        (None, Some(most)) if most < lowest => Some(format!(
+            "the rule {:?} will fail, because its targetMaxReplicas of {most} is below the minReplicas of {lowest}; set targetMinReplicas too",
+            rule.name
+        )),
+        _ => None,
+    };
+    rules().filter_map(fault).collect()
+}
+
 /// Validates the rules.
 pub fn validate(spec: &CronSpec) -> Vec<FieldError> {
     if spec.rules.is_empty() {

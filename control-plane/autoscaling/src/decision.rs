@@ -13,7 +13,7 @@ use crate::{
     behavior,
     metric::{self, Metric},
     proposal::Calculator,
-    workload::Workload,
+    workload::{ClusterShare, Pin, Workload},
 };
 
 pub const ABLE_TO_SCALE: &str = "AbleToScale";
@@ -52,7 +52,7 @@ struct Draft<'a> {
 struct Recommended {
     replicas: i32,
     cause: String,
-    /// Whether a silent cluster keeps it from being lower.
+    /// Whether a silent cluster keeps it from being lower, or takes the growth that the others need.
     is_held: bool,
 }
 
@@ -87,6 +87,7 @@ pub fn failed(
 /// 1. A workload without replicas is left alone. One outside the bounds goes to the nearer bound.
 /// 2. Otherwise the metric that asks for the most replicas decides. While a metric or a cluster is missing, it asks for no fewer than
 ///    there are.
+///    It asks for no fewer than the members' own autoscalers run, and gets those at once.
 /// 3. The stabilization windows, the policies and the bounds apply.
 /// 4. The workload grows by as many of the replicas as can be placed.
 pub fn decide(
@@ -258,14 +259,30 @@ impl<'a> Draft<'a> {
         }
         self.note_member_autoscalers(workload);
         let recommended = self.recommend(workload);
-        if (workload.clusters.iter()).all(|cluster| cluster.is_pinned) {
+        let floor = workload.takeover_size().unwrap_or(0).min(most);
+        if floor > current {
+            return Some((
+                floor,
+                "the members' own autoscalers run that many".to_owned(),
+            ));
+        }
+        let pins = join(
+            &workload
+                .clusters
+                .iter()
+                .filter_map(ClusterShare::describe_pin)
+                .collect(),
+        );
+        if (workload.clusters.iter()).all(|cluster| workload.is_pinned(cluster)) {
             self.set(ABLE_TO_SCALE, true, "SucceededGetScale", CAN_BE_CHANGED);
-            let why = "No cluster follows the template's replicas, because an override sets them or dispatching is suspended.";
-            self.set(SCALING_LIMITED, true, "ReplicasPinned", why);
+            let why = format!("No cluster follows the template's replicas, because {pins}.");
+            self.set(SCALING_LIMITED, true, "ReplicasPinned", &why);
             self.status.recommendations.clear();
             return None;
         }
-        let asked = recommended.as_ref().map_or(current, |one| one.replicas);
+        let asked = recommended
+            .as_ref()
+            .map_or(current, |one| one.replicas.max(floor));
         // How far beyond a bound the metrics are changes nothing, and would only be written again and again.
         let asked = asked.clamp(least - 1, most.saturating_add(1));
         let mut stable = behavior::stabilize(self.spec, &mut self.status, asked, self.now);
@@ -311,10 +328,28 @@ impl<'a> Draft<'a> {
             (incomplete.filter(|_| recommended.is_held))
                 .map(|incomplete| ("ClusterSilent", incomplete.message.clone()))
         };
-        let is_limited = limit.is_some();
-        let (reason, why) =
-            limit.unwrap_or(("DesiredWithinRange", "No limit holds a change back.".into()));
-        self.set(SCALING_LIMITED, is_limited, reason, &why);
+        // A user has chosen the other pins, so they are only named.
+        let is_rejected =
+            (workload.clusters.iter()).any(|cluster| cluster.pin == Some(Pin::Rejection));
+        let others = if pins.is_empty() {
+            String::new()
+        } else {
+            format!("  A share is not followed, because {pins}.")
+        };
+        let (is_limited, reason, why) = match limit {
+            Some((reason, why)) => (true, reason, why),
+            None if is_rejected => (
+                true,
+                "ReplicasPinned",
+                "Not all replicas can run.".to_owned(),
+            ),
+            None => (
+                false,
+                "DesiredWithinRange",
+                "No limit holds a change back.".to_owned(),
+            ),
+        };
+        self.set(SCALING_LIMITED, is_limited, reason, &(why + &others));
         Some((stable, recommended.cause))
     }
 
@@ -345,6 +380,7 @@ impl<'a> Draft<'a> {
         };
         let (mut silent, mut bounded) = (BTreeSet::new(), BTreeSet::new());
         let (mut highest, mut failure) = (None::<(i32, String)>, None);
+        let mut lacks_relief = false;
         self.status.current_metrics.clear();
         for (index, metric) in metrics.iter().enumerate() {
             let reading = workload.read(index, metric, spec.max_replicas);
@@ -369,6 +405,8 @@ impl<'a> Draft<'a> {
                 Err(error) => failure = failure.or_else(|| Some(error.clone())),
             }
             let value = proposal.ok().map(|(_, value)| value);
+            lacks_relief |= !reading.is_relieved
+                && value.as_ref().and_then(|value| metric.ratio(value)) > Some(1.0);
             self.status.current_metrics.push(metric.status(value));
             silent.extend(reading.silent);
             bounded.extend(reading.bounded);
@@ -388,11 +426,14 @@ impl<'a> Draft<'a> {
         };
         self.set(SCALING_ACTIVE, true, "ValidMetricFound", &why);
         let (replicas, cause) = highest?;
-        let is_held = replicas < current && !silent.is_empty();
         Some(Recommended {
-            replicas: if is_held { current } else { replicas },
+            replicas: if silent.is_empty() {
+                replicas
+            } else {
+                replicas.max(current)
+            },
             cause,
-            is_held,
+            is_held: !silent.is_empty() && (replicas < current || lacks_relief),
         })
     }
 

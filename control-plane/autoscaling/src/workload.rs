@@ -2,6 +2,8 @@
 
 use evenkeel_shared::autoscaling::report::{MetricSample, PodSums, WorkloadSample};
 
+use evenkeel_shared::well_known::RETAIN_REPLICAS_LABEL;
+
 use crate::metric::{Metric, Target};
 
 /// The most that one cluster's value counts, as a multiple of the target. Also the most by which its pods' requests may exceed those of
@@ -29,10 +31,44 @@ pub struct ClusterShare<'a> {
     pub assigned: i64,
     pub is_leaving: bool,
     pub is_ready: bool,
-    /// Whether an override or a suspension keeps the cluster's pods from following its share.
-    pub is_pinned: bool,
+    /// What keeps the cluster's pods from following its share.
+    pub pin: Option<Pin>,
+    /// Whether the policy gives the cluster a part of the replicas that are added.
+    pub takes_growth: bool,
     /// The latest sample, or a clause that says why there is none.
     pub sample: Result<&'a WorkloadSample, &'a str>,
+}
+
+/// Why the pods of a cluster do not follow its share.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Pin {
+    Override,
+    Suspension,
+    RetainLabel,
+    /// The member rejects the manifest or its pods.
+    Rejection,
+}
+
+impl ClusterShare<'_> {
+    /// Returns a clause that names the cluster and its pin.
+    pub(crate) fn describe_pin(&self) -> Option<String> {
+        let name = self.name;
+        Some(match self.pin? {
+            Pin::Override => format!("an override sets the replicas in {name}"),
+            Pin::Suspension => format!("dispatching to {name} is suspended"),
+            Pin::RetainLabel => {
+                format!("the label {RETAIN_REPLICAS_LABEL} leaves the replicas to {name}")
+            }
+            Pin::Rejection => format!("{name} rejects the workload or its pods"),
+        })
+    }
+
+    /// Returns the pods that an autoscaler in the member runs, if there is one and the number can be.
+    fn self_scaled_pods(&self) -> Option<i64> {
+        let sample = self.sample.ok()?;
+        (!sample.member_autoscaler.is_empty() && sample.error.is_empty())
+            .then_some(sample.pods.clamp(0, i32::MAX.into()))
+    }
 }
 
 /// One metric over the clusters that have reported it.
@@ -53,9 +89,11 @@ pub(crate) struct Reading {
     pub pinned_shares: i64,
     /// Whether a reporting cluster has fewer pods than are assigned to it.
     pub lacks_pods: bool,
-    /// The replicas in clusters that are not Ready. Growth goes elsewhere, so they come on top of what the others need. Those of a
-    /// Ready cluster that is silent do not, or each growth there would cause the next.
+    /// The replicas in silent clusters, which come on top of what the others need. Those of a Ready one do not if it takes all the
+    /// growth, or each growth would cause the next.
     pub unreachable: i64,
+    /// Whether a reporting cluster that follows its share gets some of the growth.
+    pub is_relieved: bool,
     /// A clause for each cluster that keeps the workload from shrinking.
     pub silent: Vec<String>,
     /// A clause for each cluster whose value is bounded.
@@ -79,6 +117,30 @@ fn mean_request(sample: &MetricSample) -> Option<i64> {
 }
 
 impl Workload<'_> {
+    /// Returns whether the others have to make up for a cluster. If there are none, one that rejects still follows, so that it can shrink.
+    pub(crate) fn is_pinned(&self, cluster: &ClusterShare<'_>) -> bool {
+        cluster.pin.is_some_and(|pin| {
+            pin != Pin::Rejection || self.clusters.iter().any(|other| other.pin.is_none())
+        })
+    }
+
+    /// Returns the replicas with which no fewer pods run once the members' own autoscalers are gone, or `None` if they have none.
+    pub(crate) fn takeover_size(&self) -> Option<i32> {
+        let staying = || self.clusters.iter().filter(|cluster| !cluster.is_leaving);
+        let own = |cluster: &ClusterShare<'_>| {
+            cluster.self_scaled_pods().filter(|_| cluster.takes_growth)
+        };
+        let largest = staying().filter_map(own).max()?;
+        let all = staying()
+            .map(|cluster| own(cluster).unwrap_or(cluster.assigned))
+            .sum();
+        Some(
+            (if self.is_divided { all } else { largest })
+                .try_into()
+                .unwrap_or(i32::MAX),
+        )
+    }
+
     /// Returns a cluster's sample of a metric, or a clause that says why it is not believed.
     fn sample_of<'a>(
         &self,
@@ -113,7 +175,7 @@ impl Workload<'_> {
     /// Adds up one metric.
     ///
     /// 1. A cluster is silent if it has no sample, cannot read a metric that is not shared, or reports numbers that cannot be.
-    /// 2. A cluster counts with no more pods than an update of its share can have, or of `max_replicas` if it is pinned. Its
+    /// 2. A cluster counts with no more pods than an update of its share can have, or of `max_replicas` if it is pinned or scales itself. Its
     ///    value counts as at least 0, and as at most [`MAX_FACTOR`] times the target for those pods.
     /// 3. Its requests weigh at most as many times those of the median cluster. Otherwise it could outweigh all others.
     /// 4. A shared metric has the median of the clusters that can read it. Of two it has the higher.
@@ -128,21 +190,22 @@ impl Workload<'_> {
         let usual = requests.get(requests.len().saturating_sub(1) / 2);
         let most_requests = usual.map_or(i64::MAX, |usual| usual.saturating_mul(MAX_FACTOR));
         let (mut reading, mut shared) = (Reading::default(), Vec::new());
+        reading.is_relieved = (self.clusters.iter().zip(&samples)).any(|(cluster, sample)| {
+            sample.is_ok() && cluster.takes_growth && cluster.pin.is_none() && !cluster.is_leaving
+        });
         for (cluster, sample) in self.clusters.iter().zip(samples) {
             let name = cluster.name;
             let (sample, sums) = match sample {
                 Ok(believed) => believed,
                 Err(why) => {
                     reading.silent.push(format!("{name} {why}"));
-                    reading.unreachable += if cluster.is_ready {
-                        0
-                    } else {
-                        cluster.assigned
-                    };
+                    if !cluster.is_ready || (reading.is_relieved && !cluster.is_leaving) {
+                        reading.unreachable += cluster.assigned;
+                    }
                     continue;
                 }
             };
-            let most_pods = if cluster.is_pinned {
+            let most_pods = if cluster.pin.is_some() || cluster.self_scaled_pods().is_some() {
                 2 * i64::from(max_replicas) + 1
             } else {
                 2 * cluster.assigned + 1
@@ -156,7 +219,7 @@ impl Workload<'_> {
             });
             reading.pods += pods;
             reading.ready_pods += ready_pods;
-            if cluster.is_pinned {
+            if self.is_pinned(cluster) {
                 reading.pinned_pods += pods;
                 reading.pinned_shares += cluster.assigned;
             } else if !cluster.is_leaving {

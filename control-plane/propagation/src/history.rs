@@ -1,7 +1,10 @@
 //! Records the pod templates of a workload where `kubectl rollout` and Helm 3 look for them: in `ReplicaSet`s for a Deployment, and
 //! in `ControllerRevision`s for a `StatefulSet` or a `DaemonSet`. The records have [`HISTORY_LABEL`], and are never propagated.
 
+use evenkeel_placement::selector::Requirements;
 use evenkeel_shared::{names, rollout::HISTORY_LABEL};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
+use serde::Deserialize as _;
 use serde_json::{Map, Value, json};
 
 use crate::claim_marks;
@@ -27,12 +30,27 @@ pub enum Step {
 /// Returns the next writes for a workload and its existing records. A workload gets records once a policy has claimed it.
 pub fn plan(workload: &Value, mut records: Vec<Value>) -> Vec<Step> {
     let metadata = &workload["metadata"];
-    records.retain(|record| record["metadata"]["ownerReferences"][0]["uid"] == metadata["uid"]);
+    records.retain(|record| {
+        record["metadata"]["ownerReferences"][0]["uid"] == metadata["uid"]
+            || is_adoptable(workload, record)
+    });
     let is_claimed = claim_marks::LABELS
         .iter()
         .any(|label| metadata["labels"][label].is_string());
     if !metadata["deletionTimestamp"].is_null() || (!is_claimed && records.is_empty()) {
         return Vec::new();
+    }
+    if records.iter().any(|one| is_adoptable(workload, one)) {
+        let owners = record(workload, "", "", 0)["metadata"]["ownerReferences"].take();
+        let adopt = |mut orphan: Value| {
+            orphan["metadata"]["ownerReferences"] = owners.clone();
+            Step::Update(orphan)
+        };
+        return records
+            .into_iter()
+            .filter(|one| is_adoptable(workload, one))
+            .map(adopt)
+            .collect();
     }
     records.sort_by_key(revision);
     let last = records.last().map_or(0, revision);
@@ -46,9 +64,10 @@ pub fn plan(workload: &Value, mut records: Vec<Value>) -> Vec<Step> {
         name[..name.floor_char_boundary(MAX_NAME_BYTES)].trim_end_matches('.'),
         &hash[..10]
     );
-    let position = records
+    let position = (records
         .iter()
-        .position(|record| record["metadata"]["name"] == name.as_str());
+        .position(|one| one["metadata"]["name"] == name.as_str()))
+    .or_else(|| records.iter().position(|one| has_pods_of(workload, one)));
     // As in Kubernetes, a pod template that returns takes the next number.
     let number = if position.is_some_and(|at| at + 1 == records.len()) {
         last
@@ -70,6 +89,23 @@ pub fn plan(workload: &Value, mut records: Vec<Value>) -> Vec<Step> {
     steps.extend(records.drain(..excess).map(Step::Delete));
     steps.extend(records.into_iter().filter_map(scale_down));
     steps
+}
+
+/// Returns whether a record has lost its workload by `--cascade=orphan`, and this one selects it.
+fn is_adoptable(workload: &Value, record: &Value) -> bool {
+    let metadata = &record["metadata"];
+    let selects = |selector: LabelSelector| {
+        Requirements::of_selector(&selector).matches_by(|key| metadata["labels"][key].as_str())
+    };
+    metadata["ownerReferences"][0].is_null()
+        && LabelSelector::deserialize(&workload["spec"]["selector"]).is_ok_and(selects)
+}
+
+/// Returns whether a record has a workload's pod template. An adopted one has another name and hash.
+fn has_pods_of(workload: &Value, existing: &Value) -> bool {
+    let hash = existing["metadata"]["labels"][HASH_LABEL].as_str();
+    let own = record(workload, "", hash.unwrap_or_default(), 0);
+    own["data"] == existing["data"] && own["spec"]["template"] == existing["spec"]["template"]
 }
 
 /// Returns the number of a record. It is internal.

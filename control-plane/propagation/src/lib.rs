@@ -28,6 +28,8 @@ mod compat;
 pub mod events;
 pub mod explain;
 pub mod failover;
+#[doc(hidden)]
+pub mod former;
 pub mod history;
 pub mod imported;
 mod in_sync;

@@ -1,5 +1,8 @@
 //! Sums the conditions of a binding up in its `Ready` condition, whose reason is the template's state.
 
+use std::collections::BTreeMap;
+
+use evenkeel_interpreter::rejection;
 use evenkeel_placement::decision::reason;
 use evenkeel_shared::{
     binding::{AggregatedStatusItem, ResourceBindingStatus},
@@ -47,6 +50,40 @@ pub(crate) fn set(status: &mut ResourceBindingStatus, state: State, message: &st
     }
 }
 
+/// Says why clusters keep the object of a binding that is being deleted, unless a deletion is blocked.
+pub(crate) fn set_kept(
+    status: &mut ResourceBindingStatus,
+    kept_in: &BTreeMap<String, String>,
+    now: Timestamp,
+) {
+    if !kept_in.is_empty() && condition::find(&status.conditions, IN_SYNC).is_none() {
+        let clusters = join_truncated(
+            kept_in
+                .iter()
+                .map(|(cluster, why)| format!("{cluster} ({why})"))
+                .collect(),
+        );
+        set(
+            status,
+            State::Progressing,
+            &format!("It is being deleted, and stays in {clusters}."),
+            now,
+        );
+    }
+}
+
+/// Returns why a member's controller does not get on with an object that it has not rejected.
+fn hindrance(item: &AggregatedStatusItem) -> Option<&'static str> {
+    let mut conditions = item.status.as_ref()?["conditions"].as_array()?.iter();
+    conditions.find_map(|one| match one["reason"].as_str()? {
+        "DeploymentPaused" => Some("the Deployment is paused there"),
+        "InsufficientPods" => {
+            Some("it has fewer healthy pods than the budget requires, and allows no eviction")
+        }
+        _ => None,
+    })
+}
+
 fn judge(status: &ResourceBindingStatus, facts: Facts<'_>) -> (State, String) {
     let Facts {
         delivery,
@@ -63,10 +100,19 @@ fn judge(status: &ResourceBindingStatus, facts: Facts<'_>) -> (State, String) {
     let named = |state: State, text: &str, clusters: Vec<String>| {
         (!clusters.is_empty()).then(|| (state, format!("{text} {}.", join_truncated(clusters))))
     };
-    let reporting = |holds: fn(&AggregatedStatusItem) -> bool| {
-        let items = status.aggregated_status.iter().filter(|item| holds(item));
-        let targets = items.filter(|item| delivery.targets.contains(&item.cluster_name));
-        targets.map(|item| item.cluster_name.clone()).collect()
+    let unhealthy = (status.aggregated_status.iter()).filter(|item| {
+        item.health == Some(Health::Unhealthy) && delivery.targets.contains(&item.cluster_name)
+    });
+    let rejected = (unhealthy.clone()).filter_map(|item| {
+        Some(format!(
+            "{} ({})",
+            item.cluster_name,
+            rejection(item.status.as_ref()?)?
+        ))
+    });
+    let describe = |item: &AggregatedStatusItem| match hindrance(item) {
+        Some(why) => format!("{} ({why})", item.cluster_name),
+        None => item.cluster_name.clone(),
     };
     let is_suspended = find(SCHEDULED, "False").is_some_and(|one| one.reason == reason::SUSPENDED);
     let has_failed_script = find(INTERPRETED, "False")
@@ -78,7 +124,7 @@ fn judge(status: &ResourceBindingStatus, facts: Facts<'_>) -> (State, String) {
         .iter()
         .filter(|name| !is_ready(name))
         .cloned();
-    let unhealthy = reporting(|item| item.health == Some(Health::Unhealthy));
+    let unhealthy = unhealthy.map(describe).collect();
     let found = [
         facts.rollout,
         because(
@@ -93,6 +139,11 @@ fn judge(status: &ResourceBindingStatus, facts: Facts<'_>) -> (State, String) {
         because(State::ApplyFailed, INTERPRETED, "False").filter(|_| has_failed_script),
         unapplied(State::ApplyFailed, problems.has_failure),
         because(State::Degraded, DEGRADED, "True"),
+        named(
+            State::Degraded,
+            "Its controller reports a failure in",
+            rejected.filter(|_| !facts.is_finished).collect(),
+        ),
         because(State::OutOfSync, IN_SYNC, "False"),
         named(
             State::ClusterNotReady,

@@ -30,6 +30,9 @@ pub use self::{
     template::Replicas,
 };
 
+#[doc(hidden)]
+pub use self::conventions::health::rejection;
+
 /// On a Work: the part of its kind's [`Interpreter`] that the agent needs, as JSON. Built-in rules need none.
 pub const RULES_ANNOTATION: &str = "interpreter.evenkeel.io/rules";
 

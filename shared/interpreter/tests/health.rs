@@ -22,7 +22,7 @@ fn kinds_without_a_rule_are_assessed_by_conditions() {
         ("nothing", object(1, json!(null)), Health::Healthy),
         (
             "another condition",
-            object(1, with_condition("Synced", "False")),
+            object(1, with_condition("Paused", "False")),
             Health::Healthy,
         ),
         (
@@ -154,5 +154,107 @@ fn a_custom_resource_with_subresources_is_healthy_only_once_its_status_says_so()
             expected,
             "{kind} {status}"
         );
+    }
+}
+
+#[test]
+fn a_controllers_no_is_unhealthy() {
+    use Health::{Healthy, Unhealthy, Unknown};
+    let parent = |type_: &str, status: &str, generation: i64| {
+        format!(
+            "{{conditions: [{{type: {type_}, status: '{status}', observedGeneration: {generation}}}]}}"
+        )
+    };
+    let accepted = parent("Accepted", "True", 2);
+    let ready_and =
+        |other: &str| format!("{{conditions: [{{type: Ready, status: 'True'}}, {{{other}}}]}}");
+    for (status, expected) in [
+        (parent("Accepted", "False", 2), Unhealthy),
+        (parent("Accepted", "Unknown", 2), Unknown),
+        (parent("Accepted", "True", 1), Unhealthy),
+        (format!("{{parents: [{accepted}]}}"), Healthy),
+        (
+            format!(
+                "{{parents: [{accepted}, {}]}}",
+                parent("ResolvedRefs", "False", 2)
+            ),
+            Unhealthy,
+        ),
+        (
+            format!(
+                "{{parents: [{accepted}, {}]}}",
+                parent("Accepted", "False", 1)
+            ),
+            Healthy,
+        ),
+        (
+            format!("{{ancestors: [{}]}}", parent("Accepted", "False", 2)),
+            Unhealthy,
+        ),
+        (
+            format!("{{listeners: [{}]}}", parent("Conflicted", "True", 2)),
+            Unhealthy,
+        ),
+        (
+            format!("{{listeners: [{}]}}", parent("Conflicted", "False", 2)),
+            Healthy,
+        ),
+        (ready_and("type: Synced, status: 'False'"), Unhealthy),
+        (
+            ready_and("type: Progressing, status: 'False', reason: ProgressDeadlineExceeded"),
+            Unhealthy,
+        ),
+        (
+            ready_and("type: Progressing, status: 'False', reason: AsExpected"),
+            Healthy,
+        ),
+        ("{phase: Failed}".to_owned(), Unhealthy),
+        ("{state: pending}".to_owned(), Unhealthy),
+    ] {
+        let object = json!({"apiVersion": "x.io/v1", "kind": "Route", "metadata": {"generation": 2}, "status": crate::yaml(&status)});
+        assert_eq!(health(&object), expected, "{status}");
+    }
+}
+
+/// An example agrees if both call it healthy, or neither does. A suspended one has no counterpart, and is left out.
+#[test]
+fn most_examples_of_argo_cd_and_kstatus_agree() {
+    let data = std::env::var_os("EVENKEEL_TEST_DATA")
+        .expect("SKIPPED: EVENKEEL_TEST_DATA names no folder of other projects' test data");
+    let examples = std::fs::read(std::path::Path::new(&data).join("health-examples/examples.json"));
+    let examples: Vec<Value> =
+        serde_json::from_slice(&examples.expect("SKIPPED: the test data lacks health-examples"))
+            .unwrap();
+    let interpreter = Interpreter::new(Vec::new(), None, true, jiff::Timestamp::UNIX_EPOCH);
+    for (source, least) in [("argo-cd", 65), ("kstatus", 70)] {
+        // The counts by whether they call it healthy, and whether we do.
+        let mut counts = [[0; 2]; 2];
+        for example in
+            (examples.iter()).filter(|one| one["source"] == source && one["verdict"] != "Suspended")
+        {
+            let is_custom = evenkeel_interpreter::builtin::kind(&example["object"]).is_none();
+            let ours = if is_custom {
+                interpreter.health(&example["object"]).unwrap()
+            } else {
+                health(&example["object"])
+            };
+            let theirs = example["verdict"] == "Healthy" || example["verdict"] == "Current";
+            if theirs != (ours == Health::Healthy) {
+                println!(
+                    "{}: {} there, {ours:?} here",
+                    example["name"], example["verdict"]
+                );
+            }
+            counts[usize::from(theirs)][usize::from(ours == Health::Healthy)] += 1;
+        }
+        let (agreeing, all) = (
+            counts[0][0] + counts[1][1],
+            counts.iter().flatten().sum::<u32>(),
+        );
+        println!(
+            "{source}: {agreeing} of {all} agree, {} are healthy only here, and {} only there",
+            counts[0][1], counts[1][0]
+        );
+        assert!(all > 0 && agreeing * 100 >= least * all);
     }
 }

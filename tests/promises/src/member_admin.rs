@@ -99,6 +99,16 @@ pub async fn take(
             .merge(&copy_path(&intent.apps[name].app), &field.patch())
             .await
             .map(drop),
+        Action::EditPort(name, _) => {
+            let path = format!(
+                "/api/v1/namespaces/{}/services/{name}",
+                intent.apps[name].app.team()
+            );
+            (objects
+                .merge(&path, &json!({"spec": {"ports": [{"port": 8080}]}}))
+                .await)
+                .map(drop)
+        }
         Action::DeleteInMember(name, _) => {
             objects
                 .delete(&copy_path(&intent.apps[name].app), "Background")

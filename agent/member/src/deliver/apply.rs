@@ -1,33 +1,26 @@
 //! Applies one manifest to the member.
 
-use evenkeel_interpreter::builtin::retention;
+use evenkeel_interpreter::builtin::{self, retention::drift_checked_fields};
 use evenkeel_shared::{
     moves,
-    well_known::{CONFLICT_OVERWRITE, CONFLICT_RESOLUTION_ANNOTATION, RETAIN_REPLICAS_LABEL},
+    well_known::{CONFLICT_OVERWRITE, CONFLICT_RESOLUTION_ANNOTATION},
     work::Work,
 };
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::{
-    autoscaler,
     conflict::{Conflict, conflict},
-    duplicate_keys, emptied,
     interpreter::{Interpretation, Rules},
-    job,
-    lost_field::has_all,
-    managed_fields,
+    job, lost_field,
     manifest::{ObjectKey, digest, with_tracking_metadata, without_tracking_metadata},
     member,
     member::{RestMapping, with_effective_namespace},
-    namespace,
+    namespace, order,
     ownership::{Ownership, belongs_to, classify_ownership, other_cluster, owning_work},
     reconcile::{AppliedObject, ReconcileOutcome, Reconciler},
-    record::{self, Record},
     redact::redact_secret_error,
     removal_decision::is_replaceable,
-    shrink,
-    status::ApplyOutcome,
-    tombstone,
+    status::{ApplyOutcome, Repair},
 };
 use crate::client::RequestError;
 
@@ -45,7 +38,7 @@ impl Reconciler {
         reconciled: &mut ReconcileOutcome,
     ) -> Result<AppliedObject, ApplyOutcome> {
         let rules = Rules::of(work);
-        let mut attempts = MAX_ATTEMPTS;
+        let (mut attempts, mut reverted) = (MAX_ATTEMPTS, Vec::new());
         loop {
             let live = member::read(&self.member, mapping, key).await;
             let live = live.map_err(|failure| {
@@ -92,10 +85,9 @@ impl Reconciler {
                 None => None,
             };
             let path = mapping.path(key);
-            // A Work that has been applied comes from a restored store, and its Job has run already.
-            if job::is_job(key)
-                && !work.is_applied()
-                && live.is_some_and(|live| job::finished(&live["status"]).is_some())
+            // A Work that has been applied comes from a restored store, and its pods have run already.
+            if !work.is_applied()
+                && self.is_outdated_orphan(&path, live, desired).await
                 && let Some(outcome) = self.replace_orphan(&path, live, desired).await
             {
                 return Err(outcome);
@@ -109,15 +101,18 @@ impl Reconciler {
             match self
                 .write(
                     (work, trusts_status),
-                    key,
-                    &path,
+                    (key, &path),
                     (&manifest, retained),
                     live,
                     &claim,
+                    &mut reverted,
                 )
                 .await
             {
                 Ok((applied, retains_claims)) => {
+                    if live.is_none() && reconciled.objects.contains_key(key) {
+                        reverted.push("its deletion".to_owned());
+                    }
                     if retains_claims {
                         reconciled.fail(format!(
                             "{key} retains its claims until the pods that move have ended"
@@ -125,6 +120,7 @@ impl Reconciler {
                     }
                     return Ok(AppliedObject {
                         manifest_hash: if retains_claims { 0 } else { digest(desired) },
+                        repair: Repair::new(key, &reverted).filter(|_| self.fight.is_none()),
                         shared,
                         ..AppliedObject::from_live(mapping.clone(), rules, &manifest, &applied)
                     });
@@ -162,14 +158,39 @@ impl Reconciler {
                             None => None,
                         };
                     let is_known = reconciled.objects.contains_key(key);
+                    let edits = (live.filter(|_| failure.code() == Some(422))).map(|live| {
+                        lost_field::edits(
+                            work,
+                            (&manifest, &drift_checked_fields(&manifest, live)),
+                            live,
+                        )
+                    });
+                    let edits: Vec<_> = edits.into_iter().flatten().map(|(_, edit)| edit).collect();
                     return Err(failure_outcome(
                         &redact_secret_error(key, failure),
+                        &edits,
                         own,
                         is_known,
                     ));
                 }
             }
         }
+    }
+
+    /// Returns whether an orphan is a workload that would not run like a new one: a Job that has finished, or one with another spec.
+    async fn is_outdated_orphan(&self, path: &str, live: Option<&Value>, manifest: &Value) -> bool {
+        let is_workload = builtin::kind(manifest).is_some() && order::runs_pods(manifest);
+        let Some(live) = live.filter(|live| is_workload && is_replaceable(live)) else {
+            return false;
+        };
+        let spec = |object: &Value| {
+            let mut spec = object["spec"].as_object().cloned().unwrap_or_default();
+            spec.remove("replicas");
+            spec
+        };
+        (live["kind"] == "Job" && job::finished(&live["status"]).is_some())
+            || (self.member.dry_run_apply(path, manifest, true).await)
+                .is_ok_and(|next| spec(&next) != spec(live))
     }
 
     /// Deletes an orphan without its pods, if the member would create its successor. Returns `None` if the object stays.
@@ -274,227 +295,6 @@ impl Reconciler {
                 && named.any(|named| with_effective_namespace(&self.catalogue, named).is_same(key))
         }))
     }
-
-    /// Writes a manifest, makes the agent the only owner of its fields, and returns the stored object, with whether it
-    /// [retains claims](shrink) for now. `retained` is the result of a `Retain` script.
-    async fn write(
-        &self,
-        (work, trusts_status): (&Work, bool),
-        key: &ObjectKey,
-        path: &str,
-        (manifest, retained): (&Value, Option<Value>),
-        live: Option<&Value>,
-        claim: &Ownership,
-    ) -> Result<(Value, bool), RequestError> {
-        if *claim == Ownership::Shared {
-            let manager = namespace::shared_manager(live, &self.cluster_uid);
-            return match live
-                .filter(|live| trusts_status && work.is_applied() && has_all(manifest, live))
-            {
-                Some(live) => Ok((live.clone(), false)),
-                None => Ok((
-                    namespace::apply_shared(&self.member, &manager, path, manifest).await?,
-                    false,
-                )),
-            };
-        }
-        let resolution = &manifest["metadata"]["annotations"][CONFLICT_RESOLUTION_ANNOTATION];
-        let overwrite = resolution == CONFLICT_OVERWRITE;
-        let mut sent = manifest.clone();
-        tombstone::annotate(&mut sent, work, live);
-        let has_script = retained.is_some();
-        let retained = retained
-            .filter(|retained| retained != manifest)
-            .map(|mut retained| {
-                tombstone::annotate(&mut retained, work, live);
-                retained
-            });
-        let (record, mut live) = (
-            Record::new(&self.cluster_uid, work, manifest, live),
-            live.cloned(),
-        );
-        let mut retains_claims = false;
-        if let Some(found) = live.take() {
-            // An object of karmada-agent has the managed label, and is adopted without Overwrite.
-            let takeover = *claim == Ownership::Adopt || !managed_fields::was_applied(&found);
-            let entries = managed_fields::inherit(&found, &sent, takeover);
-            let inherited = member::set_managed_fields(&self.member, path, found, entries).await?;
-            // Retention depends on who owns the replicas now: the apply removes an inherited field that it does not name.
-            if let Some(retained) = retained {
-                retention::apply_retained(&mut sent, &retained, &inherited);
-            }
-            if has_script {
-                // The values that the script has read must still be the live ones, also if it has changed nothing.
-                sent["metadata"]["resourceVersion"] =
-                    inherited["metadata"]["resourceVersion"].clone();
-            }
-            self.retain(work, key, &mut sent, &inherited).await?;
-            let inherited = self.release_rolling_update(path, &sent, inherited).await?;
-            retains_claims =
-                shrink::retain_claims(&self.member, (work, path), &mut sent, &inherited).await?;
-            if !takeover && record.holds(&sent, &inherited, trusts_status.then_some(work)) {
-                return Ok((inherited, retains_claims));
-            }
-            live = Some(inherited);
-        }
-        record.annotate(&mut sent);
-        let mut stored = self
-            .apply_or_patch(path, &sent, live.as_ref(), overwrite)
-            .await;
-        if let Err(failure) = &stored
-            && namespace::is_missing(failure, &key.namespace)
-            && self
-                .namespace
-                .as_ref()
-                .is_none_or(|state| state.name != key.namespace)
-        {
-            member::create_namespace(&self.member, &key.namespace).await?;
-            stored = self.apply_or_patch(path, &sent, None, overwrite).await;
-        }
-        if let Err(failure) = &stored
-            && conflict(failure) == Some(Conflict::Changed)
-        {
-            stored = self.apply_or_patch(path, &sent, live.as_ref(), true).await;
-        }
-        if let (Err(failure), Some(live)) = (&stored, &live)
-            && let Some(patch) = emptied::patch(failure, &sent, live)
-        {
-            let patched: Value = self.member.merge(path, &patch).await?;
-            if let Some(version) = sent.pointer_mut("/metadata/resourceVersion") {
-                version.clone_from(&patched["metadata"]["resourceVersion"]);
-            }
-            stored = self
-                .apply_or_patch(path, &sent, Some(&patched), overwrite)
-                .await;
-        }
-        // A Job's pod template is immutable, so what the member has changed in it has to stay.
-        if let (Err(failure), Some(live), Some(_)) = (&stored, &live, &record.pods)
-            && failure.code() == Some(422)
-            && Record::of(live).is_some_and(|earlier| earlier.pods == record.pods)
-        {
-            sent["spec"]["template"] = live["spec"]["template"].clone();
-            stored = self.apply_or_patch(path, &sent, Some(live), true).await;
-        }
-        let stored = stored?;
-        let entries = managed_fields::inherit(&stored, &sent, false);
-        let stored = member::set_managed_fields(&self.member, path, stored, entries).await?;
-        let entries = managed_fields::disown_others(&stored, overwrite);
-        let stored = member::set_managed_fields(&self.member, path, stored, entries).await?;
-        Ok((stored, retains_claims))
-    }
-
-    /// Makes the next apply remove a `rollingUpdate` that the member has defaulted and that the manifest's strategy forbids. An apply
-    /// removes only what the agent owns (<https://github.com/kubernetes/kubernetes/issues/100151>).
-    async fn release_rolling_update(
-        &self,
-        path: &str,
-        sent: &Value,
-        live: Value,
-    ) -> Result<Value, RequestError> {
-        let is_forbidden = |field: &&str| {
-            sent["apiVersion"] == "apps/v1"
-                && sent["kind"] != "DaemonSet"
-                && matches!(
-                    sent["spec"][field]["type"].as_str(),
-                    Some("Recreate" | "OnDelete")
-                )
-                && live["spec"][field]["rollingUpdate"].is_object()
-        };
-        let entries = ["strategy", "updateStrategy"]
-            .into_iter()
-            .find(is_forbidden)
-            .map(|field| {
-                let parameters =
-                    json!({".": {}, "f:maxSurge": {}, "f:maxUnavailable": {}, "f:partition": {}});
-                managed_fields::with_fields(
-                    &live,
-                    &json!({"f:spec": {format!("f:{field}"): {"f:rollingUpdate": parameters}}}),
-                )
-            });
-        member::set_managed_fields(&self.member, path, live, entries).await
-    }
-
-    /// Adjusts a manifest so that applying it preserves the fields that the member controls.
-    async fn retain(
-        &self,
-        work: &Work,
-        key: &ObjectKey,
-        sent: &mut Value,
-        live: &Value,
-    ) -> Result<(), RequestError> {
-        retention::retain_job_selector(sent, live);
-        let replicas = |object: &Value| object["spec"]["replicas"].as_i64();
-        record::retain_pull_secrets(sent, live);
-        let is_retained = sent["metadata"]["labels"][RETAIN_REPLICAS_LABEL] == "true";
-        if let Some(current) =
-            replicas(live).filter(|_| managed_fields::owns(live, "/f:spec/f:replicas"))
-        {
-            // The template has stopped the workload, so the template starts it.
-            if is_retained && current == 0 {
-                return Ok(());
-            }
-            // Dropping the count from the apply would reset it under an autoscaler that has not written it yet.
-            if replicas(sent).is_none() && sent["spec"].is_object() {
-                let is_scaled = match autoscaler::find(&self.member, key).await {
-                    Err(failure) if failure.is_passing() => return Err(failure),
-                    found => is_retained || !matches!(found, Ok(None)),
-                };
-                if is_scaled {
-                    sent["spec"]["replicas"] = current.max(1).into();
-                }
-                return Ok(());
-            }
-        }
-        let was_autoscaled = retention::was_autoscaled(sent, live);
-        let raise_to = moves::raise_to(work).unwrap_or(0);
-        // An autoscaler that is content with the count has never written it, as when a replacement starts at the size that was serving.
-        if let Some((template, current)) = replicas(sent).zip(replicas(live))
-            && (was_autoscaled
-                || (template < current.max(raise_to) && retention::has_own_replicas(sent, live)))
-        {
-            let overridden = match autoscaler::find(&self.member, key).await {
-                Ok(Some(autoscaler)) => autoscaler
-                    .replica_override(template, current, raise_to)
-                    .or((!was_autoscaled).then_some(current.max(template))),
-                Ok(None) => Some(template),
-                Err(failure) if failure.is_passing() => return Err(failure),
-                // An agent that may not list autoscalers assumes that the one that wrote the count exists.
-                Err(_) => None,
-            };
-            if let Some(replicas) = overridden {
-                sent["spec"]["replicas"] = replicas.into();
-                return Ok(());
-            }
-        }
-        retention::retain(sent, live);
-        Ok(())
-    }
-
-    /// Stores a manifest by server-side apply, or as [`duplicate_keys`] describes where the member rejects that.
-    async fn apply_or_patch(
-        &self,
-        path: &str,
-        sent: &Value,
-        live: Option<&Value>,
-        force: bool,
-    ) -> Result<Value, RequestError> {
-        match self.member.apply(path, sent, force).await {
-            Err(failure) if duplicate_keys::is_duplicate_key_error(&failure) => {}
-            applied => return applied,
-        }
-        let Some(live) = live else {
-            return member::create(&self.member, path, sent).await;
-        };
-        let unique = duplicate_keys::deduplicated(sent);
-        let mut merged: Value = self.member.dry_run_apply(path, &unique, force).await?;
-        duplicate_keys::restore(&mut merged, sent);
-        for field in ["managedFields", "generation"] {
-            merged["metadata"][field] = live["metadata"][field].clone();
-        }
-        let mut patch = duplicate_keys::merge_patch(live, &merged);
-        patch["metadata"]["resourceVersion"] = live["metadata"]["resourceVersion"].clone();
-        self.member.merge(path, &patch).await
-    }
 }
 
 /// Returns whether the member did not handle a request at all. A 500 does not count: kube-apiserver sends it for a manifest
@@ -507,6 +307,7 @@ fn is_unavailable(failure: &RequestError) -> bool {
 /// process has applied it before. Only the first write after an agent restart may have been unnecessary.
 fn failure_outcome(
     failure: &RequestError,
+    edits: &[String],
     own: Option<Interpretation>,
     is_known: bool,
 ) -> ApplyOutcome {
@@ -514,7 +315,8 @@ fn failure_outcome(
         Some(Conflict::Applied(fields)) => format!(
             "{fields}; to take ownership, set conflictResolution: Overwrite in the propagation policy"
         ),
-        _ => failure.to_string(),
+        _ if edits.is_empty() => failure.to_string(),
+        _ => format!("failed to revert {}: {failure}", lost_field::join(edits)),
     };
     match own {
         Some(_) if is_unavailable(failure) && !is_known => ApplyOutcome::Unavailable(why),

@@ -10,7 +10,9 @@ use crate::client::RequestError;
 
 /// Returns the patch after which the member takes a manifest that it has rejected for that reason.
 pub fn patch(rejection: &RequestError, sent: &Value, live: &Value) -> Option<Value> {
-    if rejection.code() != Some(422) || !rejection.to_string().contains("null") {
+    if evenkeel_interpreter::builtin::kind(sent).is_some()
+        || !rejection.to_string().contains("null")
+    {
         return None;
     }
     let own = entries(live).iter().find(|entry| is_agents_apply(entry))?;

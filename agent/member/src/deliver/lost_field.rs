@@ -2,46 +2,97 @@
 //!
 //! Such a write takes the field from the agent in managedFields. A mutating webhook does not, so its changes are no drift.
 
+use evenkeel_shared::work::Work;
 use serde_json::Value;
 
-use super::managed_fields::{child, entries, is_agents_apply};
+use super::{
+    managed_fields::{child, entries, is_agents_apply, is_system},
+    record::Record,
+};
+
+/// The most edits that a message names.
+const MAX_NAMED: usize = 5;
 
 /// The steps to a field, in the syntax of managedFields, from the field up to the root.
-#[derive(Default)]
+#[derive(Default, PartialEq, Eq)]
 pub struct LostField(Vec<String>);
 
+/// Formats steps from the root to a field as a path.
+pub fn path<'a>(steps: impl Iterator<Item = &'a String>) -> String {
+    let part = |step: &String| {
+        (step.strip_prefix("f:"))
+            .map_or_else(|| format!("[{}]", &step[2..]), |name| format!(".{name}"))
+    };
+    steps.map(part).collect()
+}
+
+/// Joins the first few edits, and counts the others.
+pub fn join(edits: &[String]) -> String {
+    let (named, others) = edits.split_at(edits.len().min(MAX_NAMED));
+    match others.len() {
+        0 => named.join(", "),
+        more => format!("{} and {more} more", named.join(", ")),
+    }
+}
+
+/// Returns the fields of `sent` that someone has edited in the member, each with a clause that names it and its manager. A missing field
+/// counts only if the `manifest` has been applied before.
+pub fn edits(
+    work: &Work,
+    (manifest, sent): (&Value, &Value),
+    live: &Value,
+) -> Vec<(LostField, String)> {
+    let was_applied = Record::of(live).is_some_and(|record| record.is_of(work, manifest));
+    let describe = |field: LostField| {
+        let path = path(field.0.iter().rev());
+        let edit = match field.writers(live) {
+            (Some(owner), _) if is_system(owner) => return None,
+            (Some(owner), _) => format!("the change of {path} by {}", owner["manager"]),
+            _ if !was_applied => return None,
+            (None, Some(last)) => format!("the removal of {path}, perhaps by {}", last["manager"]),
+            (None, None) => format!("the removal of {path}"),
+        };
+        Some((field, edit))
+    };
+    LostField::all(sent, live)
+        .into_iter()
+        .filter_map(describe)
+        .collect()
+}
+
 impl LostField {
-    /// Returns the first field that differs from the manifest, and that the agent does not own.
-    pub fn find(manifest: &Value, live: &Value) -> Option<Self> {
+    /// Returns the fields that differ from the manifest, and that the agent does not own.
+    pub fn all(manifest: &Value, live: &Value) -> Vec<Self> {
         let own = entries(live).iter().find(|entry| is_agents_apply(entry));
         search(manifest, live, own.map(|entry| &entry["fieldsV1"]))
     }
 
-    fn below(mut self, step: String) -> Self {
-        self.0.push(step);
-        self
+    /// Returns the first of those.
+    pub fn find(manifest: &Value, live: &Value) -> Option<Self> {
+        Self::all(manifest, live).into_iter().next()
     }
 
-    /// Names the field and its manager. A removed field has none, so the last writer is named.
-    pub fn describe(&self, live: &Value) -> String {
-        let steps = || self.0.iter().rev();
-        let path: String = steps()
-            .map(|step| {
-                step.strip_prefix("f:")
-                    .map_or_else(|| format!("[{}]", &step[2..]), |name| format!(".{name}"))
-            })
-            .collect();
+    /// Returns the entries in managedFields of the field's owner and of the object's last writer. A removed field has no owner.
+    fn writers<'a>(&self, live: &'a Value) -> (Option<&'a Value>, Option<&'a Value>) {
         let others = || {
-            entries(live)
-                .iter()
+            (entries(live).iter())
                 .filter(|entry| !is_agents_apply(entry) && entry["subresource"] != "status")
         };
-        let owner = others().find(|entry| {
-            steps()
+        let owns = |entry: &&Value| {
+            (self.0.iter().rev())
                 .try_fold(&entry["fieldsV1"], |fields, step| fields.get(step))
                 .is_some()
-        });
-        match (owner, others().max_by_key(|entry| entry["time"].as_str())) {
+        };
+        (
+            others().find(owns),
+            others().max_by_key(|entry| entry["time"].as_str()),
+        )
+    }
+
+    /// Names the field and its manager, for a drift that recurs.
+    pub fn describe(&self, live: &Value) -> String {
+        let path = path(self.0.iter().rev());
+        match self.writers(live) {
             (Some(owner), _) => format!(
                 "the field manager {} keeps changing {path}",
                 owner["manager"]
@@ -55,42 +106,56 @@ impl LostField {
     }
 }
 
-fn search(manifest: &Value, live: &Value, owned: Option<&Value>) -> Option<LostField> {
+fn search(manifest: &Value, live: &Value, owned: Option<&Value>) -> Vec<LostField> {
     let steps = owned
         .and_then(Value::as_object)
         .filter(|steps| !steps.is_empty());
-    let inner = match (manifest, steps) {
-        _ if manifest == live || manifest.is_null() => return None,
-        (Value::Object(fields), _) if fields.is_empty() && !live.is_null() => return None,
-        (Value::Object(fields), _) => fields.iter().find_map(|(name, field)| {
-            let step = format!("f:{name}");
-            let owned = steps.and_then(|steps| steps.get(&step));
-            // An object without owned fields is owned as a whole, or has lost them all.
-            let is_atomic = owned
-                .and_then(Value::as_object)
-                .is_some_and(serde_json::Map::is_empty)
-                && (["nodeSelector", "selector"].contains(&name.as_str())
-                    || has_all(field, &live[name]));
-            Some(
-                search(field, &live[name], owned)
-                    .filter(|_| !is_atomic)?
-                    .below(step),
-            )
-        }),
-        (Value::Array(items), Some(steps)) => items.iter().find_map(|item| {
-            let alone = Value::from(vec![item.clone()]);
-            let Some((step, owned)) = steps.iter().find(|(step, _)| child(&alone, step).is_some())
-            else {
-                return Some(LostField::default());
-            };
-            Some(
-                search(item, child(live, step).unwrap_or(&Value::Null), Some(owned))?
-                    .below(step.clone()),
-            )
-        }),
-        _ => None,
+    let mut found = Vec::new();
+    let mut descend = |step: &String, manifest: &Value, live: &Value, owned: Option<&Value>| {
+        for mut field in search(manifest, live, owned) {
+            field.0.push(step.clone());
+            found.push(field);
+        }
     };
-    inner.or_else(|| owned.is_none().then(LostField::default))
+    let mut lacks_item = false;
+    match (manifest, steps) {
+        _ if manifest == live || manifest.is_null() => return Vec::new(),
+        (Value::Object(fields), _) if fields.is_empty() && !live.is_null() => return Vec::new(),
+        (Value::Object(fields), _) => {
+            for (name, field) in fields {
+                let step = format!("f:{name}");
+                let owned = steps.and_then(|steps| steps.get(&step));
+                // An object without owned fields is owned as a whole, or has lost them all.
+                let is_atomic = owned
+                    .and_then(Value::as_object)
+                    .is_some_and(serde_json::Map::is_empty)
+                    && (["nodeSelector", "selector"].contains(&name.as_str())
+                        || has_all(field, &live[name]));
+                if !is_atomic {
+                    descend(&step, field, &live[name], owned);
+                }
+            }
+        }
+        (Value::Array(items), Some(steps)) => {
+            for item in items {
+                let alone = Value::from(vec![item.clone()]);
+                match steps.iter().find(|(step, _)| child(&alone, step).is_some()) {
+                    Some((step, owned)) => descend(
+                        step,
+                        item,
+                        child(live, step).unwrap_or(&Value::Null),
+                        Some(owned),
+                    ),
+                    None => lacks_item = true,
+                }
+            }
+        }
+        _ => {}
+    }
+    if lacks_item || (found.is_empty() && owned.is_none()) {
+        found.push(LostField::default());
+    }
+    found
 }
 
 /// Returns whether a live object has every field of a manifest, with its value.
@@ -125,7 +190,7 @@ mod tests {
         ] {
             let live = json!({"match": {"rules": [rule]}});
             assert_eq!(
-                search(&manifest, &live, Some(&json!({"f:match": {}}))).is_some(),
+                !search(&manifest, &live, Some(&json!({"f:match": {}}))).is_empty(),
                 is_lost,
                 "{live}"
             );

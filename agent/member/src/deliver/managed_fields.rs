@@ -26,7 +26,11 @@ pub fn entries(object: &Value) -> &[Value] {
     entries.map_or(&[], Vec::as_slice)
 }
 
-fn is_main_resource(entry: &Value) -> bool {
+pub fn is_system(entry: &Value) -> bool {
+    SYSTEM_MANAGERS.iter().any(|name| entry["manager"] == *name)
+}
+
+pub fn is_main_resource(entry: &Value) -> bool {
     entry["subresource"].as_str().is_none_or(str::is_empty)
 }
 
@@ -49,10 +53,7 @@ pub fn was_applied(live: &Value) -> bool {
 /// Returns the managedFields in which the agent's apply entry also holds the fields of the agent's own updates and, with
 /// `takeover`, those of the earlier authors. Returns `None` if nothing changes.
 pub fn inherit(live: &Value, manifest: &Value, takeover: bool) -> Option<Vec<Value>> {
-    let is_candidate = |entry: &Value| {
-        let is_system = SYSTEM_MANAGERS.iter().any(|name| entry["manager"] == *name);
-        takeover && is_main_resource(entry) && !is_system
-    };
+    let is_candidate = |entry: &Value| takeover && is_main_resource(entry) && !is_system(entry);
     let overlaps = |entry: &Value| overlaps_fields(&entry["fieldsV1"], manifest);
     let candidates = || entries(live).iter().filter(|entry| is_candidate(entry));
     let first = candidates().min_by_key(|entry| entry["time"].as_str());

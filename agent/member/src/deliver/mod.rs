@@ -8,7 +8,7 @@
 //! | Object keys, tracking metadata and apply order | [`manifest`] |
 //! | Object and field ownership | [`ownership`], [`conflict`], [`managed_fields`] |
 //! | Fields that the member controls | [`interpreter`], [`autoscaler`] |
-//! | Manifests that server-side apply rejects | [`duplicate_keys`] |
+//! | Manifests that server-side apply rejects | [`mod@write`], [`displaced`], [`duplicate_keys`], [`emptied`] |
 //! | Keeping the volumes of a workload that moves | [`claims`], [`shrink`], [`finalizers`] |
 //! | Deleting workloads before what they use | [`order`] |
 //! | Waiting for the pods of a deleted workload | [`survivors`] |
@@ -29,6 +29,7 @@ mod census;
 mod claims;
 mod conflict;
 mod diagnosis;
+mod displaced;
 mod duplicate_keys;
 mod emptied;
 mod engine;
@@ -62,6 +63,7 @@ mod suspended;
 #[cfg(test)]
 mod tests;
 mod tombstone;
+mod write;
 
 pub use engine::{WorkController, works_path};
 

@@ -61,6 +61,8 @@ pub struct AppliedObject {
     pub deletion_observed: bool,
     /// Whether the object has pods that may not be running.
     pub needs_diagnosis: bool,
+    /// What the last apply has reverted.
+    pub repair: Option<Box<status::Repair>>,
 }
 
 impl AppliedObject {
@@ -90,6 +92,7 @@ impl AppliedObject {
             autoscaled: was_autoscaled(desired, live)
                 || (is_larger && has_own_replicas(desired, live)),
             deletion_observed: false,
+            repair: None,
         }
     }
 }
@@ -265,6 +268,14 @@ impl Reconciler {
             .into_iter()
             .find_map(|(reason, message)| Some((reason, message?)));
         status::set_difference(&mut status, &work, difference, clock::now());
+        status::set_repair(
+            &mut status,
+            &work,
+            reconciled
+                .objects
+                .values()
+                .filter_map(|one| one.repair.as_deref()),
+        );
         self.write_status(&work, &status, &mut reconciled).await;
         reconciled
     }

@@ -187,8 +187,8 @@ pub(super) fn decide(
     }
 }
 
-/// Returns whether an object is an orphan that its next template may replace. That is how users change an immutable field, and how they
-/// run a Job again.
+/// Returns whether an object is an orphan that its next template may replace. That is how users change an immutable field, and how
+/// they run a Job again.
 pub(super) fn is_replaceable(live: &Value) -> bool {
     live["metadata"]["annotations"][RELEASED_FROM_ANNOTATION] == ANY_TEMPLATE
         && !is_managed(live)

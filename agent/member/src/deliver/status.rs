@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use evenkeel_shared::{
     condition,
-    delivery::IN_SYNC,
+    delivery::{DRIFT_REPAIRED, IN_SYNC},
     well_known::{
         APPLIED, DEGRADED, DISPATCHING, INTERPRETED, REASON_APPLIED_FAILED,
         REASON_APPLIED_SUCCESSFUL, REASON_DISPATCHING, REASON_SCRIPT_FAILED,
@@ -68,6 +68,49 @@ pub enum PodDiagnosis {
     Skipped,
     /// The pods of this object are not running.
     Stalled(ObjectKey, Cause),
+}
+
+/// A write that has reverted edits in the member.
+#[derive(Clone, Debug)]
+pub struct Repair {
+    time: Timestamp,
+    message: String,
+}
+
+impl Repair {
+    /// Returns `None` without `edits`.
+    pub fn new(key: &ObjectKey, edits: &[String]) -> Option<Box<Self>> {
+        let describe = || Self {
+            time: crate::clock::now(),
+            message: format!(
+                "{key}: the agent has reverted {}",
+                super::lost_field::join(edits)
+            ),
+        };
+        (!edits.is_empty()).then(|| Box::new(describe()))
+    }
+}
+
+/// Names the latest of some repairs in a condition, from which the control plane records an event.
+pub fn set_repair<'a>(
+    status: &mut WorkStatus,
+    work: &Work,
+    repairs: impl Iterator<Item = &'a Repair>,
+) {
+    if let Some(Repair { time, message }) = repairs.max_by_key(|one| (one.time, &one.message)) {
+        let repaired = Condition {
+            observed_generation: None,
+            ..observed(work, (DRIFT_REPAIRED, "True", "Reverted"), message, *time)
+        };
+        match status
+            .conditions
+            .iter_mut()
+            .find(|one| one.type_ == DRIFT_REPAIRED)
+        {
+            Some(earlier) => *earlier = repaired,
+            None => status.conditions.push(repaired),
+        }
+    }
 }
 
 /// Returns a condition that describes the current generation of a Work.

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::{
     decision::{Obstacle, decide, not_scaled},
-    workload::{ClusterShare, Workload},
+    workload::{ClusterShare, Pin, Workload},
 };
 
 /// An autoscaler that is read back from its JSON for each decision, as after a restart.
@@ -18,6 +18,9 @@ struct Autoscaler {
     /// The most replicas that can be placed.
     capacity: i32,
     pinned: &'static [&'static str],
+    pin: Pin,
+    /// The clusters that get none of the growth.
+    full: &'static [&'static str],
 }
 
 /// A cluster's share, which is negative if it is leaving, and its sample unless it is not Ready.
@@ -65,6 +68,8 @@ impl Autoscaler {
             is_divided: true,
             capacity: i32::MAX,
             pinned: &[],
+            pin: Pin::Override,
+            full: &[],
         }
     }
 
@@ -78,7 +83,8 @@ impl Autoscaler {
             assigned: assigned.abs(),
             is_leaving: *assigned < 0,
             is_ready: sample.is_some(),
-            is_pinned: self.pinned.contains(&name),
+            pin: self.pinned.contains(&name).then_some(self.pin),
+            takes_growth: !self.full.contains(&name),
             sample: sample.as_ref().ok_or("is not Ready"),
         });
         let workload = Workload {
@@ -110,10 +116,10 @@ impl Autoscaler {
 
 #[test]
 fn a_silent_cluster_is_named_and_lets_the_workload_grow_but_not_shrink() {
-    // The other cluster comes to need 12. Growth cannot go to one that is not Ready, which keeps its 4.
+    // The other cluster comes to need 12. The silent one keeps its 4.
     for (silent, why, grown) in [
         ((4, None), "b is not Ready", 16),
-        (unreadable(4), "b cannot read cpu: not served", 12),
+        (unreadable(4), "b cannot read cpu: not served", 16),
     ] {
         let mut autoscaler = Autoscaler::new(8, &json!({}));
         assert_eq!(autoscaler.decide(0, &[cpu(4, 5), silent.clone()]), 8);
@@ -147,6 +153,7 @@ fn replicas_without_pods_or_metrics_cause_no_wrong_change() {
     let mut autoscaler = Autoscaler::new(8, &json!({}));
     assert_eq!(autoscaler.decide(0, &[cpu(4, 75), (4, cpu(0, 0).1)]), 8);
     // All growth goes to the silent cluster, and relieves nothing.
+    autoscaler.full = &["a"];
     for second in 1..10 {
         let share = i64::from(autoscaler.replicas) - 4;
         assert_eq!(
@@ -154,6 +161,11 @@ fn replicas_without_pods_or_metrics_cause_no_wrong_change() {
             10
         );
     }
+    assert!(
+        autoscaler
+            .condition("ScalingLimited")
+            .starts_with("True ClusterSilent")
+    );
 }
 
 #[test]
@@ -347,5 +359,57 @@ fn the_bounds_need_no_metrics_and_zero_replicas_are_left_alone() {
         let mut autoscaler =
             Autoscaler::new(replicas, &json!({"minReplicas": 3, "maxReplicas": 5}));
         assert_eq!(autoscaler.decide(0, &[unreadable(1)]), expected);
+    }
+}
+
+#[test]
+fn the_reporting_clusters_get_their_pods_beside_a_silent_one() {
+    // The load in `a` needs 4 pods, and the policy divides evenly.
+    let mut autoscaler = Autoscaler::new(4, &json!({}));
+    for second in 0..6 {
+        let silent = i64::from(autoscaler.replicas + 1) / 2;
+        let pods = i64::from(autoscaler.replicas) - silent;
+        autoscaler.decide(second, &[cpu(pods, 200 / pods), unreadable(silent)]);
+    }
+    assert_eq!(autoscaler.replicas, 8);
+}
+
+#[test]
+fn a_cluster_that_rejects_is_named_and_made_up_for() {
+    let mut autoscaler = Autoscaler::new(8, &json!({}));
+    (autoscaler.pinned, autoscaler.pin) = (&["b"], Pin::Rejection);
+    assert_eq!(autoscaler.decide(0, &[cpu(4, 75), (4, cpu(2, 75).1)]), 11);
+    let limited = autoscaler.condition("ScalingLimited");
+    assert!(
+        limited.starts_with("True ReplicasPinned") && limited.contains("b rejects"),
+        "{limited}"
+    );
+    // Fewer pods may be accepted.
+    autoscaler.pinned = &["a", "b"];
+    assert_eq!(
+        autoscaler.decide(15, &[(6, cpu(2, 25).1), (5, cpu(2, 25).1)]),
+        2
+    );
+}
+
+#[test]
+fn the_template_rises_at_once_to_the_pods_of_the_members_autoscalers() {
+    let scaled = |share: i64, pods: i64, percent: i64| {
+        let mut sample = cpu(pods, percent).1.unwrap();
+        sample["memberAutoscaler"] = "own".into();
+        (share, Some(sample))
+    };
+    for (is_divided, before, shares, expected) in [
+        (true, 2, [scaled(1, 9, 50), scaled(1, 5, 50)], 14),
+        (true, 14, [scaled(7, 9, 5), scaled(7, 5, 5)], 14),
+        (true, 6, [scaled(3, 7, 50), cpu(3, 50)], 10),
+        (false, 2, [scaled(2, 9, 50), scaled(2, 5, 50)], 9),
+    ] {
+        let mut autoscaler = Autoscaler::new(
+            before,
+            &json!({"behavior": {"scaleDown": {"stabilizationWindowSeconds": 0}}}),
+        );
+        autoscaler.is_divided = is_divided;
+        assert_eq!(autoscaler.decide(0, &shares), expected, "{shares:?}");
     }
 }

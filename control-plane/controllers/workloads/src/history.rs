@@ -52,6 +52,7 @@ pub struct Controller {
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct SlimMetadata {
+    #[serde(default)]
     owner_references: Vec<OwnerReference>,
 }
 
@@ -97,41 +98,55 @@ impl Controller {
         })
     }
 
-    fn owner_of(&self, record: &Object) -> Option<Key> {
-        let metadata: SlimMetadata =
-            evenkeel_api::object::encode::metadata(&is_record(record).then_some(record)?.json)?;
-        let owner = metadata.owner_references.first()?;
-        let kind = self.workloads.iter().find(|kind| kind.kind == owner.kind)?;
-        Some(Key::new(
-            kind.resource(),
-            record.key.namespace(),
-            &owner.name,
-        ))
+    /// Returns the workload of a record, or for an orphan those that may adopt it by its name.
+    fn owners_of(&self, record: &Object) -> Vec<Key> {
+        let metadata: Option<SlimMetadata> = is_record(record)
+            .then(|| evenkeel_api::object::encode::metadata(&record.json))
+            .flatten();
+        let Some(metadata) = metadata else {
+            return Vec::new();
+        };
+        let (owner, is_replica_set) = (
+            metadata.owner_references.first(),
+            record.key.resource == self.replica_sets.resource(),
+        );
+        let (name, _hash) = record.key.name().rsplit_once('-').unwrap_or_default();
+        let may_own = |kind: &&Arc<Kind>| {
+            owner.map_or((kind.kind == "Deployment") == is_replica_set, |owner| {
+                kind.kind == owner.kind
+            })
+        };
+        let key = |kind: &Arc<Kind>| {
+            Key::new(
+                kind.resource(),
+                record.key.namespace(),
+                owner.map_or(name, |owner| &owner.name),
+            )
+        };
+        self.workloads.iter().filter(may_own).map(key).collect()
     }
 
-    /// Updates the index, and returns the workload whose record has changed.
-    fn record_changed(&self, event: &Event) -> Option<Key> {
-        let owner = self.owner_of(&event.object);
-        let former = event
-            .previous
-            .as_ref()
-            .and_then(|previous| self.owner_of(previous));
+    /// Updates the index, and returns the workloads whose record has changed.
+    fn record_changed(&self, event: &Event) -> Vec<Key> {
+        let owners = self.owners_of(&event.object);
+        let former = (event.previous.as_ref())
+            .map(|previous| self.owners_of(previous))
+            .unwrap_or_default();
         let mut records = self.records.lock();
-        for workload in former.iter().chain(&owner) {
-            if records
-                .get_mut(workload)
+        for workload in former.iter().chain(&owners) {
+            if (records.get_mut(workload))
                 .is_some_and(|own| own.remove(&event.object.key) && own.is_empty())
             {
                 records.remove(workload);
             }
         }
-        if let Some(owner) = owner.clone().filter(|_| event.kind != EventKind::Deleted) {
+        for owner in owners.iter().filter(|_| event.kind != EventKind::Deleted) {
             records
-                .entry(owner)
+                .entry(owner.clone())
                 .or_default()
                 .insert(event.object.key.clone());
         }
-        owner.or(former)
+        [owners, former].concat()
     }
 
     async fn apply(&self, workload: &Key, step: Step) -> Result<(), StatusError> {

@@ -145,7 +145,7 @@ pub fn of_template(snapshot: &Snapshot<'_>, inputs: &MoveInputs, now: Timestamp)
             );
             deliver::works(facts, &revision, &pace::pace(facts, None, &revision)).steps
         }
-        None => removal::remove_works(snapshot),
+        None => removal::remove_works(snapshot, inputs),
     };
     let wanted = live
         .map(|one| work::desired_clusters(&one.spec))

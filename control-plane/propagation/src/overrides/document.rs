@@ -1,4 +1,6 @@
 //! `fieldOverrider`: patches a JSON or YAML document inside a string field, such as a file in a ConfigMap.
+//!
+//! The operations are applied twice: to the document's value, and in place to its text. The text is delivered if it has that value.
 
 use evenkeel_shared::{
     json::parse::{Untrusted, untrusted},
@@ -7,7 +9,9 @@ use evenkeel_shared::{
 use serde_json::Value;
 
 use super::{
-    OverriderError, operation,
+    OverriderError,
+    in_place::{self, Edit},
+    operation,
     patch::{self, PatchError},
 };
 
@@ -20,26 +24,43 @@ pub fn apply(object: &mut Value, overrider: &FieldOverrider) -> Result<(), Overr
     let text = field
         .as_str()
         .ok_or_else(|| OverriderError::NotString(path.clone()))?;
-    let unreadable = |error: String| OverriderError::Document(path.clone(), error);
-    let (mut document, operations): (Value, _) = if !overrider.json.is_empty() {
-        let document = untrusted(text).map_err(|error| unreadable(error.to_string()))?;
-        (document, &overrider.json)
-    } else if !overrider.yaml.is_empty() {
-        let Untrusted(document) =
-            serde_saphyr::from_str(text).map_err(|error| unreadable(error.to_string()))?;
-        (document, &overrider.yaml)
+    let is_json = !overrider.json.is_empty();
+    let steps = if is_json {
+        &overrider.json
     } else {
+        &overrider.yaml
+    };
+    if steps.is_empty() {
         return Ok(());
-    };
-    for step in operations {
-        let operation = operation(step.operator.as_ref(), step.value.as_ref())?;
-        patch::apply(&mut document, &step.sub_path, operation)?;
     }
-    let text = if overrider.json.is_empty() {
-        serde_saphyr::to_string(&document).map_err(|error| unreadable(error.to_string()))?
-    } else {
-        document.to_string()
+    let read = |text: &str| {
+        if is_json {
+            untrusted(text).map_err(|error| error.to_string())
+        } else {
+            serde_saphyr::from_str(text)
+                .map(|Untrusted(value)| value)
+                .map_err(|error| error.to_string())
+        }
     };
-    *field = text.into();
+    let mut expected = read(text).map_err(|error| OverriderError::Document(path.clone(), error))?;
+    let mut edits = Vec::new();
+    for step in steps {
+        let operation = operation(step.operator.as_ref(), step.value.as_ref())?;
+        edits.push(Edit::new(&expected, &step.sub_path, operation.clone()));
+        patch::apply(&mut expected, &step.sub_path, operation)?;
+    }
+    let edited = if is_json {
+        in_place::json(text, &edits)
+    } else {
+        in_place::yaml(text, &edits)
+    };
+    let Some(edited) = edited.filter(|text| read(text).is_ok_and(|value| value == expected)) else {
+        let named: Vec<_> = steps.iter().map(|step| step.sub_path.as_str()).collect();
+        return Err(OverriderError::Undecodable(format!(
+            "{:.200} cannot be changed alone in the document at {path:?}, as when an alias, a merge key or a duplicate key shares a value",
+            named.join(", ")
+        )));
+    };
+    *field = edited.into();
     Ok(())
 }

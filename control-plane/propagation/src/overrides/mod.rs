@@ -12,6 +12,7 @@ pub(crate) mod containers;
 pub(crate) mod default_marks;
 pub mod document;
 pub mod image;
+mod in_place;
 pub mod patch;
 pub(crate) mod variables;
 
@@ -157,7 +158,7 @@ pub enum OverriderError {
     Operator(String),
     #[error("the value at {0:?} is not a valid JSON or YAML document: {1}")]
     Document(String, String),
-    /// The policy cannot be decoded, or its variables cannot be substituted.
+    /// The policy cannot be decoded, its variables cannot be substituted, or a document cannot be edited in place.
     #[error("{0}")]
     Undecodable(String),
     #[error("after the patch at {0:?}, the manifest or its metadata is not an object")]

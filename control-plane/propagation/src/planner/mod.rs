@@ -130,8 +130,14 @@ pub fn render_and_aggregate(
 ) -> Plan {
     let mut plan = match (template.facts(snapshot), &placed, &snapshot.binding) {
         (Some(facts), Some(placed), _) => plan_placed(facts, placed),
-        (.., None) => removal::without_binding(snapshot, template.now),
-        (.., Some(current)) => removal::unplaced(snapshot, current, template.info(), template.now),
+        (.., None) => removal::without_binding(snapshot, &template.inputs, template.now),
+        (.., Some(current)) => removal::unplaced(
+            snapshot,
+            &template.inputs,
+            current,
+            template.info(),
+            template.now,
+        ),
     };
     let clean_up = rollout::clean_up(snapshot, &plan.steps, template.now);
     plan.steps.extend(clean_up.steps);

@@ -1,5 +1,5 @@
 //! An autoscaler scales with the control plane's rights, so its author must be allowed to scale its target. Two autoscalers of one workload
-//! are warned of.
+//! are warned of, and so is a schedule that cannot succeed.
 
 use std::sync::Arc;
 
@@ -8,9 +8,10 @@ use evenkeel_api::{
     kind::Registry,
     status::StatusError,
 };
+use evenkeel_autoscaling::cron;
 use evenkeel_control_plane_common::permission::{Authorizers, Permission, guess_plural};
 use evenkeel_control_plane_workloads::autoscaling::{autoscalers, crons, targeting};
-use evenkeel_shared::autoscaling::{FederatedHPA, GROUP, ObjectReference};
+use evenkeel_shared::autoscaling::{FederatedHPA, GROUP, ObjectReference, cron::CronSpec};
 use evenkeel_store::{Key, Resource, Store};
 use serde::Deserialize as _;
 use serde_json::Value;
@@ -28,7 +29,49 @@ fn target_of(object: &Value) -> ObjectReference {
     ObjectReference::deserialize(&object["spec"]["scaleTargetRef"]).unwrap_or_default()
 }
 
+/// Returns the warnings about the rules of a schedule that its FederatedHPA would reject.
+fn bound_warnings(schedule: &Value, autoscaler: &Value) -> Vec<String> {
+    let bound = |field: &str| i32::deserialize(&autoscaler["spec"][field]).unwrap_or(1);
+    let spec = CronSpec::deserialize(&schedule["spec"]).unwrap_or_default();
+    let faults =
+        cron::unreachable_bounds(&spec, (bound("minReplicas"), bound("maxReplicas"))).into_iter();
+    faults
+        .map(|fault| {
+            format!(
+                "in the CronFederatedHPA {}, {fault}",
+                schedule["metadata"]["name"]
+            )
+        })
+        .collect()
+}
+
 impl AutoscalerChecks {
+    /// Returns why the executions of a schedule would fail.
+    fn schedule_warnings(&self, namespace: &str, schedule: &Value) -> Vec<String> {
+        let (target, table) = (target_of(schedule), self.registry.table());
+        let kind = table.find_kind(target.group(), &target.kind);
+        let stored = kind.and_then(|kind| {
+            self.store
+                .get(&Key::new(kind.resource(), Some(namespace), &target.name))
+        });
+        let stored = stored.and_then(|object| serde_json::from_slice::<Value>(&object.json).ok());
+        let why = match (kind, stored) {
+            (Some(kind), Some(autoscaler)) if kind.resource() == autoscalers() => {
+                return bound_warnings(schedule, &autoscaler);
+            }
+            // A script may scale a custom resource.
+            (Some(kind), Some(_)) if kind.custom || kind.subresource("scale").is_some() => {
+                return Vec::new();
+            }
+            (_, Some(_)) => "cannot be scaled, so the executions will fail",
+            (_, None) => "does not exist, and the executions will fail until it does",
+        };
+        vec![format!(
+            "spec.scaleTargetRef: {} {:?} {why}",
+            target.kind, target.name
+        )]
+    }
+
     /// Fails unless a user may update or patch an object, or its scale subresource.
     fn require_scale(
         &self,
@@ -139,7 +182,24 @@ impl Admission for AutoscalerChecks {
         } else {
             vec![(autoscalers(), "FederatedHPA", in_member)]
         };
-        let (target, mut warnings) = (target_of(object), Vec::new());
+        let (target, namespace) = (target_of(object), attributes.namespace.as_str());
+        let mut warnings = match plural {
+            "cronfederatedhpas" => self.schedule_warnings(namespace, object),
+            "federatedhpas" => {
+                let name = text(&object["metadata"]["name"]).to_owned();
+                let own = ObjectReference {
+                    api_version: FederatedHPA::API_VERSION.to_owned(),
+                    kind: FederatedHPA::KIND.to_owned(),
+                    name,
+                };
+                let schedules = targeting::<Value>(&self.store, crons(), namespace, &own);
+                schedules
+                    .iter()
+                    .flat_map(|schedule| bound_warnings(schedule, object))
+                    .collect()
+            }
+            _ => Vec::new(),
+        };
         for (resource, kind, consequence) in rivals {
             let is_own_kind = resource == own;
             for rival in targeting::<Value>(&self.store, resource, &attributes.namespace, &target) {

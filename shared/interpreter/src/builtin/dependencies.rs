@@ -73,6 +73,10 @@ pub fn dependencies(object: &Value) -> Option<Vec<Dependency>> {
         "Deployment" | "ReplicaSet" | "StatefulSet" | "DaemonSet" | "Job" => "/spec/template/spec",
         "CronJob" => "/spec/jobTemplate/spec/template/spec",
         "Pod" => "/spec",
+        "ServiceAccount" => {
+            let spec = serde_json::json!({"imagePullSecrets": object["imagePullSecrets"]});
+            return Some(pod_dependencies(&spec, namespace, object));
+        }
         "Ingress" => {
             let mut secrets: Vec<Dependency> = items(object, "/spec/tls")
                 .filter_map(|tls| tls["secretName"].as_str())

@@ -1,12 +1,14 @@
-//! Retains the fields that the member controls although the manifest names them: the replicas of an autoscaled workload, and the
-//! generated selector of a Job. An apply preserves them, and a change to them is not drift.
+//! Retains the fields that the member controls although the manifest names them: the replicas of an autoscaled workload, the size
+//! of a grown volume, and the generated selector of a Job. An apply preserves them, and a change to them is not drift.
 
 use std::borrow::Cow;
 
 use evenkeel_shared::{
     job,
+    quantity::Quantity,
     well_known::{AGENT_MANAGER, RETAIN_REPLICAS_LABEL},
 };
+use serde::Deserialize as _;
 use serde_json::Value;
 
 /// The field manager of the HorizontalPodAutoscaler controller.
@@ -124,8 +126,58 @@ fn remove_replicas(manifest: &mut Value) {
     }
 }
 
+/// The size of a volume that the member has expanded beyond its manifest's.
+struct GrownSize {
+    /// The pointer to the list of resources that has `storage`.
+    resources: &'static str,
+    /// Whether another manager owns the size.
+    is_members: bool,
+}
+
+impl GrownSize {
+    /// Returns `None` for an expansion that the agent has asked for and that has not happened, because Kubernetes lets that be reduced.
+    fn of(manifest: &Value, live: &Value) -> Option<Self> {
+        let resources = match super::kind(manifest)? {
+            "PersistentVolumeClaim" => "/spec/resources/requests",
+            "PersistentVolume" => "/spec/capacity",
+            _ => return None,
+        };
+        let size = |object: &Value, resources: &str| {
+            Quantity::deserialize(&object.pointer(resources)?["storage"]).ok()
+        };
+        let (wanted, field) = (
+            size(manifest, resources)?,
+            format!("/fieldsV1{}/f:storage", resources.replace('/', "/f:")),
+        );
+        let mut entries = live["metadata"]["managedFields"]
+            .as_array()
+            .into_iter()
+            .flatten();
+        let is_members = entries
+            .any(|entry| entry["manager"] != AGENT_MANAGER && entry.pointer(&field).is_some());
+        let has_grown = is_members || size(live, "/status/capacity") >= Some(wanted);
+        (has_grown && size(live, resources)? > wanted).then_some(Self {
+            resources,
+            is_members,
+        })
+    }
+
+    /// Sets the size in a manifest, or leaves it out.
+    fn set(&self, manifest: &mut Value, size: Option<&Value>) {
+        if let Some(Value::Object(resources)) = manifest.pointer_mut(self.resources) {
+            resources.remove("storage");
+            resources.extend(size.map(|size| ("storage".to_owned(), size.clone())));
+        }
+    }
+}
+
 /// Returns the manifest without the fields that the member controls. Drift detection uses the remaining fields.
 pub fn drift_checked_fields<'a>(manifest: &'a Value, live: &Value) -> Cow<'a, Value> {
+    if let Some(grown) = GrownSize::of(manifest, live) {
+        let mut manifest = manifest.clone();
+        grown.set(&mut manifest, None);
+        return Cow::Owned(manifest);
+    }
     if manifest.pointer("/spec/replicas").is_none() || !is_scaled_by_member(manifest, live) {
         return Cow::Borrowed(manifest);
     }
@@ -134,8 +186,14 @@ pub fn drift_checked_fields<'a>(manifest: &'a Value, live: &Value) -> Cow<'a, Va
     Cow::Owned(manifest)
 }
 
-/// Adjusts a manifest so that applying it preserves a replica count that the member controls.
+/// Adjusts a manifest so that applying it preserves a replica count that the member controls, or a size that has grown there.
 pub fn retain(manifest: &mut Value, live: &Value) {
+    if let Some(grown) = GrownSize::of(manifest, live) {
+        let size = live
+            .pointer(grown.resources)
+            .map(|resources| &resources["storage"]);
+        grown.set(manifest, size.filter(|_| !grown.is_members));
+    }
     let Some(replicas) = live.pointer("/spec/replicas") else {
         return;
     };

@@ -7,7 +7,9 @@ use std::collections::BTreeSet;
 use evenkeel_shared::{binding::AggregatedStatusItem, work::Health};
 use serde_json::{Map, Value};
 
-use super::health::{NESTED, READY_CONDITIONS, generation, nested_conditions};
+use super::health::{
+    ACCEPTING_CONDITIONS, NESTED, READY_CONDITIONS, generation, nested_conditions, rejection,
+};
 use crate::builtin::aggregate::is_true;
 
 /// Returns the aggregated status, or `None` while nothing was ever reported. `counters` point to the numbers to add up.
@@ -23,7 +25,12 @@ pub fn aggregate(
         _ => 1,
     };
     let nowhere = AggregatedStatusItem::default();
-    let worst = items.iter().min_by_key(rank).unwrap_or(&nowhere);
+    let is_accepted =
+        |item: &AggregatedStatusItem| item.status.as_ref().and_then(rejection).is_none();
+    let worst = (items
+        .iter()
+        .min_by_key(|item| (rank(item), is_accepted(item))))
+    .unwrap_or(&nowhere);
     let statuses = || items.iter().filter_map(|item| item.status.as_ref());
     let current = &template["status"];
     let base = worst
@@ -84,20 +91,12 @@ pub fn aggregate(
     let newest = nested_conditions(&status)
         .filter_map(|one| generation(&one["observedGeneration"]))
         .max();
-    for field in NESTED {
-        for condition in status
-            .get_mut(field)
-            .and_then(Value::as_array_mut)
-            .into_iter()
-            .flatten()
-            .flat_map(conditions)
-        {
-            let is_current = generation(&condition["observedGeneration"]) == newest;
-            set_observed_generation(
-                condition,
-                observed.filter(|_| is_current).unwrap_or(0).max(0),
-            );
-        }
+    for condition in nested(&mut status) {
+        let is_current = generation(&condition["observedGeneration"]) == newest;
+        set_observed_generation(
+            condition,
+            observed.filter(|_| is_current).unwrap_or(0).max(0),
+        );
     }
     status.as_object_mut().map(std::mem::take)
 }
@@ -110,19 +109,27 @@ fn conditions(status: &mut Value) -> impl Iterator<Item = &mut Value> {
         .filter(|condition| condition.is_object())
 }
 
+fn nested(status: &mut Value) -> impl Iterator<Item = &mut Value> {
+    let fields = status.as_object_mut().into_iter().flatten();
+    let lists = fields
+        .filter(|(field, _)| NESTED.contains(&field.as_str()))
+        .filter_map(|(_, list)| list.as_array_mut());
+    lists.flatten().flat_map(conditions)
+}
+
 /// Makes the deciding conditions say which cluster is not healthy. None stays True while a cluster's health is unknown.
 fn name_cluster(status: &mut Value, worst: &AggregatedStatusItem, is_unknown: bool) {
     let is_own = worst.applied
-        && worst
-            .status
-            .as_ref()
-            .is_some_and(|status| status["conditions"].is_array());
+        && worst.status.as_ref().is_some_and(|status| {
+            status["conditions"].is_array() || nested_conditions(status).next().is_some()
+        });
     let cluster = &worst.cluster_name;
-    for condition in conditions(status).filter(|condition| {
-        READY_CONDITIONS
-            .iter()
-            .any(|type_| condition["type"] == *type_)
-    }) {
+    let name = |condition: &mut Value| {
+        if (READY_CONDITIONS.iter().chain(&ACCEPTING_CONDITIONS))
+            .all(|type_| condition["type"] != *type_)
+        {
+            return;
+        }
         if is_own && condition["status"] != "True" {
             condition["message"] = format!(
                 "{cluster}: {}",
@@ -143,7 +150,9 @@ fn name_cluster(status: &mut Value, worst: &AggregatedStatusItem, is_unknown: bo
                 format!("{cluster}: {why}").into()
             };
         }
-    }
+    };
+    conditions(status).for_each(name);
+    nested(status).for_each(name);
 }
 
 /// Replaces an existing `observedGeneration`, and keeps its type.

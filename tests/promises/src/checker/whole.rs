@@ -43,12 +43,12 @@ impl Checker {
             self.lost_selector(cluster, name)
                 .map(|why| (Rule::ServiceSelectsNothing, why)),
         );
-        // Only a rollout keeps a ConfigMap that its user has deleted, and nothing brings it back once the strategy was removed.
+        // Nothing brings a deleted ConfigMap back once the strategy was removed.
         let is_kept = |object: &str| {
             let states = self.intent.since(0).filter_map(|one| one.apps.get(name));
             states.fold(true, |is_kept, state| {
                 (state.configs.keys()).any(|config| app.config_name(*config) == object)
-                    || (is_kept && state.active.strategy.is_some())
+                    || (is_kept && (app.prunes || state.active.strategy.is_some()))
             })
         };
         let lacking = needed.iter().find(|(resource, object)| {

@@ -36,6 +36,8 @@ pub struct App {
     pub lazy: bool,
     /// Whether a FederatedHPA sets `replicas`, which the manifest then leaves out.
     pub is_fleet_autoscaled: bool,
+    /// Whether a release deletes the ConfigMap that it replaces, also without a strategy.
+    pub prunes: bool,
     pub policy: Policy,
 }
 
@@ -272,6 +274,7 @@ impl fmt::Display for App {
             (self.gpu, "with a GPU"),
             (self.has_service, "with a Service"),
             (self.lazy, "Lazy"),
+            (self.prunes, "pruned"),
             (self.is_fleet_autoscaled, "with a FederatedHPA"),
         ];
         listed(formatter, &options)?;

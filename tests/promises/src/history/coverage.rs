@@ -142,6 +142,10 @@ impl<'a> Used<'a> {
                 Setting::MembersDeleteClaims => self.step(|step| {
                     matches!(step, Action::SetInMember(_, _, MemberField::WhenScaled))
                 }),
+                Setting::Pruning => {
+                    self.app(|app| app.prunes && app.config > 0 && app.policy.strategy.is_none())
+                }
+                Setting::EditedPorts => self.step(|step| matches!(step, Action::EditPort(..))),
                 Setting::ServicePolicies => self.has(Feature::Services),
                 Setting::ReleaseSelectors => self.app(|app| app.has_service && app.config > 0),
             }

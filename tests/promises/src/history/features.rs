@@ -159,10 +159,14 @@ pub enum Setting {
     OneAtATime,
     /// Each Service has a policy of its own, for all clusters.
     ServicePolicies,
+    /// Users delete a replaced ConfigMap at once, also without a strategy.
+    Pruning,
+    /// People edit the port of a Service in its members.
+    EditedPorts,
 }
 
 /// Each setting, with the percentage of the seeds that have it.
-pub const SETTINGS: [(Setting, u32); 21] = {
+pub const SETTINGS: [(Setting, u32); 23] = {
     #[expect(clippy::enum_glob_use, reason = "the table lists every variant")]
     use Setting::*;
     [
@@ -187,6 +191,8 @@ pub const SETTINGS: [(Setting, u32); 21] = {
         (ThreeStages, 30),
         (OneAtATime, 30),
         (ServicePolicies, 25),
+        (Pruning, 40),
+        (EditedPorts, 30),
     ]
 };
 

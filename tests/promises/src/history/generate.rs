@@ -17,8 +17,9 @@ use super::{
     features::{FEATURES, FREQUENT, Feature, SETTINGS},
     intent::Intent,
     settings::{
-        declare_out_of_service, drain_for_a_moment, give_all_services, let_members_delete_claims,
-        make_scarce, reject_every_other_revision, rotate_secrets,
+        declare_out_of_service, drain_for_a_moment, edit_ports, give_all_services,
+        let_members_delete_claims, make_scarce, prune_all, reject_every_other_revision,
+        rotate_secrets,
     },
     upgrade,
 };
@@ -93,6 +94,12 @@ pub fn history(seed: u64, driver: Driver) -> History {
     }
     if setup.has(Setting::SharedSecrets) {
         rotate_secrets(&mut random, &mut steps);
+    }
+    if setup.has(Setting::Pruning) {
+        prune_all(&mut steps);
+    }
+    if setup.has(Setting::EditedPorts) {
+        edit_ports(&mut random, &setup, &mut steps);
     }
     if driver == Driver::Simulated {
         setup.accident = super::accident::Accident::draw(&mut random, steps.len());

@@ -55,8 +55,11 @@ impl Written {
             self.active = self.app.policy.clone();
         }
         self.active.strategy = self.app.policy.strategy;
-        // Only a rollout keeps a deleted ConfigMap for the old pods, so only its user prunes at once, as Kustomize does.
-        if self.active.strategy.is_some() && !self.app.lazy && before.config != self.app.config {
+        // Kustomize prunes at once.
+        if (self.active.strategy.is_some() || self.app.prunes)
+            && !self.app.lazy
+            && before.config != self.app.config
+        {
             self.configs.remove(&before.config);
         }
         self.configs.insert(self.app.config, self.app.setting);
@@ -115,6 +118,7 @@ impl Intent {
             }
             Action::Upgrade(step) => step.apply(&mut self.upgrade),
             Action::Rebalance(name) => kind_of(name).is_some(),
+            Action::EditPort(name, _) => self.apps.get(name).is_some_and(|one| one.app.has_service),
             Action::DeleteInMember(name, _) => kind_of(name) == Some(Kind::Deployment),
             Action::Bulk(team) => {
                 *self.bulk.entry(*team).or_default() += 1;

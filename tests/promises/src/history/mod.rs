@@ -239,6 +239,8 @@ pub enum Action {
     SetInMember(String, Cluster, MemberField),
     /// Deletes an application's workload in the member, which is drift.
     DeleteInMember(String, Cluster),
+    /// Gives the port of an application's Service another number in the member, which displaces the manifest's.
+    EditPort(String, Cluster),
     Upgrade(upgrade::UpgradeStep),
 }
 
@@ -368,6 +370,7 @@ impl fmt::Display for Action {
             }
             Self::SetInMember(app, cluster, field) => format!("{cluster} sets {field:?} on {app}"),
             Self::DeleteInMember(app, cluster) => format!("{cluster} deletes its copy of {app}"),
+            Self::EditPort(app, cluster) => format!("{cluster} edits the port of {app}"),
             Self::Upgrade(step) => format!("A user takes the upgrade's step {step:?}"),
         };
         formatter.write_str(&text)

@@ -90,3 +90,30 @@ pub(super) fn rotate_secrets(random: &mut StdRng, steps: &mut Vec<Step>) {
         steps.insert(index, Step { wait: 10, action });
     }
 }
+
+pub(super) fn prune_all(steps: &mut [Step]) {
+    for step in steps {
+        if let Action::Create(app) = &mut step.action {
+            app.prunes = true;
+        }
+    }
+}
+
+/// Adds an edit in one member for each of the first applications that has a Service.
+pub(super) fn edit_ports(random: &mut StdRng, setup: &Setup, steps: &mut Vec<Step>) {
+    let first = steps.iter().take_while(|step| step.wait == 0).count();
+    for index in 0..first {
+        if let Action::Create(app) = &steps[index].action
+            && app.has_service
+        {
+            let action = Action::EditPort(
+                app.name.clone(),
+                Cluster(random.random_range(0..setup.clusters.len())),
+            );
+            steps.insert(
+                random.random_range(first..=steps.len()),
+                Step { wait: 10, action },
+            );
+        }
+    }
+}

@@ -307,6 +307,7 @@ impl Player<'_> {
             | Action::End(cluster, _)
             | Action::Autoscale(_, cluster, _)
             | Action::SetInMember(_, cluster, _)
+            | Action::EditPort(_, cluster)
             | Action::DeleteInMember(_, cluster) => {
                 let (intent, nodes) = (self.intent.clone(), self.setup.clusters[cluster.0]);
                 self.request(async |fleet| {

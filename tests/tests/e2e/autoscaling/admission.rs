@@ -178,3 +178,37 @@ async fn a_time_that_has_passed_is_made_up_for_once() {
     hub.wait_for_value(AUTOSCALER, "/spec/minReplicas", 6).await;
     assert_eq!(hub.field(AUTOSCALER, "/spec/maxReplicas").await, 9);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_schedule_that_cannot_succeed_is_warned_of() {
+    let (_control_plane, hub) = start_alone(&[]).await;
+    let schedule = |bounds: &str| {
+        let target = "scaleTargetRef: {apiVersion: autoscaling.karmada.io/v1alpha1, kind: FederatedHPA, name: web}";
+        object(
+            "CronFederatedHPA",
+            &format!("{target}, rules: [{{{YEARLY}, {bounds}}}]"),
+        )
+    };
+    assert_contains(
+        &hub.apply(&schedule("targetMinReplicas: 7")).await,
+        "FederatedHPA \"web\" does not exist",
+    );
+    assert_contains(
+        &hub.apply(&autoscaler("minReplicas: 2, maxReplicas: 6"))
+            .await,
+        "of 7 exceeds the maxReplicas of 6",
+    );
+    assert_contains(
+        &hub.apply(&schedule("targetMinReplicas: 8")).await,
+        "of 8 exceeds the maxReplicas of 6",
+    );
+    assert_contains(
+        &hub.apply(&schedule("targetMaxReplicas: 1")).await,
+        "of 1 is below the minReplicas of 2",
+    );
+    assert_eq!(
+        hub.apply(&schedule("targetMinReplicas: 8, targetMaxReplicas: 9"))
+            .await,
+        ""
+    );
+}

@@ -301,3 +301,47 @@ async fn metrics_reach_the_leader_from_push_mode_and_through_a_standby() {
         )
         .await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_federated_autoscaler_takes_over_the_pods_that_run() {
+    const OWN: &str = "autoscaling/v2/horizontalpodautoscalers/own";
+    let fleet = Fleet::with_flags(1, &[PERIOD]).await;
+    let (hub, member) = (&fleet.hub, &fleet.m[0]);
+    hub.apply(&deployment("replicas: 1", POD)).await;
+    (fleet.apply_policy(
+        "apps/v1/Deployment autoscaling/v2/HorizontalPodAutoscaler",
+        "m1",
+        "",
+        "",
+    ))
+    .await;
+    member.wait_for_object(WEB).await;
+    hub.apply(&format!(
+        "{{apiVersion: autoscaling/v2, kind: HorizontalPodAutoscaler, metadata: {{name: own}}, spec: {{{TARGET}, minReplicas: 3, maxReplicas: 3}}}}"
+    ))
+    .await;
+    wait_for_pods(&fleet.m, &[3]).await;
+    let pods = async || {
+        let all = member.objects.list(&member.path("v1/pods")).await.unwrap();
+        all.iter()
+            .map(|pod| pod["metadata"]["uid"].clone())
+            .collect::<Vec<_>>()
+    };
+    let before = pods().await;
+
+    // One release replaces the first autoscaler with the second.
+    hub.apply(&autoscaler("maxReplicas: 9")).await;
+    hub.objects
+        .delete(&hub.path(OWN), "Background")
+        .await
+        .unwrap();
+    hub.wait_for_value(WEB, "/spec/replicas", 3).await;
+    member.wait_for_deletion(OWN).await;
+    member.assert_stays(WEB, "/spec/replicas", 3).await;
+    assert_eq!(pods().await, before);
+
+    hub.run("label deployment web resourcetemplate.karmada.io/retain-replicas=true")
+        .await;
+    hub.wait_for_text(AUTOSCALER, "retain-replicas leaves the replicas to m1")
+        .await;
+}

@@ -289,7 +289,8 @@ async fn decide_for_fleet(sampler: &Sampler, set: &Set) -> i32 {
             assigned: sample.pods,
             is_leaving: false,
             is_ready: true,
-            is_pinned: false,
+            pin: None,
+            takes_growth: true,
             sample: Ok(sample),
         });
     let workload = Workload {

@@ -300,3 +300,24 @@ async fn a_job_that_finishes_during_its_move_loses_its_replacement() {
     m2.wait_for_deletion(JOB).await;
     assert_eq!(hub.field(JOB, "/status/succeeded").await, 1);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_finished_job_keeps_its_pod_template_and_takes_other_edits() {
+    let fleet = Fleet::start(1).await;
+    let (hub, member) = (&fleet.hub, &fleet.m[0]);
+    hub.apply(&job("", "work")).await;
+    fleet.apply_policy("batch/v1/Job", "m1", "", "").await;
+    hub.wait_for_condition(JOB, "Complete", "True").await;
+    let image = "/spec/template/spec/containers/0/image";
+    hub.apply(
+        &super::fixture::replacing("m1", image, "mirror")
+            .replace("apps/v1, kind: Deployment", "batch/v1, kind: Job"),
+    )
+    .await;
+    hub.patch(JOB, serde_json::json!({"spec": {"parallelism": 0}}))
+        .await;
+    member.wait_for_value(JOB, "/spec/parallelism", 0).await;
+    hub.wait_for_condition(&binding("task-job"), "Ready", "True")
+        .await;
+    assert_eq!(member.field(JOB, image).await, "work");
+}

@@ -176,3 +176,17 @@ async fn an_immutable_dependency_is_replaced_stage_by_stage() {
     (hub.apply(&approval(revision.as_i64().unwrap(), "production"))).await;
     fleet.m[1].wait_for_value(MAP, "/data/v", "new").await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_revision_is_not_blamed_for_a_budget_that_lacked_pods_before() {
+    const BUDGET: &str = "policy/v1/poddisruptionbudgets/web";
+    let fleet = start(&[], &strategy("soak: 2s", "", "progressDeadline: 12s")).await;
+    let hub = &fleet.hub;
+    hub.run("create poddisruptionbudget web --selector=app=web --min-available=4")
+        .await;
+    (fleet.apply_policy("policy/v1/PodDisruptionBudget", "m1, m2", "", STAGED)).await;
+    let own = "work.karmada.io/v1alpha2/resourcebindings/web-poddisruptionbudget";
+    hub.wait_for_text(own, "allows no eviction), m2 (").await;
+    hub.run("label poddisruptionbudget web release=2").await;
+    (fleet.m[1].wait_for_value(BUDGET, "/metadata/labels/release", "2")).await;
+}

@@ -134,6 +134,6 @@ async fn the_partition_of_a_divided_stateful_set_is_warned_of() {
         .await;
     fleet
         .hub
-        .wait_for_event("StatefulSet", "PartitionNotDivided", "in each cluster")
+        .wait_for_event("StatefulSet", "CountedInEachCluster", "in each cluster")
         .await;
 }

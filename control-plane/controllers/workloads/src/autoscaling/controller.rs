@@ -45,6 +45,15 @@ fn target_id(namespace: &str, target: &ObjectReference) -> TargetId {
     [namespace, target.group(), &target.kind, &target.name].map(str::to_owned)
 }
 
+fn is_unusual(cluster: &ClusterShare<'_>) -> bool {
+    cluster.is_ready
+        && !cluster.sample.is_ok_and(|sample| {
+            sample.error.is_empty()
+                && sample.member_autoscaler.is_empty()
+                && sample.metrics.iter().all(|one| one.error.is_empty())
+        })
+}
+
 /// Which autoscalers name which workload.
 #[derive(Default)]
 struct Targets {
@@ -264,12 +273,22 @@ impl Controller {
                 assigned: assigned.into(),
                 is_leaving,
                 is_ready,
-                is_pinned: pinned.contains(&name),
+                pin: pinned.get(name).copied(),
+                takes_growth: true,
                 sample,
             });
         }
         if !scheduler.is_synced() {
             return None;
+        }
+        // Where the growth goes matters only while a Ready cluster is silent or scales itself.
+        let more =
+            (target.replicas.saturating_mul(2).saturating_add(1)).min(autoscaler.spec.max_replicas);
+        if more > target.replicas && clusters.iter().any(is_unusual) {
+            let full = off_worker_thread(|| scheduler.full_clusters(target, binding, more));
+            for cluster in &mut clusters {
+                cluster.takes_growth = !full.contains(&cluster.name);
+            }
         }
         let workload = Workload {
             replicas: target.replicas,

@@ -16,6 +16,7 @@ mod left_behind;
 pub mod metrics;
 mod pacing;
 mod queue;
+mod repairs;
 mod reservations;
 mod rollout_metrics;
 mod rollout_watches;
@@ -81,6 +82,7 @@ pub struct Scheduler {
     pacing: Pacing,
     metrics: Metrics,
     left_behind: LeftBehindTracker,
+    repairs: repairs::RepairTracker,
     brakes: brakes::BrakeInputs,
     /// Whether the informers have delivered the objects that existed at the start.
     synced: AtomicBool,
@@ -99,6 +101,7 @@ impl Scheduler {
             pacing: Pacing::default(),
             metrics,
             left_behind: LeftBehindTracker::default(),
+            repairs: repairs::RepairTracker::default(),
             synced: AtomicBool::default(),
             explanation_changes: Arc::default(),
         }
@@ -233,6 +236,9 @@ impl evenkeel_runtime::Controller for Controller {
         Box::pin(self.follow_clock()).await;
         self.writer
             .report_left_behind(&key, scheduler.left_behind.take(&key))
+            .await;
+        self.writer
+            .report_repairs(&key, scheduler.repairs.take(&key))
             .await;
         let (steady, mut left) = (scheduler.queue.start(&key), Outcome::default());
         let outcome = match scheduler.inputs.kind_of(&key) {
@@ -370,7 +376,7 @@ impl Controller {
         let planned = plan
             .requeue_after
             .map(|seconds| Duration::from_secs(seconds.max(1).unsigned_abs()));
-        Ok([held_for, planned, unpropagated]
+        Ok([held_for, planned, unpropagated, context.kept_for]
             .into_iter()
             .flatten()
             .min())
@@ -442,6 +448,7 @@ impl evenkeel_runtime::Controller for Standby {
     async fn reconcile(&self, key: TemplateKey) -> ReconcileResult {
         // The leader records the events.
         self.0.left_behind.take(&key);
+        self.0.repairs.take(&key);
         self.0.queue.finish(&key, Outcome::default());
         self.0.invalidate_explanation(&key);
         self.0.reservations.follow_binding(&key);

@@ -1,20 +1,26 @@
 //! What an autoscaler needs to know of a template: its replicas, its binding, and whether more replicas could be placed.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use evenkeel_api::{
     kind::{Kind, KindScope},
     status::StatusError,
 };
-use evenkeel_autoscaling::decision::Obstacle;
+use evenkeel_autoscaling::{decision::Obstacle, workload::Pin};
 use evenkeel_control_plane_common::clock;
 use evenkeel_interpreter::{Interpreter, builtin};
-use evenkeel_placement::decision::reason;
+use evenkeel_placement::decision::{Decision, reason};
 use evenkeel_propagation::{
     binding, failover::handover, overrides::APPLIED_ANNOTATIONS, plan::dry_run_with, quota,
     template::is_template_kind,
 };
-use evenkeel_shared::{autoscaling::ObjectReference, binding::ResourceBinding, condition};
+use evenkeel_shared::{
+    autoscaling::ObjectReference,
+    binding::{ResourceBinding, TargetCluster},
+    condition,
+    well_known::{APPLIED, DEGRADED, READY, RETAIN_REPLICAS_LABEL},
+    work::Work,
+};
 use evenkeel_store::Key;
 use serde_json::Value;
 
@@ -57,6 +63,14 @@ pub(crate) fn reported_obstacle(binding: &ResourceBinding, replicas: i32) -> Opt
     (scheduled.status == "False" && !has_placed(binding, replicas)).then(|| Obstacle {
         reason: scheduled.reason.clone(),
         message: scheduled.message.clone(),
+    })
+}
+
+/// Returns whether a member has rejected the last manifest that it was given, or refuses to create its pods.
+fn is_rejected(work: &Work) -> bool {
+    (work.status.iter().flat_map(|status| &status.conditions)).any(|one| {
+        (one.type_ == APPLIED && one.status == "False")
+            || (one.type_ == DEGRADED && one.reason == "FailedCreate")
     })
 }
 
@@ -115,20 +129,23 @@ impl Scheduler {
         Ok(self.inputs.locate(&target.kind, &target.key)?.1)
     }
 
-    /// Returns the clusters whose pods do not follow their share, because dispatching is suspended or an override sets the replicas.
+    /// Returns the clusters whose pods do not follow their share, each with the cause.
     pub(crate) fn pinned_clusters<'a>(
         &self,
         target: &ScaleTarget,
         binding: &'a ResourceBinding,
-    ) -> Vec<&'a str> {
-        let works = (self.inputs.has_overrides(&target.template))
+    ) -> BTreeMap<&'a str, Pin> {
+        let is_healthy = (binding.status.as_ref())
+            .and_then(|status| condition::find(&status.conditions, READY))
+            .is_some_and(|ready| ready.status == "True");
+        let works = (!is_healthy || self.inputs.has_overrides(&target.template))
             .then(|| {
                 let (keys, _) = self.inputs.locate(&target.kind, &target.key).ok()?;
                 Some(self.inputs.works(&keys).ok()?.own)
             })
-            .flatten();
-        let overridden = |cluster: &str| {
-            let work = works.as_ref()?.get(cluster)?;
+            .flatten()
+            .unwrap_or_default();
+        let overridden = |work: &Work| {
             let notes = work.metadata.annotations.as_ref()?;
             let has = |key: &str| notes.contains_key(key);
             if !APPLIED_ANNOTATIONS.into_iter().any(has) || has(handover::ANNOTATION) {
@@ -137,20 +154,57 @@ impl Scheduler {
             let manifest = work.spec.workload.manifests.first()?;
             Some(target.interpreter.replicas(manifest).ok()??.count)
         };
-        let pinned = binding.spec.clusters.iter().filter(|one| {
-            binding::is_suspended(&binding.spec, &one.name)
-                || overridden(&one.name).is_some_and(|replicas| replicas != one.replicas)
-        });
-        pinned.map(|one| one.name.as_str()).collect()
+        let pin = |share: &TargetCluster| {
+            let work = works.get(&share.name);
+            let manifest = work
+                .and_then(|work| work.spec.workload.manifests.first())
+                .unwrap_or(&target.template);
+            let pins = [
+                (
+                    binding::is_suspended(&binding.spec, &share.name),
+                    Pin::Suspension,
+                ),
+                (
+                    manifest["metadata"]["labels"][RETAIN_REPLICAS_LABEL] == "true",
+                    Pin::RetainLabel,
+                ),
+                (
+                    work.and_then(overridden)
+                        .is_some_and(|replicas| replicas != share.replicas),
+                    Pin::Override,
+                ),
+                (work.is_some_and(is_rejected), Pin::Rejection),
+            ];
+            pins.into_iter()
+                .find_map(|(holds, pin)| holds.then_some(pin))
+        };
+        (binding.spec.clusters.iter())
+            .filter_map(|share| Some((share.name.as_str(), pin(share)?)))
+            .collect()
     }
 
-    /// Schedules a template with other replicas, without writing anything. Returns what would keep some of them from being placed. A
-    /// quota would hold the whole change back, and every later edit with it.
-    pub(crate) fn growth_obstacle(
+    /// Returns the clusters whose share would not grow if the template had more replicas.
+    pub(crate) fn full_clusters<'a>(
+        &self,
+        target: &ScaleTarget,
+        binding: &'a ResourceBinding,
+        replicas: i32,
+    ) -> Vec<&'a str> {
+        let grown = self.schedule_scaled(target, replicas).ok().flatten();
+        let grown = grown
+            .map(|(binding, ..)| binding.spec.clusters)
+            .unwrap_or_default();
+        let full = (binding.spec.clusters.iter())
+            .filter(|one| binding::share(&grown, &one.name) <= one.replicas);
+        full.map(|one| one.name.as_str()).collect()
+    }
+
+    /// Schedules a template with other replicas, without writing anything. Also returns whether it may preempt.
+    fn schedule_scaled(
         &self,
         target: &ScaleTarget,
         replicas: i32,
-    ) -> Result<Option<Obstacle>, StatusError> {
+    ) -> Result<Option<(ResourceBinding, Decision, bool)>, StatusError> {
         let scaled = target
             .with_replicas(replicas)
             .map_err(StatusError::internal)?;
@@ -160,20 +214,32 @@ impl Scheduler {
         let may_preempt = context.moves.preemption.may_preempt;
         let owner = |cluster: &str, work: &str| self.inputs.owner_of_pods(cluster, work);
         let planned = dry_run_with(&snapshot, context.moves, clock::now(), owner);
-        Ok(planned.and_then(|(binding, decision)| {
-            // Only replicas that wait for capacity can preempt others.
-            let fits = decision.reason != quota::QUOTA_EXCEEDED
-                && (has_placed(&binding, replicas)
-                    || (may_preempt && decision.reason == reason::UNSCHEDULABLE));
-            let reason = if decision.scheduled {
-                reason::UNSCHEDULABLE
-            } else {
-                decision.reason
-            };
-            (!fits).then(|| Obstacle {
-                reason: reason.to_owned(),
-                message: decision.message,
-            })
-        }))
+        Ok(planned.map(|(binding, decision)| (binding, decision, may_preempt)))
+    }
+
+    /// Returns what would keep some of so many replicas from being placed. A quota would hold the whole change back, and every later
+    /// edit with it.
+    pub(crate) fn growth_obstacle(
+        &self,
+        target: &ScaleTarget,
+        replicas: i32,
+    ) -> Result<Option<Obstacle>, StatusError> {
+        Ok(self
+            .schedule_scaled(target, replicas)?
+            .and_then(|(binding, decision, may_preempt)| {
+                // Only replicas that wait for capacity can preempt others.
+                let fits = decision.reason != quota::QUOTA_EXCEEDED
+                    && (has_placed(&binding, replicas)
+                        || (may_preempt && decision.reason == reason::UNSCHEDULABLE));
+                let reason = if decision.scheduled {
+                    reason::UNSCHEDULABLE
+                } else {
+                    decision.reason
+                };
+                (!fits).then(|| Obstacle {
+                    reason: reason.to_owned(),
+                    message: decision.message,
+                })
+            }))
     }
 }

@@ -152,11 +152,21 @@ impl Scheduler {
         } else {
             self.brakes.see(event);
             self.queue.add_all(self.inputs.selecting_services(key));
+            if !super::inputs::references::is_leaf(key) {
+                // Its dependencies are also those of its dependents.
+                self.queue.add_all(self.inputs.dependencies.dependents(key));
+            }
             Cause::Template
         };
         self.queue.changed(key, event, cause);
         self.enqueue_selecting_dependents(event);
         self.enqueue_staged_dependents(event);
+        if !is_status_update(event)
+            && (event.previous.iter().chain([&event.object]))
+                .any(|object| super::inputs::attachment::min_available(object).is_some())
+        {
+            self.enqueue_bound(key.namespace().unwrap_or_default());
+        }
         if key.resource == interpreters::resource() {
             self.enqueue_customized(event);
         }
@@ -385,6 +395,7 @@ impl Scheduler {
         if change == EventKind::Deleted {
             self.left_behind.track(&template, object);
         }
+        self.repairs.track(&template, event);
         if change != EventKind::Modified {
             // A CRD stays in the clusters that have custom resources of its kind.
             let name = format!(

@@ -19,7 +19,7 @@ use super::{deleted, update};
 use crate::{
     binding, imported, in_sync,
     planner::{
-        input::{Snapshot, find_cluster},
+        input::{MoveInputs, Snapshot, find_cluster},
         observe::{
             order::{UNNEEDED_ANNOTATION, preserved_in},
             policy::purge_mode,
@@ -198,7 +198,7 @@ pub(crate) fn remove_work(
 }
 
 /// Returns the steps that remove all Works of a binding that is gone or being deleted.
-pub(crate) fn remove_works(snapshot: &Snapshot<'_>) -> Vec<PlannedAction> {
+pub(crate) fn remove_works(snapshot: &Snapshot<'_>, inputs: &MoveInputs) -> Vec<PlannedAction> {
     if snapshot.works.is_empty() || deleted::awaits_delivery(snapshot) {
         return Vec::new();
     }
@@ -206,7 +206,9 @@ pub(crate) fn remove_works(snapshot: &Snapshot<'_>) -> Vec<PlannedAction> {
     let binding = snapshot.binding.as_ref();
     let works = snapshot.works.iter();
     works
-        .filter(|(cluster, _)| !snapshot.rollout.keeps_deleted(cluster))
+        .filter(|(cluster, _)| {
+            !snapshot.rollout.keeps_deleted(cluster) && !inputs.kept_in.contains_key(*cluster)
+        })
         .filter_map(|(cluster, work)| {
             withdraw_finalizers(snapshot, cluster, work, cause).or_else(|| {
                 remove_work(
@@ -223,7 +225,11 @@ pub(crate) fn remove_works(snapshot: &Snapshot<'_>) -> Vec<PlannedAction> {
 
 /// Returns the plan for Works that have outlived their binding, because their cluster was away. Only an event can then say that a
 /// member blocks a deletion.
-pub(crate) fn without_binding(snapshot: &Snapshot<'_>, now: Timestamp) -> Plan {
+pub(crate) fn without_binding(
+    snapshot: &Snapshot<'_>,
+    inputs: &MoveInputs,
+    now: Timestamp,
+) -> Plan {
     let blocked = in_sync::update(
         &mut ResourceBindingStatus::default(),
         &snapshot.works,
@@ -232,7 +238,7 @@ pub(crate) fn without_binding(snapshot: &Snapshot<'_>, now: Timestamp) -> Plan {
     );
     Plan {
         problem_events: Vec::from_iter(blocked),
-        ..Plan::of(remove_works(snapshot))
+        ..Plan::of(remove_works(snapshot, inputs))
     }
 }
 
@@ -280,8 +286,13 @@ fn withdraw_finalizers(
 
 /// Returns the plan for a binding that is being deleted. It waits until the agents have removed its objects, but neither for
 /// an unreachable cluster nor while a new template needs its name. A Work that outlives it keeps its own finalizer.
-fn terminating(snapshot: &Snapshot<'_>, existing: &ResourceBinding, now: Timestamp) -> Plan {
-    let mut plan = Plan::of(remove_works(snapshot));
+fn terminating(
+    snapshot: &Snapshot<'_>,
+    inputs: &MoveInputs,
+    existing: &ResourceBinding,
+    now: Timestamp,
+) -> Plan {
+    let mut plan = Plan::of(remove_works(snapshot, inputs));
     let mut binding = existing.clone();
     let is_ready =
         |cluster: &String| find_cluster(snapshot.fleet, cluster).is_some_and(|view| view.ready);
@@ -296,6 +307,8 @@ fn terminating(snapshot: &Snapshot<'_>, existing: &ResourceBinding, now: Timesta
             .and_then(|status| in_sync::update(status, &snapshot.works, &deadlines, now));
         if let Some((status, event)) = binding.status.as_mut().zip(event.as_ref()) {
             state::set(status, WorkloadState::OutOfSync, &event.message, now);
+        } else if let Some(status) = &mut binding.status {
+            state::set_kept(status, &inputs.kept_in, now);
         }
         plan.problem_events.extend(event);
         if binding != *existing {
@@ -338,6 +351,7 @@ fn without_delivered_finalizers(template: &Value) -> Option<Value> {
 /// Returns the plan for a binding whose template has no placement. `info` is missing if that is gone.
 pub(crate) fn unplaced(
     snapshot: &Snapshot<'_>,
+    inputs: &MoveInputs,
     current: &ResourceBinding,
     info: Option<&TemplateInfo>,
     now: Timestamp,
@@ -346,7 +360,9 @@ pub(crate) fn unplaced(
     let finalizers = (snapshot.template).and_then(|one| one["metadata"]["finalizers"].as_array());
     let is_orphaning = finalizers.is_some_and(|all| all.iter().any(|name| name == "orphan"));
     match info {
-        _ if current.metadata.deletion_timestamp.is_some() => terminating(snapshot, current, now),
+        _ if current.metadata.deletion_timestamp.is_some() => {
+            terminating(snapshot, inputs, current, now)
+        }
         None if is_orphaning || imported::awaits_template(current) => Plan::default(),
         None => Plan::of([step(Action::DeleteBinding, "the template is gone")]),
         Some(info) if binding::has_former_owner(current, info) => {

@@ -166,6 +166,10 @@ pub struct MoveInputs {
     pub has_own_writer: bool,
     /// The clusters in which dispatching of a workload that uses the template is suspended.
     pub frozen_in: BTreeSet<String>,
+    /// The clusters that keep a template which is no longer propagated, each with a clause that says why.
+    pub kept_in: BTreeMap<String, String>,
+    /// A disruption budget for the template's pods whose `minAvailable` is a number: its name and that number.
+    pub counting_budget: Option<(String, i64)>,
 }
 
 /// The pod labels of a workload.

@@ -193,6 +193,13 @@ fn kept(facts: Facts<'_>, current: &ResourceBinding, is_claimed: bool) -> Resour
     if let Some(claim) = &facts.snapshot.claim {
         binding.spec.preserve_resources_on_deletion = claim.spec.preserve_resources_on_deletion;
     }
+    // An edit of a finished Job's parallelism places nothing, and goes to the clusters that have the whole Job.
+    if let Some(count) = (facts.info.replicas).filter(|_| jobs::is_finished(facts.object)) {
+        let before = std::mem::replace(&mut binding.spec.replicas, count);
+        for target in (binding.spec.clusters.iter_mut()).filter(|one| one.replicas == before) {
+            target.replicas = count;
+        }
+    }
     // A finished Job cannot follow its group, and would keep it from moving.
     binding
         .spec

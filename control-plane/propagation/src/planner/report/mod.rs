@@ -5,10 +5,11 @@ pub(crate) mod moves;
 pub(crate) mod shortages;
 pub(crate) mod status;
 pub(crate) mod template;
+mod whole_numbers;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use evenkeel_shared::{binding::ResourceBinding, state::WorkloadState};
+use evenkeel_shared::state::WorkloadState;
 
 use super::{
     deliver::Writes,
@@ -19,7 +20,7 @@ use super::{
     place::Placed,
     revise::{Keep, Revision, rollout::RolloutPlan},
 };
-use crate::{binding, events::TemplateEvent, status::Delivery};
+use crate::status::Delivery;
 
 /// Starts a plan, without writes, with the events of a placement and its pace.
 pub(crate) fn begin(facts: Facts<'_>, placed: &Placed, pace: &Pace<'_>) -> Plan {
@@ -64,7 +65,6 @@ impl Progress {
         (writes, mut rollout): (Writes, RolloutPlan),
         plan: &mut Plan,
     ) -> Self {
-        let is_changed = !writes.outdated.is_empty() || !writes.created.is_empty();
         let mut delivery = Delivery {
             targets: pace.targets.iter().map(ToString::to_string).collect(),
             outdated: writes.outdated,
@@ -104,8 +104,7 @@ impl Progress {
             .into_iter()
             .chain(rollout.requeue_after)
             .min();
-        plan.problem_events
-            .extend(warn_of_partition(facts, revision.binding).filter(|_| is_changed));
+
         Self {
             delivery,
             created: writes.created,
@@ -115,13 +114,4 @@ impl Progress {
             rollout,
         }
     }
-}
-
-fn warn_of_partition(facts: Facts<'_>, binding: &ResourceBinding) -> Option<TemplateEvent> {
-    let partition =
-        facts.object["spec"]["updateStrategy"]["rollingUpdate"]["partition"].as_i64()?;
-    (partition > 0 && binding::is_divided(&binding.spec) && binding.spec.clusters.len() > 1).then(|| {
-        let message = format!("The replicas are divided, and the partition counts in each cluster: the first {partition} pod(s) of each are not updated. To update some clusters first, use a rollout strategy.");
-        TemplateEvent::warning("PartitionNotDivided", &message)
-    })
 }

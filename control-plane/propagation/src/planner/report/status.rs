@@ -81,7 +81,8 @@ pub(crate) fn update(
     let mut problems =
         status::Problems::of(&snapshot.works, delivery, |name| observed.cluster(name));
     problems.interpreter = (failure.or(problems.interpreter))
-        .or_else(|| uninterpreted(snapshot, object, info, current));
+        .or_else(|| uninterpreted(snapshot, object, info, current))
+        .or_else(|| super::whole_numbers::warning(facts, current));
     let mut status = status::render(current, decision, items, delivery, &problems, now);
     status::set_moving(&mut status, progress.moving, now);
     status::name_earlier_selectors(&mut status, delivery, &progress.earlier_selectors);

@@ -1,20 +1,36 @@
 //! Records how an object fared with the stable revision in a cluster, where its health alone would misjudge the next.
 //!
 //! - A Service or an Ingress is healthy only with an address. A revision is not to blame in a cluster that gave the stable one none.
+//! - Nor is it to blame for another object without pods that is unhealthy for the same cause as before.
 //! - A DaemonSet that matches no node is healthy. A revision that takes all its pods away proves nothing.
 
 use evenkeel_shared::work::{Health, Work};
 
 use super::selection::Selector;
-use crate::planner::observe::{copy::CopyView, reports::reported_status};
+use crate::{
+    binding,
+    planner::observe::{copy::CopyView, reports::reported_status},
+    work,
+};
 
 /// On a Work: its object had no address when it last had the stable revision.
 const LACKED_ADDRESS_ANNOTATION: &str = "rollout.evenkeel.io/lacked-address";
+/// On a Work: why its object was unhealthy when it last had the stable revision.
+const WAS_UNHEALTHY_ANNOTATION: &str = "rollout.evenkeel.io/was-unhealthy";
 /// On a Work: its DaemonSet matched a node when it last had the stable revision.
 const HAD_PODS_ANNOTATION: &str = "rollout.evenkeel.io/had-pods";
 
 fn scheduled_pods(work: &Work) -> Option<i64> {
     reported_status(work)?["desiredNumberScheduled"].as_i64()
+}
+
+/// Returns why the object of a Work is unhealthy, if it is a disruption budget or its controller says so.
+fn unhealthy_cause(work: &Work) -> Option<String> {
+    let status =
+        reported_status(work).filter(|_| CopyView::of(work, true).health == Health::Unhealthy)?;
+    let lacks_pods = status["currentHealthy"].as_i64() < status["desiredHealthy"].as_i64();
+    evenkeel_interpreter::rejection(status)
+        .or_else(|| lacks_pods.then(|| "InsufficientPods".to_owned()))
 }
 
 fn has(work: &Work, annotation: &str) -> bool {
@@ -24,32 +40,31 @@ fn has(work: &Work, annotation: &str) -> bool {
 
 /// Updates the annotations of a cluster's next Work for as long as the `current` one has the stable revision.
 pub(crate) fn mark(next: &mut Work, current: &Work, selector: &Selector<'_>) {
-    let (annotation, holds) = match selector.info.kind.as_str() {
+    let flag = |holds: bool| holds.then(|| "true".to_owned());
+    let (annotation, value) = match selector.info.kind.as_str() {
         "Service" | "Ingress" => {
             let copy = CopyView::of(current, true);
             (
                 LACKED_ADDRESS_ANNOTATION,
-                copy.is_builtin && copy.health == Health::Unhealthy,
+                flag(copy.is_builtin && copy.health == Health::Unhealthy),
             )
         }
-        "DaemonSet" => (HAD_PODS_ANNOTATION, scheduled_pods(current) > Some(0)),
-        _ => return,
+        "DaemonSet" => (HAD_PODS_ANNOTATION, flag(scheduled_pods(current) > Some(0))),
+        _ if binding::runs_pods(&selector.binding.spec) => return,
+        _ => (WAS_UNHEALTHY_ANNOTATION, unhealthy_cause(current)),
     };
     let stable = selector.own().stable_content(&selector.info.uid);
     if stable.is_some_and(|content| !content.is_in(current) || !current.is_applied()) {
         return;
     }
-    let annotations = next.metadata.annotations.get_or_insert_default();
-    if stable.is_some() && holds {
-        annotations.insert(annotation.to_owned(), "true".to_owned());
-    } else {
-        annotations.remove(annotation);
-    }
+    work::annotate(next, annotation, value.filter(|_| stable.is_some()));
 }
 
-/// Returns whether a Work is applied, and needs no address to pass its stage.
+/// Returns whether a Work is applied, and need not be healthy to pass its stage.
 pub(super) fn is_excused(work: &Work) -> bool {
+    let before = work::annotation(work, WAS_UNHEALTHY_ANNOTATION).filter(|_| work.is_applied());
     has(work, LACKED_ADDRESS_ANNOTATION)
+        || (before.is_some() && before == unhealthy_cause(work).as_ref())
 }
 
 /// Returns whether a DaemonSet matches no node, although it did with the stable revision.

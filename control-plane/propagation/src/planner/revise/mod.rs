@@ -276,6 +276,7 @@ impl<'a> Revision<'a> {
             paused::mark_unchanged_pods(&mut work, current);
             baseline::mark(&mut work, current, &self.selector);
             jobs::keep_manifest(&mut work, current);
+            crate::former::record(&mut work, current, &snapshot.interpreter);
         }
         selectors::follow_pods(
             &mut work,

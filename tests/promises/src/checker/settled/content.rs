@@ -83,6 +83,11 @@ impl Settled<'_> {
                 ),
                 (copy.partition() != app.partition, "partition"),
                 (
+                    held.get("services", self.name)
+                        .is_some_and(|service| service["spec"]["ports"][0]["port"] != 80),
+                    "port",
+                ),
+                (
                     is_secret_due
                         && held
                             .get("secrets", &app.team().to_string())

@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 
 use evenkeel_interpreter::Interpreter;
 use evenkeel_placement::selector::Requirements;
-use evenkeel_store::{Event, EventKind};
+use evenkeel_propagation::{binding::divides, plan::Snapshot};
+use evenkeel_store::{Event, EventKind, Object};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use parking_lot::RwLock;
 use serde::Deserialize as _;
 use serde_json::Value;
 
-use super::index::TemplateKey;
+use super::{Inputs, index::TemplateKey};
 
 /// How an object names its workloads.
 pub(super) enum Attachment<'a> {
@@ -99,5 +100,39 @@ impl PodSelectors {
             .filter(|(_, selector)| selects(selector))
             .map(|(key, _)| key.clone())
             .collect()
+    }
+}
+
+/// Returns the `minAvailable` of a disruption budget, if that is a number of pods.
+pub(crate) fn min_available(object: &Object) -> Option<i64> {
+    let is_budget = (object.key.resource.group(), object.key.resource.plural())
+        == ("policy", "poddisruptionbudgets");
+    let budget: Value = is_budget.then(|| serde_json::from_slice(&object.json).ok())??;
+    budget["spec"]["minAvailable"]
+        .as_i64()
+        .filter(|count| *count > 0)
+}
+
+impl Inputs {
+    /// Returns the name and the [`min_available`] of a budget for the pods of a workload that is in several clusters.
+    pub(super) fn counting_budget(
+        &self,
+        key: &TemplateKey,
+        snapshot: &Snapshot<'_>,
+    ) -> Option<(String, i64)> {
+        let spec = &snapshot.binding.as_ref()?.spec;
+        let workload = snapshot
+            .template
+            .filter(|_| spec.clusters.len() > 1 && spec.placement.as_ref().is_some_and(divides))?;
+        let mut selecting = self
+            .selectors
+            .selecting(key.namespace()?, workload)
+            .into_iter();
+        selecting.find_map(|one| {
+            Some((
+                one.name().to_owned(),
+                min_available(&*self.store.get(&one)?)?,
+            ))
+        })
     }
 }

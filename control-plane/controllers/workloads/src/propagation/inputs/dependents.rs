@@ -7,6 +7,7 @@ use evenkeel_interpreter::Interpreter;
 use evenkeel_propagation::{
     binding::{InheritedSettings, is_bound_to, is_suspended, propagates_dependencies, runs_pods},
     failover::graceful_eviction,
+    former::is_rolled_out,
     plan::Snapshot,
     render_inputs,
     template::TemplateInfo,
@@ -14,7 +15,7 @@ use evenkeel_propagation::{
 use evenkeel_shared::{
     binding::{BindingSnapshot, ResourceBinding, TargetCluster},
     delivery::Authorship,
-    work::{Health, Work},
+    work::Work,
 };
 use evenkeel_store::{Key, Resource};
 use serde_json::Value;
@@ -297,27 +298,4 @@ pub(crate) fn clusters_of(binding: &ResourceBinding) -> Vec<TargetCluster> {
         clusters.entry(name).or_insert_with(|| target(name));
     }
     clusters.into_values().collect()
-}
-
-/// Returns whether the current manifest of a Work is healthy and has replaced all older pods. A partition or `OnDelete` leaves
-/// old pods in a healthy workload.
-fn is_rolled_out(work: &Work) -> bool {
-    let reported = (work.status.as_ref()).and_then(|status| status.manifest_statuses.first());
-    let Some((reported, manifest)) = reported.zip(work.spec.workload.manifests.first()) else {
-        return false;
-    };
-    let status = reported.status.as_ref().unwrap_or(&Value::Null);
-    let count = |field: &str| status[field].as_i64().unwrap_or_default();
-    let has_old_pods = match manifest["kind"].as_str() {
-        Some("Deployment" | "StatefulSet") => count("updatedReplicas") < count("replicas"),
-        Some("DaemonSet") => count("updatedNumberScheduled") < count("currentNumberScheduled"),
-        _ => false,
-    };
-    // An older agent does not say which generation of the Work it reports on, but it names the template's.
-    let generation = &manifest["metadata"]["annotations"]
-        [evenkeel_shared::well_known::TEMPLATE_GENERATION_ANNOTATION];
-    let reported_generation = status["resourceTemplateGeneration"].as_i64();
-    let is_current = reported_generation
-        .is_none_or(|reported| generation.as_str() == Some(&reported.to_string()));
-    work.is_applied() && is_current && reported.health == Some(Health::Healthy) && !has_old_pods
 }

@@ -271,13 +271,22 @@ impl Inputs {
             (attachments.iter()).any(|attachment| attachment.applies_to(manifest))
                 || (object["kind"] != "Service" && self.may_name((workload, manifest), key))
         };
+        let work = self.work_in(workload, cluster);
+        let kind = object["kind"].as_str().unwrap_or_default();
         is_used_by(&template)
-            || (self.work_in(workload, cluster).into_iter())
+            || work
+                .as_ref()
+                .is_some_and(|work| evenkeel_propagation::former::may_name(work, kind, key.name()))
+            || (work.into_iter())
                 .flat_map(|work| work.spec.workload.manifests)
                 .any(|manifest| is_used_by(&in_namespace_of(&template, manifest)))
     }
 
-    fn may_name(&self, (workload, template): (&TemplateKey, &Value), key: &TemplateKey) -> bool {
+    pub(super) fn may_name(
+        &self,
+        (workload, template): (&TemplateKey, &Value),
+        key: &TemplateKey,
+    ) -> bool {
         self.kind_of(workload).is_some_and(|kind| {
             self.may_reference(&self.interpreter(&kind, template).1, template, key)
         })

@@ -106,7 +106,7 @@ impl Inputs {
     }
 
     /// Returns the name of a template's Work in a cluster, if it has one.
-    fn work_name_in(&self, key: &TemplateKey, cluster: &str) -> Option<String> {
+    pub(super) fn work_name_in(&self, key: &TemplateKey, cluster: &str) -> Option<String> {
         let (namespace, name) = (key.namespace().unwrap_or_default(), key.name());
         let kind = self.kind_of(key)?;
         let names = [

@@ -1,10 +1,11 @@
 //! The caches and indexes from which the planner's snapshot of a template is read. Nothing here writes to the store.
 
-mod attachment;
+pub(super) mod attachment;
 mod dependency_index;
 pub(super) mod dependents;
 pub(super) mod followers;
 pub(super) mod index;
+mod kept;
 pub(super) mod keys;
 mod matches;
 mod namespace;
@@ -14,7 +15,7 @@ pub(super) mod policy_cache;
 mod preemptions;
 pub(super) mod presence;
 pub(super) mod priority;
-mod references;
+pub(super) mod references;
 pub(super) mod reports;
 mod rollout_index;
 mod rollouts;

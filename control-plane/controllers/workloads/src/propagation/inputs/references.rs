@@ -27,6 +27,17 @@ pub(crate) struct References {
     ignored: Vec<String>,
 }
 
+/// Returns whether a template is of a kind that a pod can name.
+pub(super) fn is_named_by_pods(key: &TemplateKey) -> bool {
+    key.resource.group().is_empty() && (is_leaf(key) || key.resource.plural() == "serviceaccounts")
+}
+
+/// Returns whether the dependencies of a dependency are not looked for. These kinds name nothing, and may be large.
+pub(crate) fn is_leaf(key: &TemplateKey) -> bool {
+    key.resource.group().is_empty()
+        && ["configmaps", "secrets", "persistentvolumeclaims"].contains(&key.resource.plural())
+}
+
 impl Inputs {
     /// Records what a template references, if it propagates that or has a rollout, and enqueues the references that changed. Then
     /// reads them into the snapshot, so that no change of one is missed. While a script fails, the last references stay.
@@ -94,18 +105,53 @@ impl Inputs {
         Ok(references)
     }
 
+    /// Returns what an object references, and what the templates of those reference in turn. A cycle does not lead back to the object.
     pub(crate) fn references_of(
         &self,
         interpreter: &Interpreter,
         object: &Value,
     ) -> Result<References, ScriptError> {
-        let mut references = References::default();
-        for dependency in interpreter.dependencies(object)? {
-            match self.resolve(&dependency, object["metadata"]["namespace"].as_str()) {
-                Ok(keys) => references.keys.extend(keys),
-                Err(why) => references
-                    .ignored
-                    .push(format!("{} {} ({why})", dependency.kind, dependency.name)),
+        let (mut references, own) = (
+            References::default(),
+            object["metadata"]["namespace"].as_str(),
+        );
+        let is_own = |template: &Value| {
+            template["kind"] == object["kind"]
+                && ["name", "namespace"]
+                    .iter()
+                    .all(|field| template["metadata"][field] == object["metadata"][field])
+        };
+        let direct = interpreter.dependencies(object)?.into_iter();
+        let mut unread: Vec<_> = direct
+            .rev()
+            .map(|one| (one, own.map(str::to_owned)))
+            .collect();
+        while let Some((dependency, namespace)) = unread.pop() {
+            let keys = self
+                .resolve(&dependency, namespace.as_deref())
+                .unwrap_or_else(|why| {
+                    references
+                        .ignored
+                        .push(format!("{} {} ({why})", dependency.kind, dependency.name));
+                    Vec::new()
+                });
+            for key in keys {
+                let is_unread = !is_leaf(&key) && !references.keys.contains(&key);
+                let template = is_unread
+                    .then(|| self.read_template(&key).ok()?.zip(self.kind_of(&key)))
+                    .flatten();
+                if let Some((template, kind)) = template {
+                    if is_own(&template) {
+                        continue;
+                    }
+                    let further = self
+                        .interpreter(&kind, &template)
+                        .1
+                        .dependencies(&template)?
+                        .into_iter();
+                    unread.extend(further.map(|one| (one, key.namespace().map(str::to_owned))));
+                }
+                references.keys.insert(key);
             }
         }
         Ok(references)

@@ -60,6 +60,8 @@ pub(crate) struct Context {
     pub deferred: Option<String>,
     /// The workloads whose old pods still need the template.
     pub former_dependents: BTreeSet<TemplateKey>,
+    /// The time after which the clusters stop keeping a deleted template.
+    pub kept_for: Option<Duration>,
     /// The workloads whose pod labels a Service follows.
     pub selected: BTreeSet<TemplateKey>,
     /// The time until evictions may start, after a start of the control plane.
@@ -231,10 +233,15 @@ impl Inputs {
         (snapshot.recently_ready.clusters)
             .extend(awaited.map(|(cluster, _)| (cluster.clone(), AWAITED_RECHECK_SECONDS)));
         let pod_labels = self.pod_labels(key, &snapshot);
+        let mut kept = self.kept(key, &snapshot);
+        kept.workloads.extend(dependents.rollouts);
         let context = Context {
             keys,
             deferred,
-            former_dependents: dependents.rollouts,
+            former_dependents: kept.workloads,
+            kept_for: kept
+                .seconds
+                .map(|seconds| Duration::from_secs(seconds.unsigned_abs())),
             selected: (pod_labels.iter())
                 .flat_map(|all| all.keys().cloned().chain([any_workload(key)]))
                 .collect(),
@@ -244,6 +251,8 @@ impl Inputs {
                 neighbours: self.read_neighbours(&snapshot.rollout.own)?,
 
                 frozen_in: self.frozen_in(key, &snapshot)?,
+                kept_in: kept.clusters,
+                counting_budget: self.counting_budget(key, &snapshot),
                 awaited_dependencies: self.awaited_dependencies(key, &snapshot)?,
                 pod_labels: pod_labels.map(|all| all.into_values().collect()),
                 deleted_dependency: self.read_deleted_dependency(&id, &snapshot)?,

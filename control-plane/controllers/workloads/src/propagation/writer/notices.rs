@@ -213,6 +213,23 @@ impl Writer {
         }
     }
 
+    /// Records an event for each repair of a template's object in a member. One that recurs is counted.
+    pub(crate) async fn report_repairs(
+        &self,
+        key: &TemplateKey,
+        repairs: Vec<crate::propagation::repairs::Repair>,
+    ) {
+        for (mut template, message) in repairs {
+            // An override may have renamed the member's object.
+            (
+                template["metadata"]["name"],
+                template["metadata"]["namespace"],
+            ) = (key.name().into(), key.namespace().into());
+            let notice = TemplateEvent::normal(evenkeel_shared::delivery::DRIFT_REPAIRED, &message);
+            self.record(&template, &notice, &message).await;
+        }
+    }
+
     /// Records an event for each object of a template that was left behind.
     pub(crate) async fn report_left_behind(&self, key: &TemplateKey, left: Vec<LeftBehind>) {
         for LeftBehind {

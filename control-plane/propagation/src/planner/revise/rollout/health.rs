@@ -14,6 +14,7 @@ use evenkeel_stages::clock::Health;
 use super::neighbours;
 use crate::{
     binding,
+    planner::observe::reports::reported_status,
     planner::{
         input::{Snapshot, rollouts::Dependency},
         observe::{Facts, copy::CopyView, state::ObservedState, tasks::awaits_purge},
@@ -350,7 +351,10 @@ pub(crate) fn why_unhealthy(work: Option<&Work>) -> String {
         .then_some(applied)
         .or(work.current_condition(well_known::INTERPRETED));
     failed.or(degraded).map_or_else(
-        || "the revision is applied, but not healthy".to_owned(),
+        || match reported_status(work).and_then(evenkeel_interpreter::rejection) {
+            Some(why) => format!("the revision is applied, but not healthy: {why}"),
+            None => "the revision is applied, but not healthy".to_owned(),
+        },
         |cause| cause.message.clone(),
     )
 }

@@ -1,0 +1,228 @@
+//! A `fieldOverrider` changes only what it names.
+
+use evenkeel_propagation::overrides::document;
+use proptest::{prelude::*, sample::Index};
+use serde_json::{Value, json};
+
+/// Scalars that lose their text, or their meaning, when they are read and printed again.
+const YAML_SCALARS: [&str; 13] = [
+    "0644",
+    "012345678901",
+    "1.10",
+    "NO",
+    "12345678901234567890123",
+    "2026-01-02",
+    "0x1F",
+    "~",
+    "'it''s'",
+    "\"a\\tb\"",
+    "12:30",
+    "1e3",
+    "é x",
+];
+const JSON_SCALARS: [&str; 6] = [
+    "1.10",
+    "12345678901234567890123",
+    "1E3",
+    "\"\\u00e9\"",
+    "\"a\\/b\"",
+    "null",
+];
+
+fn overridden(form: &str, text: &str, operations: &Value) -> Result<String, String> {
+    let mut object = json!({"file": text});
+    let overrider =
+        serde_json::from_value(json!({"fieldPath": "/file", form: operations})).unwrap();
+    document::apply(&mut object, &overrider).map_err(|error| error.to_string())?;
+    Ok(object["file"].as_str().unwrap().to_owned())
+}
+
+#[derive(Clone, Debug)]
+enum Node {
+    Scalar(Index),
+    /// Whether it is a list, whether it is on one line, and its children.
+    Parent(bool, bool, Vec<Node>),
+}
+
+fn documents() -> impl Strategy<Value = Node> {
+    let parent = |child| {
+        (
+            any::<bool>(),
+            any::<bool>(),
+            prop::collection::vec(child, 1..4),
+        )
+            .prop_map(|(a, b, c)| Node::Parent(a, b, c))
+    };
+    parent(
+        any::<Index>()
+            .prop_map(Node::Scalar)
+            .prop_recursive(3, 20, 3, parent)
+            .boxed(),
+    )
+}
+
+/// A document's text, and its pieces in their order. Each has the path of the node that it belongs to.
+#[derive(Default)]
+struct Document {
+    is_json: bool,
+    text: String,
+    pieces: Vec<(String, String)>,
+    /// Each node's path, with whether its parent is a list.
+    paths: Vec<(String, bool)>,
+}
+
+impl Document {
+    fn piece(&mut self, path: &str, piece: &str) {
+        self.text += piece;
+        self.pieces.push((path.to_owned(), piece.to_owned()));
+    }
+
+    fn write(&mut self, node: &Node, path: &str, in_line: bool) {
+        let (is_list, is_line, children) = match node {
+            Node::Scalar(index) => {
+                return self.piece(
+                    path,
+                    index.get::<&str>(if self.is_json {
+                        &JSON_SCALARS[..]
+                    } else {
+                        &YAML_SCALARS
+                    }),
+                );
+            }
+            Node::Parent(is_list, is_line, children) => (*is_list, *is_line || in_line, children),
+        };
+        let (has_brackets, indent) = (
+            is_line || self.is_json,
+            "  ".repeat(path.matches('/').count()),
+        );
+        let brackets = if is_list { ["[", "]"] } else { ["{", "}"] }
+            .map(|one| if has_brackets { one } else { "" });
+        self.text += brackets[0];
+        for (index, child) in children.iter().enumerate() {
+            let key = if is_list {
+                index.to_string()
+            } else {
+                ["z", "on", "a"][index].to_owned()
+            };
+            let path = format!("{path}/{key}");
+            self.paths.push((path.clone(), is_list));
+            self.text += if has_brackets && index > 0 { "," } else { "" };
+            if !is_line {
+                self.text = format!("{}\n{indent}", self.text.trim_end());
+            }
+            match (is_list, self.is_json) {
+                (true, _) => self.text += if has_brackets { "" } else { "- " },
+                (false, true) => self.piece(&path, &format!("\"{key}\":")),
+                (false, false) => {
+                    self.piece(&path, &format!("{key}:"));
+                    self.text += " ";
+                }
+            }
+            self.write(child, &path, is_line);
+            if !has_brackets && matches!(child, Node::Scalar(_)) {
+                self.piece(&path, &format!(" # about {path}"));
+            }
+        }
+        self.text += brackets[1];
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(2000))]
+
+    #[test]
+    fn all_other_scalars_keys_and_comments_keep_their_text_and_order(
+        node in documents(), is_json: bool, at: Index,
+        operator in prop::sample::select(vec!["add", "replace", "remove"]),
+        value in prop::sample::select(vec![json!("eu"), json!("NO"), json!("a: b\n# c"), json!(1), json!(""), json!({"k": ["0644"]}), json!([])]),
+    ) {
+        let mut document = Document { is_json, ..Document::default() };
+        document.write(&node, "", false);
+        let (path, is_in_list) = at.get(&document.paths).clone();
+        let path = if operator == "add" && !is_in_list { format!("{path}-new") } else { path };
+        let mut operation = json!({"subPath": path, "operator": operator});
+        if operator != "remove" {
+            operation["value"] = value;
+        }
+        let edited = overridden(if is_json { "json" } else { "yaml" }, &format!("{}\n", document.text), &json!([operation]));
+        let edited = edited.map_err(|error| TestCaseError::fail(format!("{error}\n{}", document.text)))?;
+        let mut rest = edited.as_str();
+        for (own, piece) in &document.pieces {
+            if operator == "add" || !format!("{own}/").starts_with(&format!("{path}/")) {
+                let found = rest.split_once(piece.as_str());
+                rest = found.ok_or_else(|| TestCaseError::fail(format!("{piece:?} of\n{}\nis not in\n{edited}", document.text)))?.1;
+            }
+        }
+    }
+}
+
+#[test]
+fn an_edit_is_made_in_place_or_fails() {
+    let shared = "base: &base {a: 1}\nderived:\n  <<: *base\n";
+    for (text, (operator, path, value), expected) in [
+        (
+            "# top\nmode: 0644 # octal\nhost: x # here\n",
+            ("replace", "/host", json!("eu")),
+            Ok("# top\nmode: 0644 # octal\nhost: eu # here\n"),
+        ),
+        (
+            "a: x\r\nb: 1.10\r\n",
+            ("replace", "/a", json!("no")),
+            Ok("a: \"no\"\r\nb: 1.10\r\n"),
+        ),
+        (
+            "---\n80: x\nb: |\n  text\n",
+            ("replace", "/80", json!("0644")),
+            Ok("---\n80: \"0644\"\nb: |\n  text\n"),
+        ),
+        (
+            "a: |\n  text\nb: 1",
+            ("replace", "/a", json!(2)),
+            Ok("a: 2\nb: 1"),
+        ),
+        ("a:\nb: 1", ("replace", "/a", json!(2)), Ok("a: 2\nb: 1")),
+        (
+            "a:\n- 1\n- 2\n",
+            ("add", "/a/-", json!(3)),
+            Ok("a:\n- 1\n- 2\n- 3\n"),
+        ),
+        (
+            "a: [1, 2]\n",
+            ("replace", "/a/-1", json!(3)),
+            Ok("a: [1, 3]\n"),
+        ),
+        (
+            "a: 1\n",
+            ("replace", "", json!({"b": 2})),
+            Ok("{\"b\":2}\n"),
+        ),
+        (
+            shared,
+            ("replace", "/derived/a", json!(2)),
+            Ok("base: &base {a: 1}\nderived:\n  <<: *base\n  a: 2\n"),
+        ),
+        (
+            shared,
+            ("replace", "/base/a", json!(2)),
+            Err("/base/a cannot be changed alone"),
+        ),
+        (
+            "a: 1\n---\nb: 2\n",
+            ("replace", "/a", json!(2)),
+            Err("not a valid JSON or YAML document"),
+        ),
+    ] {
+        let found = overridden(
+            "yaml",
+            text,
+            &json!([{"operator": operator, "subPath": path, "value": value}]),
+        );
+        match expected {
+            Ok(expected) => assert_eq!(found.as_deref(), Ok(expected)),
+            Err(why) => assert!(
+                found.as_ref().is_err_and(|error| error.contains(why)),
+                "{found:?}"
+            ),
+        }
+    }
+}
