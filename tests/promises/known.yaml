@@ -3,12 +3,33 @@
 # An entry covers the violations of its `rule` that have all circumstances in `with`, and the words of `says` in their message. Keep
 # it as narrow as its cause. Its `history` is a file in the folder `known`. Delete an entry together with its cause.
 
-# Promise 4: Applications stay whole.
-- rule: DependencyMissing
-  with: [Recreated, RejectsDeletion]
-  history: recreation-takes-dependencies
+# Promise 2: Service stays.
+- rule: ServingReplicasRemoved
+  with: [ApplicationFailover, CutOff, Gpu, Removal, Timeout, MinGroups]
+  history: timeout-after-outage
   cause: >-
-    When a workload is deleted and created again, its old dependencies leave a member that refuses to delete the old copy.
+    Several failovers follow each other, and an outage of all agents delays their timeouts. The oldest copy then goes by what served
+    when its move began, although more have served since.
+- rule: ServingReplicasRemoved
+  with: [ApplicationFailover, CutOff, Gpu, Removal, Timeout, FederatedHPA]
+  history: timeout-counts-earlier-floor
+  cause: >-
+    A copy goes at its timeout while later failovers of the same workload go on. The cause is suspected to be that of the entry above.
+
+# Promise 4: Applications stay whole.
+- rule: ServiceSelectsNothing
+  with: [Recreated, RejectsDeletion, ReleaseSelectors]
+  history: service-leaves-refused-copy
+  cause: >-
+    A workload is created again with other pod labels, and a member refuses to delete the old copy. Its Service there gets the new selector.
+
+# Promise 7: Gates hold.
+- rule: CanarySkipped
+  with: [NewCopy, ThreeStages, Upgrades]
+  says: no event says so
+  history: drained-stage-has-no-event
+  cause: >-
+    An upgrade has drained the only cluster of a stage. The revision passes that empty stage, and no event says so.
 
 # Promise 8: Limits hold.
 - rule: CapacityOverbooked
@@ -64,55 +85,17 @@
 
 # Promise 15: Our accidents stay ours.
 - rule: AccidentReachedMember
-  with: [WorkloadsOrphaned]
-  says: is deleted
-  history: orphan-loses-kept-config
+  with: [Deployment, Drain, Restore]
+  says: is changed
+  history: restore-after-drain
   cause: >-
-    A rollout keeps a deleted ConfigMap for its old pods. Orphaning the workload deletes that ConfigMap, although the pods stay.
+    A Deployment that a drain has moved since the backup is changed after the restore. The cause has not been found.
 - rule: AccidentReachedMember
   with: [FederatedHPA, Restore]
   says: is changed
   history: autoscaler-ends-restore-hold
   cause: >-
     After a restore, a FederatedHPA scales a workload without a confirmation.
-
-# Promise 16: One member is a plain cluster.
-- rule: DiffersFromPlainCluster
-  with: [patch, job/job]
-  says: spec parallelism
-  history: finished-job-keeps-parallelism
-  cause: >-
-    A finished Job is not placed again, so an edit of its parallelism does not reach the member.
-- rule: DiffersFromPlainCluster
-  with: [after --cascade=orphan]
-  says: pods of pod
-  history: orphaned-pod-is-edited
-  cause: >-
-    An orphan is edited for its next template, and not created anew. A Pod therefore keeps running.
-- rule: DiffersFromPlainCluster
-  with: [after --cascade=orphan]
-  says: pods of daemonset
-  history: orphaned-daemon-set-rolls
-  cause: >-
-    For the same reason, a DaemonSet updates its pods. A new one takes the orphans for current ones.
-- rule: DiffersFromPlainCluster
-  with: [after --cascade=orphan]
-  says: updateStrategy rollingUpdate
-  history: orphan-keeps-strategy
-  cause: >-
-    For the same reason, a workload keeps the defaults of its earlier strategy.
-- rule: DiffersFromPlainCluster
-  with: [after --cascade=orphan]
-  says: imagePullPolicy
-  history: orphan-keeps-pull-policy
-  cause: >-
-    For the same reason, it keeps the pull policy of its earlier image.
-- rule: DiffersFromPlainCluster
-  with: [after --cascade=orphan, rollout]
-  says: revision
-  history: orphan-loses-history
-  cause: >-
-    The revisions in the control plane start again with a new template, while the member counts on.
 
 # These faults are open too. They have no entry, because no history is known in which a rule reports them.
 #
@@ -134,4 +117,5 @@
 # - A drain that is cancelled during an emergency stop takes a canary cluster back to the earlier revision until its stage reopens.
 # - Deleting an override policy just before its propagation policy, in one command, removes the override from the members.
 # - Once a replacement has changed a container's default `imagePullPolicy`, a cluster whose override sets another tag gets that policy too.
-# - `kubectl get pvc` and `describe` print no capacity, although the status has one, because a template names no volume.
+# - A `fieldOverrider` that appends to a YAML file which ends in a block scalar without a line break adds that break to the scalar.
+# - Four edits of one member object within 90 s count as a fight, even by different managers, and the last one is named as its cause.

@@ -249,9 +249,26 @@ pub fn divides(placement: &Placement) -> bool {
     }) || !placement.topology_spread_constraints.is_empty()
 }
 
-/// Returns whether a binding has replicas that its placement divides.
-pub(crate) fn is_divided(spec: &ResourceBindingSpec) -> bool {
-    spec.replicas > 0 && spec.components.len() <= 1 && spec.placement.as_ref().is_some_and(divides)
+/// Returns whether a binding has replicas that its placement divides. It is internal.
+///
+/// Whether inherited constraints divide them depends on the pod template, so only the shares show it. One cluster counts as a division.
+#[doc(hidden)]
+pub fn is_divided(spec: &ResourceBindingSpec) -> bool {
+    let is_duplicated = || {
+        spec.clusters.len() > 1
+            && spec
+                .clusters
+                .iter()
+                .all(|one| one.replicas == spec.replicas)
+    };
+    let may_inherit = |placement: &Placement| {
+        placement.inherit_topology_spread_constraints && placement.replica_scheduling.is_none()
+    };
+    spec.replicas > 0
+        && spec.components.len() <= 1
+        && (spec.placement.as_ref()).is_some_and(|placement| {
+            divides(placement) || (may_inherit(placement) && !is_duplicated())
+        })
 }
 
 /// Returns the replicas of some clusters together.

@@ -209,7 +209,7 @@ fn an_edit_is_made_in_place_or_fails() {
         (
             "a: 1\n---\nb: 2\n",
             ("replace", "/a", json!(2)),
-            Err("not a valid JSON or YAML document"),
+            Err("it has several documents"),
         ),
     ] {
         let found = overridden(

@@ -188,8 +188,9 @@ fn a_bad_image_or_configuration_is_rolled_back_and_the_template_stays() {
 #[test]
 fn a_paused_rollout_keeps_the_revision_and_goes_on_when_the_cluster_recovers() {
     let mut world = duplicated(json!({}), json!({"onFailure": "Pause"}));
-    world.member("m1").broken_until = world.now + 600;
     world.set_image("v2");
+    world.run(2);
+    world.member("m1").broken_until = world.now + 600;
     end(&mut world, "Paused");
     assert_eq!(world.versions(WEB), "v2 v2 v1 v1");
     assert_says(
@@ -208,10 +209,11 @@ fn failures_are_tolerated_up_to_the_limit_but_never_those_of_a_whole_stage() {
         (&["m0"], "RolledBack"),
     ] {
         let mut world = duplicated(json!({}), json!({"maxFailures": 1}));
+        world.set_image("v2");
+        world.run(2);
         for cluster in broken {
             world.member(cluster).broken_until = u64::MAX;
         }
-        world.set_image("v2");
         end(&mut world, phase);
     }
 }
@@ -400,4 +402,19 @@ fn a_cluster_that_is_suspended_while_it_updates_frees_its_place() {
     world.template(WEB).claim.as_mut().unwrap().spec.suspension =
         serde_json::from_value(suspension).unwrap();
     reach(&mut world, "v2 v2 v2 v2");
+}
+
+#[test]
+fn a_cluster_whose_pods_did_not_run_before_neither_fails_nor_proves_a_revision() {
+    for (broken, phase, versions) in [
+        ("m0", "Progressing", "v2 v1 v1 v1"),
+        ("m1", "Succeeded", "v2 v2 v2 v2"),
+    ] {
+        let mut world = duplicated(json!({}), json!({}));
+        world.member(broken).broken_until = u64::MAX;
+        world.run(30);
+        world.set_image("v2");
+        world.run(3000);
+        assert_eq!((world.phase(), &*world.versions(WEB)), (phase, versions));
+    }
 }

@@ -201,6 +201,14 @@ fn a_controllers_no_is_unhealthy() {
         ),
         (ready_and("type: Synced, status: 'False'"), Unhealthy),
         (
+            ready_and("type: LastAsyncOperation, status: 'False'"),
+            Unhealthy,
+        ),
+        (
+            format!("{{parents: [{}]}}", parent("Reconciled", "False", 2)),
+            Unhealthy,
+        ),
+        (
             ready_and("type: Progressing, status: 'False', reason: ProgressDeadlineExceeded"),
             Unhealthy,
         ),

@@ -333,8 +333,9 @@ fn an_orphaned_workload_stays_with_its_dependencies_and_the_next_template_adopts
         hub.delete_with(WEB, "Orphan").await;
         member.wait_for_release(WEB).await;
         member.wait_for_release("v1/configmaps/settings").await;
-        hub.apply(&web(3, "v2")).await;
-        member.wait_for_value(WEB, IMAGE, "v2").await;
+        hub.apply(&using("settings").replace("replicas: 1", "replicas: 3"))
+            .await;
+        member.wait_for_value(WEB, "/spec/replicas", 3).await;
         assert_eq!(member.field(WEB, UID).await, uid);
     });
 }

@@ -219,3 +219,37 @@ fn writing_the_taints_of_a_cluster_again_restarts_no_toleration() {
         fleet.hub.assert_stays(M1, "/spec/taints", taints).await;
     });
 }
+
+#[test]
+fn replicas_that_inherited_constraints_divide_fail_over() {
+    case(
+        2,
+        &["--failover", "--failover-toleration=20s"],
+        async |fleet| {
+            let constraint = "{maxSkew: 1, topologyKey: topology.kubernetes.io/zone, whenUnsatisfiable: DoNotSchedule, labelSelector: {matchLabels: {app: web}}}";
+            (fleet.hub.apply(&deployment(
+                "replicas: 4",
+                &format!("topologySpreadConstraints: [{constraint}], {APP}"),
+            )))
+            .await;
+            (fleet.apply_policy(
+                DEPLOYMENT,
+                "m1, m2",
+                "inheritTopologySpreadConstraints: true",
+                "",
+            ))
+            .await;
+            fleet
+                .hub
+                .wait_for_shares("web-deployment", json!({"m1": 2, "m2": 2}))
+                .await;
+            fleet.hub.wait_for_available("web", 4).await;
+            fleet.disconnect(0);
+            fleet
+                .hub
+                .wait_for_shares("web-deployment", json!({"m2": 4}))
+                .await;
+            fleet.m[1].wait_for_available("web", 4).await;
+        },
+    );
+}

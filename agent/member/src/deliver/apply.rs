@@ -120,7 +120,7 @@ impl Reconciler {
                     }
                     return Ok(AppliedObject {
                         manifest_hash: if retains_claims { 0 } else { digest(desired) },
-                        repair: Repair::new(key, &reverted).filter(|_| self.fight.is_none()),
+                        repair: Repair::new(key, &reverted),
                         shared,
                         ..AppliedObject::from_live(mapping.clone(), rules, &manifest, &applied)
                     });

@@ -5,7 +5,7 @@
 //! accepts the manifest, and all others stay. The keys of lists come from managedFields, which the member derives from its schemas.
 
 use evenkeel_shared::well_known::AGENT_MANAGER;
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use super::{
     duplicate_keys::merge_patch,
@@ -19,6 +19,8 @@ use crate::client::{ApiClient, RequestError};
 struct Addition<'a> {
     steps: Vec<String>,
     manager: &'a Value,
+    /// Whether it is a list entry that the member lacks, under another key.
+    is_renamed: bool,
 }
 
 /// Returns a merge patch that writes a rejected manifest without the additions that are in its way, and a clause for each of those.
@@ -48,17 +50,50 @@ pub async fn repair(
             untried -= 1;
         }
     }
-    let describe = |one: &Addition<'_>| {
+    Ok(Some((patch(sent, live, &removed), describe(&removed))))
+}
+
+/// Like [`repair`], for the list entries of an applied manifest that someone has given another key. The member may accept both, and
+/// would then run a renamed container twice.
+pub async fn renamed(
+    member: &ApiClient,
+    path: &str,
+    sent: &Value,
+    live: &Value,
+) -> Option<(Value, Vec<String>)> {
+    let mut removed = additions(sent, live);
+    removed.retain(|one| one.is_renamed);
+    let patch = (!removed.is_empty()).then(|| patch(sent, live, &removed))?;
+    member.dry_run_merge(path, &patch).await.ok()?;
+    Some((patch, describe(&removed)))
+}
+
+fn describe(removed: &[Addition<'_>]) -> Vec<String> {
+    let clause = |one: &Addition<'_>| {
         format!(
             "the addition of {} by {}",
             lost_field::path(one.steps.iter()),
             one.manager
         )
     };
-    Ok(Some((
-        patch(sent, live, &removed),
-        removed.iter().map(describe).collect(),
-    )))
+    removed.iter().map(clause).collect()
+}
+
+/// Returns whether the `added` entry of a list has, but for its key, all of an entry that the live list lacks.
+fn is_renamed(added: &Value, step: &str, (sent, live): (&Value, &Value)) -> bool {
+    let keys = (step.strip_prefix("k:"))
+        .and_then(|text| serde_json::from_str::<Map<String, Value>>(text).ok());
+    let Some((keys, (sent, live))) = keys.zip(sent.as_array().zip(live.as_array())) else {
+        return false;
+    };
+    sent.iter().filter_map(Value::as_object).any(|own| {
+        let has = |entry: &Value, is_key: bool| {
+            (own.iter()
+                .filter(|(name, _)| keys.contains_key(*name) == is_key))
+            .all(|(name, field)| lost_field::has_all(field, &entry[name]))
+        };
+        has(added, false) && !live.iter().any(|entry| has(entry, true))
+    })
 }
 
 /// Returns whether a list entry has the key, or the value, of a step.
@@ -97,14 +132,17 @@ fn additions<'a>(sent: &Value, live: &'a Value) -> Vec<Addition<'a>> {
         for (step, below) in steps(fields) {
             let is_skipped =
                 at.steps.is_empty() && ["f:metadata", "f:status"].contains(&step.as_str());
-            let Some(live) = child(live, step).filter(|_| !is_skipped) else {
+            let Some(value) = child(live, step).filter(|_| !is_skipped) else {
                 continue;
             };
             let mut at = at.clone();
             at.steps.push(step.clone());
             match child(sent, step) {
-                Some(sent) => collect(&at, below, (sent, live), found),
-                None if found.iter().all(|other| other.steps != at.steps) => found.push(at),
+                Some(sent) => collect(&at, below, (sent, value), found),
+                None if found.iter().all(|other| other.steps != at.steps) => found.push(Addition {
+                    is_renamed: is_renamed(value, step, (sent, live)),
+                    ..at
+                }),
                 None => {}
             }
         }
@@ -115,6 +153,7 @@ fn additions<'a>(sent: &Value, live: &'a Value) -> Vec<Addition<'a>> {
             let root = Addition {
                 steps: Vec::new(),
                 manager: &entry["manager"],
+                is_renamed: false,
             };
             collect(&root, &entry["fieldsV1"], (sent, live), &mut found);
         }

@@ -343,7 +343,8 @@ impl WorkController {
             }
             let again = std::mem::take(&mut entry.requeue);
             let retry = reconciled.error.is_some().then(|| entry.backoff.wait());
-            entry.is_failing = retry.is_some();
+            let has_recovered =
+                std::mem::replace(&mut entry.is_failing, retry.is_some()) && retry.is_none();
             if retry.is_none() {
                 entry.backoff.reset();
             }
@@ -365,6 +366,9 @@ impl WorkController {
                 _ if again => state.enqueue(name),
                 Some((due, urgency)) => state.schedule(name, due, urgency),
                 None => {}
+            }
+            if has_recovered {
+                state.retry_beside(name);
             }
             if reconciled.namespace.is_some() {
                 state.set_namespace(name, reconciled.namespace);

@@ -509,6 +509,22 @@ impl ControllerState {
         }
     }
 
+    /// Enqueues the Works that wait for a retry in the namespace of one that has recovered. Its pods may need their objects.
+    pub fn retry_beside(&mut self, name: &str) {
+        let namespace = self.entries.get(name).map(|entry| &entry.work.namespace);
+        let waits = |name: &&String| {
+            (self.entries.get(*name))
+                .is_some_and(|entry| entry.is_failing && Some(&entry.work.namespace) == namespace)
+        };
+        for name in (self.timers.iter().map(|(_, name)| name))
+            .filter(waits)
+            .cloned()
+            .collect::<Vec<_>>()
+        {
+            self.enqueue_as(&name, Urgency::Retry);
+        }
+    }
+
     /// Returns the applied objects that match a filter, each with the name of its Work.
     pub fn applied_objects(
         &self,

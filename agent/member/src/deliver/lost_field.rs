@@ -45,12 +45,16 @@ pub fn edits(
     let was_applied = Record::of(live).is_some_and(|record| record.is_of(work, manifest));
     let describe = |field: LostField| {
         let path = path(field.0.iter().rev());
+        let exists = (field.0.iter().rev())
+            .try_fold(live, |value, step| child(value, step))
+            .is_some();
+        let what = if exists { "change" } else { "removal" };
         let edit = match field.writers(live) {
             (Some(owner), _) if is_system(owner) => return None,
             (Some(owner), _) => format!("the change of {path} by {}", owner["manager"]),
             _ if !was_applied => return None,
-            (None, Some(last)) => format!("the removal of {path}, perhaps by {}", last["manager"]),
-            (None, None) => format!("the removal of {path}"),
+            (None, Some(last)) => format!("the {what} of {path}, perhaps by {}", last["manager"]),
+            (None, None) => format!("the {what} of {path}"),
         };
         Some((field, edit))
     };
@@ -117,7 +121,7 @@ fn search(manifest: &Value, live: &Value, owned: Option<&Value>) -> Vec<LostFiel
             found.push(field);
         }
     };
-    let mut lacks_item = false;
+    let mut is_changed = false;
     match (manifest, steps) {
         _ if manifest == live || manifest.is_null() => return Vec::new(),
         (Value::Object(fields), _) if fields.is_empty() && !live.is_null() => return Vec::new(),
@@ -137,22 +141,27 @@ fn search(manifest: &Value, live: &Value, owned: Option<&Value>) -> Vec<LostFiel
             }
         }
         (Value::Array(items), Some(steps)) => {
+            let mut positions = Vec::new();
             for item in items {
                 let alone = Value::from(vec![item.clone()]);
-                match steps.iter().find(|(step, _)| child(&alone, step).is_some()) {
-                    Some((step, owned)) => descend(
-                        step,
-                        item,
-                        child(live, step).unwrap_or(&Value::Null),
-                        Some(owned),
-                    ),
-                    None => lacks_item = true,
-                }
+                let Some((step, owned)) =
+                    steps.iter().find(|(step, _)| child(&alone, step).is_some())
+                else {
+                    is_changed = true;
+                    continue;
+                };
+                let found = child(live, step).unwrap_or(&Value::Null);
+                let position = (live.as_array())
+                    .and_then(|all| all.iter().position(|one| std::ptr::eq(one, found)));
+                positions.extend(position.filter(|at| !positions.contains(at)));
+                descend(step, item, found, Some(owned));
             }
+            // No manager owns the order, on which a variable that names another depends.
+            is_changed |= !positions.is_sorted();
         }
         _ => {}
     }
-    if lacks_item || (found.is_empty() && owned.is_none()) {
+    if is_changed || (found.is_empty() && owned.is_none()) {
         found.push(LostField::default());
     }
     found

@@ -23,7 +23,7 @@ use super::{
     member::{RestMapping, with_effective_namespace},
     namespace::NamespaceState,
     order::AwaitedWorkload,
-    projection::projection,
+    projection::{ownership, projection},
     removal_decision::RemovalCause,
     status,
     status::{ApplyOutcome, PodDiagnosis},
@@ -43,7 +43,7 @@ pub struct AppliedObject {
     pub manifest_hash: u64,
     /// The hash of the object's [record](super::record).
     pub record_hash: u64,
-    /// The hash of the manifest's fields in the live object. `None` means that the object has drifted or was deleted.
+    /// The hash of the manifest's fields in the live object, and of their ownership. `None` means that the object has drifted or was deleted.
     pub projection: Option<u64>,
     /// The resourceVersion of the live object that this state was read from.
     pub version: u64,
@@ -81,7 +81,9 @@ impl AppliedObject {
             mapping: served,
             manifest_hash: digest(desired),
             record_hash: digest(&live["metadata"]["annotations"][APPLIED_ANNOTATION]),
-            projection: Some(projection(&drift_checked_fields(desired, live), live)),
+            projection: Some(
+                projection(&drift_checked_fields(desired, live), live) ^ ownership(live),
+            ),
             version: version(live),
             status: CachedStatus::new(status.as_ref()),
             needs_diagnosis: diagnosis::needs_diagnosis(live, &health),

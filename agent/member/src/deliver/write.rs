@@ -82,7 +82,7 @@ impl Reconciler {
                     inherited["metadata"]["resourceVersion"].clone();
             }
             self.retain(work, key, &mut sent, &inherited).await?;
-            let inherited = self.release_rolling_update(path, &sent, inherited).await?;
+            let mut inherited = self.release_rolling_update(path, &sent, inherited).await?;
             retains_claims =
                 shrink::retain_claims(&self.member, (work, path), &mut sent, &inherited).await?;
             if !takeover && record.holds(&sent, &inherited, trusts_status.then_some(work)) {
@@ -90,6 +90,13 @@ impl Reconciler {
             }
             if !takeover {
                 lost = lost_field::edits(work, (manifest, &sent), &inherited);
+            }
+            if !lost.is_empty()
+                && Record::of(&inherited).is_some_and(|earlier| earlier.is_of(work, manifest))
+                && let Some(removal) =
+                    displaced::renamed(&self.member, path, &sent, &inherited).await
+            {
+                inherited = self.clear_way(path, &mut sent, removal, reverted).await?;
             }
             live = Some(inherited);
         }
@@ -149,7 +156,7 @@ impl Reconciler {
             (stored, _) => return stored,
         };
         let settled = settled_parts(sent, live, record);
-        let (patch, removed) = if let Some(patch) = emptied::patch(&failure, sent, live) {
+        let removal = if let Some(patch) = emptied::patch(&failure, sent, live) {
             (patch, Vec::new())
         } else if settled.is_empty() {
             displaced::repair(&self.member, path, sent, live)
@@ -163,6 +170,18 @@ impl Reconciler {
             }
             return self.apply_or_patch(path, sent, Some(live), true).await;
         };
+        let patched = self.clear_way(path, sent, removal, reverted).await?;
+        self.apply_or_patch(path, sent, Some(&patched), true).await
+    }
+
+    /// Sends a merge patch that removes what is in the way of an apply, and returns the object. The agent's apply inherits its fields.
+    async fn clear_way(
+        &self,
+        path: &str,
+        sent: &mut Value,
+        (patch, removed): (Value, Vec<String>),
+        reverted: &mut Vec<String>,
+    ) -> Result<Value, RequestError> {
         let patched: Value = self.member.merge(path, &patch).await?;
         reverted.extend(removed);
         let entries = managed_fields::inherit(&patched, sent, false);
@@ -170,7 +189,7 @@ impl Reconciler {
         if let Some(version) = sent.pointer_mut("/metadata/resourceVersion") {
             version.clone_from(&patched["metadata"]["resourceVersion"]);
         }
-        self.apply_or_patch(path, sent, Some(&patched), true).await
+        Ok(patched)
     }
 
     /// Makes the next apply remove a `rollingUpdate` that the member has defaulted and that the manifest's strategy forbids. An apply

@@ -39,7 +39,15 @@ pub fn apply(object: &mut Value, overrider: &FieldOverrider) -> Result<(), Overr
         } else {
             serde_saphyr::from_str(text)
                 .map(|Untrusted(value)| value)
-                .map_err(|error| error.to_string())
+                .map_err(|error| {
+                    let has_several = serde_saphyr::from_multiple::<Untrusted>(text)
+                        .is_ok_and(|all| all.len() > 1);
+                    if has_several {
+                        "it has several documents, and an overrider edits one".to_owned()
+                    } else {
+                        error.to_string()
+                    }
+                })
         }
     };
     let mut expected = read(text).map_err(|error| OverriderError::Document(path.clone(), error))?;

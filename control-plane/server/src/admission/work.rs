@@ -28,10 +28,11 @@ impl Admission for WorkFinalizer {
             return Ok(());
         };
         let finalizers = || items(&new["metadata"]["finalizers"]).map(|(_, name)| name);
-        // A write that only removes the finalizer is deliberate. Outside a Cluster's namespace, no agent would ever remove it.
+        // A patch that only removes the finalizer is deliberate. Outside a Cluster's namespace, no agent would ever remove it.
         if finalizers().all(|name| name != EXECUTION_FINALIZER)
             && old.is_none_or(|old| {
-                old["metadata"]["deletionTimestamp"].is_null() && old["spec"] != new["spec"]
+                old["metadata"]["deletionTimestamp"].is_null()
+                    && (attributes.verb == "update" || old["spec"] != new["spec"])
             })
             && names::cluster_of_namespace(&attributes.namespace)
                 .and_then(|cluster| self.0.get(&Key::new(fleet::resource(), None, cluster)))

@@ -8,12 +8,15 @@ use crate::{Scale, builtin::health::condition_status};
 /// The conditions that say that an object works. The first one that an object has decides.
 pub const READY_CONDITIONS: [&str; 3] = ["Ready", "Available", "Programmed"];
 /// The conditions by which a controller says, while they are False, that it does not carry an object out.
-pub const ACCEPTING_CONDITIONS: [&str; 6] = [
+pub const ACCEPTING_CONDITIONS: [&str; 9] = [
     "Accepted",
     "Admitted",
     "ResolvedRefs",
     "Programmed",
+    "Reconciled",
     "Synced",
+    "LastAsyncOperation",
+    "Installed",
     "Healthy",
 ];
 /// The conditions that say so while they are True.

@@ -333,6 +333,7 @@ async fn a_claim_does_not_shrink_below_its_capacity_and_a_refused_size_can_be_ta
     }
     (hub.wait_for_value(CLAIM, "/status/capacity/storage", "10Gi")).await;
     hub.wait_for_value(CLAIM, "/status/phase", "Bound").await;
+    assert!(hub.try_with("get pvc", "").await.stdout.contains("10Gi"));
     let resize = |size: &str| {
         let patch = json!({"spec": {"resources": {"requests": {"storage": size}}}});
         format!("patch pvc data -p {patch}")

@@ -63,3 +63,33 @@ async fn the_pull_secrets_of_a_service_account_follow_it() {
     member.wait_for_deletion(WEB).await;
     member.wait_for_deletion("v1/secrets/second").await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pruned_service_account_stays_with_its_pull_secret_and_with_an_orphan() {
+    let fleet = Fleet::start(1).await;
+    let (hub, member) = (&fleet.hub, &fleet.m[0]);
+    fleet
+        .apply_policy("apps/v1/Deployment", "m1", "", "propagateDeps: true")
+        .await;
+    for (name, image) in [("old", "app"), ("new", "missing")] {
+        hub.run(&format!("create secret generic {name}")).await;
+        hub.apply(&format!("{{apiVersion: v1, kind: ServiceAccount, metadata: {{name: {name}}}, imagePullSecrets: [{{name: {name}}}]}}")).await;
+        let pod =
+            format!("serviceAccountName: {name}, containers: [{{name: app, image: {image}}}]");
+        hub.apply(&deployment("replicas: 1", &pod)).await;
+        member.wait_for_object(&format!("v1/secrets/{name}")).await;
+        hub.wait_for_available("web", 1).await;
+    }
+    hub.run("delete secret/old serviceaccount/old").await;
+    hub.wait_for_text(&binding("old-secret"), "Deployment web still uses it")
+        .await;
+    hub.objects.delete(&hub.path(WEB), "Orphan").await.unwrap();
+    for name in [
+        "secrets/old",
+        "serviceaccounts/old",
+        "secrets/new",
+        "serviceaccounts/new",
+    ] {
+        member.wait_for_release(&format!("v1/{name}")).await;
+    }
+}

@@ -116,3 +116,38 @@ async fn a_claim_that_has_grown_keeps_its_size_and_takes_edits() {
         .wait_for_value(CLAIM, "/spec/resources/requests/storage", "6Gi")
         .await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn edits_that_the_member_would_accept_beside_the_manifest_are_reverted() {
+    const SERVICE: &str = "v1/services/web";
+    let fleet = Fleet::start(1).await;
+    let (hub, member) = (&fleet.hub, &fleet.m[0]);
+    let pod = "containers: [{name: app, image: app, env: [{name: HOST, value: a}, {name: URL, value: $(HOST)}]}]";
+    hub.apply(&deployment("replicas: 0", pod)).await;
+    hub.run("create service clusterip web --tcp=80").await;
+    fleet
+        .apply_policy("apps/v1/Deployment v1/Service", "m1", "", "")
+        .await;
+    let containers = "/spec/template/spec/containers";
+    let before = member
+        .wait_for_object(WEB)
+        .await
+        .pointer(containers)
+        .cloned();
+    for edit in [
+        json!([{"op": "replace", "path": format!("{CONTAINER}/name"), "value": "renamed"}]),
+        json!([{"op": "move", "from": format!("{CONTAINER}/env/1"), "path": format!("{CONTAINER}/env/0")}]),
+    ] {
+        member
+            .run(&format!("patch deployment web --type=json -p {edit}"))
+            .await;
+        member.wait_for_value(WEB, containers, before.clone()).await;
+    }
+    member.wait_for_object(SERVICE).await;
+    member
+        .patch(SERVICE, json!({"spec": {"selector": {"more": "yes"}}}))
+        .await;
+    member
+        .wait_for_value(SERVICE, "/spec/selector", json!({"app": "web"}))
+        .await;
+}

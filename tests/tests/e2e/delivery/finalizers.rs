@@ -113,7 +113,7 @@ async fn a_work_that_a_user_writes_without_a_finalizer_is_applied_and_removed() 
     fleet.hub.run("create secret generic first").await;
     fleet.apply_policy("v1/Secret", "m1", "", "").await;
     fleet.m[0].wait_for_object("v1/secrets/first").await;
-    for verb in ["create", "replace"] {
+    for verb in ["create", "replace", "replace"] {
         let arguments = format!("-n karmada-es-m1 {verb} -f -");
         fleet.hub.run_with(&arguments, &work(verb)).await;
         fleet.m[0].wait_for_value(MAP, "/data/key", verb).await;

@@ -190,3 +190,23 @@ async fn a_revision_is_not_blamed_for_a_budget_that_lacked_pods_before() {
     hub.run("label poddisruptionbudget web release=2").await;
     (fleet.m[1].wait_for_value(BUDGET, "/metadata/labels/release", "2")).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_revision_waits_in_a_cluster_whose_pods_did_not_run_before() {
+    let fleet = start(&[], &strategy("", "", "progressDeadline: 12s")).await;
+    let (hub, canary) = (&fleet.hub, &fleet.m[0]);
+    hub.apply(&deployment("replicas: 1", APP)).await;
+    (fleet.apply_policy("apps/v1/Deployment", "m1, m2", "", STAGED)).await;
+    wait_for_rollout(&fleet).await;
+    canary.run("create quota none --hard=pods=0").await;
+    canary
+        .wait_for_value("v1/resourcequotas/none", "/status/hard/pods", "0")
+        .await;
+    canary.run("delete pods --all --wait=false").await;
+    hub.wait_for_event("Deployment", "PodsNotRunning", "exceeded quota")
+        .await;
+    hub.run("set image deployment/web app=next").await;
+    hub.wait_for_text(ROLLOUT, "did not run before this revision either")
+        .await;
+    assert_eq!(fleet.m[1].field(WEB, IMAGE).await, "app");
+}

@@ -91,8 +91,7 @@ fn by_availability(
                 && (item.health == Some(Health::Healthy) || !binding::runs_pods(spec))
         })
     };
-    let needs_all =
-        !is_overdue && spec.replicas > 0 && spec.placement.as_ref().is_some_and(binding::divides);
+    let needs_all = !is_overdue && binding::is_divided(spec);
     if others.iter().any(is_available)
         && (!needs_all || (is_rescheduled && others.iter().all(is_available)))
     {

@@ -292,7 +292,8 @@ impl Controller {
         }
         let workload = Workload {
             replicas: target.replicas,
-            is_divided: spec.placement.as_ref().is_some_and(binding::divides),
+            is_divided: spec.placement.as_ref().is_some_and(binding::divides)
+                || binding::is_divided(spec),
             has_selector,
             clusters,
         };

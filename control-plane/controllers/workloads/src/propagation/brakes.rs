@@ -104,7 +104,7 @@ impl Scheduler {
         if snapshot
             .binding
             .as_ref()
-            .is_some_and(|binding| self.awaits_dependencies(binding))
+            .is_some_and(|binding| self.awaits_dependencies(key, binding))
         {
             plan.steps
                 .retain(|step| step.action != Action::DeleteBinding);
@@ -152,7 +152,7 @@ impl Scheduler {
     }
 
     /// Returns whether a binding is orphaned, and one of its dependencies has yet to learn that it stays too.
-    fn awaits_dependencies(&self, binding: &ResourceBinding) -> bool {
+    fn awaits_dependencies(&self, key: &TemplateKey, binding: &ResourceBinding) -> bool {
         if binding.metadata.deletion_timestamp.is_some()
             || !evenkeel_propagation::binding::is_orphaned(binding)
         {
@@ -175,6 +175,7 @@ impl Scheduler {
             .store
             .list(&scope, &ListQuery::default(), &is_unaware))
         .is_ok_and(|found| !found.objects.is_empty())
+            || self.inputs.has_unaware_dependency(key)
     }
 
     /// Returns what the withheld writes of all templates would change: those to the clusters that are `resumed`, and with

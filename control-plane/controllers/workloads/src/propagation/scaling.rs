@@ -50,7 +50,7 @@ impl ScaleTarget {
 fn has_placed(binding: &ResourceBinding, replicas: i32) -> bool {
     let spec = &binding.spec;
     let mut shares = spec.clusters.iter().map(|one| i64::from(one.replicas));
-    if spec.placement.as_ref().is_some_and(binding::divides) {
+    if binding::is_divided(spec) {
         shares.sum::<i64>() >= replicas.into()
     } else {
         shares.any(|share| share >= replicas.into())

@@ -344,6 +344,7 @@ impl Scheduler {
                 }
                 self.queue
                     .add_all(self.inputs.presence.set(&template, binding.as_ref()));
+                self.inputs.forget_if_gone(&template);
                 if change == EventKind::Added {
                     self.queue
                         .add_all(self.inputs.selecting_services(&template));
@@ -394,6 +395,7 @@ impl Scheduler {
         let Some(template) = template else { return };
         if change == EventKind::Deleted {
             self.left_behind.track(&template, object);
+            self.inputs.forget_if_gone(&template);
         }
         self.repairs.track(&template, event);
         if change != EventKind::Modified {

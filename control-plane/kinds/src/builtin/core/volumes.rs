@@ -149,9 +149,12 @@ fn phase(object: &Value) -> Value {
     }
 }
 
-/// Returns `shown` if the claim is bound to a volume, and otherwise an empty cell.
+/// Returns `shown` if the claim is bound, and otherwise an empty cell. A template has neither the volume nor the access modes
+/// of its members.
 fn if_bound(object: &Value, shown: &str) -> Value {
-    if text(object, "/spec/volumeName").is_empty() {
+    let is_bound_in_members =
+        object["status"]["phase"] == "Bound" && object["status"]["accessModes"].is_null();
+    if text(object, "/spec/volumeName").is_empty() && !is_bound_in_members {
         "".into()
     } else {
         shown.into()

@@ -207,7 +207,7 @@ pub(crate) fn remove_works(snapshot: &Snapshot<'_>, inputs: &MoveInputs) -> Vec<
     let works = snapshot.works.iter();
     works
         .filter(|(cluster, _)| {
-            !snapshot.rollout.keeps_deleted(cluster) && !inputs.kept_in.contains_key(*cluster)
+            !snapshot.rollout.keeps_deleted(cluster)
         })
         .filter_map(|(cluster, work)| {
             withdraw_finalizers(snapshot, cluster, work, cause).or_else(|| {
@@ -219,6 +219,11 @@ pub(crate) fn remove_works(snapshot: &Snapshot<'_>, inputs: &MoveInputs) -> Vec<
                     &permit_unbound(work, cause == RemovalCause::TemplateDeleted)?,
                 )
             })
+        })
+        // A Work that stays is still told how it is to go, because it may outlive its binding.
+        .filter(|step| {
+            !matches!(&step.action, Action::DeleteWork { cluster }
+                if inputs.kept_in.contains_key(cluster) && !snapshot.works[cluster].spec.preserve_resources_on_deletion)
         })
         .collect()
 }
@@ -292,8 +297,15 @@ fn terminating(
     existing: &ResourceBinding,
     now: Timestamp,
 ) -> Plan {
-    let mut plan = Plan::of(remove_works(snapshot, inputs));
     let mut binding = existing.clone();
+    if inputs.has_orphaned_user && !binding::is_orphaned(existing) {
+        binding::annotate(&mut binding, ORPHANED_ANNOTATION, Some("true".to_owned()));
+        return Plan::of([step(
+            Action::UpdateBinding(binding),
+            "a workload that uses it is orphaned",
+        )]);
+    }
+    let mut plan = Plan::of(remove_works(snapshot, inputs));
     let is_ready =
         |cluster: &String| find_cluster(snapshot.fleet, cluster).is_some_and(|view| view.ready);
     let info = snapshot.template.map(TemplateInfo::of);

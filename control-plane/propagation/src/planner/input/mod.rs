@@ -168,6 +168,8 @@ pub struct MoveInputs {
     pub frozen_in: BTreeSet<String>,
     /// The clusters that keep a template which is no longer propagated, each with a clause that says why.
     pub kept_in: BTreeMap<String, String>,
+    /// Whether a workload for which the deleted template stays is being orphaned.
+    pub has_orphaned_user: bool,
     /// A disruption budget for the template's pods whose `minAvailable` is a number: its name and that number.
     pub counting_budget: Option<(String, i64)>,
 }

@@ -86,6 +86,7 @@ pub(super) fn adjust(
             && !has(&spec.clusters, from)
             && matches!(pace.steps.get(from), Some(Step::Run));
         let may_grow = !spec.placement.as_ref().is_some_and(binding::divides)
+            && !binding::is_divided(spec)
             && task.replicas.is_some()
             && observed
                 .cluster(from)

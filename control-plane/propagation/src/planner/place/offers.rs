@@ -101,7 +101,7 @@ impl Terms {
             offers,
             ..Self::default()
         };
-        terms.close(facts.observed, spec);
+        terms.close(facts, spec);
         terms.reopen(facts, spec);
         terms.avoid(facts, spec, memory, due);
         terms.prefer(facts.observed, spec, due);
@@ -114,19 +114,22 @@ impl Terms {
         (offer.max, offer.last_resort) = (offer.max.min(max), offer.last_resort.min(last_resort));
     }
 
-    fn close(&mut self, observed: ObservedState<'_>, spec: &ResourceBindingSpec) {
+    fn close(&mut self, facts: Facts<'_>, spec: &ResourceBindingSpec) {
+        // The shares are still those of the stored replicas.
+        let stored = (facts.snapshot.binding.as_ref())
+            .filter(|stored| stored.spec.placement == spec.placement && stored.spec.replicas > 0);
+        let is_divided =
+            spec.replicas > 0 && binding::is_divided(stored.map_or(spec, |stored| &stored.spec));
+        let observed = facts.observed;
         let closed = |target: &TargetCluster| {
             let view = observed
                 .cluster(&target.name)
                 .filter(|view| is_closed(spec, view))?;
             Some((view.ready, &view.name, i64::from(target.replicas)))
         };
-        let mut closed: Vec<_> = (spec
-            .clusters
-            .iter()
-            .take_while(|_| binding::is_divided(spec)))
-        .filter_map(closed)
-        .collect();
+        let mut closed: Vec<_> = (spec.clusters.iter().take_while(|_| is_divided))
+            .filter_map(closed)
+            .collect();
         closed.sort();
         let has_groups = spec
             .placement

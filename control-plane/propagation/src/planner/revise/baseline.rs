@@ -2,9 +2,13 @@
 //!
 //! - A Service or an Ingress is healthy only with an address. A revision is not to blame in a cluster that gave the stable one none.
 //! - Nor is it to blame for another object without pods that is unhealthy for the same cause as before.
+//! - A workload whose pods do not run for the same cause as before is skipped, like one in a cluster that is not Ready.
 //! - A DaemonSet that matches no node is healthy. A revision that takes all its pods away proves nothing.
 
-use evenkeel_shared::work::{Health, Work};
+use evenkeel_shared::{
+    well_known::DEGRADED,
+    work::{Health, Work},
+};
 
 use super::selection::Selector;
 use crate::{
@@ -17,6 +21,8 @@ use crate::{
 const LACKED_ADDRESS_ANNOTATION: &str = "rollout.evenkeel.io/lacked-address";
 /// On a Work: why its object was unhealthy when it last had the stable revision.
 const WAS_UNHEALTHY_ANNOTATION: &str = "rollout.evenkeel.io/was-unhealthy";
+/// On a Work: the reason for which its pods did not run when it last had the stable revision.
+const WAS_DEGRADED_ANNOTATION: &str = "rollout.evenkeel.io/was-degraded";
 /// On a Work: its DaemonSet matched a node when it last had the stable revision.
 const HAD_PODS_ANNOTATION: &str = "rollout.evenkeel.io/had-pods";
 
@@ -39,25 +45,53 @@ fn has(work: &Work, annotation: &str) -> bool {
 }
 
 /// Updates the annotations of a cluster's next Work for as long as the `current` one has the stable revision.
-pub(crate) fn mark(next: &mut Work, current: &Work, selector: &Selector<'_>) {
-    let flag = |holds: bool| holds.then(|| "true".to_owned());
-    let (annotation, value) = match selector.info.kind.as_str() {
-        "Service" | "Ingress" => {
-            let copy = CopyView::of(current, true);
-            (
-                LACKED_ADDRESS_ANNOTATION,
-                flag(copy.is_builtin && copy.health == Health::Unhealthy),
-            )
-        }
-        "DaemonSet" => (HAD_PODS_ANNOTATION, flag(scheduled_pods(current) > Some(0))),
-        _ if binding::runs_pods(&selector.binding.spec) => return,
-        _ => (WAS_UNHEALTHY_ANNOTATION, unhealthy_cause(current)),
-    };
+pub(crate) fn mark(next: &mut Work, current: &Work, selector: &Selector<'_>, cluster: &str) {
     let stable = selector.own().stable_content(&selector.info.uid);
     if stable.is_some_and(|content| !content.is_in(current) || !current.is_applied()) {
         return;
     }
-    work::annotate(next, annotation, value.filter(|_| stable.is_some()));
+    let (kind, flag) = (selector.info.kind.as_str(), |holds: bool| {
+        holds.then(|| "true".to_owned())
+    });
+    let lacks_address = || {
+        let copy = CopyView::of(current, true);
+        ["Service", "Ingress"].contains(&kind)
+            && copy.is_builtin
+            && copy.health == Health::Unhealthy
+    };
+    let runs_pods = binding::runs_pods(&selector.binding.spec);
+    let mut marks = vec![
+        (LACKED_ADDRESS_ANNOTATION, flag(lacks_address())),
+        (
+            HAD_PODS_ANNOTATION,
+            flag(kind == "DaemonSet" && scheduled_pods(current) > Some(0)),
+        ),
+    ];
+    // What begins during a rollout may come from a dependency of its revision, and one that is being rolled back may still have pods.
+    let is_settled = selector.stored.is_none_or(|status| {
+        !status.is_running()
+            && (status.cluster(cluster)).is_none_or(|one| one.previous_revision.is_none())
+    });
+    if is_settled {
+        marks.push((
+            WAS_UNHEALTHY_ANNOTATION,
+            unhealthy_cause(current).filter(|_| !runs_pods),
+        ));
+        marks.push((WAS_DEGRADED_ANNOTATION, degraded_cause(current).cloned()));
+    }
+    for (key, value) in marks {
+        work::annotate(next, key, value.filter(|_| stable.is_some()));
+    }
+}
+
+fn degraded_cause(work: &Work) -> Option<&String> {
+    Some(&work.current_condition(DEGRADED)?.reason)
+}
+
+/// Returns whether the pods of a Work do not run for the cause for which those of the stable revision did not.
+pub(super) fn was_degraded_before(work: &Work) -> bool {
+    degraded_cause(work)
+        .is_some_and(|cause| work::annotation(work, WAS_DEGRADED_ANNOTATION) == Some(cause))
 }
 
 /// Returns whether a Work is applied, and need not be healthy to pass its stage.

@@ -274,7 +274,7 @@ impl<'a> Revision<'a> {
         snapshot.restrictions.limit_conflict_resolution(&mut work);
         if let Some(current) = current {
             paused::mark_unchanged_pods(&mut work, current);
-            baseline::mark(&mut work, current, &self.selector);
+            baseline::mark(&mut work, current, &self.selector, name);
             jobs::keep_manifest(&mut work, current);
             crate::former::record(&mut work, current, &snapshot.interpreter);
         }

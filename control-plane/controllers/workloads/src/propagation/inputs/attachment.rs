@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use evenkeel_interpreter::Interpreter;
 use evenkeel_placement::selector::Requirements;
-use evenkeel_propagation::{binding::divides, plan::Snapshot};
+use evenkeel_propagation::{binding::is_divided, plan::Snapshot};
 use evenkeel_store::{Event, EventKind, Object};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use parking_lot::RwLock;
@@ -123,7 +123,7 @@ impl Inputs {
         let spec = &snapshot.binding.as_ref()?.spec;
         let workload = snapshot
             .template
-            .filter(|_| spec.clusters.len() > 1 && spec.placement.as_ref().is_some_and(divides))?;
+            .filter(|_| spec.clusters.len() > 1 && is_divided(spec))?;
         let mut selecting = self
             .selectors
             .selecting(key.namespace()?, workload)

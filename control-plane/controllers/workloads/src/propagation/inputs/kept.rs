@@ -3,14 +3,23 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use evenkeel_control_plane_common::clock;
-use evenkeel_propagation::{binding::is_bound_to, former, plan::Snapshot, template::TemplateInfo};
-use evenkeel_shared::autoscaling::{FederatedHPA, ObjectReference};
-use memchr::memmem::Finder;
+use evenkeel_propagation::{
+    binding::{is_bound_to, is_orphaned},
+    former,
+    plan::Snapshot,
+    template::TemplateInfo,
+};
+use evenkeel_shared::{
+    autoscaling::{FederatedHPA, GROUP, ObjectReference},
+    binding::ResourceBinding,
+    work::Work,
+};
+use evenkeel_store::{ListQuery, Resource, Scope};
+use memchr::memmem;
 use serde::Deserialize as _;
 use serde_json::Value;
 
 use super::{Inputs, index::TemplateKey, references::is_named_by_pods};
-use crate::autoscaling::{autoscalers, targeting};
 
 /// The seconds that a new FederatedHPA has to measure the pods of the members' autoscalers, and to raise its template to them.
 const TAKEOVER_SECONDS: i64 = 45;
@@ -49,45 +58,78 @@ impl Inputs {
         }
     }
 
-    /// A dependency stays where the member has a workload that names it. If the workload's template names it too, the user has
-    /// deleted it in spite of that, as in a plain cluster.
+    /// Returns whether one of the workloads for which a deleted template stays is being orphaned. Its pods keep running.
+    pub(super) fn has_orphaned_user(
+        &self,
+        key: &TemplateKey,
+        snapshot: &Snapshot<'_>,
+        kept: &Kept,
+    ) -> bool {
+        let is_leaving =
+            |one: ResourceBinding| is_orphaned(&one) && one.metadata.deletion_timestamp.is_none();
+        snapshot.template.is_none()
+            && is_named_by_pods(key)
+            && (kept.workloads.iter().chain(&self.staged_dependents(key)))
+                .filter_map(|user| self.binding_for(user))
+                .any(is_leaving)
+    }
+
+    /// Returns whether a deleted template that stays for a workload has yet to learn that the workload is orphaned.
+    pub(crate) fn has_unaware_dependency(&self, workload: &TemplateKey) -> bool {
+        let mut kept = (self.rollouts.dependents(workload).into_iter())
+            .chain(self.staged_dependencies(workload));
+        kept.any(|key| {
+            is_named_by_pods(&key)
+                && self.store.get(&key).is_none()
+                && self.binding_for(&key).is_some_and(|one| !is_orphaned(&one))
+        })
+    }
+
+    /// Forgets a workload that has neither a binding nor a Work.
+    pub(crate) fn forget_if_gone(&self, key: &TemplateKey) {
+        let has_works = || (self.fleet.views().0.iter()).any(|view| self.has_work(key, &view.name));
+        self.presence.forget_unbound(key, has_works);
+    }
+
+    fn binding_for(&self, key: &TemplateKey) -> Option<ResourceBinding> {
+        self.locate(&*self.kind_of(key)?, key).ok()?.1
+    }
+
+    /// A dependency stays where the member has a workload that names it, or whose ServiceAccount does.
     fn kept_for_workloads(
         &self,
         key: &TemplateKey,
         manifest: &Value,
         snapshot: &Snapshot<'_>,
     ) -> Kept {
-        let (mut kept, name) = (Kept::default(), Finder::new(key.name()));
-        let kind = manifest["kind"].as_str().unwrap_or_default();
-        let workloads =
-            (self.presence).workloads(&("".into(), key.namespace().unwrap_or_default().into()));
+        let (namespace, kind) = (
+            key.namespace().unwrap_or_default(),
+            manifest["kind"].as_str().unwrap_or_default(),
+        );
+        let (mut kept, workloads) = (Kept::default(), self.presence.with_copies(namespace));
+        let accounts = if kind == "Secret" {
+            self.bound_accounts(namespace)
+        } else {
+            Vec::new()
+        };
         let live =
             (snapshot.works.iter()).filter(|(_, work)| work.metadata.deletion_timestamp.is_none());
         for (cluster, _) in live {
-            let user = workloads.keys().find_map(|workload| {
-                let stored = self
-                    .store
-                    .get(&self.work_key(cluster, &self.work_name_in(workload, cluster)?))?;
-                let work = name
-                    .find(&stored.json)
-                    .and_then(|_| self.work_in(workload, cluster))?;
-                let own = work.spec.workload.manifests.first()?;
-                let is_used = former::may_name(&work, kind, key.name())
-                    || self.may_name((workload, own), key);
-                let template = self
-                    .read_template(workload)
-                    .ok()?
-                    .filter(|one| one["metadata"]["deletionTimestamp"].is_null());
-                let is_wanted =
-                    template.is_some_and(|template| self.may_name((workload, &template), key));
-                (is_used && !is_wanted).then(|| {
-                    (
-                        workload,
-                        own["kind"].as_str().unwrap_or_default().to_owned(),
-                    )
+            let accounts = (accounts.iter())
+                .filter(|account| self.work_naming(account, cluster, (key, kind)).is_some());
+            let mut named = [(key, kind)]
+                .into_iter()
+                .chain(accounts.map(|account| (account, "ServiceAccount")));
+            let user = named.find_map(|named| {
+                workloads.iter().find_map(|workload| {
+                    let work = self.work_naming(workload, cluster, named)?;
+                    (!self.is_wanted((workload, &work), key)).then_some((workload, work))
                 })
             });
-            if let Some((workload, kind)) = user {
+            if let Some((workload, work)) = user {
+                let kind = work.spec.workload.manifests[0]["kind"]
+                    .as_str()
+                    .unwrap_or_default();
                 kept.clusters.insert(
                     cluster.clone(),
                     format!("{kind} {} still uses it", workload.name()),
@@ -98,6 +140,51 @@ impl Inputs {
         kept
     }
 
+    /// Returns the ServiceAccounts of a namespace that have a binding, also if they are deleted.
+    fn bound_accounts(&self, namespace: &str) -> Vec<TemplateKey> {
+        let (scope, table) = (
+            Scope::namespace(self.kinds.bindings.resource(), namespace),
+            self.registry.table(),
+        );
+        let listing = self.store.list(&scope, &ListQuery::default(), &|one| {
+            one.key.name().contains("serviceaccount")
+        });
+        let bindings = listing.map(|listing| listing.objects).unwrap_or_default();
+        let templates = bindings
+            .iter()
+            .filter_map(|one| self.index.template_of(one, &table));
+        templates
+            .filter(|key| key.resource.plural() == "serviceaccounts")
+            .collect()
+    }
+
+    /// Returns a template's Work in a cluster, if the member's object may name a dependency of some kind.
+    fn work_naming(
+        &self,
+        user: &TemplateKey,
+        cluster: &str,
+        (key, kind): (&TemplateKey, &str),
+    ) -> Option<Work> {
+        let stored = self
+            .store
+            .get(&self.work_key(cluster, &self.work_name_in(user, cluster)?))?;
+        let work = memmem::find(&stored.json, key.name().as_bytes())
+            .and_then(|_| self.work_in(user, cluster))?;
+        let manifest = work.spec.workload.manifests.first()?;
+        (former::may_name(&work, kind, key.name()) || self.may_name((user, manifest), key))
+            .then_some(work)
+    }
+
+    /// Returns whether a workload's template names a dependency too. Its user has then deleted that in spite of the pods, as in a plain
+    /// cluster. A copy that is being deleted is not that of the template.
+    fn is_wanted(&self, (workload, work): (&TemplateKey, &Work), key: &TemplateKey) -> bool {
+        work.metadata.deletion_timestamp.is_none()
+            && (self.read_template(workload).ok().flatten()).is_some_and(|one| {
+                one["metadata"]["deletionTimestamp"].is_null()
+                    && self.may_name((workload, &one), key)
+            })
+    }
+
     /// A HorizontalPodAutoscaler stays while a new FederatedHPA takes its workload over. The members would return to the template's count.
     fn kept_for_takeover(
         &self,
@@ -106,9 +193,16 @@ impl Inputs {
         snapshot: &Snapshot<'_>,
     ) -> Option<Kept> {
         let target = ObjectReference::deserialize(&manifest["spec"]["scaleTargetRef"]).ok()?;
-        let successor =
-            targeting::<FederatedHPA>(&self.store, autoscalers(), key.namespace()?, &target)
-                .pop()?;
+        let scope = Scope::namespace(Resource::new(GROUP, "federatedhpas"), key.namespace()?);
+        let listed = self
+            .store
+            .list(&scope, &ListQuery::default(), &|_| true)
+            .ok()?
+            .objects;
+        let mut all = listed
+            .iter()
+            .filter_map(|one| serde_json::from_slice::<FederatedHPA>(&one.json).ok());
+        let successor = all.find(|one| one.spec.scale_target_ref.is_same(&target))?;
         let age = clock::now().as_second()
             - successor
                 .metadata

@@ -88,6 +88,8 @@ struct Inner {
     scopes: HashMap<Scope, Members>,
     /// The workloads whose dispatching is suspended in some cluster.
     suspended: BTreeSet<TemplateKey>,
+    /// The workloads whose binding is gone, and that may still have Works.
+    unbound: BTreeSet<TemplateKey>,
 }
 
 #[derive(Default)]
@@ -100,7 +102,14 @@ impl Presence {
             scope_of: known,
             scopes,
             suspended,
+            unbound,
         } = &mut *self.0.write();
+        if binding.is_some() {
+            unbound.remove(key);
+        } else if (scopes.get(&Scope::default())).is_some_and(|all| all.workloads.contains_key(key))
+        {
+            unbound.insert(key.clone());
+        }
         let is_suspended = |binding: &ResourceBinding| {
             runs_pods(&binding.spec)
                 && (binding.spec.suspension.iter()).any(|one| {
@@ -188,6 +197,23 @@ impl Presence {
             .filter(|key| key.namespace() == Some(namespace)))
         .cloned()
         .collect()
+    }
+
+    /// Returns the workloads of a namespace that have a binding, or that have had one and may still have Works.
+    pub fn with_copies(&self, namespace: &str) -> Vec<TemplateKey> {
+        let inner = self.0.read();
+        let bound = (inner.scopes.get(&("".into(), namespace.into())))
+            .into_iter()
+            .flat_map(|members| members.workloads.keys());
+        let unbound = (inner.unbound.iter()).filter(|key| key.namespace() == Some(namespace));
+        bound.chain(unbound).cloned().collect()
+    }
+
+    /// Forgets a workload without a binding, unless it `has_works`.
+    pub fn forget_unbound(&self, key: &TemplateKey, has_works: impl FnOnce() -> bool) {
+        if self.0.read().unbound.contains(key) && !has_works() {
+            self.0.write().unbound.remove(key);
+        }
     }
 
     /// Returns the workloads whose bindings name one of some clusters.

@@ -88,9 +88,11 @@ impl Inputs {
                 },
             ))
         };
-        let namespace = ("".into(), key.namespace().unwrap_or_default().into());
-        let workloads = (self.presence.workloads(&namespace).into_keys())
-            .filter(|key| key.resource.group() == "apps");
+        let workloads = (self
+            .presence
+            .with_copies(key.namespace().unwrap_or_default())
+            .into_iter())
+        .filter(|key| key.resource.group() == "apps");
         Some(workloads.filter_map(read).collect())
     }
 

@@ -235,6 +235,7 @@ impl Inputs {
         let pod_labels = self.pod_labels(key, &snapshot);
         let mut kept = self.kept(key, &snapshot);
         kept.workloads.extend(dependents.rollouts);
+        let has_orphaned_user = self.has_orphaned_user(key, &snapshot, &kept);
         let context = Context {
             keys,
             deferred,
@@ -252,6 +253,7 @@ impl Inputs {
 
                 frozen_in: self.frozen_in(key, &snapshot)?,
                 kept_in: kept.clusters,
+                has_orphaned_user,
                 counting_budget: self.counting_budget(key, &snapshot),
                 awaited_dependencies: self.awaited_dependencies(key, &snapshot)?,
                 pod_labels: pod_labels.map(|all| all.into_values().collect()),

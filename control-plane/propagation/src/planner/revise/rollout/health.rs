@@ -28,7 +28,7 @@ use crate::{
 /// One cluster that takes part in a rollout.
 pub(super) struct Participant<'a> {
     pub view: &'a ClusterView,
-    /// Whether the cluster is Ready and its dispatching is not suspended. Other clusters are skipped.
+    /// Whether the cluster is Ready, its dispatching is not suspended, and it can judge the revision. Other clusters are skipped.
     pub is_available: bool,
     /// The seconds until the reports of a cluster that has just become Ready count.
     pub untrusted_for: Option<i64>,
@@ -130,7 +130,9 @@ impl<'a> Member<'_, 'a> {
             || snapshot.restrictions.forbidding(view, spec).is_some();
         Participant {
             view,
-            is_available: view.ready && !binding::is_suspended(spec, name),
+            is_available: view.ready
+                && !binding::is_suspended(spec, name)
+                && !self.was_degraded_before(),
             untrusted_for: snapshot.recently_ready.remaining_seconds(name),
             is_blocked: lacks_dependency.is_some_and(|(dependency, _)| dependency.is_shared),
             has_work: self.work.is_some(),
@@ -145,6 +147,13 @@ impl<'a> Member<'_, 'a> {
             }),
             health: self.wait().map_or_else(|| self.health(), Health::Waiting),
         }
+    }
+
+    /// Returns whether the cluster has a new revision, whose pods do not run for a cause that is older.
+    fn was_degraded_before(&self) -> bool {
+        self.work.is_some_and(baseline::was_degraded_before)
+            && self.selector.own().revision_for(self.status, self.view)
+                > self.status.stable_revision
     }
 
     /// Returns why the cluster cannot be judged now.
@@ -240,6 +249,10 @@ impl<'a> Member<'_, 'a> {
             {
                 Health::Waiting("the Deployment is paused".to_owned())
             }
+            (_, Some(work)) if self.was_degraded_before() => Health::Waiting(format!(
+                "its pods did not run before this revision either: {}",
+                why_unhealthy(Some(work))
+            )),
             (_, work) => Health::Unhealthy(why_unhealthy(work)),
         }
     }
