@@ -32,18 +32,14 @@ pub async fn repair(
     live: &Value,
 ) -> Result<Option<(Value, Vec<String>)>, RequestError> {
     let mut removed = additions(sent, live);
-    let accepts = async |patch: Value| match member.dry_run_merge(path, &patch).await {
-        Err(failure) if failure.is_passing() || failure.is_conflict() => Err(failure),
-        answer => Ok(answer.is_ok()),
-    };
-    if removed.is_empty() || !accepts(patch(sent, live, &removed)).await? {
+    if removed.is_empty() || !accepts(member, path, &patch(sent, live, &removed)).await? {
         return Ok(None);
     }
     // One addition may need another, as a mount needs its volume, so each that stays gives the others a new chance.
     let mut untried = removed.len();
     while untried > 0 {
         let addition = removed.remove(0);
-        if accepts(patch(sent, live, &removed)).await? {
+        if accepts(member, path, &patch(sent, live, &removed)).await? {
             untried = removed.len();
         } else {
             removed.push(addition);
@@ -60,12 +56,22 @@ pub async fn renamed(
     path: &str,
     sent: &Value,
     live: &Value,
-) -> Option<(Value, Vec<String>)> {
+) -> Result<Option<(Value, Vec<String>)>, RequestError> {
     let mut removed = additions(sent, live);
     removed.retain(|one| one.is_renamed);
-    let patch = (!removed.is_empty()).then(|| patch(sent, live, &removed))?;
-    member.dry_run_merge(path, &patch).await.ok()?;
-    Some((patch, describe(&removed)))
+    if removed.is_empty() {
+        return Ok(None);
+    }
+    let patch = patch(sent, live, &removed);
+    Ok((accepts(member, path, &patch).await?).then(|| (patch, describe(&removed))))
+}
+
+/// Returns whether the member accepts a merge patch. A conflict is no answer: the object has changed since it was read.
+async fn accepts(member: &ApiClient, path: &str, patch: &Value) -> Result<bool, RequestError> {
+    match member.dry_run_merge(path, patch).await {
+        Err(failure) if failure.is_passing() || failure.is_conflict() => Err(failure),
+        answer => Ok(answer.is_ok()),
+    }
 }
 
 fn describe(removed: &[Addition<'_>]) -> Vec<String> {

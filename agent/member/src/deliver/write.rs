@@ -94,7 +94,7 @@ impl Reconciler {
             if !lost.is_empty()
                 && Record::of(&inherited).is_some_and(|earlier| earlier.is_of(work, manifest))
                 && let Some(removal) =
-                    displaced::renamed(&self.member, path, &sent, &inherited).await
+                    displaced::renamed(&self.member, path, &sent, &inherited).await?
             {
                 inherited = self.clear_way(path, &mut sent, removal, reverted).await?;
             }

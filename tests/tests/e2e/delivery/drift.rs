@@ -123,7 +123,8 @@ async fn edits_that_the_member_would_accept_beside_the_manifest_are_reverted() {
     let fleet = Fleet::start(1).await;
     let (hub, member) = (&fleet.hub, &fleet.m[0]);
     let pod = "containers: [{name: app, image: app, env: [{name: HOST, value: a}, {name: URL, value: $(HOST)}]}]";
-    hub.apply(&deployment("replicas: 0", pod)).await;
+    // With a pod, the Deployment's controller writes the status while the agent repairs the spec.
+    hub.apply(&deployment("replicas: 1", pod)).await;
     hub.run("create service clusterip web --tcp=80").await;
     fleet
         .apply_policy("apps/v1/Deployment v1/Service", "m1", "", "")

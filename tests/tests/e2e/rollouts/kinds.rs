@@ -206,7 +206,10 @@ async fn a_revision_waits_in_a_cluster_whose_pods_did_not_run_before() {
     hub.wait_for_event("Deployment", "PodsNotRunning", "exceeded quota")
         .await;
     hub.run("set image deployment/web app=next").await;
-    hub.wait_for_text(ROLLOUT, "did not run before this revision either")
-        .await;
+    hub.wait_for_text(
+        ROLLOUT,
+        "Waiting for m1 (its pods did not run before this revision either",
+    )
+    .await;
     assert_eq!(fleet.m[1].field(WEB, IMAGE).await, "app");
 }

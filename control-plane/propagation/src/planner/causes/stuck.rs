@@ -112,7 +112,7 @@ fn count(facts: Facts<'_>, binding: &ResourceBinding, target: &TargetCluster) ->
     // A rollout judges its new revision itself.
     let phase = (snapshot.rollout.own.stored.as_ref())
         .and_then(|rollout| rollout.status.as_ref()?.phase.as_ref());
-    if has_unproven_pods(&copy, snapshot)
+    if has_unproven_pods(work, &copy, snapshot)
         && binding::rollout_strategy(binding).is_some()
         && phase != Some(&RolloutPhase::RolledBack)
     {

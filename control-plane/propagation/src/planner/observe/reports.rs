@@ -52,10 +52,25 @@ pub(crate) fn reported_status(work: &Work) -> Option<&Value> {
         .as_ref()
 }
 
-/// Returns whether a copy is being updated, or has only some pods of a revision that is passing its stages.
-pub(crate) fn has_unproven_pods(copy: &CopyView, snapshot: &Snapshot<'_>) -> bool {
+/// On a Work: the reason for which its pods did not run when it last had the stable revision.
+pub(crate) const WAS_DEGRADED_ANNOTATION: &str = "rollout.evenkeel.io/was-degraded";
+
+pub(crate) fn degraded_cause(work: &Work) -> Option<&String> {
+    Some(&work.current_condition(DEGRADED)?.reason)
+}
+
+/// Returns whether the pods of a Work do not run for the cause for which those of the stable revision did not.
+pub(crate) fn was_degraded_before(work: &Work) -> bool {
+    degraded_cause(work)
+        .is_some_and(|cause| crate::work::annotation(work, WAS_DEGRADED_ANNOTATION) == Some(cause))
+}
+
+/// Returns whether a copy is being updated, or has only some pods of a revision that is passing its stages. Pods that did not run
+/// before say nothing about a revision.
+pub(crate) fn has_unproven_pods(work: &Work, copy: &CopyView, snapshot: &Snapshot<'_>) -> bool {
     let mut rollout = (snapshot.rollout.own.stored.iter()).flat_map(|stored| &stored.status);
-    copy.is_updating || (copy.has_old_pods && rollout.any(StagedRolloutStatus::is_running))
+    !was_degraded_before(work)
+        && (copy.is_updating || (copy.has_old_pods && rollout.any(StagedRolloutStatus::is_running)))
 }
 
 /// Returns whether the agent is to delete a Work's object only after the workloads of its namespace.

@@ -133,7 +133,7 @@ fn pending_pods_fit(
     let (copy, status) = (CopyView::of(work, true), reported_status(work)?);
     // The estimate is for the stable revision, and a rollout judges its new one itself. An update whose pods fail where they have a node
     // would not end with more capacity either.
-    if has_unproven_pods(&copy, snapshot)
+    if has_unproven_pods(work, &copy, snapshot)
         && (snapshot.rollout.own.stored.is_some() || snapshot.works.values().any(has_failing_pod))
     {
         return None;

@@ -5,15 +5,15 @@
 //! - A workload whose pods do not run for the same cause as before is skipped, like one in a cluster that is not Ready.
 //! - A DaemonSet that matches no node is healthy. A revision that takes all its pods away proves nothing.
 
-use evenkeel_shared::{
-    well_known::DEGRADED,
-    work::{Health, Work},
-};
+use evenkeel_shared::work::{Health, Work};
 
 use super::selection::Selector;
 use crate::{
     binding,
-    planner::observe::{copy::CopyView, reports::reported_status},
+    planner::observe::{
+        copy::CopyView,
+        reports::{WAS_DEGRADED_ANNOTATION, degraded_cause, reported_status},
+    },
     work,
 };
 
@@ -21,8 +21,6 @@ use crate::{
 const LACKED_ADDRESS_ANNOTATION: &str = "rollout.evenkeel.io/lacked-address";
 /// On a Work: why its object was unhealthy when it last had the stable revision.
 const WAS_UNHEALTHY_ANNOTATION: &str = "rollout.evenkeel.io/was-unhealthy";
-/// On a Work: the reason for which its pods did not run when it last had the stable revision.
-const WAS_DEGRADED_ANNOTATION: &str = "rollout.evenkeel.io/was-degraded";
 /// On a Work: its DaemonSet matched a node when it last had the stable revision.
 const HAD_PODS_ANNOTATION: &str = "rollout.evenkeel.io/had-pods";
 
@@ -48,6 +46,10 @@ fn has(work: &Work, annotation: &str) -> bool {
 pub(crate) fn mark(next: &mut Work, current: &Work, selector: &Selector<'_>, cluster: &str) {
     let stable = selector.own().stable_content(&selector.info.uid);
     if stable.is_some_and(|content| !content.is_in(current) || !current.is_applied()) {
+        // Pods that run with any revision show that the cause has gone.
+        if current.is_applied() && CopyView::of(current, true).health == Health::Healthy {
+            work::annotate(next, WAS_DEGRADED_ANNOTATION, None);
+        }
         return;
     }
     let (kind, flag) = (selector.info.kind.as_str(), |holds: bool| {
@@ -82,16 +84,6 @@ pub(crate) fn mark(next: &mut Work, current: &Work, selector: &Selector<'_>, clu
     for (key, value) in marks {
         work::annotate(next, key, value.filter(|_| stable.is_some()));
     }
-}
-
-fn degraded_cause(work: &Work) -> Option<&String> {
-    Some(&work.current_condition(DEGRADED)?.reason)
-}
-
-/// Returns whether the pods of a Work do not run for the cause for which those of the stable revision did not.
-pub(super) fn was_degraded_before(work: &Work) -> bool {
-    degraded_cause(work)
-        .is_some_and(|cause| work::annotation(work, WAS_DEGRADED_ANNOTATION) == Some(cause))
 }
 
 /// Returns whether a Work is applied, and need not be healthy to pass its stage.

@@ -17,7 +17,7 @@ use crate::{
     planner::observe::reports::reported_status,
     planner::{
         input::{Snapshot, rollouts::Dependency},
-        observe::{Facts, copy::CopyView, state::ObservedState, tasks::awaits_purge},
+        observe::{Facts, copy::CopyView, reports, state::ObservedState, tasks::awaits_purge},
         revise::{Keep, Revision, baseline, paused::is_paused, selection::Selector},
     },
     restriction,
@@ -30,6 +30,8 @@ pub(super) struct Participant<'a> {
     pub view: &'a ClusterView,
     /// Whether the cluster is Ready, its dispatching is not suspended, and it can judge the revision. Other clusters are skipped.
     pub is_available: bool,
+    /// Whether its pods do not run for a cause that is older than its revision.
+    pub was_degraded_before: bool,
     /// The seconds until the reports of a cluster that has just become Ready count.
     pub untrusted_for: Option<i64>,
     /// Whether the agent has applied the cluster's revision.
@@ -133,6 +135,7 @@ impl<'a> Member<'_, 'a> {
             is_available: view.ready
                 && !binding::is_suspended(spec, name)
                 && !self.was_degraded_before(),
+            was_degraded_before: self.was_degraded_before(),
             untrusted_for: snapshot.recently_ready.remaining_seconds(name),
             is_blocked: lacks_dependency.is_some_and(|(dependency, _)| dependency.is_shared),
             has_work: self.work.is_some(),
@@ -151,7 +154,7 @@ impl<'a> Member<'_, 'a> {
 
     /// Returns whether the cluster has a new revision, whose pods do not run for a cause that is older.
     fn was_degraded_before(&self) -> bool {
-        self.work.is_some_and(baseline::was_degraded_before)
+        self.work.is_some_and(reports::was_degraded_before)
             && self.selector.own().revision_for(self.status, self.view)
                 > self.status.stable_revision
     }

@@ -478,7 +478,14 @@ impl Staged for Progress<'_> {
 
     fn unfinished(&self, stage: &Stage) -> Option<String> {
         if self.provers(stage).next().is_none() && !self.is_dispensable(stage) {
-            return Some(no_cluster(stage));
+            let is_ailing = |cluster: &&ClusterRolloutStatus| {
+                let participant = self.participants.get(cluster.name.as_str());
+                participant.is_some_and(|one| one.was_degraded_before)
+            };
+            return Some(match describe(self.members(stage).filter(is_ailing)) {
+                Some(clusters) => format!("Waiting for {clusters} to become healthy."),
+                None => no_cluster(stage),
+            });
         }
         self.awaited_clusters(stage)
     }
