@@ -20,7 +20,7 @@ use super::{
     reconcile::{AppliedObject, ReconcileOutcome, Reconciler},
     redact::redact_secret_error,
     removal_decision::is_replaceable,
-    status::{ApplyOutcome, Repair},
+    status::ApplyOutcome,
 };
 use crate::client::RequestError;
 
@@ -98,7 +98,7 @@ impl Reconciler {
                 .objects
                 .get(key)
                 .is_none_or(|known| known.autoscaled);
-            match self
+            let written = self
                 .write(
                     (work, trusts_status),
                     (key, &path),
@@ -107,12 +107,13 @@ impl Reconciler {
                     &claim,
                     &mut reverted,
                 )
-                .await
-            {
+                .await;
+            if live.is_none() && written.is_ok() && reconciled.objects.contains_key(key) {
+                reverted.push("its deletion".to_owned());
+            }
+            let repair = reconciled.remember_repair(key, &reverted);
+            match written {
                 Ok((applied, retains_claims)) => {
-                    if live.is_none() && reconciled.objects.contains_key(key) {
-                        reverted.push("its deletion".to_owned());
-                    }
                     if retains_claims {
                         reconciled.fail(format!(
                             "{key} retains its claims until the pods that move have ended"
@@ -120,7 +121,7 @@ impl Reconciler {
                     }
                     return Ok(AppliedObject {
                         manifest_hash: if retains_claims { 0 } else { digest(desired) },
-                        repair: Repair::new(key, &reverted),
+                        repair,
                         shared,
                         ..AppliedObject::from_live(mapping.clone(), rules, &manifest, &applied)
                     });

@@ -61,7 +61,7 @@ pub struct AppliedObject {
     pub deletion_observed: bool,
     /// Whether the object has pods that may not be running.
     pub needs_diagnosis: bool,
-    /// What the last apply has reverted.
+    /// What an apply has last reverted.
     pub repair: Option<Box<status::Repair>>,
 }
 
@@ -149,6 +149,20 @@ impl ReconcileOutcome {
 
     pub(super) fn fail(&mut self, why: impl Into<String>) {
         self.error = Some(why.into());
+    }
+
+    /// Returns an object's latest repair, and keeps it for the next report, because this apply or its report may yet fail.
+    pub(super) fn remember_repair(
+        &mut self,
+        key: &ObjectKey,
+        reverted: &[String],
+    ) -> Option<Box<status::Repair>> {
+        let repair = status::Repair::new(key, reverted);
+        let Some(known) = self.objects.get_mut(key) else {
+            return repair;
+        };
+        known.repair = repair.or(known.repair.take());
+        known.repair.clone()
     }
 
     /// Records a failed removal. A 404 or incomplete discovery suggests that the kind has moved to another version.
