@@ -334,7 +334,7 @@ impl<'a> Draft<'a> {
         let others = if pins.is_empty() {
             String::new()
         } else {
-            format!("  A share is not followed, because {pins}.")
+            format!(" A share is not followed, because {pins}.")
         };
         let (is_limited, reason, why) = match limit {
             Some((reason, why)) => (true, reason, why),
