@@ -3,33 +3,12 @@
 # An entry covers the violations of its `rule` that have all circumstances in `with`, and the words of `says` in their message. Keep
 # it as narrow as its cause. Its `history` is a file in the folder `known`. Delete an entry together with its cause.
 
-# Promise 2: Service stays.
-- rule: ServingReplicasRemoved
-  with: [ApplicationFailover, CutOff, Gpu, Removal, Timeout, MinGroups]
-  history: timeout-after-outage
-  cause: >-
-    Several failovers follow each other, and an outage of all agents delays their timeouts. The oldest copy then goes by what served
-    when its move began, although more have served since.
-- rule: ServingReplicasRemoved
-  with: [ApplicationFailover, CutOff, Gpu, Removal, Timeout, FederatedHPA]
-  history: timeout-counts-earlier-floor
-  cause: >-
-    A copy goes at its timeout while later failovers of the same workload go on. The cause is suspected to be that of the entry above.
-
 # Promise 4: Applications stay whole.
 - rule: ServiceSelectsNothing
   with: [Recreated, RejectsDeletion, ReleaseSelectors]
   history: service-leaves-refused-copy
   cause: >-
     A workload is created again with other pod labels, and a member refuses to delete the old copy. Its Service there gets the new selector.
-
-# Promise 7: Gates hold.
-- rule: CanarySkipped
-  with: [NewCopy, ThreeStages, Upgrades]
-  says: no event says so
-  history: drained-stage-has-no-event
-  cause: >-
-    An upgrade has drained the only cluster of a stage. The revision passes that empty stage, and no event says so.
 
 # Promise 8: Limits hold.
 - rule: CapacityOverbooked
@@ -89,7 +68,7 @@
   says: is changed
   history: restore-after-drain
   cause: >-
-    A Deployment that a drain has moved since the backup is changed after the restore. The cause has not been found.
+    The backup is from just before a cluster got its Work. The restored control plane creates that Work, which awaits no confirmation.
 - rule: AccidentReachedMember
   with: [FederatedHPA, Restore]
   says: is changed

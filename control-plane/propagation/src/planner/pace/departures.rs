@@ -15,7 +15,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use super::{
     Pace, Wait,
     exit::Exits,
-    floor::{Floor, serving_beside},
+    floor::{Floor, last_reported, serving_beside},
 };
 use crate::{
     binding,
@@ -212,6 +212,8 @@ pub(super) fn record(
     } else if memory.shares_before.is_empty() && spec.clusters != before {
         memory.shares_before = shares_of(before);
     }
+    let has_returned =
+        (observed.works.keys()).any(|name| observed.recently_ready.clusters.contains_key(name));
     let departure = |task: &GracefulEvictionTask| {
         let from = &task.from_cluster;
         let mut departure = memory
@@ -228,6 +230,9 @@ pub(super) fn record(
         } else if is_judged && has_stayed && remaining_seconds(task, observed, facts.rules) <= 0 {
             // What the move has added by the timeout was not enough, and is part of the floor from then on.
             departure.served = departure.served.max(serving);
+        } else if has_returned && observed.is_ready(from) {
+            // What serves in a cluster that was away has not been added by this move.
+            departure.served = departure.served.max(last_reported(observed, Some(from)));
         }
         (from.clone(), departure)
     };

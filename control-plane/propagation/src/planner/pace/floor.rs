@@ -1,7 +1,7 @@
 //! The serving floor: how many replicas have to serve elsewhere before a copy gives up those that it serves.
 //!
 //! The floor is what served when the move began, and at most what the user orders. Only current reports count towards it. A cluster that is
-//! not Ready drops out with the replicas that it had before.
+//! not Ready drops out with the replicas that it had before, and the floor is taken anew when it returns.
 
 use std::{
     cell::OnceCell,
@@ -196,6 +196,14 @@ pub(super) fn serving_beside(
         .filter(|name| *name != cluster && !going.contains(name.as_str())))
     .map(|name| observed.available(name))
     .sum()
+}
+
+/// Returns the replicas that the Ready clusters, but for one, have last reported as serving.
+pub(super) fn last_reported(observed: ObservedState<'_>, except: Option<&String>) -> i64 {
+    (observed.works.keys())
+        .filter(|name| Some(*name) != except && observed.is_ready(name))
+        .filter_map(|name| Some(observed.copy(name)?.serving))
+        .sum()
 }
 
 /// Returns the replicas that a copy lacks of those that it is `due`. What its autoscaler wants beyond those replaces nothing, unless a move

@@ -5,7 +5,11 @@ use evenkeel_shared::{
     work::Work,
 };
 
-use super::{Permit, Step, exit::Exits, floor::Floor};
+use super::{
+    Permit, Step,
+    exit::Exits,
+    floor::{Floor, last_reported},
+};
 use crate::{
     binding,
     planner::observe::{
@@ -56,9 +60,7 @@ pub(super) fn step(exits: &Exits<'_, '_>, cluster: &str, work: &Work, awaits_pur
     {
         return Step::Hold;
     }
-    let serving: i64 = (observed.works.keys().filter(|name| observed.is_ready(name)))
-        .filter_map(|name| Some(observed.copy(name)?.serving))
-        .sum();
+    let serving = last_reported(*observed, None);
     let is_complete = binding::total(&spec.clusters) >= spec.replicas.into()
         && !spec.clusters.is_empty()
         && spec
