@@ -10,7 +10,7 @@ pub use crate::planner::{
         Dependency, Dependent, Rollout, RolloutInputs, is_staged_kind, strategy_name,
     },
     output::RolloutEvent,
-    revise::rollout::EVENT_REASONS,
+    report::rollout::EVENT_REASONS,
 };
 
 /// The content of one object in a revision.

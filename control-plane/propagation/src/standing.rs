@@ -7,7 +7,7 @@ use crate::{
     binding,
     planner::{
         observe::{copy::CopyView, memory::Memory},
-        revise::rollout::why_unhealthy,
+        report::remarks::why_unhealthy,
     },
 };
 
@@ -34,7 +34,7 @@ pub fn health(binding: &ResourceBinding, work: Option<&Work>, cluster: &str) -> 
     {
         Health::Healthy
     } else if is_target {
-        Health::Unhealthy(why_unhealthy(work).replace("the revision", "the manifest"))
+        Health::Unhealthy(why_unhealthy(work, "the manifest"))
     } else if Memory::read(binding).backoffs.contains_key(cluster) {
         Health::Unhealthy("application failover has moved it away".to_owned())
     } else if Memory::read(binding).evacuation.full.contains(cluster) {

@@ -12,30 +12,32 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use crate::strategy::{Stage, Strategy};
 
 /// What a change has to do in a stage that has not passed.
-pub enum Demand {
+pub enum Demand<Why> {
     /// Nothing changes there, so the stage is left out.
     Nothing,
     /// Nothing changes there now, but the stage needs its approval.
     Approval,
     /// The stage cannot be judged, for this reason.
-    Wait(String),
+    Wait(Why),
     Clusters,
 }
 
 /// What a stage waits for.
-pub enum Wait {
+pub enum Wait<Why> {
     Approval,
     Window,
-    /// Its clusters, as this sentence describes them.
-    Clusters(String),
+    Clusters(Why),
 }
 
 /// A change that passes stages: a revision of a workload, or a Kubernetes upgrade.
 pub trait Staged {
+    /// What the clusters of a stage wait for.
+    type Why;
+
     /// Returns the record of the stages that have opened.
     fn opened(&mut self) -> &mut Vec<StageStatus>;
 
-    fn demand(&mut self, stage: &Stage, is_open: bool) -> Demand;
+    fn demand(&mut self, stage: &Stage, is_open: bool) -> Demand<Self::Why>;
 
     fn lacks_approval(&self, stage: &Stage) -> bool;
 
@@ -46,10 +48,10 @@ pub trait Staged {
     fn start_clusters(&mut self, stage: &Stage);
 
     /// Returns what an open stage waits for, or `None` if it passes.
-    fn unfinished(&self, stage: &Stage) -> Option<String>;
+    fn unfinished(&self, stage: &Stage) -> Option<Self::Why>;
 
-    /// Describes the clusters of a stage that have the change, and are not healthy with it.
-    fn unhealthy(&self, stage: &Stage) -> Option<String>;
+    /// Returns the clusters of a stage that have the change, and are not healthy with it.
+    fn unhealthy(&self, stage: &Stage) -> Option<Self::Why>;
 
     /// Is called before the stage is recorded as open.
     fn on_open(&mut self, _stage: &Stage) {}
@@ -74,12 +76,12 @@ pub fn describe_window(stage: &Stage, now: Timestamp) -> String {
 }
 
 /// Advances a change as far as its clusters allow. Returns the stage that it waits in, or `None` once all have passed.
-pub fn advance<'a>(
-    change: &mut impl Staged,
+pub fn advance<'a, S: Staged>(
+    change: &mut S,
     strategy: &'a Strategy,
     now: Timestamp,
-) -> Option<(&'a Stage, Wait)> {
-    let mut unhealthy: Option<(&Stage, String)> = None;
+) -> Option<(&'a Stage, Wait<S::Why>)> {
+    let mut unhealthy = None;
     for stage in &strategy.stages {
         let record = change.opened().iter().find(|one| one.name == stage.name);
         match record.map(|record| record.end_time.is_some()) {
@@ -100,12 +102,7 @@ pub fn advance<'a>(
         }
         unhealthy = unhealthy.or_else(|| Some((stage, change.unhealthy(stage)?)));
     }
-    unhealthy.map(|(stage, clusters)| {
-        (
-            stage,
-            Wait::Clusters(format!("Waiting for {clusters} to become healthy.")),
-        )
-    })
+    unhealthy.map(|(stage, clusters)| (stage, Wait::Clusters(clusters)))
 }
 
 /// Starts the clusters of a stage, and returns false if its window keeps one waiting.
@@ -125,12 +122,12 @@ fn awaits_window(change: &mut impl Staged, stage: &Stage, now: Timestamp) -> boo
 }
 
 /// Advances a stage that has not passed yet. Returns what it waits for, or `None` if the next stage may open.
-fn run_stage(
-    change: &mut impl Staged,
+fn run_stage<S: Staged>(
+    change: &mut S,
     stage: &Stage,
     is_open: bool,
     now: Timestamp,
-) -> Option<Wait> {
+) -> Option<Wait<S::Why>> {
     match change.demand(stage, is_open) {
         Demand::Nothing => return None,
         Demand::Approval => return change.lacks_approval(stage).then_some(Wait::Approval),

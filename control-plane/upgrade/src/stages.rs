@@ -157,11 +157,13 @@ impl Planner<'_> {
 }
 
 impl Staged for Planner<'_> {
+    type Why = String;
+
     fn opened(&mut self) -> &mut Vec<StageStatus> {
         &mut self.status.stages
     }
 
-    fn demand(&mut self, stage: &Stage, is_open: bool) -> Demand {
+    fn demand(&mut self, stage: &Stage, is_open: bool) -> Demand<String> {
         let has_work = self
             .of_stage(stage)
             .any(|cluster| !is(cluster, &[State::Unchanged, State::Skipped]));
@@ -239,5 +241,6 @@ impl Staged for Planner<'_> {
             self.of_stage(stage)
                 .filter(|cluster| is(cluster, &[State::Verifying])),
         )
+        .map(|clusters| format!("Waiting for {clusters} to become healthy."))
     }
 }

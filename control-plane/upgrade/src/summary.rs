@@ -107,7 +107,7 @@ pub fn of_deletion(status: &FleetUpgradeStatus) -> Vec<String> {
 
 impl Planner<'_> {
     /// Sets the phase, the message and the condition. `wait` is what the stages wait for, if they were looked at.
-    pub fn summarize(&mut self, wait: Option<(&Stage, Wait)>) {
+    pub fn summarize(&mut self, wait: Option<(&Stage, Wait<String>)>) {
         let (reason, mut message) = self.explain(wait.as_ref());
         let (is_paused, is_complete) = (self.is_paused(), reason == "Succeeded");
         let drained: Vec<_> = (self.status.clusters.iter().filter(|one| one.drained))
@@ -143,7 +143,7 @@ impl Planner<'_> {
     }
 
     /// Returns the reason of the condition, and the message.
-    fn explain(&self, wait: Option<&(&Stage, Wait)>) -> (&'static str, String) {
+    fn explain(&self, wait: Option<&(&Stage, Wait<String>)>) -> (&'static str, String) {
         let spec = &self.inputs.upgrade.spec;
         let Some(left) = describe(
             self.status

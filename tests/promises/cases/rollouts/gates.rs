@@ -207,3 +207,28 @@ fn the_dependency_of_a_leaving_copy_changes_only_inside_the_window_of_its_stage(
             .await;
     });
 }
+
+#[test]
+fn a_second_rejection_does_not_release_the_template_of_the_first() {
+    const SETTINGS: &str = "v1/configmaps/settings";
+    case(2, &[], async |fleet| {
+        stage(&fleet, &gated()).await;
+        let (hub, canary) = (&fleet.hub, &fleet.m[0]);
+        hub.apply(&config_map("settings", 1)).await;
+        hub.apply(&using("settings")).await;
+        let staged = format!("{STAGED}, propagateDeps: true");
+        fleet.apply_policy(DEPLOYMENT, "m1, m2", "", &staged).await;
+        wait_for_rollout(&fleet).await;
+        hub.set_image("web", "next").await;
+        hub.wait_for_text(ROLLOUT, "approval of revision 2").await;
+        hub.approve(&approval(2, "production, reject: true")).await;
+        canary.wait_for_value(WEB, IMAGE, "app").await;
+
+        hub.patch(SETTINGS, json!({"data": {"value": "2"}})).await;
+        hub.wait_for_text(ROLLOUT, "approval of revision 3").await;
+        hub.approve(&approval(3, "production, reject: true")).await;
+        canary.wait_for_value(SETTINGS, "/data/value", "1").await;
+        canary.assert_stays(WEB, IMAGE, "app").await;
+        hub.wait_for_text(ROLLOUT, "Revision 3 was rejected").await;
+    });
+}

@@ -20,6 +20,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use self::{
     removal::{RemovalCause, limit_deletion, remove_work},
     twins::Twins,
+    volumes::Detached,
 };
 use super::{
     input::{
@@ -50,6 +51,8 @@ pub(crate) struct Writes {
     pub outdated: BTreeSet<String>,
     pub staged: BTreeSet<String>,
     pub kept: BTreeMap<String, Keep>,
+    pub detached: Vec<Detached>,
+    /// The warnings of the overrides.
     pub events: Vec<TemplateEvent>,
     /// By cluster, the workload for whose pods a Service keeps an earlier selector.
     pub earlier_selectors: BTreeMap<String, String>,
@@ -203,7 +206,7 @@ impl<'a> Writer<'a> {
     fn write(&mut self, view: &ClusterView, mut work: Work) {
         let (snapshot, name, writes) = (self.facts.snapshot, view.name.as_str(), &mut self.writes);
         let current = snapshot.works.get(name);
-        let event = mark(self.facts, self.pace, &mut work, name);
+        let detached = mark(self.facts, self.pace, &mut work, name);
         let is_held = |current: &Work| {
             self.pace.awaits_purge && work::replicas(current) < work::replicas(&work)
         };
@@ -217,7 +220,8 @@ impl<'a> Writer<'a> {
             .ok()
             .and_then(|one| one.warn_of_skipped_images(&work, view)))
         .filter(|event| !writes.events.contains(event));
-        writes.events.extend(event.into_iter().chain(skipped));
+        writes.events.extend(skipped);
+        writes.detached.extend(detached);
         let Some(current) = current else {
             writes
                 .created
@@ -243,13 +247,8 @@ impl<'a> Writer<'a> {
     }
 }
 
-/// Tells the agent and later plans how a Work moves. Returns an event about the claims that stay behind.
-fn mark(
-    facts: Facts<'_>,
-    pace: &Pace<'_>,
-    work: &mut Work,
-    cluster: &str,
-) -> Option<TemplateEvent> {
+/// Tells the agent and later plans how a Work moves. Returns the claims that stay behind.
+fn mark(facts: Facts<'_>, pace: &Pace<'_>, work: &mut Work, cluster: &str) -> Option<Detached> {
     let (binding, observed) = (&*pace.binding, facts.observed);
     removal::mark_live(work, binding);
     let since = pace

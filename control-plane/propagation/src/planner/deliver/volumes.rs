@@ -2,22 +2,25 @@
 
 use evenkeel_interpreter::builtin;
 use evenkeel_shared::{
-    moves::{CLAIMS_DETACHED, MOVED_ANNOTATION, SCALED_FROM_ANNOTATION},
+    moves::{MOVED_ANNOTATION, SCALED_FROM_ANNOTATION},
     well_known::{CONFLICT_OVERWRITE, CONFLICT_RESOLUTION_ANNOTATION},
     work::Work,
 };
 use serde_json::Value;
 
-use crate::{
-    events::TemplateEvent, planner::observe::memory::HANDOVER_ANNOTATION, status::join_truncated,
-    work,
-};
+use crate::{planner::observe::memory::HANDOVER_ANNOTATION, work};
 
 const WHEN_SCALED: &str = "/spec/persistentVolumeClaimRetentionPolicy/whenScaled";
 /// On the Work of a StatefulSet: the replicas of its template. A shrink beyond their decrease is a move.
 const TOTAL_ANNOTATION: &str = "work.evenkeel.io/template-replicas";
 /// The most replicas whose claims an event counts.
 const MAX_COUNTED_REPLICAS: usize = 10_000;
+
+/// The claims that stay in a cluster although their replicas move.
+pub(crate) struct Detached {
+    pub cluster: String,
+    pub claims: Vec<String>,
+}
 
 /// Returns whether scaling a template down may delete claims in some cluster.
 pub(crate) fn may_delete_claims<T>(template: &Value, overrides: &[T]) -> bool {
@@ -62,14 +65,14 @@ pub(super) fn retain_claims_of_takeover(first: &mut Work, total: i32) {
     }
 }
 
-/// Replaces `whenScaled: Delete` with `Retain` while a move shrinks a StatefulSet, and returns an event that names the claims.
+/// Replaces `whenScaled: Delete` with `Retain` while a move shrinks a StatefulSet, and returns the claims.
 /// `may_be_move` is asked about a shrink that the two Works do not show to be one. Only a user's scale-down deletes claims.
 pub(super) fn retain_claims(
     next: &mut Work,
     current: &Work,
     (cluster, total): (&str, i32),
     may_be_move: impl FnOnce() -> bool,
-) -> Option<TemplateEvent> {
+) -> Option<Detached> {
     let policy = |work: &Work| {
         work.spec
             .workload
@@ -129,13 +132,10 @@ pub(super) fn retain_claims(
                 .iter()
                 .map(move |template| (name(template), first.saturating_add(index)))
         });
-    let claims = join_truncated(
-        claims
+    Some(Detached {
+        cluster: cluster.to_owned(),
+        claims: claims
             .map(|(template, ordinal)| format!("{template}-{set}-{ordinal}"))
             .collect(),
-    );
-    let message = format!(
-        "The claims {claims} stay in cluster {cluster}, because their replicas move. Delete them there when their data is not needed."
-    );
-    Some(TemplateEvent::warning(CLAIMS_DETACHED, &message))
+    })
 }

@@ -112,32 +112,13 @@ impl Rollout {
                     .any(|one| one.snapshot == name)
             })
         };
-        (self.listed(REJECTED_ANNOTATION)).any(|name| {
+        (self.listed(ROLLED_BACK_ANNOTATION)).any(|name| {
             !is_stable(name)
                 && self
                     .snapshots
                     .get(name)
                     .is_some_and(|one| one.digest == content.digest)
         })
-    }
-
-    /// Returns why the latest revision was rolled back. Releases up to 0.3.0 kept that only in the status.
-    pub(crate) fn failure(&self) -> Option<String> {
-        let stored = self.stored.as_ref()?;
-        let status = stored
-            .status
-            .as_ref()
-            .filter(|one| one.phase == Some(RolloutPhase::RolledBack))?;
-        let recorded = stored
-            .metadata
-            .annotations
-            .as_ref()
-            .and_then(|all| all.get(FAILURE_ANNOTATION));
-        let recorded = recorded.filter(|text| status.message.starts_with(*text));
-        recorded
-            .map(String::as_str)
-            .or(status.message.split(ROLLBACK_PENDING).next())
-            .map(str::to_owned)
     }
 
     /// Returns the template's content in the stable revision, and in the earlier ones that clusters have or are to get.
@@ -315,13 +296,9 @@ pub(crate) fn grant_name(uid: &str) -> String {
 }
 
 /// On a StagedRollout: the snapshots of what was rolled back, separated by commas. The first is that of the template at the time.
-pub(crate) const REJECTED_ANNOTATION: &str = "rollout.evenkeel.io/rejected";
+pub(crate) const ROLLED_BACK_ANNOTATION: &str = "rollout.evenkeel.io/rolled-back-contents";
 /// On a StagedRollout whose stable revision no pod has run: the last revision that pods have.
 pub(crate) const PROVEN_ANNOTATION: &str = "rollout.evenkeel.io/proven-revision";
-/// On a StagedRollout that is rolled back: why, without the state of the rollback.
-pub(crate) const FAILURE_ANNOTATION: &str = "rollout.evenkeel.io/failure";
-/// Precedes the clusters that are not healthy again, in the message of a rollback.
-pub(crate) const ROLLBACK_PENDING: &str = " The rollback is not complete in ";
 
 /// Returns whether objects of a kind select pods, and are part of the revisions of those pods' workload. It is internal.
 #[doc(hidden)]

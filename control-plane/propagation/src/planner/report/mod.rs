@@ -2,6 +2,8 @@
 
 pub(crate) mod decision;
 pub(crate) mod moves;
+pub(crate) mod remarks;
+pub(crate) mod rollout;
 pub(crate) mod shortages;
 pub(crate) mod status;
 pub(crate) mod template;
@@ -11,6 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use evenkeel_shared::state::WorkloadState;
 
+use self::rollout::RolloutPlan;
 use super::{
     deliver::Writes,
     input::failover::GateState,
@@ -18,7 +21,7 @@ use super::{
     output::Plan,
     pace::Pace,
     place::Placed,
-    revise::{Keep, Revision, rollout::RolloutPlan},
+    revise::{Keep, Revision, rollout::Outcome},
 };
 use crate::status::Delivery;
 
@@ -62,9 +65,10 @@ impl Progress {
     pub fn of(
         facts: Facts<'_>,
         (revision, pace): (&Revision<'_>, &Pace<'_>),
-        (writes, mut rollout): (Writes, RolloutPlan),
+        (writes, rollout): (Writes, Outcome<'_>),
         plan: &mut Plan,
     ) -> Self {
+        let mut rollout = RolloutPlan::of(facts, rollout);
         let mut delivery = Delivery {
             targets: pace.targets.iter().map(ToString::to_string).collect(),
             outdated: writes.outdated,
@@ -97,8 +101,10 @@ impl Progress {
         }
         plan.steps
             .extend(writes.steps.into_iter().chain(rollout.steps.drain(..)));
-        (plan.problem_events, plan.rollout_events) =
-            (writes.events, std::mem::take(&mut rollout.events));
+        plan.problem_events = (writes.detached.iter().map(moves::claims_event))
+            .chain(writes.events)
+            .collect();
+        plan.rollout_events = std::mem::take(&mut rollout.events);
         plan.requeue_after = plan
             .requeue_after
             .into_iter()

@@ -4,13 +4,15 @@ use std::fmt;
 
 use evenkeel_shared::{
     binding::{GracefulEvictionTask, ResourceBindingSpec},
-    moves::TAINT_OUT_OF_SERVICE,
+    moves::{CLAIMS_DETACHED, TAINT_OUT_OF_SERVICE},
 };
 
 use crate::{
     binding,
+    events::TemplateEvent,
     planner::{
         causes::{Cause, Due, Obstacle},
+        deliver::volumes::Detached,
         input::failover::{SPREAD_REASON, STUCK_REASON},
         observe::{
             Facts,
@@ -308,4 +310,12 @@ fn skew_event(SkewEvent { clusters, step }: &SkewEvent) -> EvictionEvent {
         reason: SPREAD_REASON.to_owned(),
         message,
     }
+}
+
+pub(super) fn claims_event(Detached { cluster, claims }: &Detached) -> TemplateEvent {
+    let claims = join_truncated(claims.clone());
+    let message = format!(
+        "The claims {claims} stay in cluster {cluster}, because their replicas move. Delete them there when their data is not needed."
+    );
+    TemplateEvent::warning(CLAIMS_DETACHED, &message)
 }

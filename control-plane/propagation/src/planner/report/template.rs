@@ -11,7 +11,7 @@ use evenkeel_shared::{
 };
 use serde_json::Value;
 
-use super::Progress;
+use super::{Progress, rollout::RolloutPlan};
 use crate::{
     binding, claim_marks, jobs,
     planner::{
@@ -20,7 +20,6 @@ use crate::{
             tasks::{clusters_keeping_work, is_direct},
         },
         output::{Action, PlannedAction, step},
-        revise::rollout::RolloutPlan,
     },
     render_inputs::RenderInputs,
     status,

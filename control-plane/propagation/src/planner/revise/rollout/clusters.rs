@@ -5,17 +5,16 @@ use evenkeel_shared::rollout::{
 };
 use evenkeel_stages::{
     clock,
-    sequence::describe_window,
     strategy::{Stage, Strategy},
 };
 
 use super::{
     Draft,
     health::{Participant, Participants},
+    notes::{Note, Remark},
 };
-use crate::{
-    events::TemplateEvent,
-    planner::{input::failover::APPLICATION_PRODUCER, observe::tasks, revise::selection::Selector},
+use crate::planner::{
+    input::failover::APPLICATION_PRODUCER, observe::tasks, revise::selection::Selector,
 };
 
 /// Takes a revision that is held back from a cluster once its window has closed, because the hold may end at any time.
@@ -89,9 +88,10 @@ pub(super) fn update_clusters(
             || left.peek().is_none()
             || !left.all(is_untouched)
     });
-    for cluster in &clusters {
-        record_failure(draft, &before, cluster);
-    }
+    let has_failed = |one: &ClusterRolloutStatus| one.state == Some(State::Failed);
+    let failed = (clusters.iter())
+        .filter(|one| has_failed(one) && !before.cluster(&one.name).is_some_and(has_failed));
+    draft.notes.extend(failed.cloned().map(Note::ClusterFailed));
     draft.status.clusters = clusters;
 }
 
@@ -113,7 +113,7 @@ fn follow_stage(
         cluster.previous_revision.take_if(|previous| *previous == 0);
     }
     if draft.unapproved.withholds(cluster, stable) {
-        cluster.message = format!("stage {} has no approval of revision {stable}", stage.name);
+        cluster.message = Remark::Unapproved(&stage.name, stable).to_string();
     } else if cluster.revision < stable
         || (is_rolled_back
             && cluster.revision > stable
@@ -127,10 +127,10 @@ fn follow_stage(
         } else if is_due && stage.windows().is_open(draft.now) {
             cluster.previous_revision = Some(std::mem::replace(&mut cluster.revision, stable));
         } else if is_due {
-            cluster.message = format!("it waits for {}", describe_window(stage, draft.now));
+            cluster.message = Remark::Window(stage, draft.now).to_string();
             draft.await_window(stage);
         } else if is_rolled_back {
-            "it is not Ready, or is suspended".clone_into(&mut cluster.message);
+            cluster.message = Remark::NotReadyOrSuspended.to_string();
         }
     }
     if participant.is_held {
@@ -180,20 +180,4 @@ fn left(
         && left.state == Some(State::Pending)
         && selector.is_leaving(&left.name);
     has_to_catch_up.then(|| left.clone())
-}
-
-/// Records an event if a cluster has just failed.
-fn record_failure(draft: &mut Draft, before: &StagedRolloutStatus, cluster: &ClusterRolloutStatus) {
-    let has_failed = |one: &ClusterRolloutStatus| one.state == Some(State::Failed);
-    let (name, stage, revision) = (&cluster.name, &cluster.stage, cluster.revision);
-    if has_failed(cluster) && !before.cluster(name).is_some_and(has_failed) {
-        let message = format!(
-            "Revision {revision} is not healthy in cluster {name} of stage {stage}: {}",
-            cluster.message
-        );
-        draft.record(
-            TemplateEvent::warning("RolloutClusterFailed", &message),
-            name,
-        );
-    }
 }

@@ -3,9 +3,7 @@
 use evenkeel_placement::fleet::ClusterView;
 use evenkeel_stages::strategy::{Stage, Strategy};
 
-use crate::{
-    binding, events::TemplateEvent, namespaces::is_placed_in, planner::revise::selection::Selector,
-};
+use crate::{binding, namespaces::is_placed_in, planner::revise::selection::Selector};
 
 /// Returns the clusters of a stage that the placement and the restrictions allow, and that follow the template's own rollout.
 pub(super) fn allowed<'a>(
@@ -35,13 +33,8 @@ pub(super) fn allowed<'a>(
         })
 }
 
-/// Returns a warning if a workload may run in a stage, but has no replica there that could prove a revision.
-pub(super) fn warn_if_empty(
-    selector: &Selector<'_>,
-    strategy: &Strategy,
-    stage: &Stage,
-    revision: i64,
-) -> Option<TemplateEvent> {
+/// Returns whether a workload may run in a stage, but has no replica there that could prove a revision.
+pub(super) fn is_empty(selector: &Selector<'_>, strategy: &Strategy, stage: &Stage) -> bool {
     let spec = &selector.binding.spec;
     let is_stopped = selector.info.replicas == Some(0);
     let has_workload = |cluster: &ClusterView| {
@@ -52,12 +45,7 @@ pub(super) fn warn_if_empty(
                 .any(|target| target.name == cluster.name)
     };
     let mut allowed = allowed(selector, strategy, stage).peekable();
-    let is_empty = (is_stopped || binding::runs_pods(spec))
+    (is_stopped || binding::runs_pods(spec))
         && allowed.peek().is_some()
-        && !allowed.any(has_workload);
-    let message = format!(
-        "Revision {revision} is not proven in stage {}, which holds no replica.",
-        stage.name
-    );
-    is_empty.then(|| TemplateEvent::warning("RolloutUnstaged", &message))
+        && !allowed.any(has_workload)
 }

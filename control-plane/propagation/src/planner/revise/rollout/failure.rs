@@ -1,20 +1,50 @@
 //! Pauses a rollout that has failed, or rolls it back and watches the rollback.
 
-use evenkeel_shared::rollout::{ClusterRolloutState as State, ClusterRolloutStatus, RolloutPhase};
-
-use super::{Draft, health::Participants, stages::is, unapproved::Unapproved};
-use crate::{
-    events::TemplateEvent, planner::input::rollouts::ROLLBACK_PENDING, status::join_truncated,
+use evenkeel_shared::{
+    moves,
+    rollout::{ClusterRolloutState as State, ClusterRolloutStatus, RolloutPhase, StagedRollout},
 };
 
-/// Ends the latest revision in a stage: rolls it back if `rolls_back` and there is a stable one, and else pauses it. `verb` and `why` surround
-/// that outcome in the message.
-pub(super) fn fail(draft: &mut Draft, rolls_back: bool, stage: &str, (verb, why): (&str, &str)) {
+use super::{
+    Draft,
+    health::Participants,
+    notes::{Blame, Failure, Named, Note},
+    stages::is,
+    unapproved::Unapproved,
+};
+
+/// On a StagedRollout that is rolled back: the [`Failure`] as JSON.
+pub(super) const ANNOTATION: &str = "rollout.evenkeel.io/failure";
+
+/// Returns why a stored rollout is rolled back. Releases up to 0.3.0 recorded that only in the status.
+pub(super) fn stored(rollout: &StagedRollout) -> Option<Failure> {
+    let status =
+        (rollout.status.as_ref()).filter(|one| one.phase == Some(RolloutPhase::RolledBack))?;
+    let recorded = (rollout.metadata.annotations.as_ref())
+        .and_then(|all| serde_json::from_str::<Failure>(all.get(ANNOTATION)?).ok())
+        .filter(|failure| failure.revision == status.revision);
+    recorded.or_else(|| {
+        let failed = status.clusters.iter().find(|one| is(one, &State::Failed));
+        let blame = match (moves::rejection(rollout), failed) {
+            (Some(rejection), _) => Blame::User(rejection.user),
+            (_, Some(failed)) => Blame::Cluster(failed.name.clone(), failed.message.clone()),
+            _ => Blame::Unknown,
+        };
+        Some(Failure {
+            revision: status.revision,
+            stage: status.stage.clone(),
+            rolled_back_to: Some(status.stable_revision),
+            blame,
+        })
+    })
+}
+
+/// Ends the latest revision in a stage: rolls it back if `rolls_back` and there is a stable one, and else pauses it.
+pub(super) fn fail(draft: &mut Draft, rolls_back: bool, stage: &str, blame: Blame) {
     let status = &mut draft.status;
     if let Some(proven) = draft.proven.take_if(|_| rolls_back) {
         status.stable_revision = proven;
     }
-    let revision = status.revision;
     let stable = status.stable_revision;
     let was_paused = status.has_failed();
     let rolls_back = rolls_back && stable > 0;
@@ -22,25 +52,15 @@ pub(super) fn fail(draft: &mut Draft, rolls_back: bool, stage: &str, (verb, why)
         .clusters
         .iter()
         .filter(|cluster| ![0, stable].contains(&cluster.revision))
-        .map(|cluster| cluster.name.clone())
+        .filter(|_| rolls_back)
+        .map(|cluster| Named::new(&cluster.name, ""))
         .collect();
-    let (phase, reason, outcome) = if rolls_back {
-        (
-            RolloutPhase::RolledBack,
-            "RolloutRolledBack",
-            format!("was rolled back to revision {stable}"),
-        )
-    } else {
-        (
-            RolloutPhase::Paused,
-            "RolloutPaused",
-            "is paused".to_owned(),
-        )
-    };
-    let why = why.trim_end_matches('.');
-    status.message = format!("Revision {revision} {verb} stage {stage} and {outcome}. {why}.");
     stage.clone_into(&mut status.stage);
-    status.phase = Some(phase);
+    status.phase = Some(if rolls_back {
+        RolloutPhase::RolledBack
+    } else {
+        RolloutPhase::Paused
+    });
     for cluster in status
         .clusters
         .iter_mut()
@@ -52,18 +72,17 @@ pub(super) fn fail(draft: &mut Draft, rolls_back: bool, stage: &str, (verb, why)
             (cluster.state, cluster.message) = (Some(State::Failed), message);
         }
     }
+    let failure = Failure {
+        revision: status.revision,
+        stage: stage.to_owned(),
+        rolled_back_to: rolls_back.then_some(stable),
+        blame,
+    };
     if rolls_back || !was_paused {
-        let event = TemplateEvent::warning(reason, &status.message);
-        if rolls_back {
-            draft.failure = Some(status.message.clone());
-            status.message = format!(
-                "{}{ROLLBACK_PENDING}{}.",
-                status.message,
-                join_truncated(changed)
-            );
-        }
-        draft.record(event, "");
+        draft.notes.push(Note::Failed(failure.clone(), Vec::new()));
     }
+    draft.state = Some(Note::Failed(failure.clone(), changed));
+    draft.failure = Some(failure);
 }
 
 /// Gives a cluster the stable revision at once if it may have that, and forgets its progress.
@@ -84,7 +103,6 @@ pub(super) fn return_to_stable(
 
 /// Names the clusters that are not healthy with the stable revision. One may have been unreachable during the rollback.
 pub(super) fn watch_rollback(draft: &mut Draft, participants: &Participants<'_>) {
-    draft.status.message = draft.failure.clone().unwrap_or_default();
     let stable = draft.status.stable_revision;
     let is_unapproved = |one: &ClusterRolloutStatus| draft.unapproved.stages.contains(&one.stage);
     let watched = || {
@@ -93,20 +111,13 @@ pub(super) fn watch_rollback(draft: &mut Draft, participants: &Participants<'_>)
                 && (draft.status.cluster(name)).is_some_and(|cluster| cluster.revision == stable)
         })
     };
-    let waiting = (draft.status.clusters.iter())
-        .filter(|one| one.revision != stable && !is_unapproved(one) && !one.message.is_empty())
-        .map(|one| format!("{} ({})", one.name, one.message));
-    let pending: Vec<_> = watched()
-        .filter_map(|(name, one)| Some(format!("{name} ({})", one.problem()?)))
-        .chain(draft.unapproved.describe_clusters(&draft.status))
-        .chain(waiting)
+    let waiting =
+        (draft.status.clusters.iter()).filter(|one| one.revision != stable && !is_unapproved(one));
+    let pending = watched()
+        .filter_map(|(name, one)| Some(Named::new(name, one.problem()?)))
+        .chain(draft.unapproved.passed_by(&draft.status))
+        .chain(Named::all(waiting))
         .collect();
     draft.requeue_within(watched().filter_map(|(_, one)| one.untrusted_for).min());
-    if !pending.is_empty() {
-        draft.status.message = format!(
-            "{}{ROLLBACK_PENDING}{}.",
-            draft.status.message,
-            join_truncated(pending)
-        );
-    }
+    draft.state = (draft.failure.clone()).map(|failure| Note::Failed(failure, pending));
 }

@@ -5,23 +5,21 @@ use std::collections::BTreeMap;
 use evenkeel_placement::fleet::ClusterView;
 use evenkeel_shared::{
     rollout::{ClusterRolloutState as State, StagedRolloutStatus},
-    state::WorkloadState,
-    well_known,
     work::Work,
 };
 use evenkeel_stages::clock::Health;
 
-use super::neighbours;
+use super::{
+    neighbours,
+    notes::{Awaited, Named, Remark},
+};
 use crate::{
     binding,
-    planner::observe::reports::reported_status,
     planner::{
         input::{Snapshot, rollouts::Dependency},
         observe::{Facts, copy::CopyView, reports, state::ObservedState, tasks::awaits_purge},
         revise::{Keep, Revision, baseline, paused::is_paused, selection::Selector},
     },
-    restriction,
-    status::join_truncated,
     work,
 };
 
@@ -148,7 +146,9 @@ impl<'a> Member<'_, 'a> {
                         .saturating_add(observed.copy(name)?.generation),
                 )
             }),
-            health: self.wait().map_or_else(|| self.health(), Health::Waiting),
+            health: self
+                .wait()
+                .map_or_else(|| self.health(), |why| Health::Waiting(why.to_string())),
         }
     }
 
@@ -160,39 +160,39 @@ impl<'a> Member<'_, 'a> {
     }
 
     /// Returns why the cluster cannot be judged now.
-    fn wait(&self) -> Option<String> {
+    fn wait(&self) -> Option<Remark<'a>> {
         let Facts {
             snapshot, observed, ..
         } = self.facts;
         let selector = self.selector;
         let name = self.view.name.as_str();
         let waits = [
-            (!self.view.ready, "the cluster is not Ready"),
+            (!self.view.ready, Remark::NotReady),
             (
                 binding::is_suspended(&selector.binding.spec, name),
-                "dispatching is suspended",
+                Remark::Suspended,
             ),
             (
                 snapshot.recently_ready.remaining_seconds(name).is_some(),
-                "the cluster's reports may be out of date",
+                Remark::Untrusted,
             ),
-            (self.is_held, "a quota holds the revision back"),
+            (self.is_held, Remark::Quota),
             (
                 !observed.has_live_work(name)
                     && (self.awaits_purge || snapshot.works.contains_key(name)),
-                "an earlier copy has to end first",
+                Remark::EarlierCopy,
             ),
             (
                 is_unproven(selector, self.status, name),
-                "the workload was scaled to zero before the revision was proven",
+                Remark::ScaledToZero,
             ),
             (
                 is_stage_idle(selector, self.status, observed, name),
-                "no cluster of its stage has a pod that could prove the revision",
+                Remark::IdleStage,
             ),
         ];
         if let Some((_, why)) = waits.into_iter().find(|(applies, _)| *applies) {
-            return Some(why.to_owned());
+            return Some(why);
         }
         // A restriction would keep any revision out, and its dependencies too.
         let forbidding = snapshot
@@ -201,42 +201,30 @@ impl<'a> Member<'_, 'a> {
         if let Some(restriction) =
             forbidding.filter(|_| self.awaited.is_some() || self.error.is_some())
         {
-            return Some(restriction::forbidden_message(restriction));
+            return Some(Remark::Forbidden(restriction));
         }
         let (dependency, work) = self.awaited?;
-        let object = format!(
-            "{} {}",
-            dependency.reference.kind, dependency.reference.name
-        );
-        match (dependency.works.get(name), work) {
-            (Some(one), _) if one.spec.suspend_dispatching => {
-                Some(format!("dispatching of {object} is suspended"))
-            }
-            (Some(one), None) if one.metadata.deletion_timestamp.is_some() => {
-                Some(format!("an earlier {object} has to end first"))
-            }
-            (_, None) if dependency.is_shared => Some(neighbours::describe_wait(
-                &object,
+        let awaited = match (dependency.works.get(name), work) {
+            (Some(one), _) if one.spec.suspend_dispatching => Awaited::Suspended,
+            (Some(one), None) if one.metadata.deletion_timestamp.is_some() => Awaited::Terminating,
+            (_, None) if dependency.is_shared => Awaited::Shared(neighbours::sharing(
                 self.status,
                 &self.facts.inputs.neighbours,
             )),
-            _ => None,
-        }
+            _ => return None,
+        };
+        Some(Remark::Dependency(&dependency.reference, awaited))
     }
 
     fn health(&self) -> Health {
         let (observed, status, name) = (self.facts.observed, self.status, self.view.name.as_str());
         let is_first_proof =
             status.is_running() && status.stages.iter().all(|stage| stage.end_time.is_none());
+        let unhealthy = |why: Remark<'_>| Health::Unhealthy(why.to_string());
         if let Some((Dependency { reference, .. }, work)) = self.awaited {
-            return Health::Unhealthy(format!(
-                "{} {}: {}",
-                reference.kind,
-                reference.name,
-                why_unhealthy(work)
-            ));
+            return unhealthy(Remark::Dependency(reference, Awaited::Unhealthy(work)));
         }
-        let is_well = |work| {
+        let has_passed = |work| {
             observed.is_rolled_out(name)
                 || observed.is_applied_without_status(name)
                 || baseline::is_excused(work)
@@ -244,19 +232,18 @@ impl<'a> Member<'_, 'a> {
         match (&self.error, self.work) {
             (Some(error), _) => Health::Unhealthy(error.clone()),
             (_, Some(work)) if is_first_proof && baseline::has_lost_all_pods(work) => {
-                Health::Unhealthy("the DaemonSet matches no node with this revision".to_owned())
+                unhealthy(Remark::NoNode)
             }
-            (_, Some(work)) if !self.is_outdated && is_well(work) => Health::Healthy,
+            (_, Some(work)) if !self.is_outdated && has_passed(work) => Health::Healthy,
             (_, Some(work))
                 if work.is_applied() && work.spec.workload.manifests.iter().any(is_paused) =>
             {
-                Health::Waiting("the Deployment is paused".to_owned())
+                Health::Waiting(Remark::Paused.to_string())
             }
-            (_, Some(work)) if self.was_degraded_before() => Health::Waiting(format!(
-                "its pods did not run before this revision either: {}",
-                why_unhealthy(Some(work))
-            )),
-            (_, work) => Health::Unhealthy(why_unhealthy(work)),
+            (_, Some(work)) if self.was_degraded_before() => {
+                Health::Waiting(Remark::AilingBefore(work).to_string())
+            }
+            (_, work) => unhealthy(Remark::Unhealthy(work)),
         }
     }
 }
@@ -330,18 +317,12 @@ fn is_stage_idle(
         && busy.all(|one| one.stage != own.stage)
 }
 
-/// Returns the state of a workload whose rollout has ended, if that of another has given a shared dependency an earlier content.
-pub(super) fn set_back(participants: &Participants<'_>) -> Option<(WorkloadState, String)> {
-    let blocked = (participants.iter())
-        .filter(|(_, one)| one.is_blocked && one.is_available && one.untrusted_for.is_none());
-    let causes: Vec<_> = blocked
-        .filter_map(|(name, one)| Some(format!("{name} ({})", one.problem()?)))
-        .collect();
-    (!causes.is_empty()).then(|| {
-        let causes = join_truncated(causes);
-        let message = format!("A dependency has an earlier content than the revision in {causes}.");
-        (WorkloadState::OutOfSync, message)
-    })
+/// Returns the clusters in which the rollout of another workload has given a shared dependency an earlier content.
+pub(super) fn set_back(participants: &Participants<'_>) -> Vec<Named> {
+    (participants.iter())
+        .filter(|(_, one)| one.is_blocked && one.is_available && one.untrusted_for.is_none())
+        .filter_map(|(name, one)| Some(Named::new(name, one.problem()?)))
+        .collect()
 }
 
 /// Returns whether the last report of any cluster shows an update that has not ended. A cluster that is not Ready, or that the workload
@@ -351,26 +332,4 @@ pub(super) fn is_any_updating(snapshot: &Snapshot<'_>) -> bool {
         .map(|work| CopyView::of(work, false))
         .filter(|copy| !copy.awaits_pods)
         .any(|copy| copy.has_old_pods || copy.health == evenkeel_shared::work::Health::Unhealthy)
-}
-
-/// Returns why a Work is not healthy, in the member's words if it has any. `work` is `None` if it lacks the revision.
-pub(crate) fn why_unhealthy(work: Option<&Work>) -> String {
-    let Some((work, applied)) =
-        work.and_then(|work| Some((work, work.current_condition(well_known::APPLIED)?)))
-    else {
-        return "the agent has not applied the revision".to_owned();
-    };
-    let degraded = work
-        .current_condition(well_known::DEGRADED)
-        .filter(|degraded| degraded.status == "True");
-    let failed = (applied.status != "True")
-        .then_some(applied)
-        .or(work.current_condition(well_known::INTERPRETED));
-    failed.or(degraded).map_or_else(
-        || match reported_status(work).and_then(evenkeel_interpreter::rejection) {
-            Some(why) => format!("the revision is applied, but not healthy: {why}"),
-            None => "the revision is applied, but not healthy".to_owned(),
-        },
-        |cause| cause.message.clone(),
-    )
 }

@@ -14,19 +14,16 @@
 //! 5. A workload gets a new revision in a cluster once that revision's dependencies are applied there.
 
 mod clusters;
-
 mod coverage;
 mod failure;
 mod health;
-
 #[doc(hidden)]
 pub mod neighbours;
+pub(crate) mod notes;
 mod proof;
-mod rejected;
+pub(crate) mod rejected;
 mod revisions;
-
 mod stages;
-
 mod tombstone;
 mod unapproved;
 mod unused;
@@ -43,66 +40,45 @@ use evenkeel_shared::{
 use evenkeel_stages::strategy::Stage;
 use jiff::Timestamp;
 
-use self::unapproved::Unapproved;
+use self::{
+    notes::{Failure, Named, Note},
+    rejected::Withheld,
+    unapproved::Unapproved,
+};
 use super::{Revision, selection::Selector};
-use crate::{
-    events::TemplateEvent,
-    planner::{
-        input::rollouts::{
-            EARLIER_ANNOTATION, FAILURE_ANNOTATION, PROVEN_ANNOTATION, REJECTED_ANNOTATION,
-            Rollout, UNCHANGED_ANNOTATION, WITH_REPLICAS_ANNOTATION, strategy_name,
-        },
-        observe::Facts,
-        output::{Action, PlannedAction, RolloutEvent, step},
+use crate::planner::{
+    input::rollouts::{
+        EARLIER_ANNOTATION, PROVEN_ANNOTATION, ROLLED_BACK_ANNOTATION, Rollout,
+        UNCHANGED_ANNOTATION, WITH_REPLICAS_ANNOTATION, strategy_name,
     },
+    observe::Facts,
+    output::{Action, PlannedAction, step},
 };
 
-pub(crate) use self::{health::why_unhealthy, unused::clean_up};
+pub(crate) use self::unused::clean_up;
 
-/// The creation of a strategy wakes only the templates that have a rollout, so the others look for it this often.
-const STRATEGY_CHECK_SECONDS: i64 = 5;
-
-/// The reasons of the Events of rollouts.
-pub const EVENT_REASONS: [&str; 10] = [
-    "RolloutStarted",
-    "RolloutUnstaged",
-    "RolloutAwaitingApproval",
-    "RolloutStageStarted",
-    "RolloutStagePassed",
-    "RolloutClusterFailed",
-    "RolloutPaused",
-    "RolloutResumed",
-    "RolloutRolledBack",
-    "RolloutSucceeded",
-];
-
-/// The next state of a template's rollout.
-#[derive(Default)]
-pub(crate) struct RolloutPlan {
-    pub steps: Vec<PlannedAction>,
-    pub events: Vec<RolloutEvent>,
-    /// The seconds until a soak or a deadline ends.
-    pub requeue_after: Option<i64>,
-    /// Whether the latest revision has yet to pass a stage.
-    pub is_unfinished: bool,
-    /// Why the latest revision failed.
-    pub failure: Option<String>,
-    /// What the rollout makes of the template's state, with a message.
-    pub state: Option<(WorkloadState, String)>,
+/// What has become of a template's rollout.
+pub(crate) enum Outcome<'a> {
+    /// The template has none, or its first revision cannot begin.
+    None,
+    /// The template is new, and the strategy of this name does not exist. That may stage the first revision.
+    AwaitsStrategy(&'a str),
+    Advanced(Box<Advanced>),
 }
 
-impl RolloutPlan {
-    /// Returns the plan of a new template whose strategy does not exist. That may stage the first revision.
-    fn awaiting(strategy: &str) -> Self {
-        let message =
-            format!("The first revision waits for RolloutStrategy {strategy} to be created.");
-        Self {
-            requeue_after: Some(STRATEGY_CHECK_SECONDS),
-            is_unfinished: true,
-            state: Some((WorkloadState::RolloutPaused, message)),
-            ..Self::default()
-        }
-    }
+/// The next state of a StagedRollout, still with its stored message.
+pub(crate) struct Advanced {
+    pub rollout: StagedRollout,
+    pub snapshots: Vec<RolloutSnapshot>,
+    /// The steps that it has taken, and what it waits for.
+    pub notes: Vec<Note>,
+    pub state: Option<Note>,
+    pub obstacle: Option<WorkloadState>,
+    pub withheld: Option<Withheld>,
+    /// See [`health::set_back`].
+    pub set_back: Vec<Named>,
+    /// The seconds until a soak or a deadline ends.
+    pub requeue_after: Option<i64>,
 }
 
 /// Timers do not follow the wall clock, so a distant window is looked at again after this long.
@@ -116,12 +92,13 @@ struct Draft {
     unchanged: BTreeSet<String>,
     /// What keeps the rollout from going on without a person, apart from a failure.
     obstacle: Option<WorkloadState>,
-    /// See [`REJECTED_ANNOTATION`], [`PROVEN_ANNOTATION`] and [`FAILURE_ANNOTATION`].
+    /// See [`ROLLED_BACK_ANNOTATION`] and [`PROVEN_ANNOTATION`].
     rejected: Vec<String>,
     proven: Option<i64>,
-    failure: Option<String>,
-    withheld: Option<rejected::Withheld>,
-    events: Vec<RolloutEvent>,
+    failure: Option<Failure>,
+    withheld: Option<Withheld>,
+    notes: Vec<Note>,
+    state: Option<Note>,
     requeue_after: Option<i64>,
     now: Timestamp,
 }
@@ -137,27 +114,31 @@ impl Draft {
                 .map(str::to_owned)
                 .collect(),
             obstacle: None,
-            rejected: own.listed(REJECTED_ANNOTATION).map(str::to_owned).collect(),
+            rejected: own
+                .listed(ROLLED_BACK_ANNOTATION)
+                .map(str::to_owned)
+                .collect(),
             proven: (own
                 .listed(PROVEN_ANNOTATION)
                 .find_map(|number| number.parse().ok()))
             .filter(|number| !status.objects(*number).is_empty()),
-            failure: own.failure(),
+            failure: own.stored.as_ref().and_then(failure::stored),
             withheld: None,
-            events: Vec::new(),
+            notes: Vec::new(),
+            state: None,
             requeue_after: None,
             status,
             now,
         }
     }
 
-    /// Returns the write of the StagedRollout, if it has changed.
-    fn write(
+    fn finish(
         self,
         selector: &Selector<'_>,
         strategy_name: &str,
         snapshots: Vec<RolloutSnapshot>,
-    ) -> Option<PlannedAction> {
+        set_back: Vec<Named>,
+    ) -> Advanced {
         let (own, binding, status) = (selector.own(), selector.binding, self.status);
         let spec = StagedRolloutSpec {
             resource: binding.spec.resource.clone(),
@@ -183,16 +164,18 @@ impl Draft {
                 Vec::from_iter(self.unapproved.stages),
             ),
             (UNCHANGED_ANNOTATION, Vec::from_iter(self.unchanged)),
-            (REJECTED_ANNOTATION, self.rejected),
+            (ROLLED_BACK_ANNOTATION, self.rejected),
             (
                 PROVEN_ANNOTATION,
                 Vec::from_iter(self.proven.map(|number| number.to_string())),
             ),
             (
-                FAILURE_ANNOTATION,
+                failure::ANNOTATION,
                 Vec::from_iter(
-                    self.failure
-                        .filter(|_| status.phase == Some(RolloutPhase::RolledBack)),
+                    (self
+                        .failure
+                        .filter(|_| status.phase == Some(RolloutPhase::RolledBack)))
+                    .map(|failure| serde_json::json!(failure).to_string()),
                 ),
             ),
         ] {
@@ -205,27 +188,16 @@ impl Draft {
             .namespace
             .clone_from(&binding.metadata.namespace);
         (rollout.spec, rollout.status) = (spec, Some(status));
-        (own.stored.as_ref() != Some(&rollout)).then(|| write_rollout(rollout, snapshots))
-    }
-
-    /// Returns the template's state as far as the rollout decides it. The message of a rollout that goes well is brief, because
-    /// each change of it is a write of the binding.
-    fn state(&self) -> Option<(WorkloadState, String)> {
-        let status = &self.status;
-        let state = match (status.phase.as_ref()?, self.obstacle) {
-            (RolloutPhase::RolledBack, _) => WorkloadState::RolledBack,
-            (RolloutPhase::Paused, _) => WorkloadState::RolloutPaused,
-            (_, Some(obstacle)) => obstacle,
-            (RolloutPhase::Progressing, None) if status.stage.is_empty() => {
-                WorkloadState::RollingOut
-            }
-            (RolloutPhase::Progressing, None) => {
-                let message = format!("Revision {} is in stage {}.", status.revision, status.stage);
-                return Some((WorkloadState::RollingOut, message));
-            }
-            _ => return None,
-        };
-        Some((state, status.message.clone()))
+        Advanced {
+            rollout,
+            snapshots,
+            notes: self.notes,
+            state: self.state,
+            obstacle: self.obstacle,
+            withheld: self.withheld,
+            set_back,
+            requeue_after: self.requeue_after,
+        }
     }
 
     /// Asks for a reconcile when the next window of a stage opens.
@@ -245,20 +217,13 @@ impl Draft {
         self.requeue_within(minutes.find(is_closed).or(Some(MAX_WINDOW_WAIT_SECONDS)));
     }
 
-    /// Records an event about the latest revision. `subject` is the stage or the cluster that it is about.
-    fn record(&mut self, event: TemplateEvent, subject: &str) {
-        debug_assert!(EVENT_REASONS.contains(&event.reason));
-        let key = format!("{}/{}/{subject}", event.reason, self.status.revision);
-        self.events.push(RolloutEvent { event, key });
-    }
-
     fn requeue_within(&mut self, seconds: Option<i64>) {
         self.requeue_after = self.requeue_after.into_iter().chain(seconds).min();
     }
 }
 
-/// Plans the next write of a template's StagedRollout.
-pub(crate) fn advance<'a>(facts: Facts<'a>, revision: &'a Revision<'a>) -> RolloutPlan {
+/// Advances a template's StagedRollout.
+pub(crate) fn advance<'a>(facts: Facts<'a>, revision: &'a Revision<'a>) -> Outcome<'a> {
     let (snapshot, info, inputs) = (facts.snapshot, facts.info, facts.inputs);
     let selector = &revision.selector;
     let own = &snapshot.rollout.own;
@@ -268,13 +233,13 @@ pub(crate) fn advance<'a>(facts: Facts<'a>, revision: &'a Revision<'a>) -> Rollo
     let can_begin = !is_recreated
         || (info.error.is_none() && own.listed(tombstone::ANNOTATION).next().is_some());
     let Some(strategy_name) = strategy_name(revision.binding).filter(|_| can_begin) else {
-        return RolloutPlan::default();
+        return Outcome::None;
     };
     // A cluster that is not Ready may still have the terminating Work of a predecessor.
     let is_new_to_fleet =
         (snapshot.works.values()).all(|work| work.metadata.deletion_timestamp.is_some());
     if own.strategy.is_none() && own.stored.is_none() && is_new_to_fleet {
-        return RolloutPlan::awaiting(strategy_name);
+        return Outcome::AwaitsStrategy(strategy_name);
     }
     let mut draft = Draft::of(own, facts.now);
     let clusters = health::observe(facts, revision);
@@ -301,31 +266,20 @@ pub(crate) fn advance<'a>(facts: Facts<'a>, revision: &'a Revision<'a>) -> Rollo
     draft.unapproved.prune(&draft.status);
     revisions::drop_unused(&mut draft, selector, may_have_old_pods);
     if draft.status.revision == 0 {
-        return RolloutPlan::default();
+        return Outcome::None;
     }
-    let status = &draft.status;
-    let has_succeeded =
-        |status: &StagedRolloutStatus| status.phase == Some(RolloutPhase::Succeeded);
-    // The template shows a failure only once it is stored, so that the Warning header on reads of the template has it too.
-    let is_failure_stored = before.is_some_and(StagedRolloutStatus::has_failed) && !is_next;
-    let withheld = draft.withheld.take();
-    let lacks_template =
-        (withheld.as_ref()).filter(|one| one.has_template && !is_next && has_succeeded(status));
-    RolloutPlan {
-        is_unfinished: !(has_succeeded(status) && before.is_none_or(has_succeeded)),
-        failure: (is_failure_stored && status.has_failed())
-            .then(|| status.message.clone())
-            .or_else(|| Some(lacks_template?.message.clone())),
-        state: (draft.state())
-            .or(withheld.map(|one| (WorkloadState::RolledBack, one.message)))
-            .or_else(|| health::set_back(&clusters)),
-        requeue_after: draft.requeue_after,
-        events: std::mem::take(&mut draft.events),
-        steps: Vec::from_iter(draft.write(selector, strategy_name, snapshots.unwrap_or_default())),
-    }
+    let (snapshots, set_back) = (snapshots.unwrap_or_default(), health::set_back(&clusters));
+    Outcome::Advanced(
+        draft
+            .finish(selector, strategy_name, snapshots, set_back)
+            .into(),
+    )
 }
 
-fn write_rollout(rollout: StagedRollout, snapshots: Vec<RolloutSnapshot>) -> PlannedAction {
+pub(crate) fn write_rollout(
+    rollout: StagedRollout,
+    snapshots: Vec<RolloutSnapshot>,
+) -> PlannedAction {
     step(
         Action::WriteRollout { rollout, snapshots },
         "the rollout has moved on",

@@ -18,8 +18,13 @@ use evenkeel_shared::{
     state::WorkloadState,
 };
 
-use super::{Draft, failure::return_to_stable, health::Participants, stages::is};
-use crate::{events::TemplateEvent, status::join_truncated};
+use super::{
+    Draft,
+    failure::return_to_stable,
+    health::Participants,
+    notes::{Neighbour, Note},
+    stages::is,
+};
 
 /// Returns whether the latest revision has another content of a dependency than the stable one. It is internal.
 #[doc(hidden)]
@@ -43,41 +48,38 @@ fn shared<'a>(
         .filter(|_| (other.clusters.iter()).any(|one| own.cluster(&one.name).is_some()))
 }
 
-/// Describes the nearest neighbour of `own` among `others` whose status satisfies `matches`.
+/// Returns the nearest neighbour of `own` among `others` whose status satisfies `matches`.
 fn find(
     own: &StagedRolloutStatus,
     others: &[StagedRollout],
     matches: impl Fn(&StagedRolloutStatus) -> bool,
-) -> Option<String> {
+) -> Option<Neighbour> {
     let mut unseen: Vec<_> = (others.iter())
         .filter_map(|other| Some((&other.spec.resource, other.status.as_ref()?)))
         .collect();
-    let mut reached = VecDeque::from([(String::new(), own)]);
-    while let Some((with, from)) = reached.pop_front() {
+    let mut reached = VecDeque::from([(None, own)]);
+    while let Some((nearer, from)) = reached.pop_front() {
         for (workload, status) in unseen.extract_if(.., |(_, one)| shared(from, one).is_some()) {
-            let name = format!("{} {}", workload.kind, workload.name);
+            let workload = format!("{} {}", workload.kind, workload.name);
             if matches(status) {
-                let object = shared(from, status)?;
-                return Some(format!(
-                    "{name}, which shares {} {}{with}",
-                    object.kind, object.name
-                ));
+                let object = shared(from, status)?.clone();
+                return Some(Neighbour {
+                    workload,
+                    object,
+                    nearer,
+                });
             }
-            reached.push_back((format!(" with {name}"), status));
+            reached.push_back((Some(workload), status));
         }
     }
     None
 }
 
 /// Returns what a revision that has passed its stages waits for by rule 1. Its status names no stage meanwhile.
-pub(super) fn awaited(own: &StagedRolloutStatus, others: &[StagedRollout]) -> Option<String> {
-    let neighbour = find(own, others, |status| {
+pub(super) fn awaited(own: &StagedRolloutStatus, others: &[StagedRollout]) -> Option<Neighbour> {
+    find(own, others, |status| {
         status.has_failed() || !status.stage.is_empty()
-    })?;
-    Some(format!(
-        "Revision {} has passed all stages, and waits for the rollout of {neighbour}.",
-        own.revision
-    ))
+    })
 }
 
 /// Applies rule 2.
@@ -95,13 +97,12 @@ pub(super) fn give_up_superseded(
     }
 }
 
-/// Says whose rollout a cluster waits for, because it has not got the latest content of a shared `object` there.
-pub(super) fn describe_wait(
-    object: &str,
+/// Returns the workloads that share a changed dependency, each with the stage that it has yet to open.
+pub(super) fn sharing<'a>(
     own: &StagedRolloutStatus,
-    others: &[StagedRollout],
-) -> String {
-    let describe = |other: &StagedRollout| {
+    others: &'a [StagedRollout],
+) -> Vec<(String, Option<&'a str>)> {
+    let with_stage = |other: &'a StagedRollout| {
         let workload = &other.spec.resource;
         let status = other
             .status
@@ -109,25 +110,13 @@ pub(super) fn describe_wait(
             .filter(|status| shared(own, status).is_some())?;
         let is_open = status.stages.iter().any(|stage| stage.name == status.stage);
         let is_approved = status.approvals.iter().any(|one| one.stage == status.stage);
-        let what = if is_open || is_approved || status.stage.is_empty() {
-            String::new()
-        } else {
-            format!(
-                ", which waits for the approval or the window of stage {}",
-                status.stage
-            )
-        };
-        Some(format!("{} {}{what}", workload.kind, workload.name))
+        let is_gated = !(is_open || is_approved || status.stage.is_empty());
+        Some((
+            format!("{} {}", workload.kind, workload.name),
+            is_gated.then_some(status.stage.as_str()),
+        ))
     };
-    let names: Vec<_> = others.iter().filter_map(describe).collect();
-    if names.is_empty() {
-        format!("{object} follows the rollout of another workload too")
-    } else {
-        format!(
-            "{object} also follows the rollout of {}",
-            join_truncated(names)
-        )
-    }
+    others.iter().filter_map(with_stage).collect()
 }
 
 /// Applies rule 3 to a running rollout. Returns whether a neighbour is rolled back.
@@ -138,26 +127,19 @@ pub(super) fn follow_rollback(draft: &mut Draft, others: &[StagedRollout], first
     }) else {
         return false;
     };
-    let (revision, stable) = (status.revision, status.stable_revision);
+    let stable = status.stable_revision;
     (status.clusters.iter_mut())
         .filter(|one| one.revision > 0 && !is(one, &State::Unchanged))
         .for_each(|one| return_to_stable(one, stable, &draft.unapproved));
     status.phase = Some(RolloutPhase::Progressing);
     status.stages.clear();
     first.clone_into(&mut status.stage);
-    let withheld = draft.unapproved.describe_clusters(status);
-    let except = if withheld.is_empty() {
-        String::new()
-    } else {
-        format!(", except {}", join_truncated(withheld))
-    };
-    let message = format!(
-        "The rollout of {neighbour}, is rolled back. Until that goes on, revision {revision} waits and its clusters return to revision {stable}{except}."
-    );
+    let except = draft.unapproved.passed_by(status);
     draft.obstacle = Some(WorkloadState::RolloutPaused);
-    if draft.status.message != message {
-        draft.record(TemplateEvent::warning("RolloutPaused", &message), "");
-        draft.status.message = message;
-    }
+    draft.state = Some(Note::FollowsRollback {
+        neighbour,
+        stable,
+        except,
+    });
     true
 }

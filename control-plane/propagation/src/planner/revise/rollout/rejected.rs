@@ -7,12 +7,9 @@ use evenkeel_interpreter::Interpreter;
 use evenkeel_shared::rollout::{RevisionObject, RolloutPhase, StagedRolloutStatus};
 
 use super::Draft;
-use crate::{
-    planner::{
-        input::{content::Content, rollouts::Rollout},
-        revise::selection::Selector,
-    },
-    status::join_truncated,
+use crate::planner::{
+    input::{content::Content, rollouts::Rollout},
+    revise::selection::Selector,
 };
 
 /// An object with the content that the next revision is to have, or `None` if it does not exist.
@@ -155,11 +152,12 @@ pub(super) fn leave_out<'a>(
     };
     let stored = Stored { own, status };
     stored.revise(&mut draft.rejected, present, &selector.snapshot.interpreter);
-    let (mut next, mut names, mut is_edited) = (Vec::new(), Vec::new(), draft.rejected.is_empty());
+    let (mut next, mut objects, mut is_edited) =
+        (Vec::new(), Vec::new(), draft.rejected.is_empty());
     for one @ (reference, content) in present {
         let stable = stored.stable(reference);
         if stable.is_some() && stored.is_rejected(&draft.rejected, one) {
-            names.push(format!("{} {}", reference.kind, reference.name));
+            objects.push((*reference).clone());
             next.push((*reference, stable));
         } else {
             let differs =
@@ -187,15 +185,17 @@ pub(super) fn leave_out<'a>(
             .map(content)
             .collect();
     }
-    draft.withheld = (!names.is_empty()).then(|| {
-let message = format!("The last edit of {} was rolled back, and stays out of revision {}. Edit it again to retry.", join_truncated(names), status.revision);
-Withheld { message, has_template }
-});
+    draft.withheld = (!objects.is_empty()).then_some(Withheld {
+        objects,
+        revision: status.revision,
+        has_template,
+    });
     (next, is_edited)
 }
 
 /// The edits that are in no revision, because they were rolled back.
-pub(super) struct Withheld {
-    pub message: String,
+pub(crate) struct Withheld {
+    pub objects: Vec<RevisionObject>,
+    pub revision: i64,
     pub has_template: bool,
 }

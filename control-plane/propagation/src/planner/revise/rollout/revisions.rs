@@ -11,16 +11,15 @@ use evenkeel_shared::{
 
 use super::{
     Draft,
+    notes::Note,
     rejected::{self, Present},
     unapproved::Unapproved,
 };
 use crate::{
-    events::TemplateEvent,
     planner::{
         input::{content::Content, find_cluster, rollouts::selects_pods},
         revise::selection::Selector,
     },
-    status::join_truncated,
     work::{self, Renderer},
 };
 
@@ -87,7 +86,7 @@ impl Comparison<'_> {
 
     /// Returns the present objects that a revision has with another content. A dependency that is created or deleted is no change,
     /// because neither can be staged.
-    fn differences(&self, objects: &[RevisionObject]) -> Vec<String> {
+    fn differences(&self, objects: &[RevisionObject]) -> Vec<RevisionObject> {
         let differs = |(index, (reference, present)): &(usize, &Present<'_>)| match self
             .content_in(objects, reference)
             .zip(*present)
@@ -97,7 +96,7 @@ impl Comparison<'_> {
         };
         let changed = self.present.iter().enumerate().filter(differs);
         changed
-            .map(|(_, (reference, _))| format!("{} {}", reference.kind, reference.name))
+            .map(|(_, (reference, _))| (*reference).clone())
             .collect()
     }
 
@@ -172,7 +171,7 @@ impl Comparison<'_> {
     }
 
     /// Starts the next revision, which supersedes a running one. `changed` names the objects that differ from the last.
-    fn start(&mut self, draft: &mut Draft, changed: Vec<String>, is_staged_anew: bool) {
+    fn start(&mut self, draft: &mut Draft, changed: Vec<RevisionObject>, is_staged_anew: bool) {
         let status = &mut draft.status;
         let is_first = status.revision == 0 && !is_staged_anew;
         let stable_objects = status.objects(status.stable_revision);
@@ -195,7 +194,7 @@ impl Comparison<'_> {
                 cluster.revision = 0;
             }
         }
-        let superseded = status.is_running().then_some(status.revision);
+        let supersedes = status.is_running().then_some(status.revision);
         status.revision += 1;
         let mut objects = Vec::new();
         for (reference, content) in self.present.clone() {
@@ -224,7 +223,7 @@ impl Comparison<'_> {
         status.stage.clear();
         self.restart_clusters(draft, is_stable);
         let status = &mut draft.status;
-        let message = if is_stable {
+        let note = if is_stable {
             (status.phase, status.stable_revision) = (Some(RolloutPhase::Succeeded), number);
             if is_first {
                 let is_earlier = |work| {
@@ -232,23 +231,19 @@ impl Comparison<'_> {
                         .is_some_and(|generation| generation < self.selector.info.generation)
                 };
                 if self.selector.snapshot.works.values().any(is_earlier) {
-                    let why = "The template changed before its policy's strategy took effect, so all clusters get that change at once.";
-                    draft.record(TemplateEvent::warning("RolloutUnstaged", why), "");
+                    draft.notes.push(Note::StrategyCameLate);
                 }
                 return;
             }
-            format!("Revision {number} equals the stable revision {stable}, so it needs no stages.")
+            Note::EqualsStable(stable)
         } else {
             status.phase = Some(RolloutPhase::Progressing);
-            let supersedes =
-                superseded.map(|earlier| format!(" It supersedes revision {earlier}."));
-            format!(
-                "Revision {number} changes {}.{}",
-                join_truncated(changed),
-                supersedes.unwrap_or_default()
-            )
+            Note::Started {
+                changed,
+                supersedes,
+            }
         };
-        draft.record(TemplateEvent::normal("RolloutStarted", &message), "");
+        draft.notes.push(note);
     }
 
     /// Resets the clusters for a revision that has just started.

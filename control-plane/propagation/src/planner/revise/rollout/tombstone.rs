@@ -6,6 +6,7 @@ use evenkeel_shared::{
 };
 use jiff::Timestamp;
 
+use super::notes::Note;
 use crate::planner::output::{Action, Plan, step};
 
 /// On a StagedRollout: when its template was found deleted.
@@ -29,8 +30,12 @@ pub(super) fn plan(stored: &StagedRollout, now: Timestamp) -> Plan {
         rollout.status = Some(StagedRolloutStatus {
             revision: before.revision,
             stable_revision: before.stable_revision,
-            revisions: before.revisions.into_iter().filter(|one| one.number == before.stable_revision).collect(),
-            message: "The template is deleted. If it is created again within ten minutes, its changes pass the stages.".to_owned(),
+            revisions: before
+                .revisions
+                .into_iter()
+                .filter(|one| one.number == before.stable_revision)
+                .collect(),
+            message: Note::TemplateDeleted.sentence(before.revision),
             ..StagedRolloutStatus::default()
         });
         return Plan::of([super::write_rollout(rollout, Vec::new())]);

@@ -6,6 +6,7 @@ use evenkeel_shared::rollout::{ClusterRolloutState, ClusterRolloutStatus, Staged
 use evenkeel_stages::strategy::Strategy;
 use jiff::Timestamp;
 
+use super::notes::{Named, Remark};
 use crate::planner::input::rollouts::{EARLIER_ANNOTATION, Rollout};
 
 #[derive(Default)]
@@ -85,17 +86,12 @@ impl Unapproved {
     }
 
     /// Names the clusters that a rollback has passed by, each with the approval that it needs.
-    pub fn describe_clusters(&self, status: &StagedRolloutStatus) -> Vec<String> {
+    pub fn passed_by(&self, status: &StagedRolloutStatus) -> Vec<Named> {
         let stable = status.stable_revision;
         (status.clusters.iter())
             .filter(|one| one.revision != stable && self.stages.contains(&one.stage))
             .filter(|one| one.state != Some(ClusterRolloutState::Unchanged))
-            .map(|one| {
-                format!(
-                    "{} (approve revision {stable} for stage {})",
-                    one.name, one.stage
-                )
-            })
+            .map(|one| Named::new(&one.name, &Remark::Approve(&one.stage, stable)))
             .collect()
     }
 

@@ -9,7 +9,7 @@ use super::tombstone;
 use crate::planner::{
     input::{
         Snapshot,
-        rollouts::{REJECTED_ANNOTATION, strategy_name},
+        rollouts::{ROLLED_BACK_ANNOTATION, strategy_name},
     },
     output::{Action, Plan, PlannedAction, step},
 };
@@ -62,7 +62,7 @@ pub(crate) fn clean_up(snapshot: &Snapshot<'_>, planned: &[PlannedAction], now: 
         .chain(granted.map(|(name, _)| name))
         .collect();
     let unused = own.snapshots.keys().filter(|name| {
-        !used.contains(name) && own.listed(REJECTED_ANNOTATION).all(|kept| kept != *name)
+        !used.contains(name) && own.listed(ROLLED_BACK_ANNOTATION).all(|kept| kept != *name)
     });
     plan.steps.extend(
         unused.map(|name| step(Action::DeleteSnapshot(name.clone()), "no revision uses it")),

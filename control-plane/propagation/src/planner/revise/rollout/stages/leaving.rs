@@ -2,10 +2,16 @@
 //! may catch up like a cluster that was skipped.
 
 use evenkeel_shared::rollout::{ClusterRolloutState as State, ClusterRolloutStatus};
-use evenkeel_stages::sequence::{self, Staged as _};
+use evenkeel_stages::sequence::Staged as _;
 
 use super::Progress;
-use crate::{binding, planner::input::find_cluster};
+use crate::{
+    binding,
+    planner::{
+        input::find_cluster,
+        revise::rollout::notes::{Gate, Remark},
+    },
+};
 
 impl Progress<'_> {
     /// Lists the leaving copies that lack the revision which has just become stable. One that does not have the `replaced` revision
@@ -54,19 +60,19 @@ impl Progress<'_> {
         };
         let stage = strategy.stage_of(view);
         let gate = if !view.ready || binding::is_suspended(&selector.binding.spec, &view.name) {
-            "its cluster to be Ready and not suspended".to_owned()
+            Gate::Cluster
         } else if (self.draft.status.stages.iter()).all(|one| one.end_time.is_none()) {
-            "a revision that has passed a stage".to_owned()
+            Gate::Proof
         } else if self.draft.unapproved.stages.contains(&stage.name) {
-            format!("the approval of stage {}", stage.name)
+            Gate::Approval(&stage.name)
         } else if !stage.windows().is_open(now) {
             self.on_closed_window(stage);
-            sequence::describe_window(stage, now)
+            Gate::Window(stage, now)
         } else {
             return false;
         };
         cluster.stage.clone_from(&stage.name);
-        cluster.message = format!("the copy is leaving, and waits for {gate}");
+        cluster.message = Remark::Leaving(gate).to_string();
         true
     }
 }

@@ -31,17 +31,16 @@ use super::{
     failure::{fail, watch_rollback},
     health::Participants,
     neighbours,
+    notes::{Blame, Named, Note},
     proof::lacks_proof,
 };
 use crate::{
     binding,
-    events::TemplateEvent,
     planner::{
         input::MoveInputs,
         observe::{memory::Memory, reports::is_refused, tasks},
         revise::{Revision, selection::Selector},
     },
-    status::join_truncated,
 };
 
 /// A rollout in one reconcile.
@@ -68,12 +67,10 @@ pub(super) fn advance(
     if let Some(rejection) =
         rejection.filter(|one| one.revision == draft.status.revision && draft.status.is_running())
     {
-        let why = format!("The user {} rejected it.", rejection.user);
-        return fail(draft, true, &rejection.stage, ("was rejected for", &why));
+        return fail(draft, true, &rejection.stage, Blame::User(rejection.user));
     }
     let Some(strategy) = selector.own().strategy.as_deref() else {
-        draft.status.message =
-            format!("Changes wait for RolloutStrategy {strategy_name} to be created.");
+        draft.state = Some(Note::AwaitsStrategy(strategy_name.to_owned()));
         draft.obstacle = draft
             .status
             .is_running()
@@ -90,12 +87,11 @@ pub(super) fn advance(
     if !progress.draft.status.is_running() {
         progress.catch_up();
     } else if let Some(failed) = progress.intolerable_failure() {
-        let why = format!("Cluster {}: {}", failed.name, failed.message);
         fail(
             draft,
             strategy.rolls_back,
             &failed.stage,
-            ("failed in", &why),
+            Blame::Cluster(failed.name, failed.message),
         );
     } else if (strategy.stages.first()).is_some_and(|first| {
         neighbours::follow_rollback(progress.draft, &inputs.neighbours, &first.name)
@@ -110,9 +106,7 @@ pub(super) fn advance(
         }
     } else if revision.holds_content && progress.draft.status.stages.is_empty() {
         // The other objects of the release would go ahead of its pods.
-        let number = progress.draft.status.revision;
-        progress.draft.status.message =
-            format!("Revision {number} has not started, because a quota holds the revision back.");
+        progress.draft.state = Some(Note::AwaitsQuota);
     } else {
         progress.run();
     }
@@ -122,14 +116,9 @@ pub(super) fn is(cluster: &ClusterRolloutStatus, state: &State) -> bool {
     cluster.state.as_ref() == Some(state)
 }
 
-/// Formats clusters as `a (why), b`.
-fn describe<'a>(clusters: impl Iterator<Item = &'a ClusterRolloutStatus>) -> Option<String> {
-    let described = clusters.map(|cluster| match cluster.message.as_str() {
-        "" => cluster.name.clone(),
-        why => format!("{} ({why})", cluster.name),
-    });
-    let described: Vec<_> = described.collect();
-    (!described.is_empty()).then(|| join_truncated(described))
+/// Returns some clusters with their messages, if there are any.
+fn named<'a>(clusters: impl Iterator<Item = &'a ClusterRolloutStatus>) -> Option<Vec<Named>> {
+    Some(Named::all(clusters)).filter(|all| !all.is_empty())
 }
 
 impl Progress<'_> {
@@ -210,38 +199,40 @@ impl Progress<'_> {
             .clusters
             .iter()
             .filter(|cluster| !is(cluster, &State::Updated) && !is(cluster, &State::Unchanged));
-        status.message = describe(behind)
-            .map(|behind| format!("These clusters have yet to catch up: {behind}"))
-            .unwrap_or_default();
+        self.draft.state = named(behind).map(Note::CatchesUp);
     }
 
     fn run(&mut self) {
         let revision = self.draft.status.revision;
         if self.draft.status.phase.replace(RolloutPhase::Progressing) == Some(RolloutPhase::Paused)
         {
-            let message = format!(
-                "Revision {revision} goes on, because it no longer has too many failed clusters."
-            );
-            self.draft
-                .record(TemplateEvent::normal("RolloutResumed", &message), "");
+            self.draft.notes.push(Note::Resumed);
         }
         let (strategy, now) = (self.strategy, self.draft.now);
         if let Some((stage, wait)) = sequence::advance(self, strategy, now) {
-            self.draft.status.message = match wait {
-                Wait::Approval => self.await_approval(stage),
-                Wait::Window => format!("Waiting for {}.", sequence::describe_window(stage, now)),
+            self.draft.state = Some(match wait {
+                Wait::Approval => {
+                    self.draft.obstacle = Some(WorkloadState::NeedsApproval);
+                    Note::AwaitsApproval(stage.name.clone())
+                }
+                Wait::Window => Note::AwaitsWindow(stage.clone(), now),
                 Wait::Clusters(why) => why,
-            };
+            });
             return self.draft.status.stage.clone_from(&stage.name);
         }
         self.draft.status.stage.clear();
-        if let Some(why) = neighbours::awaited(&self.draft.status, &self.inputs.neighbours) {
-            self.draft.status.message = why;
+        if let Some(neighbour) = neighbours::awaited(&self.draft.status, &self.inputs.neighbours) {
+            self.draft.state = Some(Note::AwaitsNeighbour(neighbour));
             return;
         }
-        if self.draft.status.clusters.is_empty() {
-            self.warn_of_empty(&self.strategy.stages);
-        }
+        // The workload may later reach its last stage, for which the ones before have proven nothing.
+        let last = (strategy.stages.iter()).rposition(|stage| {
+            coverage::allowed(self.selector, strategy, stage)
+                .next()
+                .is_some()
+        });
+        let has_no_cluster = self.draft.status.clusters.is_empty();
+        self.warn_of_left_out(last.map_or(0, |last| last + usize::from(has_no_cluster)));
         self.draft.unapproved.stages = self
             .strategy
             .stages
@@ -262,13 +253,7 @@ impl Progress<'_> {
         let replaced = std::mem::replace(&mut status.stable_revision, revision);
         status.phase = Some(RolloutPhase::Succeeded);
         self.hold_leaving_copies(replaced);
-        self.draft.record(
-            TemplateEvent::normal(
-                "RolloutSucceeded",
-                &format!("Revision {revision} has passed all stages."),
-            ),
-            "",
-        );
+        self.draft.notes.push(Note::Succeeded);
         self.catch_up();
     }
 
@@ -279,33 +264,13 @@ impl Progress<'_> {
             .map(|approval| approval.user.as_str())
     }
 
-    /// Returns the message of a stage that lacks its approval.
-    fn await_approval(&mut self, stage: &Stage) -> String {
-        let why = format!(
-            "Waiting for the approval of revision {} for stage {}.",
-            self.draft.status.revision, stage.name
-        );
-        self.draft.obstacle = Some(WorkloadState::NeedsApproval);
-        if self.draft.status.message != why {
-            self.draft.record(
-                TemplateEvent::normal("RolloutAwaitingApproval", &why),
-                &stage.name,
-            );
-        }
-        why
-    }
-
-    fn warn_of_empty(&mut self, stages: &[Stage]) {
-        for stage in stages {
-            if let Some(event) = coverage::warn_if_empty(
-                self.selector,
-                self.strategy,
-                stage,
-                self.draft.status.revision,
-            ) {
-                self.draft.record(event, &stage.name);
-            }
-        }
+    /// Warns of the empty stages between the last one that has passed and the one at the index `end`.
+    fn warn_of_left_out(&mut self, end: usize) {
+        let earlier = &self.strategy.stages[..end];
+        let passed = (earlier.iter()).rposition(|one| self.draft.status.has_passed(&one.name));
+        let empty = (earlier[passed.map_or(0, |index| index + 1)..].iter())
+            .filter(|stage| coverage::is_empty(self.selector, self.strategy, stage));
+        (self.draft.notes).extend(empty.map(|stage| Note::HasNoReplica(stage.name.clone())));
     }
 
     /// Returns whether a stage whose clusters are not Ready need not be waited for: an earlier one has passed, no later one would get the
@@ -372,7 +337,7 @@ impl Progress<'_> {
     }
 
     /// Returns what the available clusters of an open stage wait for.
-    fn awaited_clusters(&self, stage: &Stage) -> Option<String> {
+    fn awaited_clusters(&self, stage: &Stage) -> Option<Note> {
         let in_state = |state: State| {
             self.provers(stage)
                 .filter(move |cluster| is(cluster, &state))
@@ -381,36 +346,28 @@ impl Progress<'_> {
         let updating = self
             .updating(stage)
             .filter(|cluster| is_blocked || self.is_available(cluster));
-        if let Some(clusters) = describe(updating.chain(in_state(State::Scaling))) {
-            return Some(format!("Waiting for {clusters} to become healthy."));
+        if let Some(clusters) = named(updating.chain(in_state(State::Scaling))) {
+            return Some(Note::AwaitsHealth(clusters));
         }
         let paused = in_state(State::Soaking).filter(|cluster| cluster.since.is_none());
-        if let Some(clusters) = describe(in_state(State::Pending).chain(paused)) {
-            return Some(format!("Waiting for a current report from {clusters}."));
+        if let Some(clusters) = named(in_state(State::Pending).chain(paused)) {
+            return Some(Note::AwaitsReports(clusters));
         }
         let end = in_state(State::Soaking)
             .map(|cluster| soak_end(cluster, stage.soak))
             .max()?;
-        Some(format!(
-            "Waiting for the soak to end{}.",
-            end.map(|end| format!(" at {end}")).unwrap_or_default()
-        ))
+        Some(Note::AwaitsSoak(end))
     }
 }
 
-fn no_cluster(stage: &Stage) -> String {
-    format!(
-        "Waiting for a cluster of stage {} that is Ready and not suspended.",
-        stage.name
-    )
-}
-
 impl Staged for Progress<'_> {
+    type Why = Note;
+
     fn opened(&mut self) -> &mut Vec<StageStatus> {
         &mut self.draft.status.stages
     }
 
-    fn demand(&mut self, stage: &Stage, is_open: bool) -> Demand {
+    fn demand(&mut self, stage: &Stage, is_open: bool) -> Demand<Note> {
         let status = &self.draft.status;
         let is_changed = |cluster| !is(cluster, &State::Unchanged);
         if self.members(stage).any(is_changed) {
@@ -421,7 +378,7 @@ impl Staged for Progress<'_> {
                 && self.is_down(stage)
                 && !self.is_dispensable(stage)
             {
-                return Demand::Wait(no_cluster(stage));
+                return Demand::Wait(Note::AwaitsReadyCluster(stage.name.clone()));
             }
             let is_evacuated = |view: &ClusterView| {
                 Memory::read(self.selector.binding)
@@ -431,24 +388,15 @@ impl Staged for Progress<'_> {
             if !self.is_dispensable(stage)
                 && coverage::allowed(self.selector, self.strategy, stage).any(is_evacuated)
             {
-                return Demand::Wait(format!(
-                    "Waiting for the workload to return to stage {}, which a FleetUpgrade has drained.",
-                    stage.name
-                ));
+                return Demand::Wait(Note::AwaitsEndOfDrain(stage.name.clone()));
             }
             if status.stages.is_empty() && self.is_emptying(stage) {
-                return Demand::Wait(format!(
-                    "Waiting for the move out of stage {} to end.",
-                    stage.name
-                ));
+                return Demand::Wait(Note::AwaitsEndOfMove(stage.name.clone()));
             }
             // The revision may be why the workload has left the stage.
             if is_open {
                 self.draft.obstacle = Some(WorkloadState::RolloutPaused);
-                return Demand::Wait(format!(
-                    "Waiting for the workload to return to stage {}, which it left before the revision had passed. Place it there again, or edit the strategy.",
-                    stage.name
-                ));
+                return Demand::Wait(Note::AwaitsReturn(stage.name.clone()));
             }
         }
         // A dependency has its approval from the workloads that it follows into a cluster.
@@ -476,68 +424,47 @@ impl Staged for Progress<'_> {
         self.open_clusters(stage);
     }
 
-    fn unfinished(&self, stage: &Stage) -> Option<String> {
+    fn unfinished(&self, stage: &Stage) -> Option<Note> {
         if self.provers(stage).next().is_none() && !self.is_dispensable(stage) {
             let is_ailing = |cluster: &&ClusterRolloutStatus| {
                 let participant = self.participants.get(cluster.name.as_str());
                 participant.is_some_and(|one| one.was_degraded_before)
             };
-            return Some(match describe(self.members(stage).filter(is_ailing)) {
-                Some(clusters) => format!("Waiting for {clusters} to become healthy."),
-                None => no_cluster(stage),
+            return Some(match named(self.members(stage).filter(is_ailing)) {
+                Some(clusters) => Note::AwaitsHealth(clusters),
+                None => Note::AwaitsReadyCluster(stage.name.clone()),
             });
         }
         self.awaited_clusters(stage)
     }
 
-    fn unhealthy(&self, stage: &Stage) -> Option<String> {
-        describe(
+    fn unhealthy(&self, stage: &Stage) -> Option<Note> {
+        named(
             self.provers(stage)
                 .filter(|cluster| is(cluster, &State::Updating)),
         )
+        .map(Note::AwaitsHealth)
     }
 
     fn on_open(&mut self, stage: &Stage) {
-        let (name, stages, status) = (&stage.name, &self.strategy.stages, &self.draft.status);
-        let earlier = &stages[..stages.iter().position(|one| one.name == *name).unwrap_or(0)];
-        let left_out = earlier
-            .iter()
-            .rposition(|one| status.has_passed(&one.name))
-            .map_or(0, |passed| passed + 1);
-        self.warn_of_empty(&earlier[left_out..]);
-        let approver = self
-            .approver(stage)
-            .map(|user| format!(", approved by {user}"))
-            .unwrap_or_default();
-        let message = format!(
-            "Revision {} enters stage {name}{approver}.",
-            self.draft.status.revision
-        );
-        self.draft
-            .record(TemplateEvent::normal("RolloutStageStarted", &message), name);
+        let (name, mut stages) = (&stage.name, self.strategy.stages.iter());
+        self.warn_of_left_out(stages.position(|one| one.name == *name).unwrap_or(0));
+        let approver = self.approver(stage).map(str::to_owned);
+        self.draft.notes.push(Note::Entered {
+            stage: name.clone(),
+            approver,
+        });
     }
 
     fn on_pass(&mut self, stage: &Stage) {
-        let warned = self.draft.events.len();
-        self.warn_of_empty(std::slice::from_ref(stage));
-        if self.draft.events.len() == warned
-            && lacks_proof(self.draft, self.selector, self.members(stage))
-        {
-            let (revision, name) = (self.draft.status.revision, &stage.name);
-            let message = format!(
-                "Revision {revision} is not proven in stage {name}, where no pod has run it. A partition, OnDelete or a schedule keeps pods from doing so."
-            );
+        if coverage::is_empty(self.selector, self.strategy, stage) {
             self.draft
-                .record(TemplateEvent::warning("RolloutUnstaged", &message), name);
+                .notes
+                .push(Note::HasNoReplica(stage.name.clone()));
+        } else if lacks_proof(self.draft, self.selector, self.members(stage)) {
+            self.draft.notes.push(Note::NoPodRan(stage.name.clone()));
         }
-        let message = format!(
-            "Revision {} has passed stage {}.",
-            self.draft.status.revision, stage.name
-        );
-        self.draft.record(
-            TemplateEvent::normal("RolloutStagePassed", &message),
-            &stage.name,
-        );
+        self.draft.notes.push(Note::Passed(stage.name.clone()));
     }
 
     fn on_closed_window(&mut self, stage: &Stage) {
