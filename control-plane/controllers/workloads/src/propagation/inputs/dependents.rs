@@ -111,7 +111,10 @@ impl Inputs {
             };
             let (mut clusters, others): (Vec<_>, Vec<_>) =
                 clusters_of(&binding).into_iter().partition(is_referenced);
-            let may_have_former_users = clusters.is_empty() || !others.is_empty();
+            // A new binding may have taken over Works that its status does not list yet.
+            let is_new =
+                (binding.status.as_ref()).is_none_or(|status| status.aggregated_status.is_empty());
+            let may_have_former_users = clusters.is_empty() || !others.is_empty() || is_new;
             self.withhold_dependency((kind, &dependent, &binding), template, works, &mut clusters)?;
             if may_have_former_users {
                 let before = listed.iter().filter(|known| known.name == binding.name());
