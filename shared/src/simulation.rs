@@ -68,7 +68,8 @@ wire! {
         pub before: Vec<TargetCluster>,
         /// Its clusters and their replicas afterwards. A lost cluster stays here if the workload cannot leave it.
         pub after: Vec<TargetCluster>,
-        /// The replicas that would not run, because they stay in a lost cluster or find no capacity.
+        /// The replicas that would not run, because they stay in a lost cluster or find no capacity. If only clusters are lost or
+        /// changed, replicas that have no cluster today do not count.
         pub unplaced_replicas: i64,
         /// The requests of those replicas.
         pub unplaced_requests: ResourceList,

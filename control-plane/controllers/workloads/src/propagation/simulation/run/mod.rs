@@ -15,6 +15,7 @@ use evenkeel_control_plane_common::{
     clock::{self, Stopwatch},
 };
 use evenkeel_propagation::{
+    binding::is_divided,
     failover::{FailoverRules, FailoverState, GateState},
     plan::preemption::WorkloadName,
     quota,
@@ -68,6 +69,43 @@ struct Simulated {
     /// Whether it has been scheduled with the capacity that others have released.
     is_retried: bool,
     priority: i32,
+    /// The replicas of its template, of which a quota may have kept some from its binding.
+    wanted: Option<i64>,
+}
+
+impl Simulated {
+    /// Leaves the replicas that have no cluster today out of an effect that takes some away, because those are not lost.
+    fn count_only_losses(&mut self) {
+        let Some((effect, binding)) = self.effect.as_mut().zip(self.binding.as_ref()) else {
+            return;
+        };
+        let shares = effect.before.iter().map(|one| i64::from(one.replicas));
+        let placed = if is_divided(&binding.spec) {
+            shares.sum()
+        } else {
+            shares.max().unwrap_or(0)
+        };
+        let never_placed = self.wanted.unwrap_or(binding.spec.replicas.into()) - placed;
+        let only_gains = (effect.before.iter()).all(|had| {
+            effect
+                .after
+                .iter()
+                .any(|has| has.name == had.name && has.replicas >= had.replicas)
+        }) && effect.before != effect.after;
+        if never_placed > 0 && placed > 0 && !only_gains {
+            effect.unplaced_replicas = (effect.unplaced_replicas - never_placed).max(0);
+            let count = u32::try_from(effect.unplaced_replicas).unwrap_or(u32::MAX);
+            let requests = (binding
+                .spec
+                .replica_requirements
+                .iter()
+                .filter(|_| count > 0))
+            .flat_map(|one| &one.resource_request);
+            effect.unplaced_requests = requests
+                .map(|(name, amount)| (name.clone(), amount.times(count)))
+                .collect();
+        }
+    }
 }
 
 struct Run {
@@ -112,6 +150,7 @@ pub(super) fn simulate(
         .objects
         .keys()
         .any(|key| key.resource.plural() == "priorityclasses");
+    let is_outage = (assumed.overlay.objects.keys()).all(|key| key.resource.plural() == "clusters");
     let mut run = Run {
         inputs: scheduler
             .inputs
@@ -159,6 +198,11 @@ pub(super) fn simulate(
     }
     run.schedule_all(run.required_by.keys().cloned().collect(), true)?;
     run.add_caveats()?;
+    if is_outage {
+        run.simulated
+            .values_mut()
+            .for_each(Simulated::count_only_losses);
+    }
     Ok(run
         .simulated
         .into_iter()

@@ -39,6 +39,7 @@ impl Run {
             return Ok(Vec::new());
         };
         let (stored, priority) = (snapshot.binding.clone(), snapshot.priority.value());
+        let wanted = template["spec"]["replicas"].as_i64();
         let known = self.simulated.remove(key).unwrap_or_default();
         snapshot.binding = known.binding.or(snapshot.binding);
         for (name, required) in self.required_by.get(key).into_iter().flatten() {
@@ -210,6 +211,7 @@ impl Run {
                 waits: outcome.waits,
                 is_retried: is_retry,
                 priority,
+                wanted,
             },
         );
         Ok(outcome.affected)
