@@ -1,5 +1,7 @@
 //! FleetUpgrade (`hosted.evenkeel.io/v1alpha1`): a Kubernetes upgrade of many clusters, in stages. The module is internal.
 
+use std::collections::BTreeMap;
+
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, LabelSelector, Time};
 
 use crate::{
@@ -21,6 +23,8 @@ pub const TAINTS_ANNOTATION: &str = "hosted.evenkeel.io/upgrade-taints";
 pub const SCAN_ANNOTATION: &str = "hosted.evenkeel.io/scan-deprecated-apis";
 /// On a Cluster: its agent's [`DeprecationReport`], as JSON.
 pub const REPORT_ANNOTATION: &str = "agent.evenkeel.io/deprecated-apis";
+/// On a Cluster: its agent's [`NodeReport`], as JSON.
+pub const NODES_ANNOTATION: &str = "agent.evenkeel.io/nodes";
 /// The most entries of a [`DeprecationReport`].
 pub const MAX_DEPRECATED_APIS: usize = 30;
 
@@ -69,7 +73,7 @@ words! {
         Unchanged = "Unchanged",
         /// The cluster is deleted, or has left the selection before its turn.
         Skipped = "Skipped",
-        /// A cloud operation has failed, or the cluster was unhealthy for longer than the progress deadline.
+        /// A cloud operation has failed, a version has fallen, or the cluster was unhealthy for longer than the progress deadline.
         Failed = "Failed",
     }
 
@@ -93,8 +97,18 @@ words! {
         Restored = "Restored",
         /// A cloud operation has failed. A confirmation sends it again.
         OperationFailed = "OperationFailed",
-        /// The cluster is not healthy after its upgrade. A confirmation lets it pass.
+        /// The cluster is not healthy after a step. A confirmation lets it go on.
         Unhealthy = "Unhealthy",
+        /// The control plane or a pool has gone back to an earlier version. A confirmation upgrades it again.
+        VersionFell = "VersionFell",
+        /// Nodes that the upgrade does not manage have an earlier version. A confirmation leaves them as they are.
+        OldNodes = "OldNodes",
+        /// A PodDisruptionBudget allows no eviction, so nodes cannot be replaced.
+        DisruptionBudget = "DisruptionBudget",
+        /// The HostedCluster holds a change for a confirmation. The block cannot be confirmed.
+        HeldOperation = "HeldOperation",
+        /// A pool that the upgrade leaves as it is would be too far behind the control plane. The block cannot be confirmed.
+        VersionSkew = "VersionSkew",
     }
 
     /// The kind that a ClusterRolloutApproval is for.
@@ -159,6 +173,16 @@ wire! {
         pub version: String,
         /// The steps that are left, in order.
         pub steps: Vec<String>,
+        /// The step that has passed its preflight, and may be sent.
+        pub cleared_step: String,
+        /// The minor version to which the control plane goes in one step, because it is out of support.
+        pub lowest_supported: Option<u64>,
+        /// The highest minor version that `control plane` and each `pool NAME` have run during the upgrade.
+        pub reached: BTreeMap<String, u64>,
+        /// Since when the cluster has waited without progress.
+        pub waiting_since: Option<Time>,
+        /// What a person can do, once the cluster has waited for longer than the progress deadline.
+        pub next_step: String,
         /// What keeps the cluster from starting or from passing, unless it is confirmed.
         pub blocks: Vec<Block>,
         /// When the cluster's checks were first made. They are made again before it starts.
@@ -169,7 +193,7 @@ wire! {
         pub drained: bool,
         /// When the upgrade ended the drain.
         pub return_time: Option<Time>,
-        /// The bindings of the workloads that were healthy in the cluster at its start, as `NAMESPACE/NAME`, until its stage passes.
+        /// The bindings of the workloads that were healthy in the cluster at its start, as `NAMESPACE/NAME`.
         pub workloads: Vec<String>,
         /// Since when the clock of the soak or of the progress deadline has been running.
         pub since: Option<Time>,
@@ -217,6 +241,36 @@ wire! {
         pub adds_list: bool,
         /// The tokens of the operations that had failed before.
         pub earlier_failures: Vec<String>,
+        /// Whether the cloud shows the version as requested already. The spec then stays as it is, and the request is sent again.
+        pub repeats: bool,
+    }
+
+    /// The versions of a member's nodes, and what keeps those from being replaced.
+    pub struct NodeReport {
+        /// The nodes by version and pool, the oldest first.
+        pub kubelets: Vec<KubeletGroup>,
+        /// The PodDisruptionBudgets that allow no eviction.
+        pub budgets: Vec<BlockingBudget>,
+        /// Why the budgets could not be read.
+        pub budget_error: String,
+    }
+
+    /// The nodes of one pool that run one minor version.
+    pub struct KubeletGroup {
+        /// The minor version of their kubelets.
+        pub minor: u64,
+        /// The pool that their cloud's label names. It is unset for other nodes.
+        pub pool: String,
+        /// The first few of their names.
+        pub nodes: Vec<String>,
+    }
+
+    /// A PodDisruptionBudget that allows no eviction.
+    pub struct BlockingBudget {
+        /// Its namespace and name.
+        pub name: String,
+        /// Whether a Work has delivered it, so that it leaves in a drain.
+        pub delivered: bool,
     }
 
     /// The deprecated APIs that a member's API server has had requests for, by its gauge `apiserver_requested_deprecated_apis`.

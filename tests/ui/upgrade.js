@@ -19,6 +19,12 @@ await scenario(async (open) => {
   await page.getByRole("link", { name: "Upgrades" }).click();
   const upgrade = section(page, "next");
   await upgrade.getByRole("button", { name: "Approve stage remaining" }).click();
+  await sees(upgrade, "takes 1 cluster to Kubernetes 1.37, each after a drain", "The preflight finds nothing");
+  await check(page, "upgrade-approval");
+  await upgrade.getByRole("button", { name: "Cancel" }).click();
+  assert.equal((await kubectl("get fleetupgrade next -o jsonpath={.status.approvals}")).trim(), "");
+  await upgrade.getByRole("button", { name: "Approve stage remaining" }).click();
+  await upgrade.getByRole("button", { name: "Upgrade stage remaining" }).click();
   await sees(upgrade, "Waiting for owner", "Kept drained");
   await check(page, "upgrade");
   await upgrade.getByRole("button", { name: "Pause" }).click();

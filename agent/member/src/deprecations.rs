@@ -15,6 +15,7 @@ use serde_json::json;
 use tokio::{sync::watch, time::timeout};
 
 use crate::{
+    annotations,
     client::{ApiClient, RequestError},
     status::watchers::ClusterState,
 };
@@ -23,18 +24,10 @@ const GAUGE: &str = "apiserver_requested_deprecated_apis{";
 const PERIOD: Duration = Duration::from_hours(1);
 /// The period while the member does not serve its metrics to the agent.
 const ERROR_PERIOD: Duration = Duration::from_mins(5);
-const WRITE_RETRY: Duration = Duration::from_secs(10);
+
 const READ_TIMEOUT: Duration = Duration::from_secs(20);
 /// The rest of a longer line is dropped. No line of the gauge is that long.
 const MAX_LINE_BYTES: usize = 1024;
-
-fn annotation(state: &ClusterState, key: &str) -> String {
-    let annotations = state.cluster.metadata.annotations.as_ref();
-    annotations
-        .and_then(|all| all.get(key))
-        .cloned()
-        .unwrap_or_default()
-}
 
 /// Keeps the report current, until the task is aborted.
 pub(crate) async fn run(
@@ -42,12 +35,8 @@ pub(crate) async fn run(
     member: ApiClient,
     mut cluster: watch::Receiver<ClusterState>,
 ) {
-    let path = format!(
-        "/apis/cluster.karmada.io/v1alpha1/clusters/{}",
-        cluster.borrow().cluster.name()
-    );
     loop {
-        let scan = annotation(&cluster.borrow(), SCAN_ANNOTATION);
+        let scan = annotations::read(&cluster.borrow(), SCAN_ANNOTATION);
         let mut report = DeprecationReport {
             scan: scan.clone(),
             ..DeprecationReport::default()
@@ -59,27 +48,19 @@ pub(crate) async fn run(
             Ok(apis) => report.apis = apis,
             Err(error) => report.error = format!("{:.200}", error.to_string()),
         }
-        let text = json!(report).to_string();
-        let patch = json!({"metadata": {"annotations": {REPORT_ANNOTATION: text}}});
-        while annotation(&cluster.borrow(), REPORT_ANNOTATION) != text {
-            let Err(error) = control
-                .merge::<_, serde::de::IgnoredAny>(&path, &patch)
-                .await
-            else {
-                break;
-            };
-            tracing::debug!(%error, "failed to report the member's deprecated APIs");
-            if !error.is_passing() && !error.is_conflict() {
-                break;
-            }
-            tokio::time::sleep(WRITE_RETRY).await;
-        }
+        annotations::write(
+            &control,
+            &cluster,
+            REPORT_ANNOTATION,
+            &json!(report).to_string(),
+        )
+        .await;
         let period = if report.error.is_empty() {
             PERIOD
         } else {
             ERROR_PERIOD
         };
-        let asked = cluster.wait_for(|state| annotation(state, SCAN_ANNOTATION) != scan);
+        let asked = cluster.wait_for(|state| annotations::read(state, SCAN_ANNOTATION) != scan);
         if timeout(period, asked)
             .await
             .is_ok_and(|asked| asked.is_err())

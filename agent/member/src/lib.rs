@@ -11,6 +11,7 @@
 //! Decision logic is in synchronous functions, and async code around it does the I/O. The caller builds the clients, and so
 //! chooses the servers and the credentials.
 
+mod annotations;
 #[doc(hidden)]
 pub mod autoscaling;
 pub mod backoff;
@@ -24,6 +25,7 @@ mod fake;
 mod json;
 pub mod member;
 pub mod metrics;
+mod nodes;
 pub mod proxy;
 mod response;
 pub mod status;

@@ -1,4 +1,4 @@
-//! Starts the watches, API discovery, the reporters of topology, metrics and deprecated APIs, and the Work controller for one member.
+//! Starts the watches, API discovery, the reporters of topology, metrics, nodes and deprecated APIs, and the Work controller for a member.
 
 use std::{sync::Arc, time::Duration};
 
@@ -16,10 +16,11 @@ use crate::{
     deliver::{WorkController, works_path},
     deprecations,
     metrics::Metrics,
+    nodes::{self, BudgetSink, Inventory, KubeletSink},
     status::{
         cache::NodePodCache,
         capacity::{CapacityInputs, QuotaSink},
-        items::{NodeItem, PodItem},
+        items::PodItem,
         pod_locations::PodLocationIndex,
         report,
         report::StatusReport,
@@ -81,11 +82,24 @@ impl MemberRuntime {
             path: path.to_owned(),
             selector: String::new(),
         };
-        tasks.spawn(list_and_watch::<NodeItem>(
+        let inventory = Arc::<Mutex<Inventory>>::default();
+        tasks.spawn(list_and_watch(
             member.client().clone(),
             watch_all("/api/v1/nodes"),
             metrics.clone(),
-            NodeSink(count.clone()),
+            KubeletSink(Arc::clone(&inventory), NodeSink(count.clone())),
+        ));
+        tasks.spawn(list_and_watch(
+            member.client().clone(),
+            watch_all("/apis/policy/v1/poddisruptionbudgets"),
+            metrics.clone(),
+            BudgetSink(Arc::clone(&inventory)),
+        ));
+        tasks.spawn(nodes::run(
+            control.clone(),
+            inventory,
+            current.clone(),
+            period,
         ));
         tasks.spawn(list_and_watch::<PodItem>(
             member.client().clone(),

@@ -50,8 +50,9 @@ pub(super) async fn run(
         .ok_or_else(|| text::plain(&format!("no stage of fleetupgrade/{name} waits for an approval. {} Name a later stage with --stage", status.message)))?;
     println!("{}\n", text::upgrade(&upgrade));
     if flags.stage.is_none() && !flags.yes {
-        let question =
-            format!("An upgrade cannot be undone. Approve stage {stage} of fleetupgrade/{name}?");
+        let question = format!(
+            "Evenkeel cannot undo an upgrade. Approve stage {stage} of fleetupgrade/{name}?"
+        );
         confirm(
             &question,
             &format!("confirm this plan with --stage {stage}"),

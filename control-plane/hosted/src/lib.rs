@@ -17,5 +17,7 @@ pub mod plan;
 pub mod provider;
 pub mod reconcile;
 pub mod risk;
+#[doc(hidden)]
+pub mod versions;
 
 pub use crate::compat::root::*;

@@ -5,18 +5,10 @@ use serde_json::Value;
 
 use crate::{
     change::{Change, PathSegment},
-    equality::{is_older, minor_version},
     merge::{MergeOutcome, Push},
     operation::Operation,
+    versions::{pool_violation, pools_match_control_plane, skew_violation},
 };
-
-/// Returns the number of minor versions that a node pool may be behind its control plane. GKE allows one fewer than Kubernetes.
-const fn max_minor_skew(provider: Provider) -> u64 {
-    match provider {
-        Provider::Aks | Provider::Eks => 3,
-        Provider::Gke => 2,
-    }
-}
 
 /// Returns the name of the field that holds a node pool's Kubernetes version. It is internal.
 #[doc(hidden)]
@@ -37,12 +29,14 @@ pub struct Plan {
 }
 
 /// Orders the operations: the control plane upgrade, other cluster updates in field table order, then pool creations,
-/// updates and deletions. Version changes that would violate the version skew policy wait.
+/// updates and deletions. Version changes that the cloud would reject wait.
 pub fn plan(provider: Provider, upstream: &Value, outcome: &MergeOutcome) -> Plan {
     let mut plan = Plan::default();
     let current = upstream["kubernetesVersion"].as_str().unwrap_or_default();
     let mut calls = Vec::<(Option<&str>, &'static str, Vec<Change>)>::new();
     let mut upgrade = None;
+    // A pool that is to get the present version of the control plane.
+    let mut catching_up = None;
     for Push {
         change,
         call,
@@ -63,8 +57,7 @@ pub fn plan(provider: Provider, upstream: &Value, outcome: &MergeOutcome) -> Pla
                 Some(why) => plan.waiting.push((change.path.to_string(), why)),
                 None => upgrade = Some(to.to_owned()),
             },
-            (Some(_), true, Some(to)) if is_ahead(to, current) => {
-                let why = format!("the control plane is at {current} and must be upgraded first");
+            (Some(_), true, Some(to)) if let Some(why) = pool_violation(provider, to, current) => {
                 plan.waiting.push((change.path.to_string(), why));
             }
             _ => match calls
@@ -75,6 +68,19 @@ pub fn plan(provider: Provider, upstream: &Value, outcome: &MergeOutcome) -> Pla
                 None => calls.push((pool, call, vec![change.clone()])),
             },
         }
+        catching_up = catching_up.or(pool.filter(|_| *version && to == Some(current)));
+    }
+    let mut created = outcome.create.iter();
+    catching_up = catching_up.or(created
+        .find(|(_, config)| config["version"] == current)
+        .map(|(name, _)| name.as_str()));
+    if let Some(pool) =
+        catching_up.filter(|_| pools_match_control_plane(provider) && upgrade.take().is_some())
+    {
+        let why = format!(
+            "node group {pool} goes first, because it can get {current} only while the control plane has that"
+        );
+        plan.waiting.push(("kubernetesVersion".to_owned(), why));
     }
     let operations = &mut plan.operations;
     operations.extend(upgrade.map(|version| Operation::Upgrade { version }));
@@ -105,10 +111,10 @@ pub fn plan(provider: Provider, upstream: &Value, outcome: &MergeOutcome) -> Pla
         let version = ["version", "orchestratorVersion"]
             .iter()
             .find_map(|field| config[*field].as_str());
-        if let Some(version) = version.filter(|version| is_ahead(version, current)) {
-            let why = format!(
-                "version {version}: the control plane is at {current} and must be upgraded first"
-            );
+        if let Some(version) = version
+            && let Some(why) = pool_violation(provider, version, current)
+        {
+            let why = format!("version {version}: {why}");
             let path = format!("{}[{name}]", provider.pools_field());
             plan.waiting.push((path, why));
             continue;
@@ -128,24 +134,4 @@ pub fn plan(provider: Provider, upstream: &Value, outcome: &MergeOutcome) -> Pla
     let delete = outcome.delete.iter().cloned();
     operations.extend(delete.map(|name| Operation::DeletePool { name }));
     plan
-}
-
-/// Returns whether a pool's version is newer than the control plane's. Patch versions count only if both have one.
-fn is_ahead(pool: &str, current: &str) -> bool {
-    !current.is_empty() && !pool.starts_with(current) && is_older(current, pool)
-}
-
-/// Returns why the control plane cannot be upgraded to `version` yet, if a pool would fall too far behind.
-fn skew_violation(provider: Provider, upstream: &Value, version: &str) -> Option<String> {
-    let (target_minor, skew) = (minor_version(version)?, max_minor_skew(provider));
-    let pools = upstream[provider.pools_field()].as_array()?;
-    pools.iter().find_map(|pool| {
-        let current = pool[pool_version_field(provider)].as_str()?;
-        (minor_version(current)? + skew < target_minor).then(|| {
-            let name = pool[provider.pool_name_field()]
-                .as_str()
-                .unwrap_or_default();
-            format!("upgrade pool {name} first: it is at {current}, and may be at most {skew} minor versions behind")
-        })
-    })
 }

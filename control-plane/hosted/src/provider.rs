@@ -98,6 +98,24 @@ pub trait Cloud: Send + Sync {
         Box::pin(std::future::ready(Ok(UpgradeReadiness::default())))
     }
 
+    /// Returns the version that a pool runs, or the control plane if the name is empty, where [`Observation::upstream`] has only the
+    /// requested one. It is internal.
+    #[doc(hidden)]
+    fn running_version(&self, _seen: &Observation, _pool: &str) -> Option<String> {
+        None
+    }
+
+    /// Like [`Self::start`], for an upgrade whose findings a user has confirmed. It is internal.
+    #[doc(hidden)]
+    fn start_despite_findings<'a>(
+        &'a self,
+        operation: &'a Operation,
+        seen: Option<&'a Observation>,
+        token: &'a str,
+    ) -> BoxFuture<'a, Result<Started, CloudError>> {
+        self.start(operation, seen, token)
+    }
+
     /// Returns the account of the credential, in the form of [`Observation::account`].
     fn account(&self) -> BoxFuture<'_, Result<String, CloudError>>;
 
@@ -139,17 +157,36 @@ pub struct Observation {
 pub struct UpgradeReadiness {
     /// The minor versions that the cloud offers the cluster.
     pub minors: BTreeSet<u64>,
+    /// Whether a cluster that is older than all of those goes to the first in one step, with its pools.
+    pub skips_unsupported: bool,
     pub findings: Vec<Finding>,
 }
 
 /// A cloud's objection to an upgrade. It is internal.
 #[doc(hidden)]
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Finding {
     pub name: String,
     pub message: String,
-    /// For a mere warning, the minor version that it is about.
-    pub warns_of: Option<u64>,
+    /// The minor version that it is about, unless it is about any.
+    pub minor: Option<u64>,
+    /// The pool that it is about, or an empty string for the control plane.
+    pub pool: String,
+    /// Whether it becomes an objection only once that version is the next.
+    pub is_warning: bool,
+}
+
+impl Finding {
+    /// Returns the finding about a pool whose operating system the cloud offers only up to the minor version `last`.
+    pub fn of_ended_system(pool: &str, system: &str, last: u64) -> Self {
+        Self {
+            name: format!("Operating system of pool {pool}"),
+            message: format!("{system} ends with 1.{last}, so the pool needs another one first"),
+            minor: Some(last + 1),
+            pool: pool.to_owned(),
+            is_warning: false,
+        }
+    }
 }
 
 /// Whether the cloud is running an operation on a cluster.

@@ -61,10 +61,9 @@ fn operations_are_ordered_and_version_skew_blocks_upgrades() {
                     of_pool("a", "maxSize", "scaling", "3"),
                     leaf("tags", "tags", "x"),
                     leaf("kubernetesVersion", "version", "1.34"),
-                    of_pool("a", "version", "poolVersion", "1.33"),
                     leaf("supportType", "upgradePolicy", "EXTENDED"),
                 ],
-                create: create(json!("1.33")),
+                create: create(Value::Null),
                 delete: vec!["old".into()],
                 ..MergeOutcome::default()
             },
@@ -74,10 +73,38 @@ fn operations_are_ordered_and_version_skew_blocks_upgrades() {
                 "update upgradePolicy",
                 "create pool new",
                 "update scaling of pool a",
-                "update poolVersion of pool a",
                 "delete pool old",
             ],
             &[],
+        ),
+        (
+            "a group that is to get today's version goes first",
+            upstream("1.33", "1.32"),
+            MergeOutcome {
+                pushes: vec![
+                    leaf("kubernetesVersion", "version", "1.34"),
+                    of_pool("a", "version", "poolVersion", "1.33"),
+                ],
+                ..MergeOutcome::default()
+            },
+            &["update poolVersion of pool a"],
+            &[(
+                "kubernetesVersion",
+                "node group a goes first, because it can get 1.33 only while the control plane has that",
+            )],
+        ),
+        (
+            "no group gets an older version than the control plane's",
+            upstream("1.33", "1.31"),
+            MergeOutcome {
+                create: create(json!("1.32")),
+                ..MergeOutcome::default()
+            },
+            &[],
+            &[(
+                "nodeGroups[new]",
+                "version 1.32: EKS gives a node group only the version of its control plane, 1.33",
+            )],
         ),
         (
             "leaves of one call go together",
@@ -218,8 +245,7 @@ fn a_gke_pool_may_be_two_minor_versions_behind() {
         ..MergeOutcome::default()
     };
     for (provider, waits) in [(Provider::Gke, 1), (Provider::Eks, 0)] {
-        let upstream =
-            json!({"kubernetesVersion": "1.34", provider.pools_field(): [{"version": "1.32"}]});
+        let upstream = json!({"kubernetesVersion": "1.34", provider.pools_field(): [{provider.pool_name_field(): "a", "version": "1.32"}]});
         assert_eq!(plan(provider, &upstream, &outcome).waiting.len(), waits);
     }
 }

@@ -1,6 +1,8 @@
 //! How a workload stands in one cluster, as a FleetUpgrade judges it before and after. The module is internal.
 
-use evenkeel_shared::{binding::ResourceBinding, condition, well_known::SCHEDULED, work::Work};
+use evenkeel_shared::{
+    binding::ResourceBinding, condition, moves::MOVING, well_known::SCHEDULED, work::Work,
+};
 use evenkeel_stages::clock::Health;
 
 use crate::{
@@ -46,4 +48,16 @@ pub fn health(binding: &ResourceBinding, work: Option<&Work>, cluster: &str) -> 
     } else {
         Health::Healthy
     }
+}
+
+/// Returns what a workload's move waits for, or why none begins.
+pub fn moving(binding: &ResourceBinding) -> Option<String> {
+    let conditions = &binding.status.as_ref()?.conditions;
+    let held = condition::find(conditions, SCHEDULED).filter(|one| one.status != "True");
+    Some(
+        condition::find(conditions, MOVING)
+            .or(held)?
+            .message
+            .clone(),
+    )
 }

@@ -60,8 +60,25 @@ pub(super) fn problem(upgrade: &FleetUpgrade) -> Option<Problem> {
         ),
         "WaitingForOwner" => (
             "UpgradeWaitsForOwner",
-            "Upgrade the cluster with the tool that manages it".to_owned(),
+            "Upgrade the cluster and its nodes with the tool that manages them".to_owned(),
         ),
+        "Stalled" => {
+            let stalled = (status
+                .clusters
+                .iter()
+                .filter(|one| !one.next_step.is_empty()))
+            .max_by_key(|one| (one.start_time.is_some(), one.stage == status.stage));
+            let window = || {
+                format!(
+                    "Give the stage a window in the RolloutStrategy {}",
+                    upgrade.spec.rollout_strategy_name
+                )
+            };
+            (
+                "UpgradeStalled",
+                stalled.map_or_else(window, |one| one.next_step.clone()),
+            )
+        }
         "StrategyMissing" => (
             "UpgradeBlocked",
             format!(

@@ -235,11 +235,12 @@ interface ClusterUpgrade {
   version?: string;
   drained?: boolean;
   steps?: string[];
-  blocks?: { id: string; message: string; confirmed?: boolean }[];
+  nextStep?: string;
+  blocks?: { id: string; type?: string; message: string; confirmed?: boolean }[];
 }
 
 interface FleetUpgrade extends ApiObject {
-  spec: { kubernetesVersion: string; paused?: boolean };
+  spec: { kubernetesVersion: string; paused?: boolean; evacuate?: boolean; confirmedBlocks?: string[] };
   status?: { phase?: string; stage?: string; message?: string; conditions?: Condition[]; clusters?: ClusterUpgrade[]; approvals?: { stage: string; user: string }[] };
 }
 

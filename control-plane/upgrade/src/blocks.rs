@@ -1,35 +1,19 @@
-//! What speaks against the upgrade of a cluster. The ID of a block changes with what it is about, so a confirmation covers nothing else.
+//! Builds blocks, and finds those that a HostedCluster's own status shows. The ID of a block changes with what it is about, so a confirmation
+//! covers nothing else.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use evenkeel_hosted::provider::UpgradeReadiness;
+use evenkeel_hosted::versions::{max_skew, pools_match_control_plane};
 use evenkeel_shared::{
     names::fnv1a_64,
-    upgrade::{Block, BlockType, DeprecationReport, FleetUpgrade, minor},
+    upgrade::{Block, BlockType, FleetUpgrade, minor},
 };
 
-use crate::{hosted::Hosted, join_truncated, removed_apis::removed_in};
+use crate::{
+    hosted::{Hosted, Part},
+    join_truncated,
+};
 
 const MAX_MESSAGE_CHARS: usize = 300;
 const MAX_ID_CHARS: usize = 160;
-
-/// One object that a Work delivers.
-pub struct Manifest {
-    pub api_version: String,
-    pub kind: String,
-    /// Its name, with its namespace if it has one.
-    pub name: String,
-}
-
-/// What has been read about one cluster. An error says why a check could not be made.
-pub struct Findings {
-    pub manifests: Vec<Manifest>,
-    pub gauge: Result<DeprecationReport, String>,
-    /// The cloud's word, for a hosted cluster.
-    pub cloud: Option<Result<UpgradeReadiness, String>>,
-    /// The workloads that would lose replicas without the cluster, each with why.
-    pub losses: Result<Vec<(String, String)>, String>,
-}
 
 /// Returns a block whose ID has the words of `name`, followed by a hash of `subjects` if there are any.
 pub(crate) fn block(type_: BlockType, name: &str, subjects: &[&str], message: &str) -> Block {
@@ -54,146 +38,115 @@ pub(crate) fn block(type_: BlockType, name: &str, subjects: &[&str], message: &s
     }
 }
 
+/// Returns the block of a check that could not be made.
+pub(crate) fn unchecked(cluster: &str, what: &str, why: &str) -> Block {
+    block(
+        BlockType::CheckFailed,
+        &format!("{cluster} unchecked {what}"),
+        &[],
+        why,
+    )
+}
+
+/// Returns whether a confirmation overrides a block. Past the others, the hosted sync would not send the step.
+pub fn can_be_confirmed(block: &Block) -> bool {
+    !matches!(
+        block.type_,
+        Some(BlockType::HeldOperation | BlockType::VersionSkew)
+    )
+}
+
+pub(crate) fn is_confirmed(block: &Block, upgrade: &FleetUpgrade) -> bool {
+    can_be_confirmed(block) && upgrade.spec.confirmed_blocks.contains(&block.id)
+}
+
 /// Marks the blocks that an upgrade confirms, and returns whether any other is left.
 pub fn apply_confirmations(blocks: &mut [Block], upgrade: &FleetUpgrade) -> bool {
     for block in &mut *blocks {
-        block.confirmed = upgrade.spec.confirmed_blocks.contains(&block.id);
+        block.confirmed = is_confirmed(block, upgrade);
     }
     blocks.iter().any(|block| !block.confirmed)
 }
 
-impl Findings {
-    /// Returns the blocks of a cluster that goes from one minor version to another.
-    pub fn blocks(&self, cluster: &str, (current, target): (u64, u64)) -> Vec<Block> {
-        let minors = current + 1..=target;
-        let unchecked = |what: &str, why: &str| {
-            block(
-                BlockType::CheckFailed,
-                &format!("{cluster} unchecked {what}"),
-                &[],
-                why,
-            )
-        };
-        let mut removed = BTreeMap::<_, BTreeSet<_>>::new();
-        for Manifest {
-            api_version,
-            kind,
-            name,
-        } in &self.manifests
-        {
-            if let Some(minor) =
-                removed_in(api_version, kind).filter(|minor| minors.contains(minor))
-            {
-                removed
-                    .entry((api_version, kind, minor))
-                    .or_default()
-                    .insert(name.as_str());
-            }
-        }
-        let of_works = removed
-            .into_iter()
-            .map(|((api_version, kind, minor), names)| {
-                let message = format!(
-                    "1.{minor} removes {api_version} {kind}, which Works use for {}.",
-                    join_truncated(&names)
-                );
-                block(
-                    BlockType::RemovedApi,
-                    &format!("{cluster} works {kind}"),
-                    &Vec::from_iter(names),
-                    &message,
-                )
-            });
-        let mut blocks: Vec<_> = of_works.collect();
-        match &self.gauge {
-            _ if minors.is_empty() => {}
-            Err(why) => blocks.push(unchecked("apis", &format!("The member's deprecated APIs are unknown: {why}."))),
-            Ok(report) => blocks.extend(report.apis.iter().filter(|api| minors.contains(&api.removed_in)).map(|api| {
-                let message = format!("1.{} removes {} {}, which a client has requested since the member's API server started.", api.removed_in, api.api_version, api.resource);
-                block(BlockType::RequestedApi, &format!("{cluster} requested {} {}", api.resource, api.api_version), &[], &message)
-            })),
-        }
-        match &self.cloud {
-            None => {}
-            Some(Err(why)) => blocks.push(unchecked(
-                "cloud",
-                &format!("The cloud's versions and findings are unknown: {why}."),
-            )),
-            Some(Ok(readiness)) => {
-                blocks.extend(minors.clone().find(|minor| !readiness.minors.contains(minor)).map(|minor| {
-                    let message = format!("The cloud does not offer 1.{minor} to the cluster, in its region and on its channel.");
-                    block(BlockType::VersionNotOffered, &format!("{cluster} not offered 1.{minor}"), &[], &message)
-                }));
-                let findings = (readiness.findings.iter()).filter(|one| {
-                    one.warns_of
-                        .is_none_or(|minor| minor > current + 1 && minor <= target)
-                });
-                blocks.extend(findings.map(|one| {
-                    let message = format!(
-                        "The cloud finds: {}: {}.",
-                        one.name,
-                        one.message.trim_end_matches('.')
-                    );
-                    block(
-                        BlockType::CloudFinding,
-                        &format!("{cluster} finding {}", one.name),
-                        &[],
-                        &message,
-                    )
-                }));
-            }
-        }
-        match &self.losses {
-            Err(why) => blocks.push(unchecked(
-                "loss",
-                &format!("The loss of the cluster cannot be simulated: {why}."),
-            )),
-            Ok(losses) => blocks.extend(losses.first().map(|(_, why)| {
-                let workloads: Vec<_> = losses
-                    .iter()
-                    .map(|(workload, _)| workload.as_str())
-                    .collect();
-                let message = format!(
-                    "Without the cluster, {} would lose replicas: {why}",
-                    join_truncated(&workloads)
-                );
-                block(
-                    BlockType::NotSurvivable,
-                    &format!("{cluster} not survivable"),
-                    &workloads,
-                    &message,
-                )
-            })),
-        }
-        blocks
-    }
+/// Returns the block of a fault that the cloud reports, unless a step of an upgrade is about to end it or has caused it.
+pub(crate) fn of_fault(cluster: &str, hosted: &Hosted) -> Option<Block> {
+    let why =
+        (hosted.unsynced.as_ref()).filter(|_| hosted.is_unhealthy && hosted.edit.is_none())?;
+    Some(block(
+        BlockType::CloudFinding,
+        &format!("{cluster} cloud fault"),
+        &[why],
+        &format!("The cloud reports: {why}"),
+    ))
 }
 
-/// Returns the blocks that a HostedCluster's own status shows before its start.
-pub fn before_start(cluster: &str, hosted: &Hosted, target: u64) -> Vec<Block> {
-    let custom = (hosted.pools.iter())
-        .filter(|pool| pool.has_custom_image && minor(&pool.version) < Some(target));
-    let custom = custom.map(|pool| {
-        let message = format!(
-            "Pool {} has an image of its own, so the upgrade would leave it at {}.",
-            pool.name, pool.version
+/// Returns the blocks that the status of a HostedCluster shows.
+pub(crate) fn of_hosted(
+    cluster: &str,
+    hosted: &Hosted,
+    target: u64,
+    has_steps: bool,
+) -> Vec<Block> {
+    let (provider, current) = (hosted.provider, minor(&hosted.control_plane.requested));
+    let of_pool = |Part {
+                       name,
+                       running,
+                       has_custom_image,
+                       ..
+                   }: &Part| {
+        let (own, skew) = (
+            minor(running).filter(|own| *own < target)?,
+            max_skew(provider),
         );
+        let (type_, id, message) = if *has_custom_image
+            && own + skew < target
+            && current < Some(target)
+        {
+            (
+                BlockType::VersionSkew,
+                format!("skew {name}"),
+                format!(
+                    "Pool {name} has an image of its own at {running}, and may be at most {skew} minor versions behind. Give it a newer image first."
+                ),
+            )
+        } else if *has_custom_image {
+            (
+                BlockType::CustomImage,
+                format!("custom image {name}"),
+                format!(
+                    "Pool {name} has an image of its own, so the upgrade would leave it at {running}."
+                ),
+            )
+        } else {
+            let beyond = current
+                .filter(|current| *current > target && pools_match_control_plane(provider))?;
+            (
+                BlockType::VersionNotOffered,
+                format!("pool {name} 1.{beyond}"),
+                format!(
+                    "{} gives pool {name} only the version of its control plane. A confirmation takes it to 1.{beyond}.",
+                    provider.name()
+                ),
+            )
+        };
+        Some(block(type_, &format!("{cluster} {id}"), &[], &message))
+    };
+    let message = format!(
+        "Its HostedCluster holds a change of {}. Settle that first: kubectl describe hostedcluster {cluster} says what it would do.",
+        join_truncated(&hosted.held)
+    );
+    let held = (has_steps && !hosted.held.is_empty()).then(|| {
         block(
-            BlockType::CustomImage,
-            &format!("{cluster} custom image {}", pool.name),
+            BlockType::HeldOperation,
+            &format!("{cluster} held"),
             &[],
             &message,
         )
     });
-    let unhealthy = (hosted.unsynced.as_ref().filter(|_| hosted.is_unhealthy)).map(|why| {
-        block(
-            BlockType::CloudFinding,
-            &format!("{cluster} cloud fault"),
-            &[why],
-            &format!("The cloud reports: {why}"),
-        )
-    });
-    custom.chain(unhealthy).collect()
+    (hosted.pools.iter().filter_map(of_pool))
+        .chain(held)
+        .chain(of_fault(cluster, hosted))
+        .collect()
 }
 
 /// Returns the blocks that stop every further operation in a cluster: a restore, and a failed operation.

@@ -1,100 +1,136 @@
-//! Advances one cluster of an upgrade: Pending, Draining, Upgrading, Verifying, Soaking, Upgraded. Its steps are derived anew from
-//! what the cloud reports, so an upgrade in the console or by a channel counts.
+//! Advances one cluster of an upgrade: Pending, Draining, Upgrading, Verifying, Soaking, Upgraded.
 
-use evenkeel_shared::{
-    rollout::{ClusterRolloutState as Clock, ClusterRolloutStatus},
-    upgrade::{BlockType, ClusterUpgrade, UpgradeState as State, minor},
-};
-use evenkeel_stages::clock::{self, Health};
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use evenkeel_shared::upgrade::{Block, BlockType, ClusterUpgrade, UpgradeState as State, minor};
+use evenkeel_stages::sequence::describe_window;
 
 use crate::{
-    blocks,
-    fleet::{CheckRequest, Member},
-    gate,
-    plan::{Planner, WAITING, is},
+    blocks, falls,
+    fleet::Member,
+    join_truncated,
+    nodes::{self, OldNodes},
+    plan::{Planner, is},
+    preflight::unhealthy_between_steps,
+    steps::Step,
+    verify,
+    wait::Wait,
 };
 
-/// How old the checks of a cluster may be while it waits to start.
-const PLAN_CHECK_SECONDS: i64 = 600;
+/// What is left to do in a cluster.
+struct Left<'a> {
+    /// The steps of the cloud.
+    steps: Vec<Step>,
+    /// Whether the control plane and the pools run the version.
+    is_at_target: bool,
+    old_nodes: Vec<OldNodes<'a>>,
+}
+
+/// Returns whether a block pauses the whole upgrade once its cluster has started.
+pub(crate) fn is_halt(block: &Block) -> bool {
+    matches!(
+        block.type_,
+        Some(
+            BlockType::OperationFailed
+                | BlockType::Restored
+                | BlockType::VersionFell
+                | BlockType::Unhealthy
+        )
+    )
+}
 
 impl Planner<'_> {
     pub fn advance(&mut self, cluster: &mut ClusterUpgrade) {
-        if is(cluster, &[State::Unchanged, State::Skipped])
-            || (is(cluster, &[State::Upgraded])
-                && (cluster.workloads.is_empty() || self.inputs.holds.contains_key(&cluster.name)))
+        let is_done = is(cluster, &[State::Upgraded, State::Unchanged]);
+        if is(cluster, &[State::Skipped])
+            || (is_done && self.inputs.holds.contains_key(&cluster.name))
         {
             return;
         }
         let Some(member) = self.members.get(&cluster.name).cloned() else {
-            return end(cluster, State::Skipped, "the cluster is deleted");
+            if !is_done {
+                end(cluster, State::Skipped, "the cluster is deleted");
+            }
+            return;
         };
-        let is_waiting = is(cluster, &WAITING);
-        if let Some(strategy) = self
-            .inputs
-            .strategy
-            .filter(|_| is_waiting || self.stage_of(cluster).is_none())
-        {
+        let left = self.read(cluster, &member);
+        let (upgrade, stored) = (self.inputs.upgrade, std::mem::take(&mut cluster.blocks));
+        let has_finished = is_done
+            || is(cluster, &[State::Verifying, State::Soaking])
+            || (is(cluster, &[State::Failed])
+                && stored
+                    .iter()
+                    .any(|block| block.id == verify::unhealthy(cluster).id));
+        if has_finished && (left.is_at_target || !falls::reopen(cluster, &member, self.target)) {
+            cluster.steps.clear();
+            if cluster.start_time.is_some() {
+                self.verify(cluster, &member);
+            }
+            return;
+        }
+        cluster.blocks = Vec::from_iter(falls::track(cluster, &member, &stored, &self.inputs));
+        cluster.blocks.extend(
+            (member.hosted.iter())
+                .flat_map(|hosted| blocks::of_operations(&cluster.name, hosted, upgrade)),
+        );
+        if cluster.start_time.is_none() {
+            self.await_start(cluster, &member, &left, stored);
+        } else {
+            self.take_steps(cluster, &member, &left, stored);
+        }
+    }
+
+    /// Brings a cluster's stage, version and steps up to date.
+    fn read<'m>(&self, cluster: &mut ClusterUpgrade, member: &'m Member) -> Left<'m> {
+        let (upgrade, target, hosted) =
+            (self.inputs.upgrade, self.target, member.hosted.as_deref());
+        let follows_labels = (cluster.start_time.is_none() && !is(cluster, &[State::Unchanged]))
+            || self.stage_of(cluster).is_none();
+        if let Some(strategy) = self.inputs.strategy.filter(|_| follows_labels) {
             cluster
                 .stage
                 .clone_from(&strategy.stage_of(&member.view).name);
         }
-        let hosted = member.hosted.as_deref();
         hosted
             .map_or("", |hosted| hosted.provider.name())
             .clone_into(&mut cluster.provider);
-        cluster
-            .version
-            .clone_from(hosted.map_or(&member.version, |hosted| &hosted.version));
-        cluster.drained &= self.inputs.upgrade.spec.evacuate;
-        let steps = self.steps(&member);
-        let is_at_target = steps.as_ref().is_some_and(Vec::is_empty);
-        cluster.steps = steps.unwrap_or_default();
-        if is_waiting {
-            return self.await_turn(cluster, &member, is_at_target);
+        member.running().clone_into(&mut cluster.version);
+        cluster.drained &= upgrade.spec.evacuate;
+        cluster.cleared_step.clear();
+        if let Some(check) = self.inputs.fleet.check(&cluster.name) {
+            cluster.lowest_supported = check.lowest_supported;
         }
-        let is_idle = hosted.is_none_or(|hosted| hosted.is_idle && hosted.edit.is_none());
-        // A workload may reach the cluster just after it was found drained. The next step then waits for it.
-        if (is(cluster, &[State::Draining]) || (is(cluster, &[State::Upgrading]) && is_idle))
-            && !is_at_target
-            && cluster.drained
-            && !member.is_drained
-        {
-            cluster.state = Some(State::Draining);
-            return "its workloads are leaving".clone_into(&mut cluster.message);
-        }
-        let has_steps = is(cluster, &[State::Draining, State::Upgrading])
-            || (cluster.blocks.iter()).any(|block| {
-                matches!(
-                    block.type_,
-                    Some(BlockType::OperationFailed | BlockType::Restored)
-                )
-            });
-        if has_steps {
-            if !(is_at_target && is_idle) {
-                return self.await_steps(cluster, &member);
-            }
-            cluster.state = Some(State::Verifying);
-        }
-        self.verify(cluster, &member);
-    }
-
-    /// Returns the steps that are left, or `None` if the cluster's version is unknown.
-    fn steps(&self, member: &Member) -> Option<Vec<String>> {
-        Some(match &member.hosted {
-            Some(hosted) => hosted
-                .steps(self.target)?
-                .iter()
-                .map(ToString::to_string)
-                .collect(),
-            None => (minor(&member.version)? + 1..=self.target)
+        let steps = hosted
+            .and_then(|hosted| hosted.steps(target, cluster.lowest_supported))
+            .unwrap_or_default();
+        let current = minor(&cluster.version);
+        cluster.steps = match hosted {
+            Some(_) => steps.iter().map(ToString::to_string).collect(),
+            None => (current.unwrap_or(target).saturating_add(1)..=target)
                 .map(|next| format!("its owner upgrades it to 1.{next}"))
                 .collect(),
-        })
+        };
+        let (is_at_target, old_nodes) = (
+            current.is_some() && cluster.steps.is_empty(),
+            nodes::old(&cluster.name, member, upgrade),
+        );
+        if old_nodes.iter().any(|one| !one.is_managed) && (hosted.is_some() || is_at_target) {
+            cluster.steps.push(format!(
+                "its owner upgrades the nodes that no pool manages to 1.{target}"
+            ));
+        }
+        Left {
+            steps,
+            is_at_target,
+            old_nodes,
+        }
     }
 
-    fn await_turn(&mut self, cluster: &mut ClusterUpgrade, member: &Member, is_at_target: bool) {
-        let (upgrade, name, now) = (self.inputs.upgrade, cluster.name.clone(), self.inputs.now);
+    fn await_start(
+        &mut self,
+        cluster: &mut ClusterUpgrade,
+        member: &Member,
+        left: &Left<'_>,
+        stored: Vec<Block>,
+    ) {
         if !self.selector.matches(&member.view.labels) {
             return end(
                 cluster,
@@ -102,203 +138,165 @@ impl Planner<'_> {
                 "the selector no longer matches the cluster",
             );
         }
-        let obstacle = self.obstacle(&name, member);
+        let mut wait = self.preflight(cluster, member, &left.steps, stored);
+        let has_no_step = left.is_at_target && cluster.steps.is_empty();
+        if has_no_step {
+            cluster
+                .blocks
+                .retain(|block| block.type_ != Some(BlockType::Restored));
+            wait = wait
+                .filter(|wait| *wait != Wait::NotReady)
+                .or_else(|| self.await_nodes(cluster, &left.old_nodes));
+        }
+        let is_blocked = blocks::apply_confirmations(&mut cluster.blocks, self.inputs.upgrade);
         // Another upgrade, or the console, may be half way.
-        if is_at_target
-            && !self.inputs.holds.contains_key(&name)
-            && member.hosted.as_ref().is_none_or(|hosted| hosted.is_idle)
-        {
+        if has_no_step && !is_blocked && matches!(wait, None | Some(Wait::LastUpgrade)) {
             return end(cluster, State::Unchanged, "");
         }
-        let check = self.inputs.fleet.check(&name);
-        let is_current = check.as_ref().is_some_and(|check| {
-            now.duration_since(check.at).as_secs() < PLAN_CHECK_SECONDS
-                && check.request.context.1 == upgrade.spec.evacuate
-        });
-        if !is_current && !cluster.steps.is_empty() {
-            let request = CheckRequest {
-                is_thorough: cluster.first_check_time.is_none(),
-                context: self.context(),
-            };
-            self.checks.insert(name.clone(), request);
-        }
-        // After a restart, the stored blocks stand until the checks have been made again.
-        if let Some(check) = check {
-            cluster.first_check_time.get_or_insert(Time(now));
-            cluster.blocks = check.blocks;
-            if let Some(hosted) = &member.hosted {
-                cluster
-                    .blocks
-                    .extend(blocks::before_start(&name, hosted, self.target));
-                cluster
-                    .blocks
-                    .extend(blocks::of_operations(&name, hosted, upgrade));
+        cluster.state = Some(match is_blocked {
+            true if cluster
+                .blocks
+                .iter()
+                .any(|block| block.type_ == Some(BlockType::VersionFell)) =>
+            {
+                State::Failed
             }
-        }
-        let is_blocked = blocks::apply_confirmations(&mut cluster.blocks, upgrade);
-        cluster.state = Some(if is_blocked {
-            State::Blocked
-        } else {
-            State::Pending
+            true => State::Blocked,
+            false => State::Pending,
         });
-        cluster.message = obstacle.unwrap_or_default();
+        self.wait(cluster, wait);
     }
 
-    /// Returns what keeps a cluster from starting, and passes without a confirmation.
-    fn obstacle(&self, name: &str, member: &Member) -> Option<String> {
-        if let Some(hold) = self.inputs.holds.get(name) {
-            return Some(format!("FleetUpgrade {} holds it", hold.upgrade));
+    /// Returns the wait for the nodes of a cluster whose cloud has nothing left to do. Those of a pool may only not be reported yet.
+    fn await_nodes(&self, cluster: &mut ClusterUpgrade, old: &[OldNodes<'_>]) -> Option<Wait> {
+        let is_overdue = self.is_overdue(cluster);
+        let named = old.iter().filter(|one| is_overdue || !one.is_managed);
+        cluster
+            .blocks
+            .extend(named.map(|one| one.block(&cluster.name)));
+        let first = old.iter().min_by_key(|one| one.is_managed)?;
+        Some(if first.is_managed {
+            Wait::Nodes
+        } else {
+            Wait::Owner
+        }(first.to_string()))
+    }
+
+    fn take_steps(
+        &mut self,
+        cluster: &mut ClusterUpgrade,
+        member: &Member,
+        left: &Left<'_>,
+        stored: Vec<Block>,
+    ) {
+        let (upgrade, hosted) = (self.inputs.upgrade, member.hosted.as_deref());
+        let is_busy = hosted.is_some_and(|hosted| !hosted.is_idle || hosted.edit.is_some());
+        let running = hosted.filter(|hosted| hosted.is_operating || hosted.updating.is_some());
+        cluster.state = Some(State::Upgrading);
+        let wait = if let Some(hosted) = running {
+            Wait::Operation {
+                what: hosted.updating.clone().unwrap_or_default(),
+                is_overdue: hosted.is_overdue,
+            }
+        } else if cluster.drained && !member.is_drained && !cluster.steps.is_empty() {
+            // A workload may reach the cluster just after it was found drained. The next step then waits for it.
+            cluster.state = Some(State::Draining);
+            Wait::Drain(self.describe_staying(&cluster.name))
+        } else if hosted.is_some() && !left.is_at_target {
+            self.clear_step(cluster, member, &left.steps, stored)
+        } else if !left.is_at_target {
+            Wait::Owner(format!("its owner is to upgrade it to 1.{}", self.target))
+        } else if let Some(hosted) = hosted.filter(|_| is_busy) {
+            Wait::Sync(
+                hosted
+                    .unsynced
+                    .clone()
+                    .unwrap_or_else(|| "its last step is ending".to_owned()),
+            )
+        } else {
+            cluster
+                .blocks
+                .extend(nodes::blocks(&cluster.name, member, upgrade, false));
+            let wait = self.await_nodes(cluster, &left.old_nodes);
+            if wait.is_none() && !blocks::apply_confirmations(&mut cluster.blocks, upgrade) {
+                (cluster.state, cluster.blocks) = (Some(State::Verifying), Vec::new());
+                cluster.reached.clear();
+                return self.verify(cluster, member);
+            }
+            wait.unwrap_or(Wait::Check)
+        };
+        blocks::apply_confirmations(&mut cluster.blocks, upgrade);
+        match cluster
+            .blocks
+            .iter()
+            .rfind(|block| is_halt(block) && !block.confirmed)
+        {
+            Some(halt) => {
+                (cluster.state, cluster.message) = (Some(State::Failed), halt.message.clone());
+            }
+            None => self.wait(cluster, Some(wait)),
         }
-        let hosted = member.hosted.as_ref();
-        if !member.view.ready || (hosted.is_none() && minor(&member.version).is_none()) {
-            return Some("it is not Ready".to_owned());
+    }
+
+    /// Runs the preflight of the next step, and lets the step through if it passes.
+    fn clear_step(
+        &mut self,
+        cluster: &mut ClusterUpgrade,
+        member: &Member,
+        steps: &[Step],
+        stored: Vec<Block>,
+    ) -> Wait {
+        let (upgrade, now) = (self.inputs.upgrade, self.inputs.now);
+        let was_unhealthy = stored
+            .iter()
+            .any(|block| block.type_ == Some(BlockType::Unhealthy));
+        if let Some(wait) = self.preflight(cluster, member, steps, stored) {
+            if let Wait::Workloads(why) = &wait
+                && (was_unhealthy || self.is_overdue(cluster))
+            {
+                cluster.blocks.push(unhealthy_between_steps(cluster, why));
+            }
+            return wait;
         }
-        if member.has_upgrade_taints || hosted.is_some_and(|hosted| hosted.edit.is_some()) {
-            return Some("the last step of another FleetUpgrade has not ended".to_owned());
+        let closed = self
+            .stage_of(cluster)
+            .filter(|stage| !stage.windows().is_open(now));
+        if let Some(stage) = closed {
+            return Wait::Gate(format!("it waits for {}", describe_window(stage, now)));
         }
-        let busy = hosted.filter(|hosted| !hosted.is_idle)?;
-        Some(format!(
-            "its HostedCluster is not idle: {}",
-            busy.updating
-                .as_deref()
-                .or(busy.unsynced.as_deref())
-                .unwrap_or("its spec has changed")
+        let is_blocked = blocks::apply_confirmations(&mut cluster.blocks, upgrade);
+        if self.is_paused() && !is_blocked {
+            return Wait::Gate("the upgrade is paused".to_owned());
+        }
+        if !self.is_checked(cluster, false) || is_blocked {
+            return if is_blocked {
+                Wait::Gate("its next step is blocked".to_owned())
+            } else {
+                Wait::Check
+            };
+        }
+        cluster.cleared_step = cluster.steps.first().cloned().unwrap_or_default();
+        let refusal = (member.hosted.as_ref())
+            .filter(|hosted| hosted.edit.is_some() && hosted.is_refused)
+            .and_then(|hosted| hosted.unsynced.as_ref());
+        Wait::Sending(refusal.map_or_else(
+            || cluster.cleared_step.clone(),
+            |why| format!("{}, which is tried again: {why}", cluster.cleared_step),
         ))
     }
 
-    fn await_steps(&self, cluster: &mut ClusterUpgrade, member: &Member) {
-        let (upgrade, name) = (self.inputs.upgrade, cluster.name.as_str());
-        cluster.state = Some(State::Upgrading);
-        let Some(hosted) = &member.hosted else {
-            cluster.blocks.clear();
-            cluster.message = format!("its owner is to upgrade it to 1.{}", self.target);
-            return;
-        };
-        cluster.blocks = blocks::of_operations(name, hosted, upgrade);
-        blocks::apply_confirmations(&mut cluster.blocks, upgrade);
-        if let Some(block) = cluster.blocks.iter().rfind(|block| !block.confirmed) {
-            cluster.message.clone_from(&block.message);
-            return cluster.state = Some(State::Failed);
-        }
-        let was_upgrading =
-            gate::entry(upgrade, name).is_some_and(|stored| is(stored, &[State::Upgrading]));
-        let closed = gate::closed(
-            upgrade,
-            self.inputs.strategy,
-            (name, hosted),
-            self.inputs.now,
-        )
-        .filter(|_| was_upgrading);
-        let step = cluster
-            .steps
-            .first()
-            .map(|step| format!("next is the {step}"));
-        let message = hosted
-            .updating
-            .clone()
-            .or(closed)
-            .or_else(|| gate::unproven(member))
-            .or(hosted.unsynced.clone())
-            .or(step);
-        cluster.message = format!("{:.300}", message.unwrap_or_default());
-    }
-
-    /// Ends the drain once the cluster is Ready at the new version, and runs the clocks of its soak and its deadline.
-    fn verify(&self, cluster: &mut ClusterUpgrade, member: &Member) {
-        let (now, Some((stage, strategy))) = (
-            self.inputs.now,
-            self.stage_of(cluster).zip(self.inputs.strategy),
-        ) else {
-            return;
-        };
-        let is_up = member.view.ready && minor(&member.version) >= Some(self.target);
-        if is_up && cluster.drained {
-            (cluster.drained, cluster.return_time) = (false, Some(Time(now)));
-            (cluster.since, cluster.unhealthy_seconds) = (None, None);
-        }
-        let health = match (is_up, member.view.ready) {
-            (true, _) => self.health(cluster, member),
-            (false, true) => Health::Unhealthy(format!("its agent reports {}", member.version)),
-            (false, false) => Health::Unhealthy("it is not Ready".to_owned()),
-        };
-        let states = [
-            (State::Verifying, Clock::Updating),
-            (State::Soaking, Clock::Soaking),
-            (State::Upgraded, Clock::Updated),
-            (State::Failed, Clock::Failed),
-        ];
-        let mut clocks = ClusterRolloutStatus {
-            state: (states
-                .iter()
-                .find(|(state, _)| Some(state) == cluster.state.as_ref()))
-            .map(|(_, clock)| clock.clone()),
-            message: std::mem::take(&mut cluster.message),
-            since: cluster.since.take(),
-            healthy_seconds: cluster.healthy_seconds,
-            unhealthy_seconds: cluster.unhealthy_seconds,
-            ..ClusterRolloutStatus::default()
-        };
-        clock::advance(
-            &mut clocks,
-            (&health, None),
-            stage.soak,
-            strategy.progress_deadline,
-            now,
-        );
-        cluster.state = (states
-            .into_iter()
-            .find(|(_, clock)| Some(clock) == clocks.state.as_ref()))
-        .map(|(state, _)| state);
-        (cluster.message, cluster.since) = (clocks.message, clocks.since);
-        (cluster.healthy_seconds, cluster.unhealthy_seconds) =
-            (clocks.healthy_seconds, clocks.unhealthy_seconds);
-        cluster.blocks.clear();
-        if is(cluster, &[State::Failed]) {
-            let message = format!(
-                "The cluster is not healthy after its upgrade: {}",
-                cluster.message
-            );
-            cluster.blocks.push(blocks::block(
-                BlockType::Unhealthy,
-                &format!("{} unhealthy", cluster.name),
-                &[],
-                &message,
-            ));
-            if !blocks::apply_confirmations(&mut cluster.blocks, self.inputs.upgrade) {
-                (cluster.state, cluster.drained, cluster.workloads) =
-                    (Some(State::Upgraded), false, Vec::new());
-            }
-        }
-    }
-
-    /// Returns the health of the workloads that were healthy at the start.
-    fn health(&self, cluster: &ClusterUpgrade, member: &Member) -> Health {
-        let mut waiting = None;
-        if member.has_upgrade_taints {
-            return Health::Waiting("its drain is ending".to_owned());
-        }
-        if !member.is_trusted {
-            return Health::Waiting("its reports may be out of date".to_owned());
-        }
-        for workload in (cluster.workloads.iter())
-            .filter_map(|key| self.inputs.fleet.workload(key, &cluster.name))
-        {
-            match workload.health {
-                Health::Healthy => {}
-                Health::Unhealthy(why) => {
-                    return Health::Unhealthy(format!("{}: {why}", workload.title));
-                }
-                Health::Waiting(why) => {
-                    waiting = waiting.or(Some(format!("{}: {why}", workload.title)));
-                }
-            }
-        }
-        waiting.map_or(Health::Healthy, Health::Waiting)
+    /// Names the workloads that have yet to leave a cluster, the first with what it waits for.
+    fn describe_staying(&self, cluster: &str) -> String {
+        let staying = self.inputs.fleet.workloads(cluster);
+        let why = (staying.first().and_then(|one| one.moving.as_ref()))
+            .map(|why| format!(". {}", why.trim_end_matches('.')));
+        join_truncated(staying.iter().map(|one| &one.title)) + &why.unwrap_or_default()
     }
 }
 
 fn end(cluster: &mut ClusterUpgrade, state: State, message: &str) {
     (cluster.state, cluster.drained, cluster.since) = (Some(state), false, None);
     (cluster.steps, cluster.blocks) = (Vec::new(), Vec::new());
+    cluster.reached.clear();
     message.clone_into(&mut cluster.message);
 }

@@ -3,18 +3,22 @@
 //! The spec manages no more after a step than before: a field or a pool that was added for it is taken out again. Otherwise the
 //! owner's file would seem to delete that pool.
 
-use evenkeel_hosted::plan::pool_version_field;
+use evenkeel_hosted::{plan::pool_version_field, versions::pools_match_control_plane};
 use evenkeel_shared::{
     hosted::Provider,
     upgrade::{EDIT_ANNOTATION, FleetUpgrade, SpecEdit, UPGRADED_ANNOTATION, minor},
 };
 use serde_json::{Value, json};
 
-use crate::hosted::{Hosted, Step, edit_of, failure_of, follows_from, items, text};
+use crate::{
+    gate,
+    hosted::{Hosted, edit_of, failure_of, follows_from, items, text},
+    steps::Step,
+};
 
 /// The version of a pool, or of the control plane if the name is empty, in a provider config.
 #[derive(Clone, Copy)]
-struct VersionField<'a>(Provider, &'a str);
+pub(crate) struct VersionField<'a>(pub Provider, pub &'a str);
 
 impl VersionField<'_> {
     fn name(self) -> &'static str {
@@ -46,7 +50,7 @@ impl VersionField<'_> {
         }
     }
 
-    fn get(self, config: &Value) -> &str {
+    pub fn get(self, config: &Value) -> &str {
         self.parent(config)
             .map_or("", |parent| text(&parent[self.name()]))
     }
@@ -117,10 +121,15 @@ pub fn next(object: &Value, holder: Option<(&FleetUpgrade, bool)>) -> Option<Val
     } else {
         let (upgrade, _) =
             holder.filter(|(_, may_start)| *may_start && hosted.is_idle && !hosted.is_deleting)?;
-        let steps = hosted.steps(minor(&upgrade.spec.kubernetes_version)?)?;
-        write(object, &hosted, steps.into_iter().next()?, upgrade)?
+        write(
+            object,
+            &hosted,
+            gate::next_step(upgrade, text(&object["metadata"]["name"]), &hosted)?,
+            upgrade,
+        )?
     };
-    if next["spec"] != object["spec"] {
+    // A step that repeats a request changes no value, but the hosted sync has to look at it.
+    if next["spec"] != object["spec"] || hosted.edit.is_none() {
         next["metadata"]["generation"] = (object["metadata"]["generation"]
             .as_i64()
             .unwrap_or_default()
@@ -133,7 +142,12 @@ pub fn next(object: &Value, holder: Option<(&FleetUpgrade, bool)>) -> Option<Val
 fn write(
     object: &Value,
     hosted: &Hosted,
-    Step { pool, version, .. }: Step,
+    Step {
+        pool,
+        version,
+        repeats,
+        ..
+    }: Step,
     upgrade: &FleetUpgrade,
 ) -> Option<Value> {
     let (provider, mut next) = (hosted.provider, object.clone());
@@ -141,24 +155,28 @@ fn write(
         VersionField(provider, &pool),
         &mut next["spec"][provider.config_field()],
     );
-    let (previous, adds_pool) = (field.get(config).to_owned(), field.parent(config).is_none());
+    let (previous, adds_pool) = (
+        field.get(config).to_owned(),
+        !repeats && field.parent(config).is_none(),
+    );
     let is_removed = adds_pool
         && field
             .parent(&object["status"][provider.status_field()]["syncedSpec"])
             .is_some();
     // The user's own edit goes first.
-    if is_removed || minor(&previous) >= minor(&version) {
+    if is_removed || (!repeats && minor(&previous) >= minor(&version)) {
         return None;
     }
     // The merge confirms a version that both sides have set only some time after the last edit of the spec. A step before that
     // would conflict, and each further attempt would put the confirmation off again.
-    if field.has_outdated_base(&object["status"]) && !field.conflicts(&object["status"]) {
+    if !repeats && field.has_outdated_base(&object["status"]) && !field.conflicts(&object["status"])
+    {
         return None;
     }
     let adds_list = adds_pool && config[provider.pools_field()].is_null();
     if adds_pool {
         field.add_pool(config, &version);
-    } else {
+    } else if !repeats {
         field.set(config, &version);
     }
     let edit = SpecEdit {
@@ -174,6 +192,7 @@ fn write(
         previous,
         adds_pool,
         adds_list,
+        repeats,
     };
     let annotations = &mut next["metadata"]["annotations"];
     annotations[EDIT_ANNOTATION] = json!(edit).to_string().into();
@@ -188,11 +207,11 @@ fn release(object: &Value, hosted: &Hosted, edit: &SpecEdit, is_held: bool) -> O
         VersionField(provider, &edit.pool),
         &object["spec"][provider.config_field()],
     );
-    let is_in_spec = field.get(config) == edit.version;
-    let conflicts = hosted.is_idle && field.conflicts(status);
+    let is_in_spec = !edit.repeats && field.get(config) == edit.version;
+    let conflicts = !edit.repeats && hosted.is_idle && field.conflicts(status);
     let (upstream, has_reached) = (hosted.version_of(&edit.pool), hosted.has_reached(edit));
     let is_pending = is_held
-        && is_in_spec
+        && (is_in_spec || (edit.repeats && upstream.and_then(minor) == minor(&edit.version)))
         && upstream.is_some()
         && !conflicts
         && !(has_reached && hosted.is_idle);
@@ -278,6 +297,20 @@ pub fn keep_versions(old: &Value, new: &mut Value) -> Vec<String> {
         }
         field.set(config, had);
         kept.extend(given.map(|_| field.path()));
+    }
+    // The cloud would reject a new pool with the version that the rest of an outdated file has.
+    let is_new = |name: &&str| hosted.part(name).is_none() && pools_match_control_plane(provider);
+    let added: Vec<_> = (items(&config[provider.pools_field()])
+        .map(|pool| text(&pool[provider.pool_name_field()])))
+    .filter(is_new)
+    .map(str::to_owned)
+    .collect();
+    for field in added.iter().map(|name| VersionField(provider, name)) {
+        let current = &hosted.control_plane.requested;
+        if minor(field.get(config)).is_some_and(|given| Some(given) < minor(current)) {
+            field.set(config, current);
+            kept.push(field.path());
+        }
     }
     kept
 }

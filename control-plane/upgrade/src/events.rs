@@ -40,6 +40,17 @@ fn of_cluster(
             false,
         ));
     }
+    let is_blocked = |one: &ClusterUpgrade| one.blocks.iter().any(|block| !block.confirmed);
+    if cluster.state == Some(State::Upgrading)
+        && is_blocked(cluster)
+        && !before.is_some_and(is_blocked)
+    {
+        return Some((
+            "ClusterUpgradeBlocked",
+            format!("Cluster {described} is blocked."),
+            true,
+        ));
+    }
     Some(
         match cluster
             .state
@@ -129,6 +140,7 @@ pub fn between(before: &FleetUpgradeStatus, after: &FleetUpgradeStatus) -> Vec<U
         "NeedsApproval" => Some(("UpgradeAwaitingApproval", false)),
         "WaitingForOwner" => Some(("UpgradeAwaitingOwner", false)),
         "WaitingForWindow" => Some(("UpgradeAwaitingWindow", is_drained)),
+        "Stalled" => Some(("UpgradeStalled", true)),
         "Paused" | "Failed" => Some(("UpgradePaused", true)),
         "Succeeded" => Some(("UpgradeSucceeded", false)),
         _ => (before.phase == Some(Phase::Paused)).then_some(("UpgradeResumed", false)),

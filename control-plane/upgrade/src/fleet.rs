@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use evenkeel_placement::fleet::ClusterView;
-use evenkeel_shared::upgrade::{Block, FleetUpgrade, SELECTION_ANNOTATION, Selection};
+use evenkeel_shared::upgrade::{Block, FleetUpgrade, NodeReport, SELECTION_ANNOTATION, Selection};
 use evenkeel_stages::clock::Health;
 use jiff::Timestamp;
 
@@ -15,6 +15,8 @@ pub struct Member {
     pub view: Arc<ClusterView>,
     /// The version that its agent reports.
     pub version: String,
+    /// What its agent reports about its nodes, unless the agent is too old for that.
+    pub nodes: Option<NodeReport>,
     /// Whether it has been Ready for so long that its reports describe the present.
     pub is_trusted: bool,
     /// Whether it has the drain taint, and all workloads that can leave have left.
@@ -22,6 +24,13 @@ pub struct Member {
     /// Whether it has taints from an upgrade.
     pub has_upgrade_taints: bool,
     pub hosted: Option<Arc<Hosted>>,
+}
+
+impl Member {
+    /// Returns the version that its control plane runs.
+    pub fn running(&self) -> &str {
+        (self.hosted.as_ref()).map_or(&self.version, |hosted| &hosted.control_plane.running)
+    }
 }
 
 /// A workload with regard to one cluster.
@@ -34,6 +43,8 @@ pub struct Workload {
     /// The Ready clusters that have a copy.
     pub clusters: Vec<String>,
     pub health: Health,
+    /// What its binding says about its move, if it has one.
+    pub moving: Option<String>,
 }
 
 /// The result of the checks that need a cloud, an agent or the scheduler.
@@ -42,13 +53,17 @@ pub struct Check {
     pub request: CheckRequest,
     pub at: Timestamp,
     pub blocks: Vec<Block>,
+    /// The version to which the cloud takes a cluster that is out of support, if that skips any.
+    pub lowest_supported: Option<u64>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CheckRequest {
     /// Whether the agent reads its gauge again.
     pub is_thorough: bool,
-    /// The clusters that were being upgraded, and whether the upgrade evacuated. The checks depend on both.
+    /// The cluster's version and its next step.
+    pub position: (String, String),
+    /// The other clusters that were being upgraded, and whether the upgrade evacuated. The checks depend on both.
     pub context: (Vec<String>, bool),
 }
 

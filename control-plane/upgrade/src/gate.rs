@@ -1,12 +1,12 @@
 //! Whether a step of an upgrade may start. The hosted sync asks again before each request, which may come long after the edit.
 
 use evenkeel_shared::upgrade::{
-    ClusterUpgrade, FleetUpgrade, UpgradePhase, UpgradeState as State, minor,
+    BlockType, ClusterUpgrade, FleetUpgrade, UpgradePhase, UpgradeState as State, minor,
 };
 use evenkeel_stages::{sequence::describe_window, strategy::Strategy};
 use jiff::Timestamp;
 
-use crate::{blocks, fleet::Member, hosted::Hosted};
+use crate::{blocks, hosted::Hosted, steps::Step};
 
 /// Returns the stored entry of a cluster.
 pub fn entry<'a>(upgrade: &'a FleetUpgrade, cluster: &str) -> Option<&'a ClusterUpgrade> {
@@ -18,13 +18,20 @@ pub fn entry<'a>(upgrade: &'a FleetUpgrade, cluster: &str) -> Option<&'a Cluster
         .find(|one| one.name == cluster)
 }
 
-/// Returns why a cluster has not shown that it survived its last step, or `None` if the next may follow. Ready alone lags by the grace period.
-pub fn unproven(member: &Member) -> Option<String> {
-    if !member.view.ready {
-        return Some("it is not Ready".to_owned());
-    }
-    let is_behind = minor(&member.version) < minor(&member.hosted.as_ref()?.version);
-    is_behind.then(|| format!("its agent still reports {}", member.version))
+pub(crate) fn next_step(upgrade: &FleetUpgrade, cluster: &str, hosted: &Hosted) -> Option<Step> {
+    let lowest_supported = entry(upgrade, cluster).and_then(|entry| entry.lowest_supported);
+    hosted
+        .steps(minor(&upgrade.spec.kubernetes_version)?, lowest_supported)?
+        .into_iter()
+        .next()
+}
+
+/// Returns whether a user has confirmed a finding of a cluster's cloud.
+pub fn overrides_findings(upgrade: &FleetUpgrade, cluster: &str) -> bool {
+    (entry(upgrade, cluster)
+        .iter()
+        .flat_map(|entry| &entry.blocks))
+    .any(|block| block.confirmed && block.type_ == Some(BlockType::CloudFinding))
 }
 
 /// Returns why no cloud operation of an upgrade may start in a cluster now, or `None` if one may.
@@ -60,6 +67,12 @@ pub fn closed(
         None => waits("waits for its RolloutStrategy"),
         Some(stage) if !stage.windows().is_open(now) => {
             waits(&format!("waits for {}", describe_window(stage, now)))
+        }
+        Some(_)
+            if next_step(upgrade, cluster, hosted)
+                .is_none_or(|step| step.to_string() != entry.cleared_step) =>
+        {
+            waits("has not cleared the step")
         }
         Some(_) => None,
     }

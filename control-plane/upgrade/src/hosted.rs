@@ -1,6 +1,4 @@
-//! A HostedCluster's versions and operations, and the steps that take it to a version.
-
-use std::fmt;
+//! A HostedCluster's versions and operations.
 
 use evenkeel_hosted::{
     merge::{is_auto_provisioned, is_switch_on},
@@ -8,22 +6,27 @@ use evenkeel_hosted::{
     plan::pool_version_field,
 };
 use evenkeel_shared::{
-    hosted::Provider,
+    hosted::{Provider, safety::UnfinishedPart},
     upgrade::{EDIT_ANNOTATION, SpecEdit, minor},
 };
 use jiff::Timestamp;
 use serde::Deserialize as _;
 use serde_json::Value;
 
+use crate::edit::VersionField;
+
+pub(crate) const CONTROL_PLANE: &str = "control plane";
+
 /// What an upgrade needs of a HostedCluster.
 #[derive(Clone, Debug)]
 pub struct Hosted {
     pub provider: Provider,
-    /// The version of the control plane, as the cloud reports it. It is empty until the cluster has been synced.
-    pub version: String,
-    pub pools: Vec<Pool>,
+    /// Its versions are empty until the cluster has been synced.
+    pub control_plane: Part,
+    /// The node pools that the cloud does not provision by itself.
+    pub pools: Vec<Part>,
     /// Whether the pools change with the control plane, as on a channel of AKS.
-    upgrades_together: bool,
+    pub(crate) upgrades_together: bool,
     /// Whether an operation is running, or has yet to reach the base of the merge.
     pub is_operating: bool,
     /// Whether the spec has been compared with the cloud, and the cloud is doing nothing.
@@ -33,18 +36,31 @@ pub struct Hosted {
     pub unsynced: Option<String>,
     /// Whether that message is about a fault that the cloud reports.
     pub is_unhealthy: bool,
+    /// Whether it is about a request that the cloud has not carried out.
+    pub is_refused: bool,
     /// The message of the condition Updating, if that is True.
     pub updating: Option<String>,
+    /// Whether that operation takes longer than it should.
+    pub is_overdue: bool,
+    /// The paths of the changes that wait for a confirmation.
+    pub held: Vec<String>,
     pub failures: Vec<Failure>,
     pub edit: Option<SpecEdit>,
     pub restore_time: Option<Timestamp>,
 }
 
-/// A node pool that the cloud does not provision by itself.
+/// A control plane or a node pool.
 #[derive(Clone, Debug)]
-pub struct Pool {
+pub struct Part {
+    /// The name of the pool, or an empty string for the control plane.
     pub name: String,
-    pub version: String,
+    /// The version in the spec, if that has one.
+    pub desired: String,
+    /// The version that the cloud has accepted. AKS shows it at once, and keeps it if the operation fails.
+    pub requested: String,
+    pub running: String,
+    /// Whether AKS reports it as failed. It may then show even the running version as the new one.
+    pub has_failed: bool,
     pub has_custom_image: bool,
 }
 
@@ -53,26 +69,6 @@ pub struct Failure {
     pub token: String,
     pub operation: Operation,
     pub message: String,
-}
-
-/// One cloud operation.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Step {
-    /// The pool, or an empty string for the control plane.
-    pub pool: String,
-    pub version: String,
-    includes_pools: bool,
-}
-
-impl fmt::Display for Step {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let minor = minor(&self.version).unwrap_or_default();
-        match (self.pool.as_str(), self.includes_pools) {
-            ("", false) => write!(formatter, "control plane to 1.{minor}"),
-            ("", true) => write!(formatter, "control plane and pools to 1.{minor}"),
-            (pool, _) => write!(formatter, "pool {pool} to 1.{minor}"),
-        }
-    }
 }
 
 pub(crate) fn items(list: &Value) -> impl Iterator<Item = &Value> {
@@ -103,14 +99,41 @@ pub fn follows_from(operation: &Operation, edit: &SpecEdit) -> bool {
     }
 }
 
-fn pool_of(provider: Provider, pool: &Value) -> Pool {
-    // EKS reports no GPU setting for an AMI that a user's launch template names.
-    let has_own_template = !text(&pool["launchTemplate"]["id"]).is_empty() && pool["gpu"].is_null();
-    Pool {
-        name: text(&pool[provider.pool_name_field()]).to_owned(),
-        version: text(&pool[pool_version_field(provider)]).to_owned(),
-        has_custom_image: provider == Provider::Eks
-            && (has_own_template || !text(&pool["imageId"]).is_empty()),
+impl Part {
+    /// Reads a pool of a HostedCluster's `upstream`, or without one its control plane.
+    fn of(provider: Provider, object: &Value, upstream: &Value, pool: Option<&Value>) -> Self {
+        let name = pool.map_or("", |pool| text(&pool[provider.pool_name_field()]));
+        let field = VersionField(provider, name);
+        let requested = pool.map_or_else(
+            || field.get(upstream),
+            |pool| text(&pool[pool_version_field(provider)]),
+        );
+        let unfinished = (items(&object["status"]["unfinished"]))
+            .filter_map(|one| UnfinishedPart::deserialize(one).ok())
+            .find(|one| one.pool == name);
+        // EKS reports no GPU setting for an AMI that a user's launch template names.
+        let has_own_image = |pool: &Value| {
+            (!text(&pool["launchTemplate"]["id"]).is_empty() && pool["gpu"].is_null())
+                || !text(&pool["imageId"]).is_empty()
+        };
+        Self {
+            name: name.to_owned(),
+            desired: field
+                .get(&object["spec"][provider.config_field()])
+                .to_owned(),
+            requested: requested.to_owned(),
+            has_failed: provider == Provider::Aks
+                && unfinished.as_ref().is_some_and(|one| one.failed),
+            running: unfinished.map_or_else(|| requested.to_owned(), |one| one.running),
+            has_custom_image: provider == Provider::Eks && pool.is_some_and(has_own_image),
+        }
+    }
+
+    pub(crate) fn title(&self) -> String {
+        match self.name.as_str() {
+            "" => CONTROL_PLANE.to_owned(),
+            name => format!("pool {name}"),
+        }
     }
 }
 
@@ -148,8 +171,10 @@ impl Hosted {
             items(&upstream[provider.pools_field()]).filter(|pool| !is_auto_provisioned(pool));
         Some(Self {
             provider,
-            version: text(&upstream["kubernetesVersion"]).to_owned(),
-            pools: pools.map(|pool| pool_of(provider, pool)).collect(),
+            control_plane: Part::of(provider, object, upstream, None),
+            pools: pools
+                .map(|pool| Part::of(provider, object, upstream, Some(pool)))
+                .collect(),
             upgrades_together: provider == Provider::Aks
                 && is_switch_on(&upstream["upgradeChannel"]),
             is_operating,
@@ -162,7 +187,12 @@ impl Hosted {
             is_deleting: object["metadata"]["deletionTimestamp"].is_string(),
             unsynced: (synced["status"] != "True").then(|| text(&synced["message"]).to_owned()),
             is_unhealthy: ["FailedInCloud", "Unhealthy"].contains(&text(&synced["reason"])),
+            is_refused: ["Retrying", "PushFailed"].contains(&text(&synced["reason"])),
             updating: (updating["status"] == "True").then(|| text(&updating["message"]).to_owned()),
+            is_overdue: updating["reason"] == "Overdue",
+            held: (items(&status["heldOperations"]).filter(|one| one["confirmed"] != true))
+                .map(|one| text(&one["path"]).to_owned())
+                .collect(),
             failures: items(&status["failedOperations"])
                 .chain([operation])
                 .filter_map(failure_of)
@@ -172,57 +202,26 @@ impl Hosted {
         })
     }
 
-    /// Returns the version of a pool, or of the control plane if `pool` is empty.
+    pub(crate) fn parts(&self) -> impl Iterator<Item = &Part> + Clone {
+        [&self.control_plane].into_iter().chain(&self.pools)
+    }
+
+    /// Returns a pool, or the control plane if `pool` is empty.
+    pub(crate) fn part(&self, pool: &str) -> Option<&Part> {
+        self.parts().find(|one| one.name == pool)
+    }
+
     pub(crate) fn version_of(&self, pool: &str) -> Option<&str> {
-        let found = self.pools.iter().find(|one| one.name == pool);
-        if pool.is_empty() {
-            Some(&self.version)
-        } else {
-            found.map(|pool| pool.version.as_str())
-        }
+        self.part(pool).map(|one| one.requested.as_str())
     }
 
-    /// Returns the steps to a minor version, or `None` until the cluster has been synced.
-    ///
-    /// The control plane rises by one minor version at a time, and the pools follow each time. A pool that is behind at the start
-    /// goes first, so no cloud's limit on the skew is ever reached.
-    pub fn steps(&self, target: u64) -> Option<Vec<Step>> {
-        let current = minor(&self.version)?;
-        let pools = self.pools.iter().filter(|pool| !pool.has_custom_image);
-        let (mut steps, first) = (Vec::new(), current.min(target));
-        for next in first..=target {
-            let step = |pool: &str, version| Step {
-                pool: pool.to_owned(),
-                version,
-                includes_pools: self.upgrades_together,
-            };
-            if next > first {
-                steps.push(step("", format!("1.{next}")));
-                if self.upgrades_together {
-                    continue;
-                }
-            }
-            // In GKE, a minor version stands for its latest patch, which may be ahead of the control plane.
-            let is_exact = self.provider == Provider::Gke && next == current;
-            let version = || {
-                if is_exact {
-                    self.version.clone()
-                } else {
-                    format!("1.{next}")
-                }
-            };
-            let behind = pools
-                .clone()
-                .filter(|pool| minor(&pool.version).is_some_and(|own| own < next));
-            steps.extend(behind.map(|pool| step(&pool.name, version())));
-        }
-        Some(steps)
-    }
-
-    /// Returns whether the cloud has the version of an edit. AKS also shows the version of an operation that has failed.
+    /// Returns whether the version of an edit runs.
     pub(crate) fn has_reached(&self, edit: &SpecEdit) -> bool {
-        self.version_of(&edit.pool).and_then(minor) >= minor(&edit.version)
-            && !(self.is_unhealthy && self.failure_of(edit).is_some())
+        // Releases up to 0.3.0 did not record which part has failed.
+        let has_failed = self.is_unhealthy && self.failure_of(edit).is_some();
+        (self.part(&edit.pool)).is_some_and(|one| {
+            minor(&one.running) >= minor(&edit.version) && !one.has_failed && !has_failed
+        })
     }
 
     fn failure_of(&self, edit: &SpecEdit) -> Option<&Failure> {

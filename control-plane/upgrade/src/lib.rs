@@ -1,9 +1,10 @@
 //! Plans FleetUpgrades. The crate is internal, and does no I/O. See docs/concepts/kubernetes-upgrades.md.
 //!
 //! - [`fleet`]: what the planner reads
-//! - [`hosted`]: a HostedCluster's versions, and the steps that are left
-//! - [`blocks`], `removed_apis`: what speaks against a cluster's upgrade
-//! - [`plan`]: the next status of an upgrade. `cluster` advances one cluster, `stages` starts the next, and [`summary`] words the result.
+//! - [`hosted`], [`steps`]: a HostedCluster's versions, and the steps that are left
+//! - `preflight`: whether a cluster may take its next step. [`blocks`], [`findings`], `nodes` and `falls` find what speaks against that.
+//! - [`plan`]: the next status of an upgrade. `cluster` and `verify` advance one cluster, `stages` starts the next, `wait` times what they
+//!   wait for, and [`summary`] words the result.
 //! - [`gate`]: whether a cloud operation may start
 //! - [`edit`]: puts a step into the spec of a HostedCluster, and takes it out again
 //! - [`events`]: the Events of a change of the status
@@ -14,15 +15,22 @@ pub mod blocks;
 mod cluster;
 pub mod edit;
 pub mod events;
+mod falls;
+pub mod findings;
 pub mod fleet;
 pub mod gate;
 pub mod hosted;
+mod nodes;
 pub mod plan;
+mod preflight;
 mod removed_apis;
 mod stages;
+pub mod steps;
 pub mod summary;
 #[cfg(test)]
 mod tests;
+mod verify;
+mod wait;
 
 /// The most names in a message.
 const MAX_NAMED: usize = 3;

@@ -6,8 +6,8 @@ use evenkeel_placement::selector::Requirements;
 use evenkeel_shared::{
     condition,
     upgrade::{
-        ClusterUpgrade, FleetUpgrade, FleetUpgradeStatus, UpgradePhase, UpgradeState as State,
-        minor,
+        BlockType, ClusterUpgrade, FleetUpgrade, FleetUpgradeStatus, UpgradePhase,
+        UpgradeState as State, minor,
     },
 };
 use evenkeel_stages::{
@@ -16,11 +16,14 @@ use evenkeel_stages::{
 };
 use jiff::Timestamp;
 
-use crate::fleet::{CheckRequest, Fleet, Member, selection};
+use crate::{
+    fleet::{CheckRequest, Fleet, Member, selection},
+    wait::Wait,
+};
 
 /// The most blocks and steps that the status lists for one cluster.
 const MAX_LISTED: (usize, usize) = (6, 16);
-/// While the status names more workloads, the clusters that have passed are not watched any longer.
+/// The most workloads that the status names. Above half of that, the clusters that passed last are watched without theirs.
 pub(crate) const MAX_WORKLOADS: usize = 10_000;
 
 /// A cluster that another upgrade holds.
@@ -53,6 +56,7 @@ pub(crate) struct Planner<'a> {
     pub members: BTreeMap<String, Member>,
     pub status: FleetUpgradeStatus,
     pub checks: BTreeMap<String, CheckRequest>,
+    pub waits: BTreeMap<String, Wait>,
 }
 
 pub(crate) fn is(cluster: &ClusterUpgrade, states: &[State]) -> bool {
@@ -149,6 +153,7 @@ pub fn plan(mut inputs: Inputs<'_>) -> Plan {
         members,
         status,
         checks: BTreeMap::new(),
+        waits: BTreeMap::new(),
     };
     for index in 0..planner.status.clusters.len() {
         let mut cluster = planner.status.clusters[index].clone();
@@ -166,6 +171,7 @@ pub fn plan(mut inputs: Inputs<'_>) -> Plan {
     let wait = strategy
         .filter(|_| !planner.is_paused())
         .and_then(|strategy| sequence::advance(&mut planner, strategy, now));
+    planner.time_waits();
     planner.summarize(wait);
     planner.finish()
 }
@@ -203,18 +209,19 @@ impl<'a> Planner<'a> {
 
     /// Keeps the status within the size of an object.
     fn finish(mut self) -> Plan {
-        let is_full = self.recorded_workloads() > MAX_WORKLOADS;
-        let FleetUpgradeStatus {
-            stages, clusters, ..
-        } = &mut self.status;
-        for cluster in clusters {
-            let has_passed = stages
-                .iter()
-                .any(|one| one.name == cluster.stage && one.end_time.is_some());
-            if is_done(cluster) && (has_passed || is_full) {
-                cluster.workloads.clear();
+        let mut recorded = self.recorded_workloads();
+        let has_ended = self.status.phase == Some(UpgradePhase::Succeeded);
+        for cluster in self.status.clusters.iter_mut().rev() {
+            if is_done(cluster) && (has_ended || recorded > MAX_WORKLOADS / 2) {
+                recorded -= std::mem::take(&mut cluster.workloads).len();
             }
-            cluster.blocks.sort_by_key(|block| block.confirmed);
+            // The hosted sync looks for a confirmed finding.
+            cluster.blocks.sort_by_key(|block| {
+                (
+                    block.confirmed,
+                    block.confirmed && block.type_ != Some(BlockType::CloudFinding),
+                )
+            });
             cluster.blocks.truncate(MAX_LISTED.0);
             if let Some(more) = cluster
                 .steps

@@ -1,9 +1,10 @@
 //! Starts the next cluster of a stage, and says when the stage has passed.
 //!
 //! 1. The stage of the first cluster to start needs an approval, whatever the strategy says.
-//! 2. A cluster starts only after checks that are recent, and that were made beside the clusters that are being upgraded now.
+//! 2. A cluster starts only after its preflight, with recent checks.
 //! 3. A cluster waits while the other copies of one of its workloads are all in clusters that are being upgraded.
 //! 4. A cluster that is not Ready is passed over, and catches up. A stage does not pass on such clusters alone, or on deleted ones.
+//! 5. A stage that has passed holds the later ones whenever it would not pass again.
 
 use std::collections::BTreeSet;
 
@@ -19,13 +20,11 @@ use evenkeel_stages::{
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use crate::{
-    fleet::{CheckRequest, Workload},
+    fleet::Workload,
     join_truncated,
     plan::{DISRUPTED, MAX_WORKLOADS, Planner, WAITING, is, is_done},
+    wait::Wait,
 };
-
-/// How old the checks may be when a cluster starts. A blocked cluster whose turn has come is checked that often.
-const FRESH_CHECK_SECONDS: i64 = 30;
 
 /// Formats clusters as `a (why), b`.
 pub(crate) fn describe<'a>(clusters: impl Iterator<Item = &'a ClusterUpgrade>) -> Option<String> {
@@ -46,8 +45,8 @@ pub(crate) fn describe<'a>(clusters: impl Iterator<Item = &'a ClusterUpgrade>) -
     Some(join_truncated(described)).filter(|text| !text.is_empty())
 }
 
-impl Planner<'_> {
-    fn of_stage<'s>(
+impl<'a> Planner<'a> {
+    pub fn of_stage<'s>(
         &'s self,
         stage: &'s Stage,
     ) -> impl Iterator<Item = &'s ClusterUpgrade> + Clone {
@@ -73,40 +72,35 @@ impl Planner<'_> {
             || (self.members.get(&cluster.name)).is_some_and(|member| member.view.ready)
     }
 
-    /// Returns the clusters that any upgrade is disrupting, and whether this one evacuates.
-    pub fn context(&self) -> (Vec<String>, bool) {
-        let others = self
-            .inputs
-            .holds
-            .iter()
+    /// Returns the other clusters that any upgrade is disrupting.
+    pub fn disrupted_beside(&self, cluster: &str) -> Vec<String> {
+        let others = (self.inputs.holds.iter())
             .filter(|(_, hold)| hold.is_disrupted)
             .map(|(name, _)| name);
         let all: BTreeSet<_> = (self.in_state(&DISRUPTED).map(|one| &one.name))
             .chain(others)
+            .filter(|name| *name != cluster)
             .cloned()
             .collect();
-        (all.into_iter().collect(), self.inputs.upgrade.spec.evacuate)
+        all.into_iter().collect()
     }
 
-    /// Starts the cluster at an index if it may start. Returns whether the clusters after it have to wait.
-    fn try_start(&mut self, index: usize) -> bool {
-        let (now, context, recorded) = (self.inputs.now, self.context(), self.recorded_workloads());
-        let cluster = &mut self.status.clusters[index];
-        let check = (self.inputs.fleet.check(&cluster.name)).filter(|check| {
-            now.duration_since(check.at).as_secs() < FRESH_CHECK_SECONDS
-                && check.request.context == context
-        });
+    /// Returns the first stage before a cluster's that would not pass now.
+    pub fn unproven_stage_before(&self, cluster: &ClusterUpgrade) -> Option<&'a Stage> {
+        (self.inputs.strategy?.stages.iter())
+            .take_while(|stage| stage.name != cluster.stage)
+            .find(|stage| self.unfinished(stage).is_some())
+    }
+
+    /// Starts a cluster if it may start. Returns whether the clusters after it have to wait.
+    fn try_start(&mut self, cluster: &mut ClusterUpgrade) -> bool {
         if is(cluster, &[State::Blocked]) {
-            if check.is_none() {
-                self.checks
-                    .entry(cluster.name.clone())
-                    .or_insert(CheckRequest {
-                        is_thorough: false,
-                        context,
-                    });
-            }
+            self.is_checked(cluster, false);
             return false;
         }
+        // A cluster that waits between two steps for this one keeps its copies.
+        let mut disrupted = self.disrupted_beside(&cluster.name);
+        disrupted.retain(|name| !matches!(self.waits.get(name), Some(Wait::EarlierStage(_))));
         let workloads = self.inputs.fleet.workloads(&cluster.name);
         let has_no_other_copy = |workload: &&Workload| {
             let mut others = workload
@@ -114,44 +108,34 @@ impl Planner<'_> {
                 .iter()
                 .filter(|name| **name != cluster.name)
                 .peekable();
-            others.peek().is_some() && others.all(|name| context.0.contains(name))
+            others.peek().is_some() && others.all(|name| disrupted.contains(name))
         };
         if let Some(workload) = workloads.iter().find(has_no_other_copy) {
-            cluster.message = format!(
-                "the other copies of {} are in clusters that are being upgraded",
-                workload.title
-            );
+            self.wait(cluster, Some(Wait::Copies(workload.title.clone())));
             return false;
         }
-        if !context.0.is_empty() && recorded + workloads.len() > MAX_WORKLOADS {
-            cluster.message =
-                format!("the upgrade watches at most {MAX_WORKLOADS} workloads at once");
-            return true;
-        }
-        if !check.is_some_and(|check| check.request.is_thorough) {
-            "it is being checked".clone_into(&mut cluster.message);
-            self.checks.insert(
-                cluster.name.clone(),
-                CheckRequest {
-                    is_thorough: true,
-                    context,
-                },
+        if !disrupted.is_empty() && self.recorded_workloads() + workloads.len() > MAX_WORKLOADS {
+            self.wait(cluster, Some(Wait::TooManyWorkloads));
+        } else if self.is_checked(cluster, true) {
+            let healthy = workloads
+                .into_iter()
+                .filter(|workload| workload.health == Health::Healthy);
+            cluster.workloads = healthy
+                .map(|workload| workload.key)
+                .take(2 * MAX_WORKLOADS)
+                .collect();
+            (cluster.start_time, cluster.drained) = (
+                Some(Time(self.inputs.now)),
+                self.inputs.upgrade.spec.evacuate,
             );
-            return true;
-        }
-        let healthy = workloads
-            .into_iter()
-            .filter(|workload| workload.health == Health::Healthy);
-        cluster.workloads = healthy
-            .map(|workload| workload.key)
-            .take(2 * MAX_WORKLOADS)
-            .collect();
-        (cluster.start_time, cluster.drained) = (Some(Time(now)), context.1);
-        cluster.state = Some(if cluster.drained {
-            State::Draining
+            cluster.state = Some(if cluster.drained {
+                State::Draining
+            } else {
+                State::Upgrading
+            });
         } else {
-            State::Upgrading
-        });
+            self.wait(cluster, Some(Wait::Check));
+        }
         true
     }
 }
@@ -209,13 +193,17 @@ impl Staged for Planner<'_> {
         }
         for index in 0..self.status.clusters.len() {
             let cluster = &self.status.clusters[index];
-            // The message of a waiting cluster names an obstacle.
-            let is_next = cluster.stage == stage.name
+            if cluster.stage == stage.name
                 && is(cluster, &WAITING)
-                && cluster.message.is_empty()
-                && !cluster.steps.is_empty();
-            if is_next && self.try_start(index) {
-                break;
+                && !self.waits.contains_key(&cluster.name)
+                && !cluster.steps.is_empty()
+            {
+                let mut cluster = cluster.clone();
+                let is_last = self.try_start(&mut cluster);
+                self.status.clusters[index] = cluster;
+                if is_last {
+                    break;
+                }
             }
         }
     }
@@ -226,7 +214,10 @@ impl Staged for Planner<'_> {
             .any(|cluster| is(cluster, &[State::Upgraded]));
         let mut left: Vec<_> = self
             .of_stage(stage)
-            .filter(|cluster| !is_done(cluster) && (self.is_available(cluster) || !is_proven))
+            .filter(|cluster| {
+                (!is_done(cluster) || self.waits.contains_key(&cluster.name))
+                    && (self.is_available(cluster) || !is_proven)
+            })
             .collect();
         left.sort_by_key(|cluster| (is(cluster, &WAITING), is(cluster, &[State::Pending])));
         let waiting = describe(left.into_iter()).map(|clusters| format!("Waiting for {clusters}."));
@@ -237,10 +228,6 @@ impl Staged for Planner<'_> {
     }
 
     fn unhealthy(&self, stage: &Stage) -> Option<String> {
-        describe(
-            self.of_stage(stage)
-                .filter(|cluster| is(cluster, &[State::Verifying])),
-        )
-        .map(|clusters| format!("Waiting for {clusters} to become healthy."))
+        self.unfinished(stage)
     }
 }

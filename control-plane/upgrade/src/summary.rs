@@ -6,7 +6,7 @@ use evenkeel_shared::{
     well_known::READY,
 };
 use evenkeel_stages::{
-    sequence::{Wait, describe_window},
+    sequence::{Staged as _, Wait, describe_window},
     strategy::Stage,
 };
 
@@ -14,6 +14,7 @@ use crate::{
     join_truncated,
     plan::{DISRUPTED, Planner, WAITING, is, is_done},
     stages::describe,
+    wait,
 };
 
 fn lines_of(cluster: &ClusterUpgrade) -> impl Iterator<Item = String> {
@@ -36,7 +37,7 @@ fn lines_of(cluster: &ClusterUpgrade) -> impl Iterator<Item = String> {
     parts.extend(cluster.drained.then(|| "it is kept drained".to_owned()));
     parts.extend((!message.is_empty()).then(|| message.trim_end_matches('.').to_owned()));
     parts.extend(
-        (is(cluster, &WAITING) && cluster.first_check_time.is_none())
+        (is(cluster, &WAITING) && !steps.is_empty() && cluster.first_check_time.is_none())
             .then(|| "it has not been checked yet".to_owned()),
     );
     let steps = if steps.is_empty() {
@@ -146,10 +147,8 @@ impl Planner<'_> {
     fn explain(&self, wait: Option<&(&Stage, Wait<String>)>) -> (&'static str, String) {
         let spec = &self.inputs.upgrade.spec;
         let Some(left) = describe(
-            self.status
-                .clusters
-                .iter()
-                .filter(|cluster| !is_done(cluster)),
+            (self.status.clusters.iter())
+                .filter(|cluster| !is_done(cluster) || self.waits.contains_key(&cluster.name)),
         ) else {
             let count = |state: State| self.in_state(&[state]).count();
             let [upgraded, unchanged, skipped] =
@@ -171,6 +170,22 @@ impl Planner<'_> {
         if spec.paused {
             return ("Paused", "The upgrade is paused by spec.paused.".to_owned());
         }
+        let started = (self.status.clusters.iter()).filter(|one| one.start_time.is_some());
+        if let Some(needed) = self.needs_person(started) {
+            return needed;
+        }
+        let now = self.inputs.now;
+        let window = |stage: &Stage| {
+            let reason = if stage.windows().next_opening(now).is_some() {
+                "WaitingForWindow"
+            } else {
+                "Stalled"
+            };
+            (
+                reason,
+                format!("Waiting for {}.", describe_window(stage, now)),
+            )
+        };
         match wait {
             None if self.inputs.strategy.is_none() => (
                 "StrategyMissing",
@@ -179,41 +194,72 @@ impl Planner<'_> {
                     spec.rollout_strategy_name
                 ),
             ),
-            None => (
-                self.reason(None),
+            None => self.explain_clusters(
+                None,
                 format!("These clusters have yet to catch up: {left}."),
             ),
             Some((stage, Wait::Approval)) => (
                 "NeedsApproval",
                 format!("Waiting for the approval of stage {}.", stage.name),
             ),
-            Some((stage, Wait::Window)) => (
-                "WaitingForWindow",
-                format!("Waiting for {}.", describe_window(stage, self.inputs.now)),
-            ),
-            Some((stage, Wait::Clusters(why))) => (self.reason(Some(stage)), why.clone()),
+            Some((stage, Wait::Window)) => window(stage),
+            Some((stage, Wait::Clusters(_)))
+                if !stage.windows().is_open(now) && self.has_pending(stage) =>
+            {
+                window(stage)
+            }
+            Some((stage, Wait::Clusters(why))) => self.explain_clusters(Some(stage), why.clone()),
         }
     }
 
-    /// Returns whether a person is needed for the clusters that a stage, or the whole upgrade, waits for.
-    fn reason(&self, stage: Option<&Stage>) -> &'static str {
-        let mut clusters = (self.status.clusters.iter())
+    /// Returns the reason and the message if any of some clusters needs a person.
+    fn needs_person<'c>(
+        &self,
+        clusters: impl Iterator<Item = &'c ClusterUpgrade>,
+    ) -> Option<(&'static str, String)> {
+        let clusters: Vec<_> = clusters.collect();
+        let waits_for_owner =
+            |one: &ClusterUpgrade| matches!(self.waits.get(&one.name), Some(wait::Wait::Owner(_)));
+        let is_blocked = |one: &ClusterUpgrade| one.blocks.iter().any(|block| !block.confirmed);
+        let of = |reason, applies: &dyn Fn(&ClusterUpgrade) -> bool| {
+            Some((
+                reason,
+                format!(
+                    "Waiting for {}.",
+                    describe(clusters.iter().copied().filter(|one| applies(one)))?
+                ),
+            ))
+        };
+        of("Blocked", &|one| is_blocked(one) && !waits_for_owner(one))
+            .or_else(|| of("Stalled", &|one| !one.next_step.is_empty()))
+            .or_else(|| of("WaitingForOwner", &waits_for_owner))
+    }
+
+    /// Explains the wait for the clusters of a stage, or of the whole upgrade. Those that have not started matter once no other goes on.
+    fn explain_clusters(&self, stage: Option<&Stage>, message: String) -> (&'static str, String) {
+        let clusters = (self.status.clusters.iter())
             .filter(|cluster| stage.is_none_or(|stage| stage.name == cluster.stage));
-        if self
-            .in_state(&[State::Upgrading])
-            .any(|cluster| cluster.provider.is_empty())
+        let is_next = |one: &ClusterUpgrade| {
+            one.next_step.is_empty() && self.waits.get(&one.name) == Some(&wait::Wait::Check)
+        };
+        let reason = if clusters
+            .clone()
+            .any(|one| is(one, &DISRUPTED) || is_next(one))
         {
-            "WaitingForOwner"
-        } else if !clusters.clone().any(|cluster| is(cluster, &DISRUPTED))
-            && (clusters
-                .clone()
-                .any(|cluster| is(cluster, &[State::Blocked]))
-                || (clusters.all(is_done)
-                    && stage.is_some_and(|stage| self.lost_prover(stage).is_some())))
+            "Progressing"
+        } else if let Some((reason, _)) =
+            self.needs_person(clusters.clone()).filter(|(reason, _)| {
+                *reason == "Blocked" || !clusters.clone().any(|one| is(one, &[State::Soaking]))
+            })
+        {
+            reason
+        } else if clusters.clone().all(is_done)
+            && stage.is_some_and(|stage| self.lost_prover(stage).is_some())
         {
             "Blocked"
         } else {
             "Progressing"
-        }
+        };
+        (reason, message)
     }
 }

@@ -30,6 +30,20 @@ wire! {
         pub failed_creations: Vec<String>,
         /// The time when the Cluster of the same name began to be drained for the deletion, in RFC 3339 format.
         pub drain_time: String,
+        /// The control plane and the pools that have failed, or that do not run the version which the cloud shows as requested.
+        pub unfinished: Vec<UnfinishedPart>,
+    }
+
+    /// A control plane or a pool that is not as it was requested.
+    pub struct UnfinishedPart {
+        /// The name of the pool. It is unset for the control plane.
+        pub pool: String,
+        /// The version that the cloud has accepted.
+        pub requested: String,
+        /// The version that runs.
+        pub running: String,
+        /// Whether the cloud reports it as failed.
+        pub failed: bool,
     }
 
     /// A base that takes effect once the spec has been written.

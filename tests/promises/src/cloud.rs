@@ -1,4 +1,4 @@
-//! The model of a cloud: the versions of each cluster, and one operation at a time. It shows the checker every request.
+//! The model of AKS, EKS and GKE: the versions of each cluster, and one operation at a time. It shows the checker every request.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -9,22 +9,39 @@ use evenkeel_hosted::{
         Started, Target, UpgradeReadiness,
     },
 };
+use evenkeel_shared::hosted::Provider;
+use evenkeel_simulate::real::objects::Objects;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
 use crate::{
     fleet::{Observation, Observer},
     history::{
-        Cluster,
-        upgrade::{ConsoleEdit, FIRST_MINOR, POOLS},
+        Cluster, Nodes,
+        upgrade::{ConsoleEdit, FIRST_MINOR, POOLS, is_hosted, pool, tags_field},
     },
 };
 
 /// The resource of the observations of requests.
 pub const REQUESTS: &str = "cloudrequests";
 const DURATION: Duration = Duration::from_secs(12);
+
+const THROTTLING: Duration = Duration::from_secs(70);
+const RETRY_AFTER: Duration = Duration::from_secs(20);
+/// By when the control plane knows of a rollback: from the agent's report, or from its silence.
+const NOTICE: Duration = Duration::from_secs(75);
+
+/// What a cluster has proven, in the minor versions of its oldest part.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub struct Proof {
+    /// What it runs, without a rollback of which the control plane may not know yet.
+    pub runs: u64,
+    /// The most that it has ever run.
+    pub reached: u64,
+}
 
 /// An upgrade of a pool or, if the name is empty, of the control plane.
 struct Raise {
@@ -33,11 +50,18 @@ struct Raise {
     minor: u64,
     ends: Instant,
     fails: bool,
+    is_over: bool,
 }
 
 struct Hosted {
     /// The minor versions of the pools, and under the empty name that of the control plane.
     minors: BTreeMap<String, u64>,
+    /// AKS shows the version of an operation at once, and keeps it after a failure.
+    requested: BTreeMap<String, u64>,
+    /// When a version last fell, and the most that the oldest part had run.
+    fall: Option<(Instant, u64)>,
+    throttled_until: Instant,
+    is_aks: bool,
     console_tag: u32,
     fails_next: bool,
     raises: Vec<Raise>,
@@ -54,13 +78,28 @@ impl Hosted {
         self.minors.values().copied().min().unwrap_or_default()
     }
 
+    fn reached(&self) -> u64 {
+        self.lowest().max(self.fall.map_or(0, |(_, before)| before))
+    }
+
+    fn roll_back(&mut self) {
+        let (reached, highest) = (self.reached(), self.minors[""]);
+        let last = self.minors.values_mut().rfind(|minor| **minor == highest);
+        if let Some(minor) = last.filter(|_| highest > FIRST_MINOR && self.requested.is_empty()) {
+            *minor -= 1;
+            self.fall = Some((Instant::now(), reached));
+        }
+    }
+
     fn raise(&mut self, token: &str, pool: &str, minor: u64, fails: bool) {
+        self.requested.insert(pool.to_owned(), minor);
         self.raises.push(Raise {
             token: token.to_owned(),
             pool: pool.to_owned(),
             minor,
             ends: Instant::now() + DURATION,
             fails,
+            is_over: false,
         });
     }
 }
@@ -85,38 +124,66 @@ impl Cloud {
         let hosted = clusters.entry(cluster).or_insert_with(|| Hosted {
             minors: (POOLS
                 .iter()
+                .filter(|_| is_hosted(cluster))
                 .chain(&[""])
                 .map(|name| ((*name).to_owned(), FIRST_MINOR)))
             .collect(),
+            requested: BTreeMap::new(),
+            fall: None,
+            throttled_until: Instant::now(),
+            is_aks: false,
             console_tag: 0,
             fails_next: false,
             raises: Vec::new(),
         });
         let ended =
-            (hosted.raises.last()).filter(|last| !last.fails && last.ends <= Instant::now());
-        if let Some((last, minor)) =
-            ended.and_then(|last| Some((last, hosted.minors.get_mut(&last.pool)?)))
-        {
-            *minor = last.minor;
+            (hosted.raises.last_mut()).filter(|last| !last.is_over && last.ends <= Instant::now());
+        if let Some(last) = ended {
+            last.is_over = true;
+            if let Some(minor) = hosted.minors.get_mut(&last.pool).filter(|_| !last.fails) {
+                *minor = last.minor;
+            }
+            if !last.fails || !hosted.is_aks {
+                hosted.requested.remove(&last.pool);
+            }
         }
         run(hosted)
     }
 
-    /// Returns the minor version of a cluster's control plane, and the lowest of all its parts.
-    pub fn minors(&self, cluster: Cluster) -> (u64, u64) {
-        self.with(cluster, |hosted| (hosted.minors[""], hosted.lowest()))
+    /// Returns the minor versions that the pools of a cluster run, and under the empty name that of its control plane.
+    pub fn minors(&self, cluster: Cluster) -> BTreeMap<String, u64> {
+        self.with(cluster, |hosted| hosted.minors.clone())
+    }
+
+    pub fn proof(&self, cluster: Cluster) -> Proof {
+        self.with(cluster, |hosted| {
+            let is_recent = hosted.fall.is_some_and(|(at, _)| at.elapsed() < NOTICE);
+            Proof {
+                runs: if is_recent {
+                    hosted.reached()
+                } else {
+                    hosted.lowest()
+                },
+                reached: hosted.reached(),
+            }
+        })
     }
 
     pub fn edit(&self, cluster: Cluster, edit: ConsoleEdit) {
         self.with(cluster, |hosted| match edit {
             ConsoleEdit::Tag => hosted.console_tag += 1,
             ConsoleEdit::FailNextOperation => hosted.fails_next = true,
+            ConsoleEdit::Throttle => hosted.throttled_until = Instant::now() + THROTTLING,
             _ if hosted.is_busy() => {}
+            ConsoleEdit::RollBack => hosted.roll_back(),
             ConsoleEdit::Upgrade(most) if hosted.minors[""] < most => {
                 hosted.raise("console", "", hosted.minors[""] + 1, false);
             }
             ConsoleEdit::Upgrade(_) => {}
-            ConsoleEdit::DeletePool => drop(hosted.minors.remove(POOLS[1])),
+            ConsoleEdit::DeletePool => {
+                hosted.minors.remove(POOLS[1]);
+                hosted.requested.remove(POOLS[1]);
+            }
         });
     }
 }
@@ -124,10 +191,11 @@ impl Cloud {
 impl Clouds for Cloud {
     fn connect(&self, target: &Target) -> Result<Box<dyn provider::Cloud>, CloudError> {
         let cluster = Cluster::named(target.provider.cluster_name(&target.config));
-        Ok(Box::new(Client(
-            self.clone(),
-            cluster.ok_or_else(|| error(Class::NotFound))?,
-        )))
+        let cluster = cluster.ok_or_else(|| error(Class::NotFound))?;
+        self.with(cluster, |hosted| {
+            hosted.is_aks = target.provider == Provider::Aks;
+        });
+        Ok(Box::new(Client(self.clone(), cluster, target.provider)))
     }
 }
 
@@ -152,7 +220,7 @@ fn raised(operation: &Operation) -> Option<(&str, u64)> {
     Some((pool, version.strip_prefix("1.")?.parse().ok()?))
 }
 
-struct Client(Cloud, Cluster);
+struct Client(Cloud, Cluster, Provider);
 
 impl Client {
     fn answer<'a, T: Send + 'a>(
@@ -172,17 +240,32 @@ impl Client {
 impl provider::Cloud for Client {
     fn observe(&self) -> BoxFuture<'_, Result<Option<provider::Observation>, CloudError>> {
         self.answer(|hosted| {
-            let pools = hosted.minors.iter().filter(|(name, _)| !name.is_empty());
-            let pools: Vec<_> = pools.map(|(name, minor)| json!({"nodegroupName": name, "version": format!("1.{minor}"), "minSize": 1, "maxSize": 2, "desiredSize": 1})).collect();
-            let tags = json!({"team": "a", "console": hosted.console_tag.to_string()});
-            Ok(Some(provider::Observation {
-                account: "model".to_owned(),
-                instance: self.1.to_string(),
-                upstream: json!({"kubernetesVersion": format!("1.{}", hosted.minors[""]), "tags": tags, "nodeGroups": pools}),
-                activity: if hosted.is_busy() { Activity::Busy("UPDATING".to_owned()) } else { Activity::Idle },
-                ..provider::Observation::default()
-            }))
-        })
+            let version = |name: &str| {
+let requested = hosted.requested.get(name).filter(|_| hosted.is_aks);
+format!("1.{}", requested.unwrap_or(&hosted.minors[name]))
+};
+let pools = hosted.minors.keys().filter(|name| !name.is_empty());
+let pools: Vec<_> = pools.map(|name| pool(self.2, name, &version(name))).collect();
+let tags = json!({"team": "a", "console": hosted.console_tag.to_string()});
+let failed = hosted.requested.keys().filter(|name| !name.is_empty() && !hosted.is_busy());
+Ok(Some(provider::Observation {
+account: "model".to_owned(),
+instance: self.1.to_string(),
+upstream: json!({"kubernetesVersion": version(""), tags_field(self.2): tags, self.2.pools_field(): pools}),
+activity: match hosted.requested.get("") {
+_ if hosted.is_busy() => Activity::Busy("UPDATING".to_owned()),
+Some(_) => Activity::Failed("the model has failed the upgrade".to_owned()),
+None => Activity::Idle,
+},
+preconditions: json!(hosted.minors),
+failed_pools: failed.cloned().collect(),
+..provider::Observation::default()
+}))
+})
+    }
+
+    fn running_version(&self, seen: &provider::Observation, pool: &str) -> Option<String> {
+        Some(format!("1.{}", seen.preconditions[pool].as_u64()?))
     }
 
     fn start<'a>(
@@ -191,7 +274,7 @@ impl provider::Cloud for Client {
         _: Option<&'a provider::Observation>,
         token: &'a str,
     ) -> BoxFuture<'a, Result<Started, CloudError>> {
-        let (_, canary) = self.0.minors(Cluster::CANARY);
+        let canary = self.0.proof(Cluster::CANARY);
         self.answer(move |hosted| {
             if hosted.raises.iter().any(|known| known.token == token) {
                 return Ok(Started::Running(token.to_owned()));
@@ -205,6 +288,9 @@ impl provider::Cloud for Client {
             let (pool, minor) = raise.ok_or_else(|| error(Class::Invalid))?;
             if !hosted.minors.contains_key(pool) {
                 return Err(error(Class::NotFound));
+            }
+            if hosted.throttled_until > Instant::now() {
+                return Err(CloudError { retry_after: Some(RETRY_AFTER), ..error(Class::Throttled) });
             }
             let fails = std::mem::take(&mut hosted.fails_next);
             hosted.raise(token, pool, minor, fails);
@@ -248,7 +334,7 @@ impl provider::Cloud for Client {
         self.answer(|_| {
             Ok(UpgradeReadiness {
                 minors: (FIRST_MINOR..=FIRST_MINOR + 2).collect(),
-                findings: Vec::new(),
+                ..UpgradeReadiness::default()
             })
         })
     }
@@ -262,6 +348,33 @@ impl provider::Cloud for Client {
     }
 }
 
+/// Gives the nodes of a member their pools and the versions that those run, from the first change on.
+pub async fn replace_kubelets(cloud: Cloud, cluster: Cluster, member: Objects, nodes: Nodes) {
+    let mut written = cloud.minors(cluster);
+    loop {
+        sleep(Duration::from_secs(2)).await;
+        let minors = cloud.minors(cluster);
+        if minors == written {
+            continue;
+        }
+        let pools = minors.iter().skip(usize::from(is_hosted(cluster)));
+        for (index, (pool, minor)) in (0..nodes.count).zip(pools.cycle()) {
+            // The member may have lost the node.
+            let path = format!("/api/v1/nodes/node-{index}");
+            drop(
+                member
+                    .merge(
+                        &path,
+                        &json!({"metadata": {"labels": {"eks.amazonaws.com/nodegroup": pool}}}),
+                    )
+                    .await,
+            );
+            drop(member.merge(&format!("{path}/status"), &json!({"status": {"nodeInfo": {"kubeletVersion": format!("v1.{minor}.0")}}})).await);
+        }
+        written = minors;
+    }
+}
+
 /// Serves `/version` of a member from its cluster in the cloud.
 pub struct Version(pub Cloud, pub Cluster);
 
@@ -272,7 +385,7 @@ impl evenkeel_api::server::NonResourceHandler for Version {
         _: http::request::Parts,
         _: bytes::Bytes,
     ) -> BoxFuture<'_, http::Response<bytes::Bytes>> {
-        let (minor, _) = self.0.minors(self.1);
+        let minor = self.0.minors(self.1)[""];
         let info = evenkeel_api::VersionInfo {
             git_version: format!("v1.{minor}.0"),
             ..evenkeel_api::VersionInfo::of("0.0.0")

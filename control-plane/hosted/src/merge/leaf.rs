@@ -10,6 +10,7 @@ use super::{Merge, MergeAction, Push, Resolution, Scope, classify, difference, m
 use crate::{
     change::{Change, Path},
     equality::{defers_to_cloud, is_older, non_null, values_equal},
+    versions,
 };
 
 /// The reason reported for a conflict.
@@ -117,8 +118,13 @@ impl Merge<'_> {
                 } else {
                     action
                 };
-                let rejection =
-                    rejection_reason(field, desired, upstream, owner.filter(|_| !is_upgraded));
+                let rollback = versions::rollback(self.input.provider, path.0.len() > 1);
+                let rejection = rejection_reason(
+                    field,
+                    (desired, upstream),
+                    owner.filter(|_| !is_upgraded),
+                    rollback,
+                );
                 let resolution = match (action, &rejection) {
                     (MergeAction::Push, None) => {
                         self.outcome.drift.push(shown(CHANGED_IN_SPEC));
@@ -293,9 +299,9 @@ struct LeafValues<'a> {
 /// Returns why the cloud would reject the desired value, if it would.
 fn rejection_reason(
     field: &Field,
-    desired: &Value,
-    upstream: &Value,
+    (desired, upstream): (&Value, &Value),
     owner: Option<&'static str>,
+    rollback: Option<&str>,
 ) -> Option<String> {
     if let Use::Fixed = field.usage {
         return Some("can only be set when the cluster or pool is created".into());
@@ -305,8 +311,10 @@ fn rejection_reason(
         return Some(format!("the cloud sets it while {owner} is on"));
     }
     let (desired, upstream) = (desired.as_str()?, upstream.as_str()?);
-    (field.version && is_older(desired, upstream))
-        .then(|| "the version cannot be downgraded".into())
+    (field.version && is_older(desired, upstream)).then(|| match rollback {
+        Some(how) => format!("the version cannot be downgraded through the spec: {how}"),
+        None => "the version cannot be downgraded".into(),
+    })
 }
 
 /// Returns whether a switch is on: `true`, an upgrade channel that changes the version, or a tag value other than `false`.

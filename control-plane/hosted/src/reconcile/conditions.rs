@@ -81,9 +81,8 @@ impl State {
             self.set_synced(false, "Held", &held, now);
         } else if let Some(drift) = self.status.drift.first() {
             let message = format!("{}: {}", drift.path, drift.reason);
-            match self.failure_message(|operation| pending.contains(operation)) {
-                Some(failure) => self.set_synced(false, "PushFailed", &failure, now),
-                None => self.set_synced(false, "Drift", &message, now),
+            if !self.report_failures(|operation| pending.contains(operation), now) {
+                self.set_synced(false, "Drift", &message, now);
             }
         } else if conflicts > 0 {
             self.set_synced(false, "Conflict", &message, now);

@@ -23,8 +23,24 @@ pub trait Fleet: Send + Sync {
     }
 
     /// Returns why an operation may not start now, if it is a step of a FleetUpgrade.
-    fn withholds(&self, _operation: &Operation) -> Option<String> {
+    /// `object` is the HostedCluster with what this reconcile has read.
+    fn withholds(&self, _object: &Value, _operation: &Operation) -> Option<String> {
         None
+    }
+
+    /// Returns the step of a FleetUpgrade that is to be sent although the cloud shows its version as requested.
+    fn repeated_step(&self) -> Option<Operation> {
+        None
+    }
+
+    /// Returns whether an operation is a step of a FleetUpgrade. After a failure, it is withheld until a user confirms.
+    fn is_step(&self, _operation: &Operation) -> bool {
+        false
+    }
+
+    /// Returns whether an operation is a step of a FleetUpgrade whose user has confirmed a finding of the cloud.
+    fn overrides_findings(&self, _operation: &Operation) -> bool {
+        false
     }
 
     /// Returns whether the paired Cluster has been drained, or there is none.

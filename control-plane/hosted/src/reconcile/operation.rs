@@ -14,6 +14,7 @@ use super::{
 use crate::{
     operation::Operation,
     provider::{Class, Cloud, CloudError, Observation, OperationLookup, Progress, Started},
+    versions,
 };
 
 /// The backoff after the first failure. It doubles with each further failure.
@@ -25,6 +26,10 @@ const OVERDUE_POLL_INTERVAL: Duration = Duration::from_mins(5);
 /// How long the cloud may reject an operation as busy, while it reports no running operation, before that counts as a failure.
 /// Some clouds use the same error code for permanent errors.
 const MAX_BUSY_REJECTION_TIME: SignedDuration = SignedDuration::from_mins(10);
+/// The shortest and the longest backoff after throttling or a server error.
+const PASSING_BACKOFF: (Duration, Duration) = (Duration::from_secs(5), Duration::from_mins(5));
+/// How long throttling and server errors may last before they count as a failure.
+const MAX_PASSING_TIME: SignedDuration = SignedDuration::from_mins(30);
 /// The values of `status.operation.outcome`.
 pub(super) const SUCCEEDED: &str = "Succeeded";
 pub(super) const FAILED: &str = "Failed";
@@ -44,6 +49,7 @@ impl Reconciler<'_> {
         }
         let request = serde_json::to_value(&operation)
             .map_err(|error| WriteError::Failed(error.to_string()))?;
+        let is_forced = self.context.fleet.overrides_findings(&operation);
         let (failures, refused_since) = self.state.rotate_operation(&request);
         if let Operation::CreateCluster { .. } = operation {
             self.state.record_create_request(self.token);
@@ -61,9 +67,16 @@ impl Reconciler<'_> {
         }
         self.state.set_updating(true, &operation.title(), self.now);
         self.save(ObjectPart::Status).await?;
-        match cloud.start(&operation, observation, self.token).await {
+        let started = if is_forced {
+            cloud.start_despite_findings(&operation, observation, self.token)
+        } else {
+            cloud.start(&operation, observation, self.token)
+        };
+        match started.await {
             Ok(Started::Running(id)) => {
-                self.update_operation(|current| current.id = Some(id));
+                self.update_operation(|current| {
+                    (current.id, current.refused_since) = (Some(id), None);
+                });
                 self.record_event("Pushed", false, operation.title());
                 self.outcome.again = Some(POLL_INTERVAL);
             }
@@ -94,7 +107,10 @@ impl Reconciler<'_> {
             Some(id) => cloud.poll(&operation, id).await,
             None => match cloud.find(&operation, &current.token).await {
                 Ok(OperationLookup::Running(id)) => {
-                    self.update_operation(|current| current.id = Some(id.clone()));
+                    self.update_operation(|current| {
+                        (current.id, current.refused_since) = (Some(id.clone()), None);
+                        current.failure.clear();
+                    });
                     cloud.poll(&operation, &id).await
                 }
                 Ok(OperationLookup::Done) => Ok(Progress::Succeeded),
@@ -103,6 +119,9 @@ impl Reconciler<'_> {
                         self.state.expire_create_request(self.now);
                     }
                     self.update_operation(|current| current.outcome = REFUSED.into());
+                    if !current.failure.is_empty() && self.refusal_time() >= MAX_PASSING_TIME {
+                        self.give_up(&operation, &current.failure, None);
+                    }
                     return Ok(true);
                 }
                 Err(error) => Err(error),
@@ -169,6 +188,8 @@ impl Reconciler<'_> {
             && !self.state.is_replaced(&observation)
         {
             self.state.record_observation(&observation);
+            self.state.safety.unfinished =
+                versions::unfinished(self.state.provider, cloud, &observation);
             self.state.status.last_refresh_time = Some(self.now.to_string());
         }
     }
@@ -193,10 +214,11 @@ impl Reconciler<'_> {
             }
         }
         match error.class {
-            // The next reconcile looks up whether the request was executed.
-            Class::Unanswered => self.outcome.again = Some(Duration::ZERO),
+            Class::Throttled | Class::Unavailable | Class::Unanswered => {
+                self.retry_later(operation, error);
+            }
             Class::Busy | Class::Stale => {
-                let rejected_for = self.busy_rejection_time();
+                let rejected_for = self.refusal_time();
                 if rejected_for >= MAX_BUSY_REJECTION_TIME {
                     return self.record_failure(operation, error.to_string(), error.retry_after);
                 }
@@ -230,8 +252,47 @@ impl Reconciler<'_> {
         }
     }
 
-    /// Returns how long the cloud has been rejecting the operation as busy, and starts that clock on the first call.
-    fn busy_rejection_time(&mut self) -> SignedDuration {
+    /// Backs off after an error that usually passes: for as long as it has lasted, within [`PASSING_BACKOFF`], or as the cloud asks.
+    fn retry_later(&mut self, operation: &Operation, error: &CloudError) {
+        let lasted = self.refusal_time();
+        if lasted >= MAX_PASSING_TIME && error.class != Class::Unanswered {
+            return self.give_up(operation, &error.to_string(), error.retry_after);
+        }
+        let is_lost = error.class == Class::Unanswered;
+        let backoff = if is_lost && lasted.is_zero() {
+            Duration::ZERO
+        } else {
+            lasted
+                .unsigned_abs()
+                .clamp(PASSING_BACKOFF.0, PASSING_BACKOFF.1)
+        };
+        let delay = backoff.max(error.retry_after.unwrap_or_default());
+        let until = self.now.checked_add(delay).unwrap_or(self.now);
+        self.update_operation(|current| {
+            (current.failure, current.retry_after) = (error.to_string(), Some(until.to_string()));
+        });
+        if is_lost {
+            // The next reconcile looks up whether the request was executed.
+            self.outcome.again = Some(Duration::ZERO);
+        } else {
+            self.update_operation(|current| current.outcome = REFUSED.into());
+            self.report_idle();
+            self.outcome.again = Some(delay);
+        }
+        if !delay.is_zero() {
+            self.state.report_failures(|_| true, self.now);
+        }
+    }
+
+    /// Records a failure after a passing error has lasted too long. The next attempt gets that time anew.
+    fn give_up(&mut self, operation: &Operation, error: &str, after: Option<Duration>) {
+        self.update_operation(|current| current.refused_since = None);
+        let minutes = MAX_PASSING_TIME.as_mins();
+        self.record_failure(operation, format!("{error} (for {minutes} minutes)"), after);
+    }
+
+    /// Returns how long the cloud has not been accepting the operation, and starts that clock on the first call.
+    fn refusal_time(&mut self) -> SignedDuration {
         let now = self.now;
         let mut since = now;
         self.update_operation(|current| {
@@ -261,10 +322,7 @@ impl Reconciler<'_> {
             current.retry_after = Some(until.to_string());
         });
         self.report_idle();
-        if let Some(failure) = self.state.failure_message(|_| true) {
-            self.state
-                .set_synced(false, "PushFailed", &failure, self.now);
-        }
+        self.state.report_failures(|_| true, self.now);
         self.outcome.again = Some(delay);
     }
 
@@ -282,6 +340,8 @@ impl Reconciler<'_> {
         let now = self.now.to_string();
         self.update_operation(|current| {
             current.outcome = SUCCEEDED.into();
+            current.failure.clear();
+            (current.refused_since, current.retry_after) = (None, None);
             current.finished = Some(now);
         });
     }

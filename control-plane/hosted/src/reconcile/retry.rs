@@ -25,8 +25,49 @@ impl State {
         failed.filter_map(|record| Some((record, decode_operation(record)?)))
     }
 
+    /// Puts the errors of the operations that the predicate accepts into the Synced condition, and returns whether there are any.
+    pub fn report_failures(
+        &mut self,
+        is_pending: impl Fn(&Operation) -> bool,
+        now: Timestamp,
+    ) -> bool {
+        let Some(message) = self.failure_message(&is_pending) else {
+            return false;
+        };
+        let has_failed = (self.recorded_operations())
+            .any(|(record, operation)| record.failures > 0 && is_pending(&operation));
+        self.set_synced(
+            false,
+            if has_failed { "PushFailed" } else { "Retrying" },
+            &message,
+            now,
+        );
+        true
+    }
+
+    /// Lets a failed operation be sent again at once.
+    pub fn end_failure_backoff(&mut self, operation: &Operation) {
+        for record in (self.status.operation.iter_mut()).chain(&mut self.status.failed_operations) {
+            record.retry_after.take_if(|_| {
+                record.outcome == FAILED && record.request == serde_json::to_value(operation).ok()
+            });
+        }
+    }
+
+    /// Stops the clock of an operation that the cloud has not accepted, while it is not sent.
+    pub fn forget_refusals(&mut self, operation: &Operation) {
+        for record in (self.status.operation.iter_mut()).chain(&mut self.status.failed_operations) {
+            record
+                .refused_since
+                .take_if(|_| record.request == serde_json::to_value(operation).ok());
+        }
+    }
+
     /// Returns a message with the fields and the error of each failed operation that the predicate accepts.
-    pub fn failure_message(&self, is_pending: impl Fn(&Operation) -> bool) -> Option<String> {
+    pub(super) fn failure_message(
+        &self,
+        is_pending: impl Fn(&Operation) -> bool,
+    ) -> Option<String> {
         let messages = self
             .recorded_operations()
             .filter(|(record, operation)| !record.failure.is_empty() && is_pending(operation));
@@ -49,24 +90,26 @@ impl State {
     }
 
     /// Clears `status.operation` for `request`, moving a different failed operation to `status.failedOperations`. Returns the
-    /// number of earlier failures of `request`, and since when the cloud has been rejecting it as busy.
+    /// number of earlier failures of `request`, and since when the cloud has not been accepting it.
     pub fn rotate_operation(&mut self, request: &Value) -> (i64, Option<String>) {
         let last = self.status.operation.take();
         let same = last
             .as_ref()
             .filter(|last| last.request.as_ref() == Some(request));
         let refused_since = same.and_then(|same| same.refused_since.clone());
-        let last = last.filter(|last| last.failures > 0 && last.outcome != SUCCEEDED);
+        let last = last.filter(|last| {
+            (last.failures > 0 || !last.failure.is_empty()) && last.outcome != SUCCEEDED
+        });
         let failed = &mut self.status.failed_operations;
         failed.extend(last);
         let known = failed
             .iter()
             .position(|record| record.request.as_ref() == Some(request));
-        let failures = known.map_or(0, |index| failed.remove(index).failures);
+        let known = known.map(|index| failed.remove(index)).unwrap_or_default();
         if failed.len() > MAX_FAILED_OPERATIONS {
             failed.remove(0);
         }
-        (failures, refused_since)
+        (known.failures, refused_since.or(known.refused_since))
     }
 
     /// Returns whether an operation is a change of a resource that stays failed until a change succeeds.

@@ -10,6 +10,7 @@ use crate::{
     operation::{MAX_OVERDUE_HOURS, Operation},
     plan,
     provider::{Activity, Cloud, Observation},
+    versions,
 };
 
 /// The requeue delay while the cloud does not yet reflect a completed operation.
@@ -23,6 +24,8 @@ impl Reconciler<'_> {
         observation: &Observation,
     ) -> Result<(), WriteError> {
         self.state.record_observation(observation);
+        self.state.safety.unfinished =
+            versions::unfinished(self.state.provider, cloud, observation);
         if observation.activity.is_stopped() {
             return self.report_stopped().await;
         }
@@ -77,22 +80,19 @@ impl Reconciler<'_> {
         }
         let provider = self.state.provider;
         let mut plan = plan::plan(provider, &observation.upstream, &outcome);
-        let mut pending = plan.operations.clone();
-        // A newer change of the same fields replaces the failed one.
-        let resends = self.state.operations_to_resend(observation).into_iter();
-        pending.extend(resends.filter(|resend| {
-            plan.operations.iter().all(|newer| {
-                newer.pool() != resend.pool() || newer.fields(provider) != resend.fields(provider)
-            })
-        }));
-        // EKS accepts nothing but the deletion of a failed cluster.
-        pending.retain(|_| provider != Provider::Eks || !self.state.is_failed);
+        let pending = self.pending_operations(&plan.operations, observation);
         let mut startable = Vec::new();
         for operation in &pending {
-            let Some(why) = self.context.fleet.withholds(operation) else {
+            let mut object = self.state.object.clone();
+            object["status"] = self.state.status_json();
+            let Some(why) = self.context.fleet.withholds(&object, operation) else {
+                if self.context.fleet.is_step(operation) {
+                    self.state.end_failure_backoff(operation);
+                }
                 startable.push(operation.clone());
                 continue;
             };
+            self.state.forget_refusals(operation);
             let paths = operation.fields(provider).into_iter();
             plan.waiting.extend(paths.map(|path| (path, why.clone())));
             self.outcome.again = Some(BUSY_INTERVAL);
@@ -113,6 +113,37 @@ impl Reconciler<'_> {
             }
             None => self.save(ObjectPart::Status).await,
         }
+    }
+
+    /// Returns the `planned` operations, and those to send again because the cloud shows their values and has not carried them out.
+    fn pending_operations(
+        &self,
+        planned: &[Operation],
+        observation: &Observation,
+    ) -> Vec<Operation> {
+        let (provider, mut pending) = (self.state.provider, planned.to_vec());
+        // EKS accepts nothing but the deletion of a failed cluster.
+        if provider == Provider::Eks && self.state.is_failed {
+            return Vec::new();
+        }
+        let repeated = self.context.fleet.repeated_step().filter(|step| {
+            (self.state.safety.unfinished.iter())
+                .any(|one| one.pool == step.pool().unwrap_or_default())
+        });
+        for resend in self
+            .state
+            .operations_to_resend(observation)
+            .into_iter()
+            .chain(repeated)
+        {
+            // A newer change of the same fields replaces the failed one.
+            if (pending.iter()).all(|newer| {
+                newer.pool() != resend.pool() || newer.fields(provider) != resend.fields(provider)
+            }) {
+                pending.push(resend);
+            }
+        }
+        pending
     }
 
     /// Names the workloads that no longer fit after an operation, before its first attempt.

@@ -18,7 +18,7 @@ use evenkeel_shared::{
     upgrade::{FleetUpgrade, FleetUpgradeSpec, PLURAL, SELECTION_ANNOTATION, Selection},
 };
 use evenkeel_store::{Key, ListQuery, Resource, Scope, Store};
-use evenkeel_upgrade::{fleet::selection, plan::has_succeeded, summary};
+use evenkeel_upgrade::{blocks::can_be_confirmed, fleet::selection, plan::has_succeeded, summary};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde::Deserialize as _;
 use serde_json::{Value, json};
@@ -189,6 +189,16 @@ impl Admission for UpgradeChecks {
                 format!("spec.confirmedBlocks: the status has no block with the ID {id:?}")
             }),
         );
+        let blocks = (stored.status.iter().flat_map(|status| &status.clusters))
+            .flat_map(|cluster| &cluster.blocks);
+        let futile = blocks
+            .filter(|block| !can_be_confirmed(block) && spec.confirmed_blocks.contains(&block.id));
+        warnings.extend(futile.take(MAX_LISTED).map(|block| {
+            format!(
+                "spec.confirmedBlocks: {} cannot be confirmed, and ends only with its cause",
+                block.id
+            )
+        }));
         if has_succeeded(&stored) && stored.spec != *spec {
             warnings.push("spec: the upgrade has ended, so the change has no effect".to_owned());
         }

@@ -4,8 +4,9 @@ use evenkeel_api::{
     auth::{Admission, Attributes, UserInfo},
     status::StatusError,
 };
+use evenkeel_hosted::versions::rollback;
 use evenkeel_shared::{
-    hosted::GROUP,
+    hosted::{GROUP, Provider},
     upgrade::{EDIT_ANNOTATION, UPGRADED_ANNOTATION},
     well_known::CONTROL_PLANE_MANAGER,
 };
@@ -68,6 +69,16 @@ impl Admission for UpgradedVersions {
         let kept = (text(&annotations[KEPT_ANNOTATION]).split(','))
             .filter(|path| is_hosted_cluster(attributes) && !path.is_empty());
         let upgrade = text(&annotations[UPGRADED_ANNOTATION]);
-        kept.map(|path| format!("{path}: FleetUpgrade {upgrade} has raised the version, so the older one is ignored; update your file")).collect()
+        let warn = |path: &str| {
+            let rollback = Provider::of(&object["spec"])
+                .and_then(|(provider, _)| rollback(provider, path.contains('[')));
+            let or = rollback
+                .map(|how| format!(", or else: {how}"))
+                .unwrap_or_default();
+            format!(
+                "{path}: FleetUpgrade {upgrade} has raised the version, so the older one is ignored; update your file{or}"
+            )
+        };
+        kept.map(warn).collect()
     }
 }

@@ -35,6 +35,7 @@ const STATES = {
   NotSynced: ["warn", "Not in sync"],
   UpgradeFailed: ["bad", "Upgrade failed"],
   UpgradeBlocked: ["warn", "Upgrade blocked"],
+  UpgradeStalled: ["warn", "Upgrade stalled"],
   UpgradeNeedsApproval: ["warn", "Needs approval"],
   UpgradePaused: ["warn", "Upgrade paused"],
   UpgradeWaitsForOwner: ["warn", "Waits for a cluster's owner"],

@@ -1,7 +1,7 @@
 use evenkeel_hosted::provider::{Finding, UpgradeReadiness};
 use evenkeel_shared::upgrade::{DeprecatedApi, DeprecationReport};
 
-use crate::blocks::{Findings, Manifest};
+use crate::findings::{Findings, Manifest};
 
 fn clean() -> Findings {
     Findings {
@@ -14,7 +14,7 @@ fn clean() -> Findings {
 
 fn ids(findings: &Findings, minors: (u64, u64)) -> Vec<String> {
     findings
-        .blocks("a", minors)
+        .blocks("a", minors, None)
         .into_iter()
         .map(|block| block.id)
         .collect()
@@ -88,12 +88,14 @@ fn a_check_that_could_not_be_made_blocks() {
 fn the_cloud_has_to_offer_every_version_on_the_way() {
     let warning = |name: &str, minor| Finding {
         name: name.into(),
-        message: String::new(),
-        warns_of: Some(minor),
+        minor: Some(minor),
+        is_warning: true,
+        ..Finding::default()
     };
     let readiness = UpgradeReadiness {
         minors: [33, 35, 36].into(),
         findings: vec![warning("passed", 35), warning("later", 36)],
+        skips_unsupported: false,
     };
     let findings = Findings {
         cloud: Some(Ok(readiness)),
@@ -102,5 +104,27 @@ fn the_cloud_has_to_offer_every_version_on_the_way() {
     assert_eq!(
         ids(&findings, (33, 35)),
         ["a-not-offered-1-34", "a-finding-passed"]
+    );
+}
+
+#[test]
+fn a_finding_blocks_only_if_its_version_is_on_the_way() {
+    let finding = |minor| Finding {
+        name: "addon".into(),
+        minor: Some(minor),
+        ..Finding::default()
+    };
+    let readiness = UpgradeReadiness {
+        minors: (33..=36).collect(),
+        findings: (33..=36).map(finding).collect(),
+        skips_unsupported: false,
+    };
+    let findings = Findings {
+        cloud: Some(Ok(readiness)),
+        ..clean()
+    };
+    assert_eq!(
+        ids(&findings, (33, 35)),
+        ["a-finding-addon-1-34", "a-finding-addon"]
     );
 }

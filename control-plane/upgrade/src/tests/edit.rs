@@ -6,7 +6,7 @@ use crate::{edit, hosted::Hosted};
 fn steps(provider: &str, upstream: &Value) -> Vec<String> {
     let hosted = Hosted::of(&hosted(provider, &json!({}), upstream)).unwrap();
     hosted
-        .steps(35)
+        .steps(35, None)
         .unwrap()
         .iter()
         .map(ToString::to_string)
@@ -111,4 +111,17 @@ fn an_outdated_file_lowers_nothing_and_keeps_the_step() {
     let mut wanted = eks("1.35", "1.35");
     wanted["tags"] = json!({"a": "b"});
     assert_eq!(written["spec"]["eksConfig"], wanted);
+}
+
+#[test]
+fn what_was_requested_and_does_not_run_is_requested_again() {
+    let aks = json!({"kubernetesVersion": "1.35", "nodePools": [{"name": "a", "orchestratorVersion": "1.35"}]});
+    let mut object = hosted("aks", &json!({}), &aks);
+    object["status"]["unfinished"] =
+        json!([{"pool": "a", "requested": "1.35", "running": "1.34.2", "failed": true}]);
+    let steps = Hosted::of(&object).unwrap().steps(35, None).unwrap();
+    assert!(
+        matches!(&steps[..], [step] if step.pool == "a" && step.repeats),
+        "{steps:?}"
+    );
 }

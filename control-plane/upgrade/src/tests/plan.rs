@@ -3,7 +3,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use evenkeel_placement::fleet::ClusterView;
 use evenkeel_shared::{
     rollout::StageApproval,
-    upgrade::{Block, FleetUpgrade},
+    upgrade::{Block, ClusterUpgrade, FleetUpgrade, NodeReport},
 };
 use evenkeel_stages::{clock::Health, strategy::Strategy};
 use jiff::{SignedDuration, Timestamp};
@@ -69,6 +69,7 @@ impl World {
                 Member {
                     view,
                     version: "v1.34.0".into(),
+                    nodes: Some(NodeReport::default()),
                     is_trusted: true,
                     ..Member::default()
                 },
@@ -99,6 +100,7 @@ impl World {
             title: "web".into(),
             clusters,
             health: Health::Healthy,
+            moving: None,
         });
         self
     }
@@ -121,6 +123,7 @@ impl World {
                         request,
                         at: self.now,
                         blocks: self.blocks.clone(),
+                        lowest_supported: None,
                     },
                 )
             });
@@ -140,6 +143,43 @@ impl World {
 
     fn reason(&self) -> &str {
         events::reason(self.upgrade.status.as_ref().unwrap())
+    }
+
+    fn cluster(&self, index: usize) -> &ClusterUpgrade {
+        &self.upgrade.status.as_ref().unwrap().clusters[index]
+    }
+
+    /// Confirms the blocks of a cluster, and returns their IDs.
+    fn confirm(&mut self, index: usize) -> Vec<String> {
+        let ids: Vec<_> = (self.cluster(index).blocks.iter())
+            .map(|one| one.id.clone())
+            .collect();
+        self.upgrade.spec.confirmed_blocks.extend(ids.clone());
+        ids
+    }
+
+    fn report(&mut self, cluster: &str, nodes: Value) {
+        self.members.get_mut(cluster).unwrap().nodes = Some(serde_json::from_value(nodes).unwrap());
+    }
+
+    /// Makes `a` the canary, and upgrades it. The stage after it is not approved.
+    fn after_canary(mut self) -> Self {
+        let stages = json!([{"name": "all", "labelSelector": {"matchLabels": {"ring": "canary"}}}, {"name": "rest", "labelSelector": {}, "requireApproval": true}]);
+        self.strategy =
+            Strategy::decode(&json!({"stages": stages, "progressDeadline": "60s"})).unwrap();
+        let view = Arc::make_mut(&mut self.members.get_mut("a").unwrap().view);
+        view.labels.insert("ring".into(), "canary".into());
+        self.run(10);
+        self.raise("a");
+        assert_eq!(self.run(10), "Upgraded Pending Pending");
+        self
+    }
+
+    fn approve_rest(&mut self) {
+        (self.upgrade.status.as_mut().unwrap().approvals).push(StageApproval {
+            stage: "rest".into(),
+            ..StageApproval::default()
+        });
     }
 
     fn raise(&mut self, cluster: &str) {
@@ -270,4 +310,60 @@ fn a_pause_says_which_clusters_stay_drained() {
         message.ends_with("stay drained, unless spec.evacuate is set to false: a."),
         "{message}"
     );
+}
+
+#[test]
+fn no_stage_starts_after_the_canary_has_broken() {
+    let mut world = World::new(json!({})).with_workload(&["a"]).after_canary();
+    world.workload.as_mut().unwrap().health = Health::Unhealthy("it crashes".into());
+    world.approve_rest();
+    assert_eq!(world.run(30), "Verifying Pending Pending");
+    world.workload.as_mut().unwrap().health = Health::Healthy;
+    assert_eq!(world.run(10), "Upgraded Upgrading Pending");
+}
+
+#[test]
+fn a_version_that_falls_pauses_the_upgrade_until_it_is_confirmed() {
+    let mut world = World::new(json!({})).after_canary();
+    world.members.get_mut("a").unwrap().version = "v1.34.0".into();
+    world.approve_rest();
+    assert_eq!(world.run(30), "Failed Pending Pending");
+    assert!(world.confirm(0)[0].starts_with("a-fell-"));
+    assert_eq!(world.run(10), "Upgrading Pending Pending");
+}
+
+#[test]
+fn old_nodes_hold_a_cluster_until_they_are_confirmed() {
+    let mut world = World::new(json!({}));
+    world.report(
+        "a",
+        json!({"kubelets": [{"minor": 34, "nodes": ["old-1"]}]}),
+    );
+    world.run(10);
+    world.raise("a");
+    assert_eq!(world.run(100), "Upgrading Pending Pending");
+    assert!(world.cluster(0).message.contains("old-1"));
+    assert_eq!(world.confirm(0), ["a-old-nodes"]);
+    assert_eq!(world.run(10), "Upgraded Upgrading Pending");
+}
+
+#[test]
+fn a_budget_that_allows_no_eviction_shows_in_the_plan() {
+    let mut world = World::new(json!({}));
+    world.report("a", json!({"budgets": [{"name": "shop/db"}]}));
+    world.members.get_mut("b").unwrap().nodes = None;
+    assert_eq!(world.run(10), "Blocked Blocked Upgrading");
+    assert_eq!(world.confirm(0), ["a-budget-shop-db"]);
+    assert_eq!(world.confirm(1), ["b-unchecked-nodes"]);
+}
+
+#[test]
+fn a_drain_that_does_not_end_is_reported_with_a_next_step() {
+    let mut world = World::new(json!({})).with_workload(&["a"]);
+    world.upgrade.spec.evacuate = true;
+    world.run(50);
+    assert_eq!(world.reason(), "Progressing");
+    assert_eq!(world.run(20), "Draining Pending Pending");
+    assert_eq!(world.reason(), "Stalled");
+    assert!(world.cluster(0).next_step.contains("spec.evacuate"));
 }

@@ -1,4 +1,5 @@
-//! Promise 14: an upgrade starts no cloud operation outside its stage, window or approval, and asks a cloud for nothing else.
+//! Promise 14: an upgrade starts no cloud operation outside its stage, window or approval, or after an unproven stage. It asks a
+//! cloud for nothing else, and its success is true.
 
 use serde_json::Value;
 
@@ -6,6 +7,7 @@ use super::{
     Checker, DELIVERY, Rule,
     world::{Eviction, items, text},
 };
+use crate::cloud::Proof;
 use crate::history::{
     Action, Cluster, Time,
     app::{Kind, Mode},
@@ -16,9 +18,22 @@ use crate::history::{
 /// How long after its decision a request may reach the cloud, and be observed.
 const IN_FLIGHT: Time = 2;
 
+/// By when the control plane knows that an agent is cut off.
+const SILENCE: Time = 75;
+
+/// Returns whether a user has let a cluster pass as it is.
+fn is_excused(confirmed: &Value, cluster: Cluster) -> bool {
+    items(confirmed).map(text).any(|id| {
+        id == format!("{cluster}-unhealthy") || id.starts_with(&format!("{cluster}-old-nodes"))
+    })
+}
+
 impl Checker {
     pub(super) fn observe_upgrade(&mut self, object: Option<&Value>) {
-        let status = object.map_or(Value::Null, |object| object["status"].clone());
+        let mut status = object.map_or(Value::Null, |object| object["status"].clone());
+        if let Some(object) = object {
+            status["confirmedBlocks"] = object["spec"]["confirmedBlocks"].clone();
+        }
         if status["message"] != self.reported.upgrade["message"] {
             self.note(format!("the upgrade says: {}", text(&status["message"])));
         }
@@ -40,7 +55,10 @@ impl Checker {
                 (Rule::CloudEditOverwritten, "which no user has asked for")
             }
             Some(why) => (Rule::OperationOutsideGate, why),
-            None => return,
+            None => match self.doubt(request).filter(|_| cluster != Cluster::CANARY) {
+                Some(why) => (Rule::StageOnUnproven, why),
+                None => return,
+            },
         };
         self.report(
             rule,
@@ -48,6 +66,47 @@ impl Checker {
             Some(cluster),
             format!("is to {title}, {why}"),
         );
+    }
+
+    /// Returns why the canary, which has had the version, no longer proves it.
+    fn doubt(&self, request: &Value) -> Option<&'static str> {
+        let status = &self.reported.upgrade;
+        if is_excused(&status["confirmedBlocks"], Cluster::CANARY) {
+            return None;
+        }
+        let is_watched = items(&status["clusters"])
+            .any(|one| one["name"] == Cluster::CANARY.to_string() && one["state"] != "Unchanged");
+        if request["canary"]["runs"].as_u64()? < self.intent.now().upgrade?.minor {
+            Some("although the canary has been rolled back")
+        } else {
+            (is_watched
+                && self.intent.always(self.now - SILENCE, |intent| {
+                    intent.cut_off.contains(&Cluster::CANARY)
+                }))
+            .then_some("although the canary is unreachable")
+        }
+    }
+
+    /// Checks one cluster at the moment at which an upgrade succeeds.
+    pub fn check_succeeded(&mut self, upgrade: &Value, cluster: Cluster, proof: Proof) {
+        let runs = if is_excused(&upgrade["spec"]["confirmedBlocks"], cluster) {
+            proof.reached
+        } else {
+            proof.runs
+        };
+        if self
+            .intent
+            .now()
+            .upgrade
+            .is_some_and(|upgrade| runs < upgrade.minor)
+        {
+            self.report(
+                Rule::FalseSuccess,
+                "the upgrade",
+                Some(cluster),
+                format!("has succeeded, while {cluster} runs 1.{runs}"),
+            );
+        }
     }
 
     fn objection(&self, cluster: Cluster, request: &Value) -> Option<&'static str> {
@@ -83,7 +142,7 @@ impl Checker {
         let objections = [
             (!is_approved, "without an approval"),
             (
-                !canary && request["canary"].as_u64()? < upgrade.minor,
+                !canary && request["canary"]["reached"].as_u64()? < upgrade.minor,
                 "before the canary has the version",
             ),
             (
@@ -112,7 +171,7 @@ impl Checker {
     }
 
     /// Promise 6: an upgrade that has all approvals and confirmations ends, and leaves nothing drained. `lowest` is the oldest
-    /// version in the clouds.
+    /// version that the clusters have reached.
     pub fn check_upgrade_ended(&mut self, lowest: u64) {
         let (intent, status) = (self.intent.now(), &self.reported.upgrade);
         let has_ended = intent

@@ -66,6 +66,8 @@ pub enum Rule {
     UpgradeUnfinished,
     EvacuatedForGood,
     OperationOutsideGate,
+    StageOnUnproven,
+    FalseSuccess,
     AccidentReachedMember,
     AccidentStartedWriter,
     LeftoverUnreported,
@@ -124,7 +126,9 @@ impl Rule {
             NeverSettles | WritesAtRest | RestartChangesMember => (11, "Quiet"),
             DeliveryStarved | HeartbeatLost => (12, "Fair"),
             SimulationWrong | ExplanationIncomplete => (13, "Plans come true"),
-            OperationOutsideGate => (14, "Upgrades keep to their gates"),
+            OperationOutsideGate | StageOnUnproven | FalseSuccess => {
+                (14, "Upgrades keep to their gates")
+            }
             AccidentReachedMember | AccidentStartedWriter | LeftoverUnreported => {
                 (15, "Our accidents stay ours")
             }

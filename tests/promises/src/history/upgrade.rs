@@ -2,6 +2,8 @@
 
 use std::ops::Range;
 
+use evenkeel_hosted::plan::pool_version_field;
+use evenkeel_shared::hosted::Provider;
 use rand::{RngExt as _, rngs::StdRng, seq::IndexedRandom as _};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -51,6 +53,10 @@ pub enum ConsoleEdit {
     Upgrade(u64),
     DeletePool,
     FailNextOperation,
+    /// Takes a pool that runs the control plane's version, or else the control plane, back by one minor version.
+    RollBack,
+    /// The cloud refuses changes for a while, with `Retry-After`.
+    Throttle,
 }
 
 pub fn is_window_open(now: Time) -> bool {
@@ -85,15 +91,42 @@ fn lists_pools(cluster: Cluster) -> bool {
     cluster.0 % 2 == 1
 }
 
-pub fn hosted_cluster(cluster: Cluster) -> Value {
-    let version = format!("1.{FIRST_MINOR}");
-    let mut config = json!({"displayName": cluster.to_string(), "region": "eu-west-1", "imported": true, "kubernetesVersion": version, "tags": {"team": "a"}});
+/// Returns the first file of a HostedCluster. The clouds take turns, and the size of the fleet decides which has the canary.
+pub fn hosted_cluster(setup: &Setup, cluster: Cluster) -> Value {
+    let (name, version) = (cluster.to_string(), format!("1.{FIRST_MINOR}"));
+    let (provider, mut config) = match (cluster.0 + setup.clusters.len()) % 3 {
+        0 => (
+            Provider::Aks,
+            json!({"clusterName": name, "resourceGroup": "fleet", "resourceLocation": "westeurope"}),
+        ),
+        1 => (
+            Provider::Eks,
+            json!({"displayName": name, "region": "eu-west-1"}),
+        ),
+        _ => (
+            Provider::Gke,
+            json!({"clusterName": name, "projectID": "fleet-project", "region": "europe-west1"}),
+        ),
+    };
+    config["imported"] = true.into();
+    config["kubernetesVersion"] = version.clone().into();
+    config[tags_field(provider)] = json!({"team": "a"});
     if lists_pools(cluster) {
-        config["nodeGroups"] = POOLS
-            .map(|name| json!({"nodegroupName": name, "version": version}))
-            .into();
+        config[provider.pools_field()] = POOLS.map(|name| pool(provider, name, &version)).into();
     }
-    json!({"apiVersion": "hosted.evenkeel.io/v1alpha1", "kind": "HostedCluster", "metadata": {"name": cluster.to_string()}, "spec": {"eksConfig": config}})
+    json!({"apiVersion": "hosted.evenkeel.io/v1alpha1", "kind": "HostedCluster", "metadata": {"name": name}, "spec": {provider.config_field(): config}})
+}
+
+pub fn pool(provider: Provider, name: &str, version: &str) -> Value {
+    json!({provider.pool_name_field(): name, pool_version_field(provider): version})
+}
+
+pub fn tags_field(provider: Provider) -> &'static str {
+    if provider == Provider::Gke {
+        "labels"
+    } else {
+        "tags"
+    }
 }
 
 pub fn strategy() -> Value {
@@ -126,7 +159,7 @@ pub(super) fn add_steps(random: &mut StdRng, setup: &mut Setup, steps: &mut Vec<
         } else {
             ConsoleEdit::DeletePool
         };
-        let choices: [&[UpgradeStep]; 12] = [
+        let choices: [&[UpgradeStep]; 15] = [
             &[Approve { canary: false }],
             &[Approve { canary: false }, Confirm],
             &[Confirm],
@@ -139,6 +172,12 @@ pub(super) fn add_steps(random: &mut StdRng, setup: &mut Setup, steps: &mut Vec<
             &[Console(cluster, ConsoleEdit::Upgrade(minor))],
             &[Console(cluster, lost_pool)],
             &[Console(cluster, ConsoleEdit::FailNextOperation)],
+            &[Console(cluster, ConsoleEdit::Throttle)],
+            &[Console(cluster, ConsoleEdit::RollBack)],
+            &[
+                Console(Cluster::CANARY, ConsoleEdit::RollBack),
+                Approve { canary: false },
+            ],
         ];
         added.extend(*choices.choose(random).expect("a choice"));
     }

@@ -39,7 +39,7 @@ impl Player<'_> {
 
     pub(super) async fn prepare_upgrades(&mut self) -> Result<(), String> {
         for cluster in self.setup.clusters().filter(|cluster| is_hosted(*cluster)) {
-            self.apply(&hosted_cluster(cluster)).await?;
+            self.apply(&hosted_cluster(self.setup, cluster)).await?;
         }
         self.apply(&strategy()).await
     }
@@ -54,6 +54,17 @@ impl Player<'_> {
             ..
         }: &Observation,
     ) {
+        let has_succeeded = |status: &Value| status["phase"] == "Succeeded";
+        if *resource == "fleetupgrades"
+            && has_succeeded(&object["status"])
+            && !has_succeeded(self.checker.upgrade_status())
+            && let Some(cloud) = &self.fleet.cloud
+        {
+            for cluster in self.setup.clusters() {
+                self.checker
+                    .check_succeeded(object, cluster, cloud.proof(cluster));
+            }
+        }
         let name = object["metadata"]["name"]
             .as_str()
             .filter(|_| cluster.is_none() && *resource == "clusters");
@@ -85,7 +96,9 @@ impl Player<'_> {
                     .await;
             }
             UpgradeStep::Delete => return self.delete(PATH).await,
-            UpgradeStep::Reapply(cluster) => return self.apply(&hosted_cluster(cluster)).await,
+            UpgradeStep::Reapply(cluster) => {
+                return self.apply(&hosted_cluster(self.setup, cluster)).await;
+            }
             UpgradeStep::Console(cluster, edit) => {
                 self.fleet
                     .cloud
@@ -180,17 +193,11 @@ impl Player<'_> {
             self.wait(PERIOD).await;
         }
         self.wait(6 * PERIOD).await;
-        let minors = self
+        let lowest = (self
             .setup
             .clusters()
-            .map(|cluster| (is_hosted(cluster), cloud.minors(cluster)));
-        let lowest = minors
-            .map(
-                |(is_hosted, (control_plane, lowest))| {
-                    if is_hosted { lowest } else { control_plane }
-                },
-            )
-            .min();
+            .map(|cluster| cloud.proof(cluster).reached))
+        .min();
         self.checker.check_upgrade_ended(lowest.unwrap_or_default());
         Ok(())
     }

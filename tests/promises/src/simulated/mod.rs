@@ -27,7 +27,7 @@ use self::{
     link::{Endpoint, Link},
 };
 use crate::{
-    cloud::{Cloud, Version},
+    cloud::{Cloud, Version, replace_kubelets},
     fleet::{self, Fleet, Observer},
     history::{Cluster, Crash, History, Nodes},
     member_admin,
@@ -176,13 +176,15 @@ async fn start_member(
     let endpoint = member::start(
         Disk::new(Some(cluster), observer),
         behaviours.subscribe(),
-        Version(cloud, cluster),
+        Version(cloud.clone(), cluster),
     )
     .await?;
     let objects = Objects(Link::new(endpoint.clone(), "admin", &[MASTERS]).client());
     member_admin::prepare(&objects, cluster, nodes)
         .await
         .map_err(|error| error.to_string())?;
+
+    tokio::spawn(replace_kubelets(cloud, cluster, objects.clone(), nodes));
 
     // The agent is given its clients, so it uses neither this server nor these files.
     let unused = [

@@ -43,7 +43,7 @@ use self::{
 pub use self::{
     console::Edit,
     fault::{Fault, Kind},
-    version::of_api_server,
+    version::{Pool, of_api_server, pools},
 };
 
 /// The maximum size of a request body, in bytes.

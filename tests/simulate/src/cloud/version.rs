@@ -4,6 +4,8 @@ use std::ops::RangeInclusive;
 
 use serde_json::Value;
 
+use super::document::items;
+
 /// The supported minor versions.
 const MINORS: RangeInclusive<u32> = 30..=36;
 /// The version of a cluster that requests none.
@@ -28,6 +30,55 @@ pub fn of_api_server(state: &Value) -> Option<String> {
     ];
     let version = pointers.iter().find_map(|at| state.pointer(at)?.as_str())?;
     Some(format!("v{}", with_patch_version(version)))
+}
+
+/// A node pool with the version that its nodes run, and the label that names it on them.
+pub struct Pool {
+    pub label: &'static str,
+    pub name: String,
+    pub kubelet: String,
+}
+
+/// Returns the pools in a cluster's state at any provider.
+pub fn pools(state: &Value) -> Vec<Pool> {
+    let groups = state["nodegroups"]
+        .as_object()
+        .into_iter()
+        .flat_map(|all| all.values());
+    let eks = groups.map(|one| {
+        (
+            "eks.amazonaws.com/nodegroup",
+            &one["nodegroupName"],
+            &one["version"],
+        )
+    });
+    let aks = (items(&state["properties"]["agentPoolProfiles"]).iter()).map(|one| {
+        (
+            "kubernetes.azure.com/agentpool",
+            &one["name"],
+            &one["currentOrchestratorVersion"],
+        )
+    });
+    let gke = (items(&state["nodePools"]).iter()).map(|one| {
+        (
+            "cloud.google.com/gke-nodepool",
+            &one["name"],
+            &one["version"],
+        )
+    });
+    let pool = |(label, name, version): (_, &Value, &Value)| {
+        Some(Pool {
+            label,
+            name: name.as_str()?.to_owned(),
+            kubelet: format!("v{}", with_patch_version(version.as_str()?)),
+        })
+    };
+    eks.chain(aks).chain(gke).filter_map(pool).collect()
+}
+
+/// Returns whether a pool's version is more than `skew` minor versions behind that of its control plane.
+pub(super) fn is_behind(version: &Value, control_plane: &str, skew: u32) -> bool {
+    (version.as_str().and_then(minor)).is_some_and(|own| Some(own + skew) < minor(control_plane))
 }
 
 /// Returns whether the version is supported.

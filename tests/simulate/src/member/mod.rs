@@ -7,13 +7,14 @@
 //! - [`population`]: the initial nodes and pods
 //! - [`front`], [`switches`]: fault injection
 //! - `logs`: the logs of pods
-//! - [`version`]: the Kubernetes version
+//! - [`version`], [`pools`]: the Kubernetes versions of the API server and of the nodes
 //! - [`webhook`]: a mutating admission webhook
 
 pub mod access;
 pub mod controllers;
 pub mod front;
 mod logs;
+pub mod pools;
 pub mod population;
 pub mod steps;
 pub mod switches;

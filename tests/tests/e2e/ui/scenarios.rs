@@ -10,7 +10,9 @@ use evenkeel_tests::{
 use serde_json::json;
 
 use super::{run, script};
-use crate::e2e::{delivery::fixture::Fleet, proxy::oidc::Provider};
+use crate::e2e::{
+    delivery::fixture::Fleet, proxy::oidc::Provider, upgrades::clouds::upgrade_with_fault,
+};
 
 async fn no_requests(request: &str) {
     unreachable!("{request}");
@@ -69,12 +71,25 @@ async fn an_upgrade_is_approved_paused_and_followed_to_its_end() {
     let member = Target::simulated("m1", "eu-west-1").await;
     let fleet = Fleet::with_members(vec![member], &[]).await;
     let upgrade = async |_: &str| {
-        (fleet.members[0]
-            .switches()
-            .change(|state| state.version = Some("v1.37.0".into())))
-        .unwrap();
+        fleet.members[0]
+            .member()
+            .machines()
+            .upgrade("v1.37.0")
+            .await
+            .unwrap();
     };
     run(&mut script("upgrade.js", &fleet.control_plane), upgrade).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_failed_step_of_an_upgrade_is_retried() {
+    let fault = json!({"kind": "fails", "method": "PUT", "path": "managedClusters/green", "code": "DrainFailure", "message": "a pod stays"});
+    let (fleet, _cloud) = upgrade_with_fault(fault).await;
+    run(
+        &mut script("upgrade-retry.js", &fleet.control_plane),
+        no_requests,
+    )
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -52,11 +52,12 @@ async fn start_cloud(duration: Duration) -> (Cloud, Vec<(String, String)>) {
 
 async fn member_of(cloud: &Cloud, name: &'static str) -> Target {
     let member = Target::simulated(name, "eu-west-1").await;
-    let (cloud, switches) = (cloud.clone(), member.switches().clone());
+    let (cloud, machines) = (cloud.clone(), member.member().machines());
     tokio::spawn(async move {
         loop {
-            let version = cloud.state(name).and_then(|state| of_api_server(&state));
-            switches.change(|state| state.version = version).unwrap();
+            if let Some(state) = cloud.state(name) {
+                machines.follow(&state).await.unwrap();
+            }
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
     });
@@ -241,7 +242,7 @@ async fn findings_block_a_failure_pauses_and_a_deletion_ends_the_drain() {
     assert_has(
         &plan,
         &[
-            "Block blue-finding-kubelet-version-skew: The cloud finds",
+            "Block blue-finding-kubelet-version-skew-1-35: The cloud finds",
             "Block green-not-survivable-",
             "Deployment evenkeel-test",
             "Block lisbon-not-offered-1-36",
@@ -253,7 +254,7 @@ async fn findings_block_a_failure_pauses_and_a_deletion_ends_the_drain() {
     hub.approve_upgrade("canary").await;
     hub.wait_for_upgrade("Blocked").await;
     cloud.fault(serde_json::from_value(json!({"kind": "fails", "method": "POST", "path": "/clusters/blue/updates", "code": "InsufficientFreeAddresses", "message": "no address is free"})).unwrap());
-    hub.confirm_blocks(&["blue-finding-kubelet-version-skew"])
+    hub.confirm_blocks(&["blue-finding-kubelet-version-skew-1-35"])
         .await;
     let failed = hub.wait_for_upgrade("Failed").await;
     assert_has(
@@ -400,4 +401,35 @@ async fn the_next_leader_goes_on_with_a_running_operation() {
         (["35", "35"].map(str::to_owned), 1)
     );
     assert!(!hub.is_cluster_drained("blue").await);
+}
+
+/// Starts `green` alone, and approves its upgrade after giving the cloud a fault.
+pub(crate) async fn upgrade_with_fault(fault: Value) -> (Fleet, Cloud) {
+    let (cloud, variables) = start_cloud(Duration::ZERO).await;
+    let fleet = Fleet::with_env(
+        vec![member_of(&cloud, "green").await],
+        variables,
+        &[REFRESH],
+    )
+    .await;
+    create_clusters(&fleet.hub, &cloud, &CLUSTERS[1..2]).await;
+    cloud.fault(serde_json::from_value(fault).unwrap());
+    fleet.hub.apply(&upgrade("", "1.35", "")).await;
+    fleet.hub.approve_upgrade("remaining").await;
+    (fleet, cloud)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_throttled_step_is_shown_and_sent_again_after_the_wait_that_the_cloud_asks_for() {
+    let fault = json!({"kind": "refused", "method": "PUT", "path": "managedClusters/green", "status": 429, "code": "TooManyRequests", "message": "slow down", "seconds": 12});
+    let (fleet, cloud) = upgrade_with_fault(fault).await;
+    fleet.hub.wait_for_text(UPGRADE, "slow down").await;
+    let shown = tokio::time::Instant::now();
+    fleet.hub.wait_for_upgrade("Succeeded").await;
+    assert!(
+        shown.elapsed() > Duration::from_secs(8),
+        "{:?}",
+        shown.elapsed()
+    );
+    assert_eq!(minors(&cloud, "green"), ["35", "35"]);
 }

@@ -61,10 +61,12 @@ async fn a_canary_holds_rollouts_while_it_is_drained_and_fails_if_its_workload_c
     cordon(true).await;
     hub.assert_stays(UPGRADE, "/status/clusters/0/drained", true)
         .await;
-    (fleet.members[0]
-        .switches()
-        .change(|state| state.version = Some("v1.37.0".into())))
-    .unwrap();
+    fleet.members[0]
+        .member()
+        .machines()
+        .upgrade("v1.37.0")
+        .await
+        .unwrap();
     let failed = hub.wait_for_upgrade("Failed").await;
     assert!(
         failed

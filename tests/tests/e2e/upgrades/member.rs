@@ -4,7 +4,7 @@ use evenkeel_simulate::skip;
 use evenkeel_tests::{harness::Target, real::Release};
 use serde_json::{Value, json};
 
-use super::{DYNAMIC, block_ids, upgrade};
+use super::{DYNAMIC, UPGRADE, block_ids, upgrade};
 use crate::e2e::{
     delivery::fixture::{APP, Fleet, WEB, deployment},
     operations::{assert_has, remote},
@@ -14,6 +14,12 @@ const WORK: &str = "{apiVersion: work.karmada.io/v1alpha1, kind: Work, metadata:
     spec: {workload: {manifests: [
     {apiVersion: admissionregistration.k8s.io/v1beta1, kind: ValidatingAdmissionPolicy, metadata: {name: old}, spec: {validations: [{expression: 'true'}],
      matchConstraints: {resourceRules: [{apiGroups: [apps], apiVersions: [v1], operations: [CREATE], resources: [deployments]}]}}}]}}}";
+/// What the member's owner has made: a node that keeps its version, and a pod that may never be evicted.
+const UNMANAGED: &str = "{apiVersion: v1, kind: List, items: [
+    {apiVersion: v1, kind: Node, metadata: {name: left-behind}, spec: {unschedulable: true}, status: {nodeInfo: {kubeletVersion: v1.33.1}}},
+    {apiVersion: apps/v1, kind: Deployment, metadata: {name: db}, spec: {selector: {matchLabels: {app: db}},
+     template: {metadata: {labels: {app: db}}, spec: {containers: [{name: db, image: db}]}}}},
+    {apiVersion: policy/v1, kind: PodDisruptionBudget, metadata: {name: db}, spec: {maxUnavailable: 0, selector: {matchLabels: {app: db}}}}]}";
 const BETA: &str = "/admissionregistration.k8s.io/v1beta1/validatingadmissionpolicies/old";
 const REQUESTED: &str =
     "m1-requested-validatingadmissionpolicies-admissionregistration-k8s-io-v1beta1";
@@ -40,9 +46,17 @@ async fn a_member_is_checked_drained_upgraded_by_its_owner_and_gets_its_workload
     hub.run_with("-n karmada-es-m1 create -f -", WORK).await;
     fleet.m[0].wait_for_object(BETA).await;
 
+    fleet.m[0].apply(UNMANAGED).await;
+
     hub.apply(&upgrade("", "1.34", "evacuate: true")).await;
     hub.approve_upgrade("remaining").await;
     hub.wait_for_upgrade("Blocked").await;
+    hub.wait_for_text(UPGRADE, "db allows no eviction").await;
+    fleet.m[0].run("delete poddisruptionbudget db").await;
+    hub.wait_until(UPGRADE, "the budget is gone", |one| {
+        !one.to_string().contains("no eviction")
+    })
+    .await;
     let status = remote(&fleet.control_plane, "status").await.unwrap_err();
     assert_has(
         &status,
@@ -76,6 +90,12 @@ async fn a_member_is_checked_drained_upgraded_by_its_owner_and_gets_its_workload
         .kubernetes()
         .upgrade(Release::default())
         .await;
+    fleet
+        .hub
+        .wait_for_text(UPGRADE, "nodes such as left-behind run 1.33")
+        .await;
+    assert!(fleet.hub.is_cluster_drained("m1").await);
+    fleet.m[0].run("delete node left-behind").await;
     let ended = fleet.hub.wait_for_upgrade("Succeeded").await;
     assert!(
         ended["status"]["clusters"][0]["version"]

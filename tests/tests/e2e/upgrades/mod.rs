@@ -1,6 +1,6 @@
 //! FleetUpgrades: in the three simulated clouds, and of a real member.
 
-mod clouds;
+pub(crate) mod clouds;
 mod evacuation;
 mod input;
 mod member;

@@ -8,10 +8,12 @@ use evenkeel_hosted::{
     operation::Operation,
     provider::Observation,
     reconcile::{Fleet, manager},
+    versions,
 };
 use evenkeel_shared::{
     hosted::Provider,
     moves::{DRAINED, MAINTENANCE_ANNOTATION},
+    upgrade::{FleetUpgrade, SpecEdit},
 };
 use evenkeel_store::{Key, Resource};
 use evenkeel_upgrade::{
@@ -36,6 +38,14 @@ impl HostedFleet<'_> {
     fn read(&self, resource: Resource, name: &str) -> Option<Value> {
         let stored = self.controller.store.get(&Key::new(resource, None, name))?;
         serde_json::from_slice(&stored.json).ok()
+    }
+
+    /// Returns the edit from which an operation follows, and its upgrade unless that is deleted.
+    fn step_of(&self, operation: &Operation) -> Option<(SpecEdit, Option<FleetUpgrade>)> {
+        let edit = edit_of(self.object).filter(|edit| follows_from(operation, edit))?;
+        let upgrade = upgrades::get(&self.controller.store, &edit.upgrade)
+            .filter(|upgrade| upgrade.metadata.uid.as_ref() == Some(&edit.uid));
+        Some((edit, upgrade))
     }
 
     fn cluster(&self) -> Option<Value> {
@@ -70,19 +80,25 @@ impl Fleet for HostedFleet<'_> {
         })
     }
 
-    fn withholds(&self, operation: &Operation) -> Option<String> {
-        let (edit, store) = (
-            edit_of(self.object).filter(|edit| follows_from(operation, edit))?,
-            &self.controller.store,
-        );
-        let upgrade = upgrades::get(store, &edit.upgrade)
-            .filter(|upgrade| upgrade.metadata.uid.as_ref() == Some(&edit.uid));
+    fn repeated_step(&self) -> Option<Operation> {
+        let edit = edit_of(self.object).filter(|edit| edit.repeats)?;
+        Some(versions::upgrade(self.provider, &edit.pool, &edit.version))
+    }
+
+    fn is_step(&self, operation: &Operation) -> bool {
+        self.step_of(operation).is_some()
+    }
+
+    fn overrides_findings(&self, operation: &Operation) -> bool {
+        (self.step_of(operation).and_then(|(_, upgrade)| upgrade))
+            .is_some_and(|upgrade| gate::overrides_findings(&upgrade, self.name))
+    }
+
+    fn withholds(&self, object: &Value, operation: &Operation) -> Option<String> {
+        let ((edit, upgrade), store) = (self.step_of(operation)?, &self.controller.store);
         // A pool that was added to the spec for its step, and deleted in the console, is not created again.
         let is_creation = edit.adds_pool && matches!(operation, Operation::CreatePool { .. });
-        match upgrade
-            .filter(|_| !is_creation)
-            .zip(Hosted::of(self.object))
-        {
+        match upgrade.filter(|_| !is_creation).zip(Hosted::of(object)) {
             Some((upgrade, hosted)) => gate::closed(
                 &upgrade,
                 upgrades::strategy_of(store, &upgrade).as_deref(),

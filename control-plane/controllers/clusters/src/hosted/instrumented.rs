@@ -7,6 +7,7 @@ use evenkeel_hosted::{
     operation::Operation,
     provider::{
         Class, Cloud, CloudError, ClusterAccess, Observation, OperationLookup, Progress, Started,
+        UpgradeReadiness,
     },
 };
 use evenkeel_shared::hosted::Provider;
@@ -106,6 +107,10 @@ fn class_name(class: &Class) -> &'static str {
     }
 }
 
+#[deny(
+    clippy::missing_trait_methods,
+    reason = "a default would hide what the client does"
+)]
 impl Cloud for InstrumentedCloud {
     fn observe(&self) -> BoxFuture<'_, Result<Option<Observation>, CloudError>> {
         async {
@@ -125,6 +130,29 @@ impl Cloud for InstrumentedCloud {
     ) -> BoxFuture<'a, Result<Started, CloudError>> {
         let started = self.inner.start(operation, seen, token);
         self.call("start", Class::Unanswered, started).boxed()
+    }
+
+    fn start_despite_findings<'a>(
+        &'a self,
+        operation: &'a Operation,
+        seen: Option<&'a Observation>,
+        token: &'a str,
+    ) -> BoxFuture<'a, Result<Started, CloudError>> {
+        let started = self.inner.start_despite_findings(operation, seen, token);
+        self.call("start", Class::Unanswered, started).boxed()
+    }
+
+    fn upgrade_readiness(&self) -> BoxFuture<'_, Result<UpgradeReadiness, CloudError>> {
+        (self.call(
+            "upgrade_readiness",
+            Class::Unavailable,
+            self.inner.upgrade_readiness(),
+        ))
+        .boxed()
+    }
+
+    fn running_version(&self, seen: &Observation, pool: &str) -> Option<String> {
+        self.inner.running_version(seen, pool)
     }
 
     fn poll<'a>(

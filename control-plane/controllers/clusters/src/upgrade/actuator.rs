@@ -131,9 +131,7 @@ impl Controller {
                     clock::now(),
                 );
                 let member = View::new(&self.inspector, HashMap::new()).member(name);
-                let is_prepared = |member: Member| {
-                    gate::unproven(&member).is_none() && (!entry.drained || member.is_drained)
-                };
+                let is_prepared = |member: Member| !entry.drained || member.is_drained;
                 (upgrade, closed.is_none() && member.is_some_and(is_prepared))
             });
         if let Some(next) = edit::next(&object, holder) {

@@ -13,7 +13,7 @@ use evenkeel_shared::{
 };
 use evenkeel_store::Store;
 use evenkeel_upgrade::{
-    blocks::{Findings, Manifest},
+    findings::{Findings, Manifest},
     fleet::{Check, CheckRequest, Fleet as _, selection},
 };
 use serde_json::Value;
@@ -75,13 +75,9 @@ impl Inspector {
     /// Checks a cluster, unless it is gone or the scheduler is starting. `scan` says whether its agent has answered, if it was asked.
     pub(super) async fn check(&self, task: &Task, scan: Result<(), String>) -> Option<Check> {
         let (cluster, at) = (task.cluster.as_str(), clock::now());
-        let member = View::new(self, std::collections::HashMap::new()).member(cluster)?;
-        let hosted = member.hosted.filter(|_| task.is_hosted);
-        let current = minor(
-            hosted
-                .as_ref()
-                .map_or(&member.version, |hosted| &hosted.version),
-        )?;
+        let mut member = View::new(self, std::collections::HashMap::new()).member(cluster)?;
+        member.hosted.take_if(|_| !task.is_hosted);
+        let (current, hosted) = (minor(member.running())?, member.hosted.as_deref());
         let (losses, manifests) =
             off_worker_thread(|| Some((self.losses(task)?, self.manifests(cluster))))?;
         let gauge = scan.and_then(|()| match self.report(cluster) {
@@ -93,17 +89,17 @@ impl Inspector {
             Some(_) => Some(self.ask_cloud(cluster).await),
             None => None,
         };
-        let blocks = Findings {
+        let findings = Findings {
             manifests,
             gauge,
             cloud,
             losses,
-        }
-        .blocks(cluster, (current, task.target));
+        };
         Some(Check {
             request: task.request.clone(),
             at,
-            blocks,
+            blocks: findings.blocks(cluster, (current, task.target), hosted),
+            lowest_supported: findings.lowest_supported(current),
         })
     }
 

@@ -18,7 +18,7 @@ use evenkeel_shared::{
     hosted::GROUP,
     moves::{DRAINED, MAINTENANCE_ANNOTATION},
     names,
-    upgrade::TAINTS_ANNOTATION,
+    upgrade::{NODES_ANNOTATION, TAINTS_ANNOTATION},
     well_known::TAINT_DRAIN,
     work::Work,
 };
@@ -61,7 +61,8 @@ pub(super) fn works_in(store: &Store, cluster: &str) -> Vec<Arc<Object>> {
 /// Returns the HostedCluster of a Cluster's name, unless it is known to be another cluster.
 fn hosted_of(store: &Store, name: &str, cluster: &Value) -> Option<Hosted> {
     let object = read(store, hosted_clusters(), name)?;
-    Hosted::of(&object).filter(|hosted| hosted.version.is_empty() || is_paired(&object, cluster))
+    Hosted::of(&object)
+        .filter(|hosted| hosted.control_plane.requested.is_empty() || is_paired(&object, cluster))
 }
 
 /// Returns whether a Cluster is upgraded through a HostedCluster.
@@ -159,6 +160,7 @@ impl<'a> View<'a> {
             ),
             clusters: ready.map(|target| target.name.clone()).collect(),
             health: standing::health(binding, work, cluster),
+            moving: standing::moving(binding),
         }
     }
 }
@@ -179,6 +181,8 @@ impl Fleet for View<'_> {
                 .as_str()
                 .unwrap_or_default()
                 .to_owned(),
+            nodes: (summary.annotations.get(NODES_ANNOTATION))
+                .and_then(|text| serde_json::from_str(text).ok()),
             is_trusted: simulations.trusts_reports_of(cluster),
             is_drained: is_drained(&summary),
             has_upgrade_taints: object["metadata"]["annotations"][TAINTS_ANNOTATION].is_string(),

@@ -262,6 +262,16 @@ impl Cloud for Aks {
         Box::pin(self.find_operation(operation))
     }
 
+    fn running_version(&self, seen: &Observation, pool: &str) -> Option<String> {
+        let properties = &seen.preconditions["properties"];
+        let running = match pool {
+            "" => &properties["currentKubernetesVersion"],
+            _ => &(properties["agentPoolProfiles"].as_array()?.iter())
+                .find(|one| one["name"] == pool)?["currentOrchestratorVersion"],
+        };
+        running.as_str().map(str::to_owned)
+    }
+
     fn upgrade_readiness(&self) -> BoxFuture<'_, Result<UpgradeReadiness, CloudError>> {
         Box::pin(self.read_readiness())
     }

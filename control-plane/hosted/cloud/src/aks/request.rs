@@ -2,7 +2,7 @@
 //! changes applied. This preserves the fields that the config does not model.
 
 use evenkeel_hosted::{change::PathSegment, merge, operation::Operation, provider::CloudError};
-use evenkeel_shared::hosted::Provider;
+use evenkeel_shared::{hosted::Provider, upgrade::minor};
 use http::Method;
 use serde_json::{Map, Value, json};
 
@@ -69,12 +69,16 @@ pub fn call(
         Operation::Upgrade { version } => {
             let mut body = writable_cluster(from.raw);
             body["properties"]["kubernetesVersion"] = version.clone().into();
-            // On an upgrade channel, AKS rejects an upgrade of the control plane alone.
+            // AKS rejects an upgrade of the control plane alone on an upgrade channel, and if it skips versions that are out of support.
+            let running = from.raw["properties"]["currentKubernetesVersion"]
+                .as_str()
+                .and_then(minor);
+            let skips = running.is_some_and(|running| Some(running + 1) < minor(version));
             let pools = body
                 .pointer_mut("/properties/agentPoolProfiles")
                 .and_then(Value::as_array_mut);
             for pool in pools
-                .filter(|_| merge::is_switch_on(&from.upstream["upgradeChannel"]))
+                .filter(|_| skips || merge::is_switch_on(&from.upstream["upgradeChannel"]))
                 .into_iter()
                 .flatten()
             {

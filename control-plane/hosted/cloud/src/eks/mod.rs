@@ -110,7 +110,16 @@ impl Cloud for Eks {
         seen: Option<&'a Observation>,
         token: &'a str,
     ) -> BoxFuture<'a, Result<Started, CloudError>> {
-        Box::pin(self.start_operation(operation, seen, token))
+        Box::pin(self.start_operation(operation, seen, token, false))
+    }
+
+    fn start_despite_findings<'a>(
+        &'a self,
+        operation: &'a Operation,
+        seen: Option<&'a Observation>,
+        token: &'a str,
+    ) -> BoxFuture<'a, Result<Started, CloudError>> {
+        Box::pin(self.start_operation(operation, seen, token, true))
     }
 
     fn poll<'a>(

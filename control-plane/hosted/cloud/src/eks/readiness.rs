@@ -31,12 +31,18 @@ impl Eks {
         };
         let versions = self.pages("clusterVersions", versions).await?;
         let insights = self.pages("insights", insights).await?;
+        let groups = self.list_node_groups().await?;
         Ok(UpgradeReadiness {
             minors: versions
                 .iter()
                 .filter_map(|one| minor(one["clusterVersion"].as_str()?))
                 .collect(),
-            findings: insights.iter().filter_map(finding).collect(),
+            findings: insights
+                .iter()
+                .filter_map(finding)
+                .chain(groups.iter().filter_map(ended_image))
+                .collect(),
+            skips_unsupported: false,
         })
     }
 
@@ -64,14 +70,28 @@ impl Eks {
 
 fn finding(insight: &Value) -> Option<Finding> {
     let status = &insight["insightStatus"];
-    let warns_of = match status["status"].as_str()? {
-        "ERROR" => None,
-        "WARNING" => Some(minor(insight["kubernetesVersion"].as_str()?)?),
+    let is_warning = match status["status"].as_str()? {
+        "ERROR" => false,
+        "WARNING" => true,
         _ => return None,
     };
     Some(Finding {
         name: insight["name"].as_str().unwrap_or("Insight").to_owned(),
         message: status["reason"].as_str().unwrap_or_default().to_owned(),
-        warns_of,
+        minor: insight["kubernetesVersion"].as_str().and_then(minor),
+        pool: String::new(),
+        is_warning,
     })
+}
+
+/// Returns a finding for a node group with Amazon Linux 2, for which EKS has no image after 1.32.
+fn ended_image(group: &Value) -> Option<Finding> {
+    let image = group["amiType"]
+        .as_str()
+        .filter(|name| name.starts_with("AL2_"))?;
+    Some(Finding::of_ended_system(
+        group["nodegroupName"].as_str()?,
+        image,
+        32,
+    ))
 }

@@ -19,6 +19,7 @@ impl Eks {
         operation: &Operation,
         observed: Option<&Observation>,
         token: &str,
+        is_forced: bool,
     ) -> Result<Started, CloudError> {
         let null = Value::Null;
         let from = request::RequestContext {
@@ -35,6 +36,12 @@ impl Eks {
                     body["tags"][CREATOR_TAG] = token.into();
                 }
             }
+        }
+        if let Operation::Upgrade { .. } = operation
+            && is_forced
+            && let Some(body) = calls.first_mut().and_then(|call| call.body.as_mut())
+        {
+            body["force"] = true.into();
         }
         if let Operation::DeleteCluster = operation {
             self.delete_managed_template().await;

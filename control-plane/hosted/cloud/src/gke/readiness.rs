@@ -38,7 +38,7 @@ impl Gke {
         let finding = |reason: &str| Finding {
             name: reason.to_owned(),
             message: "GKE has paused its own upgrades of the cluster for this reason".to_owned(),
-            warns_of: None,
+            ..Finding::default()
         };
         Ok(UpgradeReadiness {
             minors: items(versions)
@@ -48,6 +48,7 @@ impl Gke {
                 .filter(|reason| OBJECTIONS.contains(reason))
                 .map(finding)
                 .collect(),
+            skips_unsupported: false,
         })
     }
 }

@@ -14,6 +14,8 @@ const INITIAL_BACKOFF: Duration = Duration::from_millis(500);
 const MAX_BACKOFF: Duration = Duration::from_secs(10);
 /// The maximum number of attempts for one request.
 const MAX_ATTEMPTS: u32 = 4;
+/// A write that has to wait for longer is left to the reconciler, which shows the error and keeps to the windows.
+const MAX_WRITE_WAIT: Duration = Duration::from_secs(5);
 /// The capacity of a retry budget, in tenths of a retry.
 const BUDGET_CAPACITY: u32 = 200;
 /// The amount that a retry takes from the budget.
@@ -81,7 +83,8 @@ pub async fn with_retries<'a, T>(
         let delay = error
             .retry_after
             .unwrap_or_else(|| jittered_backoff(attempts, rand::random()));
-        let late = Instant::now() + delay >= end;
+        let late = Instant::now() + delay >= end
+            || (kind == RequestKind::Write && error.retry_after > Some(MAX_WRITE_WAIT));
         if attempts == MAX_ATTEMPTS || late || !is_retryable(&error.class, kind) || !budget.spend()
         {
             return Err(error);

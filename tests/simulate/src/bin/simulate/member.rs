@@ -4,7 +4,6 @@ use std::{net::SocketAddr, path::PathBuf, time::Duration};
 
 use clap::Args;
 use evenkeel_simulate::{
-    cloud::of_api_server,
     member::{Member, MemberOptions, population::Population},
     rbac,
     real::{Kubernetes, Release},
@@ -36,7 +35,7 @@ pub struct Flags {
     /// Address of the fault injection endpoint, which uses plain HTTP.
     #[arg(long, value_name = "ADDRESS")]
     control: Option<SocketAddr>,
-    /// URL of a simulated cloud. The member reports the Kubernetes version of that cloud's cluster of the same name.
+    /// URL of a simulated cloud. The API server and the nodes have the versions of that cloud's cluster of the same name.
     #[arg(long, value_name = "URL")]
     cloud: Option<String>,
     /// Number of nodes.
@@ -113,9 +112,7 @@ async fn serve(flags: &Flags) -> Result<(), Error> {
     loop {
         // The cloud may not have the cluster yet.
         if let Ok(state) = super::cloud::state_of(console, &flags.name).await {
-            member
-                .switches
-                .change(|switches| switches.version = of_api_server(&state))?;
+            (member.machines().follow(&state).await).map_err(|failure| failure.message)?;
         }
         tokio::time::sleep(CLOUD_PERIOD).await;
     }

@@ -3,12 +3,12 @@
 use base64::{Engine, prelude::BASE64_STANDARD};
 use serde_json::{Value, json};
 
-use super::{CloudResponse, NewOperation, RunningOperation, aks_error, arm_error, pool};
+use super::{CloudResponse, NewOperation, RunningOperation, aks_error, arm_error, pool, versions};
 use crate::cloud::{
     Edit, RequestContext,
     document::{items, named_mut, or, set},
     name::is_aks_cluster_name,
-    version::{DEFAULT, is_known, minor, with_patch_version},
+    version::{DEFAULT, is_known, with_patch_version},
 };
 
 /// The cluster properties that are immutable after creation.
@@ -242,7 +242,7 @@ impl Cluster {
             properties["kubernetesVersion"].clone(),
         );
         check_version(&version, body["location"].as_str().unwrap_or_default())?;
-        let state = upgrade(&properties["kubernetesVersion"], &version)?;
+        let state = versions::check_upgrade(properties, desired, &version)?;
         let has_channel = ["patch", "stable", "rapid"]
             .iter()
             .any(|name| properties["autoUpgradeProfile"]["upgradeChannel"] == *name);
@@ -333,8 +333,18 @@ impl Cluster {
     pub fn end(&mut self, running: &RunningOperation) -> bool {
         let pool = running.pool.as_deref();
         if let Some((code, message)) = &running.failure {
-            // A failed cluster operation does not mark the pools as failed.
-            self.mark(None, "Succeeded");
+            // A failed operation on the cluster also fails the pools that it was to upgrade.
+            for one in self
+                .pools_mut()
+                .as_array_mut()
+                .into_iter()
+                .flatten()
+                .filter(|_| pool.is_none())
+            {
+                let is_behind = one["currentOrchestratorVersion"]
+                    != running_version(&one["orchestratorVersion"]);
+                one["provisioningState"] = if is_behind { "Failed" } else { "Succeeded" }.into();
+            }
             let resource = match pool {
                 None => Some(&mut self.document["properties"]),
                 Some(name) => named_mut(self.pools_mut(), name),
@@ -355,20 +365,16 @@ impl Cluster {
             }
             _ => self.mark(pool, "Succeeded"),
         }
-        let properties = &mut self.document["properties"];
-        let version = properties["kubernetesVersion"]
-            .as_str()
-            .map(with_patch_version);
-        properties["currentKubernetesVersion"] = version.into();
         if pool.is_none() {
+            let properties = &mut self.document["properties"];
+            properties["currentKubernetesVersion"] =
+                running_version(&properties["kubernetesVersion"]);
             clear_error(properties);
         }
-        for one in self.pools_mut().as_array_mut().into_iter().flatten() {
-            let version = one["orchestratorVersion"].as_str().map(with_patch_version);
-            one["currentOrchestratorVersion"] = version.into();
-            if pool.is_some_and(|name| one["name"] == name) {
-                clear_error(one);
-            }
+        let pools = self.pools_mut().as_array_mut().into_iter().flatten();
+        for one in pools.filter(|one| pool.is_none_or(|name| one["name"] == name)) {
+            one["currentOrchestratorVersion"] = running_version(&one["orchestratorVersion"]);
+            clear_error(one);
         }
         true
     }
@@ -415,35 +421,13 @@ impl Cluster {
     }
 }
 
+fn running_version(requested: &Value) -> Value {
+    requested.as_str().map(with_patch_version).into()
+}
+
 /// Clears the provisioning error of a cluster or pool.
 fn clear_error(resource: &mut Value) {
     if let Some(fields) = resource.as_object_mut() {
         fields.remove("status");
     }
-}
-
-/// Validates a version change, and returns its provisioning state. Downgrades and skipped minor versions are rejected.
-fn upgrade(current: &Value, desired: &Value) -> Result<&'static str, CloudResponse> {
-    if current == desired {
-        return Ok("Updating");
-    }
-    let of = |version: &Value| version.as_str().and_then(minor).unwrap_or_default();
-    let (from, to) = (of(current), of(desired));
-    if to == from || to == from + 1 {
-        return Ok("Upgrading");
-    }
-    let (current, desired) = (current.as_str(), desired.as_str());
-    let why = format!(
-        "{} Kubernetes version {} to {} is not allowed. Available upgrades: [1.{}]. Please see https://aka.ms/aks-supported-k8s-ver for version details.",
-        if to < from {
-            "Downgrading"
-        } else {
-            "Upgrading"
-        },
-        current.unwrap_or_default(),
-        desired.unwrap_or_default(),
-        from + 1
-    );
-    // AKS uses the same error code for a busy cluster. Only the HTTP status differs.
-    Err(aks_error(400, "OperationNotAllowed", &why))
 }

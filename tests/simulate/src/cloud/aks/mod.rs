@@ -6,6 +6,7 @@
 mod cluster;
 mod login;
 mod pool;
+mod versions;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -129,10 +130,7 @@ impl Aks {
                 "managedClusters",
             ] => Ok(self.list(request, subscription)),
             ["subscriptions", .., "locations", _, "kubernetesVersions"] => {
-                let values = super::version::offered().map(|version| json!({"version": version}));
-                Ok(CloudResponse::json(
-                    &json!({"values": values.collect::<Vec<_>>()}),
-                ))
+                Ok(CloudResponse::json(&versions::list()))
             }
             ["subscriptions", .., "operations", id] => {
                 let known = self.operations.get(*id);

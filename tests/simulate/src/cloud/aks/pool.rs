@@ -142,7 +142,7 @@ fn check(pool: &Value, version: &Value) -> Result<(), CloudResponse> {
         );
         return Err(aks_error(400, "NodePoolMcVersionIncompatible", &why));
     }
-    Ok(())
+    super::versions::check_system(pool)
 }
 
 impl Cluster {

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use uuid::Uuid;
 
 use super::{CloudResponse, Cluster, Context, HandlerResult, Update, in_use, invalid};
-use crate::cloud::version::{is_known, minor};
+use crate::cloud::version::{is_behind, is_known, minor};
 
 impl Cluster {
     pub(super) fn update_config(&mut self, context: Context<'_>) -> HandlerResult {
@@ -105,10 +105,42 @@ impl Cluster {
                 "Unsupported Kubernetes minor version update from {current} to {version}"
             )));
         }
+        if (self.groups.values()).any(|group| is_behind(&group.document["version"], version, 3)) {
+            return Err(invalid(
+                "a node group would be more than three minor versions behind",
+            ));
+        }
+        let objects = |one: &Value| {
+            one["insightStatus"]["status"] == "ERROR" && one["kubernetesVersion"] == version
+        };
+        if body["force"] != true && self.insights.iter().any(objects) {
+            return Err(CloudResponse::error(
+                400,
+                "InvalidStateException",
+                "an upgrade insight has the status ERROR",
+            ));
+        }
         self.check_idle("VersionUpdate")?;
         let set = vec![("/version".to_owned(), Value::from(version))];
         let params = vec![json!({"type": "Version", "value": version})];
         Ok(self.begin(context, None, "VersionUpdate", set, &params))
+    }
+
+    /// Lists the insights that pass the request's filter. EKS has no errors about the versions after the next.
+    pub(super) fn list_insights(&self, context: Context<'_>) -> HandlerResult {
+        let filter = &context.call.json()["filter"];
+        let allows = |list: &Value, value: &Value| {
+            value.is_null() || list.as_array().is_none_or(|all| all.contains(value))
+        };
+        let of = |version: &Value| minor(version.as_str()?);
+        let next = of(&self.resource.document["version"]).map(|own| own + 1);
+        let listed = self.insights.iter().filter(|one| {
+            allows(&filter["categories"], &one["category"])
+                && allows(&filter["statuses"], &one["insightStatus"]["status"])
+                && (one["insightStatus"]["status"] != "ERROR"
+                    || of(&one["kubernetesVersion"]) <= next)
+        });
+        context.page("insights", &listed.collect::<Vec<_>>())
     }
 
     /// Returns the original response if `token` is the idempotency token of an earlier update.

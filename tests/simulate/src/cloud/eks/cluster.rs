@@ -150,7 +150,7 @@ impl Cluster {
                 context.page("fargateProfileNames", &self.fargate_profiles)
             }
             (&Method::GET, ["capabilities"]) => context.page::<String>("capabilities", &[]),
-            (&Method::POST, ["insights"]) => context.page("insights", &self.insights),
+            (&Method::POST, ["insights"]) => self.list_insights(context),
             (_, ["node-groups", rest @ ..]) => self.groups(context, rest),
             (_, ["addons", rest @ ..]) => self.addons(context, rest),
             _ => Err(CloudResponse::error(

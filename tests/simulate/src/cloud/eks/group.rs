@@ -8,7 +8,7 @@ use super::{
     ACCOUNT, CloudResponse, Cluster, Context, EksResource, HandlerResult, in_use, invalid, missing,
     template,
 };
-use crate::cloud::{document::escaped, name::is_eks_name, version::is_ahead};
+use crate::cloud::{document::escaped, name::is_eks_name, version::minor};
 
 impl Cluster {
     pub(super) fn groups(&mut self, context: Context<'_>, rest: &[&str]) -> HandlerResult {
@@ -80,11 +80,12 @@ impl Cluster {
         }
         self.check_active()?;
         let cluster_version = &self.resource.document["version"];
-        if !body["version"].is_null() && is_ahead(&body["version"], cluster_version) {
+        if !body["version"].is_null() && body["version"] != *cluster_version {
             return Err(invalid(
-                "the node group's version is ahead of the control plane's",
+                "a new node group must have the control plane's version",
             ));
         }
+        check_image(&body["amiType"], cluster_version)?;
         let given = |value: &Value, absent: Value| {
             if value.is_null() {
                 absent
@@ -250,11 +251,20 @@ impl Cluster {
         let mut set = Vec::new();
         let mut params = Vec::new();
         if let Some(version) = body["version"].as_str() {
-            if is_ahead(&body["version"], &self.resource.document["version"]) {
+            if ![&self.resource.document, &group.document]
+                .iter()
+                .any(|one| one["version"] == version)
+            {
                 return Err(invalid(
-                    "the node group's version is ahead of the control plane's",
+                    "the version must be that of the control plane or of the node group",
                 ));
             }
+            if group.document["amiType"] == "CUSTOM" {
+                return Err(invalid(
+                    "a node group with an image of its own takes no version",
+                ));
+            }
+            check_image(&group.document["amiType"], &body["version"])?;
             set.push(("/version".to_owned(), body["version"].clone()));
             params.push(json!({"type": "Version", "value": version}));
         } else if group.document["amiType"] != "CUSTOM" {
@@ -286,6 +296,18 @@ impl Cluster {
         }
         Ok(self.begin(context, Some(name), "VersionUpdate", set, &params))
     }
+}
+
+/// Rejects Amazon Linux 2 after its last version.
+fn check_image(ami_type: &Value, version: &Value) -> Result<(), CloudResponse> {
+    if ami_type
+        .as_str()
+        .is_some_and(|name| name.starts_with("AL2_"))
+        && version.as_str().and_then(minor) > Some(32)
+    {
+        return Err(invalid("Amazon Linux 2 ends with 1.32"));
+    }
+    Ok(())
 }
 
 fn not_active() -> CloudResponse {

@@ -9,7 +9,7 @@ use super::{
 use crate::cloud::{
     RequestContext,
     document::{items, named_mut, or},
-    version::{is_known, minor},
+    version::{is_behind, minor},
 };
 
 /// Groups of update fields that may be sent together, each field with the JSON pointer that it sets.
@@ -123,7 +123,7 @@ fn update(cluster: &Value, update: &Value) -> Result<NewOperation, CloudResponse
         match *from {
             "desiredMasterVersion" => {
                 let value = value.as_str().unwrap_or_default();
-                check_upgrade(&cluster["currentMasterVersion"], value)?;
+                check_upgrade(cluster, value)?;
                 return Ok(updating(
                     Some("RECONCILING"),
                     vec![((*to).to_owned(), full_version(value).into())],
@@ -154,13 +154,25 @@ pub(super) fn check_etag(resource: &Value, update: &Value) -> Result<(), CloudRe
     Err(gke_error(409, "ABORTED", "etag mismatch"))
 }
 
-fn check_upgrade(current: &Value, desired: &str) -> Result<(), CloudResponse> {
-    if !is_known(desired) {
+fn check_upgrade(cluster: &Value, desired: &str) -> Result<(), CloudResponse> {
+    let config = super::server_config();
+    let channel = (items(&config["channels"]).iter())
+        .find(|one| one["channel"] == cluster["releaseChannel"]["channel"]);
+    let offered = channel.map_or(&config["validMasterVersions"], |one| &one["validVersions"]);
+    if items(offered)
+        .iter()
+        .all(|one| one.as_str().and_then(minor) != minor(desired))
+    {
         return Err(invalid(&format!(
             "Master version \"{desired}\" is unsupported."
         )));
     }
-    let current = current.as_str().unwrap_or_default();
+    if (items(&cluster["nodePools"]).iter()).any(|pool| is_behind(&pool["version"], desired, 2)) {
+        return Err(invalid(
+            "A node pool would be more than two minor versions behind.",
+        ));
+    }
+    let current = cluster["currentMasterVersion"].as_str().unwrap_or_default();
     let (from, to) = (
         minor(current).unwrap_or_default(),
         minor(desired).unwrap_or_default(),
