@@ -10,6 +10,19 @@
   cause: >-
     A workload is created again with other pod labels, and a member refuses to delete the old copy. Its Service there gets the new selector.
 
+# Promise 6: Progress.
+- rule: ReplicasPending
+  with: [Gpu, TopologySpread]
+  history: update-chases-surge-pods
+  cause: >-
+    The surge pods of an update find no free GPU, so replicas move at once, and the new shares are stuck in turn. They stay so after a
+    leaving cluster has become unreachable.
+- rule: ReplicasPending
+  with: [Directly, FederatedHPA, Preemption]
+  history: victim-outgrows-preemptor
+  cause: >-
+    A victim returns beside its preemptor, and an autoscaler in the member raises it before the preemptor's pods have their nodes.
+
 # Promise 8: Limits hold.
 - rule: CapacityOverbooked
   with: [Gpu, LargePods]
@@ -25,6 +38,12 @@
   cause: >-
     An autoscaler that is content with the count has never written it. A larger share is then applied, even beyond that autoscaler's
     maximum.
+- rule: MemberFieldOverwritten
+  with: [CronJob, Suspend]
+  says: the field Suspend
+  history: cancelled-move-resumes-cron-job
+  cause: >-
+    A move suspends a CronJob that its member has suspended too. When the move is cancelled, the member's value goes with ours.
 
 # Promise 13: Plans come true. A simulation gives one outcome, and at most warns that it may be another.
 - rule: SimulationWrong
@@ -98,3 +117,5 @@
 # - Once a replacement has changed a container's default `imagePullPolicy`, a cluster whose override sets another tag gets that policy too.
 # - A `fieldOverrider` that appends to a YAML file which ends in a block scalar without a line break adds that break to the scalar.
 # - Four edits of one member object within 90 s count as a fight, even by different managers, and the last one is named as its cause.
+# - An upgrade judges disruption budgets by their status alone. It misses two budgets over one pod, which refuse every eviction. It blocks
+#   on a budget whose pods are finished, have no node, or are in a pool that no step replaces.

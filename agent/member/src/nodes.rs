@@ -175,6 +175,13 @@ struct BudgetStatus {
     disruptions_allowed: i64,
     desired_healthy: i64,
     expected_pods: i64,
+    conditions: Vec<BudgetCondition>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct BudgetCondition {
+    reason: String,
 }
 
 pub(crate) struct BudgetSink(pub Arc<Mutex<Inventory>>);
@@ -193,7 +200,13 @@ impl Sink<Budget> for BudgetSink {
                     is_delivered: (metadata.labels.iter())
                         .any(|all| all.contains_key(WORK_ID_LABEL)),
                 };
-                let is_exhausted = status.expected_pods > 0 && status.disruptions_allowed == 0;
+                // Kubernetes refuses every eviction under a budget whose pods it cannot count.
+                let is_broken = status
+                    .conditions
+                    .iter()
+                    .any(|one| one.reason == "SyncFailed");
+                let is_exhausted =
+                    (status.expected_pods > 0 || is_broken) && status.disruptions_allowed == 0;
                 (
                     format!("{}/{}", metadata.namespace, metadata.name),
                     is_exhausted.then_some(exhausted),

@@ -13,6 +13,7 @@ use evenkeel_shared::hosted::{
     Provider,
     intent::{CONFIRM, HeldOperation, IntentStatus, StaleValue},
 };
+use evenkeel_shared::upgrade::{EDIT_ANNOTATION, SpecEdit};
 use serde_json::Value;
 
 use crate::{
@@ -20,6 +21,7 @@ use crate::{
     merge::{self, MergeOutcome},
     operation::Operation,
     risk::{self, Effect, Risk},
+    versions,
 };
 
 pub(crate) const CHANGED_IN_CLOUD: &str = "ChangedInCloud";
@@ -120,6 +122,16 @@ impl Situation<'_> {
         self.object["metadata"]["annotations"][name]
             .as_str()
             .unwrap_or_default()
+    }
+
+    /// Returns whether a change is the step of a FleetUpgrade, which has asked its own questions after a rollback or a restore.
+    fn is_step(&self, change: &Change) -> bool {
+        serde_json::from_str(self.annotation(EDIT_ANNOTATION)).is_ok_and(
+            |SpecEdit { pool, version, .. }| {
+                change.path == versions::path(self.provider, &pool)
+                    && change.to == Some(version.into())
+            },
+        )
     }
 
     fn leaves(&self, config: &Value) -> Leaves {
@@ -248,10 +260,11 @@ impl Situation<'_> {
         };
         outcome.pushes.retain(|push| {
             let (call, changes) = (push.call.to_owned(), vec![push.change.clone()]);
-            may_run(
-                push.change.clone(),
-                Operation::UpdateCluster { call, changes },
-            )
+            self.is_step(&push.change)
+                || may_run(
+                    push.change.clone(),
+                    Operation::UpdateCluster { call, changes },
+                )
         });
         outcome.delete.retain(|name| {
             let path = Path::default().field(self.provider.pools_field()).key(name);

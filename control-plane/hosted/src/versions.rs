@@ -37,6 +37,17 @@ pub const fn rollback(provider: Provider, is_pool: bool) -> Option<&'static str>
     }
 }
 
+/// Returns the path of a pool's version, or of the control plane's if the name is empty.
+pub(crate) fn path(provider: Provider, pool: &str) -> Path {
+    match pool {
+        "" => Path::default().field("kubernetesVersion"),
+        _ => Path::default()
+            .field(provider.pools_field())
+            .key(pool)
+            .field(pool_version_field(provider)),
+    }
+}
+
 /// Returns the operation that gives a version to a pool, or to the control plane if the name is empty.
 pub fn upgrade(provider: Provider, pool: &str, version: &str) -> Operation {
     if pool.is_empty() {
@@ -44,15 +55,12 @@ pub fn upgrade(provider: Provider, pool: &str, version: &str) -> Operation {
             version: version.to_owned(),
         };
     }
-    let path = Path::default()
-        .field(provider.pools_field())
-        .key(pool)
-        .field(pool_version_field(provider));
+
     Operation::UpdatePool {
         name: pool.to_owned(),
         call: "poolVersion".to_owned(),
         changes: vec![Change {
-            path,
+            path: path(provider, pool),
             to: Some(version.into()),
         }],
     }

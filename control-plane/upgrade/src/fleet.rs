@@ -17,6 +17,7 @@ pub struct Member {
     pub version: String,
     /// What its agent reports about its nodes, unless the agent is too old for that.
     pub nodes: Option<NodeReport>,
+    pub unready_nodes: u64,
     /// Whether it has been Ready for so long that its reports describe the present.
     pub is_trusted: bool,
     /// Whether it has the drain taint, and all workloads that can leave have left.
@@ -42,6 +43,8 @@ pub struct Workload {
     pub title: String,
     /// The Ready clusters that have a copy.
     pub clusters: Vec<String>,
+    /// Whether it is to run, and no Ready cluster has a copy.
+    pub is_down: bool,
     pub health: Health,
     /// What its binding says about its move, if it has one.
     pub moving: Option<String>,

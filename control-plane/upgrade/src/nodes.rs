@@ -49,7 +49,7 @@ impl OldNodes<'_> {
         block(
             BlockType::OldNodes,
             &format!("{cluster} old nodes {}", self.pool),
-            &[],
+            &self.names.iter().map(String::as_str).collect::<Vec<_>>(),
             &message,
         )
     }
@@ -104,8 +104,15 @@ pub(crate) fn blocks(
         )];
     };
     let target = minor(&upgrade.spec.kubernetes_version).unwrap_or_default();
-    let rises = member.hosted.is_some() && minor(member.running()) < Some(target);
-    let left_behind = (below(member, target.saturating_sub(MAX_SKEW)).filter(|one| rises && !one.is_managed)).map(|one| {
+    let current = minor(member.running()).unwrap_or(target);
+    // An owner takes the nodes along, so only the next version counts.
+    let highest = if member.hosted.is_some() {
+        target
+    } else {
+        current + 1
+    };
+    let too_old = below(member, highest.saturating_sub(MAX_SKEW));
+    let left_behind = too_old.filter(|one| current < target && !one.is_managed).map(|one| {
         let message = format!("The {one}, and may be at most {MAX_SKEW} minor versions behind the control plane. Upgrade them first.");
         block(BlockType::OldNodes, &format!("{cluster} node skew {}", one.pool), &[], &message)
     });
@@ -119,8 +126,9 @@ pub(crate) fn blocks(
             ),
         )
     });
-    let budgets = (report.budgets.iter())
-        .filter(|one| replaces_nodes && !(one.delivered && upgrade.spec.evacuate));
+    let budgets = (report.budgets.iter()).filter(|one| {
+        replaces_nodes && !(one.delivered && upgrade.spec.evacuate && !member.is_drained)
+    });
     let budgets = budgets.map(|one| {
         let message = format!("PodDisruptionBudget {} allows no eviction, so the nodes of its pods cannot be drained.", one.name);
         block(BlockType::DisruptionBudget, &format!("{cluster} budget {}", one.name), &[], &message)

@@ -9,7 +9,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use crate::{
     blocks,
     fleet::{CheckRequest, Member},
-    nodes,
+    join_truncated, nodes,
     plan::Planner,
     steps::Step,
     wait::Wait,
@@ -45,10 +45,34 @@ impl Planner<'_> {
         cluster
             .blocks
             .extend(nodes::blocks(&name, member, upgrade, replaces_nodes));
+        cluster.blocks.extend(self.homeless(cluster));
         if !cluster.steps.is_empty() {
             self.add_checked_blocks(cluster, stored);
         }
         self.obstacle(cluster, member, steps)
+    }
+
+    /// Returns a block if a workload has left a cluster for its drain, and every cluster that has it since is down.
+    fn homeless(&self, cluster: &ClusterUpgrade) -> Option<Block> {
+        let left = (cluster.workloads.iter().filter(|_| cluster.drained))
+            .filter_map(|key| self.inputs.fleet.workload(key, &cluster.name));
+        let titles: Vec<_> = left
+            .filter(|one| one.is_down)
+            .map(|one| one.title)
+            .collect();
+        let message = format!(
+            "No Ready cluster has {}. Set spec.evacuate to false, which ends the drain and gives it back.",
+            join_truncated(&titles)
+        );
+        let subjects: Vec<_> = titles.iter().map(String::as_str).collect();
+        (!titles.is_empty()).then(|| {
+            blocks::block(
+                BlockType::NotSurvivable,
+                &format!("{} kept away", cluster.name),
+                &subjects,
+                &message,
+            )
+        })
     }
 
     fn add_checked_blocks(&mut self, cluster: &mut ClusterUpgrade, mut stored: Vec<Block>) {

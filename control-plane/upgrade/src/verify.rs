@@ -57,6 +57,15 @@ impl Planner<'_> {
         let health = match (is_up, member.view.ready) {
             (true, _) if let Some(fault) = fault => Health::Unhealthy(fault.message),
             (true, _) if let Some(nodes) = old.first() => Health::Unhealthy(nodes.to_string()),
+            // Later on, nodes come and go for other reasons.
+            (true, _)
+                if member.unready_nodes > 0 && is(cluster, &[State::Verifying, State::Failed]) =>
+            {
+                Health::Unhealthy(format!(
+                    "{} of its nodes are not Ready",
+                    member.unready_nodes
+                ))
+            }
             (true, _) => self.health(cluster, member),
             (false, true) => Health::Unhealthy(format!("its agent reports {}", member.version)),
             (false, false) => Health::Unhealthy("it is not Ready".to_owned()),
@@ -125,13 +134,20 @@ impl Planner<'_> {
         for workload in (cluster.workloads.iter())
             .filter_map(|key| self.inputs.fleet.workload(key, &cluster.name))
         {
+            let named = |why: String| {
+                if why.starts_with(&workload.title) {
+                    why
+                } else {
+                    format!("{}: {why}", workload.title)
+                }
+            };
             match workload.health {
                 Health::Healthy => {}
                 Health::Unhealthy(why) => {
-                    return Health::Unhealthy(format!("{}: {why}", workload.title));
+                    return Health::Unhealthy(named(why));
                 }
                 Health::Waiting(why) => {
-                    waiting = waiting.or(Some(format!("{}: {why}", workload.title)));
+                    waiting = waiting.or(Some(named(why)));
                 }
             }
         }

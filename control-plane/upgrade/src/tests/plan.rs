@@ -101,6 +101,7 @@ impl World {
             clusters,
             health: Health::Healthy,
             moving: None,
+            is_down: false,
         });
         self
     }
@@ -343,7 +344,13 @@ fn old_nodes_hold_a_cluster_until_they_are_confirmed() {
     world.raise("a");
     assert_eq!(world.run(100), "Upgrading Pending Pending");
     assert!(world.cluster(0).message.contains("old-1"));
-    assert_eq!(world.confirm(0), ["a-old-nodes"]);
+    world.confirm(0);
+    world.report(
+        "a",
+        json!({"kubelets": [{"minor": 34, "nodes": ["old-1", "old-2"]}]}),
+    );
+    assert_eq!(world.run(10), "Upgrading Pending Pending");
+    world.confirm(0);
     assert_eq!(world.run(10), "Upgraded Upgrading Pending");
 }
 
@@ -366,4 +373,55 @@ fn a_drain_that_does_not_end_is_reported_with_a_next_step() {
     assert_eq!(world.run(20), "Draining Pending Pending");
     assert_eq!(world.reason(), "Stalled");
     assert!(world.cluster(0).next_step.contains("spec.evacuate"));
+}
+
+#[test]
+fn a_cluster_passes_only_once_its_nodes_are_ready() {
+    let mut world = World::new(json!({}));
+    world.run(10);
+    world.raise("a");
+    world.members.get_mut("a").unwrap().unready_nodes = 1;
+    assert_eq!(world.run(30), "Verifying Pending Pending");
+    world.members.get_mut("a").unwrap().unready_nodes = 0;
+    assert_eq!(world.run(10), "Upgraded Upgrading Pending");
+}
+
+#[test]
+fn a_kubelet_that_would_fall_too_far_behind_blocks_before_the_drain() {
+    let mut world = World::new(json!({}));
+    world.report("a", json!({"kubelets": [{"minor": 31, "nodes": ["old"]}]}));
+    world.report("b", json!({"kubelets": [{"minor": 32, "nodes": ["old"]}]}));
+    assert_eq!(world.run(10), "Blocked Upgrading Pending");
+}
+
+#[test]
+fn what_a_drain_has_not_solved_blocks_the_next_step() {
+    let mut world = World::new(json!({})).with_workload(&["a", "b"]);
+    world.upgrade = FleetUpgrade {
+        status: world.upgrade.status,
+        ..upgrade("u", &json!({"hosted": ["a"]}))
+    };
+    world.upgrade.spec.evacuate = true;
+    let upstream = json!({"kubernetesVersion": "1.34", "nodeGroups": [{"nodegroupName": "p", "version": "1.34"}]});
+    world.members.get_mut("a").unwrap().hosted =
+        Hosted::of(&hosted("eks", &json!({}), &upstream)).map(Arc::new);
+    world.report(
+        "a",
+        json!({"budgets": [{"name": "shop/addon", "delivered": true}]}),
+    );
+    assert_eq!(world.run(10), "Draining");
+    world.members.get_mut("a").unwrap().is_drained = true;
+    world.workload.as_mut().unwrap().is_down = true;
+    world.run(10);
+    assert_eq!(
+        (world.reason(), &*world.cluster(0).cleared_step),
+        ("Blocked", "")
+    );
+    let ids = world.confirm(0);
+    assert!(
+        ids[0] == "a-budget-shop-addon" && ids[1].starts_with("a-kept-away-"),
+        "{ids:?}"
+    );
+    world.run(10);
+    assert_eq!(world.cluster(0).cleared_step, "control plane to 1.35");
 }

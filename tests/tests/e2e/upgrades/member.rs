@@ -14,11 +14,15 @@ const WORK: &str = "{apiVersion: work.karmada.io/v1alpha1, kind: Work, metadata:
     spec: {workload: {manifests: [
     {apiVersion: admissionregistration.k8s.io/v1beta1, kind: ValidatingAdmissionPolicy, metadata: {name: old}, spec: {validations: [{expression: 'true'}],
      matchConstraints: {resourceRules: [{apiGroups: [apps], apiVersions: [v1], operations: [CREATE], resources: [deployments]}]}}}]}}}";
-/// What the member's owner has made: a node that keeps its version, and a pod that may never be evicted.
+/// What the member's owner has made: a node that keeps its version, and two pods that may never be evicted. Kubernetes cannot
+/// compute `maxUnavailable` for a Job.
 const UNMANAGED: &str = "{apiVersion: v1, kind: List, items: [
     {apiVersion: v1, kind: Node, metadata: {name: left-behind}, spec: {unschedulable: true}, status: {nodeInfo: {kubeletVersion: v1.33.1}}},
     {apiVersion: apps/v1, kind: Deployment, metadata: {name: db}, spec: {selector: {matchLabels: {app: db}},
      template: {metadata: {labels: {app: db}}, spec: {containers: [{name: db, image: db}]}}}},
+    {apiVersion: batch/v1, kind: Job, metadata: {name: run}, spec: {template: {metadata: {labels: {app: run}},
+     spec: {restartPolicy: Never, containers: [{name: run, image: run}]}}}},
+    {apiVersion: policy/v1, kind: PodDisruptionBudget, metadata: {name: run}, spec: {maxUnavailable: 1, selector: {matchLabels: {app: run}}}},
     {apiVersion: policy/v1, kind: PodDisruptionBudget, metadata: {name: db}, spec: {maxUnavailable: 0, selector: {matchLabels: {app: db}}}}]}";
 const BETA: &str = "/admissionregistration.k8s.io/v1beta1/validatingadmissionpolicies/old";
 const REQUESTED: &str =
@@ -52,7 +56,8 @@ async fn a_member_is_checked_drained_upgraded_by_its_owner_and_gets_its_workload
     hub.approve_upgrade("remaining").await;
     hub.wait_for_upgrade("Blocked").await;
     hub.wait_for_text(UPGRADE, "db allows no eviction").await;
-    fleet.m[0].run("delete poddisruptionbudget db").await;
+    hub.wait_for_text(UPGRADE, "run allows no eviction").await;
+    fleet.m[0].run("delete poddisruptionbudget db run").await;
     hub.wait_until(UPGRADE, "the budget is gone", |one| {
         !one.to_string().contains("no eviction")
     })

@@ -158,6 +158,7 @@ impl<'a> View<'a> {
                 spec.resource.kind,
                 full_name((&spec.resource.namespace, &spec.resource.name))
             ),
+            is_down: is_counted && ready.clone().next().is_none(),
             clusters: ready.map(|target| target.name.clone()).collect(),
             health: standing::health(binding, work, cluster),
             moving: standing::moving(binding),
@@ -175,6 +176,11 @@ impl Fleet for View<'_> {
         } = self.inspector;
         let summary = fleet.get(cluster).filter(|summary| !summary.terminating)?;
         let object: Value = read(store, fleet::resource(), cluster)?;
+        let nodes = |field: &str| {
+            object["status"]["nodeSummary"][field]
+                .as_u64()
+                .unwrap_or_default()
+        };
         Some(Member {
             view: Arc::clone(&summary.view),
             version: object["status"]["kubernetesVersion"]
@@ -183,6 +189,7 @@ impl Fleet for View<'_> {
                 .to_owned(),
             nodes: (summary.annotations.get(NODES_ANNOTATION))
                 .and_then(|text| serde_json::from_str(text).ok()),
+            unready_nodes: nodes("totalNum").saturating_sub(nodes("readyNum")),
             is_trusted: simulations.trusts_reports_of(cluster),
             is_drained: is_drained(&summary),
             has_upgrade_taints: object["metadata"]["annotations"][TAINTS_ANNOTATION].is_string(),

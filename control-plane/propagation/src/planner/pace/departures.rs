@@ -231,9 +231,8 @@ pub(super) fn record(
             // What the move has added by the timeout was not enough, and is part of the floor from then on.
             departure.served = departure.served.max(serving);
         } else if has_returned && observed.is_ready(from) {
-            // What serves in a cluster that was away has not been added by this move, as far as it has a place.
-            let placed =
-                binding::total(&spec.clusters) - observed.copy(from).map_or(0, |copy| copy.serving);
+            // What serves in a cluster that was away has not been added by this move, as far as it had a place before.
+            let placed = departure.placed - observed.copy(from).map_or(0, |copy| copy.serving);
             departure.served =
                 (departure.served).max(last_reported(observed, Some(from)).min(placed));
         }
