@@ -128,3 +128,20 @@ fn a_finding_blocks_only_if_its_version_is_on_the_way() {
         ["a-finding-addon-1-34", "a-finding-addon"]
     );
 }
+
+#[test]
+fn each_cause_of_a_loss_has_a_block_of_its_own() {
+    let losses = [("a", "a quota"), ("b", "its policy"), ("c", "a quota")];
+    let findings = Findings {
+        losses: Ok(losses.map(|(name, why)| (name.into(), why.into())).into()),
+        ..clean()
+    };
+    let blocks = findings.blocks("m", (33, 34), None);
+    assert_eq!(
+        blocks.iter().map(|one| &one.message).collect::<Vec<_>>(),
+        [
+            "Without the cluster, a, c would lose replicas: a quota",
+            "Without the cluster, b would lose replicas: its policy"
+        ]
+    );
+}
