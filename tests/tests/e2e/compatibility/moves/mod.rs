@@ -120,10 +120,8 @@ async fn what_0_3_began_waits_as_before_and_then_ends() {
             .await,
         1
     );
-    targets[3]
-        .switches()
-        .change(|state| state.version = Some("v1.37.0".into()))
-        .unwrap();
+    let machines = targets[3].member().machines();
+    machines.upgrade("v1.37.0").await.unwrap();
 
     eventually("all has ended", 2 * SETTLE_TIMEOUT, async || {
         have(&members, &OUTCOME).await
