@@ -1,13 +1,13 @@
 //! The `evenkeel-control-plane` binary.
 
-use std::{io::Write as _, process::ExitCode};
+use std::process::ExitCode;
 
 use clap::CommandFactory;
 use evenkeel_control_plane_cli::{
     Cli, Command, approve, backup, ca, cordon, discover, doctor, drain, encryption, import,
     kubeconfig, migrate, reports, restore, revoke, survivability, token, ui, unjoin,
 };
-use evenkeel_control_plane_cli::{pause, recover};
+use evenkeel_control_plane_cli::{pause, recover, terminal};
 use evenkeel_control_plane_server::{
     config::{ServeFlags, Settings},
     server::{ControlPlane, log, notify, open_files},
@@ -97,7 +97,7 @@ async fn run(cli: Cli) -> Outcome {
         Some(Command::Migrate(command)) => migrate::run(&command).await?,
         Some(Command::Version) => Cli::command().render_version().trim_end().to_owned(),
     };
-    writeln!(std::io::stdout(), "{output}")?;
+    terminal::write(&output)?;
     Ok(ExitCode::SUCCESS)
 }
 

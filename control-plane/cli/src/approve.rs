@@ -28,6 +28,9 @@ pub struct ApproveFlags {
     /// The template, such as deploy/web, the name of its rollout, or fleetupgrade/NAME [default: the only one that waits]
     #[arg(value_name = "ROLLOUT")]
     pub rollout: Option<String>,
+    /// The name, after a type alone
+    #[arg(value_name = "NAME")]
+    pub name: Option<String>,
     /// The namespace [default: that of the context]. With --revision and --stage, a rollout's name without it is a ClusterStagedRollout
     #[arg(long, short, env = "EVENKEEL_ROLLOUT_NAMESPACE", value_name = "NAME", value_parser = cluster_name)]
     pub namespace: Option<String>,
@@ -85,12 +88,21 @@ async fn only_waiting(
     }
 }
 
+impl ApproveFlags {
+    fn rollout(&self) -> Option<String> {
+        Some(super::reports::with_name(
+            self.rollout.as_ref()?,
+            self.name.as_deref(),
+        ))
+    }
+}
+
 /// Asks at the terminal. Without one, the error says `otherwise`.
 pub(super) fn confirm(question: &str, otherwise: &str) -> Result<(), Box<dyn Error>> {
     if !std::io::stdin().is_terminal() {
         return Err(format!("nothing was decided: {otherwise}, or any with --yes").into());
     }
-    print!("{question} [y/N] ");
+    write!(std::io::stdout(), "{question} [y/N] ")?;
     std::io::stdout().flush()?;
     let mut answer = String::new();
     std::io::stdin().read_line(&mut answer)?;
@@ -106,7 +118,7 @@ async fn resolve(
     flags: &ApproveFlags,
     verb: &str,
 ) -> Result<(String, RolloutApprovalSpec), Box<dyn Error>> {
-    let (namespace, name) = match (&flags.rollout, flags.namespace.as_deref()) {
+    let (namespace, name) = match (&flags.rollout(), flags.namespace.as_deref()) {
         (Some(name), namespace) => (
             namespace
                 .unwrap_or(&client.config().default_namespace)
@@ -133,7 +145,7 @@ async fn resolve(
         latest
     });
     if !diff.is_staged || diff.revision == revision {
-        println!("{}\n", text::diff(&diff));
+        crate::terminal::page(&format!("{}\n", text::diff(&diff)))?;
     }
     if flags.revision.is_none() && !flags.yes {
         confirm(
@@ -153,7 +165,7 @@ async fn resolve(
 
 pub async fn run(flags: &ApproveFlags, rejects: bool) -> Result<String, Box<dyn Error>> {
     let client = flags.data.open().await?;
-    if let Some(name) = flags.rollout.as_deref().and_then(approve_upgrade::named) {
+    if let Some(name) = flags.rollout().as_deref().and_then(approve_upgrade::named) {
         return approve_upgrade::run(&client, name, flags, rejects).await;
     }
     let (verb, outcome) = if rejects {
@@ -161,7 +173,7 @@ pub async fn run(flags: &ApproveFlags, rejects: bool) -> Result<String, Box<dyn 
     } else {
         ("Approve", "approved")
     };
-    let (namespace, spec) = match (&flags.rollout, flags.revision, &flags.stage) {
+    let (namespace, spec) = match (&flags.rollout(), flags.revision, &flags.stage) {
         (Some(rollout), Some(revision), Some(stage)) if !rollout.contains('/') => (
             flags.namespace.clone().unwrap_or_default(),
             RolloutApprovalSpec {

@@ -48,7 +48,7 @@ pub(super) async fn run(
     let waiting = (reason(&status) == "NeedsApproval").then(|| status.stage.clone());
     let stage = (flags.stage.clone().or(waiting))
         .ok_or_else(|| text::plain(&format!("no stage of fleetupgrade/{name} waits for an approval. {} Name a later stage with --stage", status.message)))?;
-    println!("{}\n", text::upgrade(&upgrade));
+    crate::terminal::page(&format!("{}\n", text::upgrade(&upgrade)))?;
     if flags.stage.is_none() && !flags.yes {
         let question = format!(
             "Evenkeel cannot undo an upgrade. Approve stage {stage} of fleetupgrade/{name}?"

@@ -30,6 +30,7 @@ use super::{
     cordon::{CORDON, ClusterFlags, DRAIN, FORCED_DRAIN, Taint, change_taints, changed_taints},
     remote::{AdminClient, AdminClientError, CLUSTERS, condition},
     survivability::{SIMULATIONS, TIMEOUT},
+    terminal::print,
 };
 
 const WORK_API: &str = "/apis/work.karmada.io/v1alpha2";
@@ -224,15 +225,15 @@ async fn dry_run(
         lines.insert(name, line);
     }
     for (name, line) in lines {
-        println!("{name}: {line}");
+        print(&format!("{name}: {line}"));
     }
     if condition(&object, well_known::READY)["status"] != "True" {
-        println!(
-            "The cluster is not Ready. Nothing is deleted there, and the drain does not end, until it returns."
+        print(
+            "The cluster is not Ready. Nothing is deleted there, and the drain does not end, until it returns.",
         );
     }
     if simulated.partial {
-        println!("You may not read all workloads, so this list may be incomplete.");
+        print("You may not read all workloads, so this list may be incomplete.");
     }
     Ok(format!("cluster/{cluster} is unchanged (dry run)"))
 }
@@ -245,7 +246,7 @@ pub async fn run(flags: &DrainFlags) -> Result<String, Box<dyn Error>> {
         return dry_run(&client, cluster, &taints, flags.force).await;
     }
     change_taints(&client, cluster, &taints, &[]).await?;
-    println!("cluster/{cluster} cordoned");
+    print(&format!("cluster/{cluster} cordoned"));
     let (deadline, mut known) = (Instant::now() + flags.timeout.0, BTreeMap::new());
     loop {
         let started = Instant::now();
@@ -257,16 +258,18 @@ pub async fn run(flags: &DrainFlags) -> Result<String, Box<dyn Error>> {
             .filter(|progress| !matches!(progress, Progress::Stays(_)))
             .count();
         for name in known.keys().filter(|name| !current.contains_key(*name)) {
-            println!("{name}: evicted ({left} left)");
+            print(&format!("{name}: evicted ({left} left)"));
         }
         for (name, progress) in current
             .iter()
             .filter(|(name, progress)| known.get(*name) != Some(*progress))
         {
             match progress {
-                Progress::Stays(why) => println!("{name}: stays, because {why}"),
-                Progress::Follows => println!("{name}: waiting for the workloads that may need it"),
-                Progress::Leaving(state) => println!("{name}: {state}"),
+                Progress::Stays(why) => print(&format!("{name}: stays, because {why}")),
+                Progress::Follows => print(&format!(
+                    "{name}: waiting for the workloads that may need it"
+                )),
+                Progress::Leaving(state) => print(&format!("{name}: {state}")),
             }
         }
         known = current;

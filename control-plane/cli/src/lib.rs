@@ -5,6 +5,10 @@
 //! The crate is internal.
 
 #![doc(hidden)]
+#![deny(
+    clippy::print_stdout,
+    reason = "`terminal::print` survives a closed pipe"
+)]
 
 pub mod approve;
 mod approve_upgrade;
@@ -25,6 +29,7 @@ pub mod reports;
 pub mod restore;
 pub mod revoke;
 pub mod survivability;
+pub mod terminal;
 pub mod token;
 pub mod ui;
 pub mod unjoin;

@@ -223,7 +223,7 @@ pub async fn run(flags: &SurvivabilityFlags) -> Result<String, Box<dyn Error>> {
         return Err("there is nothing to lose: no cluster has any of the levels in --lose".into());
     }
     // Names and messages may come from an agent, which must not control the terminal.
-    let print = |line: String| println!("{}", line.trim_end().replace(char::is_control, " "));
+    let print = |line: String| crate::terminal::print(line.trim_end());
     let width = domains
         .iter()
         .map(|(_, name)| name.len())

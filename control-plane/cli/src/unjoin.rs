@@ -12,6 +12,7 @@ use tokio::time::Instant;
 use super::{
     cordon::ClusterFlags,
     remote::{AdminClient, CLUSTERS, condition, text},
+    terminal::print,
 };
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -113,14 +114,14 @@ pub async fn run(flags: &UnjoinFlags) -> Result<String, Box<dyn Error>> {
         } else {
             ", except those that are available in no other cluster and the ones that they may need"
         };
-        println!(
+        print(&format!(
             "cluster/{name} is terminating, and its delivered objects are being deleted{rest}"
-        );
+        ));
     } else {
-        println!(
+        print(&format!(
             "cluster/{name} is not Ready, so its delivered objects stay in the member; they have the label {}=true",
             well_known::MANAGED_LABEL
-        );
+        ));
     }
     let deadline = Instant::now() + flags.timeout.0;
     while let Some(left) = client
@@ -134,10 +135,10 @@ pub async fn run(flags: &UnjoinFlags) -> Result<String, Box<dyn Error>> {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
     if warnings(&client, &cluster).await? > warned_before {
-        println!(
+        print(&format!(
             "WARNING: the agent stopped before it had cleaned up, so objects may be left in the member; they have the label {}=true",
             well_known::MANAGED_LABEL
-        );
+        ));
     }
     let Some(member) = member else {
         return Ok(match text(&cluster, "/spec/syncMode") {

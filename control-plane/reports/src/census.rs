@@ -30,6 +30,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::time::Instant;
 
+use super::services::PlacedPods;
+
 /// The kinds of which an object without a binding is a problem.
 pub(super) const WORKLOAD_KINDS: [(&str, &str); 5] = [
     ("apps", "DaemonSet"),
@@ -149,7 +151,7 @@ impl Census {
             .collect()
     }
 
-    /// Returns every template with a binding, and every workload without one.
+    /// Returns every template with a binding, every workload without one, and every Service without one that selects placed pods.
     pub(super) fn all(&self, now: Timestamp) -> Vec<Arc<Summary>> {
         #[derive(Deserialize)]
         struct Head {
@@ -159,8 +161,13 @@ impl Census {
         let known: HashSet<_> = (all.iter())
             .map(|one| (&*one.group, &*one.kind, &*one.namespace, &*one.name))
             .collect();
+        let mut pods = PlacedPods::default();
+        let is_placed = |kind: &str, namespace: &str, name: &str| {
+            known.contains(&("apps", kind, namespace, name))
+        };
         for kind in WORKLOAD_KINDS
             .iter()
+            .chain(&[("", "Service")])
             .filter_map(|(group, kind)| table.find_kind(group, kind))
         {
             let lacks_binding = |object: &Object| {
@@ -177,6 +184,10 @@ impl Census {
                 listing
                     .iter()
                     .flat_map(|listing| &listing.objects)
+                    .filter(|object| {
+                        kind.kind != "Service"
+                            || pods.are_selected_by(&object.json, &self.store, is_placed)
+                    })
                     .filter_map(|object| {
                         let Head { metadata } = serde_json::from_slice(&object.json).ok()?;
                         let created = metadata.creation_timestamp?.0;

@@ -20,8 +20,10 @@ pub mod autoscaling;
 pub mod census;
 mod fleet;
 pub mod revisions;
+mod services;
 pub mod status;
 pub mod upgrades;
+mod why;
 pub mod workload;
 
 use std::sync::Arc;

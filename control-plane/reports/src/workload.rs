@@ -316,11 +316,11 @@ impl<'a> Workload<'a> {
             self.key.namespace(),
             &summary.binding,
         ));
-        let explanation = binding
-            .map(|binding| self.reader.scheduler()?.explain(&binding))
+        let explanation = (binding.as_ref())
+            .map(|binding| self.reader.scheduler()?.explain(binding))
             .transpose()?
             .flatten();
-        let Some(status) =
+        let Some(mut status) =
             explanation.and_then(|one| ExplanationStatus::deserialize(&one["status"]).ok())
         else {
             return Ok(Reasons {
@@ -329,6 +329,10 @@ impl<'a> Workload<'a> {
                 autoscalers: self.autoscalers(),
             });
         };
+        if let Some(binding) = binding.and_then(|one| serde_json::from_slice(&one.json).ok()) {
+            let view = |name: &str| Some(Arc::clone(&self.reader.reports.clusters.get(name)?.view));
+            super::why::add_details(&mut status, &binding, view);
+        }
         let placed = status.clusters.into_iter().map(|one| ReasonGroup {
             is_placed: true,
             clusters: vec![one.name],

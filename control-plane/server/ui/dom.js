@@ -28,11 +28,17 @@ export function h(selector, first, ...rest) {
 /** @type {WeakMap<Node, Tag>} */
 const rendered = new WeakMap();
 
+/** Writes what has no shape, changes the direction of the text or looks like a space as `\u202e`. @param {string} text */
+function escapeInvisible(text) {
+  const unit = (/** @type {string} */ one) => `\\u${one.charCodeAt(0).toString(16).padStart(4, "0")}`;
+  return text.replace(/(?! )[\p{Cf}\p{Z}\p{Default_Ignorable_Code_Point}]/gu, (found) => found.split("").map(unit).join(""));
+}
+
 /** @param {Child} child @returns {(Tag | string)[]} */
 function flatten(child) {
   if (Array.isArray(child)) return child.flatMap(flatten);
   if (child === false || child === null || child === undefined || child === "") return [];
-  return [child instanceof Tag ? child : String(child)];
+  return [child instanceof Tag ? child : escapeInvisible(String(child))];
 }
 
 /** @param {Tag | string | undefined} item */

@@ -302,7 +302,7 @@ interface ObjectChange {
   name: string;
   changedBy: string;
   note: string;
-  fields: { path: string; before: string | null; after: string | null }[];
+  fields: { path: string; before: string | null; after: string | null; lines?: string[] }[];
 }
 
 interface Diff {

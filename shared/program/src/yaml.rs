@@ -4,7 +4,8 @@ use serde::de::DeserializeOwned;
 
 /// Parses the one document of a file, or returns `None` if the file has only comments and separators.
 pub fn parse<T: DeserializeOwned>(text: &str) -> Result<Option<T>, String> {
-    let mut documents = serde_saphyr::from_multiple::<T>(text).map_err(|error| describe(&error))?;
+    let mut documents = serde_saphyr::from_multiple::<T>(text)
+        .map_err(|error| describe(&error) + &odd_space(text).unwrap_or_default())?;
     match documents.len() {
         0 | 1 => Ok(documents.pop()),
         count => {
@@ -30,6 +31,26 @@ pub fn parse<T: DeserializeOwned>(text: &str) -> Result<Option<T>, String> {
     }
 }
 
+/// Names the first character outside a comment that looks like a space or like nothing, and is neither to YAML.
+fn odd_space(text: &str) -> Option<String> {
+    let is_odd = |one: &char| {
+        (one.is_whitespace() && !one.is_ascii())
+            || matches!(one, '\u{200b}'..='\u{200f}' | '\u{2060}')
+    };
+    (1..).zip(text.lines()).find_map(|(number, line)| {
+        let odd = line.split('#').next()?.chars().find(is_odd)?;
+        let name = if odd == '\u{a0}' {
+            "a no-break space"
+        } else {
+            "an invisible character"
+        };
+        Some(format!(
+            "; line {number} has {name} (U+{:04X})",
+            u32::from(odd)
+        ))
+    })
+}
+
 /// Describes an error in the words of the file's author, with its line.
 fn describe(error: &serde_saphyr::Error) -> String {
     let message = error.render_with_formatter(&serde_saphyr::UserMessageFormatter);
@@ -43,4 +64,19 @@ fn describe(error: &serde_saphyr::Error) -> String {
             "expected string scalar",
             "expected one value, and no list or keys",
         )
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn an_error_names_a_no_break_space() {
+        let error = super::parse::<std::collections::BTreeMap<String, bool>>(
+            "#\u{a0}\na:\u{a0}true\nb: true\n",
+        )
+        .unwrap_err();
+        assert!(
+            error.ends_with("line 2 has a no-break space (U+00A0)"),
+            "{error}"
+        );
+    }
 }

@@ -16,6 +16,8 @@ use crate::{
 
 /// The number of pods that are read in each phase.
 const POD_SAMPLE_SIZE: usize = 20;
+/// The seconds for which a pod may run without being Ready, beyond what its probes declare.
+const READINESS_PATIENCE: i64 = 45;
 /// A container passes through these states on its way to running.
 const STARTING_REASONS: [&str; 2] = ["ContainerCreating", "PodInitializing"];
 
@@ -75,7 +77,7 @@ pub async fn diagnose(
         return Ok(None);
     };
     if key.kind == "Pod" {
-        return Ok(diagnose_pod(&live));
+        return Ok(diagnose_pod(&live).or_else(|| diagnose_readiness(&live)));
     }
     if let Some(failure) = condition(&live, "ReplicaFailure", "True") {
         return Ok(Some(Cause::of(failure, "")));
@@ -103,7 +105,10 @@ pub async fn diagnose(
                     message: format!("delete the pod {name}, which has an abandoned revision; the agent's role does not allow that"),
                 }));
             }
-            if let Some(cause) = items(&pods["items"]).find_map(diagnose_pod) {
+            if let Some(cause) = items(&pods["items"])
+                .find_map(diagnose_pod)
+                .or_else(|| items(&pods["items"]).find_map(diagnose_readiness))
+            {
                 return Ok(Some(cause));
             }
         }
@@ -148,14 +153,16 @@ fn is_stuck(pod: &Value, workload: &Value) -> bool {
         && revision.is_string()
         && match ["currentRevision", "updateRevision"].map(|field| *revision == status[field]) {
             [false, false] => true,
-            [true, false] => gets_update && (diagnose_pod(pod).is_some() || fails_probe(pod)),
+            [true, false] => {
+                gets_update && (diagnose_pod(pod).is_some() || is_unready_for(pod, 30))
+            }
             [false, true] => is_below && diagnose_pod(pod).is_some(),
             [true, true] => false,
         }
 }
 
-/// Returns whether a pod runs, and has not been Ready for half a minute.
-fn fails_probe(pod: &Value) -> bool {
+/// Returns whether a pod runs, and has not been Ready for some seconds.
+fn is_unready_for(pod: &Value, seconds: i64) -> bool {
     let since = condition(pod, "Ready", "False").and_then(|one| {
         one["lastTransitionTime"]
             .as_str()?
@@ -163,7 +170,32 @@ fn fails_probe(pod: &Value) -> bool {
             .ok()
     });
     pod["status"]["phase"] == "Running"
-        && since.is_some_and(|since| crate::clock::now().duration_since(since).as_secs() >= 30)
+        && since.is_some_and(|since| crate::clock::now().duration_since(since).as_secs() >= seconds)
+}
+
+/// Names a pod that runs without turning Ready, for longer than its probes allow for its start.
+fn diagnose_readiness(pod: &Value) -> Option<Cause> {
+    let allowance = |container: &Value| {
+        let number = |probe: &str, field: &str| container[probe][field].as_i64().unwrap_or(0);
+        number("readinessProbe", "initialDelaySeconds")
+            + number("startupProbe", "initialDelaySeconds")
+            + number("startupProbe", "failureThreshold") * number("startupProbe", "periodSeconds")
+    };
+    let allowed = items(&pod["spec"]["containers"]).map(allowance).max()?;
+    if !pod["metadata"]["deletionTimestamp"].is_null()
+        || !is_unready_for(pod, allowed + READINESS_PATIENCE)
+    {
+        return None;
+    }
+    let unready = items(&pod["status"]["containerStatuses"]).find(|one| one["ready"] != true);
+    let what = unready.and_then(|one| one["name"].as_str()).map_or_else(
+        || "a readiness gate is closed".to_owned(),
+        |name| format!("container {name} runs, and fails its readiness probe"),
+    );
+    Some(Cause {
+        reason: "NotReady".to_owned(),
+        message: format!("pod {}: {what}", pod["metadata"]["name"].as_str()?),
+    })
 }
 
 fn items(list: &Value) -> impl Iterator<Item = &Value> {

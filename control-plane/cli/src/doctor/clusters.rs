@@ -236,10 +236,13 @@ pub(super) async fn check(
     } else {
         "; name clusters to check their RBAC and proxy too"
     };
-    Report::pass(
-        "clusters",
-        &format!("{healthy} of {} have no problem{unchecked}", clusters.len()),
-    );
+    // The others have their own lines.
+    if healthy > 0 || clusters.is_empty() {
+        Report::pass(
+            "clusters",
+            &format!("{healthy} of {} have no problem{unchecked}", clusters.len()),
+        );
+    }
     Ok(())
 }
 

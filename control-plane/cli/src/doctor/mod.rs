@@ -31,11 +31,7 @@ struct Report {
 
 impl Report {
     fn print(verdict: &str, subject: &str, text: &str) {
-        // The text may come from an agent, which must not control the terminal.
-        println!(
-            "{verdict:<4}  {subject:<14}  {}",
-            text.replace(char::is_control, " ")
-        );
+        crate::terminal::print(&format!("{verdict:<4}  {subject:<14}  {text}"));
     }
 
     fn pass(subject: &str, text: &str) {

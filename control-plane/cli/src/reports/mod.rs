@@ -2,7 +2,7 @@
 
 pub(super) mod text;
 
-use std::{error::Error, io::Write as _, process::ExitCode};
+use std::{error::Error, process::ExitCode};
 
 use clap::{Args, ValueEnum};
 use evenkeel_control_plane_reports::{
@@ -18,6 +18,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::remote::{AdminClient, AdminClientError, Connection, cluster_name};
+use super::terminal;
 
 /// The exit code of a command that has found what its help names. An error is 1, and a wrong command line 2.
 const FOUND: u8 = 3;
@@ -26,6 +27,7 @@ const FOUND: u8 = 3;
 pub enum Format {
     Text,
     Json,
+    Yaml,
 }
 
 #[derive(Debug, Args)]
@@ -57,16 +59,19 @@ pub struct StatusFlags {
 
 #[derive(Debug, Args)]
 pub struct TemplateFlags {
-    /// The resource template, such as deploy/web
-    #[arg(value_name = "TYPE/NAME")]
+    /// The resource template, such as deploy/web, or its type
+    #[arg(value_name = "TYPE[/NAME]")]
     pub template: String,
+    /// Its name, after a type alone
+    #[arg(value_name = "NAME")]
+    pub name: Option<String>,
     #[command(flatten)]
     pub report: ReportFlags,
 }
 
 #[derive(Debug, Args)]
 pub struct WhereFlags {
-    /// Print the manifest that this cluster is sent, as JSON
+    /// Print the manifest that this cluster is sent, as JSON unless -o says yaml
     #[arg(long, env = "EVENKEEL_REPORT_MANIFEST", value_name = "CLUSTER", value_parser = cluster_name)]
     pub manifest: Option<String>,
     #[command(flatten)]
@@ -86,15 +91,17 @@ pub struct WhyFlags {
 pub struct Answer {
     text: String,
     has_found: bool,
+    is_paged: bool,
 }
 
 impl Answer {
     pub fn print(self) -> std::io::Result<ExitCode> {
-        match writeln!(std::io::stdout(), "{}", self.text) {
-            // The reader is `head`.
-            Err(error) if error.kind() != std::io::ErrorKind::BrokenPipe => Err(error),
-            _ => Ok(ExitCode::from(if self.has_found { FOUND } else { 0 })),
+        if self.is_paged {
+            terminal::page(&self.text)?;
+        } else {
+            terminal::write(&self.text)?;
         }
+        Ok(ExitCode::from(if self.has_found { FOUND } else { 0 }))
     }
 }
 
@@ -123,14 +130,30 @@ pub(super) async fn fetch<T: DeserializeOwned>(
 }
 
 impl ReportFlags {
-    fn answer(&self, json: &Value, has_found: bool, text: impl FnOnce() -> String) -> Answer {
-        let text = if self.output == Format::Json {
-            format!("{json:#}")
-        } else {
-            text()
+    fn answer(
+        &self,
+        json: &Value,
+        has_found: bool,
+        text: impl FnOnce() -> String,
+    ) -> Result<Answer, Box<dyn Error>> {
+        let text = match self.output {
+            Format::Text => text(),
+            Format::Json => terminal::escape(&format!("{json:#}")),
+            Format::Yaml => serde_saphyr::to_string(json)?
+                .trim_end_matches('\n')
+                .to_owned(),
         };
-        Answer { text, has_found }
+        Ok(Answer {
+            text,
+            has_found,
+            is_paged: false,
+        })
     }
+}
+
+/// Returns `deploy/web` for both of kubectl's forms.
+pub(super) fn with_name(first: &str, name: Option<&str>) -> String {
+    name.map_or_else(|| first.to_owned(), |name| format!("{first}/{name}"))
 }
 
 impl TemplateFlags {
@@ -145,9 +168,10 @@ impl TemplateFlags {
             .namespace
             .as_ref()
             .unwrap_or(&client.config().default_namespace);
+        let name = with_name(&self.template, self.name.as_deref());
         let parameters = [
             ("namespace", &**namespace),
-            ("name", &self.template),
+            ("name", &name),
             ("cluster", cluster.map_or("", String::as_str)),
         ];
         fetch(&client, route, &parameters).await
@@ -174,9 +198,9 @@ pub async fn status(
         .unwrap_or(chosen_namespace(&client));
     let namespace = if *all_namespaces { "" } else { namespace };
     let (json, status): (_, Status) = fetch(&client, "status", &[("namespace", namespace)]).await?;
-    Ok(report.answer(&json, status.problem_count > 0, || {
+    report.answer(&json, status.problem_count > 0, || {
         text::status(&status, namespace)
-    }))
+    })
 }
 
 pub async fn locate(
@@ -184,37 +208,40 @@ pub async fn locate(
 ) -> Result<Answer, Box<dyn Error>> {
     if manifest.is_some() {
         let (json, _): (_, Value) = target.fetch("manifest", manifest.as_ref()).await?;
-        return Ok(Answer {
-            text: format!("{json:#}"),
-            has_found: false,
-        });
+        return target
+            .report
+            .answer(&json, false, || terminal::escape(&format!("{json:#}")));
     }
     let (json, report): (_, WorkloadReport) = target.fetch("where", None).await?;
-    Ok(target.report.answer(
+    target.report.answer(
         &json,
         report.summary.state != WorkloadState::Healthy,
         || text::workload(&report),
-    ))
+    )
 }
 
 pub async fn why(WhyFlags { cluster, target }: &WhyFlags) -> Result<Answer, Box<dyn Error>> {
     let (json, reasons): (_, Reasons) = target.fetch("why", cluster.as_ref()).await?;
     let is_absent = cluster.is_some() && !reasons.groups.iter().any(|group| group.is_placed);
-    Ok(target
+    target
         .report
-        .answer(&json, is_absent, || text::reasons(&reasons)))
+        .answer(&json, is_absent, || text::reasons(&reasons))
 }
 
 pub async fn diff(flags: &TemplateFlags) -> Result<Answer, Box<dyn Error>> {
     let (json, diff): (_, Diff) = flags.fetch("diff", None).await?;
-    Ok(flags
+    let answer = flags
         .report
-        .answer(&json, diff.is_staged, || text::diff(&diff)))
+        .answer(&json, diff.is_staged, || text::diff(&diff))?;
+    Ok(Answer {
+        is_paged: true,
+        ..answer
+    })
 }
 
 pub async fn history(flags: &TemplateFlags) -> Result<Answer, Box<dyn Error>> {
     let (json, entries): (_, Vec<Entry>) = flags.fetch("history", None).await?;
-    Ok(flags
+    flags
         .report
-        .answer(&json, false, || text::history(&entries)))
+        .answer(&json, false, || text::history(&entries))
 }

@@ -11,22 +11,20 @@ use evenkeel_propagation::plan::pending::Change;
 use evenkeel_propagation::{
     binding::full_name,
     placements::Entry,
-    report::{ClusterReport, diff::Diff},
+    report::{ClusterReport, diff::Diff, fields::FieldChange},
 };
 use evenkeel_shared::upgrade::FleetUpgrade;
 use evenkeel_upgrade::summary;
 use jiff::Timestamp;
+
+use crate::terminal::escape;
+pub(crate) use crate::terminal::plain;
 
 const NONE: &str = "-";
 /// The most clusters or templates that one line names.
 const MAX_NAMED: usize = 8;
 /// The most clusters that the plan of an upgrade lists.
 const MAX_PLANNED: usize = 50;
-
-/// Returns a text that cannot control the terminal. Names and messages may come from an agent or from another user.
-pub fn plain(text: &str) -> String {
-    text.replace(char::is_control, " ")
-}
 
 fn join(lines: impl IntoIterator<Item = String>) -> String {
     let lines = lines.into_iter().map(|line| plain(line.trim_end()));
@@ -279,6 +277,30 @@ pub fn reasons(reasons: &Reasons) -> String {
     join(lines)
 }
 
+/// Returns the lines of a change, each after its sign and a space.
+fn field_lines(field: &FieldChange) -> impl Iterator<Item = String> {
+    let unified = field
+        .lines
+        .iter()
+        .map(|line| match line.split_at_checked(1) {
+            Some((sign, rest)) if sign != "@" => format!("{sign} {rest}"),
+            _ => line.clone(),
+        });
+    let sides = [('-', &field.before), ('+', &field.after)]
+        .into_iter()
+        .filter(|_| field.lines.is_empty());
+    let whole = sides.flat_map(|(sign, value)| {
+        (value.iter().flat_map(|value| value.split('\n'))).map(move |line| format!("{sign} {line}"))
+    });
+    // A space at the end of a line could not be seen.
+    unified
+        .chain(whole)
+        .map(|line| match line.strip_suffix(' ') {
+            Some(rest) if rest.len() > 1 => format!("{rest}\\u0020"),
+            _ => line,
+        })
+}
+
 pub fn diff(diff: &Diff) -> String {
     let mut lines = Vec::new();
     for group in &diff.groups {
@@ -311,14 +333,10 @@ pub fn diff(diff: &Diff) -> String {
             lines.extend((!object.note.is_empty()).then(|| format!("    {}", object.note)));
             for field in &object.fields {
                 lines.push(format!("    {}", field.path));
-                for (sign, value) in [('-', &field.before), ('+', &field.after)] {
-                    lines.extend(
-                        value
-                            .iter()
-                            .flat_map(|value| value.split('\n'))
-                            .map(|line| format!("    {sign} {line}")),
-                    );
-                }
+                lines.extend(
+                    field_lines(field)
+                        .map(|line| format!("    {}", escape(&line).replace('\t', "\\t"))),
+                );
             }
         }
     }

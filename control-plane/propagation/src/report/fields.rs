@@ -2,22 +2,23 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use imara_diff::{Algorithm, BasicLineDiffPrinter, Diff, InternedInput, UnifiedDiffConfig};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 /// Stands for a value of a Secret.
 pub const HIDDEN: &str = "(hidden)";
-const MAX_VALUE_CHARS: usize = 4000;
-/// The most fields of one object. The last one then says that more follow.
-const MAX_FIELDS: usize = 200;
 
-/// A field that is added, changed or removed. Of a text with several lines, only the part that differs is given.
+/// A field that is added, changed or removed. Of a text with several lines, `before` and `after` have those that differ.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct FieldChange {
     /// Such as `spec.template.spec.containers[web].image`.
     pub path: String,
     pub before: Option<String>,
     pub after: Option<String>,
+    /// The unified diff of a text with several lines.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub lines: Vec<String>,
 }
 
 /// Returns the fields in which two objects differ. Those of a Secret have [`HIDDEN`] for their values.
@@ -30,22 +31,12 @@ pub fn compare(before: &Value, after: &Value) -> Vec<FieldChange> {
         });
     }
     if super::is_secret(before) || super::is_secret(after) {
-        for value in changes
-            .iter_mut()
-            .flat_map(|one| [&mut one.before, &mut one.after])
-            .flatten()
-        {
-            HIDDEN.clone_into(value);
+        for one in &mut changes {
+            one.lines.clear();
+            for value in [&mut one.before, &mut one.after].into_iter().flatten() {
+                HIDDEN.clone_into(value);
+            }
         }
-    }
-    if changes.len() > MAX_FIELDS {
-        let path = format!("({} more fields)", changes.len() - MAX_FIELDS + 1);
-        changes.truncate(MAX_FIELDS - 1);
-        changes.push(FieldChange {
-            path,
-            before: None,
-            after: None,
-        });
     }
     changes
 }
@@ -100,36 +91,45 @@ fn walk(path: String, before: &Value, after: &Value, changes: &mut Vec<FieldChan
             return;
         }
     }
-    let [before, after] = match (before, after) {
-        (Value::String(before), Value::String(after)) => differing_lines(before, after).map(Some),
-        _ => [before, after].map(|value| match value {
-            Value::Null => None,
-            Value::String(text) => Some(text.clone()),
-            value => Some(value.to_string()),
-        }),
-    }
-    .map(|text| text.map(shortened));
-    changes.push(FieldChange {
-        path,
-        before,
-        after,
+    let [before, after] = [before, after].map(|value| match value {
+        Value::Null => None,
+        Value::String(text) => Some(text.clone()),
+        value => Some(value.to_string()),
+    });
+    changes.push(match (before, after) {
+        (Some(old), Some(new)) if old.contains('\n') || new.contains('\n') => {
+            of_texts(path, &old, &new)
+        }
+        (before, after) => FieldChange {
+            path,
+            before,
+            after,
+            lines: Vec::new(),
+        },
     });
 }
 
-fn shortened(text: String) -> String {
-    match text.char_indices().nth(MAX_VALUE_CHARS) {
-        Some((end, _)) => format!("{}…", &text[..end]),
-        None => text,
+fn of_texts(path: String, before: &str, after: &str) -> FieldChange {
+    // A line break at the end is thus an empty last line, and shows when it comes or goes.
+    let [before, after] = [before, after].map(|text| format!("{text}\n"));
+    let input = InternedInput::new(before.as_str(), after.as_str());
+    let mut diff = Diff::compute(Algorithm::Histogram, &input);
+    diff.postprocess_lines(&input);
+    let printer = BasicLineDiffPrinter(&input.interner);
+    let unified = diff
+        .unified_diff(&printer, UnifiedDiffConfig::default(), &input)
+        .to_string();
+    let lines: Vec<_> = unified.split_terminator('\n').map(str::to_owned).collect();
+    let [before, after] = ['-', '+'].map(|sign| {
+        let own = lines.iter().filter_map(|line| line.strip_prefix(sign));
+        Some(own.collect::<Vec<_>>().join("\n"))
+    });
+    FieldChange {
+        path,
+        before,
+        after,
+        lines,
     }
-}
-
-/// Returns two texts without the lines that they share at their start and at their end.
-fn differing_lines(before: &str, after: &str) -> [String; 2] {
-    let [old, new] = [before, after].map(|text| text.split('\n').collect::<Vec<_>>());
-    let start = old.iter().zip(&new).take_while(|(a, b)| a == b).count();
-    let ends = old[start..].iter().rev().zip(new[start..].iter().rev());
-    let end = ends.take_while(|(a, b)| a == b).count();
-    [old, new].map(|lines| lines[start..lines.len() - end].join("\n"))
 }
 
 #[cfg(test)]
@@ -180,6 +180,21 @@ mod tests {
     }
 
     #[test]
+    fn no_change_is_cut_off() {
+        let file = |first: &str, last: &str| {
+            let middle: Vec<_> = (0..500).map(|line| format!("route {line}")).collect();
+            json!({"data": {"file": format!("{first}\n{}\n{last}", middle.join("\n"))}})
+        };
+        let changes = compare(&file("a", "z"), &file("A", "z\n"));
+        assert_eq!(
+            changes[0].lines.join("|"),
+            "@@ -1,4 +1,4 @@|-a|+A| route 0| route 1| route 2|@@ -500,3 +500,4 @@| route 498| route 499| z|+"
+        );
+        let many: BTreeMap<_, _> = (0..300).map(|key| (key.to_string(), "x")).collect();
+        assert_eq!(compare(&json!({}), &json!({"data": many})).len(), 300);
+    }
+
+    #[test]
     fn a_new_object_does_not_repeat_its_name() {
         let new = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "a"}, "data": {"key": "b"}});
         assert_eq!(lines(&Value::Null, &new), ["data.key: - > (hidden)"]);
@@ -188,6 +203,8 @@ mod tests {
     #[test]
     fn a_secret_shows_no_value() {
         let secret = |value| json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"annotations": {"copy": value}}, "data": {"key": value}});
+        let changes = compare(&secret("old\nkey"), &secret("new\nkey"));
+        assert!(changes.iter().all(|one| one.lines.is_empty()));
         assert_eq!(
             lines(&secret("old"), &secret("new")),
             [

@@ -19,10 +19,16 @@ const CAUSES = {
   TaintUntolerated: "Evicted by a taint",
 };
 
+/** @param {string} line A line of a unified diff. */
+function diffLine(line) {
+  if (line.startsWith("@")) return h("samp.muted", line);
+  return h({ "-": "del", "+": "ins" }[line.charAt(0)] ?? "samp", line.slice(1));
+}
+
 /** @param {ObjectChange} object */
 function objectView({ kind, name, changedBy, note, fields }) {
-  const field = (/** @type {ObjectChange["fields"][number]} */ { path, before, after }) =>
-    h("li", { key: path }, h("code", path), before !== null && h("del", before), after !== null && h("ins", after));
+  const field = (/** @type {ObjectChange["fields"][number]} */ { path, before, after, lines }) =>
+    h("li", { key: path }, h("code", path), lines?.map(diffLine) ?? [before !== null && h("del", before), after !== null && h("ins", after)]);
   return h("div.change", h("div", h("strong", `${kind} ${name}`), changedBy && h("span.muted", ` · last edited by ${changedBy}`)), note && muted(note), fields.length > 0 && h("ul", fields.map(field)));
 }
 

@@ -1,6 +1,7 @@
 //! The daily questions, asked with `kubectl evenkeel`: what is wrong, what runs where, why, and what changed.
 
 mod changes;
+mod forms;
 mod problems;
 
 use std::path::{Path, PathBuf};
