@@ -60,7 +60,7 @@ pub struct StatusFlags {
 #[derive(Debug, Args)]
 pub struct TemplateFlags {
     /// The resource template, such as deploy/web, or its type
-    #[arg(value_name = "TYPE[/NAME]")]
+    #[arg(value_name = "TYPE/NAME")]
     pub template: String,
     /// Its name, after a type alone
     #[arg(value_name = "NAME")]

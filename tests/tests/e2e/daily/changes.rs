@@ -124,6 +124,8 @@ async fn an_approver_sees_the_diff_without_secrets_and_rejects_or_approves() {
             &["by kim for stage production"],
         )
         .await;
+    // The history is ordered by whole seconds.
+    tokio::time::sleep(std::time::Duration::from_secs(1)).await;
     hub.run("rollout undo deployment/web --to-revision=1").await;
     let history = admin
         .sees("history deploy/web -n $NS", &["used again, as revision 4"])
