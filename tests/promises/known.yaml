@@ -23,6 +23,13 @@
   cause: >-
     A victim returns beside its preemptor, and an autoscaler in the member raises it before the preemptor's pods have their nodes.
 
+# Promise 7: Gates hold.
+- rule: CanarySkipped
+  with: [AffinityTerms, ApplicationFailover, Drain, NewCopy, ThreeStages]
+  history: new-copy-skips-canary
+  cause: >-
+    A new cluster gets a revision that has never served fully in an earlier stage. The cause is not known.
+
 # Promise 8: Limits hold.
 - rule: CapacityOverbooked
   with: [Gpu, LargePods]
@@ -94,6 +101,12 @@
   history: autoscaler-ends-restore-hold
   cause: >-
     After a restore, a FederatedHPA scales a workload without a confirmation.
+- rule: AccidentReachedMember
+  with: [Restore, StatefulSet, Strategy, Upgrades]
+  says: is changed
+  history: restore-changes-stateful-set
+  cause: >-
+    After a restore, a StatefulSet is changed in a member without a confirmation. The cause is not known.
 
 # These faults are open too. They have no entry, because no history is known in which a rule reports them.
 #

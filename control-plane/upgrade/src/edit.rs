@@ -115,8 +115,17 @@ impl VersionField<'_> {
 pub fn next(object: &Value, holder: Option<(&FleetUpgrade, bool)>) -> Option<Value> {
     let hosted = Hosted::of(object)?;
     let mut next = if let Some(edit) = &hosted.edit {
-        let is_held =
-            holder.is_some_and(|(upgrade, _)| upgrade.metadata.uid.as_ref() == Some(&edit.uid));
+        // After a rollback or a new pool, another step may have to go first.
+        let is_overtaken = |upgrade| {
+            let next = gate::next_step(upgrade, text(&object["metadata"]["name"]), &hosted);
+            next.is_some_and(|next| {
+                (&next.pool, minor(&next.version)) != (&edit.pool, minor(&edit.version))
+            }) && !hosted.has_reached(edit)
+                && hosted.failure(&edit.uid).is_none()
+        };
+        let is_held = holder.is_some_and(|(upgrade, _)| {
+            upgrade.metadata.uid.as_ref() == Some(&edit.uid) && !is_overtaken(upgrade)
+        });
         release(object, &hosted, edit, is_held)?
     } else {
         let (upgrade, _) =

@@ -125,3 +125,11 @@ fn what_was_requested_and_does_not_run_is_requested_again() {
         "{steps:?}"
     );
 }
+
+#[test]
+fn a_step_is_taken_back_when_another_has_to_go_first() {
+    let (before, mut object) = with_pool_step();
+    object["status"]["eksStatus"]["upstreamSpec"] = eks("1.34", "1.34");
+    let after = edit::next(&object, Some((&upgrade("u", &json!({})), true))).unwrap();
+    assert_eq!(after["spec"], before["spec"]);
+}
