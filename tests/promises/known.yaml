@@ -132,3 +132,4 @@
 # - Four edits of one member object within 90 s count as a fight, even by different managers, and the last one is named as its cause.
 # - An upgrade judges disruption budgets by their status alone. It misses two budgets over one pod, which refuse every eviction. It blocks
 #   on a budget whose pods are finished, have no node, or are in a pool that no step replaces.
+# - An agent that is refused the write of its report about nodes only logs that, and an upgrade believes the last report.

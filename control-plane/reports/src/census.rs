@@ -229,7 +229,7 @@ impl Collector for Gauges {
         for one in &all {
             *counts.entry((&one.namespace, one.state)).or_default() += 1;
         }
-        let help = "Resource templates with a binding, and workloads without a policy, by namespace and state";
+        let help = "Resource templates with a binding, and workloads and their Services without a policy, by namespace and state";
         let mut family =
             encoder.encode_descriptor("evenkeel_workloads", help, None, MetricType::Gauge)?;
         for ((namespace, state), count) in counts {
