@@ -2,61 +2,7 @@
 # A part of demo.sh, which sources it: its three simulated members become hosted clusters, and get a new Kubernetes version in stages.
 
 say "The three clusters are hosted in a simulated EKS, AKS and GKE, at Kubernetes 1.34"
-hub apply -f - <<'MANIFESTS'
-apiVersion: v1
-kind: Secret
-metadata: {name: clouds, namespace: default}
-stringData:
-  AWS_ACCESS_KEY_ID: AKIATESTCLOUD
-  AWS_SECRET_ACCESS_KEY: test-cloud-secret
-  AZURE_SUBSCRIPTION_ID: demo
-  AZURE_TENANT_ID: demo
-  AZURE_CLIENT_ID: test-cloud
-  AZURE_CLIENT_SECRET: test-cloud-secret
----
-apiVersion: hosted.evenkeel.io/v1alpha1
-kind: HostedCluster
-metadata: {name: paris}
-spec:
-  eksConfig:
-    amazonCredentialSecret: default:clouds
-    displayName: paris
-    region: eu-west-3
-    imported: false
-    kubernetesVersion: "1.34"
-    serviceRole: arn:aws:iam::111122223333:role/eks
-    subnets: [subnet-a, subnet-b]
-    nodeGroups:
-    - {nodegroupName: workers, minSize: 4, maxSize: 4, nodeRole: "arn:aws:iam::111122223333:role/node"}
----
-apiVersion: hosted.evenkeel.io/v1alpha1
-kind: HostedCluster
-metadata: {name: frankfurt}
-spec:
-  aksConfig:
-    azureCredentialSecret: default:clouds
-    clusterName: frankfurt
-    resourceGroup: demo
-    resourceLocation: germanywestcentral
-    imported: false
-    kubernetesVersion: "1.34"
-    dnsPrefix: frankfurt
-    nodePools:
-    - {name: workers, mode: System, count: 4, vmSize: Standard_D4s_v5}
----
-apiVersion: hosted.evenkeel.io/v1alpha1
-kind: HostedCluster
-metadata: {name: ohio}
-spec:
-  gkeConfig:
-    clusterName: ohio
-    projectID: demo
-    region: us-east5
-    imported: false
-    kubernetesVersion: "1.34"
-    nodePools:
-    - {name: workers, initialNodeCount: 2}
-MANIFESTS
+hub apply -f deploy/demo-hosted.yaml
 has_version() { [[ $(hub get cluster "$1" -o "jsonpath={.status.kubernetesVersion}") = "v$2."* ]]; }
 for name in "${clusters[@]}"; do
     await 60 "$name is in sync with its cloud" hub wait hostedcluster "$name" --for=condition=Synced --timeout=1s
@@ -79,7 +25,7 @@ MANIFEST
 hub patch rolloutstrategy canary-first --type=merge -p '{"spec":{"progressDeadline":"2m"}}'
 show hub create --dry-run=server -f - <"$work/upgrade.yaml"
 
-say "The upgrade starts with an approval, and web serves throughout"
+say "The upgrade starts with an approval, and web is available throughout"
 hub create -f "$work/upgrade.yaml"
 upgrade() { hub get fleetupgrade to-1-35 -o "jsonpath=$1"; }
 await 30 "the upgrade waits for its approval" hub wait fleetupgrade to-1-35 '--for=jsonpath={.status.conditions[0].reason}=NeedsApproval' --timeout=1s
@@ -95,9 +41,9 @@ until [ "$(upgrade '{.status.phase}')" = Succeeded ]; do
     # The clusters are read one after the other, so a move between two reads can hide replicas once.
     pods=$(serving)
     [ "$pods" -ge "$replicas" ] || pods=$(serving)
-    [ "$pods" -ge "$replicas" ] || fail "only $pods replicas of web serve during the upgrade"
+    [ "$pods" -ge "$replicas" ] || fail "only $pods replicas of web are available during the upgrade"
     states=$(upgrade '{range .status.clusters[*]}{.name} is {.state}. {end}')
-    [ "$states" = "$shown" ] || echo "$states$pods replicas serve."
+    [ "$states" = "$shown" ] || echo "$states$pods replicas are available."
     shown=$states
     [ $SECONDS -lt $end ] || fail "timed out in the upgrade: $(upgrade '{.status.message}')"
     sleep 0.5

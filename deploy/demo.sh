@@ -9,6 +9,7 @@ usage() {
 usage: deploy/demo.sh [flags]
 
   --once             run through, check what is shown, and exit with 0 or 1
+  --shell            start an empty fleet, and a shell in which to follow the tutorial or a guide
   --real-members     start real Kubernetes control planes, with fake kubelets, instead of simulated clusters
   --data-dir DIR     keep the control plane's data in DIR (default: a temporary folder, removed at the end)
   --port PORT        where the control plane serves (default: a free one)
@@ -21,11 +22,12 @@ usage: deploy/demo.sh [flags]
 USAGE
 }
 
-once=false real=false data_dir='' port='' profile=demo bin='' kubeconfig='' image=registry.k8s.io/pause:3.10
+once=false shell=false real=false data_dir='' port='' profile=demo bin='' kubeconfig='' image=registry.k8s.io/pause:3.10
 contexts=()
 while [ $# -gt 0 ]; do
     case $1 in
         --once) once=true ;;
+        --shell) shell=true ;;
         --real-members) real=true ;;
         --data-dir | --port | --profile | --bin-dir | --kubeconfig | --context | --image)
             [ $# -ge 2 ] || { echo "demo.sh: $1 needs a value" >&2; exit 2; }
@@ -85,7 +87,7 @@ finish() {
             [ -s "$log" ] && printf -- '\n--- the end of %s\n' "$(basename "$log")" && tail -n 20 "$log"
         done >&2
     fi
-    for name in "${!pids[@]}"; do kill "${pids[$name]}" 2>/dev/null || true; done
+    for name in "${!pids[@]}"; do kill "${pids[$name]}" 2>/dev/null && kill -CONT "${pids[$name]}" 2>/dev/null || true; done
     wait 2>/dev/null || true
     rm -rf "$work"
     exit "$code"
@@ -265,6 +267,7 @@ for name in "${clusters[@]}"; do
     await 30 "$name reports its version" reported "$name"
 done
 show hub get clusters -o wide
+! $shell || source deploy/demo-shell.sh
 
 if [ -n "$kubeconfig" ]; then
     # Nothing is known about the zones of these clusters.
@@ -450,7 +453,7 @@ if [ -z "$kubeconfig" ]; then
     zones "${clusters[@]:0:2}"
     show hub evenkeel history deployment/web -n shop
 fi
-say "All that needs a person"
+say "All that needs attention"
 show hub evenkeel status || [ $? = 3 ]
 
 say "Restarting the agent of $last"

@@ -25,14 +25,14 @@ source tests/stages/full.sh
 source tests/stages/releases.sh
 
 # The budgets are in minutes, on two cores and from a fresh clone. Stages that run side by side share the cores.
-declare -A budgets=([tools]=6 [format]=1 [licences]=2 [scripts]=2 [build]=14 [lint]=1 [test]=12 [models]=1 [promises]=3 [demo]=3
+declare -A budgets=([tools]=6 [format]=1 [licences]=2 [scripts]=2 [manual]=1 [build]=14 [lint]=1 [test]=12 [models]=1 [promises]=3 [demo]=3
     [unit]=3 [benchmarks]=90)
 full=(real-demo argo-cd install node upgrade accuracy moto schedules known-violations planted-faults plain-cluster real-promises semver fuzz)
 for name in "${full[@]}"; do budgets[$name]=40; done
 
 run_default() {
     need_compilers
-    beside tools format licences scripts
+    beside tools format licences scripts manual
     stages build lint
     join
     # The demo mostly waits, but has short deadlines, so it goes before the tests for the processor.

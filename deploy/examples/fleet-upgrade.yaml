@@ -1,5 +1,5 @@
 # Takes the clusters with the label env=production to Kubernetes 1.35: the canary on a weekday morning, and after a healthy day the
-# others at night. Nothing starts before `kubectl evenkeel approve fleetupgrade/to-1-35`. See docs/concepts/kubernetes-upgrades.md.
+# others at night. Nothing starts before `kubectl evenkeel approve fleetupgrade/to-1-35`. See docs/reference/fleetupgrade.md.
 apiVersion: rollout.evenkeel.io/v1alpha1
 kind: RolloutStrategy
 metadata:

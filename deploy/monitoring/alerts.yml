@@ -85,7 +85,7 @@ groups:
           summary: "Workloads in {{ $labels.workload_namespace }} do not run as asked. Run kubectl evenkeel status -A."
       - alert: EvenkeelWorkloadsNeedAttention
         expr: >-
-          sum by (job, workload_namespace, state) (evenkeel_workloads{state=~"AwaitingConfirmation|NeedsApproval|NoPolicy|OutOfSync|Moving|Deleting"} and on (job, instance) evenkeel_leader == 1) > 0
+          sum by (job, workload_namespace, state) (evenkeel_workloads{state=~"AwaitingConfirmation|NeedsApproval|NoPolicy|OutOfSync|QuotaExceeded|Moving|Deleting"} and on (job, instance) evenkeel_leader == 1) > 0
         for: 1h
         labels: {severity: warning}
         annotations:

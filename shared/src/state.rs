@@ -26,6 +26,8 @@ pub enum WorkloadState {
     Degraded,
     /// A member blocks a deletion, or keeps changing a field.
     OutOfSync,
+    /// A FederatedResourceQuota blocks a change, and the clusters keep what they have.
+    QuotaExceeded,
     NeedsApproval,
     /// A workload has no binding.
     NoPolicy,

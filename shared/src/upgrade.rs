@@ -133,7 +133,7 @@ wire! {
         pub evacuate: bool,
         /// If true, no cluster and no cloud operation starts. Running operations end by themselves.
         pub paused: bool,
-        /// The IDs of the blocks to override, from `status.clusters[].blocks`.
+        /// The IDs of the failed preflight checks to override, from `status.clusters[].blocks`.
         pub confirmed_blocks: Vec<String>,
     }
 
@@ -205,9 +205,9 @@ wire! {
 
     /// A reason not to go on with a cluster.
     pub struct Block {
-        /// The ID that overrides this one block when it is put into `spec.confirmedBlocks`.
+        /// The ID that overrides this one check when it is put into `spec.confirmedBlocks`.
         pub id: String,
-        /// What the block is about.
+        /// What the check is about.
         pub type_: Option<BlockType>,
         /// What was found.
         pub message: String,

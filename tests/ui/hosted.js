@@ -51,7 +51,7 @@ await scenario(async (open) => {
   await check(page, "hosted-conflict");
 
   const viewer = await open(await link("--user=viewer"));
-  await sees(section(viewer, "What needs a person"), "lisbon", "labels[team]");
+  await sees(section(viewer, "What needs attention"), "lisbon", "labels[team]");
   await viewer.getByRole("link", { name: "Hosted clusters" }).click();
   await sees(viewer, "2 conflicts");
   await check(viewer, "hosted-list");

@@ -9,7 +9,7 @@ await kubectl("create clusterrolebinding viewers --clusterrole=view --user=viewe
 
 await scenario(async (open) => {
   const viewer = await open(await link("--user=viewer"));
-  await sees(section(viewer, "What needs a person"), "Needs approval");
+  await sees(section(viewer, "What needs attention"), "Needs approval");
   await viewer.getByRole("link", { name: "next" }).click();
   await sees(section(viewer, "Versions"), "1.36", "m1");
   await sees(section(viewer, "next"), "0 of 1 cluster done", "its owner upgrades it to 1.37");

@@ -25,7 +25,7 @@ await apply(
     spec: { stages: [{ name: "canary", labelSelector: { matchLabels: { ring: "canary" } } }, { name: "production", labelSelector: {}, requireApproval: true }] },
   },
   { apiVersion: "v1", kind: "Secret", metadata: { name: "key", namespace }, stringData: { key: "hunter2hunter2" } },
-  { apiVersion: "apps/v1", kind: "Deployment", metadata: { name: "web", namespace }, spec: { replicas: 4, selector: { matchLabels: labels }, template: { metadata: { labels }, spec: pod } } },
+  { apiVersion: "apps/v1", kind: "Deployment", metadata: { name: "web", namespace, labels: { tier: "front" } }, spec: { replicas: 4, selector: { matchLabels: labels }, template: { metadata: { labels }, spec: pod } } },
   {
     apiVersion: "policy.karmada.io/v1alpha1",
     kind: "PropagationPolicy",
@@ -51,10 +51,15 @@ async function agree(page, state, title) {
 
 await scenario(async (open) => {
   const page = await open(await link());
-  await sees(section(page, "What needs a person"), "spare");
+  await sees(section(page, "What needs attention"), "spare");
   await page.getByRole("link", { name: "Workloads", exact: true }).click();
   await sees(page.getByRole("row", { name: "Deployment" }), "2 of 2");
   await check(page, "workloads");
+  await page.getByRole("searchbox").fill("tier=front");
+  await eventually(() => page.locator("tbody tr").count(), 1);
+  await page.getByLabel("State").selectOption("Needs attention");
+  await sees(page, "No workload matches");
+  await page.getByLabel("State").selectOption("Any");
   await page.getByRole("link", { name: namespace }).first().click();
   await sees(page.getByRole("row", { name: "Deployment" }), "app:1", "2/2");
   assert.equal(await page.getByRole("link", { name: "key" }).count(), 0);
@@ -89,13 +94,13 @@ await scenario(async (open) => {
   await check(page, "workload");
 
   const team = await open(await link("--user=ann", "--group=team"));
-  await sees(section(team, "What needs a person"), "Needs approval", "kubectl evenkeel approve");
+  await sees(section(team, "What needs attention"), "Needs approval", "kubectl evenkeel approve");
   await check(team, "overview-team");
   await team.getByRole("link", { name: "web", exact: true }).click();
   await sees(team, "Needs approval", "Show log", "Zones");
   await check(team, "team");
   assert.deepEqual(await team.getByRole("navigation").getByRole("link").allInnerTexts(), ["Overview", "Workloads", "What if"]);
-  assert.equal(await team.getByRole("button", { name: /Approve/ }).count(), 0);
+  assert.equal(await team.getByRole("button", { name: /Approve|Scale|Restart|Roll back/ }).count(), 0);
   await go(team, "clusters");
   await sees(team, "You may not read the clusters.");
   await check(team, "forbidden");
@@ -112,9 +117,35 @@ await scenario(async (open) => {
   await kubectl(`set image -n ${namespace} deployment/web markup=app:4`);
   await page.getByRole("button", { name: "Reject revision 4" }).click();
   await agree(page, "RolledBack", "Rolled back");
-  await kubectl(`set image -n ${namespace} deployment/web markup=app:2`);
+  await page.getByRole("button", { name: "Roll back…" }).click();
+  await page.getByLabel("Return to").selectOption("kubectl's revision 2: app:2");
+  await check(page, "roll-back");
+  await page.getByRole("button", { name: "Roll back web" }).click();
   await agree(page, "Healthy", /^.?Healthy/);
-  await sees(section(page, "Timeline"), "m1", "Revision");
+  await sees(section(page, "Timeline"), "m1", "Approved", "Rolled back", "by evenkeel-admin");
+
+  await page.getByRole("button", { name: "Show policy" }).click();
+  await sees(page.getByRole("group", { name: "Policy" }), "rolloutStrategyName: careful");
+  assert.doesNotMatch(await page.getByRole("group", { name: "Policy" }).innerText(), /fieldsV1/);
+  await check(page, "policy");
+  await page.getByRole("button", { name: "Compare with members" }).click();
+  await sees(section(page, "Manifests and members"), "m1, m2", "In sync");
+  await check(page, "live-diff");
+  const idle = () => page.locator('button[aria-disabled="true"]').first().waitFor({ state: "detached" });
+  for (const replicas of ["6", "4"]) {
+    await idle();
+    await page.getByRole("button", { name: "Scale…" }).click();
+    await page.getByLabel("Replicas").fill(replicas);
+    await page.getByRole("button", { name: "Scale web" }).click();
+    await sees(page.locator(".heading"), `${replicas} replicas`);
+  }
+  await idle();
+  await page.getByRole("button", { name: "Restart…" }).click();
+  await page.getByRole("button", { name: "Restart web" }).click();
+  await sees(section(page, "Rollout"), "restartedAt", "Needs approval");
+  await idle();
+  await page.getByRole("button", { name: /^Approve revision/ }).click();
+  await agree(page, "Healthy", /^.?Healthy/);
 
   await kubectl("delete cluster spare");
   await page.getByRole("link", { name: "What if" }).click();
@@ -135,7 +166,7 @@ await scenario(async (open) => {
   await go(page, "clusters", "m2");
   await sees(section(page, "Workloads").getByRole("row", { name: "Deployment" }), "Healthy");
   await page.getByRole("button", { name: "Drain…" }).click();
-  await sees(page.getByRole("list", { name: "The plan" }), "web");
+  await sees(page.getByRole("table", { name: "The plan" }), "web", "m2 2 → 0");
   await check(page, "drain-plan");
   await page.getByRole("link", { name: "Fleet" }).click();
   const row = page.getByRole("row", { name: /^m2/ });
@@ -161,6 +192,6 @@ await scenario(async (open) => {
   await agree(page, "ClusterNotReady", "Cluster not ready");
   await page.getByRole("link", { name: "Overview" }).click();
   // The members are shared, so the count may include the leftovers of other tests.
-  await sees(page, /problems? needs? a person/, "It affects 2 objects", "kubectl evenkeel doctor m2");
+  await sees(page, /problems? needs? attention/, "It affects 2 objects", "kubectl evenkeel doctor m2");
   await check(page, "overview");
 });

@@ -11,6 +11,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 
 use crate::{
     behavior,
+    clauses::{self, Clauses},
     metric::{self, Metric},
     proposal::Calculator,
     workload::{ClusterShare, Pin, Workload},
@@ -30,8 +31,6 @@ pub const FAILED_UPDATE: &str = "FailedUpdateScale";
 const CAN_BE_CHANGED: &str = "The replicas can be changed.";
 /// By which fraction a metric has to change for the status to be written for that alone.
 const NOTABLE_CHANGE: f64 = 0.05;
-/// The most clusters that a message names.
-const MAX_NAMED: usize = 10;
 
 /// What keeps a number of replicas from being placed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -56,7 +55,7 @@ struct Recommended {
     is_held: bool,
 }
 
-/// Returns whether a condition reports something that may need a person.
+/// Returns whether a condition reports something that may need attention.
 pub fn is_problem(condition: &Condition) -> bool {
     let is_true = condition.status == "True";
     match (condition.type_.as_str(), condition.reason.as_str()) {
@@ -201,13 +200,8 @@ fn has_notable_change(
     })
 }
 
-/// Joins the first of some clauses.
 fn join(clauses: &BTreeSet<String>) -> String {
-    let named: Vec<_> = clauses.iter().take(MAX_NAMED).map(String::as_str).collect();
-    match clauses.len() - named.len() {
-        0 => named.join("; "),
-        more => format!("{}; and {more} more", named.join("; ")),
-    }
+    clauses::first(clauses.iter().cloned(), "; ")
 }
 
 impl<'a> Draft<'a> {
@@ -292,7 +286,7 @@ impl<'a> Draft<'a> {
             return None;
         };
         let (reason, why) = match stable.cmp(&asked) {
-            std::cmp::Ordering::Equal => ("ReadyForNewScale", "No window holds a change back."),
+            std::cmp::Ordering::Equal => ("ReadyForNewScale", "No window delays a change."),
             std::cmp::Ordering::Less => (
                 "ScaleUpStabilized",
                 "The metrics have recently asked for fewer replicas than now.",
@@ -346,7 +340,7 @@ impl<'a> Draft<'a> {
             None => (
                 false,
                 "DesiredWithinRange",
-                "No limit holds a change back.".to_owned(),
+                "No limit blocks a change.".to_owned(),
             ),
         };
         self.set(SCALING_LIMITED, is_limited, reason, &(why + &others));
@@ -378,7 +372,7 @@ impl<'a> Draft<'a> {
             self.stop((SCALING_ACTIVE, "InvalidMetricSourceType"), why);
             return None;
         };
-        let (mut silent, mut bounded) = (BTreeSet::new(), BTreeSet::new());
+        let (mut silent, mut bounded) = (Clauses::default(), Clauses::default());
         let (mut highest, mut failure) = (None::<(i32, String)>, None);
         let mut lacks_relief = false;
         self.status.current_metrics.clear();
@@ -437,16 +431,20 @@ impl<'a> Draft<'a> {
         })
     }
 
-    fn note_completeness(&mut self, silent: &BTreeSet<String>, bounded: &BTreeSet<String>) {
-        if !silent.is_empty() {
-            let why = format!("The workload is not scaled down while {}.", join(silent));
+    fn note_completeness(&mut self, silent: &Clauses, bounded: &Clauses) {
+        if let Some(silent) = silent.text() {
+            let why = format!("The workload is not scaled down while {silent}.");
             self.set(METRICS_COMPLETE, false, "ClusterSilent", &why);
-        } else if bounded.is_empty() {
+        } else if let Some(bounded) = bounded.text() {
+            self.set(
+                METRICS_COMPLETE,
+                true,
+                "ValueBounded",
+                &format!("A value is bounded: {bounded}."),
+            );
+        } else {
             let why = "Every cluster that has replicas reports.";
             self.set(METRICS_COMPLETE, true, "AllClustersReport", why);
-        } else {
-            let why = format!("The cluster {}.", join(bounded));
-            self.set(METRICS_COMPLETE, true, "ValueBounded", &why);
         }
     }
 

@@ -9,6 +9,7 @@
 #![doc(hidden)]
 
 mod behavior;
+mod clauses;
 pub mod cron;
 pub mod decision;
 pub mod metric;

@@ -32,10 +32,10 @@ impl Calculator<'_> {
     pub fn propose(&self) -> Result<(i32, MetricValue), String> {
         let (metric, reading) = (self.metric, self.reading);
         if !reading.has_value {
-            return Err(match reading.silent.first().or(reading.unread.first()) {
-                Some(why) => why.clone(),
-                None => format!("no ready pod has a value for {}", metric.label()),
-            });
+            let why = reading.silent.text().or_else(|| reading.unread.text());
+            return Err(
+                why.unwrap_or_else(|| format!("no ready pod has a value for {}", metric.label()))
+            );
         }
         let (sums, value) = (&reading.sums, reading.counted.value as f64);
         let mut current = MetricValue::default();

@@ -4,7 +4,10 @@ use evenkeel_shared::autoscaling::report::{MetricSample, PodSums, WorkloadSample
 
 use evenkeel_shared::well_known::RETAIN_REPLICAS_LABEL;
 
-use crate::metric::{Metric, Target};
+use crate::{
+    clauses::Clauses,
+    metric::{Metric, Target},
+};
 
 /// The most that one cluster's value counts, as a multiple of the target. Also the most by which its pods' requests may exceed those of
 /// the other clusters.
@@ -94,12 +97,12 @@ pub(crate) struct Reading {
     pub unreachable: i64,
     /// Whether a reporting cluster that follows its share gets some of the growth.
     pub is_relieved: bool,
-    /// A clause for each cluster that keeps the workload from shrinking.
-    pub silent: Vec<String>,
-    /// A clause for each cluster whose value is bounded.
-    pub bounded: Vec<String>,
-    /// A clause for each cluster that cannot read a shared metric.
-    pub unread: Vec<String>,
+    /// The clusters that keep the workload from shrinking.
+    pub silent: Clauses,
+    /// The clusters whose value is bounded.
+    pub bounded: Clauses,
+    /// The clusters that cannot read a shared metric.
+    pub unread: Clauses,
 }
 
 fn classes(sample: &MetricSample) -> [&PodSums; 3] {
@@ -198,7 +201,7 @@ impl Workload<'_> {
             let (sample, sums) = match sample {
                 Ok(believed) => believed,
                 Err(why) => {
-                    reading.silent.push(format!("{name} {why}"));
+                    reading.silent.add(name, why);
                     if !cluster.is_ready || (reading.is_relieved && !cluster.is_leaving) {
                         reading.unreachable += cluster.assigned;
                     }
@@ -244,14 +247,14 @@ impl Workload<'_> {
                     ] {
                         *amount = part(*amount, most_requests, mean);
                     }
-                    reading.silent.push(format!("{name} reports requests of more than {MAX_FACTOR} times those of the other clusters"));
+                    reading.silent.add(name, format!("reports requests of more than {MAX_FACTOR} times those of the other clusters"));
                 }
                 reading.add(name, metric, (sums, counted), pods);
             } else if sums.error.is_empty() {
                 shared.push((name, sums));
             } else {
                 let why = format!("cannot read {}: {}", metric.label(), sums.error);
-                reading.unread.push(format!("{name} {why}"));
+                reading.unread.add(name, why);
             }
         }
         shared.sort_by_key(|(_, sums)| sums.value);
@@ -313,10 +316,13 @@ impl Reading {
         };
         let most = at_target.saturating_mul(MAX_FACTOR);
         if counted.value > most {
-            self.bounded.push(format!(
-                "{cluster} reports {} at more than {MAX_FACTOR} times its target, and no more counts",
-                metric.label()
-            ));
+            self.bounded.add(
+                cluster,
+                format!(
+                    "reports {} at more than {MAX_FACTOR} times its target, and no more counts",
+                    metric.label()
+                ),
+            );
         }
         self.has_value |= !metric.is_of_pods() || measured.count > 0;
         counted.value = counted.value.clamp(0, most);

@@ -32,7 +32,7 @@ pub struct ClusterFlags {
 }
 
 /// Returns the taints of a Cluster after a change. A taint that it has already keeps its time.
-pub(super) fn changed_taints(cluster: &Value, add: &[Taint], remove: &[Taint]) -> Vec<Value> {
+fn changed_taints(cluster: &Value, add: &[Taint], remove: &[Taint]) -> Vec<Value> {
     let is = |taint: &Value, (key, effect, _): &Taint| {
         taint["key"] == *key && taint["effect"] == *effect
     };

@@ -1,35 +1,19 @@
 //! The `drain` command. It taints the cluster, and watches the control plane move the workloads.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    error::Error,
-    time::Duration,
-};
+use std::{collections::BTreeMap, error::Error, time::Duration};
 
 use clap::Args;
 use evenkeel_control_plane_clusters::drain::progress::{self, Drain, Progress};
 use evenkeel_control_plane_server::config::value::Span;
-use evenkeel_propagation::{
-    binding::full_name, failover::taint_eviction::purge_mode, plan::preemption::PREEMPTED,
-};
-use evenkeel_shared::{
-    binding::{ResourceBinding, TargetCluster},
-    moves::{REPLACEMENT_BLOCKED, TAINT_OUT_OF_SERVICE},
-    names,
-    pause::PAUSED_ANNOTATION,
-    policy::PurgeMode,
-    simulation::{PlacementSimulationStatus, SimulatedWorkload},
-    well_known,
-};
-use http::Method;
+use evenkeel_shared::{binding::ResourceBinding, names, pause::PAUSED_ANNOTATION, well_known};
 use serde::Deserialize as _;
-use serde_json::{Value, json};
+use serde_json::Value;
 use tokio::time::Instant;
 
 use super::{
-    cordon::{CORDON, ClusterFlags, DRAIN, FORCED_DRAIN, Taint, change_taints, changed_taints},
+    cordon::{CORDON, ClusterFlags, DRAIN, FORCED_DRAIN, change_taints},
     remote::{AdminClient, AdminClientError, CLUSTERS, condition},
-    survivability::{SIMULATIONS, TIMEOUT},
+    reports::{fetch, text},
     terminal::print,
 };
 
@@ -48,10 +32,10 @@ pub struct DrainFlags {
         default_value = "15m"
     )]
     pub timeout: Span,
-    /// List what would move, what would be deleted without a replacement and what would block the drain, and change nothing
+    /// Show what would move, be deleted, be preempted or block the drain, and which claims would stay, and change nothing
     #[arg(long, env = "EVENKEEL_DRAIN_DRY_RUN")]
     pub dry_run: bool,
-    /// Delete the workloads in the cluster at once, even those whose replacement does not serve or that no other cluster can take
+    /// Delete the workloads in the cluster at once, even those whose replacement is not available or that no other cluster can take
     #[arg(long, env = "EVENKEEL_DRAIN_FORCE")]
     pub force: bool,
 }
@@ -111,139 +95,20 @@ async fn progress_of(
     Ok(found)
 }
 
-/// Says what a drain would do to one object that is in the cluster. With `is_direct`, the object does not wait for its replacement.
-fn describe(effect: &SimulatedWorkload, cluster: &str, is_forced: bool, is_direct: bool) -> String {
-    let SimulatedWorkload {
-        before,
-        after,
-        message,
-        ..
-    } = effect;
-    let is_blocked = effect.reason == REPLACEMENT_BLOCKED;
-    let stays = after.iter().any(|target| target.name == cluster);
-    // Its own placement has left the cluster, and only its dependents name that.
-    if stays && effect.reason.is_empty() && message.is_empty() {
-        return "would leave after the objects that need it".to_owned();
-    }
-    let resists_force =
-        message.contains("purgeMode Never") || message.contains(TAINT_OUT_OF_SERVICE);
-    if stays || (is_blocked && (!is_forced || resists_force)) {
-        return format!("would block the drain: {message}");
-    }
-    if is_blocked {
-        return format!("would be deleted without a replacement: {message}");
-    }
-    let gains = |target: &&TargetCluster| {
-        before
-            .iter()
-            .all(|had| had.name != target.name || had.replicas < target.replicas)
-    };
-    let gaining: Vec<_> = after
-        .iter()
-        .filter(gains)
-        .map(|target| target.name.as_str())
-        .collect();
-    match (gaining.join(", "), effect.unplaced_replicas) {
-        (none, _) if none.is_empty() => format!(
-            "would be deleted without a replacement, and stay in {} other cluster(s)",
-            after.len()
-        ),
-        (gaining, 0) if message.is_empty() => format!("would move to {gaining}"),
-        (gaining, 0) => format!("would move to {gaining}. {message}"),
-        _ if effect.reason == "InsufficientCapacity" && !is_forced && !is_direct => {
-            format!("would block the drain: {message}")
-        }
-        (gaining, unplaced) => {
-            format!("would move to {gaining}, and lose {unplaced} replica(s): {message}")
-        }
-    }
-}
-
-/// Simulates the drain, and prints what would become of each object.
-async fn dry_run(
-    client: &AdminClient,
-    cluster: &str,
-    taints: &[Taint],
-    is_forced: bool,
-) -> Result<String, Box<dyn Error>> {
-    let mut object = client.get(&format!("{CLUSTERS}/{cluster}")).await?;
-    object["spec"]["taints"] = changed_taints(&object, taints, &[]).into();
-    object["metadata"]["resourceVersion"].take();
-    let request = json!({"apiVersion": "placement.evenkeel.io/v1alpha1", "kind": "PlacementSimulation", "spec": {"apply": [object]}});
-    let mut response = client
-        .call(Method::POST, SIMULATIONS, Some(&request), TIMEOUT)
-        .await?;
-    let simulated: PlacementSimulationStatus = serde_json::from_value(response["status"].take())?;
-    let unchanged = |(name, progress)| match progress {
-        Progress::Stays(why) => (name, format!("would stay, because {why}")),
-        Progress::Follows => (
-            name,
-            "would leave after the workloads that may need it".to_owned(),
-        ),
-        Progress::Leaving(state)
-            if state.starts_with("waiting for") && state != "waiting for eviction" =>
-        {
-            (name, format!("is leaving already: {state}"))
-        }
-        Progress::Leaving(state) => (
-            name,
-            format!(
-                "would block the drain: {}",
-                state.replace("waiting for eviction", "it cannot be scheduled again")
-            ),
-        ),
-    };
-    let bindings = bindings(client, cluster).await?;
-    let drain = (cluster, drain_taint(&object)["value"].as_str());
-    let needed = progress::needed(drain, &bindings);
-    let direct: BTreeSet<_> = (bindings.iter())
-        .filter(|one| purge_mode(&one.spec) == PurgeMode::Directly)
-        .map(progress::description)
-        .collect();
-    let mut lines: BTreeMap<_, _> = progress::of_cluster(drain, bindings)
-        .into_iter()
-        .map(unchanged)
-        .collect();
-    let is_drained =
-        |effect: &SimulatedWorkload| effect.before.iter().any(|target| target.name == cluster);
-    for effect in
-        (simulated.workloads.iter()).filter(|one| is_drained(one) || one.reason == PREEMPTED)
-    {
-        let resource = &effect.resource;
-        let name = format!(
-            "{} {}",
-            resource.kind,
-            full_name((&resource.namespace, &resource.name))
-        );
-        let line = if !is_drained(effect) {
-            format!("would be preempted: {}", effect.message)
-        } else if needed.contains(&name) && effect.reason.is_empty() {
-            format!("would stay, because {}", progress::NEEDED)
-        } else {
-            describe(effect, cluster, is_forced, direct.contains(&name))
-        };
-        lines.insert(name, line);
-    }
-    for (name, line) in lines {
-        print(&format!("{name}: {line}"));
-    }
-    if condition(&object, well_known::READY)["status"] != "True" {
-        print(
-            "The cluster is not Ready. Nothing is deleted there, and the drain does not end, until it returns.",
-        );
-    }
-    if simulated.partial {
-        print("You may not read all workloads, so this list may be incomplete.");
-    }
-    Ok(format!("cluster/{cluster} is unchanged (dry run)"))
-}
-
 /// Prints each change, and returns the last line.
 pub async fn run(flags: &DrainFlags) -> Result<String, Box<dyn Error>> {
     let (client, cluster) = (flags.target.data.open().await?, &flags.target.cluster);
     let taints = [CORDON, if flags.force { FORCED_DRAIN } else { DRAIN }];
     if flags.dry_run {
-        return dry_run(&client, cluster, &taints, flags.force).await;
+        let parameters = [
+            ("cluster", &**cluster),
+            ("force", if flags.force { "true" } else { "false" }),
+        ];
+        let (_, plan) = fetch(&client, "drain", &parameters).await?;
+        for line in text::drain(&plan) {
+            print(&line);
+        }
+        return Ok(format!("cluster/{cluster} is unchanged (dry run)"));
     }
     change_taints(&client, cluster, &taints, &[]).await?;
     print(&format!("cluster/{cluster} cordoned"));

@@ -82,15 +82,15 @@ pub enum Command {
     Token(token::TokenCommand),
     /// Print a kubeconfig for the administrator, a user or an OIDC login, with the context `fleet`. The control plane must be running
     Kubeconfig(Box<kubeconfig::KubeconfigFlags>),
-    /// List all that needs a person, with the next step. Exits with 3 if there is any
+    /// List all that needs attention, with the next step. Exits with 3 if there is any
     Status(reports::StatusFlags),
     /// Show a template's image, revision, replicas and overrides in each cluster. Exits with 3 unless it is Healthy
     Where(reports::WhereFlags),
     /// Say why a template is in some clusters and not in others. Exits with 3 if it is not in --cluster
     Why(reports::WhyFlags),
-    /// Show what a rollout changes in each cluster, or else the last change of the pod template. Exits with 3 during a rollout
-    Diff(reports::TemplateFlags),
-    /// List a template's last placements, moves and pod templates, with their times and causes
+    /// Show what a rollout changes in each cluster, or else the last change of the pod template. Exits with 3 during a rollout, and with --live unless every member is in sync
+    Diff(reports::DiffFlags),
+    /// List a template's last edits, approvals, rollbacks, drift repairs and moves, with their times, authors and causes
     History(reports::TemplateFlags),
     /// Print a link that signs you in to the web UI. The control plane must be running
     Ui(ui::UiFlags),

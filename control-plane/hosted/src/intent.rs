@@ -377,6 +377,6 @@ pub(crate) fn describe(held: &HeldOperation) -> String {
         "correct the spec, or "
     };
     format!(
-        "{path}: would {effect}, and is held because {reason}; {otherwise}confirm with the annotation {CONFIRM}={id}"
+        "{path}: would {effect}, and awaits confirmation because {reason}; {otherwise}confirm with the annotation {CONFIRM}={id}"
     )
 }

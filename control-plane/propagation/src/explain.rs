@@ -319,7 +319,7 @@ pub fn add_problems(status: &mut ExplanationStatus, problems: &status::Problems)
         }
     }
     if let Some(message) = problems.degraded_message() {
-        status.summary = format!("{} {message}.", status.summary);
+        status.summary = format!("{} {message}", status.summary);
     }
 }
 

@@ -15,7 +15,7 @@ use jiff::Timestamp;
 use crate::{
     events::TemplateEvent,
     planner::input::{Snapshot, find_cluster},
-    status::join_truncated,
+    problem::{self, Cause},
 };
 
 /// The seconds after which a deletion counts as blocked without a report. An agent that has tried it reports the cause earlier.
@@ -59,10 +59,9 @@ pub(crate) fn update(
         status.conditions.retain(|one| one.type_ != IN_SYNC);
         return None;
     };
-    let causes = differences
-        .iter()
-        .map(|(cluster, one)| format!("{cluster} ({:.1024})", one.message));
-    let message = format!("Not in sync in {}", join_truncated(causes.collect()));
+    let causes =
+        (differences.iter()).map(|(cluster, one)| (cluster.as_str(), Cause::of_difference(one)));
+    let message = problem::describe(causes)?;
     let is_new = condition::set(
         &mut status.conditions,
         condition::new(IN_SYNC, "False", &first.reason, &message, now),

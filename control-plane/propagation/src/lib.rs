@@ -42,6 +42,7 @@ pub mod placements;
 pub mod plan;
 mod planner;
 pub mod policies;
+mod problem;
 pub mod quota;
 #[doc(hidden)]
 pub mod render_inputs;

@@ -15,7 +15,11 @@ use evenkeel_shared::{
 };
 use jiff::Timestamp;
 
-use crate::status::{Delivery, Problems, join_truncated};
+use crate::{
+    problem::{self, Cause},
+    quota::QUOTA_EXCEEDED,
+    status::{Delivery, Problems, join_truncated},
+};
 
 /// What decides on a state, besides the binding's status.
 pub(crate) struct Facts<'a> {
@@ -27,6 +31,10 @@ pub(crate) struct Facts<'a> {
     pub is_ready: &'a dyn Fn(&str) -> bool,
     /// The clusters that a suspension keeps from the latest change.
     pub suspended: Vec<String>,
+    /// Why the policy is not satisfied, in fewer words than the `Scheduled` condition has.
+    pub unplaced: Option<String>,
+    /// What the move or the failover waits for.
+    pub waits: Option<String>,
 }
 
 /// Sets the `Ready` condition from the other conditions of a binding.
@@ -73,13 +81,11 @@ pub(crate) fn set_kept(
 }
 
 /// Returns why a member's controller does not get on with an object that it has not rejected.
-fn hindrance(item: &AggregatedStatusItem) -> Option<&'static str> {
+fn hindrance(item: &AggregatedStatusItem) -> Option<Cause<'static>> {
     let mut conditions = item.status.as_ref()?["conditions"].as_array()?.iter();
     conditions.find_map(|one| match one["reason"].as_str()? {
-        "DeploymentPaused" => Some("the Deployment is paused there"),
-        "InsufficientPods" => {
-            Some("it has fewer healthy pods than the budget requires, and allows no eviction")
-        }
+        "DeploymentPaused" => Some(Cause::Paused),
+        "InsufficientPods" => Some(Cause::BudgetExhausted),
         _ => None,
     })
 }
@@ -89,6 +95,7 @@ fn judge(status: &ResourceBindingStatus, facts: Facts<'_>) -> (State, String) {
         delivery,
         problems,
         is_ready,
+        is_finished,
         ..
     } = facts;
     let find = |type_: &str, value: &str| {
@@ -97,80 +104,64 @@ fn judge(status: &ResourceBindingStatus, facts: Facts<'_>) -> (State, String) {
     let because = |state: State, type_: &str, value: &str| {
         find(type_, value).map(|one| (state, one.message.clone()))
     };
-    let named = |state: State, text: &str, clusters: Vec<String>| {
-        (!clusters.is_empty()).then(|| (state, format!("{text} {}.", join_truncated(clusters))))
-    };
+    let unapplied =
+        |state: State, holds: bool| because(state, FULLY_APPLIED, "False").filter(|_| holds);
+    let unscheduled = find(SCHEDULED, "False").map(|one| {
+        let state = match one.reason.as_str() {
+            reason::SUSPENDED => State::Suspended,
+            QUOTA_EXCEEDED if !status.aggregated_status.is_empty() => State::QuotaExceeded,
+            _ => State::Unplaced,
+        };
+        (state, facts.unplaced.unwrap_or_else(|| one.message.clone()))
+    });
+    let has_failed_script = find(INTERPRETED, "False")
+        .is_some_and(|one| one.reason == well_known::REASON_SCRIPT_FAILED);
     let unhealthy = (status.aggregated_status.iter()).filter(|item| {
         item.health == Some(Health::Unhealthy) && delivery.targets.contains(&item.cluster_name)
     });
-    let rejected = (unhealthy.clone()).filter_map(|item| {
-        Some(format!(
-            "{} ({})",
-            item.cluster_name,
-            rejection(item.status.as_ref()?)?
-        ))
-    });
-    let describe = |item: &AggregatedStatusItem| match hindrance(item) {
-        Some(why) => format!("{} ({why})", item.cluster_name),
-        None => item.cluster_name.clone(),
+    let rejections: Vec<_> = (unhealthy.clone().filter(|_| !is_finished))
+        .filter_map(|item| {
+            Some((
+                item.cluster_name.as_str(),
+                rejection(item.status.as_ref()?)?,
+            ))
+        })
+        .collect();
+    let rejected =
+        (rejections.iter()).map(|(cluster, why)| (*cluster, Cause::ControllerFails(why)));
+    let (state, usual) = if is_finished {
+        (State::Degraded, Cause::Failed)
+    } else {
+        (State::Progressing, Cause::Unhealthy)
     };
-    let is_suspended = find(SCHEDULED, "False").is_some_and(|one| one.reason == reason::SUSPENDED);
-    let has_failed_script = find(INTERPRETED, "False")
-        .is_some_and(|one| one.reason == well_known::REASON_SCRIPT_FAILED);
-    let unapplied =
-        |state: State, holds: bool| because(state, FULLY_APPLIED, "False").filter(|_| holds);
-    let not_ready = delivery
-        .targets
-        .iter()
-        .filter(|name| !is_ready(name))
-        .cloned();
-    let unhealthy = unhealthy.map(describe).collect();
+    let unhealthy =
+        unhealthy.map(|item| (item.cluster_name.as_str(), hindrance(item).unwrap_or(usual)));
+    let not_ready = (delivery.targets.iter().filter(|name| !is_ready(name)))
+        .map(|name| (name.as_str(), Cause::NotReady));
+    // What a failover waits for matters as much as its cause.
+    let not_ready = problem::describe(not_ready).map(|message| match &facts.waits {
+        Some(waits) => format!("{message} {waits}"),
+        None => message,
+    });
+    let suspended = (facts.suspended.iter()).map(|name| (name.as_str(), Cause::Suspended));
     let found = [
         facts.rollout,
-        because(
-            if is_suspended {
-                State::Suspended
-            } else {
-                State::Unplaced
-            },
-            SCHEDULED,
-            "False",
-        ),
+        unscheduled,
         because(State::ApplyFailed, INTERPRETED, "False").filter(|_| has_failed_script),
         unapplied(State::ApplyFailed, problems.has_failure),
         because(State::Degraded, DEGRADED, "True"),
-        named(
-            State::Degraded,
-            "Its controller reports a failure in",
-            rejected.filter(|_| !facts.is_finished).collect(),
-        ),
+        Some(State::Degraded).zip(problem::describe(rejected)),
         because(State::OutOfSync, IN_SYNC, "False"),
-        named(
-            State::ClusterNotReady,
-            "Its state is not known in",
-            not_ready.collect(),
-        )
-        .map(|(state, message)| {
-            // What a failover waits for matters more than its cause.
-            let moving = find(MOVING, "True").map(|one| format!("{message} {}", one.message));
-            (state, moving.unwrap_or(message))
-        }),
-        because(State::Moving, MOVING, "True"),
+        Some(State::ClusterNotReady).zip(not_ready),
+        because(State::Moving, MOVING, "True")
+            .map(|(state, all)| (state, facts.waits.unwrap_or(all))),
         unapplied(State::FollowsRollout, !delivery.staged.is_empty()),
-        named(
-            State::Suspended,
-            "The latest change is not dispatched to",
-            facts.suspended,
-        ),
+        Some(State::Suspended).zip(problem::describe(suspended)),
         unapplied(
             State::Progressing,
             !delivery.targets.is_empty() || !status.aggregated_status.is_empty(),
         ),
-        if facts.is_finished {
-            named(State::Degraded, "It has failed in", unhealthy)
-        } else {
-            named(State::Progressing, "It is not healthy in", unhealthy)
-        },
+        Some(state).zip(problem::describe(unhealthy)),
     ];
     let first = found.into_iter().flatten().min_by_key(|(state, _)| *state);
     first.unwrap_or((State::Healthy, String::new()))

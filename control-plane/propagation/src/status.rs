@@ -15,7 +15,11 @@ use evenkeel_shared::{
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 
-use super::{jobs::Assignment, work};
+use super::{
+    jobs::Assignment,
+    problem::{self, Cause},
+    work,
+};
 
 /// The `appliedMessage` of a cluster that is not Ready.
 pub const STALE: &str = "stale: the cluster is not Ready; showing its last reported status";
@@ -100,10 +104,9 @@ impl Problems {
 
     /// Returns a sentence about the pods that do not run, if there are any.
     pub fn degraded_message(&self) -> Option<String> {
-        let causes = self.degraded.iter();
-        let causes = causes.map(|(cluster, cause)| format!("{cluster} ({})", cause.message));
-        let causes: Vec<_> = causes.collect();
-        (!causes.is_empty()).then(|| format!("Pods are not running in {}", join_truncated(causes)))
+        problem::describe(
+            (self.degraded.iter()).map(|(cluster, one)| (cluster.as_str(), Cause::of_pods(one))),
+        )
     }
 }
 
@@ -374,32 +377,33 @@ fn missing(
     let items: BTreeMap<_, _> = (items.iter().rev())
         .map(|item| (&item.cluster_name, item))
         .collect();
-    let missing = targets
-        .iter()
-        .filter_map(|target| match items.get(target) {
-            _ if errors.contains_key(target) => Some(format!("{target} ({})", errors[target])),
-            _ if delivery.held.contains(target) => {
-                Some(format!("{target} (a quota holds the latest change back)"))
-            }
-            None if delivery.staged.contains(target) => {
-                Some(format!("{target} (a staged rollout has not reached it)"))
-            }
-            None => Some(format!("{target} (Work not created)")),
-            Some(item) if item.applied && selected.contains_key(target) => Some(format!(
-                "{target} (it keeps an earlier selector for the pods of {})",
-                selected[target]
-            )),
-            Some(item) if item.applied && delivery.staged.contains(target) => Some(format!(
-                "{target} (a staged rollout keeps an earlier revision there)"
-            )),
-            Some(item) if item.applied => None,
-            Some(item) => Some(format!("{target} ({})", item.applied_message)),
-        })
-        .collect::<Vec<_>>();
-    if missing.is_empty() {
-        return "Works of former clusters are still being removed".into();
+    let missing = targets.iter().filter_map(|target| {
+        let is_staged = delivery.staged.contains(target);
+        let cause = match items.get(target) {
+            _ if errors.contains_key(target) => Cause::Unsent(&errors[target]),
+            _ if delivery.held.contains(target) => Cause::Quota,
+            None if is_staged => Cause::NotReached,
+            None => Cause::Unapplied,
+            Some(item) if !item.applied => Cause::of_apply(&item.applied_message),
+            Some(_) if selected.contains_key(target) => Cause::EarlierSelector(&selected[target]),
+            Some(_) if is_staged => Cause::EarlierRevision,
+            Some(_) => return None,
+        };
+        Some((target.as_str(), cause))
+    });
+    problem::describe(missing)
+        .unwrap_or_else(|| "Works of former clusters are still being removed".into())
+}
+
+/// Lists the first few names as in a sentence, and counts the others.
+pub(crate) fn listed<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
+    let names = Vec::from_iter(names);
+    match names.split_last() {
+        Some((last, first)) if (1..MAX_NAMED_CLUSTERS).contains(&first.len()) => {
+            format!("{} and {last}", first.join(", "))
+        }
+        _ => join_truncated(names.into_iter().map(str::to_owned).collect()),
     }
-    format!("Not applied in {}", join_truncated(missing))
 }
 
 /// Joins the first few items, and counts the others.
@@ -417,9 +421,6 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-
-    /// After scaling from two to five replicas in each of three clusters, `kubectl rollout status` must not report success when
-    /// only six of the fifteen exist.
 
     #[test]
     fn a_deployment_without_a_replica_count_has_zero() {

@@ -36,7 +36,7 @@ use evenkeel_store::Store;
 use futures::future::BoxFuture;
 use http::{HeaderMap, Response, StatusCode};
 
-pub use self::{cluster::cluster_path, limits::DEFAULT_STREAMS_PER_IDENTITY};
+pub use self::{cluster::cluster_path, fleet::escaped, limits::DEFAULT_STREAMS_PER_IDENTITY};
 use self::{
     fleet::FleetPods, limits::StreamLimits, members::Members, peers::Peers, tunnels::Tunnels,
 };
@@ -74,6 +74,28 @@ impl Proxy {
         }
     }
 
+    /// Reads an object in a member with the agent's own rights. The caller has checked that `user` may see it.
+    pub async fn read(
+        &self,
+        server: &Arc<Server>,
+        user: &str,
+        (cluster, path): (&str, &str),
+    ) -> Result<serde_json::Value, StatusError> {
+        let _permit = self.limits.acquire(user)?;
+        self.pods(Arc::clone(server))
+            .get(cluster, path, "application/json")
+            .await
+    }
+
+    fn pods(&self, server: Arc<Server>) -> FleetPods {
+        FleetPods {
+            server,
+            members: Arc::clone(&self.members),
+            owners: Arc::clone(&self.owners),
+            index: Arc::clone(&self.index),
+        }
+    }
+
     async fn answer(&self, server: Arc<Server>, call: RelayRequest) -> Outcome {
         if call.attributes.subresource == "tunnel" {
             return self.members.tunnels.accept(call).await;
@@ -82,13 +104,7 @@ impl Proxy {
         let response = if call.attributes.resource == "clusters" {
             cluster::forward(&server, &self.members, call).await
         } else {
-            let pods = FleetPods {
-                server,
-                members: Arc::clone(&self.members),
-                owners: Arc::clone(&self.owners),
-                index: Arc::clone(&self.index),
-            };
-            pods.answer(call).await
+            self.pods(server).answer(call).await
         };
         Ok(response?.map(|body| stream::holding(body, permit)))
     }

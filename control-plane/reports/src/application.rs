@@ -11,11 +11,13 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::{
-    Reader, status,
+    Reader,
+    census::Summary,
+    status,
     workload::{Workload, WorkloadReport},
 };
 
-/// The most templates, and about the most cells, of one answer. Those that need a person come first.
+/// The most templates, and about the most cells, of one answer. Those that need attention come first.
 const MAX_TEMPLATES: usize = 300;
 const MAX_CELLS: usize = 20_000;
 
@@ -34,6 +36,7 @@ struct Template {
     report: WorkloadReport,
     /// The bindings of the workloads that use it.
     used_by: Vec<String>,
+
     #[serde(skip)]
     relations: Relations,
 }
@@ -89,6 +92,32 @@ impl Relations {
                         .all(|(key, value)| labels.get(key) == Some(value)))
         })
     }
+}
+
+/// Returns the templates that have all of some labels, as `KIND/NAMESPACE/NAME`. `labels` is a list such as `team=shop,tier=web`.
+pub(super) fn labelled(reader: &Reader<'_>, namespace: &str, labels: &str) -> Vec<String> {
+    let (census, table) = (
+        &reader.reports.census,
+        reader.reports.census.registry.table(),
+    );
+    let matching = |one: Arc<Summary>| {
+        let resource = table.find_kind(&one.group, &one.kind)?.resource();
+        let key = Key::new(
+            resource,
+            Some(&*one.namespace).filter(|name| !name.is_empty()),
+            &one.name,
+        );
+        let own = &census.store.get(&key)?.attributes.labels;
+        let has = |label: &str| {
+            own.iter()
+                .any(|(key, value)| label.split_once('=') == Some((key, value)))
+        };
+        (labels.split(',').all(has) && reader.may("get", &key.resource, &one.namespace, &one.name))
+            .then(|| format!("{}/{}/{}", one.kind, one.namespace, one.name))
+    };
+    (status::visible(reader, namespace, clock::now()).into_iter())
+        .filter_map(matching)
+        .collect()
 }
 
 pub(super) fn report(reader: &Reader<'_>, namespace: &str) -> Result<Application, StatusError> {

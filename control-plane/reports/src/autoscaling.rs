@@ -1,4 +1,4 @@
-//! What the autoscalers measure and decide, and which of them need a person.
+//! What the autoscalers measure and decide, and which of them need attention.
 
 use evenkeel_autoscaling::{cron, decision, metric};
 use evenkeel_control_plane_workloads::autoscaling::{autoscalers, crons, targeting};
@@ -44,12 +44,31 @@ impl AutoscalerReport {
                 .map(|one| format!("{} → {} replicas, because {}", one.from, one.to, one.reason))
                 .unwrap_or_default(),
             last_scale_time: status.and_then(|status| Some(status.last_scale_time.as_ref()?.0)),
-            problems: conditions
-                .filter(|one| decision::is_problem(one))
-                .map(|one| one.message.clone())
-                .collect(),
+            problems: distinct(
+                conditions
+                    .filter(|one| decision::is_problem(one))
+                    .map(|one| &*one.message),
+            ),
         }
     }
+}
+
+/// Returns the messages whose cause no earlier one has. A cluster that cannot read a metric shows in two conditions.
+fn distinct<'a>(messages: impl Iterator<Item = &'a str>) -> Vec<String> {
+    let messages: Vec<_> = messages.collect();
+    let is_repeated = |message: &&&str| {
+        let silent = message.strip_prefix("The workload is not scaled down while ");
+        silent.is_some_and(|cause| {
+            messages
+                .iter()
+                .any(|other| other != *message && other.ends_with(cause))
+        })
+    };
+    messages
+        .iter()
+        .filter(|one| !is_repeated(one))
+        .map(ToString::to_string)
+        .collect()
 }
 
 impl Workload<'_> {
@@ -130,9 +149,7 @@ pub(super) fn problems(reader: &Reader<'_>, namespace: &str) -> Vec<Problem> {
         if !report.metrics.is_empty() {
             sentences.push(format!("Now {}", report.metrics.join(", and ")));
         }
-        if !report.last_decision.is_empty() {
-            sentences.push(format!("Last decision: {}", report.last_decision));
-        }
+        sentences.truncate(2);
         let sentences = sentences.iter().map(|one| one.trim_end_matches('.'));
         Some(Problem {
             state: "AutoscalingImpaired".to_owned(),

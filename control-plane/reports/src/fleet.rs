@@ -233,22 +233,31 @@ fn of_drain(reader: &Reader<'_>, cluster: &Head, now: Timestamp) -> Option<Probl
         (name, taint.value.as_deref()),
         drain::bindings_in(&reader.reports.census.store, name)?,
     );
-    let blockers: Vec<_> = (objects.iter())
-        .filter_map(|(object, progress)| match progress {
+    let mut causes = std::collections::BTreeMap::<_, Vec<_>>::new();
+    for (object, progress) in &objects {
+        match progress {
             Progress::Leaving(state) if is_overdue || progress.is_blocked() => {
-                Some(format!("{object}: {}.", state.trim_end_matches('.')))
+                causes.entry(state).or_default().push(&**object);
             }
-            _ => None,
-        })
-        .collect();
-    let mut message = format!("The drain waits for {} object(s).", blockers.len());
+            _ => {}
+        }
+    }
+    let total: usize = causes.values().map(Vec::len).sum();
+    let (state, named) = causes
+        .into_iter()
+        .max_by_key(|(_, objects)| objects.len())?;
+    let mut message = format!("The drain waits for {total} object(s).");
     if reader.may("list", &bindings("any"), "", "") {
+        let more = Some(named.len().saturating_sub(MAX_BLOCKERS)).filter(|more| *more > 0);
+        let names = named[..named.len().min(MAX_BLOCKERS)].join(", ");
         message = format!(
-            "{message} {}",
-            blockers[..blockers.len().min(MAX_BLOCKERS)].join(" ")
+            "{message} {names}{}: {}.",
+            more.map(|more| format!(" and {more} more"))
+                .unwrap_or_default(),
+            state.trim_end_matches('.')
         );
     }
-    (!blockers.is_empty()).then(|| Problem {
+    (total > 0).then(|| Problem {
         kind: "Cluster".to_owned(),
         name: name.to_owned(),
         state: "DrainBlocked".to_owned(),

@@ -1,11 +1,13 @@
-//! Answers the daily questions at `/evenkeel/reports`, for the commands and for the web UI. docs/operations/troubleshooting.md has the routes.
+//! Answers the daily questions at `/evenkeel/reports`, for the commands and for the web UI.
 //!
 //! - [`census`]: the state of every template, which the metrics and the policies' tables count too
-//! - [`status`], [`fleet`]: what needs a person
+//! - [`status`], [`fleet`]: what needs attention
 //! - [`workload`], [`application`]: what runs where, and why
 //! - [`autoscaling`]: what the autoscalers measure and decide
 //! - `accidents`: pauses, leftovers, and what would change after them
 //! - [`revisions`]: what changed
+//! - [`live`]: how the members differ from their manifests
+//! - [`drain`]: what a drain would do
 //! - [`upgrades`]: what the Kubernetes upgrades wait for
 //!
 //! Any user may ask. An answer has only what RBAC lets that user read, and never a value of a Secret.
@@ -18,7 +20,9 @@ mod accidents;
 pub mod application;
 pub mod autoscaling;
 pub mod census;
+pub mod drain;
 mod fleet;
+pub mod live;
 pub mod revisions;
 mod services;
 pub mod status;
@@ -30,6 +34,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use evenkeel_api::{
+    Server,
     auth::{AUTHENTICATED, UserInfo},
     request::query::Query,
     server::NonResourceHandler,
@@ -42,6 +47,7 @@ use evenkeel_control_plane_common::{
     permission::{Authorizers, Permission},
 };
 use evenkeel_control_plane_identity::pki::Pki;
+use evenkeel_control_plane_proxy::Proxy;
 use evenkeel_control_plane_workloads::propagation::{Scheduler, simulation::Simulations};
 use evenkeel_runtime::off_worker_thread;
 use evenkeel_store::Resource;
@@ -61,6 +67,7 @@ pub struct Reports {
     authorizers: Authorizers,
     /// It knows the scheduler of the present term.
     simulations: Simulations,
+    proxy: Arc<Proxy>,
 }
 
 /// One request.
@@ -88,6 +95,25 @@ impl Reader<'_> {
             .ok_or_else(|| StatusError::busy("the scheduler is starting; try again later"))
     }
 
+    /// Answers the routes that wait for members or for a simulation, and passes the others on.
+    async fn ask(
+        &self,
+        route: &str,
+        query: &Query,
+        server: Option<&Arc<Server>>,
+    ) -> Result<Value, StatusError> {
+        let cluster = query.text("cluster");
+        Ok(match (route, server) {
+            ("/live", Some(server)) => {
+                json!(live::diff(&Workload::find(self, query)?, server, cluster).await?)
+            }
+            ("/drain", Some(server)) => {
+                json!(drain::plan(self, server, cluster, query.text("force") == "true").await?)
+            }
+            _ => off_worker_thread(|| self.answer(route, query))?,
+        })
+    }
+
     fn answer(&self, route: &str, query: &Query) -> Result<Value, StatusError> {
         let (namespace, cluster) = (query.text("namespace"), query.text("cluster"));
         let workload = || Workload::find(self, query);
@@ -99,10 +125,12 @@ impl Reader<'_> {
                 clock::now()
             )?),
             "/application" => json!(application::report(self, namespace)?),
+            "/labelled" => json!(application::labelled(self, namespace, query.text("labels"))),
             "/where" => json!(workload()?.report()?),
             "/why" => json!(workload()?.why(cluster)?),
             "/manifest" => workload()?.manifest(cluster)?,
             "/diff" => json!(revisions::diff(&workload()?)?),
+            "/template" => revisions::template(&workload()?)?,
             "/history" => json!(revisions::history(&workload()?)?),
             _ => return Err(StatusError::unknown_path()),
         })
@@ -116,6 +144,7 @@ impl Reports {
         pki: Arc<Pki>,
         authorizers: Authorizers,
         simulations: Simulations,
+        proxy: Arc<Proxy>,
     ) -> Self {
         Self {
             census,
@@ -123,6 +152,7 @@ impl Reports {
             clusters,
             authorizers,
             simulations,
+            proxy,
         }
     }
 }
@@ -140,13 +170,11 @@ impl NonResourceHandler for Reports {
             json_response(if !user.is_in(AUTHENTICATED) {
                 Err(StatusError::unauthorized())
             } else if request.method == Method::GET {
-                off_worker_thread(|| {
-                    Reader {
-                        reports: self,
-                        user: &user,
-                    }
-                    .answer(route, &query)
-                })
+                let reader = Reader {
+                    reports: self,
+                    user: &user,
+                };
+                reader.ask(route, &query, request.extensions.get()).await
             } else {
                 let message = format!("{PATH} takes only GET");
                 Err(StatusError::new(

@@ -1,21 +1,21 @@
 //! What changed: the diff of a template's latest revision, and the timeline of its revisions and its moves.
 
+use std::collections::BTreeSet;
+
 use evenkeel_api::{authorship, status::StatusError};
 use evenkeel_control_plane_workloads::history::{RETURNED_LABEL, is_record};
 use evenkeel_propagation::{
     history, placements,
+    plan::Snapshot,
     report::{
         self,
         diff::{self, Diff, Group, ObjectChange, Objects},
         fields,
     },
+    template::group_of,
     work,
 };
-use evenkeel_shared::{
-    binding::ResourceBinding,
-    rollout::{RevisionObject, StagedRolloutStatus},
-    state::WorkloadState,
-};
+use evenkeel_shared::{binding::ResourceBinding, rollout::RevisionObject};
 use evenkeel_store::{Key, ListQuery, Resource, Scope};
 use jiff::Timestamp;
 use serde_json::{Value, json};
@@ -154,38 +154,108 @@ fn placements_of(binding: &ResourceBinding) -> Vec<placements::Entry> {
     entries
 }
 
-/// Returns the approvals of a staged rollout's latest revision, and its rollback.
-fn decisions(rollout: &StagedRolloutStatus, summary: &Summary) -> Vec<placements::Entry> {
-    let entry = |time, cause: &str, message| placements::Entry {
-        time,
-        cause: cause.to_owned(),
-        change: format!("revision {} of the rollout", rollout.revision),
-        message,
-    };
-    let approvals = rollout.approvals.iter().filter_map(|one| {
-        Some(entry(
-            one.time.as_ref()?.0,
-            "Approved",
-            format!("by {} for stage {}", one.user, one.stage),
-        ))
-    });
-    let rollback = summary
-        .since
-        .filter(|_| summary.state == WorkloadState::RolledBack);
-    approvals
-        .chain(rollback.map(|time| entry(time, "RolledBack", summary.message.clone())))
+impl Workload<'_> {
+    /// Returns the journal of the template, and the edits of its policy and of its dependencies as far as the user may read those.
+    fn journals(&self, snapshot: &Snapshot<'_>, summary: &Summary) -> Vec<placements::Entry> {
+        let Some(template) = snapshot.template.filter(|_| self.is_readable) else {
+            return Vec::new();
+        };
+        let store = &self.reader.reports.census.store;
+        let object = |group: &str, kind: &str, namespace: &str, name: &str| RevisionObject {
+            group: group.to_owned(),
+            kind: kind.to_owned(),
+            namespace: namespace.to_owned(),
+            name: name.to_owned(),
+            ..RevisionObject::default()
+        };
+        let policy = match summary.policy.split_once('/') {
+            Some((namespace, name)) => {
+                object("policy.karmada.io", "PropagationPolicy", namespace, name)
+            }
+            None => object(
+                "policy.karmada.io",
+                "ClusterPropagationPolicy",
+                "",
+                &summary.policy,
+            ),
+        };
+        let overrides = report::clusters(snapshot)
+            .into_iter()
+            .flat_map(|one| one.overrides)
+            .collect::<BTreeSet<_>>();
+        let overrides = overrides.iter().map(|name| match name.split_once('/') {
+            Some((namespace, name)) => {
+                object("policy.karmada.io", "OverridePolicy", namespace, name)
+            }
+            None => object("policy.karmada.io", "ClusterOverridePolicy", "", name),
+        });
+        let dependencies = snapshot
+            .interpreter
+            .dependencies(template)
+            .unwrap_or_default();
+        let dependencies = (dependencies.iter()).map(|one| {
+            object(
+                group_of(&one.api_version),
+                &one.kind,
+                &summary.namespace,
+                &one.name,
+            )
+        });
+        let entry = |one: authorship::journal::Entry| placements::Entry {
+            time: one.time,
+            cause: one.cause,
+            change: one.change,
+            message: one.message,
+        };
+        let related = (dependencies
+            .chain([policy])
+            .chain(overrides)
+            .filter(|one| self.may_read(one)))
+        .flat_map(|object| {
+            let stored = self
+                .key_of(&object)
+                .and_then(|key| serde_json::from_slice(&store.get(&key)?.json).ok());
+            let entries = stored
+                .map(|stored| authorship::journal_of(store, &stored))
+                .unwrap_or_default();
+            entries
+                .into_iter()
+                .map(entry)
+                .map(move |one| placements::Entry {
+                    change: format!("{} {}: {}", object.kind, object.name, one.change)
+                        .trim_end_matches([':', ' '])
+                        .to_owned(),
+                    ..one
+                })
+        });
+        (authorship::journal_of(store, template)
+            .into_iter()
+            .map(entry))
+        .chain(related)
         .collect()
+    }
 }
 
-/// Returns the last placements, pod templates and decisions, oldest first.
+/// Returns what the web UI needs to scale, restart or roll back a workload.
+pub(super) fn template(workload: &Workload<'_>) -> Result<Value, StatusError> {
+    workload.require_content()?;
+    workload.inspect(|snapshot, _| {
+        let (template, kind) = (snapshot.template.unwrap_or(&Value::Null), &workload.kind);
+        let revision = |record: &Value| {
+            let mut recorded = recorded(record);
+            json!({"number": history::revision(record), "images": report::images(&recorded), "template": recorded["spec"]["template"].take()})
+        };
+        let revisions: Vec<_> = workload.records(template).iter().map(revision).collect();
+        json!({
+            "apiVersion": kind.api_version(), "group": kind.group, "resource": kind.plural, "revisions": revisions,
+            "generation": template["metadata"]["generation"], "replicas": template["spec"]["replicas"],
+        })
+    })
+}
+
+/// Returns the last edits, decisions, repairs, pod templates and placements, oldest first.
 pub(super) fn history(workload: &Workload<'_>) -> Result<Vec<placements::Entry>, StatusError> {
     workload.inspect(|snapshot, summary| {
-        let rollout = snapshot
-            .rollout
-            .own
-            .stored
-            .iter()
-            .flat_map(|one| &one.status);
         let records = snapshot
             .template
             .filter(|_| workload.is_readable)
@@ -197,10 +267,7 @@ pub(super) fn history(workload: &Workload<'_>) -> Result<Vec<placements::Entry>,
                 .and_then(|time| time.parse().ok());
             let returned = (metadata["labels"][RETURNED_LABEL].as_str())
                 .and_then(|seconds| Timestamp::from_second(seconds.parse().ok()?).ok());
-            let number = format!(
-                "revision {} of kubectl rollout history",
-                history::revision(record)
-            );
+            let number = format!("kubectl's revision {}", history::revision(record));
             let uses = match returned {
                 Some(_) => [
                     (created, String::new()),
@@ -217,9 +284,9 @@ pub(super) fn history(workload: &Workload<'_>) -> Result<Vec<placements::Entry>,
                 })
             })
         });
-        let mut entries: Vec<_> = revisions
+        let mut entries: Vec<_> = (workload.journals(snapshot, &summary).into_iter())
+            .chain(revisions)
             .chain(snapshot.binding.iter().flat_map(placements_of))
-            .chain(rollout.flat_map(|status| decisions(status, &summary)))
             .collect();
         entries.sort_by_key(|entry| entry.time);
         entries

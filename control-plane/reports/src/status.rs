@@ -1,4 +1,4 @@
-//! Lists all that needs a person, each with the next step.
+//! Lists all that needs attention, each with the next step.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -31,7 +31,7 @@ pub enum Severity {
     Warning,
 }
 
-/// A template, an autoscaler, a Cluster, a HostedCluster, a FleetUpgrade or a certificate that needs a person.
+/// A template, an autoscaler, a Cluster, a HostedCluster, a FleetUpgrade or a certificate that needs attention.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Problem {
@@ -150,7 +150,7 @@ pub(super) fn require_scope(reader: &Reader<'_>, namespace: &str) -> Result<(), 
         .ok_or_else(missing)
 }
 
-/// Returns the next step for a template that needs a person, or whose state has lasted too long.
+/// Returns the next step for a template that needs attention, or whose state has lasted too long.
 pub(super) fn next_step(one: &Summary, now: Timestamp) -> Option<String> {
     let is_stuck = one
         .since
@@ -174,6 +174,12 @@ pub(super) fn next_step(one: &Summary, now: Timestamp) -> Option<String> {
             " shows the revision. Correct the template, or remove the cause",
         ),
         State::Unplaced => ("why", ""),
+        State::QuotaExceeded => {
+            return Some(format!(
+                "kubectl describe federatedresourcequota -n {} shows the usage",
+                one.namespace
+            ));
+        }
         State::AwaitingConfirmation => (
             "confirm",
             " --dry-run lists what would change. Confirm it, or apply its newer manifest",

@@ -1,4 +1,4 @@
-//! The FleetUpgrades that have not ended, and which of them need a person.
+//! The FleetUpgrades that have not ended, and which of them need attention.
 
 use evenkeel_control_plane_common::cache::upgrades;
 use evenkeel_shared::upgrade::FleetUpgrade;
@@ -34,7 +34,7 @@ pub(super) fn unfinished(reader: &Reader<'_>) -> Vec<FleetUpgrade> {
 pub(super) fn problem(upgrade: &FleetUpgrade) -> Option<Problem> {
     let (name, status) = (upgrade.name(), upgrade.status.as_ref()?);
     let confirm = format!(
-        "kubectl get fleetupgrade {name} -o yaml shows the blocks. Remove their causes, or add their IDs to spec.confirmedBlocks"
+        "kubectl get fleetupgrade {name} -o yaml shows the failed preflight checks. Remove their causes, or add their IDs to spec.confirmedBlocks"
     );
     let (state, next_step) = match reason(status) {
         "NeedsApproval" => (

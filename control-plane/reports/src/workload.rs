@@ -307,8 +307,8 @@ impl<'a> Workload<'a> {
 
     /// Explains the placement in one cluster, or in all if `cluster` is empty.
     pub fn why(&self, cluster: &str) -> Result<Reasons, StatusError> {
-        let (summary, store) = (
-            self.inspect(|_, summary| summary)?,
+        let ((summary, reports), store) = (
+            self.inspect(|snapshot, summary| (summary, report::clusters(snapshot)))?,
             &self.reader.reports.census.store,
         );
         let binding = store.get(&Key::new(
@@ -333,6 +333,7 @@ impl<'a> Workload<'a> {
             let view = |name: &str| Some(Arc::clone(&self.reader.reports.clusters.get(name)?.view));
             super::why::add_details(&mut status, &binding, view);
         }
+        super::why::add_state(&mut status, &summary, &reports);
         let placed = status.clusters.into_iter().map(|one| ReasonGroup {
             is_placed: true,
             clusters: vec![one.name],

@@ -48,12 +48,13 @@ export function pathOf(apiVersion, plural, { namespace, name } = {}) {
   return `/${apiVersion === "v1" ? "api" : "apis"}/${parts.map(encodeURIComponent).join("/")}`;
 }
 
-/** @typedef {{method?: string, query?: Dictionary, body?: unknown, signal?: AbortSignal, isAnonymous?: boolean}} Options */
+/** @typedef {{method?: string, query?: Dictionary, body?: unknown, signal?: AbortSignal, isAnonymous?: boolean, accept?: string}} Options */
 
 /** Sends a request, and throws an `ApiError` unless it succeeds. @param {string} path @param {Options} [options] */
-export async function send(path, { method = "GET", query, body, signal, isAnonymous } = {}) {
+export async function send(path, { method = "GET", query, body, signal, isAnonymous, accept } = {}) {
   const bearer = isAnonymous ? null : token.get();
   const headers = new Headers(bearer ? { Authorization: `Bearer ${bearer}` } : {});
+  if (accept) headers.set("Accept", accept);
   if (body) headers.set("Content-Type", method === "PATCH" ? `application/${Array.isArray(body) ? "json" : "merge"}-patch+json` : "application/json");
   const url = query ? `${path}?${new URLSearchParams(query)}` : path;
   // A member answers the requests for logs, and must not redirect the token anywhere.
@@ -67,9 +68,10 @@ export async function send(path, { method = "GET", query, body, signal, isAnonym
   throw new ApiError(response.status, status.message ?? `The request failed with status ${response.status}.`);
 }
 
-/** Sends a request, and decodes its response. @template T @param {string} path @param {Options} [options] @returns {Promise<T>} */
+/** Sends a request, and decodes its response. One in a format of `accept` stays text. @template T @param {string} path @param {Options} [options] @returns {Promise<T>} */
 export async function call(path, options) {
-  return (await send(path, options)).json();
+  const response = await send(path, options);
+  return options?.accept ? /** @type {T} */ (await response.text()) : response.json();
 }
 
 /** Returns an object, or `undefined` if it does not exist. @template T @param {string} path @returns {Promise<T | undefined>} */

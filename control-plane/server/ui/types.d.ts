@@ -78,7 +78,7 @@ interface Binding extends ApiObject {
 }
 
 interface BindingSummary extends Binding {
-  summary: { state: string; message?: string; clusters: number; healthy: number; inCluster?: { replicas: number; health: string; isLeaving: boolean } };
+  summary: { state: string; message?: string; replicas: number; clusters: number; healthy: number; inCluster?: { replicas: number; health: string; isLeaving: boolean } };
 }
 
 interface SpreadConstraint {
@@ -215,6 +215,7 @@ interface Simulation {
 // The reports below /evenkeel/reports, which omit no field.
 
 interface Summary {
+  group: string;
   kind: string;
   namespace: string;
   name: string;
@@ -316,4 +317,22 @@ interface HistoryEntry {
   cause: string;
   change: string;
   message?: string;
+}
+
+interface LiveDiff {
+  groups: { clusters: string[]; note: string; fields: ObjectChange["fields"] }[];
+  omitted: number;
+}
+
+interface DrainPlan {
+  rows: { object: string; replicas: string[]; claims: string[]; plan: string }[];
+  notes: string[];
+}
+
+interface Template {
+  apiVersion: string;
+  resource: string;
+  generation: number | null;
+  replicas: number | null;
+  revisions: { number: number; images: string[]; template: unknown }[];
 }

@@ -163,7 +163,12 @@ fn no_timeout_gives_up_serving_replicas_for_none() {
             evenkeel_propagation::work::replicas(&world.works["m0"]),
             Some(4)
         );
-        assert!(world.condition("Moving").1.starts_with("The copy in m0"));
+        assert!(
+            world
+                .condition("Moving")
+                .1
+                .starts_with("The Deployment in m0")
+        );
     }
 }
 
@@ -257,7 +262,7 @@ fn a_copy_that_stands_in_for_a_dead_cluster_stays() {
     world.run(TIMED_OUT);
     assert_eq!(world.shares(), [2, 2]);
     assert_eq!(world.tasks(), ["m0"]);
-    assert!(world.condition("Moving").1.contains("m1 to serve"));
+    assert!(world.condition("Moving").1.contains("m1 to be available"));
 
     (world.members[1].dead_until, world.members[1].broken_until) = (0, 0);
     world.run(120);

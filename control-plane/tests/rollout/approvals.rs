@@ -207,7 +207,7 @@ fn a_copy_that_is_leaving_gets_no_revision_outside_the_window_of_its_stage() {
         assert_eq!(world.running_in("m2"), Some(["v1", "c1"]));
         assert_says(
             &world,
-            "m2 (the copy is leaving, and waits for the window of stage production",
+            "m2 (the workload is leaving, and waits for the window of stage production",
         );
         let image = if edits_image { "v2" } else { "v1" };
         world.run_until("m2 catches up", |world| {

@@ -152,7 +152,7 @@ fn a_bad_image_or_configuration_is_rolled_back_and_the_template_stays() {
         assert!(end(&mut world, "RolledBack") >= DEADLINE);
         assert_says(
             &world,
-            "Revision 2 failed in stage canary and was rolled back to revision 1. Cluster m0: ImagePullBackOff",
+            "Revision 2 failed in stage canary and was rolled back to revision 1, because in m0 pods do not run: ImagePullBackOff",
         );
         world.run(1000);
         let delivered: Vec<_> = world
@@ -195,7 +195,7 @@ fn a_paused_rollout_keeps_the_revision_and_goes_on_when_the_cluster_recovers() {
     assert_eq!(world.versions(WEB), "v2 v2 v1 v1");
     assert_says(
         &world,
-        "failed in stage production and is paused. Cluster m1",
+        "failed in stage production and is paused, because in m1",
     );
     end(&mut world, "Succeeded");
     assert!(world.events.contains(&"RolloutResumed"));

@@ -56,7 +56,7 @@ fn a_failover_that_only_the_stable_requests_block_names_the_way_out() {
     };
     let names_the_way_out = |world: &World| {
         let binding = serde_json::to_string(&world.templates[WEB].binding).unwrap();
-        assert!(binding.contains("is on hold"), "{binding}");
+        assert!(binding.contains(") is blocked"), "{binding}");
         binding.contains("Without the rollout strategy")
     };
     request(&mut world, "v2", "5000");
@@ -84,7 +84,7 @@ fn a_cluster_that_is_not_ready_is_skipped_and_catches_up_in_turn() {
     world.set_image("v2");
     end(&mut world, "Succeeded");
     assert_eq!(world.versions(WEB), "v2 v1 v1 v2");
-    assert_says(&world, "yet to catch up: m1, m2");
+    assert_says(&world, "yet to catch up: m1 and m2");
     reach(&mut world, "v2 v2 v1 v2");
     assert!(reach(&mut world, "v2 v2 v2 v2") >= START);
     world.run(START + 2);

@@ -132,7 +132,7 @@ pub(crate) fn of_hosted(
         Some(block(type_, &format!("{cluster} {id}"), &[], &message))
     };
     let message = format!(
-        "Its HostedCluster holds a change of {}. Settle that first: kubectl describe hostedcluster {cluster} says what it would do.",
+        "Its HostedCluster awaits the confirmation of a change of {}. Settle that first: kubectl describe hostedcluster {cluster} says what it would do.",
         join_truncated(&hosted.held)
     );
     let held = (has_steps && !hosted.held.is_empty()).then(|| {

@@ -29,7 +29,7 @@ fn of_cluster(
         let confirmed = cluster
             .blocks
             .iter()
-            .map(|block| format!(" The block {} is confirmed.", block.id));
+            .map(|block| format!(" The failed check {} is confirmed.", block.id));
         return Some((
             "ClusterUpgradeStarted",
             format!(

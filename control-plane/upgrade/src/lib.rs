@@ -1,4 +1,4 @@
-//! Plans FleetUpgrades. The crate is internal, and does no I/O. See docs/concepts/kubernetes-upgrades.md.
+//! Plans FleetUpgrades. The crate is internal, and does no I/O. See docs/reference/fleetupgrade.md.
 //!
 //! - [`fleet`]: what the planner reads
 //! - [`hosted`], [`steps`]: a HostedCluster's versions, and the steps that are left

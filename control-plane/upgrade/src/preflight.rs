@@ -1,6 +1,6 @@
 //! Whether a cluster may take its next step. The plan shows the answer, and it is asked again before the drain and before every step.
 //!
-//! The answer is the cluster's blocks, which need a person, and a [`Wait`], which may pass by itself.
+//! The answer is the cluster's blocks, which need attention, and a [`Wait`], which may pass by itself.
 
 use evenkeel_shared::upgrade::{Block, BlockType, ClusterUpgrade, minor};
 use evenkeel_stages::clock::Health;

@@ -32,7 +32,7 @@ pub(crate) fn describe<'a>(clusters: impl Iterator<Item = &'a ClusterUpgrade>) -
         let block = cluster.blocks.iter().find(|block| !block.confirmed);
         let why = match block {
             Some(block) => format!(
-                "block {}: {}",
+                "failed check {}: {}",
                 block.id,
                 block.message.trim_end_matches('.')
             ),

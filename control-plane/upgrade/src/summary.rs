@@ -47,7 +47,7 @@ fn lines_of(cluster: &ClusterUpgrade) -> impl Iterator<Item = String> {
     };
     let blocks = cluster.blocks.iter().map(|block| {
         format!(
-            "  Block {}{}: {}",
+            "  Failed check {}{}: {}",
             block.id,
             if block.confirmed { " (confirmed)" } else { "" },
             block.message
@@ -212,7 +212,7 @@ impl Planner<'_> {
         }
     }
 
-    /// Returns the reason and the message if any of some clusters needs a person.
+    /// Returns the reason and the message if any of some clusters needs attention.
     fn needs_person<'c>(
         &self,
         clusters: impl Iterator<Item = &'c ClusterUpgrade>,

@@ -45,11 +45,10 @@ pub(crate) enum Wait {
 impl fmt::Display for Wait {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Hold(upgrade) => write!(f, "FleetUpgrade {upgrade} holds it"),
-            Self::Copies(workload) => write!(
-                f,
-                "the other copies of {workload} are in clusters that are being upgraded"
-            ),
+            Self::Hold(upgrade) => write!(f, "FleetUpgrade {upgrade} is changing it"),
+            Self::Copies(workload) => {
+                write!(f, "the other clusters of {workload} are being upgraded")
+            }
             Self::TooManyWorkloads => write!(
                 f,
                 "the upgrade watches at most {MAX_WORKLOADS} workloads at once"
@@ -82,7 +81,7 @@ impl Wait {
             Self::LastUpgrade | Self::Sync(_) | Self::Sending(_) => format!("kubectl describe hostedcluster {cluster} says what keeps the change from the cloud"),
             Self::Drain(_) => "Give the replacements what they lack, which kubectl evenkeel where shows, or set spec.evacuate to false".to_owned(),
             Self::Workloads(_) => "kubectl evenkeel where shows what the workload lacks".to_owned(),
-            Self::Nodes(_) => "Check the pool in the cloud, or confirm the block of its nodes".to_owned(),
+            Self::Nodes(_) => "Check the pool in the cloud, or confirm the failed check of its nodes".to_owned(),
         })
     }
 }

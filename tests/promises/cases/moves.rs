@@ -84,7 +84,7 @@ fn a_suspended_copy_that_has_stopped_serving_replaces_no_other() {
         fleet.apply_policy(kind, "m2", "", suspended).await;
         fleet
             .hub
-            .wait_for_text(&state, "The copy in m1 waits")
+            .wait_for_text(&state, "The Deployment in m1 waits")
             .await;
         fleet.m[0]
             .assert_stays(WEB, "/status/availableReplicas", 1)

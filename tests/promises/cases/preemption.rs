@@ -56,7 +56,7 @@ fn pending_pods_preempt_although_their_application_failover_is_on_hold() {
             app("urgent", (1, 2), IN_M1, &spec)
         };
         hub.apply(&urgent("polite")).await;
-        hub.wait_for_text(&binding("urgent-deployment"), "is on hold")
+        hub.wait_for_text(&binding("urgent-deployment"), ") is blocked")
             .await;
         hub.apply(&urgent("high")).await;
         m1.wait_for_available("urgent", 1).await;

@@ -2,7 +2,7 @@
 //! must be equal. Of a message, only the phrases count that real clients match on.
 //!
 //! `tests/conformance/passing.txt` names the scenarios of `data/api-vectors` that pass, and none may leave that list.
-//! `docs/compatibility.md` says how the others differ. All scenarios of `data/api-recorded` pass.
+//! `docs/reference/compatibility.md` says how the others differ. All scenarios of `data/api-recorded` pass.
 
 use std::{path::Path, process::Stdio, time::Duration};
 

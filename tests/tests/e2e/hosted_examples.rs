@@ -165,7 +165,8 @@ async fn the_examples_work_and_can_be_applied_again_and_again() {
             )
             .await;
         assert!(
-            preview.contains("Warning: Held: ") && preview.contains("let more addresses reach"),
+            preview.contains("Warning: Needs confirmation: ")
+                && preview.contains("let more addresses reach"),
             "{preview}"
         );
         hub.run_with(&format!("{apply} -f -"), &example(provider))

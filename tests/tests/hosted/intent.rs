@@ -124,7 +124,7 @@ async fn an_edit_of_the_file_runs_while_the_loss_of_a_colleagues_edit_is_held() 
     let expected = [
         "Safe: would update tags (tags[b])",
         "Disruptive: would delete pool red (nodeGroups[red]), and so delete the pool with its nodes",
-        "Held: nodeGroups[extra]: would delete the pool with its nodes once confirmed, because the applied file lacks a later change",
+        "Needs confirmation: nodeGroups[extra]: would delete the pool with its nodes once confirmed, because the applied file lacks a later change",
     ];
     assert_eq!(lines, expected);
     assert_eq!(hosted.held().await[0]["path"], "nodeGroups[extra]");

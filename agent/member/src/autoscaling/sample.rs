@@ -243,6 +243,12 @@ impl Sampler {
             .await
         {
             Ok(list) => Ok(list.items.unwrap_or_default()),
+            Err(error) if error.is_not_found() && api == RESOURCE_API => {
+                Err(format!("{api} is not served; install metrics-server"))
+            }
+            Err(error) if error.is_not_found() && error.to_string().contains("page not found") => {
+                Err(format!("{api} is not served"))
+            }
             Err(error) if error.is_not_found() => Err(format!(
                 "{api} is not served, or does not have the metric: {error}"
             )),

@@ -213,15 +213,24 @@ fn diagnose_pod(pod: &Value) -> Option<Cause> {
     }
     let subject = format!("pod {}: ", pod["metadata"]["name"].as_str()?);
     let status = &pod["status"];
+    if let Some(unscheduled) = condition(pod, "PodScheduled", "False") {
+        return Some(Cause::of(unscheduled, &subject));
+    }
     let waiting = items(&status["initContainerStatuses"])
         .chain(items(&status["containerStatuses"]))
-        .map(|container| &container["state"]["waiting"])
-        .find(|waiting| {
-            let reason = waiting["reason"].as_str();
+        .find(|container| {
+            let reason = container["state"]["waiting"]["reason"].as_str();
             reason.is_some_and(|reason| !STARTING_REASONS.contains(&reason))
-        });
-    let report = condition(pod, "PodScheduled", "False").or(waiting)?;
-    Some(Cause::of(report, &subject))
+        })?;
+    let mut cause = Cause::of(&waiting["state"]["waiting"], &subject);
+    let mut containers =
+        items(&pod["spec"]["initContainers"]).chain(items(&pod["spec"]["containers"]));
+    if let Some(container) = containers.find(|one| one["name"] == waiting["name"])
+        && let Some((name, image)) = container["name"].as_str().zip(container["image"].as_str())
+    {
+        cause.message = format!("{} (container {name}, image {image})", cause.message);
+    }
+    Some(cause)
 }
 
 /// Returns the selector of a workload's pods in the syntax of a query.

@@ -215,7 +215,7 @@ impl Reconciler {
             }
             Removal::Wait(REPLACEMENTS) => {
                 reconciled.blocked_deletion = Some(format!(
-                    "{key} serves {} replicas, and is deleted once as many serve elsewhere",
+                    "{key} has {} available replicas, and is deleted once as many are available elsewhere",
                     serving(&live)
                 ));
             }

@@ -21,7 +21,7 @@ use crate::clock;
 
 pub(super) const FINALIZERS: &str = "its finalizers";
 pub(super) const PODS_END: &str = "its pods to end";
-pub(super) const REPLACEMENTS: &str = "its replacements to serve";
+pub(super) const REPLACEMENTS: &str = "its replacements to be available";
 const VOLUME_KINDS: [&str; 2] = ["PersistentVolumeClaim", "PersistentVolume"];
 
 /// The reason for which an object is to be removed.

@@ -1,13 +1,16 @@
-//! Records which parts of an object its users have written, and who edited it last. The module is internal.
+//! Records which parts of an object its users have written, who edited it last, and its [`journal`]. The module is internal.
 //!
 //! managedFields cannot tell that, because a manager that creates or updates an object owns its defaults too. The record is a stored
 //! object of its own, so that clients see what kube-apiserver would show. It is named by the object's UID, is written and deleted in
 //! the object's transaction, and is not served. Without one, every field counts as written.
 
 mod defaults;
+pub mod journal;
 
 use evenkeel_shared::delivery::Authorship;
-use evenkeel_store::{Attributes, Body, Change, Key, Object, Precondition, Resource, Store, Write};
+use evenkeel_store::{
+    Attributes, Body, Change, CommitError, Fence, Key, Object, Precondition, Resource, Store, Write,
+};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -27,7 +30,7 @@ const LOCAL_FINALIZERS: [&str; 6] = [
     "argocd.argoproj.io/hook-finalizer",
 ];
 
-#[derive(Deserialize)]
+#[derive(Default, Deserialize)]
 struct Record {
     /// The group, the plural and the path of the object.
     of: (String, String, String),
@@ -35,6 +38,8 @@ struct Record {
     /// The user who last changed more than the object's metadata, its replicas and its status.
     #[serde(default)]
     editor: String,
+    #[serde(default)]
+    journal: Vec<journal::Entry>,
 }
 
 /// Returns the store's resource for the records.
@@ -56,10 +61,45 @@ pub fn read(store: &Store, object: &Value) -> Authorship {
     record.map(|record| record.authorship).unwrap_or_default()
 }
 
-/// Returns the user who last edited an object, or the empty string. The creation of an object without defaults is not recorded.
+/// Returns the user who last edited an object, or the empty string.
 pub fn last_editor(store: &Store, object: &Value) -> String {
     let record = decode(store.get(&key(meta::uid(object))).as_deref());
     record.map(|record| record.editor).unwrap_or_default()
+}
+
+/// Returns the journal of an object, oldest first.
+pub fn journal_of(store: &Store, object: &Value) -> Vec<journal::Entry> {
+    let record = decode(store.get(&key(meta::uid(object))).as_deref());
+    record.map(|record| record.journal).unwrap_or_default()
+}
+
+/// Adds entries to the journal of the object at `of`, unless it has them or the object is gone.
+pub async fn note(
+    store: &Store,
+    leader: Option<&Fence>,
+    of: &Key,
+    entries: Vec<journal::Entry>,
+) -> Result<(), CommitError> {
+    let Some(key) = uid_of(store, of).map(|uid| key(&uid)) else {
+        return Ok(());
+    };
+    let stored = store.get(&key);
+    let mut record = decode(stored.as_deref()).unwrap_or_default();
+    let before = record.journal.clone();
+    for entry in entries {
+        journal::add(&mut record.journal, entry);
+    }
+    if record.journal == before {
+        return Ok(());
+    }
+    let write = record.write(key, of, stored.as_deref());
+    store.commit_as(leader, vec![write]).await.map(drop)
+}
+
+/// Returns whether a change of a record can change what is delivered.
+pub fn concerns_delivery(record: &Object, previous: Option<&Object>) -> bool {
+    let authorship = |record| decode(record).unwrap_or_default().authorship;
+    authorship(Some(record)) != authorship(previous)
 }
 
 /// Returns whether a write changes more than an object's replicas, its status and its metadata.
@@ -83,14 +123,17 @@ pub fn subject(record: &Object) -> Option<Key> {
     })
 }
 
-/// Returns the write that deletes the record of a stored object, if it has one.
-pub(crate) fn deletion(store: &Store, of: &Key) -> Option<Write> {
+fn uid_of(store: &Store, of: &Key) -> Option<String> {
     #[derive(Deserialize)]
     struct Identity {
         uid: String,
     }
-    let Identity { uid } = encode::metadata(&store.get(of)?.json)?;
-    let record = store.get(&key(&uid))?;
+    encode::metadata(&store.get(of)?.json).map(|Identity { uid }| uid)
+}
+
+/// Returns the write that deletes the record of a stored object, if it has one.
+pub(crate) fn deletion(store: &Store, of: &Key) -> Option<Write> {
+    let record = store.get(&key(&uid_of(store, of)?))?;
     Some(Write {
         key: record.key.clone(),
         precondition: Precondition::At(record.revision),
@@ -110,9 +153,12 @@ pub(crate) fn update(
 ) -> Option<Write> {
     let key = key(meta::uid(new));
     let record = store.get(&key);
-    let (before, last_editor) = decode(record.as_deref())
-        .map(|record| (record.authorship, record.editor))
-        .unwrap_or_default();
+    let Record {
+        authorship: before,
+        editor: last_editor,
+        mut journal,
+        ..
+    } = decode(record.as_deref()).unwrap_or_default();
     let mut known = before.defaults.clone();
     // Decoding adds the defaults that a CRD has gained since the object was stored.
     if let Some((stored, old)) = old.filter(|_| kind.custom) {
@@ -138,30 +184,52 @@ pub(crate) fn update(
             *user != last_editor && !is_unchanged && old.is_none_or(|old| is_edit(old, new))
         })
         .unwrap_or(&last_editor);
-    if authorship == before && (old.is_none() || editor == last_editor) {
+    let now = evenkeel_shared::condition::whole_second(crate::clock::now());
+    let entry = user
+        .filter(|_| !is_unchanged)
+        .and_then(|user| journal::Entry::of_write(user, old, new, now));
+    if authorship == before && entry.is_none() {
         return None;
     }
-    let head = r#"{"apiVersion":"internal.evenkeel.io/v1","kind":"Authorship","metadata":{"#;
-    let (name, of) = (
-        json!(key.name()),
-        json!([of.resource.group(), of.resource.plural(), &*of.path]),
-    );
-    let json = format!(
-        r#"{head}"name":{name}}},"of":{of},"authorship":{},"editor":{}}}"#,
-        json!(authorship),
-        json!(editor)
-    );
-    Some(Write {
-        key,
-        precondition: record.map_or(Precondition::Absent, |record| {
-            Precondition::At(record.revision)
-        }),
-        change: Change::Put(Body {
-            json: json.into(),
-            version_at: head.len(),
-            attributes: Attributes::default(),
-        }),
-    })
+    if let Some(entry) = entry {
+        journal::add(&mut journal, entry);
+    }
+    let next = Record {
+        authorship,
+        editor: editor.to_owned(),
+        journal,
+        ..Record::default()
+    };
+    Some(next.write(key, of, record.as_deref()))
+}
+
+impl Record {
+    fn write(&self, key: Key, of: &Key, stored: Option<&Object>) -> Write {
+        let head = r#"{"apiVersion":"internal.evenkeel.io/v1","kind":"Authorship","metadata":{"#;
+        let (name, of) = (
+            json!(key.name()),
+            json!([of.resource.group(), of.resource.plural(), &*of.path]),
+        );
+        let (authorship, editor, journal) = (
+            json!(self.authorship),
+            json!(self.editor),
+            json!(self.journal),
+        );
+        let json = format!(
+            r#"{head}"name":{name}}},"of":{of},"authorship":{authorship},"editor":{editor},"journal":{journal}}}"#
+        );
+        Write {
+            key,
+            precondition: stored.map_or(Precondition::Absent, |stored| {
+                Precondition::At(stored.revision)
+            }),
+            change: Change::Put(Body {
+                json: json.into(),
+                version_at: head.len(),
+                attributes: Attributes::default(),
+            }),
+        }
+    }
 }
 
 /// Returns the finalizers that an object was created with, or that kubectl or a manager of its content has added since.

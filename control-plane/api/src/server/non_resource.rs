@@ -90,6 +90,7 @@ pub(super) async fn serve(
                 .extensions
                 .insert(super::ClientCertificate(der.clone()));
         }
+        parts.extensions.insert(Arc::clone(server));
         let response = route.answer(Arc::clone(&info.user), parts, bytes).await;
         return Ok(response.map(|bytes| Body::whole(server, bytes)));
     }

@@ -7,6 +7,7 @@ use std::{error::Error, process::ExitCode};
 use clap::{Args, ValueEnum};
 use evenkeel_control_plane_reports::{
     PATH,
+    live::LiveDiff,
     status::Status,
     workload::{Reasons, WorkloadReport},
 };
@@ -82,6 +83,18 @@ pub struct WhereFlags {
 pub struct WhyFlags {
     /// The cluster to explain [default: all]
     #[arg(long, env = "EVENKEEL_REPORT_CLUSTER", value_name = "NAME", value_parser = cluster_name)]
+    pub cluster: Option<String>,
+    #[command(flatten)]
+    pub target: TemplateFlags,
+}
+
+#[derive(Debug, Args)]
+pub struct DiffFlags {
+    /// Compare the object in each member with its manifest
+    #[arg(long, env = "EVENKEEL_REPORT_LIVE")]
+    pub live: bool,
+    /// The only cluster to ask, with --live
+    #[arg(long, env = "EVENKEEL_REPORT_LIVE_CLUSTER", value_name = "NAME", value_parser = cluster_name, requires = "live")]
     pub cluster: Option<String>,
     #[command(flatten)]
     pub target: TemplateFlags,
@@ -228,11 +241,24 @@ pub async fn why(WhyFlags { cluster, target }: &WhyFlags) -> Result<Answer, Box<
         .answer(&json, is_absent, || text::reasons(&reasons))
 }
 
-pub async fn diff(flags: &TemplateFlags) -> Result<Answer, Box<dyn Error>> {
-    let (json, diff): (_, Diff) = flags.fetch("diff", None).await?;
-    let answer = flags
-        .report
-        .answer(&json, diff.is_staged, || text::diff(&diff))?;
+pub async fn diff(
+    DiffFlags {
+        live,
+        cluster,
+        target,
+    }: &DiffFlags,
+) -> Result<Answer, Box<dyn Error>> {
+    let answer = if *live {
+        let (json, diff): (_, LiveDiff) = target.fetch("live", cluster.as_ref()).await?;
+        let differs = diff.omitted > 0
+            || (diff.groups.iter()).any(|one| !one.note.is_empty() || !one.fields.is_empty());
+        target.report.answer(&json, differs, || text::live(&diff))?
+    } else {
+        let (json, diff): (_, Diff) = target.fetch("diff", None).await?;
+        target
+            .report
+            .answer(&json, diff.is_staged, || text::diff(&diff))?
+    };
     Ok(Answer {
         is_paged: true,
         ..answer

@@ -4,6 +4,8 @@ use evenkeel_api::render::table::age;
 use evenkeel_control_plane_common::clock;
 use evenkeel_control_plane_reports::{
     autoscaling::AutoscalerReport,
+    drain::{DrainPlan, Row},
+    live::LiveDiff,
     status::{Severity, Status},
     workload::{Reasons, WorkloadReport},
 };
@@ -135,12 +137,12 @@ pub fn status(status: &Status, namespace: &str) -> String {
         lines.extend(upgrade_lines(upgrade).into_iter().chain([String::new()]));
     }
     let verdict = match (status.problem_count, status.problems.len()) {
-        (0, _) => "Nothing needs a person.".to_owned(),
-        (1, _) => "1 problem needs a person.".to_owned(),
+        (0, _) => "Nothing needs attention.".to_owned(),
+        (1, _) => "1 problem needs attention.".to_owned(),
         (count, shown) if count > shown => {
-            format!("{count} problems need a person, of which {shown} are shown.")
+            format!("{count} problems need attention, of which {shown} are shown.")
         }
-        (count, _) => format!("{count} problems need a person."),
+        (count, _) => format!("{count} problems need attention."),
     };
     let clusters = (status.ready_clusters.zip(status.clusters))
         .map(|(ready, all)| format!(" {ready} of {all} clusters are Ready."));
@@ -225,7 +227,7 @@ pub fn workload(report: &WorkloadReport) -> String {
         let revision = (cluster.revision.map(|number| number.to_string())).or(cluster
             .generation
             .filter(|number| *number > 0)
-            .map(|number| format!("gen {number}")));
+            .map(|number| format!("generation {number}")));
         [
             cluster.name.clone(),
             cluster.health.clone(),
@@ -301,6 +303,57 @@ fn field_lines(field: &FieldChange) -> impl Iterator<Item = String> {
         })
 }
 
+fn field(change: &FieldChange) -> impl Iterator<Item = String> {
+    let lines =
+        field_lines(change).map(|line| format!("    {}", escape(&line).replace('\t', "\\t")));
+    [format!("    {}", change.path)].into_iter().chain(lines)
+}
+
+pub fn live(diff: &LiveDiff) -> String {
+    let mut lines = Vec::new();
+    for group in &diff.groups {
+        let clusters = some(&group.clusters, group.clusters.len());
+        lines.push(match (&*group.note, &group.fields[..]) {
+            ("", []) => format!("{clusters}: In sync."),
+            ("", _) => format!("{clusters}: The manifest (-) and the member (+) differ."),
+            (note, _) => format!("{clusters}: {note}"),
+        });
+        lines.extend(group.fields.iter().flat_map(field));
+    }
+    lines.extend((diff.omitted > 0).then(|| {
+        format!(
+            "{} more clusters were not asked. Name one with --cluster.",
+            diff.omitted
+        )
+    }));
+    lines.extend(
+        lines
+            .is_empty()
+            .then(|| "No cluster has a manifest of it.".to_owned()),
+    );
+    join(lines)
+}
+
+pub fn drain(plan: &DrainPlan) -> Vec<String> {
+    let row = |row: &Row| {
+        [
+            row.object.clone(),
+            some(&row.replicas, row.replicas.len()),
+            some(&row.claims, row.claims.len()),
+            row.plan.clone(),
+        ]
+        .map(or_none)
+    };
+    let mut lines = table(
+        ["OBJECT", "REPLICAS", "CLAIMS LEFT", "PLAN"],
+        plan.rows.iter().map(row),
+    );
+    lines.retain(|_| !plan.rows.is_empty());
+    (lines.iter().chain(&plan.notes))
+        .map(|line| line.trim_end().to_owned())
+        .collect()
+}
+
 pub fn diff(diff: &Diff) -> String {
     let mut lines = Vec::new();
     for group in &diff.groups {
@@ -331,13 +384,7 @@ pub fn diff(diff: &Diff) -> String {
             };
             lines.push(format!("  {} {}{by}", object.kind, object.name));
             lines.extend((!object.note.is_empty()).then(|| format!("    {}", object.note)));
-            for field in &object.fields {
-                lines.push(format!("    {}", field.path));
-                lines.extend(
-                    field_lines(field)
-                        .map(|line| format!("    {}", escape(&line).replace('\t', "\\t"))),
-                );
-            }
+            lines.extend(object.fields.iter().flat_map(field));
         }
     }
     lines.extend(

@@ -142,7 +142,7 @@ impl State {
                 .iter_mut()
                 .filter(|drift| drift.path == held.path)
             {
-                drift.reason = format!("held, because {}", held.reason);
+                drift.reason = format!("awaiting confirmation, because {}", held.reason);
             }
         }
         let new = self

@@ -82,7 +82,7 @@ pub fn preview(object: &Value, now: Timestamp) -> Vec<String> {
     let (provider, is_imported) = (state.provider, state.is_imported());
     let Some(forecast) = Forecast::of(state, now) else {
         return vec![if is_imported {
-            "the cluster has not been read yet; safe differences would be pushed, and all others held".to_owned()
+            "the cluster has not been read yet; safe differences would be pushed, and all others would await confirmation".to_owned()
         } else {
             format!(
                 "would create the cluster and its node pools in {}",
@@ -92,7 +92,7 @@ pub fn preview(object: &Value, now: Timestamp) -> Vec<String> {
     };
     let held = forecast.state.held().map(|held| {
         format!(
-            "Held: {}: would {} once confirmed, because {}",
+            "Needs confirmation: {}: would {} once confirmed, because {}",
             held.path, held.effect, held.reason
         )
     });

@@ -346,7 +346,7 @@ fn describe(
         }
         (None, Some((Limit::Skew, 0))) => format!("{placement} {skew} is violated without {lost}."),
         (None, Some((Limit::Skew, held))) => format!(
-            "{placement} {skew} gives way to the replicas of {lost}, and holds back {held} more."
+            "{placement} {skew} gives way to the replicas of {lost}, and blocks {held} more."
         ),
         (None, Some((Limit::Closed, _))) => {
             format!(
@@ -354,7 +354,7 @@ fn describe(
             )
         }
         (None, Some((_, 0))) => {
-            format!("{placement} A further copy does not fit: insufficient capacity.")
+            format!("{placement} No further cluster takes it: insufficient capacity.")
         }
         (None, Some((_, count))) if lost.is_empty() => {
             format!("{count} more do not fit: insufficient capacity.")

@@ -200,7 +200,12 @@ fn plan_placed(facts: Facts<'_>, placed: &Placed) -> Plan {
     let rollout = rollout::advance(facts, &revision);
     plan.steps.extend(deliver::record_grant(facts, placed));
     let writes = deliver::works(facts, &revision, &pace);
-    let progress = Progress::of(facts, (&revision, &pace), (writes, rollout), &mut plan);
+    let progress = Progress::of(
+        facts,
+        (placed, &revision, &pace),
+        (writes, rollout),
+        &mut plan,
+    );
     report::status::update(facts, current, placed.decision(), progress, &mut plan);
     plan
 }

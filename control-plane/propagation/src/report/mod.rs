@@ -1,9 +1,11 @@
 //! Says what runs where, from the planner's snapshot of a template. The module is internal.
 //!
-//! [`diff`] says what a rollout changes, as [`fields`] of each object.
+//! [`diff`] says what a rollout changes, as [`fields`] of each object, and [`live`] how the object in a member differs from its manifest.
 
 pub mod diff;
 pub mod fields;
+pub mod live;
+pub mod mismatch;
 
 use std::collections::BTreeSet;
 
@@ -76,7 +78,7 @@ pub fn clusters(snapshot: &Snapshot<'_>) -> Vec<ClusterReport> {
             if (snapshot.works.get(name))
                 .is_some_and(|work| work.metadata.deletion_timestamp.is_some())
             {
-                report.message += " The copy is deleted when the cluster returns.";
+                report.message += " It is deleted there when the cluster returns.";
             }
         } else if !targets.contains(name) {
             "Leaving".clone_into(&mut report.health);
@@ -161,14 +163,20 @@ fn remark(manifest: &Value, status: &Value, copy: &CopyView) -> (i64, String) {
         &manifest["spec"],
         status["conditions"].as_array().into_iter().flatten(),
     );
-    let remark = if outdated > 0 {
+    let is_paused = spec["paused"] != true
+        && conditions
+            .clone()
+            .any(|one| one["reason"] == "DeploymentPaused");
+    let remark = if is_paused {
+        "The Deployment is paused in the member.".to_owned()
+    } else if outdated > 0 {
         let strategy = &spec["updateStrategy"];
         let cause = if spec["paused"] == true {
             ", because it is paused"
         } else if strategy["type"] == "OnDelete" {
             " until they are deleted"
         } else if strategy["rollingUpdate"]["partition"].as_i64() > Some(0) {
-            ", and its partition holds some back"
+            ", and its partition leaves some out"
         } else {
             ""
         };

@@ -90,7 +90,13 @@ impl<K> Simulator<K> {
             .map(|(name, amount)| (name.clone(), amount.times(count)))
             .collect();
         let (reason, message) = if !decision.scheduled {
-            (decision.reason, decision.message.clone())
+            (
+                decision.reason,
+                placed
+                    .problem
+                    .clone()
+                    .unwrap_or_else(|| decision.message.clone()),
+            )
         } else if overflow > 0 {
             (
                 INSUFFICIENT_CAPACITY,

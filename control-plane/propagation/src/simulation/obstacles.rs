@@ -109,7 +109,7 @@ fn unserving(snapshot: &Snapshot<'_>, binding: &ResourceBinding) -> Option<Obsta
         return Some(Obstacle {
             is_blocking: true,
             keeps_from_starting: false, replicas: 0,
-            message: "With purgeMode Never, the copy stays until you set suppressDeletion: false in the binding.".to_owned(),
+            message: "With purgeMode Never, the workload stays until you set suppressDeletion: false in the binding.".to_owned(),
         });
     }
     let is_divided = binding::is_divided(spec);

@@ -64,7 +64,7 @@ fn a_claimed_template_becomes_a_binding_and_works() {
     let (status, _, message) = world.condition("FullyApplied");
     assert_eq!(status, "False");
     assert!(
-        message.contains("a (waiting for the agent to report a status)"),
+        message.contains("In a and b, the agent has not applied"),
         "{message}"
     );
 }
@@ -161,7 +161,11 @@ fn a_work_stays_until_its_agent_removes_the_object() {
     let overdue = plan(&world.snapshot(), now() + Duration::from_secs(45));
     let warning = &overdue.problem_events[0];
     assert_eq!(warning.reason, "DeletionBlocked");
-    assert!(warning.message.contains("a (the agent has neither deleted"));
+    assert!(
+        warning
+            .message
+            .contains("In a, its deletion is blocked: the agent has neither deleted")
+    );
     world.run_agents();
     world.settle();
     assert!(world.binding.is_none());

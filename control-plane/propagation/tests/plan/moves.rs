@@ -404,7 +404,7 @@ fn a_dead_cluster_that_gets_its_first_work_in_a_move_is_waited_for() {
     world.run_agents();
     world.works.insert("c".to_owned(), unreported);
     world.settle();
-    let awaited = "The copy in a waits for the replacement in c to serve.";
+    let awaited = "The Deployment in a waits for the replacement in c to be available.";
     assert_eq!(world.condition("Moving").2, awaited);
 }
 

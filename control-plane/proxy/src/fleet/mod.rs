@@ -86,7 +86,7 @@ pub fn misdirected(
 }
 
 /// Escapes text for a path segment or a query.
-fn escaped(text: &str) -> String {
+pub fn escaped(text: &str) -> String {
     const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.');
     utf8_percent_encode(text, RESERVED).to_string()
 }
@@ -200,7 +200,12 @@ impl FleetPods {
         Err(StatusError::new(head.status, "", message))
     }
 
-    async fn get(&self, cluster: &str, path: &str, accept: &str) -> Result<Value, StatusError> {
+    pub(crate) async fn get(
+        &self,
+        cluster: &str,
+        path: &str,
+        accept: &str,
+    ) -> Result<Value, StatusError> {
         decode(self.open(cluster, path, accept).await?).await
     }
 }

@@ -80,7 +80,7 @@ impl Admission for HostedPreview {
             .map(str::trim);
         let unknown =
             named.filter(|id| !id.is_empty() && !is_held(id) && *id != deletion_id(object));
-        unknown.map(|id| format!("metadata.annotations[{CONFIRM}]: no held operation has the ID {id:?}, so it has no effect")).chain(idle_choices(object)).chain(late_retention(object)).collect()
+        unknown.map(|id| format!("metadata.annotations[{CONFIRM}]: no operation that awaits confirmation has the ID {id:?}, so it has no effect")).chain(idle_choices(object)).chain(late_retention(object)).collect()
     }
 
     fn deletion_warnings(&self, attributes: &Attributes, object: &Value) -> Vec<String> {

@@ -184,11 +184,9 @@ impl Admission for UpgradeChecks {
             .iter()
             .filter(|id| !is_known(id))
             .take(MAX_LISTED);
-        warnings.extend(
-            unknown.map(|id| {
-                format!("spec.confirmedBlocks: the status has no block with the ID {id:?}")
-            }),
-        );
+        warnings.extend(unknown.map(|id| {
+            format!("spec.confirmedBlocks: the status has no failed check with the ID {id:?}")
+        }));
         let blocks = (stored.status.iter().flat_map(|status| &status.clusters))
             .flat_map(|cluster| &cluster.blocks);
         let futile = blocks

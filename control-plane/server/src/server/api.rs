@@ -171,28 +171,31 @@ pub(super) fn build(
     }
     let skipped = settings.skipped_namespaces.clone();
     let census = Arc::new(Census::new(store.clone(), Arc::clone(registry), skipped));
+    let proxy_metrics = proxy::Metrics::default();
+    let proxy = Arc::new(Proxy::new(
+        store.clone(),
+        peers,
+        settings.proxy_streams_per_identity,
+        proxy_metrics.clone(),
+    ));
     let reports = Reports::new(
         Arc::clone(&census),
         Arc::clone(fleet),
         Arc::clone(pki),
         Arc::clone(&chains.authorizers),
         operations.simulations.clone(),
+        Arc::clone(&proxy),
     );
-    let proxy_metrics = proxy::Metrics::default();
     let server = builder
         .open_route(reports::PATH, Arc::new(reports))
-        .relay(Arc::new(Proxy::new(
-            store.clone(),
-            peers,
-            settings.proxy_streams_per_identity,
-            proxy_metrics.clone(),
-        )))
+        .relay(proxy)
         .limits(settings.limits.clone())
         .max_route_body(MAX_ROUTE_BODY)
         .version(VersionInfo::of(env!("CARGO_PKG_VERSION")))
         .namespaces(namespaces)
         .record_authorship(|kind| {
             evenkeel_propagation::template::is_template_kind(kind.group, kind.kind)
+                || (kind.group == "policy.karmada.io" && kind.kind.ends_with("Policy"))
         })
         .openapi(evenkeel_kinds::definitions())
         .lane_of(Arc::new(auth::priority_level))

@@ -82,7 +82,10 @@ fn binding_summary(binding: &Value, cluster: &str) -> Value {
         ready["reason"].as_str().unwrap_or_default(),
         !binding["metadata"]["deletionTimestamp"].is_null(),
     );
-    let mut summary = json!({"clusters": total, "healthy": healthy.count(), "state": state, "message": ready["message"]});
+    let replicas: i64 = items(&spec["clusters"])
+        .filter_map(|one| one["replicas"].as_i64())
+        .sum();
+    let mut summary = json!({"replicas": replicas, "clusters": total, "healthy": healthy.count(), "state": state, "message": ready["message"]});
     let is_leaving =
         items(&spec["gracefulEvictionTasks"]).any(|task| task["fromCluster"] == cluster);
     if is_leaving || targets.contains(cluster) {
@@ -135,14 +138,14 @@ impl Conversion for View {
             .into_iter()
             .flat_map(str::split_whitespace)
         {
-            if let Some(value) = object.pointer_mut(pointer) {
+            if let Some(value) = object.pointer(pointer) {
                 let place = pointer
                     .split('/')
                     .skip(1)
                     .fold(&mut reduced, |parent, name| {
                         &mut parent[name.replace("~1", "/")]
                     });
-                *place = value.take();
+                *place = value.clone();
             }
         }
         *object = reduced;
@@ -192,7 +195,7 @@ mod tests {
             let leaving = json!({"replicas": 0, "health": "Healthy", "isLeaving": true});
             assert_eq!(
                 binding_summary(&binding, "old"),
-                json!({"clusters": clusters, "healthy": 1, "inCluster": leaving, "state": "Progressing", "message": null})
+                json!({"replicas": 1, "clusters": clusters, "healthy": 1, "inCluster": leaving, "state": "Progressing", "message": null})
             );
         }
     }

@@ -22,7 +22,7 @@ function cell(copy) {
   return h("td", { title: copy.message || undefined }, healthBadge(copy.health), copy.wanted !== null && [" ", readyReplicas(copy)], shortImages(copy.images), copy.outdated > 0 && h("small", `${copy.outdated} not updated`), copy.overrides.length > 0 && h("small", "overridden"));
 }
 
-/** @param {import("../page.js").Page} page @param {string} namespace @returns {(filter: string) => import("../dom.js").Child} */
+/** @param {import("../page.js").Page} page @param {string} namespace @returns {(filter: ReturnType<typeof import("./filter.js").templateFilter>) => import("../dom.js").Child} */
 export function applicationView(page, namespace) {
   /** The bindings of the workloads that are unfolded. @type {Set<string>} */
   const unfolded = new Set();
@@ -54,10 +54,10 @@ export function applicationView(page, namespace) {
   return (filter) =>
     reported(page.report("application", { namespace }), "these workloads", (/** @type {Application} */ { templates, omitted }) => {
       if (templates.length === 0) return muted("No policy has placed anything here yet.");
-      const matches = (/** @type {Used} */ one) => `${one.kind} ${one.name}`.toLowerCase().includes(filter);
-      const top = templates.filter((one) => (filter ? matches(one) : one.usedBy.length === 0));
+      const matches = filter.predicate();
+      const top = templates.filter((one) => (filter.isActive() ? matches(one) : one.usedBy.length === 0));
       if (top.length === 0) return muted("No workload matches the search.");
-      const { shown, total } = columnsOf(filter ? top : templates);
+      const { shown, total } = columnsOf(filter.isActive() ? top : templates);
       const head = h("thead", h("tr", ["Workload", "State", ...shown].map((title) => h("th", { scope: "col" }, title))));
       return [
         h("div.scroller", { tabindex: "0", role: "group", "aria-label": "Workloads by cluster" }, h("table.matrix", { "aria-label": "Workloads" }, head, h("tbody", top.map((one) => rows(one, templates, shown))))),

@@ -9,12 +9,14 @@ const MAX_NAMED_CLUSTERS = 8;
 const CAUSES = {
   ApplicationFailure: "Application failover",
   Cancelled: "Move cancelled",
+  DriftRepaired: "Drift repaired",
   FleetChanged: "Fleet changed",
   PodTemplate: "New pod template",
   PolicyChanged: "Policy changed",
   ReplicasStuck: "Stuck replicas moved",
   RequestsChanged: "Requests changed",
   RolledBack: "Rolled back",
+  RolloutPaused: "Rollout paused",
   SpreadViolated: "Spread restored",
   TaintUntolerated: "Evicted by a taint",
 };
@@ -25,17 +27,27 @@ function diffLine(line) {
   return h({ "-": "del", "+": "ins" }[line.charAt(0)] ?? "samp", line.slice(1));
 }
 
-/** @param {ObjectChange} object */
-function objectView({ kind, name, changedBy, note, fields }) {
+/** @param {ObjectChange["fields"]} fields */
+export function fieldList(fields) {
   const field = (/** @type {ObjectChange["fields"][number]} */ { path, before, after, lines }) =>
     h("li", { key: path }, h("code", path), lines?.map(diffLine) ?? [before !== null && h("del", before), after !== null && h("ins", after)]);
-  return h("div.change", h("div", h("strong", `${kind} ${name}`), changedBy && h("span.muted", ` · last edited by ${changedBy}`)), note && muted(note), fields.length > 0 && h("ul", fields.map(field)));
+  return fields.length > 0 && h("ul", fields.map(field));
+}
+
+/** @param {ObjectChange} object */
+function objectView({ kind, name, changedBy, note, fields }) {
+  return h("div.change", h("div", h("strong", `${kind} ${name}`), changedBy && h("span.muted", ` · last edited by ${changedBy}`)), note && muted(note), fieldList(fields));
+}
+
+/** @param {string[]} clusters */
+export function namesOf(clusters) {
+  return clusters.slice(0, MAX_NAMED_CLUSTERS).join(", ") + (clusters.length > MAX_NAMED_CLUSTERS ? ` and ${clusters.length - MAX_NAMED_CLUSTERS} more` : "");
 }
 
 /** @param {Diff} diff */
 export function diffView({ revision, groups }) {
   return groups.map(({ clusters, from, objects }) => {
-    const names = clusters.slice(0, MAX_NAMED_CLUSTERS).join(", ") + (clusters.length > MAX_NAMED_CLUSTERS ? ` and ${clusters.length - MAX_NAMED_CLUSTERS} more` : "");
+    const names = namesOf(clusters);
     const title = `${from === 0 ? `Revision ${revision} is the first` : `Revision ${from} → ${revision}`}${names && ` in ${names}`}`;
     return h("div.diff", h("h3", title), objects.length > 0 ? objects.map(objectView) : muted("Nothing changes."));
   });

@@ -1,10 +1,10 @@
 // One cluster: its conditions, zones, workloads and events, and cordon and drain.
 
-import { ApiError, CLUSTER_API, patchShown, pathOf, send, warningsOf, WORK_API } from "../api.js";
+import { CLUSTER_API, patchShown, pathOf, REPORTS, WORK_API } from "../api.js";
 import { h } from "../dom.js";
 import { byName, groupBy, NONE, pairs, quantity } from "../format.js";
 import { keyOf } from "../live.js";
-import { badge, button, chips, conditionTable, facts, heading, healthBadge, link, loaded, meter, muted, notice, pending, section, staleIf, table } from "../widgets.js";
+import { badge, button, chips, conditionTable, facts, heading, healthBadge, link, loaded, meter, muted, notice, reported, section, staleIf, table } from "../widgets.js";
 import { capacity, CLUSTERS, CORDON, DRAIN, hasTaint, heartbeats, isSameTaint, isStale, providerOf, readiness, zonesOf } from "./cluster-state.js";
 import { eventSection } from "./events.js";
 import { emergencyStop, isPaused } from "./stop.js";
@@ -56,12 +56,22 @@ function workloadSection(page, cluster) {
   return section("Workloads", loaded(live, "the workloads of all namespaces", empty, view));
 }
 
+/** @param {Page} page @param {DrainPlan} plan */
+function planView(page, { rows, notes }) {
+  if (rows.length === 0) return h("p", "No workload would move.");
+  const lines = (/** @type {string[]} */ texts) => (texts.length > 0 ? texts.map((text) => h("div.nowrap", text)) : NONE);
+  return [
+    table(page, "The plan", rows, (row) => row.object, { Object: (row) => row.object, Replicas: (row) => lines(row.replicas), "Claims left": (row) => lines(row.claims), Plan: (row) => row.plan }),
+    notes.map((note) => h("p", note)),
+  ];
+}
+
 /** @param {Page} page @param {string} name @returns {import("../page.js").View} */
 export function clusterPage(page, name) {
   /** @type {import("../live.js").Live<Cluster>} */
   const live = page.watchOne(CLUSTERS, name, { view: "detail" });
   const lastHeartbeat = heartbeats(page);
-  /** What a drain would do, while it waits to be confirmed. @type {{lines?: string[], error?: ApiError} | undefined} */
+  /** When the plan of a drain was asked for, while that waits to be confirmed. @type {string | undefined} */
   let plan;
   const path = pathOf(CLUSTER_API, "clusters", { name });
   const stop = emergencyStop(page, name);
@@ -72,20 +82,9 @@ export function clusterPage(page, name) {
     return { spec: { taints: [...kept, ...wanted] } };
   }
 
-  /** Asks for the plan with a dry run. @param {Cluster} cluster */
-  async function planDrain(cluster) {
-    /** @type {NonNullable<typeof plan>} */
-    const asked = (plan = {});
-    page.update(true);
-    await send(path, { method: "PATCH", query: { dryRun: "All" }, body: withTaints(cluster, [CORDON, DRAIN]) }).then(
-      (response) => (asked.lines = warningsOf(response)),
-      (error) => (asked.error = ApiError.from(error)),
-    );
-    page.update(true);
-  }
-
-  function cancelDrain() {
-    plan = undefined;
+  /** @param {boolean} isAsked */
+  function askDrain(isAsked) {
+    plan = isAsked ? String(Date.now()) : undefined;
     page.update(true);
   }
 
@@ -102,7 +101,7 @@ export function clusterPage(page, name) {
       hasTaint(cluster, CORDON) || hasTaint(cluster, DRAIN)
         ? button(page, "Uncordon", () => setTaints(cluster, [], `Cluster ${name} takes workloads again.`))
         : button(page, "Cordon", () => setTaints(cluster, [CORDON], `Cluster ${name} takes no new workloads.`)),
-      !hasTaint(cluster, DRAIN) && button(page, "Drain…", () => planDrain(cluster)),
+      !hasTaint(cluster, DRAIN) && button(page, "Drain…", () => askDrain(true)),
       stop.buttons({ canPause: !isPaused(cluster), canResume: isPaused(cluster) }),
     ];
   }
@@ -110,12 +109,12 @@ export function clusterPage(page, name) {
   /** @param {Cluster} cluster */
   function drainQuestion(cluster) {
     return notice("warn", [
-      h("p", `Draining moves the workloads of ${name} to other clusters. Each leaves once its replacement serves. A duplicated workload that no further cluster can take is deleted here without a replacement.`),
-      !plan?.lines ? pending(plan?.error, "the plan") : plan.lines.length > 0 ? h("ul.plan", { "aria-label": "The plan" }, plan.lines.map((line) => h("li", line))) : h("p", "No workload would move."),
+      h("p", `Draining moves the workloads of ${name} to other clusters. Each leaves once its replacement is available. A duplicated workload that no further cluster can take is deleted here without a replacement.`),
+      reported(page.ask(`${REPORTS}/drain`, { query: { cluster: name, asked: plan ?? "" } }), "the plan", (/** @type {DrainPlan} */ value) => planView(page, value)),
       h(
         "div.actions",
         button(page, `Drain ${name}`, () => setTaints(cluster, [CORDON, DRAIN], `Cluster ${name} is being drained.`), { style: "primary" }),
-        button(page, "Cancel", cancelDrain),
+        button(page, "Cancel", () => askDrain(false)),
       ),
     ]);
   }

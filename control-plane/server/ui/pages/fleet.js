@@ -2,7 +2,7 @@
 
 import { h } from "../dom.js";
 import { byName, compareText, count, NONE, pairs, quantity } from "../format.js";
-import { badge, heading, link, loaded, muted, search } from "../widgets.js";
+import { badge, heading, link, loaded, muted, search, select } from "../widgets.js";
 import { capacity, heartbeats, providerOf, readiness, watchClusters } from "./cluster-state.js";
 
 export const LIST_CLUSTERS = { verb: "list", group: "cluster.karmada.io", resource: "clusters" };
@@ -37,6 +37,14 @@ function matcher(text) {
     });
 }
 
+/** @type {Record<string, (cluster: Cluster) => boolean>} */
+const STATES = {
+  Any: () => true,
+  "Needs attention": (cluster) => readiness(cluster).tone !== "good",
+  "Not ready": (cluster) => readiness(cluster).tone === "bad",
+  Ready: (cluster) => readiness(cluster).text.startsWith("Ready"),
+};
+
 /** @param {Cluster[]} clusters @param {{title: string, isReversed: boolean}} order */
 function arrange(clusters, { title, isReversed }) {
   const keyed = clusters.map((cluster) => ({ cluster, key: COLUMNS[title]?.(cluster) ?? "" }));
@@ -57,9 +65,9 @@ function totals(clusters, isLoaded) {
 export function fleetPage(page) {
   const live = watchClusters(page);
   const lastHeartbeat = heartbeats(page);
-  let filter = "";
+  let [filter, state] = ["", "Any"];
   let order = { title: "Readiness", isReversed: false };
-  let shown = { version: -1, filter, order, rows: /** @type {Cluster[]} */ ([]), totals: /** @type {string | false} */ (false) };
+  let shown = { version: -1, filter, state, order, rows: /** @type {Cluster[]} */ ([]), totals: /** @type {string | false} */ (false) };
   for (const type of ["scroll", "resize"]) addEventListener(type, () => page.update(true), { signal: page.signal, passive: true });
 
   /** @param {Cluster} item @param {number} index */
@@ -109,14 +117,18 @@ export function fleetPage(page) {
   }
 
   return () => {
-    if (shown.version !== live.version || shown.filter !== filter || shown.order !== order) {
-      shown = { version: live.version, filter, order, rows: arrange(live.items.filter(matcher(filter)), order), totals: totals(live.items, live.isLoaded) };
+    if (shown.version !== live.version || shown.filter !== filter || shown.state !== state || shown.order !== order) {
+      shown = { version: live.version, filter, state, order, rows: arrange(live.items.filter(matcher(filter)).filter((cluster) => STATES[state]?.(cluster)), order), totals: totals(live.items, live.isLoaded) };
     }
     const box = search("Search clusters", "Name, region or label=value", (text) => {
       filter = text;
       page.update(true);
     });
+    const states = select("State", Object.keys(STATES), state, (chosen) => {
+      state = chosen;
+      page.update(true);
+    });
     const empty = ["No cluster has joined yet. ", link(["add-cluster"], "Add a cluster"), "."];
-    return [heading("Fleet", shown.totals, Boolean(shown.totals || filter) && box), h("section", loaded(live, "the clusters", empty, grid))];
+    return [heading("Fleet", shown.totals, Boolean(shown.totals || filter) && [states, box]), h("section", loaded(live, "the clusters", empty, grid))];
   };
 }

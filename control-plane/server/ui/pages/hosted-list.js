@@ -27,7 +27,7 @@ export function syncState(hosted) {
   const held = heldOperations.filter((operation) => !operation.confirmed);
   if (credentials?.status === "False") return { tone: "bad", text: "No valid credential", reason: credentials.message };
   if (conflicts.length > 0) return { tone: "bad", text: count(conflicts.length, "conflict") };
-  if (held.length > 0) return { tone: "warn", text: count(held.length, "held operation") };
+  if (held.length > 0) return { tone: "warn", text: `${count(held.length, "operation")} to confirm` };
   if (hosted.metadata.deletionTimestamp) return { tone: "warn", text: "Being deleted", reason: synced?.status === "True" ? undefined : synced?.message };
   if (hosted.metadata.generation !== hosted.status?.observedGeneration) return { tone: "warn", text: "Not reconciled yet" };
   if (synced?.status === "True") return { tone: "good", text: "In sync" };

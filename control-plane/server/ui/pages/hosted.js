@@ -49,7 +49,7 @@ function resolution(page, hosted, { path, desired, upstream, reason = "" }, isCo
   const take = choose("Take cloud's", "Upstream", `The cloud's value of ${path} will be written to the spec.`);
   if (chosen?.keep === "Upstream" && (canAdopt || !isConflict)) return badge("neutral", "Taking cloud's…");
   // A choice whose push is held, or has failed, can be taken back.
-  if (!isConflict) return h("div.actions", badge("warn", reason.startsWith("held") ? "Held" : "To be pushed"), chosen && conditionOf(hosted, "Updating")?.status !== "True" && take);
+  if (!isConflict) return h("div.actions", badge("warn", /^(held|awaiting)/.test(reason) ? "Awaiting confirmation" : "To be pushed"), chosen && conditionOf(hosted, "Updating")?.status !== "True" && take);
   if (chosen && EITHER_SIDE.test(reason)) return badge("neutral", "Keeping mine…");
   if (!mayEdit(page, hosted)) return badge("bad", "In conflict");
   const keep = reason.startsWith("removed from")
@@ -85,7 +85,7 @@ function heldSection(page, hosted) {
   const confirm = (/** @type {(typeof held)[number]} */ { id, path }) => {
     if (confirmed.includes(id)) return badge("good", "Confirmed");
     const onclick = () => annotate(page, hosted, { [CONFIRM]: [...confirmed, id].join(",") }, `The change of ${path} is confirmed.`);
-    return mayEdit(page, hosted) ? button(page, "Confirm", onclick, { label: `Confirm: ${path}`, style: "danger" }) : badge("warn", "Held");
+    return mayEdit(page, hosted) ? button(page, "Confirm", onclick, { label: `Confirm: ${path}`, style: "danger" }) : badge("warn", "Awaiting confirmation");
   };
   return section(
     "Held operations",

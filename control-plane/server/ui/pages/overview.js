@@ -1,4 +1,4 @@
-// The first page: all that needs a person, with the next step.
+// The first page: all that needs attention, with the next step.
 
 import { h } from "../dom.js";
 import { ago, count } from "../format.js";
@@ -41,7 +41,7 @@ function tiles({ problemCount, states, readyClusters, clusters }) {
   return [
     h(
       "div.tiles",
-      tile(problemCount > 0 ? "bad" : "good", String(problemCount), problemCount === 1 ? "problem needs a person" : "problems need a person", "overview"),
+      tile(problemCount > 0 ? "bad" : "good", String(problemCount), problemCount === 1 ? "problem needs attention" : "problems need attention", "overview"),
       typeof clusters === "number" && tile(readyClusters === clusters ? "good" : "bad", `${readyClusters} of ${clusters}`, "clusters are Ready", "clusters"),
       tile((states.Healthy ?? 0) === total ? "good" : "warn", `${states.Healthy ?? 0} of ${total}`, "objects are healthy", "workloads"),
     ),
@@ -59,8 +59,8 @@ export function overviewPage(page) {
       tiles(status),
       clusters === 0 && notice("neutral", ["No cluster has joined yet. ", link(["add-cluster"], "Add a cluster"), "."]),
       section(
-        "What needs a person",
-        problemCount === 0 ? h("p", badge("good", "Nothing needs a person.")) : h("ul.problems", problems.map((problem) => problemItem(problem, typeof clusters === "number"))),
+        "What needs attention",
+        problemCount === 0 ? h("p", badge("good", "Nothing needs attention.")) : h("ul.problems", problems.map((problem) => problemItem(problem, typeof clusters === "number"))),
         problemCount > problems.length && muted(`${problemCount - problems.length} more are not shown.`),
       ),
     ];

@@ -15,6 +15,7 @@ const STATES = {
   RolledBack: ["warn", "Rolled back"],
   RolloutPaused: ["warn", "Rollout paused"],
   OutOfSync: ["warn", "Out of sync"],
+  QuotaExceeded: ["warn", "Quota exceeded"],
   NeedsApproval: ["warn", "Needs approval"],
   NoPolicy: ["warn", "No policy"],
   ClusterNotReady: ["warn", "Cluster not ready"],
@@ -29,7 +30,7 @@ const STATES = {
   DrainBlocked: ["warn", "Drain blocked"],
   CertificateExpires: ["warn", "Certificate expires"],
   CredentialsInvalid: ["bad", "No valid credential"],
-  OperationHeld: ["warn", "Operation held"],
+  OperationHeld: ["warn", "Awaiting confirmation"],
   AutoscalingImpaired: ["warn", "Autoscaling impaired"],
   ScheduledScalingFailed: ["warn", "Scheduled scaling failed"],
   NotSynced: ["warn", "Not in sync"],
@@ -50,6 +51,9 @@ export function toneOf(state) {
 export function urgency(state) {
   return Object.keys(STATES).indexOf(state);
 }
+
+/** The states of templates, with the words for each. */
+export const TEMPLATE_STATES = Object.entries(STATES).slice(0, urgency("Healthy") + 1).map(([state, [, text]]) => ({ state, text }));
 
 /** @param {string} state @param {Tone} [tone] */
 export function stateBadge(state, tone = toneOf(state)) {

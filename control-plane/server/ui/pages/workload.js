@@ -4,9 +4,11 @@ import { pathOf, PLACEMENT_API, WORK_API } from "../api.js";
 import { h } from "../dom.js";
 import { ago, count } from "../format.js";
 import { facts, heading, link, loaded, muted, notice, pending, section, table } from "../widgets.js";
+import { workloadActions } from "./actions.js";
 import { timelineSection } from "./changes.js";
 import { clusterName, copySections } from "./copies.js";
 import { eventSection } from "./events.js";
+import { inspection } from "./inspect.js";
 import { podSections } from "./pods.js";
 import { rolloutSection } from "./rollout.js";
 import { spreadSection } from "./spread.js";
@@ -44,7 +46,7 @@ function autoscalerSection({ name, minReplicas, maxReplicas, metrics, lastDecisi
 export function workloadPage(page, scope, name) {
   const [namespace, prefix] = scope === CLUSTER_SCOPED ? [undefined, "cluster"] : [scope, ""];
   const query = { namespace: namespace ?? "", name };
-  const [pods, copies] = [podSections(page), copySections(page, query)];
+  const [pods, copies, actions, inspect] = [podSections(page), copySections(page, query), workloadActions(page, query), inspection(page, query)];
 
   /** @param {WorkloadReport} report @param {import("../dom.js").Child} rollout */
   function boundSections(report, rollout) {
@@ -76,8 +78,10 @@ export function workloadPage(page, scope, name) {
     const rollout = binding && rolloutSection(page, namespace, binding, report, query);
     const isTold = rollout && ["NeedsApproval", "RolledBack", "RolloutPaused", "RollingOut"].includes(state);
     return [
-      heading(report.name, [stateBadge(state), kind, namespace && [" in ", link(["workloads", namespace], namespace)], about]),
+      heading(report.name, [stateBadge(state), kind, namespace && [" in ", link(["workloads", namespace], namespace)], about], [inspect.buttons(report), actions.buttons(report)]),
+      actions.question(report),
       message && !isTold && notice(toneOf(state), [message, !binding && h("small", `Next: ${nextStep}`)]),
+      inspect.section(report),
       binding && boundSections(report, rollout),
     ];
   };

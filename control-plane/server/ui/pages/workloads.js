@@ -4,8 +4,9 @@ import { pathOf, WORK_API } from "../api.js";
 import { h } from "../dom.js";
 import { byName, compareText, NONE } from "../format.js";
 import { keyOf } from "../live.js";
-import { address, heading, link, loaded, muted, notice, search, select, table } from "../widgets.js";
+import { address, heading, link, loaded, muted, notice, select, table } from "../widgets.js";
 import { applicationView } from "./application.js";
+import { templateFilter } from "./filter.js";
 import { CLUSTER_SCOPED, stateBadge, templateLink, urgency } from "./state.js";
 
 /** This stands in an address where a namespace would. */
@@ -27,12 +28,13 @@ export function workloadsPage(page, chosen) {
   /** @type {() => import("../live.js").Live<BindingSummary>} */
   const watchBindings = () => page.watch(pathOf(WORK_API, scope === ALL ? "resourcebindings" : "clusterresourcebindings"), { view: "summary" });
   const list = () => loaded(watchBindings(), "these workloads", "No policy has placed anything here yet.", view);
-  let filter = "";
+  const filter = templateFilter(page, application ? scope : "");
 
   /** @param {BindingSummary[]} all */
   function view(all) {
+    const matches = filter.predicate();
     const bindings = all
-      .filter(({ spec: { resource } }) => `${resource.kind} ${resource.namespace}/${resource.name}`.toLowerCase().includes(filter))
+      .filter(({ spec, summary }) => matches({ ...spec.resource, state: summary.state }))
       .sort((a, b) => urgency(a.summary.state) - urgency(b.summary.state) || compareText(a.metadata.namespace ?? "", b.metadata.namespace ?? "") || byName(a, b));
     if (bindings.length === 0) return muted("No workload matches the search.");
     return table(page, "Workloads", bindings, keyOf, {
@@ -40,7 +42,7 @@ export function workloadsPage(page, chosen) {
       Namespace: ({ metadata: { namespace } }) => (namespace ? link(["workloads", namespace], namespace) : NONE),
       Kind: (binding) => binding.spec.resource.kind,
       State: ({ summary: { state, message } }) => [stateBadge(state), message && state !== "Deleting" && h("small", message)],
-      Replicas: (binding) => binding.spec.replicas || NONE,
+      Replicas: ({ summary }) => summary.replicas || NONE,
       "Healthy clusters": ({ summary }) => `${summary.healthy} of ${summary.clusters}`,
     });
   }
@@ -50,10 +52,7 @@ export function workloadsPage(page, chosen) {
     const scopes = new Set([...(hasAllNamespaces ? [ALL] : []), ...namespaces, ...(mayListClusterScoped ? [CLUSTER_SCOPED] : []), scope]);
     const controls = [
       select("Namespace", [...scopes], scope, (next) => location.assign(address(["workloads", next]))),
-      search("Search workloads", "Name or kind", (text) => {
-        filter = text.trim().toLowerCase();
-        page.update(true);
-      }),
+      filter.controls(),
     ];
     return [heading("Workloads", undefined, controls), h("section", application ? application(filter) : list()), scope === ALL && muted("Workloads without a policy are on the page of their namespace, and cluster-scoped objects have an entry of their own in the list above.")];
   };

@@ -92,7 +92,7 @@ fn the_dependency_of_a_revision_that_was_rolled_back_gets_no_unapproved_edit() {
         canary.wait_for_value(WEB, IMAGE, "app").await;
 
         hub.patch(SECOND, json!({"data": {"value": "2"}})).await;
-        let why = "a staged rollout keeps an earlier revision there";
+        let why = "a staged rollout keeps an earlier revision";
         hub.wait_for_text(&binding("second-configmap"), why).await;
         canary.assert_stays(SECOND, "/data/value", "1").await;
         hub.approve(&approval(3, "canary")).await;

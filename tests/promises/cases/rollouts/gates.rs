@@ -198,7 +198,7 @@ fn the_dependency_of_a_leaving_copy_changes_only_inside_the_window_of_its_stage(
             .await;
 
         hub.patch(SETTINGS, json!({"data": {"value": "2"}})).await;
-        let why = "m2 (the copy is leaving, and waits for the window of stage production";
+        let why = "m2 (the workload is leaving, and waits for the window of stage production";
         hub.wait_for_text(ROLLOUT, why).await;
         production.assert_stays(SETTINGS, "/data/value", "1").await;
         hub.apply(&strategy("", "", "")).await;

@@ -70,7 +70,7 @@ fn a_new_selector_reaches_a_cluster_after_the_pods_that_it_selects() {
         fleet.m[0].wait_for_value(SERVICE, VERSION, "b").await;
         hub.wait_for_text(
             SERVICE_BINDING,
-            "m2 (it keeps an earlier selector for the pods of Deployment web)",
+            "In m2, it keeps an earlier selector for the pods of Deployment web",
         )
         .await;
         production.assert_stays(SERVICE, VERSION, "a").await;
@@ -182,7 +182,7 @@ fn a_revision_needs_no_address_that_the_stable_one_lacked() {
 
         hub.apply(&service("edge", "LoadBalancer")).await;
         let edge = binding("edge-service");
-        hub.wait_for_text(&edge, "It is not healthy in m1, m2")
+        hub.wait_for_text(&edge, "In m1 and m2, it is not healthy")
             .await;
         hub.label("v1/services/edge", "renewed", "yes").await;
         fleet.m[1]
@@ -235,8 +235,7 @@ fn a_service_waits_with_pods_that_a_quota_holds() {
         let (hub, canary) = (&fleet.hub, &fleet.m[0]);
         hub.apply("{apiVersion: policy.karmada.io/v1alpha1, kind: FederatedResourceQuota, metadata: {name: team}, spec: {overall: {cpu: 3}}}").await;
         hub.apply(&labelled("a", &requesting(2, "next"))).await;
-        hub.wait_for_text(ROLLOUT, "a quota holds the revision back")
-            .await;
+        hub.wait_for_text(ROLLOUT, "a quota blocks").await;
         hub.patch(
             SERVICE,
             json!({"spec": {"ports": [{"port": 80, "targetPort": 9090}]}}),

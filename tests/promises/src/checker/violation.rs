@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::history::Time;
 
-/// A way to break a promise. docs/concepts/promises.md states the promises.
+/// A way to break a promise. docs/guarantees.md states them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Rule {
     ClaimDeleted,

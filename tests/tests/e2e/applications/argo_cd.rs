@@ -159,7 +159,7 @@ async fn configure(home: &ApiServer, fleet: &Fleet) {
     )).await;
 }
 
-/// Returns the policy of docs/operations/gitops.md, with further fields of its spec.
+/// Returns the policy of docs/guides/gitops.md, with further fields of its spec.
 fn policy(spec: &str) -> String {
     format!(
         "{{apiVersion: policy.karmada.io/v1alpha1, kind: PropagationPolicy,

@@ -167,7 +167,8 @@ async fn a_quota_that_holds_the_first_replicas_back_does_not_scale_to_zero() {
     fleet.apply_policy(WIDGETS, "m1", "", "").await;
     m1.wait_for_object(WIDGET).await;
     hub.apply(&widget(&format!("size: 10, {pod}"))).await;
-    hub.wait_for_text(&binding("web-widget"), "held back").await;
+    hub.wait_for_text(&binding("web-widget"), "blocked until it fits")
+        .await;
     m1.assert_stays(WIDGET, "/spec/size", Value::Null).await;
 }
 

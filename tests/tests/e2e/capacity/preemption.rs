@@ -127,7 +127,7 @@ async fn a_replica_that_has_lost_its_node_preempts_although_no_victim_can_help_i
               overriders: {{plaintext: [{{operator: replace, path: /spec/template/spec/containers/0/image, value: 'endless:2'}}]}}}}]}}}}"
         );
         hub.apply(&update).await;
-        let pending = format!("{cluster} (Deployment");
+        let pending = format!("{cluster}, pods are Unschedulable");
         (hub.wait_for_text(&binding("urgent-deployment"), &pending)).await;
     }
     m1.assert_stays(

@@ -112,7 +112,7 @@ async fn an_approver_sees_the_diff_without_secrets_and_rejects_or_approves() {
     fleet.m[1].wait_for_value(WEB, IMAGE, "app:3").await;
     assert_eq!(
         admin
-            .sees("status -n $NS", &["Nothing needs a person."])
+            .sees("status -n $NS", &["Nothing needs attention."])
             .await
             .code,
         Some(0)
@@ -128,7 +128,10 @@ async fn an_approver_sees_the_diff_without_secrets_and_rejects_or_approves() {
     tokio::time::sleep(std::time::Duration::from_secs(1)).await;
     hub.run("rollout undo deployment/web --to-revision=1").await;
     let history = admin
-        .sees("history deploy/web -n $NS", &["used again, as revision 4"])
+        .sees(
+            "history deploy/web -n $NS",
+            &["used again, as kubectl's revision 4"],
+        )
         .await;
     assert_has(history.stdout.lines().last().unwrap(), &["used again"]);
 }

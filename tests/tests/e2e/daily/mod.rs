@@ -2,6 +2,7 @@
 
 mod changes;
 mod forms;
+mod incident;
 mod problems;
 
 use std::path::{Path, PathBuf};

@@ -30,7 +30,7 @@ async fn command_table_and_gauge_agree_on_each_state() {
     let clean = admin
         .sees(
             "status -n $NS",
-            &["Nothing needs a person. 1 of 1 clusters are Ready."],
+            &["Nothing needs attention. 1 of 1 clusters are Ready."],
         )
         .await;
     assert_eq!(clean.code, Some(0));
@@ -77,7 +77,7 @@ async fn command_table_and_gauge_agree_on_each_state() {
     assert_has(
         &status.stdout,
         &[
-            "3 problems need a person",
+            "3 problems need attention",
             &format!("Next: kubectl evenkeel why configmap/nowhere -n {namespace}"),
         ],
     );
@@ -165,7 +165,7 @@ async fn a_dead_cluster_is_one_problem_and_its_failover_stays_in_the_history() {
         )
         .await;
     admin
-        .sees("status -n $NS", &["Nothing needs a person.", "2 Healthy"])
+        .sees("status -n $NS", &["Nothing needs attention.", "2 Healthy"])
         .await;
     let copies = &admin.json("where deploy/web -n $NS").await["clusters"];
     assert_eq!(
@@ -195,7 +195,7 @@ async fn a_dead_cluster_is_one_problem_and_its_failover_stays_in_the_history() {
                 "Cluster m2: NotReady",
                 "Affects:",
                 "settings",
-                "1 problem needs a person. 1 of 2 clusters",
+                "1 problem needs attention. 1 of 2 clusters",
             ],
         )
         .await;
@@ -253,7 +253,7 @@ async fn old_pods_and_what_blocks_a_drain_are_named() {
     admin
         .sees(
             "drain m1 --dry-run",
-            &["db: would block the drain: The replacement in m2"],
+            &["/db ", "would block the drain: The replacement in m2"],
         )
         .await;
     assert_eq!(admin.ask("drain m1 --timeout 1s").await.code, Some(1));

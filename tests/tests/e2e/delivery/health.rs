@@ -30,7 +30,7 @@ async fn a_rejection_in_one_cluster_shows_on_the_binding_and_the_template() {
         .hub
         .wait_for_text(
             &binding("w-widget"),
-            "a failure in m2 (Accepted=False: Listeners)",
+            "In m2, its controller reports a failure: Accepted=False: Listeners",
         )
         .await;
     fleet
@@ -53,7 +53,7 @@ async fn a_pause_in_the_member_is_named() {
         .hub
         .wait_for_text(
             &binding("web-deployment"),
-            "m1 (the Deployment is paused there)",
+            "In m1, the Deployment is paused",
         )
         .await;
 }

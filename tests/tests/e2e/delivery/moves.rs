@@ -44,7 +44,7 @@ async fn directly_waits_until_the_old_pods_have_ended() {
             .hub
             .wait_for_condition(&binding("db-statefulset"), "Moving", "True")
             .await,
-        "The copy in m1 waits for its pods to end."
+        "The StatefulSet in m1 waits for its pods to end."
     );
     fleet.m[0]
         .assert_stays(SECRET, "/metadata/name", "registry")
@@ -229,7 +229,7 @@ async fn a_stuck_drain_is_aborted_or_forced() {
         &run("drain m1 --dry-run").await.unwrap(),
         &[
             "/web: would block the drain",
-            "m1 (untolerated taint(s) cluster.evenkeel.io/drain",
+            "Its policy allows only m1, which is being drained",
             "is unchanged",
         ],
     );
@@ -252,7 +252,7 @@ async fn a_stuck_drain_is_aborted_or_forced() {
         .hub
         .wait_for_text(
             &binding("web-deployment"),
-            "waits for the replacement in m2 to serve",
+            "waits for the replacement in m2 to be available",
         )
         .await;
     fleet.hub.run("set image deployment/web app=fixed").await;

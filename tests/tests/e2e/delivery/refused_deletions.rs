@@ -39,7 +39,7 @@ async fn moved_and_failing() -> (Fleet, Value) {
 
 async fn held() -> Fleet {
     let (fleet, uid) = moved_and_failing().await;
-    let why = "serves 2 replicas, and is deleted once as many serve elsewhere";
+    let why = "has 2 available replicas, and is deleted once as many are available elsewhere";
     (fleet.hub.wait_for_text(&binding("web-deployment"), why)).await;
     fleet.m[0].run("label deployment web frozen-").await;
     fleet.m[0].assert_stays(WEB, "/metadata/uid", uid).await;

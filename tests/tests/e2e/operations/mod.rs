@@ -29,7 +29,17 @@ pub async fn remote(control_plane: &ControlPlane, arguments: &str) -> Result<Str
     command
         .args(arguments.split(' '))
         .env("EVENKEEL_KUBECONFIG", control_plane.admin_kubeconfig());
-    printed(&command.kill_on_drop(true).output().await.unwrap())
+    let text = printed(&command.kill_on_drop(true).output().await.unwrap());
+    text.map(|text| text.lines().map(fold_plan).collect::<Vec<_>>().join("\n") + "\n")
+}
+
+/// Turns a row of a drain's plan into `OBJECT: PLAN`, because the widths of its columns vary.
+fn fold_plan(line: &str) -> String {
+    let parts = line.split_once("   ").zip(line.rsplit_once("   would "));
+    parts.map_or_else(
+        || line.to_owned(),
+        |((object, _), (_, plan))| format!("{object}: would {plan}"),
+    )
 }
 
 #[track_caller]

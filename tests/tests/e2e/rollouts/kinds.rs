@@ -186,7 +186,8 @@ async fn a_revision_is_not_blamed_for_a_budget_that_lacked_pods_before() {
         .await;
     (fleet.apply_policy("policy/v1/PodDisruptionBudget", "m1, m2", "", STAGED)).await;
     let own = "work.karmada.io/v1alpha2/resourcebindings/web-poddisruptionbudget";
-    hub.wait_for_text(own, "allows no eviction), m2 (").await;
+    hub.wait_for_text(own, "In m1 and m2, it has fewer healthy pods")
+        .await;
     hub.run("label poddisruptionbudget web release=2").await;
     (fleet.m[1].wait_for_value(BUDGET, "/metadata/labels/release", "2")).await;
 }

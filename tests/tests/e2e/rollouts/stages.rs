@@ -74,7 +74,7 @@ async fn a_bad_image_reaches_only_the_canary_and_is_rolled_back() {
             "exceeded its progress deadline",
             "failed in stage canary",
             "rolled back to revision 1",
-            "Cluster m1",
+            "because in m1",
             "ImagePullBackOff",
         ];
         assert_has(&printed.stderr, &parts);
@@ -96,7 +96,7 @@ async fn a_bad_image_reaches_only_the_canary_and_is_rolled_back() {
             "ImagePullBackOff",
         ],
     );
-    hub.wait_for_event("Deployment", "RolloutRolledBack", "Cluster m1")
+    hub.wait_for_event("Deployment", "RolloutRolledBack", "because in m1")
         .await;
     hub.wait_for_event("StagedRollout", "RolloutStageStarted", "canary")
         .await;
@@ -457,8 +457,11 @@ async fn a_service_gets_its_new_selector_in_the_stage_that_gets_the_pods() {
 
     hub.apply(&release("b")).await;
     canary.wait_for_value(service, selected, "b").await;
-    hub.wait_for_text(&binding("web-service"), "m2 (it keeps an earlier selector")
-        .await;
+    hub.wait_for_text(
+        &binding("web-service"),
+        "In m2, it keeps an earlier selector",
+    )
+    .await;
     assert_eq!(production.field(service, selected).await, "a");
     // The two objects may start one revision or two.
     let revision = hub.field(ROLLOUT, "/status/revision").await;

@@ -375,7 +375,10 @@ async fn a_workload_that_waits_for_quota_gets_what_another_one_frees() {
         .put(&[deployment("b", 3, "1"), policy("b", &json!({}))])
         .await;
     let waiting = "work.karmada.io/v1alpha2/resourcebindings/b-deployment";
-    fleet.hub.wait_for_text(waiting, "held back").await;
+    fleet
+        .hub
+        .wait_for_text(waiting, "blocked until it fits")
+        .await;
 
     let status = fleet
         .simulate(json!({"apply": [deployment("a", 2, "1")]}))

@@ -242,10 +242,10 @@ async fn findings_block_a_failure_pauses_and_a_deletion_ends_the_drain() {
     assert_has(
         &plan,
         &[
-            "Block blue-finding-kubelet-version-skew-1-35: The cloud finds",
-            "Block green-not-survivable-",
+            "Failed check blue-finding-kubelet-version-skew-1-35: The cloud finds",
+            "Failed check green-not-survivable-",
             "Deployment evenkeel-test",
-            "Block lisbon-not-offered-1-36",
+            "Failed check lisbon-not-offered-1-36",
             "MAINTENANCE_EXCLUSION_NO_UPGRADES",
         ],
     );

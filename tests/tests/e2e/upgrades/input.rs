@@ -97,7 +97,7 @@ async fn bad_input_names_its_field_and_what_has_no_effect_is_warned_of() {
             "rolloutStrategyName: staged, confirmedBlocks: [typo]",
         ))
         .await,
-        "no block with the ID",
+        "no failed check with the ID",
     );
     hub.assert_rejects(r#"patch fleetupgrade next --subresource=status --type=merge -p {"status":{"approvals":[{"stage":"production"}]}}"#, "only the control plane").await;
 }

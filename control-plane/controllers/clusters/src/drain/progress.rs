@@ -8,6 +8,7 @@ use evenkeel_shared::{
     condition,
     delivery::IN_SYNC,
     moves::MOVING,
+    state::WorkloadState,
     taint, well_known,
 };
 use k8s_openapi::api::core::v1::Taint;
@@ -75,7 +76,10 @@ fn progress(binding: &ResourceBinding, (cluster, value): Drain<'_>) -> Option<Pr
             .map_or("", |one| &one.message)
     };
     let scheduled = message(well_known::SCHEDULED);
-    let awaited = message(MOVING).split_once(&format!("The copy in {cluster} waits for "));
+    let awaited = message(MOVING).split_once(&format!(
+        "The {} in {cluster} waits for ",
+        spec.resource.kind
+    ));
     let first_sentence = |text: &str| {
         let sentence = text.split(". The ").next().unwrap_or(text);
         sentence.trim_end_matches('.').to_owned()
@@ -109,17 +113,30 @@ fn progress(binding: &ResourceBinding, (cluster, value): Drain<'_>) -> Option<Pr
         _ if !is_target && message(well_known::FULLY_APPLIED).contains("No cluster takes over") => {
             leaving("cannot move: no cluster takes over its part of the Job")
         }
-        _ if !is_target && message(IN_SYNC).contains(&format!(" {cluster} (")) => leaving(
-            &format!("waiting for the agent to delete it. {}", message(IN_SYNC)),
-        ),
+        _ if !is_target
+            && message(IN_SYNC)
+                .split([' ', ','])
+                .any(|word| word == cluster) =>
+        {
+            leaving(&format!(
+                "waiting for the agent to delete it. {}",
+                message(IN_SYNC)
+            ))
+        }
         _ if !is_target => leaving("waiting for the agent to delete it"),
         _ if scheduled.contains("has finished") => Progress::Stays("it has finished"),
         (_, Some(None)) => Progress::Stays(TOLERATED),
-        _ if ["is on hold", "placement is kept"]
+        _ if [") is blocked: ", "placement is kept"]
             .iter()
             .any(|cause| scheduled.contains(cause)) =>
         {
-            leaving(&format!("cannot move: {scheduled}"))
+            let ready = (binding.status.iter())
+                .find_map(|status| condition::find(&status.conditions, well_known::READY));
+            let short = ready.filter(|one| one.reason == WorkloadState::Unplaced.to_string());
+            leaving(&format!(
+                "cannot move: {}",
+                short.map_or(scheduled, |one| &one.message)
+            ))
         }
         (_, Some(Some(seconds))) => leaving(&format!("{TOLERATED} for {seconds}s")),
         (_, None) => leaving("waiting for eviction"),

@@ -1,4 +1,4 @@
-//! Carries out FleetUpgrades. The decisions are in `evenkeel_upgrade`. See docs/concepts/kubernetes-upgrades.md.
+//! Carries out FleetUpgrades. The decisions are in `evenkeel_upgrade`. See docs/reference/fleetupgrade.md.
 //!
 //! - `view`: the fleet as the planner reads it
 //! - `inspector`: makes the checks of one cluster, and `checks` schedules and keeps them

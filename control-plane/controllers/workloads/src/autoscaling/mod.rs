@@ -1,4 +1,4 @@
-//! Autoscaling over all clusters. The decisions are in `evenkeel_autoscaling`. See docs/concepts/autoscaling.md.
+//! Autoscaling over all clusters. The decisions are in `evenkeel_autoscaling`. See docs/reference/federatedhpa.md.
 //!
 //! - `controller`: the FederatedHPA controller
 //! - `cron`: the CronFederatedHPA controller

@@ -265,7 +265,9 @@ fn event_message(eviction: &EvictionEvent) -> String {
     } = eviction;
     let prefix = match eviction.transition {
         Transition::Started => "Evicting from cluster",
-        Transition::Ended(EndReason::Replaced) => "The other clusters serve; evicted from cluster",
+        Transition::Ended(EndReason::Replaced) => {
+            "The replacements are available; evicted from cluster"
+        }
         Transition::Ended(EndReason::TimedOut) => "Grace period expired; evicted from cluster",
         Transition::Ended(EndReason::Purged) => "Evicted with purgeMode Directly from cluster",
         Transition::Ended(EndReason::Released) if eviction.reason == PREEMPTED => {

@@ -235,7 +235,14 @@ impl Scheduler {
 
     /// A request that names a default changes the authorship of a template, and not the template.
     fn authorship_changed(&self, event: &Event) {
-        if let Some(template) = authorship::subject(&event.object) {
+        let previous = event
+            .previous
+            .as_deref()
+            .filter(|_| event.kind == EventKind::Modified);
+        if authorship::concerns_delivery(&event.object, previous)
+            && let Some(template) = authorship::subject(&event.object)
+                .filter(|key| key.resource.group() != "policy.karmada.io")
+        {
             self.queue.add_all(self.inputs.staged_dependents(&template));
             self.queue.changed(&template, event, Cause::Template);
         }

@@ -1,4 +1,4 @@
-//! Checks the promises of docs/concepts/hosted-clusters.md on the real reconciler. A schedule mixes edits of both sides with refused,
+//! Checks the guarantees of docs/reference/hostedcluster.md on the real reconciler. A schedule mixes edits of both sides with refused,
 //! failed and slow operations, crashes, changed credentials, `replace`, a second object, deletions and restores.
 
 mod cloud;

@@ -48,6 +48,8 @@ pub struct Placed {
     pub binding: ResourceBinding,
     pub hold: Hold,
     pub(crate) goal: Goal,
+    /// Why the policy is not satisfied, in short. Report writes it.
+    pub(crate) problem: Option<String>,
 }
 
 /// How a placement has come about.
@@ -191,6 +193,7 @@ pub(crate) fn place(
         binding: order.binding,
         hold,
         goal,
+        problem: None,
     }
 }
 

@@ -41,6 +41,9 @@ use crate::{
 /// The reason of the Scheduled condition while the policy that claims the template cannot be decoded.
 const UNREADABLE_POLICY: &str = "PolicyUnreadable";
 
+pub(super) const NO_FAILOVER: &str =
+    "Failover is disabled; start the control plane with --failover.";
+
 impl fmt::Display for Blocker<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -67,18 +70,21 @@ impl<K> Nomination<K> {
             .map(|(victim, cluster)| format!("{victim} in {cluster}"))
             .collect();
         names.sort();
-        let message = &mut placed.goal.solution.decision.message;
-        *message = if names.is_empty() {
-            format!("{message} It waits for terminating pods to free their resources.")
+        let wait = if names.is_empty() {
+            "It waits for terminating pods to free their resources.".to_owned()
         } else {
-            format!("{message} It preempts {}.", join_truncated(names))
+            format!("It preempts {}.", join_truncated(names))
         };
+        placed.problem = Some(format!("No cluster has the free capacity for it. {wait}"));
+        let message = &mut placed.goal.solution.decision.message;
+        *message = format!("{message} {wait}");
         placed.goal.causes.requeue.within([RENEWAL_SECONDS]);
     }
 }
 
 /// Completes the solver's decision with all else that has shaped it.
 pub(crate) fn describe(facts: Facts<'_>, placed: &mut Placed) {
+    placed.problem = super::unplaced::describe(facts, placed);
     let (snapshot, binding, goal) = (facts.snapshot, &placed.binding, &placed.goal);
     let (mut reason, mut message) = match &goal.source {
         Source::Policy => (placed.decision().reason, describe_solution(facts, placed)),
@@ -105,7 +111,7 @@ pub(crate) fn describe(facts: Facts<'_>, placed: &mut Placed) {
         ),
     };
     if goal.causes.lacks_failover {
-        message += " Failover is disabled; start the control plane with --failover.";
+        message = format!("{message} {NO_FAILOVER}");
     }
     for held @ (due, obstacle) in &goal.causes.held {
         message.extend(describe_held(held, &binding.spec).map(|(sentence, _)| sentence));
@@ -129,7 +135,7 @@ pub(crate) fn describe(facts: Facts<'_>, placed: &mut Placed) {
     if let Some(why) = &goal.quota.refusal {
         (reason, message) = (
             quota::QUOTA_EXCEEDED,
-            format!("{why}. The change is held back until it fits."),
+            format!("{why}. The change is blocked until it fits."),
         );
     }
     if let Some((clusters, why)) = &goal.quota.autoscaled_beyond {

@@ -7,6 +7,7 @@ pub(crate) mod rollout;
 pub(crate) mod shortages;
 pub(crate) mod status;
 pub(crate) mod template;
+mod unplaced;
 mod whole_numbers;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -54,6 +55,9 @@ pub(crate) struct Progress {
     pub created: BTreeMap<String, Option<i64>>,
     /// A sentence for each copy that waits to go or to shrink.
     pub moving: Vec<String>,
+    /// The same in short, or why no move begins.
+    pub waits: Option<String>,
+    pub unplaced: Option<String>,
     pub earlier_selectors: BTreeMap<String, String>,
     /// The clusters in which the suspension of a workload keeps the object from its latest change.
     pub frozen: BTreeSet<String>,
@@ -64,7 +68,7 @@ impl Progress {
     /// Also moves the writes and their events into the plan.
     pub fn of(
         facts: Facts<'_>,
-        (revision, pace): (&Revision<'_>, &Pace<'_>),
+        (placed, revision, pace): (&Placed, &Revision<'_>, &Pace<'_>),
         (writes, rollout): (Writes, Outcome<'_>),
         plan: &mut Plan,
     ) -> Self {
@@ -114,7 +118,15 @@ impl Progress {
         Self {
             delivery,
             created: writes.created,
-            moving: moves::describe(pace),
+            moving: moves::describe(&facts.info.kind, pace),
+            waits: moves::summary(pace).or_else(|| {
+                placed
+                    .goal
+                    .causes
+                    .lacks_failover
+                    .then(|| decision::NO_FAILOVER.to_owned())
+            }),
+            unplaced: placed.problem.clone(),
             earlier_selectors: writes.earlier_selectors,
             frozen,
             rollout,

@@ -28,6 +28,7 @@ use crate::{
         },
         revise::replacement::Blocked,
     },
+    problem,
     status::join_truncated,
 };
 
@@ -91,7 +92,7 @@ impl fmt::Display for Wait {
             Self::Replacement(lacking) => {
                 return write!(
                     f,
-                    "the replacement in {} to serve",
+                    "the replacement in {} to be available",
                     join_truncated(lacking.clone())
                 );
             }
@@ -137,27 +138,45 @@ impl Blocked {
 }
 
 /// Returns a sentence for each copy that waits to go or to shrink, and for each replacement that cannot come.
-pub(super) fn describe(pace: &Pace<'_>) -> Vec<String> {
+pub(super) fn describe(kind: &str, pace: &Pace<'_>) -> Vec<String> {
     let blocked = pace
         .blocked
         .iter()
         .map(|(target, why)| why.describe(&target.name));
     let waits = (pace.waits.iter())
-        .map(|(cluster, wait)| format!("The copy in {cluster} waits for {wait}."));
+        .map(|(cluster, wait)| format!("The {kind} in {cluster} waits for {wait}."));
     let frozen = (pace.waits.iter())
         .filter(|(name, _)| {
             pace.targets.contains(name)
                 && matches!(pace.steps.get(name), Some(Step::Hold | Step::Stop))
         })
-        .map(|(name, _)| format!("The copy in {name} is not updated meanwhile."));
+        .map(|(name, _)| format!("The {kind} in {name} is not updated meanwhile."));
     let shrinking = (pace.handover.clusters.iter()).map(|(name, (kept, _))| {
-        format!("The copy in {name} keeps {kept} replicas until the other clusters serve theirs.")
+        format!("The {kind} in {name} keeps {kept} replicas until those of the other clusters are available.")
     });
     waits
         .chain(blocked)
         .chain(frozen)
         .chain(shrinking)
         .collect()
+}
+
+/// Says what the moves wait for. A replacement that cannot come is the cause of the other waits.
+pub(super) fn summary(pace: &Pace<'_>) -> Option<String> {
+    if let Some((target, why)) = pace.blocked.first() {
+        return Some(why.describe(&target.name));
+    }
+    let waits = (pace.waits.iter()).map(|(cluster, wait)| (cluster.to_string(), wait.to_string()));
+    let shrinking = (pace.handover.clusters.keys()).map(|name| {
+        (
+            name.clone(),
+            "the replicas of the other clusters to be available".to_owned(),
+        )
+    });
+    let waits: Vec<_> = waits.chain(shrinking).collect();
+    problem::describe(
+        (waits.iter()).map(|(cluster, what)| (cluster.as_str(), problem::Cause::Waits(what))),
+    )
 }
 
 /// Returns the sentence and the event of a move that does not begin.
@@ -188,10 +207,10 @@ pub(super) fn describe_held(
         let held = event(
             Transition::Held,
             due.eviction(spec)?.reason,
-            format!("{cause}; on hold: {obstacle}"),
+            format!("{cause}; blocked: {obstacle}"),
         );
         (
-            format!(" Eviction from {cluster} ({cause}) is on hold: {obstacle}."),
+            format!(" Eviction from {cluster} ({cause}) is blocked: {obstacle}."),
             held,
         )
     })
@@ -217,7 +236,7 @@ pub(super) fn events(facts: Facts<'_>, goal: &Goal, pace: &Pace<'_>) -> Vec<Evic
             && observed.works.contains_key(from)
             && !observed.cluster(from).is_some_and(is_out_of_service)
         {
-            event.message += "; the cluster is unreachable, so the old copy may still run";
+            event.message += "; the cluster is unreachable, so the old pods may still run";
         }
         event
     });

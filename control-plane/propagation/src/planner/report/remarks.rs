@@ -10,6 +10,7 @@ use crate::{
         observe::reports::reported_status,
         revise::rollout::notes::{Awaited, Gate, Remark},
     },
+    problem::Cause,
     restriction,
     status::join_truncated,
 };
@@ -22,8 +23,8 @@ impl fmt::Display for Remark<'_> {
             Self::Suspended => "dispatching is suspended",
             Self::NotReadyOrSuspended => "it is not Ready, or is suspended",
             Self::Untrusted => "the cluster's reports may be out of date",
-            Self::Quota => "a quota holds the revision back",
-            Self::EarlierCopy => "an earlier copy has to end first",
+            Self::Quota => "a quota blocks the revision",
+            Self::EarlierCopy => "its earlier pods have to end first",
             Self::ScaledToZero => "the workload was scaled to zero before the revision was proven",
             Self::IdleStage => "no cluster of its stage has a pod that could prove the revision",
             Self::Paused => "the Deployment is paused",
@@ -42,7 +43,9 @@ impl fmt::Display for Remark<'_> {
             }
             Self::Approve(stage, stable) => &format!("approve revision {stable} for stage {stage}"),
             Self::Window(stage, now) => &format!("it waits for {}", describe_window(stage, *now)),
-            Self::Leaving(gate) => &format!("the copy is leaving, and waits for {}", gate.clause()),
+            Self::Leaving(gate) => {
+                &format!("the workload is leaving, and waits for {}", gate.clause())
+            }
         };
         f.write_str(text)
     }
@@ -92,14 +95,21 @@ pub(crate) fn why_unhealthy(work: Option<&Work>, content: &str) -> String {
     let degraded = work
         .current_condition(well_known::DEGRADED)
         .filter(|degraded| degraded.status == "True");
-    let failed = (applied.status != "True")
-        .then_some(applied)
-        .or(work.current_condition(well_known::INTERPRETED));
-    failed.or(degraded).map_or_else(
+    let failed = (applied.status != "True").then(|| Cause::of_apply(&applied.message).clause());
+    let script = || {
+        Some(
+            work.current_condition(well_known::INTERPRETED)?
+                .message
+                .clone(),
+        )
+    };
+    (failed
+        .or_else(script)
+        .or_else(|| Some(Cause::of_pods(degraded?).clause())))
+    .unwrap_or_else(
         || match reported_status(work).and_then(evenkeel_interpreter::rejection) {
             Some(why) => format!("{content} is applied, but not healthy: {why}"),
             None => format!("{content} is applied, but not healthy"),
         },
-        |cause| cause.message.clone(),
     )
 }

@@ -18,7 +18,7 @@ use crate::{
             write_rollout,
         },
     },
-    status::join_truncated,
+    status::{join_truncated, listed},
 };
 
 /// The creation of a strategy wakes only the templates that have a rollout, so the others look for it this often.
@@ -140,13 +140,20 @@ fn state(
     Some((state, status.message.clone()))
 }
 
-/// Formats clusters as `a (why), b`.
+/// Formats clusters as `a and b (why), c`, with each remark once.
 fn list(clusters: &[Named]) -> String {
-    let describe = |Named { cluster, remark }: &Named| match remark.as_str() {
-        "" => cluster.clone(),
-        why => format!("{cluster} ({why})"),
+    let mut groups: Vec<(&str, Vec<&str>)> = Vec::new();
+    for Named { cluster, remark } in clusters {
+        match groups.iter_mut().find(|(known, _)| known == remark) {
+            Some((_, names)) => names.push(cluster),
+            None => groups.push((remark, vec![cluster])),
+        }
+    }
+    let describe = |(remark, names)| match remark {
+        "" => listed(names),
+        why => format!("{} ({why})", listed(names)),
     };
-    join_truncated(clusters.iter().map(describe).collect())
+    join_truncated(groups.into_iter().map(describe).collect())
 }
 
 fn names(objects: &[RevisionObject]) -> String {
@@ -195,10 +202,10 @@ impl Failure {
         );
         match &self.blame {
             Blame::User(user) => format!(
-                "Revision {revision} was rejected for stage {stage} and {outcome}. The user {user} rejected it."
+                "Revision {revision} was rejected for stage {stage} by {user}, and {outcome}."
             ),
             Blame::Cluster(name, why) => format!(
-                "Revision {revision} failed in stage {stage} and {outcome}. Cluster {name}: {}.",
+                "Revision {revision} failed in stage {stage} and {outcome}, because in {name} {}.",
                 why.trim_end_matches('.')
             ),
             Blame::Unknown => format!("Revision {revision} failed in stage {stage} and {outcome}."),
@@ -217,7 +224,7 @@ impl Note {
             Self::Entered { stage, approver: None } => format!("Revision {n} enters stage {stage}."),
             Self::Entered { stage, approver: Some(user) } => format!("Revision {n} enters stage {stage}, approved by {user}."),
             Self::Passed(stage) => format!("Revision {n} has passed stage {stage}."),
-            Self::HasNoReplica(stage) => format!("Revision {n} is not proven in stage {stage}, which holds no replica."),
+            Self::HasNoReplica(stage) => format!("Revision {n} is not proven in stage {stage}, which has no replica."),
             Self::NoPodRan(stage) => format!("Revision {n} is not proven in stage {stage}, where no pod has run it. A partition, OnDelete or a schedule keeps pods from doing so."),
             Self::ClusterFailed(one) => format!("Revision {} is not healthy in cluster {} of stage {}: {}", one.revision, one.name, one.stage, one.message),
             Self::Failed(failure, pending) if pending.is_empty() => failure.sentence(),
@@ -231,7 +238,7 @@ impl Note {
                 list(except)
             ),
             Self::AwaitsStrategy(name) => format!("Changes wait for RolloutStrategy {name} to be created."),
-            Self::AwaitsQuota => format!("Revision {n} has not started, because a quota holds the revision back."),
+            Self::AwaitsQuota => format!("Revision {n} has not started, because a quota blocks it."),
             Self::AwaitsApproval(stage) => format!("Waiting for the approval of revision {n} for stage {stage}."),
             Self::AwaitsWindow(stage, now) => format!("Waiting for {}.", describe_window(stage, *now)),
             Self::AwaitsReadyCluster(stage) => format!("Waiting for a cluster of stage {stage} that is Ready and not suspended."),

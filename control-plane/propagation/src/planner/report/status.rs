@@ -101,6 +101,8 @@ pub(crate) fn update(
         delivery,
         problems: &problems,
         rollout: progress.rollout.state,
+        unplaced: progress.unplaced,
+        waits: progress.waits,
         is_finished: jobs::is_finished(object),
         is_ready: &|name| observed.is_ready(name),
         suspended: (snapshot.works.iter().filter(|(name, work)| {

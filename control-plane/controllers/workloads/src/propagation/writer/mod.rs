@@ -2,6 +2,7 @@
 
 mod apply;
 mod events;
+mod journal;
 mod namespace;
 mod notices;
 mod rollouts;
@@ -83,6 +84,7 @@ impl Writer {
         plan: &mut Plan,
         is_steady: bool,
     ) -> Result<Written, StatusError> {
+        Box::pin(self.note_decisions(key, snapshot)).await;
         let steps = std::mem::take(&mut plan.steps);
         let template_bytes = self
             .inputs

@@ -227,6 +227,7 @@ impl Writer {
             ) = (key.name().into(), key.namespace().into());
             let notice = TemplateEvent::normal(evenkeel_shared::delivery::DRIFT_REPAIRED, &message);
             self.record(&template, &notice, &message).await;
+            self.note_repair(key, &message).await;
         }
     }
 

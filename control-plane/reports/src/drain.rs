@@ -1,0 +1,388 @@
+//! The plan of a drain: what would become of each object in a cluster, of its claims, and of the workloads that it would preempt.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use bytes::Bytes;
+use evenkeel_api::{Server, object::encode::without_managed_fields, status::StatusError};
+use evenkeel_control_plane_clusters::drain::{
+    self,
+    progress::{self, Progress},
+};
+use evenkeel_control_plane_common::cache::fleet;
+use evenkeel_interpreter::Interpreter;
+use evenkeel_propagation::{
+    binding::{self, full_name},
+    failover::taint_eviction::purge_mode,
+    plan::preemption::PREEMPTED,
+    template::group_of,
+};
+use evenkeel_shared::{
+    binding::{ResourceBinding, TargetCluster},
+    moves::{DRAIN_FORCE, REPLACEMENT_BLOCKED, TAINT_OUT_OF_SERVICE},
+    policy::PurgeMode,
+    simulation::{PlacementSimulationStatus, SimulatedWorkload},
+    well_known::{NO_EXECUTE, NO_SCHEDULE, TAINT_DRAIN, TAINT_UNSCHEDULABLE},
+};
+use evenkeel_store::Key;
+use http::{Request, header};
+use http_body_util::{BodyExt as _, Full};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::{Reader, census::bindings};
+
+/// The replicas whose claims a row names.
+const MAX_NAMED_REPLICAS: i32 = 20;
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct DrainPlan {
+    /// The workloads, and then the objects without pods.
+    pub rows: Vec<Row>,
+    pub notes: Vec<String>,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Row {
+    /// Such as `Deployment shop/web`.
+    pub object: String,
+    /// The shares that change, as in `paris 2 → 0`.
+    pub replicas: Vec<String>,
+    /// The PersistentVolumeClaims that stay in the cluster when the workload leaves.
+    pub claims: Vec<String>,
+    pub plan: String,
+}
+
+/// Says what a drain would do to one object that is in the cluster. With `is_direct`, the object does not wait for its replacement.
+fn describe(effect: &SimulatedWorkload, cluster: &str, is_forced: bool, is_direct: bool) -> String {
+    let SimulatedWorkload {
+        before,
+        after,
+        message,
+        ..
+    } = effect;
+    let is_blocked = effect.reason == REPLACEMENT_BLOCKED;
+    let stays = after.iter().any(|target| target.name == cluster);
+    // Its own placement has left the cluster, and only its dependents name that.
+    if stays && effect.reason.is_empty() && message.is_empty() {
+        return "would leave after the objects that need it".to_owned();
+    }
+    let resists_force =
+        message.contains("purgeMode Never") || message.contains(TAINT_OUT_OF_SERVICE);
+    if stays || (is_blocked && (!is_forced || resists_force)) {
+        return format!("would block the drain: {message}");
+    }
+    if is_blocked {
+        return format!("would be deleted without a replacement: {message}");
+    }
+    let gains = |target: &&TargetCluster| {
+        before
+            .iter()
+            .all(|had| had.name != target.name || had.replicas < target.replicas)
+    };
+    let gaining: Vec<_> = after
+        .iter()
+        .filter(gains)
+        .map(|target| target.name.as_str())
+        .collect();
+    match (gaining.join(", "), effect.unplaced_replicas) {
+        (none, _) if none.is_empty() => format!(
+            "would be deleted without a replacement, and stay in {} other cluster(s)",
+            after.len()
+        ),
+        (gaining, 0) if message.is_empty() => format!("would move to {gaining}"),
+        (gaining, 0) => format!("would move to {gaining}. {message}"),
+        _ if effect.reason == "InsufficientCapacity" && !is_forced && !is_direct => {
+            format!("would block the drain: {message}")
+        }
+        (gaining, unplaced) => {
+            format!("would move to {gaining}, and lose {unplaced} replica(s): {message}")
+        }
+    }
+}
+
+fn describe_unchanged(progress: Progress) -> String {
+    match progress {
+        Progress::Stays(why) => format!("would stay, because {why}"),
+        Progress::Follows => "would leave after the workloads that may need it".to_owned(),
+        Progress::Leaving(state) if state == "waiting for eviction" => {
+            "would block the drain: it cannot be scheduled again".to_owned()
+        }
+        Progress::Leaving(state) if state.starts_with("waiting for") => {
+            format!("is leaving already: {state}")
+        }
+        Progress::Leaving(state) => format!("would block the drain: {state}"),
+    }
+}
+
+fn shares(effect: &SimulatedWorkload) -> Vec<String> {
+    let mut shares = BTreeMap::<&str, [i32; 2]>::new();
+    for (side, targets) in [&effect.before, &effect.after].into_iter().enumerate() {
+        for target in targets {
+            shares.entry(&target.name).or_default()[side] = target.replicas;
+        }
+    }
+    let changed = shares.into_iter().filter(|(_, [from, to])| from != to);
+    changed
+        .map(|(name, [from, to])| format!("{name} {from} → {to}"))
+        .collect()
+}
+
+/// Returns the claims that a workload with some replicas uses. The volumes of an ephemeral one go with its pods.
+fn claims(template: &Value, replicas: i32) -> Vec<String> {
+    let items = |list: &Value| list.as_array().cloned().unwrap_or_default();
+    let pod = Interpreter::pod_template(template).unwrap_or(&template["spec"]["template"]);
+    let pods = [
+        pod,
+        &template["spec"]["jobTemplate"]["spec"]["template"],
+        template,
+    ];
+    let volumes = pods
+        .into_iter()
+        .flat_map(|pod| items(&pod["spec"]["volumes"]));
+    let mut names: Vec<_> = volumes
+        .filter_map(|one| {
+            Some(
+                one["persistentVolumeClaim"]["claimName"]
+                    .as_str()?
+                    .to_owned(),
+            )
+        })
+        .collect();
+    let (set, first) = (
+        template["metadata"]["name"].as_str().unwrap_or_default(),
+        template["spec"]["ordinals"]["start"].as_i64().unwrap_or(0),
+    );
+    for claim in items(&template["spec"]["volumeClaimTemplates"]) {
+        let name = claim["metadata"]["name"].as_str().unwrap_or_default();
+        names.extend(
+            (0..replicas.min(MAX_NAMED_REPLICAS))
+                .map(|index| format!("{name}-{set}-{}", first.saturating_add(index.into()))),
+        );
+    }
+    names.extend((replicas > MAX_NAMED_REPLICAS && !names.is_empty()).then(|| "…".to_owned()));
+    names.dedup();
+    names
+}
+
+/// Simulates the Cluster with the taints of a drain, within the user's rights. Returns the result, and the value of the drain's taint.
+async fn simulate(
+    (reader, server): (&Reader<'_>, &Arc<Server>),
+    cluster: &str,
+    is_forced: bool,
+) -> Result<(PlacementSimulationStatus, Option<String>), StatusError> {
+    const GROUP: &str = "cluster.karmada.io";
+    if !reader.may("get", &fleet::resource(), "", cluster) {
+        return Err(StatusError::forbidden(
+            GROUP,
+            "clusters",
+            cluster,
+            "you may not read it",
+        ));
+    }
+    let stored = server
+        .store()
+        .get(&Key::new(fleet::resource(), None, cluster));
+    let object = stored
+        .and_then(|one| serde_json::from_slice::<Value>(&without_managed_fields(&one.json)).ok());
+    let mut object = object.ok_or_else(|| StatusError::not_found(GROUP, "clusters", cluster))?;
+    let mut taints = object["spec"]["taints"]
+        .as_array()
+        .cloned()
+        .unwrap_or_default();
+    for (key, effect) in [
+        (TAINT_UNSCHEDULABLE, NO_SCHEDULE),
+        (TAINT_DRAIN, NO_EXECUTE),
+    ] {
+        if !taints
+            .iter()
+            .any(|one| one["key"] == key && one["effect"] == effect)
+        {
+            taints.push(json!({"key": key, "effect": effect}));
+        }
+    }
+    let value = taints
+        .iter_mut()
+        .find(|one| one["key"] == TAINT_DRAIN)
+        .and_then(|taint| {
+            if is_forced {
+                taint["value"] = DRAIN_FORCE.into();
+            }
+            taint["value"].as_str().map(str::to_owned)
+        });
+    (
+        object["spec"]["taints"],
+        object["metadata"]["resourceVersion"],
+    ) = (taints.into(), Value::Null);
+    let body = json!({"apiVersion": "placement.evenkeel.io/v1alpha1", "kind": "PlacementSimulation", "spec": {"apply": [object]}});
+    let failed = |error: &dyn std::fmt::Display| {
+        StatusError::internal(format!("failed to simulate the drain: {error}"))
+    };
+    let request = Request::post("/apis/placement.evenkeel.io/v1alpha1/placementsimulations")
+        .header(header::CONTENT_TYPE, "application/json")
+        .body(Full::new(Bytes::from(body.to_string())))
+        .map_err(|error| failed(&error))?;
+    let (head, body) = server
+        .answer_as(Arc::new(reader.user.clone()), request)
+        .await
+        .into_parts();
+    let bytes = body
+        .collect()
+        .await
+        .map_err(|error| failed(&error))?
+        .to_bytes();
+    let mut answer: Value = serde_json::from_slice(&bytes).map_err(|error| failed(&error))?;
+    if !head.status.is_success() {
+        return Err(StatusError::new(
+            head.status,
+            "",
+            answer["message"].as_str().unwrap_or_default(),
+        ));
+    }
+    Ok((
+        serde_json::from_value(answer["status"].take()).map_err(|error| failed(&error))?,
+        value,
+    ))
+}
+
+impl Reader<'_> {
+    /// Returns the claims of a binding's workload in a cluster, if the user may read its template.
+    fn claims_of(&self, one: &ResourceBinding, cluster: &str) -> Option<Vec<String>> {
+        let (census, resource) = (&self.reports.census, &one.spec.resource);
+        let kind = census
+            .registry
+            .table()
+            .find_kind(group_of(&resource.api_version), &resource.kind)?
+            .resource();
+        let is_readable = self.may("get", &kind, &resource.namespace, &resource.name);
+        let key = Key::new(
+            kind,
+            Some(&*resource.namespace).filter(|name| !name.is_empty()),
+            &resource.name,
+        );
+        let template =
+            serde_json::from_slice(&census.store.get(&key).filter(|_| is_readable)?.json).ok()?;
+        Some(claims(
+            &template,
+            binding::share(&one.spec.clusters, cluster),
+        ))
+    }
+}
+
+pub(super) async fn plan(
+    reader: &Reader<'_>,
+    server: &Arc<Server>,
+    cluster: &str,
+    is_forced: bool,
+) -> Result<DrainPlan, StatusError> {
+    let (simulated, value) = simulate((reader, server), cluster, is_forced).await?;
+    Ok(evenkeel_runtime::off_worker_thread(|| {
+        tabulate(reader, (cluster, value.as_deref()), &simulated, is_forced)
+    }))
+}
+
+fn tabulate(
+    reader: &Reader<'_>,
+    drain @ (cluster, _): progress::Drain<'_>,
+    simulated: &PlacementSimulationStatus,
+    is_forced: bool,
+) -> DrainPlan {
+    let mut all = drain::bindings_in(&reader.reports.census.store, cluster).unwrap_or_default();
+    let needed = progress::needed(drain, &all);
+    all.retain(|one| {
+        reader.may(
+            "get",
+            &bindings(one.namespace()),
+            one.namespace(),
+            one.name(),
+        )
+    });
+    let known: BTreeMap<_, _> = all
+        .iter()
+        .map(|one| (progress::description(one), one))
+        .collect();
+    let row = |object: &str, plan| {
+        (
+            object.to_owned(),
+            Row {
+                object: object.to_owned(),
+                plan,
+                ..Row::default()
+            },
+        )
+    };
+    let unchanged = progress::of_cluster(drain, all.clone()).into_iter();
+    let mut rows: BTreeMap<_, _> = unchanged
+        .map(|(name, progress)| row(&name, describe_unchanged(progress)))
+        .collect();
+    let is_in = |targets: &[TargetCluster]| targets.iter().any(|target| target.name == cluster);
+    for effect in
+        (simulated.workloads.iter()).filter(|one| is_in(&one.before) || one.reason == PREEMPTED)
+    {
+        let resource = &effect.resource;
+        let name = format!(
+            "{} {}",
+            resource.kind,
+            full_name((&resource.namespace, &resource.name))
+        );
+        let bound = known.get(&name);
+        let plan = if !is_in(&effect.before) {
+            format!("would be preempted: {}", effect.message)
+        } else if needed.contains(&name) && effect.reason.is_empty() {
+            format!("would stay, because {}", progress::NEEDED)
+        } else if resource.kind == "PersistentVolumeClaim" {
+            "would stay behind with its data; a new cluster gets an empty one".to_owned()
+        } else {
+            describe(
+                effect,
+                cluster,
+                is_forced,
+                bound.is_some_and(|one| purge_mode(&one.spec) == PurgeMode::Directly),
+            )
+        };
+        let claims = bound
+            .filter(|_| !is_in(&effect.after))
+            .and_then(|one| reader.claims_of(one, cluster));
+        rows.insert(
+            name.clone(),
+            Row {
+                replicas: shares(effect),
+                claims: claims.unwrap_or_default(),
+                ..row(&name, plan).1
+            },
+        );
+    }
+    let mut rows: Vec<_> = rows.into_values().collect();
+    rows.sort_by_key(|row| {
+        known
+            .get(&row.object)
+            .is_some_and(|one| !binding::runs_pods(&one.spec))
+    });
+    let notes = [
+        (
+            reader
+                .reports
+                .clusters
+                .get(cluster)
+                .is_some_and(|one| !one.view.ready),
+            "The cluster is not Ready. Nothing is deleted there, and the drain does not end, until it returns.",
+        ),
+        (
+            rows.iter().any(|row| !row.claims.is_empty()),
+            "Claims keep their data in the cluster. The replacements start with empty volumes.",
+        ),
+        (
+            simulated.partial,
+            "You may not read all workloads, so this list may be incomplete.",
+        ),
+    ];
+    let notes = notes
+        .into_iter()
+        .filter(|(applies, _)| *applies)
+        .map(|(_, note)| note.to_owned());
+    DrainPlan {
+        rows,
+        notes: notes.collect(),
+    }
+}

@@ -1,0 +1,58 @@
+// What a workload's page reads only on request: how the members differ from their manifests, and the YAML of the policy.
+
+import { pathOf, REPORTS } from "../api.js";
+import { h } from "../dom.js";
+import { count } from "../format.js";
+import { badge, muted, reported, section } from "../widgets.js";
+import { fieldList, namesOf } from "./changes.js";
+
+/** @param {LiveDiff} diff */
+function liveView({ groups, omitted }) {
+  const group = (/** @type {LiveDiff["groups"][number]} */ { clusters, note, fields }) =>
+    h(
+      "div.change",
+      h("div", h("strong", namesOf(clusters)), " ", note ? badge("warn", "Not compared") : fields.length > 0 ? badge("warn", "Differs") : badge("good", "In sync")),
+      note && muted(note),
+      fieldList(fields),
+    );
+  return h("div.diff", muted("A removed value is the manifest's, and an added one the member's."), groups.map(group), omitted > 0 && muted(`${count(omitted, "more cluster")} not asked.`));
+}
+
+/** Returns the YAML of an object without its managedFields, which are in the way. @param {string} yaml */
+function withoutManagers(yaml) {
+  return yaml.replace(/^ {2}managedFields:.*\n(?: {2}[- ].*\n)*/m, "");
+}
+
+/** @param {import("../page.js").Page} page @param {Dictionary} query Names the template. */
+export function inspection(page, query) {
+  /** What is open, and since when. Each click reads it anew. @type {{what: "live" | "policy", opened: string} | undefined} */
+  let shown;
+  const show = (/** @type {"live" | "policy" | undefined} */ what) => () => {
+    shown = what && { what, opened: String(Date.now()) };
+    page.update(true);
+  };
+  const close = h("button", { type: "button", onclick: show(undefined) }, "Close");
+
+  /** @param {string} policy */
+  function policyOf(policy) {
+    const [name = "", namespace] = policy.split("/").reverse();
+    return { verb: "get", group: "policy.karmada.io", resource: `${namespace ? "" : "cluster"}propagationpolicies`, namespace, name };
+  }
+
+  return {
+    /** @param {WorkloadReport} report */
+    buttons: ({ policy, clusters }) => [
+      clusters.length > 0 && h("button", { type: "button", key: "live", onclick: show("live") }, "Compare with members"),
+      policy && page.can(policyOf(policy)) && h("button", { type: "button", key: "policy", onclick: show("policy") }, "Show policy"),
+    ],
+    /** @param {WorkloadReport} report */
+    section({ policy }) {
+      if (!shown) return undefined;
+      const { what, opened } = shown;
+      if (what === "live") return section("Manifests and members", close, reported(page.ask(`${REPORTS}/live`, { query: { ...query, opened } }), "the objects in the members", liveView));
+      const { resource, namespace, name } = policyOf(policy);
+      const yaml = page.ask(pathOf("policy.karmada.io/v1alpha1", resource, { namespace, name }), { query: { opened }, accept: "application/yaml" });
+      return section(`Policy ${policy}`, close, h("pre.manifest", { tabindex: "0", role: "group", "aria-label": "Policy" }, reported(yaml, "the policy", withoutManagers)));
+    },
+  };
+}
