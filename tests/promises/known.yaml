@@ -133,3 +133,4 @@
 # - An upgrade judges disruption budgets by their status alone. It misses two budgets over one pod, which refuse every eviction. It blocks
 #   on a budget whose pods are finished, have no node, or are in a pool that no step replaces.
 # - An agent that is refused the write of its report about nodes only logs that, and an upgrade believes the last report.
+# - A drain's plan names the claims of the pods that move, and only mentions those that an earlier scale-down has left.

@@ -74,7 +74,7 @@ await scenario(async (open) => {
   const pools = () => field(".status.gkeStatus.syncedSpec.nodePools[*].name");
   await eventually(pools, "workers extra");
   await apply(file);
-  await sees(section(page, "Held operations"), "nodePools[extra]", "Disruptive");
+  await sees(section(page, "Operations to confirm"), "nodePools[extra]", "Disruptive");
   await check(page, "hosted-held");
   assert.equal(await pools(), "workers extra");
   await clickUntil("Confirm: nodePools[extra]", pools, "workers");

@@ -25,7 +25,7 @@ await apply(
     spec: { stages: [{ name: "canary", labelSelector: { matchLabels: { ring: "canary" } } }, { name: "production", labelSelector: {}, requireApproval: true }] },
   },
   { apiVersion: "v1", kind: "Secret", metadata: { name: "key", namespace }, stringData: { key: "hunter2hunter2" } },
-  { apiVersion: "apps/v1", kind: "Deployment", metadata: { name: "web", namespace, labels: { tier: "front" } }, spec: { replicas: 4, selector: { matchLabels: labels }, template: { metadata: { labels }, spec: pod } } },
+  { apiVersion: "apps/v1", kind: "Deployment", metadata: { name: "web", namespace, labels: { tier: "front" } }, spec: { replicas: 4, selector: { matchLabels: labels }, template: { metadata: { labels, annotations: { notes: "first\nsecond\nthird" } }, spec: pod } } },
   {
     apiVersion: "policy.karmada.io/v1alpha1",
     kind: "PropagationPolicy",
@@ -80,9 +80,12 @@ await scenario(async (open) => {
   await go(page, "workloads", namespace, "web-deployment");
   await sees(section(page, "Placement"), "Regions", "eu-west", "Zones", "Skew", "2 of 2");
   await sees(section(page, "Health in each cluster"), "Healthy");
-  await sees(section(page, "Why not the other clusters"), "spare");
+  await sees(section(page, "Why not the other clusters"), "spare", "clusterNames");
   await sees(section(page, "Events"), MARKUP);
-  await kubectl(`set image -n ${namespace} deployment/web markup=app:2`);
+  const template = { metadata: { annotations: { notes: "first\nchanged\nthird" } }, spec: { containers: [{ name: "markup", image: "app:2" }] } };
+  await kubectl(["patch", "-n", namespace, "deployment/web", "-p", JSON.stringify({ spec: { template } })]);
+  await sees(section(page, "Rollout").locator("ins"), "changed");
+  await sees(section(page, "Rollout").locator("samp"), "third");
   await sees(section(page, "Rollout"), "Needs approval", "Passed", "Revision 1 → 2 in m1, m2");
   await sees(section(page, "Rollout").locator("del"), "app:1");
   await sees(section(page, "Rollout").locator("ins"), "app:2");

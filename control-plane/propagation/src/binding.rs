@@ -301,7 +301,8 @@ pub fn runs_pods(spec: &ResourceBindingSpec) -> bool {
 }
 
 /// Returns whether a binding's template is of one of Kubernetes' kinds that have no pods. It moves only with the pods that use it.
-pub(crate) fn only_serves_pods(spec: &ResourceBindingSpec) -> bool {
+#[doc(hidden)]
+pub fn only_serves_pods(spec: &ResourceBindingSpec) -> bool {
     let (version, kind) = (&spec.resource.api_version, &spec.resource.kind);
     let resource = serde_json::json!({"apiVersion": version, "kind": kind});
     !runs_pods(spec) && evenkeel_interpreter::builtin::kind(&resource).is_some()

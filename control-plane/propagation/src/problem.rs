@@ -33,6 +33,8 @@ pub(crate) enum Cause<'a> {
     NamespaceIncomplete(&'a str),
     Paused,
     BudgetExhausted,
+    /// Its own `Ready` condition is False.
+    SaysUnready(&'a str),
     Quota,
     Suspended,
     NotReached,
@@ -166,6 +168,7 @@ impl<'a> Cause<'a> {
                 "it has fewer healthy pods than the budget requires, and allows no eviction",
                 "",
             ),
+            Self::SaysUnready(why) => ("it is not Ready", why),
             Self::Quota => ("a quota blocks the latest change", ""),
             Self::Suspended => (SUSPENDED, ""),
             Self::NotReached => ("a staged rollout has not delivered it yet", ""),
@@ -329,6 +332,7 @@ mod tests {
                 BudgetExhausted,
                 "it has fewer healthy pods than the budget requires, and allows no eviction",
             ),
+            (SaysUnready("no hay"), "it is not Ready: no hay"),
             (Quota, "a quota blocks the latest change"),
             (
                 Suspended,

@@ -81,11 +81,14 @@ pub(crate) fn set_kept(
 }
 
 /// Returns why a member's controller does not get on with an object that it has not rejected.
-fn hindrance(item: &AggregatedStatusItem) -> Option<Cause<'static>> {
+fn hindrance(item: &AggregatedStatusItem) -> Option<Cause<'_>> {
     let mut conditions = item.status.as_ref()?["conditions"].as_array()?.iter();
     conditions.find_map(|one| match one["reason"].as_str()? {
         "DeploymentPaused" => Some(Cause::Paused),
         "InsufficientPods" => Some(Cause::BudgetExhausted),
+        reason if one["type"] == "Ready" && one["status"] == "False" => Some(Cause::SaysUnready(
+            one["message"].as_str().unwrap_or(reason),
+        )),
         _ => None,
     })
 }
@@ -134,14 +137,24 @@ fn judge(status: &ResourceBindingStatus, facts: Facts<'_>) -> (State, String) {
     } else {
         (State::Progressing, Cause::Unhealthy)
     };
-    let unhealthy =
-        unhealthy.map(|item| (item.cluster_name.as_str(), hindrance(item).unwrap_or(usual)));
+    let unhealthy = unhealthy.map(|item| {
+        (
+            item.cluster_name.as_str(),
+            hindrance(item).filter(|_| !is_finished).unwrap_or(usual),
+        )
+    });
     let not_ready = (delivery.targets.iter().filter(|name| !is_ready(name)))
         .map(|name| (name.as_str(), Cause::NotReady));
     // What a failover waits for matters as much as its cause.
-    let not_ready = problem::describe(not_ready).map(|message| match &facts.waits {
-        Some(waits) => format!("{message} {waits}"),
-        None => message,
+    let not_ready = problem::describe(not_ready).map(|message| {
+        match facts
+            .waits
+            .as_ref()
+            .or(facts.rollout.as_ref().map(|(_, message)| message))
+        {
+            Some(waits) => format!("{message} {waits}"),
+            None => message,
+        }
     });
     let suspended = (facts.suspended.iter()).map(|name| (name.as_str(), Cause::Suspended));
     let found = [

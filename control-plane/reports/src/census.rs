@@ -44,6 +44,9 @@ pub(super) const WORKLOAD_KINDS: [(&str, &str); 5] = [
 const UNSELECTED_SECONDS: i64 = 10;
 pub(super) const NO_POLICY: &str = "No policy has claimed it, so it runs in no cluster.";
 
+pub(super) const LOST_POLICY: &str =
+    "Its policy is gone. It stays in its clusters, and neither fails over nor moves.";
+
 /// The state of one template.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]

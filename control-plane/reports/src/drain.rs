@@ -313,8 +313,17 @@ fn tabulate(
         )
     };
     let unchanged = progress::of_cluster(drain, all.clone()).into_iter();
+    // The simulation leaves an object without pods where its dependents were.
+    let settle = |name: &str, progress| match progress {
+        Progress::Leaving(state)
+            if state == "waiting for eviction" && !binding::runs_pods(&known[name].spec) =>
+        {
+            Progress::Follows
+        }
+        progress => progress,
+    };
     let mut rows: BTreeMap<_, _> = unchanged
-        .map(|(name, progress)| row(&name, describe_unchanged(progress)))
+        .map(|(name, progress)| row(&name, describe_unchanged(settle(&name, progress))))
         .collect();
     let is_in = |targets: &[TargetCluster]| targets.iter().any(|target| target.name == cluster);
     for effect in
@@ -333,6 +342,11 @@ fn tabulate(
             format!("would stay, because {}", progress::NEEDED)
         } else if resource.kind == "PersistentVolumeClaim" {
             "would stay behind with its data; a new cluster gets an empty one".to_owned()
+        } else if effect.reason.is_empty()
+            && effect.after.iter().all(|one| effect.before.contains(one))
+            && bound.is_some_and(|one| binding::only_serves_pods(&one.spec))
+        {
+            describe_unchanged(Progress::Follows)
         } else {
             describe(
                 effect,
@@ -370,7 +384,7 @@ fn tabulate(
         ),
         (
             rows.iter().any(|row| !row.claims.is_empty()),
-            "Claims keep their data in the cluster. The replacements start with empty volumes.",
+            "Claims keep their data in the cluster, as do those that an earlier scale-down has left. The replacements start with empty volumes.",
         ),
         (
             simulated.partial,

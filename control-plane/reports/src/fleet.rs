@@ -11,7 +11,7 @@ use evenkeel_control_plane_identity::{
     pki::{self, Pki},
     registration::cluster_record::EXPIRY_ANNOTATION,
 };
-use evenkeel_shared::{condition, well_known};
+use evenkeel_shared::{condition, moves::TAINT_OUT_OF_SERVICE, well_known};
 use evenkeel_store::{Object, Resource};
 use jiff::Timestamp;
 use k8s_openapi::{
@@ -202,6 +202,14 @@ fn of_cluster(cluster: &Head, now: Timestamp) -> Option<Problem> {
             &ready.message,
             Some(ready.last_transition_time.0),
         )),
+        Some(_) if cluster.spec.taints.iter().any(|taint| taint.key == TAINT_OUT_OF_SERVICE) => Some(Problem {
+            kind: "Cluster".to_owned(),
+            name: name.to_owned(),
+            state: "OutOfService".to_owned(),
+            message: "The cluster is Ready, and takes no workloads because it is declared out of service.".to_owned(),
+            next_step: format!("Remove its taint {TAINT_OUT_OF_SERVICE} with kubectl edit cluster {name}"),
+            ..Problem::default()
+        }),
         Some(_) => {
             // An agent renews its certificate more than two days before the expiry.
             let expiry = cluster

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use evenkeel_api::{Server, status::StatusError};
 use evenkeel_control_plane_proxy::escaped;
-use evenkeel_propagation::report::{fields::FieldChange, live};
+use evenkeel_propagation::report::live::{self, Difference};
 use evenkeel_shared::work::Work;
 use futures::StreamExt as _;
 use http::StatusCode;
@@ -24,15 +24,16 @@ pub struct LiveDiff {
     pub omitted: usize,
 }
 
-/// Clusters with the same result. Without fields and without a note, they are in sync.
+/// Clusters with the same result.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct LiveGroup {
     pub clusters: Vec<String>,
     /// Why nothing was compared.
     pub note: String,
-    /// `before` is the manifest's value, and `after` the member's.
-    pub fields: Vec<FieldChange>,
+    pub is_in_sync: bool,
+    #[serde(flatten)]
+    pub difference: Difference,
 }
 
 /// Returns the path of a Work's object in its member. An override may have changed its kind, and then the agent has reported the resource.
@@ -112,7 +113,8 @@ pub(super) async fn diff(
     let group = |(result, clusters): (Result<_, String>, _)| LiveGroup {
         clusters,
         note: result.as_ref().err().cloned().unwrap_or_default(),
-        fields: result.unwrap_or_default(),
+        is_in_sync: result.as_ref().is_ok_and(Difference::is_in_sync),
+        difference: result.unwrap_or_default(),
     };
     Ok(LiveDiff {
         groups: groups.into_iter().map(group).collect(),

@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, HashMap};
 
 use evenkeel_api::status::StatusError;
-use evenkeel_shared::{rollout, state::WorkloadState as State, upgrade::FleetUpgrade};
+use evenkeel_shared::{
+    moves::TAINT_OUT_OF_SERVICE, rollout, state::WorkloadState as State, upgrade::FleetUpgrade,
+};
 use evenkeel_store::{Key, ListQuery, Resource, Scope};
 use http::StatusCode;
 use jiff::Timestamp;
@@ -11,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     Reader,
-    census::{Summary, WORKLOAD_KINDS, bindings},
+    census::{LOST_POLICY, Summary, WORKLOAD_KINDS, bindings},
     fleet,
 };
 
@@ -164,6 +166,11 @@ pub(super) fn next_step(one: &Summary, now: Timestamp) -> Option<String> {
             one.namespace
         ));
     }
+    if one.state == State::Moving && one.message.ends_with(&format!("{TAINT_OUT_OF_SERVICE}.")) {
+        return Some(format!(
+            "Make sure that the old pods have stopped, and then give their cluster the taint {TAINT_OUT_OF_SERVICE}:NoExecute"
+        ));
+    }
     let (command, then) = match one.state {
         State::RolledBack => (
             "diff",
@@ -232,9 +239,12 @@ pub(super) fn report(
             && matches!(one.state, State::Unplaced | State::Moving | State::Deleting);
         if one.has_lost_policy && one.state != State::Deleting {
             problems.push(Problem {
-                kind: one.kind.clone(), namespace: one.namespace.clone(), name: one.name.clone(), binding: one.binding.clone(),
+                kind: one.kind.clone(),
+                namespace: one.namespace.clone(),
+                name: one.name.clone(),
+                binding: one.binding.clone(),
                 state: State::NoPolicy.to_string(),
-                message: "Its policy is gone. It stays in its clusters, and neither fails over nor moves.".to_owned(),
+                message: LOST_POLICY.to_owned(),
                 next_step: "Create a policy that selects it, or delete it".to_owned(),
                 ..Problem::default()
             });

@@ -41,7 +41,23 @@ pub(super) fn add_details(
     let split = |group: ClusterGroup| {
         let mut parts = BTreeMap::<_, Vec<_>>::new();
         for name in &group.names {
-            let why = view(name).and_then(|view| Some(Mismatch::of(affinity, &view)?.to_string()));
+            let why = view(name).and_then(|view| {
+                let mismatch = Mismatch::of(affinity, &view)?;
+                let mut terms = binding
+                    .spec
+                    .placement
+                    .iter()
+                    .flat_map(|one| &one.cluster_affinities);
+                Some(
+                    match terms.find(|term| affinity::matches(&term.affinity, &view)) {
+                        Some(term) => format!(
+                            "is in the affinity {}, which is not the one in use",
+                            term.affinity_name
+                        ),
+                        None => mismatch.to_string(),
+                    },
+                )
+            });
             parts.entry(why).or_default().push(name.clone());
         }
         if parts.len() > MAX_SPLIT || usize::try_from(group.count) != Ok(group.names.len()) {
@@ -66,6 +82,13 @@ pub(super) fn add_state(
     summary: &Summary,
     reports: &[ClusterReport],
 ) {
+    // The groups say that better.
+    status.summary.truncate(
+        status
+            .summary
+            .find(" Not chosen: ")
+            .unwrap_or(status.summary.len()),
+    );
     if matches!(
         summary.state,
         WorkloadState::Unplaced | WorkloadState::QuotaExceeded

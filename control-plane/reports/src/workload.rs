@@ -25,7 +25,7 @@ use serde_json::Value;
 use super::{
     Reader,
     autoscaling::AutoscalerReport,
-    census::{NO_POLICY, Summary, bindings},
+    census::{LOST_POLICY, NO_POLICY, Summary, bindings},
 };
 
 /// What runs where.
@@ -261,7 +261,10 @@ impl<'a> Workload<'a> {
         })
     }
 
-    pub fn report_of(&self, snapshot: &Snapshot<'_>, summary: Summary) -> WorkloadReport {
+    pub fn report_of(&self, snapshot: &Snapshot<'_>, mut summary: Summary) -> WorkloadReport {
+        if summary.has_lost_policy && summary.message.is_empty() {
+            LOST_POLICY.clone_into(&mut summary.message);
+        }
         let stored = snapshot.rollout.own.stored.as_ref();
         let status = stored.and_then(|stored| stored.status.as_ref());
         // After a rollout, a stage that was left out may still lack its approval.

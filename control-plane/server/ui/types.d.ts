@@ -320,7 +320,7 @@ interface HistoryEntry {
 }
 
 interface LiveDiff {
-  groups: { clusters: string[]; note: string; fields: ObjectChange["fields"] }[];
+  groups: { clusters: string[]; note: string; isInSync: boolean; fields: ObjectChange["fields"]; additions: [string, ObjectChange["fields"]][] }[];
   omitted: number;
 }
 

@@ -187,7 +187,7 @@ async fn the_examples_work_and_can_be_applied_again_and_again() {
         assert!(
             hub.run_with(&confirm("typo"), "")
                 .await
-                .contains("no held operation has the ID")
+                .contains("no operation that awaits confirmation has the ID")
         );
         let id = hub
             .field(&hosted(name), "/status/heldOperations/0/id")

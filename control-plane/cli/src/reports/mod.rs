@@ -250,8 +250,7 @@ pub async fn diff(
 ) -> Result<Answer, Box<dyn Error>> {
     let answer = if *live {
         let (json, diff): (_, LiveDiff) = target.fetch("live", cluster.as_ref()).await?;
-        let differs = diff.omitted > 0
-            || (diff.groups.iter()).any(|one| !one.note.is_empty() || !one.fields.is_empty());
+        let differs = diff.omitted > 0 || (diff.groups.iter()).any(|one| !one.is_in_sync);
         target.report.answer(&json, differs, || text::live(&diff))?
     } else {
         let (json, diff): (_, Diff) = target.fetch("diff", None).await?;

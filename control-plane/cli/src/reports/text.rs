@@ -313,12 +313,16 @@ pub fn live(diff: &LiveDiff) -> String {
     let mut lines = Vec::new();
     for group in &diff.groups {
         let clusters = some(&group.clusters, group.clusters.len());
-        lines.push(match (&*group.note, &group.fields[..]) {
-            ("", []) => format!("{clusters}: In sync."),
+        lines.push(match (&*group.note, group.is_in_sync) {
+            ("", true) => format!("{clusters}: In sync."),
             ("", _) => format!("{clusters}: The manifest (-) and the member (+) differ."),
             (note, _) => format!("{clusters}: {note}"),
         });
-        lines.extend(group.fields.iter().flat_map(field));
+        lines.extend(group.difference.fields.iter().flat_map(field));
+        for (manager, fields) in &group.difference.additions {
+            lines.push(format!("  Set in the member by {manager}:"));
+            lines.extend(fields.iter().flat_map(field));
+        }
     }
     lines.extend((diff.omitted > 0).then(|| {
         format!(

@@ -1,26 +1,44 @@
-//! Compares the object in a member with the manifest of its Work.
+//! Compares the object in a member with the manifest of its Work. The object's managedFields tell edits from defaults.
 
 use evenkeel_shared::{
     delivery::reduce_to_written,
     quantity::Quantity,
-    well_known::{WORK_NAME_ANNOTATION, WORK_NAMESPACE_ANNOTATION},
+    well_known::{
+        AGENT_MANAGER, RETAIN_REPLICAS_LABEL, WORK_NAME_ANNOTATION, WORK_NAMESPACE_ANNOTATION,
+    },
     work::Work,
 };
+use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use super::fields::{self, FieldChange};
 
-/// The starts of the names of field managers whose additions are no edits.
-const ROUTINE_MANAGERS: [&str; 4] = [
-    "evenkeel-",
-    "karmada-",
-    "kube-controller-manager",
-    "kube-scheduler",
-];
+const CONTROLLER_MANAGER: &str = "kube-controller-manager";
+const MAX_MANAGERS: usize = 16;
 
-/// Returns the fields of the manifest that the object has otherwise, and those that others have added to it. The member's defaults are
-/// left out. Returns `None` if the object is not that of the Work, because the reader may then have no right to see it.
-pub fn compare(work: &Work, live: &Value) -> Option<Vec<FieldChange>> {
+/// In each change, `before` is the manifest's value and `after` the member's.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Difference {
+    /// The fields of the manifest that the object has otherwise.
+    pub fields: Vec<FieldChange>,
+    /// The fields that the manifest leaves to the member, by the field manager that has set them.
+    pub additions: Vec<(String, Vec<FieldChange>)>,
+}
+
+impl Difference {
+    /// Returns whether the object is as it was written. Controllers may add to it, and people may not.
+    pub fn is_in_sync(&self) -> bool {
+        self.fields.is_empty()
+            && !self
+                .additions
+                .iter()
+                .any(|(manager, _)| manager.starts_with("kubectl"))
+    }
+}
+
+/// Returns `None` if the object is not that of the Work, because the reader may then have no right to see it.
+pub fn compare(work: &Work, live: &Value) -> Option<Difference> {
     let annotations = &live["metadata"]["annotations"];
     if annotations[WORK_NAME_ANNOTATION] != work.name()
         || annotations[WORK_NAMESPACE_ANNOTATION] != work.namespace()
@@ -30,92 +48,136 @@ pub fn compare(work: &Work, live: &Value) -> Option<Vec<FieldChange>> {
     let mut manifest = work.spec.workload.manifests.first()?.clone();
     reduce_to_written(&mut manifest);
     manifest.as_object_mut()?.remove("status");
-    let is_edit = |entry: &&Value| {
-        let manager = entry["manager"].as_str().unwrap_or_default();
-        entry["subresource"] != "status"
-            && !ROUTINE_MANAGERS
-                .iter()
-                .any(|start| manager.starts_with(start))
-    };
     let entries = live["metadata"]["managedFields"]
         .as_array()
         .into_iter()
         .flatten();
-    let added: Vec<_> = entries
-        .filter(is_edit)
-        .map(|entry| &entry["fieldsV1"])
-        .collect();
-    let mut shown = project(&manifest, live, &added, false);
-    shown.as_object_mut()?.remove("status");
-    super::remove_bookkeeping(&mut shown);
-    Some(fields::compare(&manifest, &shown))
-}
-
-/// Returns whether Kubernetes stores nothing for a value.
-fn is_zero(value: &Value) -> bool {
-    match value {
-        Value::Object(fields) => fields.values().all(is_zero),
-        Value::Array(items) => items.is_empty(),
-        value => value.is_null() || *value == "" || *value == 0 || *value == false,
+    let is_autoscaled = manifest["metadata"]["labels"][RETAIN_REPLICAS_LABEL] == "true"
+        || entries
+            .clone()
+            .any(|one| one["subresource"] == "scale" && one["manager"] == CONTROLLER_MANAGER);
+    if let Some(Value::Object(spec)) = manifest.get_mut("spec").filter(|_| is_autoscaled) {
+        spec.remove("replicas");
     }
+    let own: Vec<_> = (entries
+        .clone()
+        .filter(|one| one["manager"] == AGENT_MANAGER))
+    .map(|one| &one["fieldsV1"])
+    .collect();
+    let seen = |added: &[&Value]| {
+        let mut shown = project((&manifest, live), (&own, added), false);
+        shown.as_object_mut().map(|fields| fields.remove("status"));
+        super::remove_bookkeeping(&mut shown);
+        shown
+    };
+    let changes = |before: &Value, after: &Value| {
+        let mut all = fields::compare(before, after);
+        all.retain(|one| {
+            !one.path
+                .starts_with("metadata.annotations[resourcetemplate.karmada.io/")
+        });
+        all
+    };
+    let written = seen(&[]);
+    let additions = (entries
+        .filter(|one| one["subresource"] != "status")
+        .take(MAX_MANAGERS))
+    .filter_map(|entry| {
+        let manager = entry["manager"].as_str()?;
+        let is_routine = manager.starts_with("evenkeel-")
+            || (manager == CONTROLLER_MANAGER && entry["subresource"] != "scale");
+        let added = (!is_routine).then(|| changes(&written, &seen(&[&entry["fieldsV1"]])))?;
+        (!added.is_empty()).then(|| (manager.to_owned(), added))
+    });
+    Some(Difference {
+        fields: changes(&manifest, &written),
+        additions: additions.collect(),
+    })
 }
 
-/// Returns the part of `live` that the manifest or one of the field sets in `added` names.
-fn project(manifest: &Value, live: &Value, added: &[&Value], has_quantities: bool) -> Value {
+fn is_leaf(set: &Value) -> bool {
+    set.as_object().is_some_and(Map::is_empty)
+}
+
+/// Returns the field sets below a field or an item. A leaf stands for all that is below it.
+fn below<'a>(sets: &[&'a Value], is_it: impl Fn(&str) -> bool) -> Vec<&'a Value> {
+    let children = sets.iter().filter_map(|set| set.as_object()).flatten();
+    (children.filter(|(key, _)| is_it(key)).map(|(_, set)| set))
+        .chain(sets.iter().copied().filter(|set| is_leaf(set)))
+        .collect()
+}
+
+/// Returns the part of `live` that the manifest names, or one of the field sets in `added`. `own` are the agent's field sets.
+fn project(
+    (manifest, live): (&Value, &Value),
+    (own, added): (&[&Value], &[&Value]),
+    has_quantities: bool,
+) -> Value {
     match live {
         Value::Object(fields) => {
+            let of_field =
+                |sets, name: &str| below(sets, |key| key.strip_prefix("f:") == Some(name));
             let present = fields.iter().filter_map(|(name, value)| {
-                let inner: Vec<_> = added
-                    .iter()
-                    .filter_map(|set| set.get(format!("f:{name}")))
-                    .collect();
+                let (own, added) = (of_field(own, name), of_field(added, name));
                 let has_quantities =
                     has_quantities || ["requests", "limits", "hard"].contains(&&**name);
-                let is_whole = !inner.is_empty()
-                    && inner
-                        .iter()
-                        .all(|set| set.as_object().is_some_and(Map::is_empty));
-                Some((
-                    name.clone(),
-                    match manifest.get(name) {
-                        _ if is_whole && value.is_object() => value.clone(),
-                        Some(wanted) if !wanted.is_null() => {
-                            project(wanted, value, &inner, has_quantities)
-                        }
-                        _ if inner.is_empty() => return None,
-                        _ => project(&Value::Null, value, &inner, has_quantities),
-                    },
-                ))
+                let wanted = &manifest[name];
+                let shown = match (wanted.is_null(), own.is_empty()) {
+                    (true, true) if added.is_empty() => return None,
+                    // The member has filled this in, inside a value that is the agent's as a whole.
+                    (true, false) if added.is_empty() || own.iter().any(|set| is_leaf(set)) => {
+                        return None;
+                    }
+                    // Someone has replaced the field.
+                    (false, true) => value.clone(),
+                    _ => project((wanted, value), (&own, &added), has_quantities),
+                };
+                Some((name.clone(), shown))
             });
+            // Kubernetes stores no `hostNetwork: false`. Whoever removes a field also takes it from the agent.
             let unstored = (manifest.as_object().into_iter().flatten())
-                .filter(|(name, value)| !fields.contains_key(*name) && is_zero(value))
-                .map(|(name, value)| (name.clone(), value.clone()));
-            present.chain(unstored).collect()
+                .filter(|(name, _)| !fields.contains_key(*name) && !of_field(own, name).is_empty())
+                .filter(|(_, value)| is_zero(value));
+            present
+                .chain(unstored.map(|(name, value)| (name.clone(), value.clone())))
+                .collect()
         }
         Value::Array(items) => {
             let wanted = manifest.as_array().map_or(&[][..], Vec::as_slice);
+            let is_named = wanted.iter().all(|one| {
+                one["name"].is_string()
+                    && wanted
+                        .iter()
+                        .filter(|other| other["name"] == one["name"])
+                        .count()
+                        == 1
+            });
             let item = |(index, item): (usize, &Value)| {
-                let own = match item.get("name") {
-                    Some(name) => wanted.iter().find(|one| one["name"] == *name),
-                    None => wanted.get(index),
+                let is_item = |key: &str| match key
+                    .split_at_checked(2)
+                    .map(|(sort, text)| (sort, serde_json::from_str::<Value>(text)))
+                {
+                    Some(("k:", Ok(Value::Object(key)))) => {
+                        key.iter().all(|(field, value)| item[field] == *value)
+                    }
+                    Some(("v:", Ok(value))) => value == *item,
+                    _ => false,
                 };
-                let is_item = |key: &str| {
-                    let key = key
-                        .strip_prefix("k:")
-                        .and_then(|key| serde_json::from_str::<Map<_, _>>(key).ok());
-                    key.is_some_and(|key| key.iter().all(|(field, value)| item[field] == *value))
+                let (own, added) = (below(own, is_item), below(added, is_item));
+                let written = if is_named {
+                    wanted.iter().find(|one| one["name"] == item["name"])
+                } else {
+                    wanted.get(index)
                 };
-                let sets = added.iter().filter_map(|set| set.as_object()).flatten();
-                let inner: Vec<_> = sets
-                    .filter(|(key, _)| is_item(key))
-                    .map(|(_, set)| set)
-                    .collect();
-                own.map_or_else(
-                    || item.clone(),
-                    |own| project(own, item, &inner, has_quantities),
-                )
+                match written {
+                    Some(written) if !own.is_empty() => {
+                        Some(project((written, item), (&own, &added), has_quantities))
+                    }
+                    _ => (written.is_some() || (own.is_empty() && !added.is_empty()))
+                        .then(|| item.clone()),
+                }
             };
-            items.iter().enumerate().map(item).collect()
+            items.iter().enumerate().filter_map(item).collect()
         }
         _ => {
             let quantity = |value: &Value| {
@@ -130,6 +192,14 @@ fn project(manifest: &Value, live: &Value, added: &[&Value], has_quantities: boo
     }
 }
 
+fn is_zero(value: &Value) -> bool {
+    match value {
+        Value::Object(fields) => fields.values().all(is_zero),
+        Value::Array(items) => items.is_empty(),
+        value => value.is_null() || *value == "" || *value == 0 || *value == false,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::json;
@@ -137,31 +207,48 @@ mod tests {
     use super::*;
 
     #[test]
-    fn edits_and_additions_differ_and_defaults_do_not() {
+    fn edits_differ_additions_have_their_manager_and_defaults_are_left_out() {
         let container = json!({"name": "web", "image": "a", "args": [], "resources": {"requests": {"cpu": "0.5"}}});
-        let manifest = json!({"metadata": {"name": "web"}, "spec": {"containers": [container]}});
+        let manifest = json!({"metadata": {"name": "web"}, "spec": {"replicas": 2, "token": false, "from": [{"pods": {}}], "containers": [container]}});
         let work = json!({"metadata": {"name": "w", "namespace": "n"}, "spec": {"workload": {"manifests": [manifest]}}});
         let work: Work = serde_json::from_value(work).unwrap();
-        let edit =
-            json!({"f:spec": {"f:containers": {r#"k:{"name":"web"}"#: {"f:workingDir": {}}}}});
+        let of_container = |fields| json!({"f:metadata": {"f:labels": {"f:a": {}}}, "f:spec": {"f:containers": {r#"k:{"name":"web"}"#: fields}}});
         let mut live = json!({
             "metadata": {
                 "name": "web", "uid": "1", "annotations": {WORK_NAME_ANNOTATION: "w", WORK_NAMESPACE_ANNOTATION: "n"},
-                "managedFields": [{"manager": "kubectl-edit", "fieldsV1": edit}],
+                "managedFields": [
+                    {"manager": AGENT_MANAGER, "fieldsV1": of_container(json!({"f:name": {}, "f:args": {}, "f:resources": {"f:requests": {"f:cpu": {}}}}))},
+                    {"manager": "injector", "fieldsV1": of_container(json!({"f:workingDir": {}}))},
+                    {"manager": CONTROLLER_MANAGER, "subresource": "scale", "fieldsV1": {"f:spec": {"f:replicas": {}}}},
+                ],
             },
-            "spec": {"dnsPolicy": "Default", "containers": [{"name": "web", "image": "b", "workingDir": "/", "resources": {"requests": {"cpu": "500m"}}}]},
+            "spec": {
+                "replicas": 8, "dnsPolicy": "Default", "from": [{"pods": {}, "namespaces": {}}],
+                "containers": [{"name": "web", "image": "b", "workingDir": "/", "resources": {"requests": {"cpu": "500m"}}}, {"name": "sidecar"}],
+            },
             "status": {"phase": "Running"},
         });
-        let paths: Vec<_> = compare(&work, &live)
-            .unwrap()
-            .into_iter()
-            .map(|one| one.path)
+        let Difference { fields, additions } = compare(&work, &live).unwrap();
+        let paths = |fields: &[FieldChange]| {
+            fields
+                .iter()
+                .map(|one| &*one.path)
+                .collect::<Vec<_>>()
+                .join(" ")
+        };
+        assert_eq!(
+            paths(&fields),
+            "spec.containers[web].image spec.from spec.token"
+        );
+        let additions: Vec<_> = additions
+            .iter()
+            .map(|(manager, fields)| format!("{manager}: {}", paths(fields)))
             .collect();
         assert_eq!(
-            paths,
+            additions,
             [
-                "spec.containers[web].image",
-                "spec.containers[web].workingDir"
+                "injector: spec.containers[web].workingDir",
+                "kube-controller-manager: spec.replicas"
             ]
         );
         live["metadata"]["annotations"][WORK_NAME_ANNOTATION] = "other".into();

@@ -181,9 +181,10 @@ fn remark(manifest: &Value, status: &Value, copy: &CopyView) -> (i64, String) {
             ""
         };
         format!("{outdated} of {pods} pods run an earlier version{cause}.")
-    } else if let Some(failed) =
-        conditions.find(|one| one["type"] == "Failed" && one["status"] == "True")
-    {
+    } else if let Some(failed) = conditions.find(|one| {
+        (one["type"] == "Failed" && one["status"] == "True")
+            || (kind.is_none() && one["type"] == "Ready" && one["status"] == "False")
+    }) {
         ["reason", "message"]
             .map(|field| failed[field].as_str().unwrap_or_default())
             .join(": ")

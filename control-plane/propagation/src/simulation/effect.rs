@@ -118,7 +118,7 @@ impl<K> Simulator<K> {
                 format!(
                     "It stays in {}. {}",
                     crate::status::join_truncated(stuck),
-                    decision.message
+                    placed.problem.as_ref().unwrap_or(&decision.message)
                 ),
             )
         } else if effect.unplaced_replicas > 0 {

@@ -125,6 +125,7 @@ fn unserving(snapshot: &Snapshot<'_>, binding: &ResourceBinding) -> Option<Obsta
         let why = match find_cluster(snapshot.fleet, name)?.ready {
             false if !is_divided => "is in a cluster that is not Ready",
             true if is_unhealthy => "is not healthy now",
+            true if copy.applied && copy.health == Some(Health::Unknown) => "reports no health",
             _ => return None,
         };
         Some(format!("The replacement in {name} {why}."))

@@ -164,7 +164,7 @@ fn a_work_stays_until_its_agent_removes_the_object() {
     assert!(
         warning
             .message
-            .contains("In a, its deletion is blocked: the agent has neither deleted")
+            .contains("In a and b, its deletion is blocked: the agent has neither deleted")
     );
     world.run_agents();
     world.settle();

@@ -88,11 +88,11 @@ function heldSection(page, hosted) {
     return mayEdit(page, hosted) ? button(page, "Confirm", onclick, { label: `Confirm: ${path}`, style: "danger" }) : badge("warn", "Awaiting confirmation");
   };
   return section(
-    "Held operations",
-    table(page, "Held operations", held, ({ id }) => id, {
+    "Operations to confirm",
+    table(page, "Operations to confirm", held, ({ id }) => id, {
       Field: ({ path }) => h("code", path),
       Risk: ({ risk = "" }) => badge(risk === "Safe" ? "neutral" : "warn", risk),
-      Effect: ({ effect, reason }) => [`It would ${effect}.`, h("small", `It is held because ${reason}.`)],
+      Effect: ({ effect, reason }) => [`It would ${effect}.`, h("small", `It awaits confirmation because ${reason}.`)],
       Confirmation: confirm,
     }),
   );

@@ -8,19 +8,20 @@ import { fieldList, namesOf } from "./changes.js";
 
 /** @param {LiveDiff} diff */
 function liveView({ groups, omitted }) {
-  const group = (/** @type {LiveDiff["groups"][number]} */ { clusters, note, fields }) =>
+  const group = (/** @type {LiveDiff["groups"][number]} */ { clusters, note, isInSync, fields, additions }) =>
     h(
       "div.change",
-      h("div", h("strong", namesOf(clusters)), " ", note ? badge("warn", "Not compared") : fields.length > 0 ? badge("warn", "Differs") : badge("good", "In sync")),
+      h("div", h("strong", namesOf(clusters)), " ", note ? badge("warn", "Not compared") : isInSync ? badge("good", "In sync") : badge("warn", "Differs")),
       note && muted(note),
       fieldList(fields),
+      additions.map(([manager, added]) => [muted(`Set in the member by ${manager}:`), fieldList(added)]),
     );
   return h("div.diff", muted("A removed value is the manifest's, and an added one the member's."), groups.map(group), omitted > 0 && muted(`${count(omitted, "more cluster")} not asked.`));
 }
 
-/** Returns the YAML of an object without its managedFields, which are in the way. @param {string} yaml */
+/** Returns the YAML of an object without its managedFields and kubectl's copy of it, which are in the way. @param {string} yaml */
 function withoutManagers(yaml) {
-  return yaml.replace(/^ {2}managedFields:.*\n(?: {2}[- ].*\n)*/m, "");
+  return yaml.replace(/^ {2}managedFields:.*\n(?: {2}[- ].*\n)*/m, "").replace(/^ {4}kubectl\.kubernetes\.io\/last-applied-configuration:.*\n(?: {6}.*\n)*/m, "").replace(/^ {2}annotations:\n(?! {4})/m, "");
 }
 
 /** @param {import("../page.js").Page} page @param {Dictionary} query Names the template. */

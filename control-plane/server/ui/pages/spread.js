@@ -69,9 +69,11 @@ function staleDomains(page, stale, key) {
 
 /** @param {import("../page.js").Page} page @param {Explanation} explanation @param {string[]} stale Clusters that are not Ready. @param {string} kind */
 export function spreadSection(page, { status: { clusters: placed = [], constraints = [], summary } }, stale, kind) {
+  // The clusters that are not chosen have a section of their own.
+  const chosen = summary?.split(" Not chosen: ")[0];
   const clusters = placed.map(({ name, replicas, running, ready }) => ({ value: name, planned: replicas, actual: ready ?? running, isStale: stale.includes(name) }));
   // A Job that has finished lacks no replicas.
-  if (!clusters.some(({ planned, actual }) => actual || (planned && kind !== "Job"))) return section("Placement", h("p", summary));
+  if (!clusters.some(({ planned, actual }) => actual || (planned && kind !== "Job"))) return section("Placement", h("p", chosen));
   const titles = /** @type {Dictionary} */ ({ [REGION]: "Regions", [ZONE]: "Zones" });
   const on = (/** @type {string} */ key) => constraints.find((constraint) => constraint.topologyKey === key);
   const charts = constraints
@@ -84,7 +86,7 @@ export function spreadSection(page, { status: { clusters: placed = [], constrain
     });
   return section(
     "Placement",
-    h("p", summary),
+    h("p", chosen),
     stale.length > 0 && notice("warn", `Not Ready: ${stale.slice(0, MAX_BARS).join(", ")}. A number with "?" may include replicas that no longer run there.`),
     h("div.charts", !on(REGION) && regionChart(page, clusters), charts, chart("Clusters", clusters, on(CLUSTER))),
     muted(["Each bar shows the actual replicas, inside the outline of the planned ones.", !on(ZONE) && " Zones are planned and reported only for a workload that is spread over them."]),

@@ -27,6 +27,7 @@ const STATES = {
   Deleting: ["neutral", "Deleting"],
   Healthy: ["good", "Healthy"],
   NotReady: ["bad", "Not ready"],
+  OutOfService: ["warn", "Out of service"],
   DrainBlocked: ["warn", "Drain blocked"],
   CertificateExpires: ["warn", "Certificate expires"],
   CredentialsInvalid: ["bad", "No valid credential"],

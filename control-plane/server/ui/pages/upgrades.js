@@ -99,7 +99,7 @@ function upgradeSection(page, upgrade, asked) {
         State: ({ name, state, drained, message, nextStep, blocks = [] }) => [
           stateBadge(state),
           drained && [" ", badge("neutral", "Kept drained")],
-          message && h("small", message),
+          message && !blocks.some((block) => block.message.includes(message)) && h("small", message),
           blocks.map((block) => h("small", h("code", block.id), block.confirmed ? " (confirmed) " : " ", block.message)),
           nextStep && h("small", `Next step: ${nextStep}.`),
           retryButton(page, upgrade, { name, state, blocks }),

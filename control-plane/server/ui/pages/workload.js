@@ -16,10 +16,13 @@ import { CLUSTER_SCOPED, stateBadge, toneOf } from "./state.js";
 
 /** @typedef {import("../page.js").Page} Page */
 
-/** @param {Page} page @param {Explanation} explanation */
-function otherClustersSection(page, { status: { others = [], tried = [] } }) {
+/** @param {Page} page @param {Dictionary} query @param {Explanation} explanation */
+function otherClustersSection(page, query, { status: { tried = [] } }) {
+  /** @type {{value?: {groups: {isPlaced: boolean, clusters: string[], count: number, reason: string}[]}}} */
+  const { value: reasons } = page.report("why", query);
+  const others = reasons?.groups.filter((group) => !group.isPlaced) ?? [];
   const groups = table(page, "Clusters not chosen", others, (group) => group.reason, {
-    Clusters: ({ names = [], count: total }) => [
+    Clusters: ({ clusters: names, count: total }) => [
       names.map((name, index) => [index > 0 && ", ", clusterName(page, name)]),
       total > names.length && `${names.length > 0 ? ", and " : ""}${total - names.length} more`,
     ],
@@ -61,7 +64,7 @@ export function workloadPage(page, scope, name) {
       report.autoscalers?.map(autoscalerSection),
       // An approver may read no more than the report.
       explanations.error?.code !== 403 &&
-        loaded(explanations, "the placement", "The scheduler has not explained this placement yet.", () => explanation && [spreadSection(page, explanation, report.staleClusters, report.kind), otherClustersSection(page, explanation)]),
+        loaded(explanations, "the placement", "The scheduler has not explained this placement yet.", () => explanation && [spreadSection(page, explanation, report.staleClusters, report.kind), otherClustersSection(page, query, explanation)]),
       binding && pods(binding, report.staleClusters),
       timelineSection(page, query),
       binding && eventSection(page, binding.spec.resource),

@@ -73,7 +73,9 @@ async fn lifecycle(program: &str, fleet: &Fleet, placement: &str, spec: &str, re
                 (Some(&json!(image)), &json!(replicas))
             );
         }
-        assert_eq!(hub.field(DEPLOYMENT, "/status/readyReplicas").await, 2);
+        // As in a plain cluster, Helm 3 returns when the new pods are Ready, and old ones may still be counted.
+        assert_eq!(hub.field(DEPLOYMENT, "/status/updatedReplicas").await, 2);
+        (hub.wait_for_value(DEPLOYMENT, "/status/readyReplicas", 2)).await;
     };
     helm(fleet, "install shop CHART --wait --timeout 90s")
         .await

@@ -120,14 +120,14 @@ async fn a_replica_that_has_lost_its_node_preempts_although_no_victim_can_help_i
 
     // The extra pod of the update finds no node in either cluster, and m2 has no victim.
     // m2 is updated first, because the planner knows of its pending pod only from its report.
-    for cluster in ["m2", "m1"] {
+    for (cluster, pending) in [("m2", "m2"), ("m1", "m1 and m2")] {
         let update = format!(
             "{{apiVersion: policy.karmada.io/v1alpha1, kind: OverridePolicy, metadata: {{name: {cluster}}}, spec: {{
               resourceSelectors: [{{apiVersion: apps/v1, kind: Deployment, name: urgent}}], overrideRules: [{{targetCluster: {{clusterNames: [{cluster}]}},
               overriders: {{plaintext: [{{operator: replace, path: /spec/template/spec/containers/0/image, value: 'endless:2'}}]}}}}]}}}}"
         );
         hub.apply(&update).await;
-        let pending = format!("{cluster}, pods are Unschedulable");
+        let pending = format!("In {pending}, pods are Unschedulable");
         (hub.wait_for_text(&binding("urgent-deployment"), &pending)).await;
     }
     m1.assert_stays(

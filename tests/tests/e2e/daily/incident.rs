@@ -1,8 +1,10 @@
 //! What is asked during an incident and after it: the cause, the members' objects, the plan of a drain, and the history.
 
+use evenkeel_tests::harness::eventually;
+
 use super::{FOUND, Person};
 use crate::e2e::{
-    delivery::fixture::{DIVIDED, Fleet, WEB, deployment},
+    delivery::fixture::{DIVIDED, Fleet, SETTLE_TIMEOUT, WEB, deployment},
     operations::assert_has,
     rollouts::{IMAGE, ROLLOUT, strategy},
 };
@@ -55,6 +57,24 @@ async fn a_cause_is_said_once_and_members_are_compared_with_their_manifests() {
         stranger.ask("diff deploy/cache -n $NS --live").await.code,
         Some(1)
     );
+
+    // While the agent repairs nothing, the removal of a value that looks empty shows too.
+    hub.run(r#"patch deployment cache -p {"spec":{"template":{"spec":{"automountServiceAccountToken":false}}}}"#).await;
+    let (cache, token) = (
+        "apps/v1/deployments/cache",
+        "/spec/template/spec/automountServiceAccountToken",
+    );
+    fleet.m[0].wait_for_value(cache, token, false).await;
+    admin
+        .sees("diff deploy/cache -n $NS --live", &["m1: In sync."])
+        .await;
+    admin.ask("pause m1").await;
+    eventually("the removal shows", SETTLE_TIMEOUT, async || {
+        fleet.m[0].run(r#"patch deployment cache -p {"spec":{"template":{"spec":{"automountServiceAccountToken":null}}}}"#).await;
+        let printed = admin.ask("diff deploy/cache -n $NS --live --cluster m1").await.stdout;
+        printed.contains("automountServiceAccountToken\n    - false").then_some(()).ok_or(printed)
+    }).await;
+    admin.ask("resume").await;
 
     let plan = admin.ask("drain m1 --dry-run").await.stdout;
     let row = plan.lines().find(|line| line.contains("/web ")).unwrap();

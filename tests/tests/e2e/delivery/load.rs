@@ -31,7 +31,13 @@ async fn a_burst_takes_three_requests_an_object_and_neither_rest_nor_a_restart_w
         });
         all
     };
-    requests();
+    // At its start the agent lists each of the member's kinds once.
+    loop {
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        if requests().is_empty() {
+            break;
+        }
+    }
     let manifests: Vec<_> = (0..COUNT)
         .map(|index| {
             workload(

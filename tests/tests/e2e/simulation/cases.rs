@@ -78,7 +78,7 @@ async fn workloads_compete_for_the_capacity_that_is_left() {
     );
     assert_has(
         stuck["message"].as_str().unwrap(),
-        &["insufficient capacity"],
+        &["No cluster has the capacity for", "insufficient cpu"],
     );
     assert_eq!(shares(&stuck["after"]), [("c2".to_owned(), 5)].into());
     assert_eq!(

@@ -119,13 +119,7 @@ impl Progress {
             delivery,
             created: writes.created,
             moving: moves::describe(&facts.info.kind, pace),
-            waits: moves::summary(pace).or_else(|| {
-                placed
-                    .goal
-                    .causes
-                    .lacks_failover
-                    .then(|| decision::NO_FAILOVER.to_owned())
-            }),
+            waits: moves::summary(pace).or_else(|| placed.problem.clone()),
             unplaced: placed.problem.clone(),
             earlier_selectors: writes.earlier_selectors,
             frozen,

@@ -10,7 +10,7 @@ use evenkeel_shared::{
     well_known::{TAINT_DRAIN, TAINT_NOT_READY, TAINT_UNREACHABLE, TAINT_UNSCHEDULABLE},
 };
 
-use super::shortages::shortages;
+use super::{decision::NO_FAILOVER, shortages::shortages};
 use crate::{
     namespaces::is_placed_in,
     planner::{
@@ -21,7 +21,7 @@ use crate::{
             order::Source,
             policy::{given_tolerations, is_allowed, open_clusters},
         },
-        place::Placed,
+        place::{Goal, Placed},
     },
     report::mismatch::Mismatch,
     status::listed,
@@ -123,10 +123,7 @@ impl fmt::Display for Unplaced {
                 );
                 match preempted.as_str() {
                     "" => write!(f, "No cluster has the capacity for {what}.")?,
-                    by => write!(
-                        f,
-                        "It was {by}, and no cluster has the capacity for {what}."
-                    )?,
+                    by => write!(f, "It is {by}, and no cluster has the capacity for {what}.")?,
                 }
                 (shortage.iter())
                     .try_for_each(|(cause, clusters)| write!(f, " In {clusters}: {cause}."))
@@ -210,6 +207,22 @@ fn without_cluster(snapshot: &Snapshot<'_>, spec: &ResourceBindingSpec) -> Optio
     ))
 }
 
+/// Says why a workload stays in clusters that have failed, although it has all its replicas.
+fn staying(goal: &Goal) -> Option<String> {
+    if goal.causes.lacks_failover {
+        return Some(NO_FAILOVER.to_owned());
+    }
+    let why = goal.causes.held.first()?.1.to_string();
+    let same = (goal.causes.held.iter()).filter(|(_, obstacle)| obstacle.to_string() == why);
+    Some(
+        Unplaced::Pinned(
+            listed(same.map(|(due, _)| due.cluster.as_str())),
+            why.clone(),
+        )
+        .to_string(),
+    )
+}
+
 /// Returns the sentences, or `None` if the `Scheduled` condition has nothing to shorten. The decision is still the solver's own.
 pub(super) fn describe(Facts { snapshot, info, .. }: Facts<'_>, placed: &Placed) -> Option<String> {
     let (Placed { binding, goal, .. }, decision) = (placed, placed.decision());
@@ -224,11 +237,11 @@ pub(super) fn describe(Facts { snapshot, info, .. }: Facts<'_>, placed: &Placed)
         .collect();
     let shortfall = goal.solution.shortfall;
     let limit = shortfall.map(|one| one.limit);
-    if goal.source != Source::Policy
-        || limit == Some(Limit::Postponed)
-        || (limit.is_none() && pinned.is_empty())
-    {
+    if goal.source != Source::Policy || limit == Some(Limit::Postponed) {
         return None;
+    }
+    if limit.is_none() && pinned.is_empty() {
+        return staying(goal);
     }
     let is_rejected = |why: Rejection| {
         limit == Some(Limit::NoCluster) && decision.tally.rejected.contains_key(&why)
@@ -342,7 +355,7 @@ mod tests {
                     preempted: "preempted by Job big in a".into(),
                     shortage: None,
                 },
-                "It was preempted by Job big in a, and no cluster has the capacity for it.",
+                "It is preempted by Job big in a, and no cluster has the capacity for it.",
             ),
             (
                 Pinned("a".into(), "too few groups are left.".into()),
