@@ -81,7 +81,7 @@ async fn write(flags: &BackupFlags) -> Result<String, Box<dyn Error>> {
         .local()?
         .map(|dir| (dir, DirLock::acquire_existing(dir)))
     {
-        Some((dir, Ok(_lock))) => copy_stopped(dir, &partial).await?,
+        Some((dir, Ok(_lock))) => copy_stopped(dir, &partial)?,
         Some((dir, Err(LockError::InUse { .. }))) => {
             download(&flags.data.open().await?, &partial, Some(dir)).await?;
         }
@@ -108,16 +108,11 @@ async fn write(flags: &BackupFlags) -> Result<String, Box<dyn Error>> {
     ))
 }
 
-async fn copy_stopped(data_dir: &Path, to: &Path) -> Result<(), Box<dyn Error>> {
+fn copy_stopped(data_dir: &Path, to: &Path) -> Result<(), Box<dyn Error>> {
     if !Store::exists(data_dir) {
         return Err(format!("--data-dir: {} has no store.redb", data_dir.display()).into());
     }
-    let store = Store::open_without_decrypting(data_dir).await?;
-    store
-        .backup(to)
-        .await
-        .map_err(|error| format!("failed to write the backup: {error}"))?;
-    Ok(store.close().await?)
+    Ok(Store::backup_stopped(data_dir, to)?)
 }
 
 async fn download(

@@ -16,6 +16,7 @@
 
 mod cache;
 mod compat;
+mod delta;
 pub mod encryption;
 pub mod engine;
 pub mod handle;

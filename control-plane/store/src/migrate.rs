@@ -1,15 +1,16 @@
 //! Migration of all data from one store to another, across storage engines.
 
-use std::{fmt::Write as _, path::Path};
+use std::{fmt::Write as _, path::Path, pin::pin, sync::Arc};
 
 use bytes::Bytes;
+use futures::{Stream, TryStreamExt as _, stream};
 use sha2::{Digest as _, Sha256};
 
 pub use crate::compat::migrate::*;
 use crate::{
-    Body, Change, CommitError, Key, OpenError, Precondition, Store, StoreOptions, Write,
+    Body, Change, CommitError, Key, Object, OpenError, Precondition, Store, StoreOptions, Write,
     encryption::ACTIVE_KEY,
-    engine::{EngineError, RangeQuery, embedded::FILE_NAME},
+    engine::{EngineError, embedded::FILE_NAME},
     restore,
 };
 
@@ -17,8 +18,6 @@ use crate::{
 const MAX_TXN_WRITES: usize = 100;
 /// The maximum bytes per transaction, unless a single object is larger. etcd allows 1.5 MiB by default.
 const MAX_TXN_BYTES: usize = 512 << 10;
-/// The number of objects read per page.
-const PAGE_SIZE: usize = 1_000;
 
 /// The state blob that is not empty while a migration into the store is unfinished.
 const UNFINISHED: &str = "migration/unfinished";
@@ -92,8 +91,9 @@ pub async fn migrate(from: &Store, to: &Store) -> Result<ContentSummary, Migrate
     let mut writes = Vec::new();
     let mut bytes = 0;
     let mut hash = ContentHasher::default();
-    let mut pages = ObjectPager::new(from);
-    while let Some((key, body)) = pages.next().await? {
+    let mut objects = pin!(objects(from));
+    while let Some(object) = objects.try_next().await? {
+        let (key, body) = (object.key.clone(), object.without_revision());
         hash.add(&key, &body);
         let size = body.json.len();
         if writes.len() == MAX_TXN_WRITES || (bytes > 0 && bytes + size > MAX_TXN_BYTES) {
@@ -141,22 +141,17 @@ async fn commit(to: &Store, writes: Vec<Write>) -> Result<(), CommitError> {
 
 /// Deletes the objects that an unfinished migration has copied.
 async fn clear(store: &Store) -> Result<(), MigrateError> {
-    loop {
-        let query = RangeQuery {
-            limit: MAX_TXN_WRITES,
-            ..RangeQuery::default()
-        };
-        let objects = store.engine().range(query).await?.objects;
-        if objects.is_empty() {
-            return Ok(());
-        }
-        let deletions = objects.iter().map(|object| Write {
-            key: object.key.clone(),
-            precondition: Precondition::At(object.revision),
-            change: Change::Delete,
-        });
-        store.commit(deletions.collect()).await?;
+    let deletion = |object: Arc<Object>| Write {
+        key: object.key.clone(),
+        precondition: Precondition::At(object.revision),
+        change: Change::Delete,
+    };
+    // All pages are of one revision, which a deletion in between could make unreadable.
+    let deletions: Vec<_> = objects(store).map_ok(deletion).try_collect().await?;
+    for deletions in deletions.chunks(MAX_TXN_WRITES) {
+        store.commit(deletions.to_vec()).await?;
     }
+    Ok(())
 }
 
 /// Migrates into a data directory that has no store yet. Revisions start far ahead, as they do after a restore.
@@ -187,9 +182,9 @@ pub async fn migrate_into(from: &Store, dir: &Path) -> Result<ContentSummary, Mi
 
 async fn content(store: &Store) -> Result<ContentSummary, EngineError> {
     let mut hash = ContentHasher::default();
-    let mut pages = ObjectPager::new(store);
-    while let Some((key, body)) = pages.next().await? {
-        hash.add(&key, &body);
+    let mut objects = pin!(objects(store));
+    while let Some(object) = objects.try_next().await? {
+        hash.add(&object.key, &object.without_revision());
     }
     Ok(hash.finish())
 }
@@ -225,45 +220,10 @@ impl ContentHasher {
     }
 }
 
-/// An async iterator over all objects of an engine, which reads them page by page.
-struct ObjectPager<'a> {
-    store: &'a Store,
-    query: Option<RangeQuery>,
-    buffered: std::vec::IntoIter<(Key, Body)>,
-}
-
-impl<'a> ObjectPager<'a> {
-    fn new(store: &'a Store) -> Self {
-        Self {
-            store,
-            query: Some(RangeQuery {
-                limit: PAGE_SIZE,
-                ..RangeQuery::default()
-            }),
-            buffered: Vec::new().into_iter(),
-        }
-    }
-
-    async fn next(&mut self) -> Result<Option<(Key, Body)>, EngineError> {
-        loop {
-            if let Some(next) = self.buffered.next() {
-                return Ok(Some(next));
-            }
-            let Some(mut query) = self.query.take() else {
-                return Ok(None);
-            };
-            let page = self.store.engine().range(query.clone()).await?;
-            let objects: Vec<_> = page
-                .objects
-                .iter()
-                .map(|object| (object.key.clone(), object.without_revision()))
-                .collect();
-            if page.more {
-                query.after = objects.last().map(|(key, _)| key.clone());
-                query.at = Some(page.revision);
-                self.query = Some(query);
-            }
-            self.buffered = objects.into_iter();
-        }
-    }
+/// Reads all objects from the engine, and not from the cache.
+fn objects(store: &Store) -> impl Stream<Item = Result<Arc<Object>, EngineError>> {
+    let pages = store.engine().load();
+    pages
+        .map_ok(|page| stream::iter(page.objects.into_iter().map(Ok)))
+        .try_flatten()
 }

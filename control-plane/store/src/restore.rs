@@ -4,10 +4,8 @@ use std::path::Path;
 
 pub use crate::compat::restore::*;
 use crate::{
-    OpenError, Revision, StoreOptions,
-    engine::embedded::{
-        FILE_NAME, RESTORING_NAME, damaged_error, io_error, sync_dir, verify_and_advance,
-    },
+    OpenError, Revision,
+    engine::embedded::{FILE_NAME, RESTORING_NAME, copy_file, io_error, sync_dir},
 };
 
 /// The amount by which a restore bumps the revision of the backup: eleven days at a thousand writes per second. The bump keeps
@@ -30,8 +28,8 @@ pub fn restore(from: &Path, to_dir: &Path) -> Result<RestoreSummary, OpenError> 
     std::fs::create_dir_all(to_dir).map_err(|source| io_error(to_dir, source))?;
     for entry in std::fs::read_dir(to_dir).map_err(|source| io_error(to_dir, source))? {
         let entry = entry.map_err(|source| io_error(to_dir, source))?;
-        // The leftover of an interrupted restore is overwritten.
-        if entry.file_name() == RESTORING_NAME {
+        // The leftovers of an interrupted restore are overwritten.
+        if (entry.file_name().to_string_lossy()).starts_with(RESTORING_NAME) {
             continue;
         }
         return Err(OpenError::NotEmpty {
@@ -41,15 +39,14 @@ pub fn restore(from: &Path, to_dir: &Path) -> Result<RestoreSummary, OpenError> 
     }
     let partial = to_dir.join(RESTORING_NAME);
     let restored = restore_to(from, &partial, to_dir);
-    if restored.is_err() {
-        // The file may not exist, and the original error is the one to report.
-        let _ = std::fs::remove_file(&partial);
-    }
+    // The file may not exist, and the original error is the one to report.
+    let _ = std::fs::remove_file(&partial);
     restored
 }
 
 fn restore_to(from: &Path, partial: &Path, to_dir: &Path) -> Result<RestoreSummary, OpenError> {
     std::fs::File::open(from).map_err(|source| io_error(from, source))?;
+    // Opening a file may write to it, and the backup must stay as it is.
     std::fs::copy(from, partial).map_err(|source| io_error(partial, source))?;
     #[cfg(unix)]
     {
@@ -58,22 +55,22 @@ fn restore_to(from: &Path, partial: &Path, to_dir: &Path) -> Result<RestoreSumma
         std::fs::set_permissions(partial, std::fs::Permissions::from_mode(0o600))
             .map_err(|source| io_error(partial, source))?;
     }
-    // redb can panic on a damaged file. The closure shares no state except that file, which is then deleted.
-    let verified = std::panic::catch_unwind(|| {
-        verify_and_advance(partial, &StoreOptions::without_attributes(), REVISION_GAP)
-    });
-    let (revision, objects) = verified
-        .unwrap_or_else(|_| Err(damaged_error(from, "it cannot be read")))
-        .map_err(|error| error.with_path(from))?;
+    let new = to_dir.join(format!("{RESTORING_NAME}-new"));
+    let (revision, objects) =
+        copy_file(partial, &new, REVISION_GAP).map_err(|error| match error {
+            OpenError::Io { ref path, .. } if *path == new => error,
+            _ => error.with_path(from),
+        })?;
+    std::fs::remove_file(partial).map_err(|source| io_error(partial, source))?;
     let path = to_dir.join(FILE_NAME);
-    std::fs::rename(partial, &path).map_err(|source| io_error(&path, source))?;
+    std::fs::rename(&new, &path).map_err(|source| io_error(&path, source))?;
     sync_dir(to_dir)?;
     Ok(RestoreSummary { revision, objects })
 }
 
 impl OpenError {
-    /// Replaces the path in the error, so that it names the user's backup instead of the temporary copy.
-    fn with_path(mut self, file: &Path) -> Self {
+    /// Replaces the path in the error, so that it names the user's file instead of a temporary copy.
+    pub(crate) fn with_path(mut self, file: &Path) -> Self {
         match &mut self {
             Self::Locked { path }
             | Self::NotWritable { path, .. }

@@ -8,6 +8,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use futures::TryStreamExt as _;
 use parking_lot::Mutex;
 use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::task::AbortOnDropHandle;
@@ -20,16 +21,12 @@ use crate::{
     cache::Cache,
     encryption::{ACTIVE_KEY, Keyring, cipher::Cipher, engine::EncryptingEngine},
     engine::{
-        Blob, Engine, EngineError, FIRST_REVISION, History, RangeQuery, Sink, TransactError,
-        embedded,
+        Blob, Engine, EngineError, FIRST_REVISION, History, Sink, TransactError, embedded,
         embedded::{EmbeddedEngine, FILE_NAME},
         leadership::{Fence, Leadership},
         memory::MemoryEngine,
     },
 };
-
-/// The number of objects loaded from the engine per page at startup.
-const LOAD_PAGE_SIZE: usize = 1_000;
 
 /// A handle to a store. Cloning it is cheap.
 #[derive(Clone)]
@@ -78,6 +75,12 @@ impl Store {
         let engine = EmbeddedEngine::open(dir, &options).await?;
         let opened = Self::from_engine(Box::new(engine), &options).await;
         opened.map_err(|error| embedded::damaged_error(dir, error))
+    }
+
+    /// Writes a backup of a store that is not open, and leaves the store in its format. It is internal.
+    #[doc(hidden)]
+    pub fn backup_stopped(dir: &Path, to: &Path) -> Result<(), OpenError> {
+        embedded::copy_file(&dir.join(FILE_NAME), to, 0).map(drop)
     }
 
     /// Returns whether `dir` contains a store file.
@@ -175,22 +178,14 @@ impl Store {
         cipher: Arc<Cipher>,
     ) -> Result<Self, EngineError> {
         let cache = Arc::new(Cache::new(options));
-        let query = RangeQuery {
-            limit: LOAD_PAGE_SIZE,
-            ..RangeQuery::default()
-        };
-        let mut page = engine.range(query.clone()).await?;
-        let revision = page.revision;
-        while page.more {
-            let next = engine.range(RangeQuery {
-                after: page.objects.last().map(|object| object.key.clone()),
-                at: Some(revision),
-                ..query
-            });
-            // The engine reads and decodes the next page on another thread while this one is packed.
-            page = futures::join!(next, async { cache.load(page.objects) }).0?;
+        let (mut pages, mut revision) = (engine.load(), FIRST_REVISION);
+        let mut next = pages.try_next().await?;
+        while let Some(page) = next {
+            revision = page.revision;
+            // The engine reads the next page while this one is packed.
+            next = futures::join!(pages.try_next(), async { cache.load(page.objects) }).0?;
         }
-        cache.load(page.objects);
+        drop(pages);
         let mut history = engine.history().await?;
         history.floor = history.floor.min(revision);
         cache.finish_load(revision, history);

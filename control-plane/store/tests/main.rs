@@ -2,10 +2,12 @@
 
 mod common;
 mod conformance;
+mod convert;
 mod disk;
 mod etcd;
 mod kill;
 mod leadership;
+mod log;
 mod migrate;
 mod model;
 mod packed;

@@ -2,7 +2,7 @@
 //! serves all reads. The engine updates it through [`Sink`](crate::engine::Sink).
 //!
 //! - [`ring`]: recent events, for resumed watches and for lists at an older revision
-//! - [`packed`], `delta`: objects that are held as their difference from a similar one
+//! - [`packed`]: objects that are held as their difference from a similar one
 //! - `contents`: the objects and their history
 //! - `blobs`: state blobs and replica broadcasts
 //! - `sink`: applies the engine's changes
@@ -11,7 +11,6 @@
 
 mod blobs;
 mod contents;
-mod delta;
 pub(crate) mod packed;
 pub(crate) mod queue;
 pub(crate) mod ring;

@@ -8,20 +8,14 @@ use std::{
 
 use memchr::memmem;
 
-use super::delta::{self, put_number, take_number};
-use crate::{Attributes, Handle, Key, Object, Resource, Revision, handle::Form};
+use crate::{
+    Attributes, Handle, Key, Object, Resource, Revision,
+    delta::{self, BASES_PER_NAME, MIN_BYTES, put_number, take_number},
+    handle::Form,
+};
 
-/// Smaller objects stay whole, because packing would save little.
-const MIN_BYTES: usize = 1024;
 /// Objects with more labels and fields stay whole, because each costs a search of the JSON under the cache's lock.
 const MAX_ATTRIBUTES: usize = 32;
-/// The number of bases that are tried for one name. During a change, the objects of a name are in a few different states.
-const BASES_PER_NAME: usize = 3;
-
-/// Returns the largest delta for an object of this size. An object with a larger one becomes a base itself.
-fn max_delta(json_len: usize) -> usize {
-    (json_len / 6).max(MIN_BYTES / 2)
-}
 
 /// Returns whether an object is worth packing, and can have namesakes.
 pub(super) fn is_packable(object: &Object) -> bool {
@@ -45,12 +39,7 @@ pub(crate) struct Packed {
 impl Packed {
     /// Returns `None` if the delta is too large, or if the JSON does not contain the text of an attribute.
     fn pack(object: &Object, path: &Arc<str>, base: Arc<Object>) -> Option<Self> {
-        let limit = max_delta(object.json.len());
-        // A small object must neither search a large base nor keep it alive.
-        if base.json.len().abs_diff(object.json.len()) > limit {
-            return None;
-        }
-        let delta = delta::encode(&base.json, &object.json, limit)?;
+        let delta = delta::encode_if_small(&base.json, &object.json)?;
         let mut bytes = Vec::with_capacity(delta.len() + 32);
         put_number(&mut bytes, object.version_at);
         for pairs in [&object.attributes.labels, &object.attributes.fields] {

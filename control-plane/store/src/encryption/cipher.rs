@@ -3,12 +3,13 @@
 use std::{
     collections::HashMap,
     sync::{
-        Arc, OnceLock,
+        Arc, LazyLock, OnceLock,
         atomic::{AtomicBool, Ordering},
     },
 };
 
 use bytes::Bytes;
+use memchr::memmem::Finder;
 use parking_lot::{Mutex, RwLock};
 use tokio_util::sync::CancellationToken;
 
@@ -31,11 +32,13 @@ pub fn confidential_resources() -> [Resource; 3] {
 }
 
 /// Returns whether an object is a Secret, or a Work or a RolloutSnapshot that carries one.
-pub fn is_confidential(key: &Key, json: &[u8]) -> bool {
-    match key.resource.as_str() {
+pub fn is_confidential(resource: &str, json: &[u8]) -> bool {
+    match resource {
         "/secrets" => true,
         "work.karmada.io/works" | "rollout.evenkeel.io/rolloutsnapshots" => {
-            str::from_utf8(json).is_ok_and(|json| json.contains(r#""kind":"Secret""#))
+            static SECRET: LazyLock<Finder<'_>> =
+                LazyLock::new(|| Finder::new(r#""kind":"Secret""#));
+            SECRET.find(json).is_some()
         }
         _ => false,
     }
@@ -115,7 +118,8 @@ impl Cipher {
     /// Returns the stored form of an object's body. The plain text starts with the offset of the resourceVersion.
     pub fn seal_body(&self, key: &Key, body: Body) -> Result<Body, EngineError> {
         let active = self.active.read().clone();
-        let Some(active) = active.filter(|_| is_confidential(key, &body.json)) else {
+        let Some(active) = active.filter(|_| is_confidential(key.resource.as_str(), &body.json))
+        else {
             return Ok(body);
         };
         let version_at = u32::try_from(body.version_at).map_err(EngineError::failed)?;
@@ -170,7 +174,7 @@ impl Cipher {
         if id.is_some() || active.is_some() {
             self.track(&object.key, id.clone());
         }
-        if id != active && is_confidential(&object.key, &object.json) {
+        if id != active && is_confidential(object.key.resource.as_str(), &object.json) {
             self.may_have_outdated.store(true, Ordering::Release);
         }
         Ok(object)

@@ -3,7 +3,11 @@
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use futures::future::{BoxFuture, FutureExt as _};
+use futures::{
+    StreamExt as _,
+    future::{BoxFuture, FutureExt as _},
+    stream::BoxStream,
+};
 
 use super::cipher::Cipher;
 use crate::{
@@ -44,6 +48,15 @@ impl Engine for EncryptingEngine {
             page.objects = open_objects(&self.cipher, page.objects)?;
             Ok(page)
         })
+    }
+
+    fn load(&self) -> BoxStream<'_, Result<Page, EngineError>> {
+        let open = |page: Result<Page, EngineError>| {
+            let mut page = page?;
+            page.objects = open_objects(&self.cipher, page.objects)?;
+            Ok(page)
+        };
+        self.inner.load().map(open).boxed()
     }
 
     /// Discards the history up to the last deleted object whose key is gone, so that only live objects need an old key.
@@ -98,7 +111,7 @@ impl Engine for EncryptingEngine {
 
     fn checkpoint(&self, objects: Vec<Arc<Object>>) -> BoxFuture<'_, Result<(), EngineError>> {
         let seal = |object: Arc<Object>| {
-            if !super::cipher::is_confidential(&object.key, &object.json) {
+            if !super::cipher::is_confidential(object.key.resource.as_str(), &object.json) {
                 return Ok(object);
             }
             let body = self

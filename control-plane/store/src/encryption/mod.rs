@@ -1,13 +1,13 @@
 //! Encryption at rest of Secrets, of the Works that carry them, and of the CA that replicas share.
 //!
-//! A state blob names the active key, and all writes use it. Its presence makes a store format 2, which 0.1.0 refuses to open.
+//! A state blob names the active key, and all writes use it. Its presence makes a store in etcd format 2, which 0.1.0 refuses to open.
 //! Every ciphertext names its own key, so re-encryption is a series of ordinary writes that can stop and resume anywhere.
 //!
 //! `keyring` holds the keys, `envelope` defines the stored form, `cipher` converts values, and `engine` wraps a storage engine.
 
 pub(crate) mod cipher;
 pub(crate) mod engine;
-mod envelope;
+pub(crate) mod envelope;
 mod keyring;
 
 use std::{
@@ -65,7 +65,8 @@ impl Store {
     fn outdated_objects(&self) -> Vec<Handle> {
         let is_outdated = |handle: &Handle| {
             let key = handle.key();
-            !self.cipher().is_current(key) && is_confidential(key, &handle.object().json)
+            !self.cipher().is_current(key)
+                && is_confidential(key.resource.as_str(), &handle.object().json)
         };
         let list = |resource| {
             self.list_handles(&Scope::all(resource), &ListQuery::default(), &is_outdated)

@@ -1,7 +1,7 @@
 //! Storage engines: the backends that persist objects, behind one trait.
 //!
 //! An engine orders transactions, makes them durable and applies each to the watch cache. It serves no reads while the store is
-//! running. Reads come from the [cache](crate::cache), which the engine fills at startup ([`Engine::range`]) and then keeps up to
+//! running. Reads come from the [cache](crate::cache), which the engine fills at startup ([`Engine::load`]) and then keeps up to
 //! date ([`Engine::follow`]). The trait also fits a remote engine: every operation that can block is async, preconditions compare
 //! the modification revision, and the changes of other replicas arrive through the same [`Sink`].
 
@@ -14,10 +14,17 @@ pub mod memory;
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use futures::future::BoxFuture;
+use futures::{
+    StreamExt as _,
+    future::BoxFuture,
+    stream::{self, BoxStream},
+};
 
 use self::leadership::{Fence, Leadership};
 use crate::{Key, Object, Revision, Write};
+
+/// The number of objects in a page of the default [`Engine::load`].
+const LOAD_PAGE_SIZE: usize = 1_000;
 
 /// A request for one page of objects.
 #[derive(Clone, Debug, Default)]
@@ -139,6 +146,26 @@ pub struct Counters {
 pub trait Engine: Send + Sync + 'static {
     /// Reads a page of objects in key order. A get is a range with a limit of one.
     fn range(&self, query: RangeQuery) -> BoxFuture<'_, Result<Page, EngineError>>;
+
+    /// Reads all objects of one revision, in any order and in at least one page. It is internal.
+    #[doc(hidden)]
+    fn load(&self) -> BoxStream<'_, Result<Page, EngineError>> {
+        let first = RangeQuery {
+            limit: LOAD_PAGE_SIZE,
+            ..RangeQuery::default()
+        };
+        let next = move |query: Option<RangeQuery>| async move {
+            let Some(query) = query else { return Ok(None) };
+            let page = self.range(query).await?;
+            let next = page.more.then(|| RangeQuery {
+                after: page.objects.last().map(|object| object.key.clone()),
+                at: Some(page.revision),
+                limit: LOAD_PAGE_SIZE,
+            });
+            Ok(Some((page, next)))
+        };
+        stream::try_unfold(Some(first), next).boxed()
+    }
 
     /// Reads the retained deletions and the blobs.
     fn history(&self) -> BoxFuture<'_, Result<History, EngineError>>;

@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use redb::{ReadableTable as _, Table};
+use redb::Table;
 
 use super::{
-    layout::{self, ObjectHeader},
+    layout::{self, Record},
+    log::Log,
     writer::Reply,
 };
 use crate::{
@@ -70,40 +71,44 @@ impl Batch {
     }
 }
 
-pub(super) type ObjectsTable<'a> = Table<'a, &'static [u8], &'static [u8]>;
-pub(super) type DeletionsTable<'a> = Table<'a, u64, &'static [u8]>;
-
 /// Applies one transaction to the tables. Returns the number of changes, or the key whose precondition failed.
 pub(super) fn apply(
-    objects: &mut ObjectsTable<'_>,
-    deletions: &mut DeletionsTable<'_>,
+    log: &mut Log<'_>,
+    deletions: &mut Table<'_, u64, &'static [u8]>,
     writes: Vec<Write>,
     change_set: &mut ChangeSet,
 ) -> Result<Result<usize, crate::Key>, redb::Error> {
     let mut heads = Vec::with_capacity(writes.len());
     for write in &writes {
         let key = layout::encode_key(&write.key);
-        let head = head(objects, &key)?;
+        let head = log.head(&key)?;
         if !write.precondition_holds(head.map(|head| head.revision)) {
             return Ok(Err(write.key.clone()));
         }
         heads.push((key, head));
     }
     let count = writes.len();
-    for (write, (encoded, head)) in writes.into_iter().zip(heads) {
+    for (write, (key, head)) in writes.into_iter().zip(heads) {
         change_set.revision = change_set.revision.next();
         let revision = change_set.revision;
         let change = match write.change {
             Change::Put(body) => {
                 let created = head.map_or(revision, |head| head.created);
-                let object = Object::assemble(write.key, body, revision, created);
-                put(objects, &encoded, &object)?;
-                Applied::Put(Arc::new(object))
+                let record = Record {
+                    key: &key,
+                    created,
+                    revision,
+                    version_at: layout::length(body.version_at),
+                    content: &body.json,
+                };
+                log.put(record, head)?;
+                Applied::Put(Arc::new(Object::assemble(
+                    write.key, body, revision, created,
+                )))
             }
             Change::Delete => {
-                if let Some(last) = objects.remove(encoded.as_slice())? {
-                    let deletion = layout::encode_deletion(&encoded, last.value(), revision);
-                    deletions.insert(revision.0, deletion.as_slice())?;
+                if let Some(head) = head {
+                    deletions.insert(revision.0, log.delete(head, revision)?.as_slice())?;
                 }
                 Applied::Delete {
                     key: write.key,
@@ -116,24 +121,19 @@ pub(super) fn apply(
     Ok(Ok(count))
 }
 
-pub(super) fn head(
-    objects: &ObjectsTable<'_>,
-    key: &[u8],
-) -> Result<Option<ObjectHeader>, redb::Error> {
-    let Some(value) = objects.get(key)? else {
-        return Ok(None);
+/// Writes a volatile object. Returns `false` if it has had a durable write since its renewal, because the stored state is newer then.
+pub(super) fn checkpoint(log: &mut Log<'_>, object: &Object) -> Result<bool, redb::Error> {
+    let key = layout::encode_key(&object.key);
+    let head = log.head(&key)?;
+    if head.is_none_or(|head| head.revision != object.revision) {
+        return Ok(false);
+    }
+    let record = Record {
+        key: &key,
+        created: object.created,
+        revision: object.revision,
+        version_at: layout::length(object.version_at),
+        content: &object.body().concat(),
     };
-    layout::decode_header(value.value())
-        .map(Some)
-        .map_err(|error| redb::Error::Corrupted(error.to_string()))
-}
-
-pub(super) fn put(
-    objects: &mut ObjectsTable<'_>,
-    key: &[u8],
-    object: &Object,
-) -> Result<(), redb::Error> {
-    let mut value = objects.insert_reserve(key, layout::object_len(object))?;
-    layout::encode_object(object, value.as_mut());
-    Ok(())
+    log.put(record, head).map(|()| true)
 }

@@ -3,147 +3,173 @@
 //! | table | key | value |
 //! |---|---|---|
 //! | `meta` | name | `magic`, `format` (u32), `revision` (u64), `floor` (u64) |
-//! | `objects` | resource, 0, path | created (u64), revision (u64), offset of the revision (u32), JSON without it |
-//! | `deletions` | revision | length of the key (u32), key, then as in `objects` |
+//! | `log` | position, from 1 | the position of the row's base or 0 (u64), and a record |
+//! | `deletions` | revision | a record of the last state, with the revision of the deletion |
 //! | `state` | name | a blob |
 //!
-//! There is no change log. Each live object carries the revision of its last change, so `objects` and `deletions` are enough to
-//! find what changed since a revision. A write therefore touches two B-tree leaves: the object's, and the `meta` leaf, which is
-//! shared by the whole group commit.
-
-use std::sync::Arc;
+//! A record is the length of its key (u32), the key (resource, 0, path), created (u64), revision (u64), the offset of the revision (u32),
+//! and the JSON without the revision. A row with a base has a [delta](crate::delta) in place of the JSON. A base is always whole.
+//!
+//! The last row of a key is its state, and a row without content says that it is deleted. A row without a key is only a base.
+//! The store's revision is the higher of that in `meta` and that of the last row, so a plain commit touches only the end of `log`.
+//!
+//! Formats 1 and 2 have a table `objects` in place of `log`, from each key to the rest of its record. Format 2 may hold encrypted values.
 
 use redb::TableDefinition;
 
-use crate::{Body, Key, Object, Resource, Revision, StoreOptions};
+use crate::{
+    Body, Key, Object, Resource, Revision, StoreOptions,
+    encryption::{cipher::is_confidential, envelope},
+};
 
 pub(super) const META: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("meta");
-pub(super) const OBJECTS: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("objects");
+pub(super) const LOG: TableDefinition<'_, Position, &[u8]> = TableDefinition::new("log");
 pub(super) const DELETIONS: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("deletions");
 pub(super) const STATE: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("state");
+/// The objects of formats 1 and 2.
+pub(super) const OBJECTS: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("objects");
 
 /// The version of this layout.
-pub const FORMAT: u32 = 1;
-/// The version of the same layout once it may hold [encrypted](crate::encryption) values.
-pub(super) const ENCRYPTED_FORMAT: u32 = 2;
+pub const FORMAT: u32 = 3;
 pub(super) const MAGIC: &[u8] = b"evenkeel store";
 
-const HEADER_LEN: usize = 8 + 8 + 4;
+/// The place of a row in the log. It is not a revision, because a checkpoint writes an object again with the revision that it has.
+pub(super) type Position = u64;
 
 /// A stored key or value that cannot be decoded.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(super) struct Malformed(pub &'static str);
 
-/// The create and modification revisions of a stored object, which a write reads without decoding the JSON.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct ObjectHeader {
+const TRUNCATED: Malformed = Malformed("a record is truncated");
+
+impl From<Malformed> for redb::Error {
+    fn from(Malformed(what): Malformed) -> Self {
+        Self::Corrupted(what.into())
+    }
+}
+
+/// One state of an object.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Record<'a> {
+    pub key: &'a [u8],
     pub created: Revision,
     pub revision: Revision,
+    pub version_at: u32,
+    pub content: &'a [u8],
+}
+
+/// An entry of the log.
+#[derive(Clone, Copy)]
+pub(super) struct Row<'a> {
+    pub base: Option<Position>,
+    pub record: Record<'a>,
+}
+
+fn take<const N: usize>(bytes: &mut &[u8]) -> Result<[u8; N], Malformed> {
+    let (first, rest) = bytes.split_first_chunk().ok_or(TRUNCATED)?;
+    *bytes = rest;
+    Ok(*first)
+}
+
+/// Converts a length. It fits, because redb rejects values above 3 GiB.
+pub(super) fn length(number: usize) -> u32 {
+    u32::try_from(number).unwrap_or(u32::MAX)
+}
+
+pub(super) fn decode_u64(mut bytes: &[u8]) -> Result<u64, Malformed> {
+    take(&mut bytes).map(u64::from_le_bytes)
 }
 
 pub(super) fn encode_key(key: &Key) -> Vec<u8> {
-    let resource = key.resource.as_str().as_bytes();
-    let mut bytes = Vec::with_capacity(resource.len() + 1 + key.path.len());
-    bytes.extend_from_slice(resource);
-    bytes.push(0);
-    bytes.extend_from_slice(key.path.as_bytes());
-    bytes
+    [key.resource.as_str().as_bytes(), &[0], key.path.as_bytes()].concat()
 }
 
-pub(super) fn decode_key(bytes: &[u8]) -> Result<Key, Malformed> {
-    let text = std::str::from_utf8(bytes).map_err(|_| Malformed("a key is not valid UTF-8"))?;
-    let (resource, path) = text
-        .split_once('\0')
-        .ok_or(Malformed("a key has no resource"))?;
-    let (group, plural) = resource
-        .split_once('/')
-        .ok_or(Malformed("a resource has no group"))?;
-    Ok(Key {
-        resource: Resource::new(group, plural),
-        path: path.into(),
-    })
-}
-
-/// Returns the length of an object's encoded value.
-pub(super) fn object_len(object: &Object) -> usize {
-    HEADER_LEN + object.body().map(<[u8]>::len).iter().sum::<usize>()
-}
-
-/// Writes the value of an object into a buffer of [`object_len`] bytes.
-pub(super) fn encode_object(object: &Object, out: &mut [u8]) {
-    let [before, after] = object.body();
-    out[..8].copy_from_slice(&object.created.0.to_le_bytes());
-    out[8..16].copy_from_slice(&object.revision.0.to_le_bytes());
-    // The offset fits in a u32, because redb rejects values above 3 GiB.
-    let version_at = u32::try_from(before.len()).unwrap_or(u32::MAX);
-    out[16..HEADER_LEN].copy_from_slice(&version_at.to_le_bytes());
-    out[HEADER_LEN..HEADER_LEN + before.len()].copy_from_slice(before);
-    out[HEADER_LEN + before.len()..].copy_from_slice(after);
-}
-
-pub(super) fn decode_header(value: &[u8]) -> Result<ObjectHeader, Malformed> {
-    Ok(ObjectHeader {
-        created: Revision(decode_u64(value, 0)?),
-        revision: Revision(decode_u64(value, 8)?),
-    })
-}
-
-pub(super) fn decode_object(
-    key: Key,
-    value: &[u8],
-    options: &StoreOptions,
-) -> Result<Object, Malformed> {
-    let header = decode_header(value)?;
-    let version_at = value
-        .get(16..HEADER_LEN)
-        .and_then(|bytes| bytes.try_into().ok())
-        .map(u32::from_le_bytes)
-        .ok_or(Malformed("an object is truncated"))? as usize;
-    let json = &value[HEADER_LEN..];
-    // The revision offset must come right after the opening brace of `metadata`.
-    if version_at == 0 || json.get(version_at - 1) != Some(&b'{') {
-        return Err(Malformed("an object has an invalid resourceVersion offset"));
+impl<'a> Record<'a> {
+    pub fn decode(mut bytes: &'a [u8]) -> Result<Self, Malformed> {
+        let length = u32::from_le_bytes(take(&mut bytes)?);
+        let (key, rest) = bytes.split_at_checked(length as usize).ok_or(TRUNCATED)?;
+        Self::decode_after_key(key, rest)
     }
-    let attributes = (options.attributes)(&key.resource, json);
-    let body = Body {
-        json: json.to_vec(),
-        version_at,
-        attributes,
-    };
-    Ok(Object::assemble(key, body, header.revision, header.created))
-}
 
-/// Encodes a deletion: the key, then the last state with the revision of the deletion.
-pub(super) fn encode_deletion(key: &[u8], value: &[u8], revision: Revision) -> Vec<u8> {
-    let key_len = u32::try_from(key.len()).unwrap_or(u32::MAX);
-    let mut bytes = Vec::with_capacity(4 + key.len() + value.len());
-    bytes.extend_from_slice(&key_len.to_le_bytes());
-    bytes.extend_from_slice(key);
-    bytes.extend_from_slice(value);
-    let at = 4 + key.len() + 8;
-    if let Some(slot) = bytes.get_mut(at..at + 8) {
-        slot.copy_from_slice(&revision.0.to_le_bytes());
+    pub fn decode_after_key(key: &'a [u8], mut rest: &'a [u8]) -> Result<Self, Malformed> {
+        Ok(Self {
+            key,
+            created: Revision(u64::from_le_bytes(take(&mut rest)?)),
+            revision: Revision(u64::from_le_bytes(take(&mut rest)?)),
+            version_at: u32::from_le_bytes(take(&mut rest)?),
+            content: rest,
+        })
     }
-    bytes
+
+    pub fn encode(&self) -> Vec<u8> {
+        self.encode_after(&[])
+    }
+
+    fn encode_after(&self, prefix: &[u8]) -> Vec<u8> {
+        [
+            prefix,
+            &length(self.key.len()).to_le_bytes(),
+            self.key,
+            &self.created.0.to_le_bytes(),
+            &self.revision.0.to_le_bytes(),
+            &self.version_at.to_le_bytes(),
+            self.content,
+        ]
+        .concat()
+    }
+
+    /// Returns the resource and the path.
+    pub fn key_parts(&self) -> Result<(&'a str, &'a str), Malformed> {
+        let text = str::from_utf8(self.key).map_err(|_| Malformed("a key is not valid UTF-8"))?;
+        let parts = text.split_once('\0');
+        parts.ok_or(Malformed("a key has no resource"))
+    }
+
+    /// Returns whether a whole record holds a Secret, in plain text or encrypted.
+    pub fn is_confidential(&self) -> bool {
+        envelope::key_id(self.content).is_some()
+            || (self.key_parts()).is_ok_and(|(resource, _)| is_confidential(resource, self.content))
+    }
+
+    /// Decodes a whole record. The object shares its resource's name with `neighbour`, if they have the same.
+    pub fn to_object(
+        self,
+        options: &StoreOptions,
+        neighbour: Option<&Key>,
+    ) -> Result<Object, Malformed> {
+        let (name, path) = self.key_parts()?;
+        let resource = match neighbour {
+            Some(key) if key.resource.as_str() == name => key.resource.clone(),
+            _ => (name.split_once('/'))
+                .map(|(group, plural)| Resource::new(group, plural))
+                .ok_or(Malformed("a resource has no group"))?,
+        };
+        let body = Body {
+            json: self.content.to_vec(),
+            version_at: self.version_at as usize,
+            attributes: (options.attributes)(&resource, self.content),
+        };
+        if !body.is_valid() {
+            return Err(Malformed("an object has an invalid resourceVersion offset"));
+        }
+        let path = path.into();
+        let key = Key { resource, path };
+        Ok(Object::assemble(key, body, self.revision, self.created))
+    }
 }
 
-pub(super) fn decode_deletion(
-    value: &[u8],
-    options: &StoreOptions,
-) -> Result<Arc<Object>, Malformed> {
-    const TRUNCATED: Malformed = Malformed("a deletion is truncated");
-    let (len, rest) = value.split_first_chunk::<4>().ok_or(TRUNCATED)?;
-    let (key, value) = rest
-        .split_at_checked(u32::from_le_bytes(*len) as usize)
-        .ok_or(TRUNCATED)?;
-    Ok(Arc::new(decode_object(decode_key(key)?, value, options)?))
-}
+impl<'a> Row<'a> {
+    pub fn decode(mut bytes: &'a [u8]) -> Result<Self, Malformed> {
+        let base = u64::from_le_bytes(take(&mut bytes)?);
+        Ok(Self {
+            base: (base != 0).then_some(base),
+            record: Record::decode(bytes)?,
+        })
+    }
 
-pub(super) fn decode_u64(value: &[u8], at: usize) -> Result<u64, Malformed> {
-    value
-        .get(at..at + 8)
-        .and_then(|bytes| bytes.try_into().ok())
-        .map(u64::from_le_bytes)
-        .ok_or(Malformed("a number is truncated"))
+    pub fn encode(&self) -> Vec<u8> {
+        let base = self.base.unwrap_or(0);
+        self.record.encode_after(&base.to_le_bytes())
+    }
 }

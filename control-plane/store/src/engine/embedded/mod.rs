@@ -1,21 +1,27 @@
 //! The embedded engine: one redb file, one writer thread and group commit. A transaction is acknowledged only after fsync,
 //! so it survives kill -9 and power loss.
 //!
-//! `layout` defines the file format, `file` counts I/O, and `open` creates, validates and locks the file. `writer` is the thread
-//! that commits one `batch` at a time, and `delay` decides how long a batch accumulates. `recovery` reopens the file after a disk
-//! error, and `backup` writes backups.
+//! A commit appends its objects to one table, so it rewrites only the end of that tree. `layout` defines the file format, `log` appends
+//! and sweeps, and `index` finds an object's row. `read` reads a snapshot, `load` does so at start-up, and `copy` writes backups and
+//! converts older formats.
+//!
+//! `file` counts I/O, and `open` creates, validates and locks the file. `writer` is the thread that commits one `batch` at a time, and
+//! `delay` decides how long a batch accumulates. `recovery` reopens the file after a disk error.
 
-mod backup;
 mod batch;
+mod copy;
 mod delay;
 mod file;
+mod index;
 mod layout;
+mod load;
+mod log;
 mod open;
+mod read;
 mod recovery;
 mod writer;
 
 use std::{
-    ops::Bound,
     path::{Path, PathBuf},
     sync::{
         Arc,
@@ -24,10 +30,14 @@ use std::{
     thread::{self, Thread},
 };
 
-pub(crate) use backup::verify_and_advance;
 use bytes::Bytes;
-use futures::future::{BoxFuture, FutureExt as _, ready};
-use redb::{Database, ReadTransaction, ReadableDatabase as _, ReadableTable as _};
+pub(crate) use copy::copy_file;
+use futures::{
+    StreamExt as _,
+    future::{BoxFuture, FutureExt as _, ready},
+    stream::{self, BoxStream},
+};
+use redb::{Database, ReadableDatabase as _};
 use tokio::sync::{mpsc, oneshot};
 
 pub use self::layout::FORMAT;
@@ -36,7 +46,7 @@ pub(crate) use self::open::{
 };
 use self::{
     file::IoStats,
-    layout::{DELETIONS, META, OBJECTS, STATE},
+    log::Namesakes,
     recovery::FileConfig,
     writer::{Reply, Request, Shared, Writer},
 };
@@ -57,7 +67,7 @@ pub struct EmbeddedEngine {
 }
 
 impl EmbeddedEngine {
-    /// Opens or creates `dir/store.redb`.
+    /// Opens or creates `dir/store.redb`. A file of an older format is converted, and kept beside the new one.
     pub async fn open(dir: &Path, options: &StoreOptions) -> Result<Self, OpenError> {
         let dir = dir.to_owned();
         let options = options.clone();
@@ -80,6 +90,8 @@ impl EmbeddedEngine {
             mpsc::channel(options.max_pending_writes.saturating_mul(2).max(16));
         let writer = Writer {
             database: Some(database),
+            index: None,
+            namesakes: Namesakes::default(),
             file_config: FileConfig {
                 path: dir.join(FILE_NAME),
                 cache_bytes: options.engine_cache_bytes,
@@ -88,8 +100,8 @@ impl EmbeddedEngine {
             recovery_attempts: 0,
             shared: Arc::clone(&shared),
             requests,
-            revision: opened.revision,
-            floor: opened.floor.0,
+            revision: opened.meta.revision,
+            floor: opened.meta.floor.0,
             max_batch_writes: options.max_batch_writes,
             max_batch_bytes: options.max_batch_bytes,
             checkpoint_chunk: options.checkpoint_chunk.max(1),
@@ -172,13 +184,34 @@ impl EmbeddedEngine {
 }
 
 impl Engine for EmbeddedEngine {
+    /// Only the latest revision is stored, so a write between two pages fails with `Compacted`.
     fn range(&self, query: RangeQuery) -> BoxFuture<'_, Result<Page, EngineError>> {
-        self.read_blocking(move |database, options| range(database, options, &query))
-            .boxed()
+        self.read_blocking(move |database, options| {
+            let snapshot = database.begin_read().map_err(EngineError::failed)?;
+            let page = read::range(&snapshot, options, &query).map_err(EngineError::failed)?;
+            match query.at {
+                Some(at) if at != page.revision => Err(EngineError::Compacted(at)),
+                _ => Ok(page),
+            }
+        })
+        .boxed()
+    }
+
+    fn load(&self) -> BoxStream<'_, Result<Page, EngineError>> {
+        match self.database() {
+            Ok(database) => {
+                load::pages(database, Arc::clone(&self.shared), self.options.clone()).boxed()
+            }
+            Err(error) => stream::iter([Err(error)]).boxed(),
+        }
     }
 
     fn history(&self) -> BoxFuture<'_, Result<History, EngineError>> {
-        self.read_blocking(history).boxed()
+        self.read_blocking(|database, options| {
+            let snapshot = database.begin_read().map_err(EngineError::failed)?;
+            read::history(&snapshot, options).map_err(EngineError::failed)
+        })
+        .boxed()
     }
 
     fn follow(
@@ -263,7 +296,7 @@ impl Engine for EmbeddedEngine {
     }
 
     fn backup(&self, to: PathBuf) -> BoxFuture<'_, Result<Revision, EngineError>> {
-        self.read_blocking(move |database, _| backup::backup(database, &to))
+        self.read_blocking(move |database, _| copy::backup(database, &to))
             .boxed()
     }
 
@@ -309,82 +342,4 @@ impl Engine for EmbeddedEngine {
             late: 0,
         }
     }
-}
-
-/// Reads one page of objects. Only the latest revision is stored, so a write between two pages fails with `Compacted`.
-fn range(
-    database: &Database,
-    options: &StoreOptions,
-    query: &RangeQuery,
-) -> Result<Page, EngineError> {
-    let transaction = database.begin_read().map_err(EngineError::failed)?;
-    let meta = transaction.open_table(META).map_err(EngineError::failed)?;
-    let revision = open::read_meta_u64(&meta, "revision")
-        .map_err(EngineError::failed)?
-        .map_or(super::FIRST_REVISION, Revision);
-    if let Some(at) = query.at
-        && at != revision
-    {
-        return Err(EngineError::Compacted(at));
-    }
-    let after = query.after.as_ref().map(layout::encode_key);
-    let lower = after.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
-    let table = transaction
-        .open_table(OBJECTS)
-        .map_err(EngineError::failed)?;
-    let mut rest = table
-        .range::<&[u8]>((lower, Bound::Unbounded))
-        .map_err(EngineError::failed)?;
-    let mut objects: Vec<Arc<Object>> = Vec::new();
-    for entry in rest.by_ref().take(query.limit) {
-        let (key, value) = entry.map_err(EngineError::failed)?;
-        let mut key = layout::decode_key(key.value()).map_err(EngineError::failed)?;
-        // Share one allocation of the resource name between consecutive keys.
-        if let Some(last) = objects.last()
-            && last.key.resource == key.resource
-        {
-            key.resource = last.key.resource.clone();
-        }
-        let object =
-            layout::decode_object(key, value.value(), options).map_err(EngineError::failed)?;
-        objects.push(Arc::new(object));
-    }
-    Ok(Page {
-        objects,
-        revision,
-        more: rest.next().is_some(),
-    })
-}
-
-fn history(database: &Database, options: &StoreOptions) -> Result<History, EngineError> {
-    let transaction = database.begin_read().map_err(EngineError::failed)?;
-    let meta = transaction.open_table(META).map_err(EngineError::failed)?;
-    let floor = open::read_meta_u64(&meta, "floor").map_err(EngineError::failed)?;
-    let table = transaction
-        .open_table(DELETIONS)
-        .map_err(EngineError::failed)?;
-    let mut deletions = Vec::new();
-    for entry in table.iter().map_err(EngineError::failed)? {
-        let (_, value) = entry.map_err(EngineError::failed)?;
-        deletions
-            .push(layout::decode_deletion(value.value(), options).map_err(EngineError::failed)?);
-    }
-    Ok(History {
-        floor: floor.map_or(super::FIRST_REVISION, Revision),
-        deletions,
-        blobs: states(&transaction).map_err(EngineError::failed)?,
-    })
-}
-
-fn states(transaction: &ReadTransaction) -> Result<Vec<(Blob, Bytes)>, redb::Error> {
-    let table = transaction.open_table(STATE)?;
-    let mut states = Vec::new();
-    for entry in table.iter()? {
-        let (name, value) = entry?;
-        states.push((
-            Blob::State(name.value().into()),
-            Bytes::copy_from_slice(value.value()),
-        ));
-    }
-    Ok(states)
 }

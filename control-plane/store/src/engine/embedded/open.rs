@@ -7,13 +7,15 @@ use std::{
     sync::Arc,
 };
 
-use redb::{Database, DatabaseError, ReadableDatabase, ReadableTable, StorageError, TableError};
+use redb::{Database, DatabaseError, ReadableDatabase, TableError};
 
 use super::{
+    copy,
     file::{CountedFile, IoStats},
-    layout::{self, DELETIONS, ENCRYPTED_FORMAT, FORMAT, MAGIC, META, Malformed, OBJECTS, STATE},
+    layout::{DELETIONS, FORMAT, LOG, MAGIC, META, STATE},
+    read::{self, Meta},
 };
-use crate::{OpenError, Revision, StoreOptions, encryption::ACTIVE_KEY, engine::FIRST_REVISION};
+use crate::{OpenError, Revision, StoreOptions, engine::FIRST_REVISION};
 
 /// The name of the file in the data directory.
 pub(crate) const FILE_NAME: &str = "store.redb";
@@ -24,10 +26,10 @@ pub(crate) const RESTORING_NAME: &str = "store.redb.restoring";
 /// A store file that passed validation.
 pub(super) struct OpenedFile {
     pub database: Database,
-    pub revision: Revision,
-    pub floor: Revision,
+    pub meta: Meta,
 }
 
+/// Opens the store file of a data directory, which it creates or converts if necessary.
 pub(super) fn open(
     dir: &Path,
     options: &StoreOptions,
@@ -47,7 +49,18 @@ pub(super) fn open(
         }
         create_store(dir, &path, options)?;
     }
-    open_file(&path, options.engine_cache_bytes, io_stats)
+    let mut opened = open_file(&path, options.engine_cache_bytes, io_stats)?;
+    if opened.meta.format != FORMAT {
+        copy::convert(dir, &opened)?;
+        opened = open_file(&path, options.engine_cache_bytes, io_stats)?;
+    }
+    for kept in copy::kept_files(dir) {
+        tracing::warn!(
+            "{} is the store from before its conversion, with the Secrets that it had then: remove it when you will not go back to the earlier version",
+            kept.display()
+        );
+    }
+    Ok(opened)
 }
 
 /// Opens an existing store file. It verifies the checksum of every page, so that damage is detected at startup and not later as a
@@ -72,12 +85,8 @@ pub(super) fn open_file(
     }
     validate_read_only(path)?;
     let database = database(path, file, cache_bytes, io_stats)?;
-    let (revision, floor) = validate_meta(path, &database)?;
-    Ok(OpenedFile {
-        database,
-        revision,
-        floor,
-    })
+    let meta = validate_meta(path, &database)?;
+    Ok(OpenedFile { database, meta })
 }
 
 /// Rejects a foreign file or an unsupported format before anything writes to it. A file that needs crash repair cannot be opened
@@ -142,7 +151,7 @@ fn init_file(path: &Path, cache_bytes: usize) -> Result<(), OpenError> {
     let init_tables = || -> Result<(), redb::Error> {
         let transaction = database.begin_write()?;
         write_meta(&transaction, FIRST_REVISION, FIRST_REVISION)?;
-        transaction.open_table(OBJECTS)?;
+        transaction.open_table(LOG)?;
         transaction.open_table(DELETIONS)?;
         transaction.open_table(STATE)?;
         transaction.commit()?;
@@ -172,80 +181,40 @@ pub(super) fn write_meta(
     revision: Revision,
     floor: Revision,
 ) -> Result<(), redb::Error> {
-    let is_encrypted = transaction.open_table(STATE)?.get(ACTIVE_KEY)?.is_some();
-    let format = if is_encrypted {
-        ENCRYPTED_FORMAT
-    } else {
-        FORMAT
-    };
     let mut meta = transaction.open_table(META)?;
     meta.insert("magic", MAGIC)?;
-    meta.insert("format", format.to_le_bytes().as_slice())?;
+    meta.insert("format", FORMAT.to_le_bytes().as_slice())?;
     meta.insert("revision", revision.0.to_le_bytes().as_slice())?;
     meta.insert("floor", floor.0.to_le_bytes().as_slice())?;
     Ok(())
 }
 
-/// Validates the magic value and the format version, and returns the stored revision and floor.
-fn validate_meta(
-    path: &Path,
-    database: &impl ReadableDatabase,
-) -> Result<(Revision, Revision), OpenError> {
-    let transaction = database
+/// Validates the magic value and the format version.
+fn validate_meta(path: &Path, database: &impl ReadableDatabase) -> Result<Meta, OpenError> {
+    let failed = |error| storage_error(path, error);
+    let snapshot = database
         .begin_read()
-        .map_err(|error| storage_error(path, error.into()))?;
-    let meta = match transaction.open_table(META) {
-        Ok(meta) => meta,
-        Err(TableError::Storage(error)) => return Err(storage_error(path, error.into())),
-        Err(_) => {
-            return Err(foreign_error(
-                path,
-                "the database belongs to another program",
-            ));
-        }
+        .map_err(|error| failed(error.into()))?;
+    let magic = match snapshot.open_table(META) {
+        Ok(meta) => meta.get("magic").map_err(|error| failed(error.into()))?,
+        Err(TableError::Storage(error)) => return Err(failed(error.into())),
+        Err(_) => None,
     };
-    let value = |name| {
-        meta.get(name)
-            .map(|value| value.map(|value| value.value().to_vec()))
-            .map_err(|error| storage_error(path, error.into()))
-    };
-    if value("magic")?.as_deref() != Some(MAGIC) {
+    if magic.is_none_or(|magic| magic.value() != MAGIC) {
         return Err(foreign_error(
             path,
             "the database belongs to another program",
         ));
     }
-    let format = value("format")?
-        .and_then(|bytes| bytes.try_into().ok())
-        .map(u32::from_le_bytes)
-        .ok_or_else(|| damaged_error(path, "the meta table has no format version"))?;
-    if ![FORMAT, ENCRYPTED_FORMAT].contains(&format) {
+    let found = read::format(&snapshot).map_err(failed)?;
+    if !(1..=FORMAT).contains(&found) {
         return Err(OpenError::Format {
             path: path.to_owned(),
-            found: format,
-            expected: ENCRYPTED_FORMAT,
+            found,
+            expected: FORMAT,
         });
     }
-    let number = |name| {
-        read_meta_u64(&meta, name)
-            .map_err(|error| damaged_error(path, error))?
-            .map(Revision)
-            .ok_or_else(|| damaged_error(path, format!("the meta table has no {name}")))
-    };
-    Ok((number("revision")?, number("floor")?))
-}
-
-/// Reads a number from the `meta` table.
-pub(super) fn read_meta_u64(
-    meta: &impl ReadableTable<&'static str, &'static [u8]>,
-    name: &str,
-) -> Result<Option<u64>, redb::Error> {
-    let Some(value) = meta.get(name)? else {
-        return Ok(None);
-    };
-    layout::decode_u64(value.value(), 0)
-        .map(Some)
-        .map_err(|Malformed(what)| redb::Error::Corrupted(what.into()))
+    read::meta(&snapshot).map_err(failed)
 }
 
 /// Syncs a directory, which makes renames and links in it durable.
@@ -317,10 +286,4 @@ fn foreign_error(path: &Path, reason: impl ToString) -> OpenError {
 /// Converts a redb error from reading `path` into an [`OpenError`].
 pub(super) fn read_error(path: &Path, error: impl Into<redb::Error>) -> OpenError {
     storage_error(path, error.into())
-}
-
-impl From<Malformed> for StorageError {
-    fn from(Malformed(what): Malformed) -> Self {
-        Self::Corrupted(what.into())
-    }
 }

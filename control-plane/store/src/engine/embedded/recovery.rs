@@ -17,7 +17,9 @@ use tokio::sync::mpsc::error::TryRecvError;
 use super::{
     batch::ChangeSet,
     file::{self, IoStats},
+    log::Namesakes,
     open::{self, damaged_error, io_error, read_error},
+    read,
     writer::{Reply, Request, Writer},
 };
 use crate::{
@@ -60,21 +62,21 @@ impl FileConfig {
             Some(acknowledged),
             in_doubt.map(|change_set| change_set.revision),
         ];
-        if !expected.contains(&Some(opened.revision)) {
+        if !expected.contains(&Some(opened.meta.revision)) {
             return Err(damaged_error(
                 &self.path,
                 format!(
                     "the file is at revision {}, but this process last committed revision {acknowledged}",
-                    opened.revision
+                    opened.meta.revision
                 ),
             ));
         }
-        let states = || super::states(&opened.database.begin_read()?);
+        let states = || read::states(&opened.database.begin_read()?);
         let states = states().map_err(|error| read_error(&self.path, error))?;
         Ok(Reopened {
             database: opened.database,
-            revision: opened.revision,
-            floor: opened.floor,
+            revision: opened.meta.revision,
+            floor: opened.meta.floor,
             states,
         })
     }
@@ -89,6 +91,8 @@ impl Writer {
         closing: &mut Option<Reply<(), EngineError>>,
     ) -> bool {
         self.database = None;
+        // The positions of the failed commit are used again, perhaps for deltas, which must not become bases.
+        (self.index, self.namesakes) = (None, Namesakes::default());
         let reopened = loop {
             thread::park_timeout(backoff::exponential(
                 INITIAL_BACKOFF,

@@ -12,8 +12,8 @@ use std::{
 };
 
 use bytes::Bytes;
-use parking_lot::RwLock;
-use redb::{Database, WriteTransaction};
+use parking_lot::{Mutex, RwLock};
+use redb::{Database, ReadableDatabase as _, WriteTransaction};
 use tokio::{
     sync::{mpsc, oneshot},
     time::Instant,
@@ -23,14 +23,15 @@ use super::{
     batch,
     batch::{Batch, ChangeSet, Transaction},
     delay::CommitDelay,
-    layout,
-    layout::{DELETIONS, META, OBJECTS, STATE},
+    index::Index,
+    layout::{DELETIONS, STATE},
+    log::{Log, Namesakes},
     open::write_meta,
+    read,
     recovery::FileConfig,
 };
 use crate::{
     Object, Revision, Write,
-    encryption::ACTIVE_KEY,
     engine::{Applied, EngineError, Sink, TransactError},
 };
 
@@ -57,11 +58,23 @@ pub(super) enum Request {
     },
 }
 
+/// The index on its way from a load to the writer.
+#[derive(Default)]
+pub(super) enum LoadedIndex {
+    #[default]
+    Wanted,
+    Ready(Index),
+    /// The writer has begun, so the index of a load may be out of date.
+    Unwanted,
+}
+
 /// The state shared between the writer thread and the engine handle.
 #[derive(Default)]
 pub(super) struct Shared {
     /// A weak reference, so that the file is released when the writer exits or starts recovery.
     pub database: RwLock<Weak<Database>>,
+    /// The index that loading the objects has made, which saves the writer a pass of its own.
+    pub loaded_index: Mutex<LoadedIndex>,
     pub sink: RwLock<Option<Arc<dyn Sink>>>,
     pub failure: RwLock<Option<EngineError>>,
     /// The revision up to which deletions may be discarded.
@@ -76,6 +89,9 @@ pub(super) struct Shared {
 pub(super) struct Writer {
     /// `None` during recovery.
     pub database: Option<Arc<Database>>,
+    /// `None` before the first write, and after a failed one.
+    pub index: Option<Index>,
+    pub namesakes: Namesakes,
     pub file_config: FileConfig,
     /// The number of attempts to reopen the file since the last successful commit.
     pub recovery_attempts: u32,
@@ -297,70 +313,63 @@ impl Writer {
 
     /// Builds the redb transaction without committing it. Returns `None` if nothing changes.
     fn prepare(
-        &self,
+        &mut self,
         batch: &mut Batch,
         chunk: &[Arc<Object>],
     ) -> Result<Option<(WriteTransaction, ChangeSet)>, redb::Error> {
         let database = self.database.as_ref().ok_or(redb::Error::DatabaseClosed)?;
-        let transaction = database.begin_write()?;
-        let change_set = {
-            let mut objects = transaction.open_table(OBJECTS)?;
-            let mut deletions = transaction.open_table(DELETIONS)?;
-            let mut change_set = ChangeSet {
-                changes: Vec::new(),
-                revision: self.revision,
-                floor: self.floor,
-                checkpointed: 0,
-            };
-            for transaction in &mut batch.transactions {
-                transaction.outcome = batch::apply(
-                    &mut objects,
-                    &mut deletions,
-                    std::mem::take(&mut transaction.writes),
-                    &mut change_set,
-                )?;
+        let index = match &mut self.index {
+            Some(index) => index,
+            none => {
+                let loaded =
+                    std::mem::replace(&mut *self.shared.loaded_index.lock(), LoadedIndex::Unwanted);
+                none.insert(match loaded {
+                    LoadedIndex::Ready(index) => index,
+                    _ => read::index(&database.begin_read()?)?,
+                })
             }
-            for object in chunk {
-                let key = layout::encode_key(&object.key);
-                // Skip an object that has had a durable write since its renewal, because the stored state is newer.
-                if batch::head(&objects, &key)?.is_some_and(|head| head.revision == object.revision)
-                {
-                    batch::put(&mut objects, &key, object)?;
-                    change_set.checkpointed += 1;
-                }
-            }
-            let floor = self.shared.floor.load(Ordering::Relaxed);
-            if floor > change_set.floor && !change_set.changes.is_empty() {
-                deletions.retain_in(..=floor, |_, _| false)?;
-                change_set.floor = floor;
-            }
-            change_set
         };
+        let transaction = database.begin_write()?;
+        let mut log = Log::open(&transaction, index, &mut self.namesakes)?;
+        let mut deletions = transaction.open_table(DELETIONS)?;
+        let mut change_set = ChangeSet {
+            changes: Vec::new(),
+            revision: self.revision,
+            floor: self.floor,
+            checkpointed: 0,
+        };
+        for transaction in &mut batch.transactions {
+            let writes = std::mem::take(&mut transaction.writes);
+            transaction.outcome = batch::apply(&mut log, &mut deletions, writes, &mut change_set)?;
+        }
+        for object in chunk {
+            change_set.checkpointed += u64::from(batch::checkpoint(&mut log, object)?);
+        }
         if change_set.changes.is_empty() && batch.states.is_empty() && change_set.checkpointed == 0
         {
+            drop((log, deletions));
             transaction.abort()?;
             return Ok(None);
         }
-        if change_set.revision != self.revision {
-            let mut meta = transaction.open_table(META)?;
-            meta.insert("revision", change_set.revision.0.to_le_bytes().as_slice())?;
-            if change_set.floor != self.floor {
-                meta.insert("floor", change_set.floor.to_le_bytes().as_slice())?;
-            }
+        let floor = self.shared.floor.load(Ordering::Relaxed);
+        if floor > change_set.floor && !change_set.changes.is_empty() {
+            deletions.retain_in(..=floor, |_, _| false)?;
+            change_set.floor = floor;
         }
-        if !batch.states.is_empty() {
-            let mut states = transaction.open_table(STATE)?;
-            for (name, value, _) in &batch.states {
-                states.insert(name.as_str(), &**value)?;
-            }
-        }
-        if batch.states.iter().any(|(name, ..)| name == ACTIVE_KEY) {
-            // The format changes in the commit that turns encryption on.
+        // After a sweep or a checkpoint the last row may not have the store's revision.
+        if log.needs_sweep() || change_set.checkpointed > 0 || change_set.floor != self.floor {
+            log.sweep()?;
             write_meta(
                 &transaction,
                 change_set.revision,
                 Revision(change_set.floor),
             )?;
+        }
+        drop((log, deletions));
+        for (name, value, _) in &batch.states {
+            transaction
+                .open_table(STATE)?
+                .insert(name.as_str(), &**value)?;
         }
         Ok(Some((transaction, change_set)))
     }

@@ -1,16 +1,21 @@
-//! Encodes JSON as its difference from similar JSON. The format exists only in memory.
+//! Encodes JSON as its difference from similar JSON. The cache uses the format, and so does the store file, where it must stay readable.
 //!
-//! A delta is a sequence of steps. Each step has literal bytes, and then a range of the base to copy.
+//! A delta is a sequence of steps. Each step has the number of its literal bytes, those bytes, and then the offset and the length of a
+//! range of the base to copy.
 
 use memchr::{memchr, memmem};
 
+/// Smaller objects stay whole, because a delta would save little.
+pub(crate) const MIN_BYTES: usize = 1024;
+/// The number of bases that are tried for one name. During a change, the objects of a name are in a few different states.
+pub(crate) const BASES_PER_NAME: usize = 3;
 /// The number of bytes that must be equal for the texts to count as aligned again.
 const ANCHOR_BYTES: usize = 16;
 /// The most bytes of the base that are searched for one text. It bounds the time that unrelated texts cost.
 const MAX_SEARCHED_BYTES: usize = 16 << 20;
 
 /// Appends a number in seven-bit groups.
-pub(super) fn put_number(out: &mut Vec<u8>, mut number: usize) {
+pub(crate) fn put_number(out: &mut Vec<u8>, mut number: usize) {
     while number >= 0x80 {
         out.push(number.to_le_bytes()[0] | 0x80);
         number >>= 7;
@@ -19,7 +24,7 @@ pub(super) fn put_number(out: &mut Vec<u8>, mut number: usize) {
 }
 
 /// Removes a number of [`put_number`] from the front of `bytes`.
-pub(super) fn take_number(bytes: &mut &[u8]) -> usize {
+pub(crate) fn take_number(bytes: &mut &[u8]) -> usize {
     let (mut number, mut shift) = (0, 0);
     while let Some(&byte) = bytes.split_off_first() {
         number |= usize::from(byte & 0x7f) << shift;
@@ -40,8 +45,19 @@ fn common_prefix(a: &[u8], b: &[u8]) -> usize {
             .count()
 }
 
+/// Returns the delta that turns a namesake into `text`, if it saves enough. Otherwise `text` had better become a base itself.
+pub(crate) fn encode_if_small(base: &[u8], text: &[u8]) -> Option<Vec<u8>> {
+    encode_within(base, text, (text.len() / 6).max(MIN_BYTES / 2))
+}
+
+/// Returns the delta that turns `base` into `text`, unless that or the difference of their lengths has more than `limit` bytes. A small
+/// object must neither search a large base nor keep it alive.
+pub(crate) fn encode_within(base: &[u8], text: &[u8], limit: usize) -> Option<Vec<u8>> {
+    (base.len().abs_diff(text.len()) <= limit).then(|| encode(base, text, limit))?
+}
+
 /// Returns the delta that turns `base` into `text`, or `None` if it would have more than `limit` bytes.
-pub(super) fn encode(base: &[u8], text: &[u8], limit: usize) -> Option<Vec<u8>> {
+fn encode(base: &[u8], text: &[u8], limit: usize) -> Option<Vec<u8>> {
     let mut delta = Vec::with_capacity(limit.min(1024));
     let mut budget = MAX_SEARCHED_BYTES.min(64 * base.len());
     // `text[done..at]` is literal, and `text[at..]` is aligned with `base[from..]`.
@@ -73,7 +89,9 @@ fn align(
     loop {
         at += memchr(b'"', text.get(at..)?)?;
         let anchor = text.get(at..at + ANCHOR_BYTES)?;
-        let later = memmem::find(&base[from..], anchor);
+        // Most often one value differs, and both go on after it.
+        let next = memchr(b'"', &base[from..]).filter(|&to| base[from + to..].starts_with(anchor));
+        let later = next.or_else(|| memmem::find(&base[from..], anchor));
         *budget = budget.checked_sub(ANCHOR_BYTES + later.unwrap_or(base.len()))?;
         let earlier = || memmem::find(&base[..from], anchor);
         if let Some(found) = later.map(|offset| from + offset).or_else(earlier) {
@@ -85,7 +103,7 @@ fn align(
 }
 
 /// Appends the text that a delta of [`encode`] stands for.
-pub(super) fn decode(base: &[u8], mut delta: &[u8], text: &mut Vec<u8>) {
+pub(crate) fn decode(base: &[u8], mut delta: &[u8], text: &mut Vec<u8>) {
     while !delta.is_empty() {
         let length = take_number(&mut delta);
         let (literal, rest) = delta.split_at(length);
