@@ -134,3 +134,5 @@
 #   on a budget whose pods are finished, have no node, or are in a pool that no step replaces.
 # - An agent that is refused the write of its report about nodes only logs that, and an upgrade believes the last report.
 # - A drain's plan names the claims of the pods that move, and only mentions those that an earlier scale-down has left.
+# - After a restart, a control plane that is short of processor time serves the agents' first lists of Works before their heartbeats.
+#   Clusters then turn Unknown and Ready again, which breaks promise 11. A million Works on a third of two cores show it.

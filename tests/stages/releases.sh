@@ -81,7 +81,7 @@ stage_benchmarks() {
     read -ra scenarios <<<"${EVENKEEL_SCENARIOS:-}"
     # The programs are built as deploy/release.sh builds them, also those of the release.
     export AWS_LC_SYS_NO_JITTER_ENTROPY=0
-    CARGO_PROFILE_RELEASE_OPT_LEVEL=2 CARGO_PROFILE_RELEASE_LTO=off build_previous 0.2.0 release release
+    CARGO_PROFILE_RELEASE_OPT_LEVEL=2 CARGO_PROFILE_RELEASE_LTO=off build_previous 0.3.0 release release
     [ -n "$previous" ] || return 0
     cargo build --locked --release --workspace --bin evenkeel-control-plane --bin evenkeel-agent \
         --bin place-load --bin fleet-load --bin scale-report

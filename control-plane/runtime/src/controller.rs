@@ -80,10 +80,14 @@ impl Runtime {
     ) {
         let (store, (synced, is_synced)) = (self.store.clone(), oneshot::channel());
         self.spawn_task(async move {
-            let mut informer = Informer::new(&store, resource);
-            for event in informer.take_initial_events() {
-                handle(&event);
-            }
+            // A million objects take seconds, in which heartbeats must be served.
+            let mut informer = crate::off_worker_thread(|| {
+                let mut informer = Informer::new(&store, resource);
+                informer
+                    .take_initial_events()
+                    .for_each(|event| handle(&event));
+                informer
+            });
             let _ = synced.send(());
             while let Some(update) = informer.next().await {
                 match update {
@@ -165,6 +169,26 @@ mod tests {
             self.1.cancel();
             ReconcileResult::Done
         }
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+    async fn other_tasks_run_while_an_informer_reads_its_first_list() {
+        let store = Store::in_memory(StoreOptions::without_attributes());
+        crate::informer::tests::write(&store, "one", true).await;
+        let runtime = Runtime {
+            store,
+            metrics: Metrics::register(&mut Registry::default()),
+            tasks: TaskTracker::new(),
+            stop: CancellationToken::new(),
+        };
+        let (result, results) = std::sync::mpsc::channel();
+        let handle = move |_: &Event| {
+            let (heartbeat, served) = std::sync::mpsc::channel();
+            tokio::spawn(async move { heartbeat.send(()) });
+            let _ = result.send(served.recv_timeout(std::time::Duration::from_secs(10)));
+        };
+        runtime.watch(Resource::new("", "things"), handle).await;
+        assert_eq!(results.try_recv(), Ok(Ok(())));
     }
 
     #[tokio::test(start_paused = true)]

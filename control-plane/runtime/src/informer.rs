@@ -148,7 +148,7 @@ impl Stream for Informer {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use evenkeel_store::{Attributes, Body, Change, Key, Precondition, StoreOptions, Write};
 
     use super::*;
@@ -157,7 +157,7 @@ mod tests {
         Resource::new("", "things")
     }
 
-    async fn write(store: &Store, name: &str, exists: bool) {
+    pub async fn write(store: &Store, name: &str, exists: bool) {
         let body = Body {
             json: format!(r#"{{"metadata":{{"name":"{name}"}}}}"#).into_bytes(),
             version_at: r#"{"metadata":{"#.len(),

@@ -55,6 +55,9 @@ impl Controller for GarbageCollector {
 
     async fn start(self: &Arc<Self>, runtime: &Runtime) -> WorkQueue<Key> {
         let mut kinds = self.client.server().registry().changes();
+        evenkeel_runtime::off_worker_thread(|| {
+            self.graph.lock().watch_new_kinds(self.client.server());
+        });
         self.catch_up().await;
         let this = Arc::clone(self);
         runtime.spawn_task(async move {

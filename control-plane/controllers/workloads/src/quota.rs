@@ -61,7 +61,9 @@ impl evenkeel_runtime::Controller for Controller {
             }
         };
         runtime.watch(quotas::bindings(), binding_changed).await;
-        queue.add_all(self.quotas_with_works());
+        queue.add_all(evenkeel_runtime::off_worker_thread(|| {
+            self.quotas_with_works()
+        }));
         queue
     }
 

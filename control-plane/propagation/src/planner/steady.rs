@@ -15,7 +15,7 @@ use evenkeel_shared::{
     moves::MOVING,
     state::WorkloadState,
     well_known::{APPLIED, DEGRADED, INTERPRETED, READY, RESCHEDULED_ANNOTATION, SCHEDULED},
-    work::Work,
+    work::{Health, Work},
 };
 use jiff::Timestamp;
 
@@ -167,13 +167,55 @@ fn is_untroubled(binding: &ResourceBinding) -> bool {
 
 /// Returns whether a Work stays, hands no replicas over, and reports neither a problem nor the places of its pods.
 fn reports_only_progress(work: &Work) -> bool {
-    let is_problem = |(type_, status): (&str, &str)| {
-        [DEGRADED, IN_SYNC, INTERPRETED].contains(&type_) || (type_ == APPLIED && status != "True")
-    };
     work.metadata.deletion_timestamp.is_none()
         && !(work.metadata.annotations.iter()).any(|all| all.contains_key(HANDOVER_ANNOTATION))
-        && work.status.as_ref().is_none_or(|status| {
-            status.cells.is_empty()
-                && !(status.conditions.iter()).any(|one| is_problem((&one.type_, &one.status)))
-        })
+        && (work.status.as_ref()).is_none_or(|status| status.cells.is_empty())
+        && News::of(work) != News::Problem
+}
+
+/// What the status of a Work tells.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum News {
+    Progress,
+    /// Its objects are as the Work asks.
+    Final,
+    Problem,
+}
+
+impl News {
+    pub fn of(work: &Work) -> Self {
+        let Some(status) = &work.status else {
+            return Self::Progress;
+        };
+        let is_problem = |(type_, status): (&str, &str)| {
+            [DEGRADED, IN_SYNC, INTERPRETED].contains(&type_)
+                || (type_ == APPLIED && status != "True")
+        };
+        let objects = &status.manifest_statuses;
+        if (status.conditions.iter()).any(|one| is_problem((&one.type_, &one.status))) {
+            Self::Problem
+        } else if !work.is_applied()
+            || objects
+                .iter()
+                .any(|one| one.health == Some(Health::Unhealthy))
+        {
+            Self::Progress
+        } else {
+            Self::Final
+        }
+    }
+}
+
+/// Returns the number of Works whose final state is still to come once a plan is written.
+pub fn awaited_reports(snapshot: &Snapshot<'_>, plan: &Plan) -> usize {
+    let written = plan.steps.iter().filter_map(|step| match &step.action {
+        Action::CreateWork { cluster, .. } | Action::UpdateWork { cluster, .. } => Some(cluster),
+        _ => None,
+    });
+    let unfinished = snapshot
+        .works
+        .iter()
+        .filter(|(_, work)| News::of(work) != News::Final);
+    let clusters = unfinished.map(|(cluster, _)| cluster).chain(written);
+    clusters.collect::<BTreeSet<_>>().len()
 }

@@ -32,13 +32,15 @@ struct Flags {
 struct Scenario {
     name: &'static str,
     title: &'static str,
-    /// `BASELINE` stands for the folder of the baseline's programs.
+    /// `CURRENT` stands for the folder of the current programs.
     command: &'static str,
     /// Whether the baseline runs it too.
     has_baseline: bool,
     /// The name of each figure, its label and its number of decimals.
     rows: &'static [(&'static str, &'static str, usize)],
 }
+
+const STORE_ROW: (&str, &str, usize) = ("store_megabytes", "The store's file, MB", 0);
 
 const DELIVERY_ROWS: &[(&str, &str, usize)] = &[
     ("seconds", "Until all are healthy, s", 0),
@@ -51,6 +53,13 @@ const DELIVERY_ROWS: &[(&str, &str, usize)] = &[
     ),
     ("reconciles", "Reconciles per Deployment", 1),
     ("writes", "Writes per Deployment", 1),
+    ("written_kilobytes", "Written to disk per Deployment, kB", 0),
+    STORE_ROW,
+    (
+        "latency_ms",
+        "One more Deployment until it is in both, ms",
+        1,
+    ),
 ];
 
 const FAN_OUT_ROWS: &[(&str, &str, usize)] = &[
@@ -70,6 +79,19 @@ const FAN_OUT_ROWS: &[(&str, &str, usize)] = &[
         1,
     ),
     ("busy_latency_ms", "A small change during it, ms", 1),
+    STORE_ROW,
+];
+
+const UPGRADE_ROWS: [(&str, &str); 3] = [
+    (
+        "converting_restart_seconds",
+        "First start on the baseline's store until ready, s",
+    ),
+    (
+        "converted_restart_seconds",
+        "Restart on that converted store until ready, s",
+    ),
+    ("converted_restart_writes", "Writes after that restart"),
 ];
 
 const REGION_ROWS: &[(&str, &str, usize)] = &[
@@ -133,25 +155,21 @@ const SCENARIOS: [Scenario; 13] = [
         title: "The same on one etcd member",
         command: "place-load scale --rest 2s --etcd",
         has_baseline: true,
-        rows: FAN_OUT_ROWS,
+        rows: FAN_OUT_ROWS.split_at(8).0,
     },
     Scenario {
         name: "million",
         title: "A million Works with statuses in 2,000 clusters",
-        command: "place-load scale --rest 2s --clusters 2000 --copies 1000 --shares 1000 --statuses --also-restart BASELINE",
-        has_baseline: false,
+        command: "place-load scale --rest 2s --clusters 2000 --copies 1000 --shares 1000 --statuses --upgrade-to CURRENT",
+        has_baseline: true,
         rows: &[
             ("idle_seconds", "Until all statuses are aggregated, s", 0),
             FAN_OUT_ROWS[1],
             FAN_OUT_ROWS[2],
             FAN_OUT_ROWS[3],
-            (
-                "baseline_restart_seconds",
-                "The baseline's restart on the same store, s",
-                1,
-            ),
             FAN_OUT_ROWS[4],
             FAN_OUT_ROWS[5],
+            STORE_ROW,
         ],
     },
     Scenario {
@@ -191,7 +209,7 @@ const SCENARIOS: [Scenario; 13] = [
         title: "10,000 busy agents",
         command: "fleet-load --agents 10000 --ramp 70s --duration 20s --profile busy",
         has_baseline: true,
-        rows: AGENT_ROWS,
+        rows: &[OVERLOAD_ROWS[0], AGENT_ROWS[0], AGENT_ROWS[1]],
     },
     Scenario {
         name: "overload",
@@ -206,7 +224,7 @@ const SCENARIOS: [Scenario; 13] = [
 fn measure(
     scenario: &Scenario,
     tools: &Path,
-    (build, baseline): (&Path, &Path),
+    (build, current): (&Path, &Path),
 ) -> Result<HashMap<String, f64>, LoadError> {
     let folder = Folder::new();
     let figures = folder.write("figures", "");
@@ -216,7 +234,7 @@ fn measure(
     // A missed target also exits with 1, so the status says nothing here.
     Command::new(&program)
         .args(words.map(|word| match word {
-            "BASELINE" => baseline,
+            "CURRENT" => current,
             word => Path::new(word),
         }))
         .env("EVENKEEL_BIN_DIR", build)
@@ -247,9 +265,9 @@ fn report(flags: &Flags) -> Result<bool, LoadError> {
     for scenario in SCENARIOS.iter().filter(is_chosen) {
         let baseline = scenario
             .has_baseline
-            .then(|| measure(scenario, tools, (&flags.baseline, &flags.baseline)))
+            .then(|| measure(scenario, tools, (&flags.baseline, current)))
             .transpose()?;
-        let current = measure(scenario, tools, (current, &flags.baseline))?;
+        let current = measure(scenario, tools, (current, current))?;
         table.push(format!(
             "| **{}** (`{}`) | | |",
             scenario.title, scenario.name
@@ -264,6 +282,12 @@ fn report(flags: &Flags) -> Result<bool, LoadError> {
             let before = baseline.as_ref().map_or_else(|| "not run".to_owned(), cell);
             table.push(format!("| {label} | {before} | {} |", cell(&current)));
             is_complete &= current.contains_key(name);
+        }
+        // The baseline's run ends with an upgrade to the current build.
+        for &(name, label) in &UPGRADE_ROWS {
+            if let Some(value) = baseline.as_ref().and_then(|figures| figures.get(name)) {
+                table.push(format!("| {label} | | {value:.0} |"));
+            }
         }
     }
     println!("{}", table.join("\n"));

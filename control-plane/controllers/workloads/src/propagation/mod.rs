@@ -61,7 +61,7 @@ use self::{
     },
     left_behind::LeftBehindTracker,
     metrics::{Metrics, Stage},
-    pacing::Pacing,
+    pacing::{Admission, Pacing},
     queue::{Outcome, TemplateQueue},
     reservations::{Declined, Reservations},
     writer::Writer,
@@ -311,12 +311,14 @@ impl Controller {
             metrics,
             ..
         } = &*self.scheduler;
-        if inputs.is_wide(kind, key) {
-            pacing.admit().await;
-        }
+        let mut admission = if inputs.is_wide(kind, key) {
+            pacing.admit().await
+        } else {
+            Admission::default()
+        };
         if let Some(generation) = steady
             && self
-                .aggregate_reports(kind, key, generation, outcome)
+                .aggregate_reports((kind, key, generation), &mut admission, outcome)
                 .await?
         {
             return Ok(None);
@@ -329,9 +331,10 @@ impl Controller {
         };
 
         let subject = inputs.subject(kind, key)?;
-        let (mut snapshot, context) = self.scheduler.read(&subject)?;
+        let (mut snapshot, context) = admission.run(|| self.scheduler.read(&subject))?;
         took(Stage::Read);
         if let Some(plan) = self.next_shift(key, &snapshot) {
+            drop(admission);
             let (target, mut taken) = ((key, &subject.kind, &context.keys), plan.clone());
             let write = self.carry_out(target, &snapshot, &mut taken, outcome);
             Box::pin(self.record_shift(key, &plan, write)).await?;
@@ -339,7 +342,8 @@ impl Controller {
         }
 
         let now = clock::now();
-        let (plan, held_for) = self.scheduler.plan(&subject, &mut snapshot, &context, now);
+        let (plan, held_for) =
+            admission.run(|| self.scheduler.plan(&subject, &mut snapshot, &context, now));
         let Some(mut plan) = plan else {
             return Ok(held_for);
         };
@@ -348,7 +352,7 @@ impl Controller {
         if snapshot.interpreter.exceeded_limit() {
             self.cooldowns.start_for_kind(key, started_at.elapsed());
         }
-        let _decoded = pacing.hold(snapshot.works.len() + plan.steps.len());
+        let _decoded = pacing.hold(&mut admission, snapshot.works.len() + plan.steps.len());
         took(Stage::Decide);
         if let Some(outcome) = plan.outcome {
             metrics.record_decision(outcome);
@@ -385,14 +389,14 @@ impl Controller {
     /// Updates the status of a steady template. Returns `false`, and writes nothing, if the template needs the whole planner.
     async fn aggregate_reports(
         &self,
-        kind: &Arc<Kind>,
-        key: &TemplateKey,
-        generation: i64,
+        (kind, key, generation): (&Arc<Kind>, &TemplateKey, i64),
+        admission: &mut Admission<'_>,
         outcome: &mut Outcome,
     ) -> Result<bool, StatusError> {
         let (scheduler, started_at) = (&self.scheduler, Instant::now());
         let subject = scheduler.inputs.steady_subject(kind, key, generation);
-        let planned = subject.as_ref().and_then(|subject| {
+        let planned = admission.run(|| {
+            let subject = subject.as_ref()?;
             let (snapshot, keys) = scheduler.inputs.reports(key, subject)?;
             let plan = steady::plan_reports(&snapshot, clock::now())?;
             Some((&subject.kind, keys, snapshot, plan))
@@ -405,7 +409,7 @@ impl Controller {
             scheduler.reservations.observe(key, binding, &snapshot);
         }
         self.cooldowns.start(key, started_at.elapsed());
-        let _decoded = scheduler.pacing.hold(snapshot.works.len());
+        let _decoded = scheduler.pacing.hold(admission, snapshot.works.len());
         outcome.steady = Some(generation);
         self.carry_out((key, kind, &keys), &snapshot, &mut plan, outcome)
             .await?;
@@ -421,6 +425,7 @@ impl Controller {
         outcome: &mut Outcome,
     ) -> Result<(), StatusError> {
         let is_steady = outcome.steady.is_some();
+        outcome.awaited = steady::awaited_reports(snapshot, plan);
         let mut written = self.writer.write(target, snapshot, plan, is_steady).await?;
         outcome.writes = std::mem::take(&mut written.revisions);
         if written.result.is_err()

@@ -4,11 +4,13 @@
 //!    report.
 //! 2. The event of a reconcile's own write is dropped if the next plan is known to be empty.
 //! 3. The event of a revision that the last reconcile has read is dropped.
-//! 4. While reports are frequent in the whole fleet, those of one template are joined.
+//! 4. While reports are frequent in the whole fleet, those of one template are joined. A new problem does not wait, nor does the
+//!    last final state that the template awaits.
 
 use std::{collections::HashMap, sync::Arc};
 
 use evenkeel_control_plane_common::clock::Stopwatch;
+use evenkeel_propagation::plan::steady::News;
 use evenkeel_runtime::WorkQueue;
 use evenkeel_shared::coalesce::Coalescer;
 use evenkeel_store::{Event, EventKind, Revision};
@@ -31,7 +33,7 @@ pub(super) enum Cause {
     /// Like an edit, but it can wait for further changes.
     Status,
     /// The status of one of its Works has changed.
-    Report,
+    Report(News),
 }
 
 /// What the event of a reconcile's own write leads to.
@@ -50,6 +52,8 @@ pub(super) struct Outcome {
     /// The store's revision before the template was read, if it was planned.
     pub read_at: Revision,
     pub writes: HashMap<Revision, FollowUp>,
+    /// The number of Works that have yet to report their final state.
+    pub awaited: usize,
 }
 
 #[derive(Clone, Copy)]
@@ -125,6 +129,7 @@ impl Shared {
     }
 
     fn apply(&mut self, queue: &WorkQueue<TemplateKey>, key: &TemplateKey, change: Change) {
+        let mut is_urgent = change.cause == Cause::Report(News::Problem);
         if let Some(state) = self.states.get_mut(key) {
             if let Some(running) = &mut state.running {
                 return running.changes.push(change);
@@ -142,13 +147,19 @@ impl Shared {
                     return queue.add_background([key.clone()]);
                 }
                 _ if was_read => return,
-                _ if change.cause == Cause::Report => {}
+                _ if change.cause == Cause::Report(News::Final) => {
+                    is_urgent = last.awaited == 1;
+                    last.awaited = last.awaited.saturating_sub(1);
+                }
+                _ if matches!(change.cause, Cause::Report(_)) => {}
                 _ => state.unsettle(),
             }
         }
         match change.cause {
-            Cause::Template | Cause::Edit => queue.add(key.clone()),
-            Cause::Status | Cause::Report => self.add_paced(queue, vec![key.clone()]),
+            Cause::Status | Cause::Report(_) if !is_urgent => {
+                self.add_paced(queue, vec![key.clone()]);
+            }
+            _ => queue.add(key.clone()),
         }
     }
 }
@@ -242,7 +253,8 @@ impl TemplateQueue {
             .writes
             .values()
             .any(|one| *one == FollowUp::Delivery);
-        let is_needed = outcome.steady.is_some() || !outcome.writes.is_empty();
+        let is_needed =
+            outcome.steady.is_some() || !outcome.writes.is_empty() || outcome.awaited > 0;
         state.last = outcome;
         for change in running.changes {
             shared.apply(&self.keys, key, change);
@@ -275,6 +287,7 @@ mod tests {
             steady: Some(1),
             read_at: Revision(10),
             writes: [(Revision(12), FollowUp::Nothing)].into(),
+            awaited: 2,
         }
     }
 
@@ -283,7 +296,7 @@ mod tests {
         let cases = [
             (Edit, Some(12), false, true),
             (Template, Some(10), false, true),
-            (Report, Some(11), true, true),
+            (Report(News::Progress), Some(11), true, true),
             (Template, Some(11), true, false),
             (Status, Some(13), true, false),
             (Edit, Some(9), true, false),
@@ -299,6 +312,27 @@ mod tests {
                 let found = (!queue.keys.is_empty(), queue.start(&key(0)).is_some());
                 assert_eq!(found, (is_added, stays_steady), "{cause:?} {revision:?}");
             }
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn in_a_burst_only_a_problem_and_the_last_final_state_go_at_once() {
+        use News::{Final, Problem, Progress};
+        for (reports, goes_at_once) in [
+            (&[Progress, Progress, Progress][..], false),
+            (&[Progress, Final], false),
+            (&[Final, Progress, Final], true),
+            (&[Problem], true),
+        ] {
+            let queue = TemplateQueue::default();
+            (0..1000).for_each(|_| queue.add_affected(vec![key(1)], true));
+            queue.keys.take();
+            queue.start(&key(0));
+            queue.finish(&key(0), steady());
+            for news in reports {
+                change(&queue, Report(*news), Some(20));
+            }
+            assert_eq!(queue.keys.len(), usize::from(goes_at_once), "{reports:?}");
         }
     }
 

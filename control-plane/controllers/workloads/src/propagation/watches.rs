@@ -32,7 +32,7 @@ use super::{
     Scheduler, decode,
     inputs::{
         dependents::crds, index::TemplateKey, overridden::OverridePolicy,
-        policy_cache::CachedPolicy, priority::priority_classes,
+        policy_cache::CachedPolicy, priority::priority_classes, reports::news,
     },
     queue::Cause,
 };
@@ -429,7 +429,7 @@ impl Scheduler {
         let is_new = change == EventKind::Added && self.is_synced();
         self.queue.add_affected(affected, is_new || is_report);
         let cause = match (is_report, is_new) {
-            (true, _) => Cause::Report,
+            (true, _) => Cause::Report(news(event)),
             (false, true) => Cause::Status,
             (false, false) => Cause::Edit,
         };

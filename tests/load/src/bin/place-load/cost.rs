@@ -12,7 +12,12 @@ use evenkeel_tests::{
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use crate::{LoadError, MissedTargets, objects, scale::wait_until_idle};
+use crate::{
+    LoadError, MissedTargets,
+    latency::until_in_members,
+    objects,
+    scale::{store_megabytes, wait_until_idle},
+};
 
 const TIMEOUT: Duration = Duration::from_mins(20);
 /// The targets for the agent: its memory per Work, and how much more a Work costs among ten times as many.
@@ -52,6 +57,9 @@ struct Usage {
     agent_kilobytes: f64,
     reconciles: f64,
     writes: f64,
+    written_kilobytes: f64,
+    /// The size of the store. It stays a total.
+    store_megabytes: f64,
 }
 
 impl Usage {
@@ -72,6 +80,11 @@ impl Usage {
                 .metric("evenkeel_propagation_turns_total")
                 .await,
             writes: control_plane.metric("evenkeel_store_writes_total").await,
+            written_kilobytes: control_plane
+                .metric("evenkeel_store_written_bytes_total")
+                .await
+                / 1e3,
+            store_megabytes: store_megabytes(control_plane),
         }
     }
 
@@ -85,6 +98,8 @@ impl Usage {
             agent_kilobytes: each(|usage| usage.agent_kilobytes),
             reconciles: each(|usage| usage.reconciles),
             writes: each(|usage| usage.writes),
+            written_kilobytes: each(|usage| usage.written_kilobytes),
+            store_megabytes: self.store_megabytes,
         }
     }
 }
@@ -102,12 +117,13 @@ pub async fn run(flags: &Flags) -> Result<MissedTargets, LoadError> {
         flags.workloads
     );
     println!(
-        "  control plane {:.1} ms, {:.0}% of the API servers' {:.1} ms; {:.1} reconciles, {:.1} writes",
+        "  control plane {:.1} ms, {:.0}% of the API servers' {:.1} ms; {:.1} reconciles, {:.1} writes of {:.0} kB",
         each.control_plane_ms,
         share * 1e2,
         each.api_servers_ms,
         each.reconciles,
-        each.writes
+        each.writes,
+        each.written_kilobytes
     );
     println!(
         "  agent {:.1} ms, {:.1} kB",
@@ -120,6 +136,8 @@ pub async fn run(flags: &Flags) -> Result<MissedTargets, LoadError> {
         ("agent_ms", each.agent_ms),
         ("reconciles", each.reconciles),
         ("writes", each.writes),
+        ("written_kilobytes", each.written_kilobytes),
+        ("store_megabytes", each.store_megabytes),
         ("agent_kilobytes", each.agent_kilobytes),
     ] {
         record_figure(name, value);
@@ -270,6 +288,9 @@ async fn deliver(
                 .sum::<usize>()
                 == workloads * members.len()
             {
+                let latency = until_in_members(&control_plane, members).await?;
+                println!("  one more Deployment is in every member after {latency:.1} ms");
+                record_figure("latency_ms", latency);
                 return Ok((after.increase_for_each(&before, workloads), took));
             }
             tokio::time::sleep(Duration::from_secs(1)).await;

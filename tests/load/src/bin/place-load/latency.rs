@@ -1,8 +1,19 @@
-//! The time that one small change takes, from creating a Deployment until its cluster's watch shows the Work.
+//! The time that one small change takes, from creating a Deployment until its cluster's watch shows the Work, or until members
+//! have the Deployment.
 
 use std::time::Duration;
 
-use evenkeel_tests::{harness::ControlPlane, watch::Watch, wire::Connection};
+use evenkeel_tests::{
+    harness::{ControlPlane, Target},
+    watch::Watch,
+    wire::Connection,
+};
+use futures::TryStreamExt as _;
+use k8s_openapi::api::apps::v1::Deployment;
+use kube::{
+    Api,
+    api::{ListParams, WatchEvent, WatchParams},
+};
 use serde_json::json;
 use tokio::time::Instant;
 
@@ -10,6 +21,8 @@ use crate::{LoadError, objects};
 
 const CLUSTER: &str = "load-0001";
 const PAUSE: Duration = Duration::from_millis(200);
+
+const MEMBER_PROBES: usize = 21;
 
 pub struct Probe {
     connection: Connection,
@@ -51,6 +64,38 @@ impl Probe {
             }
         }
     }
+}
+
+/// Returns the median time in milliseconds until one Deployment is in all members. A policy has to select it.
+pub async fn until_in_members(
+    control_plane: &ControlPlane,
+    members: &[Target],
+) -> Result<f64, LoadError> {
+    let (mut connection, mut times) = (control_plane.admin_endpoint().connect().await?, Vec::new());
+    for number in 0..MEMBER_PROBES {
+        let name = format!("probe-{number}");
+        let (only, mut watches) = (
+            WatchParams::default().fields(&format!("metadata.name={name}")),
+            Vec::new(),
+        );
+        for member in members {
+            let api = Api::<Deployment>::namespaced(member.client.clone(), objects::NAMESPACE);
+            let listed = api.list_metadata(&ListParams::default().limit(1)).await?;
+            let revision = listed.metadata.resource_version.unwrap_or_default();
+            watches.push(Box::pin(api.watch(&only, &revision).await?));
+        }
+        tokio::time::sleep(PAUSE).await;
+        let (body, started) = (objects::deployment(&name, "probe", 0), Instant::now());
+        objects::create(&mut connection, &objects::deployments(), &body).await?;
+        for watch in &mut watches {
+            let event = watch.try_next().await?;
+            if !matches!(event, Some(WatchEvent::Added(_))) {
+                return Err(format!("a member's watch has sent {event:?}").into());
+            }
+        }
+        times.push(started.elapsed());
+    }
+    Ok(median(times))
 }
 
 /// Returns the median in milliseconds.

@@ -1,6 +1,11 @@
 //! Placement at scale: many workloads over many clusters. The clusters are simulated agents without member clusters.
 
-use std::{path::PathBuf, sync::Arc, time::Duration};
+use std::{
+    os::unix::fs::MetadataExt as _,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
 
 use evenkeel_tests::{
     fleet::{
@@ -13,7 +18,7 @@ use evenkeel_tests::{
         ControlPlane, Timings,
         etcd::Etcd,
         eventually,
-        process::{cpu_time, peak_resident},
+        process::{cpu_time, peak_resident, program},
     },
     targets::record_figure,
 };
@@ -30,6 +35,7 @@ use crate::{
     objects,
 };
 
+const CONTROL_PLANE: &str = "evenkeel-control-plane";
 /// Timeout for each stage of the run.
 pub const STAGE_TIMEOUT: Duration = Duration::from_mins(40);
 /// The control plane counts as idle when it has reconciled no resource template for this long.
@@ -77,9 +83,9 @@ pub struct Flags {
     /// Also count the reconciles that the loss of one cluster causes.
     #[arg(long)]
     lose_cluster: bool,
-    /// At the end, also restart the control plane in this folder on the same store.
+    /// At the end, upgrade to the control plane in this folder, unless that is the one that runs, and restart once more.
     #[arg(long, value_name = "FOLDER")]
-    also_restart: Option<PathBuf>,
+    upgrade_to: Option<PathBuf>,
 }
 
 /// The clusters' simulated agents, each a task that can be aborted.
@@ -227,13 +233,17 @@ pub async fn run(flags: &Flags) -> Result<MissedTargets, LoadError> {
     if flags.lose_cluster {
         measure_failure(&control_plane, &agents, &mut missed).await?;
     }
-    measure_restart(&mut control_plane, &mut missed).await;
-    if let Some(folder) = &flags.also_restart {
-        let started = Instant::now();
-        control_plane.restart_as(&folder.join("evenkeel-control-plane"));
-        let up = wait_until_ready(&control_plane, started).await;
-        println!("  restart of the other build: ready after {up:.1} s");
-        record_figure("baseline_restart_seconds", up);
+    record_figure("store_megabytes", store_megabytes(&control_plane));
+    let own = program(CONTROL_PLANE);
+    measure_restart(&mut control_plane, &own, "", &mut missed).await;
+    let upgrade = flags
+        .upgrade_to
+        .as_ref()
+        .map(|folder| folder.join(CONTROL_PLANE));
+    if let Some(new) = upgrade.filter(|new| *new != own) {
+        for prefix in ["converting_", "converted_"] {
+            measure_restart(&mut control_plane, &new, prefix, &mut missed).await;
+        }
     }
     Ok(missed)
 }
@@ -399,10 +409,21 @@ async fn wait_until_ready(control_plane: &ControlPlane, started: Instant) -> f64
     started.elapsed().as_secs_f64()
 }
 
-async fn measure_restart(control_plane: &mut ControlPlane, missed: &mut MissedTargets) {
+/// Returns the disk space that the embedded store's file takes.
+pub fn store_megabytes(control_plane: &ControlPlane) -> f64 {
+    let file = std::fs::metadata(control_plane.data_dir().join("store.redb"));
+    file.map_or(0.0, |file| file.blocks() as f64 * 512.0 / 1e6)
+}
+
+/// Kills the control plane and starts `program` on its store. The names of the figures begin with `prefix`.
+async fn measure_restart(
+    control_plane: &mut ControlPlane,
+    program: &Path,
+    prefix: &str,
+    missed: &mut MissedTargets,
+) {
     let started = Instant::now();
-    control_plane.kill();
-    control_plane.restart_without_waiting();
+    control_plane.restart_as(program);
     let up = wait_until_ready(control_plane, started).await;
     eventually("the first reconcile", STAGE_TIMEOUT, async || {
         let reconciles = control_plane
@@ -416,14 +437,14 @@ async fn measure_restart(control_plane: &mut ControlPlane, missed: &mut MissedTa
     let done = (wait_until_idle(control_plane).await - started).as_secs_f64();
     let writes = control_plane.metric("evenkeel_store_writes_total").await;
     println!(
-        "  restart: ready after {up:.1} s, all workloads reconciled after {done:.1} s, with {writes} writes"
+        "  {prefix}restart: ready after {up:.1} s, all workloads reconciled after {done:.1} s, with {writes} writes"
     );
     for (name, value) in [
         ("restart_seconds", up),
         ("resync_seconds", done),
         ("restart_writes", writes),
     ] {
-        record_figure(name, value);
+        record_figure(&format!("{prefix}{name}"), value);
     }
     if writes > RESTART_WRITES_TARGET {
         missed.push(format!("a restart made {writes} writes"));

@@ -5,11 +5,12 @@ use std::{collections::BTreeMap, sync::Arc};
 use evenkeel_api::{kind::Kind, object::encode::without_managed_fields};
 use evenkeel_control_plane_common::cache::fleet::Views;
 use evenkeel_interpreter::{Interpreter, script::Operation};
-use evenkeel_propagation::plan::Snapshot;
+use evenkeel_propagation::plan::{Snapshot, steady::News};
 use evenkeel_shared::{
     json::parse::{Path, parse},
     work::{Work, WorkStatus},
 };
+use evenkeel_store::{Event, Object};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -138,6 +139,17 @@ impl Inputs {
             ..Snapshot::default()
         };
         Some((snapshot, keys))
+    }
+}
+
+/// Returns what the update of a Work's status tells. A problem or a final state that goes on counts as progress.
+pub(crate) fn news(event: &Event) -> News {
+    let of = |work: &Object| {
+        decode::<Report>(&work.json).map_or(News::Progress, |report| News::of(&report.into()))
+    };
+    match of(&event.object) {
+        news if news != News::Progress && event.previous.as_deref().map(of) != Some(news) => news,
+        _ => News::Progress,
     }
 }
 
