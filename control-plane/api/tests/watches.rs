@@ -1,6 +1,9 @@
-//! Tests of watches that lag, or that have an extreme timeout or resourceVersion.
+//! Tests of watches that lag, that have much to send, or that have an extreme timeout or resourceVersion.
 
-use std::sync::Arc;
+use std::sync::{
+    Arc,
+    atomic::{AtomicUsize, Ordering},
+};
 
 use bytes::Bytes;
 use evenkeel_api::{Server, attributes_of, kind::Registry, server::body::Body};
@@ -8,6 +11,7 @@ use evenkeel_store::{Store, StoreOptions};
 use http::{Request, Response};
 use http_body_util::{BodyExt as _, Full};
 use serde_json::{Value, json};
+use tokio::task::JoinSet;
 
 const CONFIG_MAPS: &str = "/api/v1/namespaces/a/configmaps";
 
@@ -92,4 +96,51 @@ async fn a_watch_from_a_future_revision_ends_with_410() {
     let event: Value = serde_json::from_slice(&lines).expect("one line");
     assert_eq!(event["type"], "ERROR");
     assert_eq!(event["object"]["code"], 410);
+}
+
+/// After a restart, all agents may read their Works at once. Their heartbeats must not wait behind that.
+#[tokio::test]
+async fn long_lists_and_watches_let_other_tasks_run() {
+    const MAPS: usize = 40;
+    const MAP_BYTES: usize = 50_000;
+    let readers = 64 * std::thread::available_parallelism().unwrap().get();
+    let server = crate::small::builder()
+        .authorizer(Arc::new(crate::small::AllowAll))
+        .build();
+    let namespace = json!({"metadata": {"name": "a"}});
+    send(&server, "POST", "/api/v1/namespaces", &namespace).await;
+    for number in 0..MAPS {
+        let map = json!({"metadata": {"name": format!("m{number}")}, "data": {"text": "x".repeat(MAP_BYTES)}});
+        send(&server, "POST", CONFIG_MAPS, &map).await;
+    }
+    for query in ["", "?watch=true"] {
+        let mut bodies = Vec::new();
+        for _ in 0..readers {
+            let path = format!("{CONFIG_MAPS}{query}");
+            bodies.push(send(&server, "GET", &path, &Value::Null).await.into_body());
+        }
+        let (sent, mut tasks) = (Arc::new(AtomicUsize::new(0)), JoinSet::new());
+        for mut body in bodies {
+            let sent = Arc::clone(&sent);
+            tasks.spawn(async move {
+                let mut left = MAPS * MAP_BYTES;
+                while left > 0 {
+                    let frame = body.frame().await.unwrap().unwrap();
+                    let bytes = frame.into_data().unwrap().len();
+                    sent.fetch_add(bytes, Ordering::Relaxed);
+                    left = left.saturating_sub(bytes);
+                }
+            });
+        }
+        // A heartbeat passes the run queue several times: for its connection, its body and its response.
+        let heartbeat = tokio::spawn(async move {
+            for _ in 0..10 {
+                tokio::spawn(async {}).await.unwrap();
+            }
+            sent.load(Ordering::Relaxed)
+        });
+        let share = heartbeat.await.unwrap() as f64 / (readers * MAPS * MAP_BYTES) as f64;
+        assert!(share < 0.2, "{share} of {query:?} was sent first");
+        tasks.join_all().await;
+    }
 }

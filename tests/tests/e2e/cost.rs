@@ -12,6 +12,10 @@ use http::Method;
 use serde_json::{Value, json};
 
 const TIMEOUT: Duration = Duration::from_mins(3);
+const DEPLOYMENTS: &str = "/apis/apps/v1/namespaces/default/deployments";
+const BINDING: &str =
+    "/apis/work.karmada.io/v1alpha2/namespaces/default/resourcebindings/web-deployment";
+const WORKS: &str = "/apis/work.karmada.io/v1alpha1/works";
 
 async fn create(
     control_plane: &ControlPlane,
@@ -33,12 +37,7 @@ async fn deliver(control_plane: &ControlPlane, numbers: Range<usize>) {
             "replicas": 0, "selector": {"matchLabels": {"app": name}},
             "template": {"metadata": {"labels": {"app": name}}, "spec": {"containers": [{"name": "web", "image": "web:1"}]}}}})
     });
-    create(
-        control_plane,
-        "/apis/apps/v1/namespaces/default/deployments",
-        deployments,
-    )
-    .await;
+    create(control_plane, DEPLOYMENTS, deployments).await;
     eventually("all Deployments are healthy", TIMEOUT, async || {
         tokio::time::sleep(Duration::from_secs(1)).await;
         let list = control_plane
@@ -250,22 +249,19 @@ async fn counts(control_plane: &ControlPlane) -> [usize; 4] {
     .await
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_deployment_is_rendered_once_and_a_report_neither_schedules_nor_renders() {
-    const CLUSTERS: usize = 20;
-    const DEPLOYMENTS: &str = "/apis/apps/v1/namespaces/default/deployments";
-    const WORKS: &str = "/apis/work.karmada.io/v1alpha1/works";
+/// Starts a control plane that delivers all Deployments to some clusters.
+async fn start_without_agents(count: usize) -> ControlPlane {
     // The clusters have no agents, and stay Ready meanwhile.
     let timings = Timings {
         monitor_grace: Duration::from_mins(10),
         startup_grace: Duration::from_mins(10),
         ..Timings::DEFAULT
     };
-    let mut control_plane = ControlPlane::start_with(timings, &[]).await;
-    let clusters = (0..CLUSTERS).map(|index| objects::cluster(&format!("c{index}"), index));
+    let control_plane = ControlPlane::start_with(timings, &[]).await;
+    let clusters = (0..count).map(|index| objects::cluster(&format!("c{index}"), index));
     create(&control_plane, objects::CLUSTERS, clusters).await;
     let mut connection = control_plane.admin_endpoint().connect().await.unwrap();
-    for index in 0..CLUSTERS {
+    for index in 0..count {
         let (path, status) = (
             format!("{}/c{index}/status", objects::CLUSTERS),
             objects::status(clock::now(), 0),
@@ -287,6 +283,44 @@ async fn a_deployment_is_rendered_once_and_a_report_neither_schedules_nor_render
         [policy],
     )
     .await;
+    control_plane
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_binding_shares_a_commit_with_its_status_and_its_works() {
+    let control_plane = start_without_agents(3).await;
+    let [before, ..] = counts(&control_plane).await;
+    let web = json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "web"}, "spec": {"replicas": 1,
+        "selector": {"matchLabels": {"app": "web"}},
+        "template": {"metadata": {"labels": {"app": "web"}}, "spec": {"containers": [{"name": "web", "image": "web:1"}]}}}});
+    create(&control_plane, DEPLOYMENTS, [web]).await;
+    // The other transactions are those of the template, its marks, its ReplicaSet and an event.
+    assert_eq!(counts(&control_plane).await[0] - before, 5);
+    let binding = control_plane.object(BINDING).await.unwrap();
+    assert_eq!(binding["status"]["schedulerObservedGeneration"], 1);
+    let revision = |object: &Value| -> u64 {
+        let text = object["metadata"]["resourceVersion"].as_str().unwrap();
+        text.parse().unwrap()
+    };
+    let works = control_plane.object(WORKS).await.unwrap()["items"].take();
+    let distances: BTreeSet<_> = (works.as_array().unwrap().iter())
+        .map(|work| revision(work) - revision(&binding))
+        .collect();
+    assert_eq!(distances, [1, 2, 3].into());
+    let event = control_plane
+        .object("/api/v1/namespaces/default/events?fieldSelector=reason%3DScheduleBindingSucceed")
+        .await;
+    assert_eq!(
+        event.unwrap()["items"][0]["involvedObject"]["uid"],
+        binding["metadata"]["uid"]
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_deployment_is_rendered_once_and_a_report_neither_schedules_nor_renders() {
+    const CLUSTERS: usize = 20;
+    let mut control_plane = start_without_agents(CLUSTERS).await;
+    let mut connection = control_plane.admin_endpoint().connect().await.unwrap();
     let mut last = counts(&control_plane).await;
     let mut increase = async || {
         let before = std::mem::replace(&mut last, counts(&control_plane).await);
@@ -364,11 +398,9 @@ async fn a_deployment_is_rendered_once_and_a_report_neither_schedules_nor_render
     );
 
     // The whole planner, which a restart runs, finds nothing to change.
-    let path_of_binding =
-        "/apis/work.karmada.io/v1alpha2/namespaces/default/resourcebindings/web-deployment";
     let read = async |control_plane: &ControlPlane| {
         let works = control_plane.object(WORKS).await.unwrap()["items"].take();
-        (works, control_plane.object(path_of_binding).await.unwrap())
+        (works, control_plane.object(BINDING).await.unwrap())
     };
     let before = read(&control_plane).await;
     control_plane.restart().await;

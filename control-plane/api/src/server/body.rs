@@ -1,18 +1,22 @@
 //! Response bodies: a single buffer, a list that is encoded while it is sent, a stream of watch events, or a relay's response.
 
 use std::{
-    pin::Pin,
+    pin::{Pin, pin},
     sync::Arc,
     task::{Context, Poll},
 };
 
 use bytes::Bytes;
-use futures::Stream;
+use futures::{FutureExt as _, Stream, future::BoxFuture};
 use http_body::{Body as HttpBody, Frame, SizeHint};
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::{Server, relay::Relayed, watch_access::WatchAccess};
+use super::{PriorityLevel, Server, relay::Relayed, watch_access::WatchAccess};
 use crate::{audit::WatchAuditGuard, render::list::ListEncoder};
+
+/// The bytes that a list or a watch encodes in a row. Then it waits for a CPU slot, as a new request does. Otherwise, agents that all read
+/// their Works at once would keep heartbeats waiting.
+const BYTES_PER_TURN: usize = 128 << 10;
 
 /// The body of a response.
 pub struct Body {
@@ -20,6 +24,9 @@ pub struct Body {
     server: Arc<Server>,
     /// Logs the end of a watch in the audit log when the body is dropped.
     audit_guard: Option<WatchAuditGuard>,
+    pub(super) priority_level: PriorityLevel,
+    bytes_in_turn: usize,
+    next_turn: Option<BoxFuture<'static, ()>>,
 }
 
 enum Content {
@@ -68,7 +75,27 @@ impl Body {
             content,
             server: Arc::clone(server),
             audit_guard: None,
+            priority_level: PriorityLevel::Others,
+            bytes_in_turn: 0,
+            next_turn: None,
         }
+    }
+
+    /// Completes when the body may encode its next chunk.
+    fn poll_turn(&mut self, context: &mut Context<'_>) -> Poll<()> {
+        let is_encoded = matches!(self.content, Content::List(_) | Content::Watch(_));
+        if is_encoded && self.bytes_in_turn >= BYTES_PER_TURN {
+            let turn = self.next_turn.get_or_insert_with(|| {
+                let (server, level) = (Arc::clone(&self.server), self.priority_level);
+                Box::pin(async move {
+                    let levels = &server.priority_levels;
+                    levels.run_with_cpu_slot(level, pin!(async {})).await;
+                })
+            });
+            std::task::ready!(turn.poll_unpin(context));
+            (self.bytes_in_turn, self.next_turn) = (0, None);
+        }
+        Poll::Ready(())
     }
 
     pub(crate) fn is_watch(&self) -> bool {
@@ -129,6 +156,7 @@ impl HttpBody for Body {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
         let this = self.get_mut();
+        std::task::ready!(this.poll_turn(context));
         let chunk = match &mut this.content {
             Content::Whole(bytes) => Some(std::mem::take(bytes)).filter(|bytes| !bytes.is_empty()),
             Content::List(list) => list.next_chunk(),
@@ -142,6 +170,7 @@ impl HttpBody for Body {
                         events.filter(|_| access.is_none_or(|access| access.allows_event(server)))
                     }
                     Poll::Pending => {
+                        this.bytes_in_turn = 0;
                         if access.is_none_or(|access| access.is_valid_while_idle(server, context)) {
                             return Poll::Pending;
                         }
@@ -151,6 +180,7 @@ impl HttpBody for Body {
             }
         };
         if let Some(chunk) = &chunk {
+            this.bytes_in_turn = this.bytes_in_turn.saturating_add(chunk.len());
             this.server.metrics.sent_bytes.inc_by(chunk.len() as u64);
         }
         Poll::Ready(chunk.map(|chunk| Ok(Frame::data(chunk))))

@@ -11,6 +11,7 @@ mod cooldown;
 pub mod eviction_gate;
 pub mod eviction_metrics;
 mod explain;
+mod first_delivery;
 mod inputs;
 mod left_behind;
 pub mod metrics;
@@ -125,8 +126,13 @@ impl Scheduler {
     }
 
     /// Reads the snapshot for a reconcile, and records what the template waits for, so that a change of that enqueues it.
-    fn read<'a>(&self, subject: &'a Subject<'_>) -> Result<(Snapshot<'a>, Context), StatusError> {
-        let (key, (mut snapshot, context)) = (subject.key, self.inputs.snapshot(subject)?);
+    fn read<'a>(
+        &self,
+        subject: &'a Subject<'_>,
+        draft: Option<ResourceBinding>,
+    ) -> Result<(Snapshot<'a>, Context), StatusError> {
+        let (key, (mut snapshot, context)) =
+            (subject.key, self.inputs.snapshot_with(subject, draft)?);
         for (index, watched) in [
             (&self.inputs.rollouts, &context.former_dependents),
             (&self.inputs.selections, &context.selected),
@@ -331,7 +337,7 @@ impl Controller {
         };
 
         let subject = inputs.subject(kind, key)?;
-        let (mut snapshot, context) = admission.run(|| self.scheduler.read(&subject))?;
+        let (mut snapshot, context) = admission.run(|| self.scheduler.read(&subject, None))?;
         took(Stage::Read);
         if let Some(plan) = self.next_shift(key, &snapshot) {
             drop(admission);
@@ -359,6 +365,15 @@ impl Controller {
         }
 
         outcome.read_at = read_at;
+        if snapshot.binding.is_none() {
+            let first = (&snapshot, &plan);
+            if Box::pin(self.create_with_works((&subject, &context.keys), first, now, outcome))
+                .await?
+            {
+                took(Stage::Write);
+                return Ok(None);
+            }
+        }
         if let Some(binding) =
             steady::binding_after(&snapshot, &plan).filter(|_| held_for.is_none())
         {

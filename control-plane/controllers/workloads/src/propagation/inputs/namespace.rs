@@ -37,6 +37,20 @@ impl Inputs {
         })
     }
 
+    /// Returns those of some clusters that need a Work for a Namespace, and have none.
+    pub(crate) fn without_namespace<C: AsRef<str> + Ord>(
+        &self,
+        name: &str,
+        mut clusters: BTreeSet<C>,
+    ) -> BTreeSet<C> {
+        if clusters.is_empty() || !namespaces::is_propagated(name, &self.skipped) {
+            return BTreeSet::new();
+        }
+        let work_name = names::work_name("Namespace", name, "");
+        clusters.retain(|cluster| !self.index.has_work(&work_name, cluster.as_ref()));
+        clusters
+    }
+
     pub(crate) fn namespace(&self, name: &str) -> Result<Option<Value>, StatusError> {
         let key = Key::new(self.kinds.namespaces.resource(), None, name);
         let object = self.store.get(&key);

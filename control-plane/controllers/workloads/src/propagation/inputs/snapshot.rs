@@ -121,10 +121,20 @@ impl Inputs {
         &self,
         subject: &'a Subject<'_>,
     ) -> Result<(Snapshot<'a>, Context), StatusError> {
+        self.snapshot_with(subject, None)
+    }
+
+    /// Reads a snapshot in which `draft` stands for a binding that is not stored yet.
+    pub(crate) fn snapshot_with<'a>(
+        &self,
+        subject: &'a Subject<'_>,
+        draft: Option<ResourceBinding>,
+    ) -> Result<(Snapshot<'a>, Context), StatusError> {
         let (key, template) = (subject.key, subject.template.as_ref());
         let namespace = key.namespace().unwrap_or_default();
         let info = template.map(TemplateInfo::of);
         let (keys, binding) = self.locate(&subject.kind, key)?;
+        let binding = binding.or(draft);
         let claimed = info
             .as_ref()
             .map(|info| self.policies.activated(template, info, binding.as_ref()));

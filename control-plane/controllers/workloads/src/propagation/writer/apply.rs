@@ -7,7 +7,7 @@ use evenkeel_api::{
 };
 use evenkeel_control_plane_common::clock;
 use evenkeel_propagation::{
-    plan::{Action, PlannedAction, Snapshot, twins},
+    plan::{Action, PlannedAction, Snapshot},
     work::targets,
 };
 use evenkeel_shared::{condition, names, work::Work};
@@ -17,10 +17,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use serde_json::{Value, json};
 use uuid::Uuid;
 
-use super::{
-    BindingKeys, Writer, encode,
-    stencil::{Identity, Stencil},
-};
+use super::{BindingKeys, Writer, encode, stencil::LastStencil};
 
 /// The number of concurrent writes of all large plans together. They share the store's group commits, and a small change waits for no
 /// more than these.
@@ -35,9 +32,6 @@ const BYTES_PER_POLL: usize = 64 << 10;
 
 /// The revision of a write, where a later event has to be told from those of other writers.
 pub(super) type Applied = Result<Option<Revision>, StatusError>;
-
-/// The stencil of the last whole Work in a plan, for the twins that follow it.
-pub(super) type LastStencil = Option<Result<Arc<Stencil>, StatusError>>;
 
 impl Writer {
     /// Applies one action. Most actions create a Work, and that future is far smaller than one for any action.
@@ -54,12 +48,7 @@ impl Writer {
         if let Some(terminating) = snapshot.works.get(&cluster) {
             return self.succeed(terminating, work).boxed();
         }
-        let identity = Identity::of(&work);
-        let stencil = match last {
-            Some(stencil) if twins::is_abbreviated(&work) => stencil,
-            _ => last.insert(self.stencil(work).map(Arc::new)),
-        };
-        let stencil = stencil.clone();
+        let (stencil, identity) = self.stencil_for(work, last);
         async move { self.create_work(&*stencil?, &identity).await }.boxed()
     }
 
@@ -185,9 +174,8 @@ impl Writer {
         let works = &self.inputs.kinds.works;
         match action {
             Action::CreateWork { work, .. } => {
-                let identity = Identity::of(&work);
-                let stencil = self.stencil(work)?;
-                self.create_work(&stencil, &identity).await.map(drop)
+                let (stencil, identity) = self.stencil_for(work, &mut None);
+                self.create_work(&*stencil?, &identity).await.map(drop)
             }
             Action::UpdateWork { cluster, work } => {
                 let namespace = names::execution_namespace(&cluster);

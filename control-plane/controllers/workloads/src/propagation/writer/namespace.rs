@@ -25,18 +25,14 @@ impl Writer {
         name: &str,
         steps: &[PlannedAction],
     ) -> Result<BTreeMap<String, String>, StatusError> {
-        if !namespaces::is_propagated(name, &self.inputs.skipped) {
-            return Ok(BTreeMap::new());
-        }
-        let mut missing: BTreeSet<String> = steps
+        let missing: BTreeSet<String> = steps
             .iter()
             .filter_map(|step| match &step.action {
                 Action::CreateWork { cluster, .. } => Some(cluster.clone()),
                 _ => None,
             })
             .collect();
-        let work_name = names::work_name("Namespace", name, "");
-        missing.retain(|cluster| !self.inputs.index.has_work(&work_name, cluster));
+        let missing = self.inputs.without_namespace(name, missing);
         if missing.is_empty() {
             return Ok(BTreeMap::new());
         }

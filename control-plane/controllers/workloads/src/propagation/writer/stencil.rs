@@ -3,14 +3,20 @@
 //! The Work is encoded with random placeholders for its namespace, its ID and its UID. No user can know them, so each occurrence in the
 //! JSON is one of ours, and a twin is that JSON with its own values in their places.
 
-use evenkeel_api::{controller_write::Operation, object::encode::metadata, status::StatusError};
+use std::sync::Arc;
+
+use evenkeel_api::{
+    controller_write::{Operation, Prepared},
+    object::encode::metadata,
+    status::StatusError,
+};
 use evenkeel_propagation::plan::twins;
 use evenkeel_shared::{
     json::limits::{Extent, MAX_DEPTH},
     names,
     work::Work,
 };
-use evenkeel_store::{Body, Revision};
+use evenkeel_store::{Body, Key, Revision};
 use memchr::memmem;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -20,6 +26,9 @@ use super::{Writer, encode};
 
 const MANIFESTS: &[&str] = &["spec", "workload", "manifests"];
 
+/// The stencil of the last whole Work in a plan, for the twins that follow it.
+pub(super) type LastStencil = Option<Result<Arc<Stencil>, StatusError>>;
+
 /// What tells a Work from its twins. Its texts are names and UUIDs, which JSON does not escape.
 pub(super) struct Identity {
     namespace: String,
@@ -28,7 +37,7 @@ pub(super) struct Identity {
 }
 
 impl Identity {
-    pub fn of(work: &Work) -> Self {
+    fn of(work: &Work) -> Self {
         Self {
             namespace: work.namespace().to_owned(),
             id: twins::id(work).to_owned(),
@@ -89,8 +98,22 @@ impl Stencil {
 }
 
 impl Writer {
+    /// Returns the stencil of a planned Work, which for a twin is the `last` one, and what to fill in.
+    pub(super) fn stencil_for(
+        &self,
+        work: Work,
+        last: &mut LastStencil,
+    ) -> (Result<Arc<Stencil>, StatusError>, Identity) {
+        let identity = Identity::of(&work);
+        let stencil = match last {
+            Some(stencil) if twins::is_abbreviated(&work) => stencil,
+            _ => last.insert(self.stencil(work).map(Arc::new)),
+        };
+        (stencil.clone(), identity)
+    }
+
     /// Checks and encodes a whole Work. The checks read only the type of each manifest, so they run on a stand-in, which costs far less.
-    pub(super) fn stencil(&self, mut work: Work) -> Result<Stencil, StatusError> {
+    fn stencil(&self, mut work: Work) -> Result<Stencil, StatusError> {
         #[derive(Deserialize)]
         struct Stored {
             uid: String,
@@ -118,6 +141,15 @@ impl Writer {
             metadata(&body.json).ok_or_else(|| StatusError::internal("a new Work has no UID"))?;
         let placeholders = Identity { namespace, id, uid };
         Ok(Stencil::new(work.name().to_owned(), body, placeholders))
+    }
+
+    pub(super) fn prepare_work(&self, stencil: &Stencil, identity: &Identity) -> Prepared {
+        let kind = Arc::clone(&self.inputs.kinds.works);
+        Prepared {
+            key: Key::new(kind.resource(), Some(&identity.namespace), &stencil.name),
+            body: stencil.fill(identity),
+            kind,
+        }
     }
 
     pub(super) async fn create_work(
