@@ -1,7 +1,7 @@
 //! Fits the pods of one workload onto the reported nodes of a cluster.
 
 use evenkeel_shared::{
-    capacity::{HOSTNAME_LABEL, quantity_of, steps_in},
+    capacity::{FIRST_RESOURCES, HOSTNAME_LABEL, quantity_of, steps_in},
     cluster::ResourceList,
     quantity::Quantity,
 };
@@ -29,6 +29,10 @@ pub(crate) struct Needs<'a> {
     pub(super) all: Vec<Need<'a>>,
     /// The number of leading requests for which the current cluster's rows have a column.
     known: usize,
+    /// The number of leading requests that have the same column in every cluster.
+    fixed: usize,
+    /// A buffer for the pods that fit on a node of each row.
+    fits: Vec<f64>,
 }
 
 fn rounded_up(resource: &str, amount: Quantity) -> i64 {
@@ -48,22 +52,27 @@ impl<'a> Needs<'a> {
         if all.iter().all(|(name, _)| *name != PODS) {
             all.push((PODS, Quantity::from_units(1)));
         }
+        let fixed_column = |name: &str| FIRST_RESOURCES.iter().position(|first| *first == name);
+        all.sort_by_key(|(name, _)| fixed_column(name).is_none());
+        let fixed = all.partition_point(|(name, _)| fixed_column(name).is_some());
         let all = all.into_iter().map(|(resource, requested)| Need {
             resource,
             requested,
             amount: rounded_up(resource, requested),
-            column: 0,
+            column: fixed_column(resource).unwrap_or(0),
         });
         Self {
             all: all.collect(),
             known: 0,
+            fixed,
+            fits: Vec::new(),
         }
     }
 
     /// Looks up the columns of a cluster. Returns the requests for which it has none.
     pub(super) fn bind(&mut self, nodes: &NodeCapacity) -> &[Need<'a>] {
-        self.known = 0;
-        for at in 0..self.all.len() {
+        self.known = self.fixed;
+        for at in self.fixed..self.all.len() {
             if let Some(column) = nodes.column(self.all[at].resource) {
                 self.all[at].column = column;
                 self.all.swap(self.known, at);
@@ -79,17 +88,8 @@ impl<'a> Needs<'a> {
 
     /// Returns how many pods fit on one node of a row, up to `most`.
     pub(super) fn on_node(&self, row: &[i64], most: i64) -> i64 {
-        // A division is slow, and most resources do not lower the result.
-        self.known()
-            .iter()
-            .fold(most.min(row[1].max(0)), |fit, need| {
-                let free = row[1 + need.column].max(0);
-                if free < need.amount.saturating_mul(fit) {
-                    free / need.amount
-                } else {
-                    fit
-                }
-            })
+        let each = (self.known().iter()).map(|need| row[1 + need.column].max(0) / need.amount);
+        each.fold(most, i64::min)
     }
 
     /// Returns whether a node of a row could take a pod, if rounding has hidden some of what it has free.
@@ -100,11 +100,25 @@ impl<'a> Needs<'a> {
     }
 
     /// Returns how many pods fit on the nodes of a pool, with at most `most` on each.
-    fn on_pool(&self, nodes: &NodeCapacity, pool: &Pool, most: i64) -> i64 {
-        let each = nodes
-            .rows(pool)
-            .map(|row| row[0].saturating_mul(self.on_node(row, most)));
-        each.fold(0, i64::saturating_add)
+    ///
+    /// This is [`Self::on_node`] for every row, and scheduling spends most of its time here. The processor multiplies several floats at
+    /// once. The added half keeps each product clear of a whole number, so the result is exact for amounts below 2^50.
+    #[expect(
+        clippy::cast_possible_truncation,
+        reason = "it rounds down to whole pods"
+    )]
+    fn on_pool(&mut self, nodes: &NodeCapacity, pool: &Pool, most: i32) -> i64 {
+        self.fits.clear();
+        self.fits.resize(pool.rows.len(), most.into());
+        for need in &self.all[..self.known] {
+            let pods_per_step = 1.0 / need.amount as f64;
+            for (fit, free) in self.fits.iter_mut().zip(nodes.amounts(pool, need.column)) {
+                let pods = (free + 0.5) * pods_per_step;
+                *fit = if pods < *fit { pods } else { *fit };
+            }
+        }
+        let rows = nodes.rows(pool).zip(&self.fits);
+        rows.map(|(row, fit)| row[0] * i64::from(*fit as i32)).sum()
     }
 
     /// Returns what is left of `room` beside the pods that are reserved or displaced. Their nodes are unknown, so they take as many
@@ -182,7 +196,7 @@ impl NodeFilter<'_> {
         let most = if exclusive.iter().any(|key| key == HOSTNAME_LABEL) {
             1
         } else {
-            i64::MAX
+            i32::MAX
         };
         let (mut room, mut eligible) = (0_i64, Vec::new());
         for pool in &nodes.layout.pools {

@@ -21,6 +21,8 @@ pub struct NodeCapacity {
     rows: Vec<i64>,
     /// For each row, the most that any of its nodes has free, in the same layout. It is empty if that is the least in every row.
     most: Vec<i64>,
+    /// The amounts of `rows`, one resource after the other, in which a pod is fitted onto several rows at once.
+    columns: Vec<f64>,
     /// What is free on all nodes together.
     pub(super) free: Vec<i64>,
     /// The requests of pods that have lost their nodes in a simulation.
@@ -140,7 +142,20 @@ impl NodeCapacity {
                 *total = total.saturating_add(row[0].saturating_mul(*free.max(&0)));
             }
         }
+        let (rows, stride) = (&self.rows, self.stride());
+        let column = |at: usize| {
+            rows.chunks_exact(stride)
+                .map(move |row| row[at].max(0) as f64)
+        };
+        self.columns = (1..stride).flat_map(column).collect();
+        self.columns.shrink_to_fit();
         self
+    }
+
+    /// Returns what the rows of a pool have free of one resource.
+    pub(super) fn amounts(&self, pool: &Pool, column: usize) -> &[f64] {
+        let length = self.layout.pools.last().map_or(0, |last| last.rows.end);
+        &self.columns[column * length..][pool.rows.clone()]
     }
 
     pub(super) fn rows(&self, pool: &Pool) -> std::slice::ChunksExact<'_, i64> {

@@ -66,6 +66,9 @@ pub fn allocate(parties: &mut [Party<'_>], seats: i64, tie: TieBreak) {
 /// are at most `seats`. The remainder is proportional to the number of parties, so the cost of [`allocate`] does not depend
 /// on the number of seats.
 fn allocate_in_bulk(parties: &mut [Party<'_>], seats: i64) -> i64 {
+    if usize::try_from(seats).is_ok_and(|seats| seats <= parties.len()) {
+        return 0;
+    }
     let total: f64 = parties.iter().map(|party| party.votes as f64).sum();
     if total <= 0.0 {
         return level(parties, seats);

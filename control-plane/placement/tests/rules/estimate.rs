@@ -90,6 +90,25 @@ fn nodes_totals_and_own_grades_each_give_an_estimate() {
     }
 }
 
+proptest::proptest! {
+    /// The estimate multiplies floats. It is most likely to be off where the requests fill a node exactly, or lack one step.
+    #[test]
+    fn pods_are_counted_as_by_integer_division(
+        millis in 1..1_i64 << 28,
+        rows in proptest::collection::vec((1..4_i64, 1..1_i64 << 20, -1..=1_i64), 1..9),
+    ) {
+        let free = rows.iter().map(|(nodes, pods, rest)| [*nodes, 1 << 30, pods * millis + rest, 1]);
+        let expected: i64 = free.clone().map(|row| row[0] * (row[2] / millis)).sum();
+        let mut view = cluster(true, &json!([]));
+        let spec: ClusterTopologySpec = from_value(json!({"cells": [{"name": "c", "nodes": 32, "ready": 32}]})).unwrap();
+        let report = json!({"cellsDigest": cells_digest(&spec.cells), "resources": ["pods", "cpu", "memory"],
+            "pools": [{"free": free.collect::<Vec<_>>()}]});
+        view.set_node_capacity(Some(Arc::new(NodeCapacity::of(&spec, from_value(report).unwrap()).unwrap())));
+        let requirements = json!({"resourceRequest": {"cpu": format!("{millis}m")}});
+        proptest::prop_assert_eq!(estimate(&view, "", &requirements, &OtherWorkloads::default()), expected);
+    }
+}
+
 #[test]
 fn a_shortage_names_no_free_amount_that_would_be_enough() {
     let (nodes, totals) = (cluster(true, &json!([])), cluster(false, &json!([])));

@@ -43,7 +43,9 @@ impl Controller {
         let Ok((draft, binding)) = self.writer.draft(keys, binding) else {
             return Ok(false);
         };
-        let (mut snapshot, context) = scheduler.read(subject, Some(binding))?;
+        let Ok((mut snapshot, context)) = scheduler.read(subject, Some(binding)) else {
+            return Ok(false);
+        };
         let (Some(mut plan), _) = scheduler.plan(subject, &mut snapshot, &context, now) else {
             return Ok(false);
         };
