@@ -21,6 +21,7 @@ use http_body_util::BodyExt as _;
 use serde_json::json;
 use tokio::{
     signal::unix::{SignalKind, signal},
+    task::spawn_blocking,
     time::timeout,
 };
 
@@ -34,7 +35,7 @@ const IDLE_TIMEOUT: Duration = Duration::from_mins(1);
 pub struct BackupFlags {
     #[command(flatten)]
     pub data: Connection,
-    /// The backup file to create. It must not exist, and its directory needs space for two copies while it is verified
+    /// The backup file to create. It must not exist, and its directory needs space for three copies while it is verified
     #[arg(long, env = "EVENKEEL_BACKUP_TO", value_name = "FILE")]
     pub to: PathBuf,
 }
@@ -81,14 +82,16 @@ async fn write(flags: &BackupFlags) -> Result<String, Box<dyn Error>> {
         .local()?
         .map(|dir| (dir, DirLock::acquire_existing(dir)))
     {
-        Some((dir, Ok(_lock))) => copy_stopped(dir, &partial)?,
+        Some((dir, Ok(_lock))) => copy_stopped(dir, &partial).await?,
         Some((dir, Err(LockError::InUse { .. }))) => {
             download(&flags.data.open().await?, &partial, Some(dir)).await?;
         }
         Some((_, Err(error))) => return Err(error.into()),
         None => download(&flags.data.open().await?, &partial, None).await?,
     }
-    let trial = evenkeel_store::restore(&partial, &scratch.path().join("trial"))
+    let (copy, trial) = (partial.clone(), scratch.path().join("trial"));
+    let trial = spawn_blocking(move || evenkeel_store::restore(&copy, &trial))
+        .await?
         .map_err(|error| format!("the backup failed its trial restore: {error}"))?;
     let file = File::open(&partial)?;
     file.set_permissions(Permissions::from_mode(0o600))
@@ -108,11 +111,12 @@ async fn write(flags: &BackupFlags) -> Result<String, Box<dyn Error>> {
     ))
 }
 
-fn copy_stopped(data_dir: &Path, to: &Path) -> Result<(), Box<dyn Error>> {
+async fn copy_stopped(data_dir: &Path, to: &Path) -> Result<(), Box<dyn Error>> {
     if !Store::exists(data_dir) {
         return Err(format!("--data-dir: {} has no store.redb", data_dir.display()).into());
     }
-    Ok(Store::backup_stopped(data_dir, to)?)
+    let (data_dir, to) = (data_dir.to_owned(), to.to_owned());
+    Ok(spawn_blocking(move || Store::backup_stopped(&data_dir, &to)).await??)
 }
 
 async fn download(

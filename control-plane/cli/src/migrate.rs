@@ -121,7 +121,7 @@ pub async fn run(command: &MigrateCommand) -> Result<String, MigrateCommandError
     etcd.close().await?;
     let ContentSummary { objects, checksum } = content;
     Ok(format!(
-        "{destination} holds {objects} objects, sha256 {checksum}, identical to the source, which is unchanged"
+        "{destination} holds {objects} objects, sha256 {checksum}, identical to the source, which keeps them"
     ))
 }
 

@@ -38,13 +38,20 @@ pub fn restore(from: &Path, to_dir: &Path) -> Result<RestoreSummary, OpenError> 
         });
     }
     let partial = to_dir.join(RESTORING_NAME);
-    let restored = restore_to(from, &partial, to_dir);
-    // The file may not exist, and the original error is the one to report.
-    let _ = std::fs::remove_file(&partial);
+    let new = to_dir.join(format!("{RESTORING_NAME}-new"));
+    let restored = restore_to(from, (&partial, &new), to_dir);
+    for file in [new, partial] {
+        // The file may not exist, and the original error is the one to report.
+        let _ = std::fs::remove_file(file);
+    }
     restored
 }
 
-fn restore_to(from: &Path, partial: &Path, to_dir: &Path) -> Result<RestoreSummary, OpenError> {
+fn restore_to(
+    from: &Path,
+    (partial, new): (&Path, &Path),
+    to_dir: &Path,
+) -> Result<RestoreSummary, OpenError> {
     std::fs::File::open(from).map_err(|source| io_error(from, source))?;
     // Opening a file may write to it, and the backup must stay as it is.
     std::fs::copy(from, partial).map_err(|source| io_error(partial, source))?;
@@ -55,15 +62,15 @@ fn restore_to(from: &Path, partial: &Path, to_dir: &Path) -> Result<RestoreSumma
         std::fs::set_permissions(partial, std::fs::Permissions::from_mode(0o600))
             .map_err(|source| io_error(partial, source))?;
     }
-    let new = to_dir.join(format!("{RESTORING_NAME}-new"));
     let (revision, objects) =
-        copy_file(partial, &new, REVISION_GAP).map_err(|error| match error {
-            OpenError::Io { ref path, .. } if *path == new => error,
+        copy_file(partial, new, REVISION_GAP).map_err(|error| match error {
+            OpenError::Io { ref path, .. } if path == new => error,
             _ => error.with_path(from),
         })?;
-    std::fs::remove_file(partial).map_err(|source| io_error(partial, source))?;
+    // `partial` exists until the store does, so that no start takes an interrupted restore for an empty directory.
+    std::fs::rename(new, partial).map_err(|source| io_error(partial, source))?;
     let path = to_dir.join(FILE_NAME);
-    std::fs::rename(&new, &path).map_err(|source| io_error(&path, source))?;
+    std::fs::rename(partial, &path).map_err(|source| io_error(&path, source))?;
     sync_dir(to_dir)?;
     Ok(RestoreSummary { revision, objects })
 }

@@ -2,6 +2,7 @@
 
 use std::{
     fs,
+    os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown},
     path::Path,
     process::{Command, Stdio},
     time::Duration,
@@ -108,6 +109,20 @@ async fn an_old_store_is_converted_with_its_history_and_the_kept_file_restores()
         assert_whole(&Store::open(target.path(), options()).await.unwrap());
         assert_eq!(files(target.path()), [FILE]);
     }
+}
+
+#[tokio::test]
+async fn a_conversion_keeps_the_owner_and_the_mode_of_the_file() {
+    let dir = tempfile::tempdir().unwrap();
+    write_old(dir.path(), 2);
+    let path = dir.path().join(FILE);
+    fs::set_permissions(&path, fs::Permissions::from_mode(0o660)).unwrap();
+    // Only root can give a file away.
+    let _ = chown(&path, Some(65532), Some(65532));
+    let access = || fs::metadata(&path).map(|file| (file.uid(), file.gid(), file.mode()));
+    let before = access().unwrap();
+    assert_whole(&Store::open(dir.path(), options()).await.unwrap());
+    assert_eq!(access().unwrap(), before);
 }
 
 #[tokio::test]

@@ -305,6 +305,9 @@ async fn an_online_backup_restores_with_a_revision_bump() {
     std::fs::write(target.join("store.redb.restoring"), "half").expect("written");
     let rejected = Store::open(&target, options()).await.expect_err("no store");
     assert!(rejected.to_string().contains("interrupted"), "{rejected}");
+    std::fs::write(target.join("store.redb.restoring-new"), "half").expect("written");
+    restore(&dir.path().join("missing"), &target).expect_err("no backup");
+    assert_eq!(std::fs::read_dir(&target).expect("listed").count(), 0);
     let restored = restore(&backup, &target).expect("restored");
     assert_eq!(restored.revision, Revision(at.0 + REVISION_GAP));
     let rejected = restore(&backup, &target).expect_err("not empty");

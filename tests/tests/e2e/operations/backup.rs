@@ -153,3 +153,30 @@ async fn the_command_writes_the_backup_and_only_for_an_administrator() {
             .any(|file| file.file_name().to_string_lossy().contains("backup"))
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_signal_ends_the_backup_of_a_stopped_store_and_leaves_no_file() {
+    let mut control_plane = ControlPlane::start_with(Timings::SHORT, &[]).await;
+    let mut connection = control_plane.admin_endpoint().connect().await.unwrap();
+    for number in 0..20 {
+        let secret = serde_json::json!({"metadata": {"name": format!("s{number}")}, "stringData": {"a": "b".repeat(500_000)}});
+        let created = connection.post("/api/v1/namespaces/default/secrets", &secret);
+        assert!(created.await.unwrap().code.is_success());
+    }
+    control_plane.kill();
+    let script = r#""$0" backup --data-dir "$1" --to a.redb & until [ -n "$(ls -A)" ]; do :; done; kill $!; wait $!"#;
+    // On a busy machine, the backup may end before the signal.
+    for _ in 0..10 {
+        let folder = Folder::new();
+        let output = Command::new("timeout")
+            .args(["60", "bash", "-c", script])
+            .args([program("evenkeel-control-plane"), control_plane.data_dir()])
+            .current_dir(folder.path())
+            .output();
+        if String::from_utf8_lossy(&output.await.unwrap().stderr).contains("was interrupted") {
+            assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0);
+            return;
+        }
+    }
+    panic!("no signal has ended a backup");
+}

@@ -173,10 +173,24 @@ pub(super) fn convert(dir: &Path, old: &OpenedFile) -> Result<(), OpenError> {
         }
         other => other.with_path(&path),
     })?;
+    copy_access(&path, &new).map_err(|error| io_error(&new, error))?;
     // An interrupted conversion may have made the link already.
     let _ = fs::remove_file(&kept);
     fs::hard_link(&path, &kept).map_err(|error| io_error(&kept, error))?;
     sync_dir(dir)?;
     fs::rename(&new, &path).map_err(|error| io_error(&path, error))?;
     sync_dir(dir)
+}
+
+/// Gives a file the mode and the owner of another, so that the service can open what a command of root has converted.
+fn copy_access(from: &Path, to: &Path) -> std::io::Result<()> {
+    let old = fs::metadata(from)?;
+    #[cfg(unix)]
+    {
+        use std::os::unix::fs::{MetadataExt as _, chown};
+        // Only root can give a file away. Any other user has opened the old file through its group, and can keep that.
+        let _ = chown(to, None, Some(old.gid()));
+        let _ = chown(to, Some(old.uid()), None);
+    }
+    fs::set_permissions(to, old.permissions())
 }
