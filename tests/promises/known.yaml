@@ -107,6 +107,13 @@
   history: restore-changes-stateful-set
   cause: >-
     After a restore, a StatefulSet is changed in a member without a confirmation. The cause is not known.
+- rule: AccidentReachedMember
+  with: [PoliciesDeleted, ServicePolicies]
+  says: /api/v1/services
+  history: second-policy-takes-over
+  cause: >-
+    Two policies match a Service, and are deleted one after the other. The second takes the Service over in between, and removes it
+    from the clusters that only the first allowed.
 
 # These faults are open too. They have no entry, because no history is known in which a rule reports them.
 #
@@ -136,3 +143,6 @@
 # - A drain's plan names the claims of the pods that move, and only mentions those that an earlier scale-down has left.
 # - After a restart, a control plane that is short of processor time serves the agents' first lists of Works before their heartbeats.
 #   Clusters then turn Unknown and Ready again, which breaks promise 11. A million Works on a third of two cores show it.
+# - A rollout under way may write its status at a restart, because reports do not count for 45 s. The checker exempts such a rollout.
+# - In those 45 s a move says that it waits for its replacement to be available, also if that is reported available.
+# - `resume --dry-run` says Update for an object that a suspension has kept from ever reaching its cluster.

@@ -56,6 +56,41 @@ async fn a_lagging_watch_ends_with_410() {
     assert_eq!(events.len(), 1, "no event may follow a gap: {events:?}");
 }
 
+/// Beyond the recent events, and after a restart, the store does not know whether a changed object matched a selector before.
+#[tokio::test(start_paused = true)]
+async fn a_resumed_watch_ends_with_410_if_an_object_may_have_left_its_selection() {
+    let registry = Arc::new(Registry::new(crate::small::kinds()));
+    let mut options = StoreOptions::new(attributes_of(Arc::clone(&registry)));
+    options.ring_events = 0;
+    let server = Server::builder(Store::in_memory(options), registry)
+        .authorizer(Arc::new(crate::small::AllowAll))
+        .build();
+    let namespace = json!({"metadata": {"name": "a"}});
+    send(&server, "POST", "/api/v1/namespaces", &namespace).await;
+    let map = json!({"metadata": {"name": "m", "labels": {"x": "1"}}});
+    send(&server, "POST", CONFIG_MAPS, &map).await;
+    let (revision, path) = (server.store().revision().0, format!("{CONFIG_MAPS}/m"));
+    let unlabelled = json!({"metadata": {"name": "m"}});
+    for (method, body, change) in [
+        ("PUT", unlabelled, "MODIFIED"),
+        ("DELETE", json!({}), "DELETED"),
+    ] {
+        send(&server, method, &path, &body).await;
+        for (selector, expected) in [
+            ("labelSelector=x", json!(["ERROR", 410])),
+            ("fieldSelector=metadata.name%3Dm", json!([change, null])),
+        ] {
+            let path = format!(
+                "{CONFIG_MAPS}?watch=true&timeoutSeconds=1&resourceVersion={revision}&{selector}"
+            );
+            let watch = send(&server, "GET", &path, &Value::Null).await.into_body();
+            let lines = watch.collect().await.expect("an end").to_bytes();
+            let event: Value = serde_json::from_slice(&lines).expect("one line");
+            assert_eq!(json!([event["type"], event["object"]["code"]]), expected);
+        }
+    }
+}
+
 /// A `timeoutSeconds` that overflows the clock must not panic the handler.
 #[tokio::test]
 async fn a_huge_watch_timeout_does_not_panic() {

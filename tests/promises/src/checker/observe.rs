@@ -23,6 +23,7 @@ impl Checker {
             is_deleted,
         } = observation;
         if *resource == crate::fleet::WRITES {
+            self.check_write_at_restart(text(object));
             return self
                 .reported
                 .writes

@@ -63,6 +63,13 @@ impl Selectors {
         self.labels.is_empty() && self.fields.is_empty()
     }
 
+    /// Returns whether no edit can change whether an object matches.
+    pub fn is_by_name(&self) -> bool {
+        let mut paths = self.fields.terms.iter().map(|term| term.path.as_str());
+        self.labels.is_empty()
+            && paths.all(|path| matches!(path, "metadata.name" | "metadata.namespace"))
+    }
+
     pub fn matches(&self, object: &Object) -> bool {
         if self.is_empty() {
             return true;

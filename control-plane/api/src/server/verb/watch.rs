@@ -290,8 +290,10 @@ impl WatchStream {
                         out.reserve(bytes);
                     }
                     for event in events {
-                        let Ok(event) = event else {
-                            // The client was too slow and missed events, so it must relist.
+                        let Some(event) =
+                            event.ok().filter(|event| self.can_translate(&live, event))
+                        else {
+                            // The client has missed events, so it must relist.
                             EventEncoder::lagged(&mut out);
                             return Some((out.freeze(), self));
                         };
@@ -339,6 +341,13 @@ fn batch_ready_events(
 }
 
 impl WatchStream {
+    /// Returns `false` if what the client has seen of an object depends on an earlier state that the store no longer has.
+    fn can_translate(&self, live: &LiveWatch, event: &Event) -> bool {
+        event.kind == EventKind::Added
+            || event.previous.is_some()
+            || (self.selection.is_by_name() && live.virtual_state.is_none())
+    }
+
     /// Translates a store event into watch events.
     fn handle_store_event(&self, live: &mut LiveWatch, out: &mut BytesMut, event: &Event) {
         let kind = &live.encoder.kind;

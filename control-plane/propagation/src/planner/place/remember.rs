@@ -107,7 +107,7 @@ fn backoffs(solver: &Solver<'_>, Trial { spec, causes, .. }: &mut Trial) {
         .retain(|cluster, _| has(&spec.clusters, cluster));
     for (cluster, record) in &mut memory.stuck {
         record.is_held = (causes.held.iter()).any(|(due, _)| due.cluster == *cluster)
-            || (record.is_held && causes.gated);
+            || (record.is_held && (causes.gated || !observed.is_fresh(cluster)));
     }
     for Due { cluster, cause, .. } in &causes.due {
         let is_avoided = match *cause {

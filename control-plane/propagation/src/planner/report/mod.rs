@@ -58,6 +58,8 @@ pub(crate) struct Progress {
     /// The same in short, or why no move begins.
     pub waits: Option<String>,
     pub unplaced: Option<String>,
+    /// Whether a move may be due that the warm-up keeps from being tried.
+    pub is_untried: bool,
     pub earlier_selectors: BTreeMap<String, String>,
     /// The clusters in which the suspension of a workload keeps the object from its latest change.
     pub frozen: BTreeSet<String>,
@@ -115,12 +117,17 @@ impl Progress {
             .chain(rollout.requeue_after)
             .min();
 
+        let causes = &placed.goal.causes;
         Self {
             delivery,
             created: writes.created,
             moving: moves::describe(&facts.info.kind, pace),
             waits: moves::summary(pace).or_else(|| placed.problem.clone()),
             unplaced: placed.problem.clone(),
+            is_untried: facts.snapshot.failover.gate == GateState::WarmingUp
+                && (causes.gated
+                    || !causes.memory.stuck.is_empty()
+                    || !causes.memory.timers.is_empty()),
             earlier_selectors: writes.earlier_selectors,
             frozen,
             rollout,

@@ -11,7 +11,9 @@ use evenkeel_shared::{
     binding::{AggregatedStatusItem, ResourceBinding, ResourceBindingStatus},
     condition,
     delivery::IN_SYNC,
-    job, well_known,
+    job,
+    state::WorkloadState,
+    well_known,
     work::Work,
 };
 use serde_json::Value;
@@ -84,6 +86,22 @@ pub(crate) fn update(
         .or_else(|| uninterpreted(snapshot, object, info, current))
         .or_else(|| super::whole_numbers::warning(facts, current));
     let mut status = status::render(current, decision, items, delivery, &problems, now);
+    let standing =
+        before.filter(|before| progress.is_untried && is_standing(before, current, decision));
+    if let Some(before) = standing {
+        let find = |kind| condition::find(&before.conditions, kind);
+        if let Some(scheduled) = find(well_known::SCHEDULED) {
+            let own = status.conditions.iter_mut();
+            own.filter(|one| one.type_ == well_known::SCHEDULED)
+                .for_each(|one| one.clone_from(scheduled));
+        }
+        (status.last_scheduled_time).clone_from(&before.last_scheduled_time);
+        let unplaced =
+            find(well_known::READY).filter(|one| one.reason == WorkloadState::Unplaced.to_string());
+        progress.unplaced = unplaced
+            .map(|one| one.message.clone())
+            .or(progress.unplaced);
+    }
     status::set_moving(&mut status, progress.moving, now);
     status::name_earlier_selectors(&mut status, delivery, &progress.earlier_selectors);
     plan.problem_events
@@ -117,7 +135,7 @@ pub(crate) fn update(
         plan.evictions
             .retain(|one| one.transition != Transition::Held);
     }
-    if snapshot.claim.is_some() {
+    if snapshot.claim.is_some() && standing.is_none() {
         plan.scheduling_event = events::scheduling_event(before, decision);
     }
     if before != Some(&status) {
@@ -131,6 +149,17 @@ pub(crate) fn update(
             "the decision or the status of a Work changed",
         ));
     }
+}
+
+/// Returns whether the stored `Scheduled` condition stands until a move has been tried: the binding is the same, and has no new problem.
+fn is_standing(
+    before: &ResourceBindingStatus,
+    current: &ResourceBinding,
+    decision: &Decision,
+) -> bool {
+    let scheduled = condition::find(&before.conditions, well_known::SCHEDULED);
+    Some(before.scheduler_observed_generation) == current.metadata.generation
+        && scheduled.is_some_and(|one| decision.scheduled || one.status == "False")
 }
 
 /// Returns the binding's item for each cluster that has a Work, or gets one.

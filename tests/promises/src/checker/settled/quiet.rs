@@ -22,6 +22,21 @@ impl Checker {
         self.now - self.last_change() >= self.setup.quiet_period() + PATIENCE
     }
 
+    /// A restart writes nothing about a workload at rest. One with a schedule or with a rollout under way is not at rest.
+    pub(in crate::checker) fn check_write_at_restart(&mut self, object: &str) {
+        let intent = self.intent.now();
+        let mut apps = intent.apps.iter().filter(|_| self.is_restarting);
+        let Some((app, written)) = apps.find(|(app, _)| object.contains(*app)) else {
+            return;
+        };
+        let rollout = self.reported.rollouts.get(&written.app.binding_name());
+        let is_rolling = rollout.is_some_and(|status| status["phase"] == "Progressing");
+        if !is_rolling && !intent.scheduled_minimums.contains_key(app) {
+            let message = format!("has {object} written by a restart");
+            self.report(Rule::WritesAtRest, &app.clone(), None, message);
+        }
+    }
+
     pub(super) fn check_writes(&mut self) {
         // A member's controller that keeps writing is input, and so is each minute for a schedule.
         let is_fought =

@@ -114,10 +114,9 @@ pub(super) fn watch_rollback(draft: &mut Draft, participants: &Participants<'_>)
     let waiting =
         (draft.status.clusters.iter()).filter(|one| one.revision != stable && !is_unapproved(one));
     let pending = watched()
-        .filter_map(|(name, one)| Some(Named::new(name, one.problem()?)))
+        .filter_map(|(name, one)| Some(Named::new(name, one.problem.as_deref()?)))
         .chain(draft.unapproved.passed_by(&draft.status))
         .chain(Named::all(waiting))
         .collect();
-    draft.requeue_within(watched().filter_map(|(_, one)| one.untrusted_for).min());
     draft.state = (draft.failure.clone()).map(|failure| Note::Failed(failure, pending));
 }

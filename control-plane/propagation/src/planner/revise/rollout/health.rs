@@ -16,7 +16,7 @@ use super::{
 use crate::{
     binding,
     planner::{
-        input::{Snapshot, rollouts::Dependency},
+        input::{Snapshot, failover::RecentlyReady, rollouts::Dependency},
         observe::{Facts, copy::CopyView, reports, state::ObservedState, tasks::awaits_purge},
         revise::{Keep, Revision, baseline, paused::is_paused, selection::Selector},
     },
@@ -44,16 +44,13 @@ pub(super) struct Participant<'a> {
     /// if the Work is about to change.
     pub generation: Option<i64>,
     pub health: Health,
+    /// Why the cluster is not healthy with its revision by its last report, even if that does not count yet.
+    pub problem: Option<String>,
 }
 
 impl Participant<'_> {
     pub fn is_healthy(&self) -> bool {
         matches!(self.health, Health::Healthy)
-    }
-
-    /// Returns why the cluster is not healthy with its revision.
-    pub fn problem(&self) -> Option<&str> {
-        self.health.problem()
     }
 }
 
@@ -128,13 +125,16 @@ impl<'a> Member<'_, 'a> {
         let is_limited = (self.is_held
             && !changes_shared_dependency(self.selector, self.status, name))
             || snapshot.restrictions.forbidding(view, spec).is_some();
+        let untrusted_for = snapshot.recently_ready.remaining_seconds(name);
+        let reported =
+            (self.wait()).map_or_else(|| self.health(), |why| Health::Waiting(why.to_string()));
         Participant {
             view,
             is_available: view.ready
                 && !binding::is_suspended(spec, name)
                 && !self.was_degraded_before(),
             was_degraded_before: self.was_degraded_before(),
-            untrusted_for: snapshot.recently_ready.remaining_seconds(name),
+            untrusted_for,
             is_blocked: lacks_dependency.is_some_and(|(dependency, _)| dependency.is_shared),
             has_work: self.work.is_some(),
             is_held: (self.work.is_none() || lacks_dependency.is_some()) && is_limited,
@@ -146,9 +146,13 @@ impl<'a> Member<'_, 'a> {
                         .saturating_add(observed.copy(name)?.generation),
                 )
             }),
-            health: self
-                .wait()
-                .map_or_else(|| self.health(), |why| Health::Waiting(why.to_string())),
+            problem: reported.problem().map(str::to_owned),
+            health: match reported {
+                Health::Healthy | Health::Unhealthy(_) if untrusted_for.is_some() => {
+                    Health::Waiting(Remark::Untrusted.to_string())
+                }
+                _ => reported,
+            },
         }
     }
 
@@ -171,10 +175,6 @@ impl<'a> Member<'_, 'a> {
             (
                 binding::is_suspended(&selector.binding.spec, name),
                 Remark::Suspended,
-            ),
-            (
-                snapshot.recently_ready.remaining_seconds(name).is_some(),
-                Remark::Untrusted,
             ),
             (self.is_held, Remark::Quota),
             (
@@ -217,7 +217,12 @@ impl<'a> Member<'_, 'a> {
     }
 
     fn health(&self) -> Health {
-        let (observed, status, name) = (self.facts.observed, self.status, self.view.name.as_str());
+        let (status, name) = (self.status, self.view.name.as_str());
+        // The caller decides whether the last report counts yet.
+        let observed = ObservedState {
+            recently_ready: &RecentlyReady::default(),
+            ..self.facts.observed
+        };
         let is_first_proof =
             status.is_running() && status.stages.iter().all(|stage| stage.end_time.is_none());
         let unhealthy = |why: Remark<'_>| Health::Unhealthy(why.to_string());
@@ -320,8 +325,8 @@ fn is_stage_idle(
 /// Returns the clusters in which the rollout of another workload has given a shared dependency an earlier content.
 pub(super) fn set_back(participants: &Participants<'_>) -> Vec<Named> {
     (participants.iter())
-        .filter(|(_, one)| one.is_blocked && one.is_available && one.untrusted_for.is_none())
-        .filter_map(|(name, one)| Some(Named::new(name, one.problem()?)))
+        .filter(|(_, one)| one.is_blocked && one.is_available)
+        .filter_map(|(name, one)| Some(Named::new(name, one.problem.as_deref()?)))
         .collect()
 }
 
