@@ -52,6 +52,20 @@
   cause: >-
     A move suspends a CronJob that its member has suspended too. When the move is cancelled, the member's value goes with ours.
 
+# Promise 11: Quiet. These writes change nothing in a member.
+- rule: WritesAtRest
+  with: [ApplicationFailover]
+  says: written by a restart
+  history: restart-pauses-failover-timer
+  cause: >-
+    The timer of an unhealthy workload pauses while reports do not count after a start, and the binding records that.
+- rule: WritesAtRest
+  with: [Fights]
+  says: written by a restart
+  history: restart-forgets-fight
+  cause: >-
+    An agent forgets at a restart that a field is contested, and withdraws the Work's condition until it has seen the fight again.
+
 # Promise 13: Plans come true. A simulation gives one outcome, and at most warns that it may be another.
 - rule: SimulationWrong
   with: [ApplicationFailover]
@@ -141,8 +155,9 @@
 #   on a budget whose pods are finished, have no node, or are in a pool that no step replaces.
 # - An agent that is refused the write of its report about nodes only logs that, and an upgrade believes the last report.
 # - A drain's plan names the claims of the pods that move, and only mentions those that an earlier scale-down has left.
-# - After a restart, a control plane that is short of processor time serves the agents' first lists of Works before their heartbeats.
-#   Clusters then turn Unknown and Ready again, which breaks promise 11. A million Works on a third of two cores show it.
+# - After a restart, a control plane that is short of processor time may serve the agents' first lists of Works before their heartbeats.
+#   Clusters then turn Unknown and Ready again, which breaks promise 11. A million Works on a third of two cores have shown it. Lists
+#   now take turns with heartbeats, but no run has confirmed that as the cure.
 # - A rollout under way may write its status at a restart, because reports do not count for 45 s. The checker exempts such a rollout.
 # - In those 45 s a move says that it waits for its replacement to be available, also if that is reported available.
 # - `resume --dry-run` says Update for an object that a suspension has kept from ever reaching its cluster.

@@ -501,28 +501,33 @@ impl ControllerState {
 
     /// Enqueues all Works that wait for a retry, after a change that may have unblocked them.
     pub fn retry_all(&mut self) {
-        for (_, name) in self.timers.clone() {
-            if let Some(entry) = self.entries.get_mut(&name).filter(|entry| entry.is_failing) {
+        for name in self.failing(|_| true) {
+            if let Some(entry) = self.entries.get_mut(&name) {
                 entry.backoff.reset();
-                self.enqueue_as(&name, Urgency::Retry);
             }
+            self.enqueue_as(&name, Urgency::Retry);
         }
     }
 
     /// Enqueues the Works that wait for a retry in the namespace of one that has recovered. Its pods may need their objects.
     pub fn retry_beside(&mut self, name: &str) {
         let namespace = self.entries.get(name).map(|entry| &entry.work.namespace);
-        let waits = |name: &&String| {
-            (self.entries.get(*name))
-                .is_some_and(|entry| entry.is_failing && Some(&entry.work.namespace) == namespace)
-        };
-        for name in (self.timers.iter().map(|(_, name)| name))
-            .filter(waits)
-            .cloned()
-            .collect::<Vec<_>>()
-        {
+        for name in self.failing(|entry| Some(&entry.work.namespace) == namespace) {
             self.enqueue_as(&name, Urgency::Retry);
         }
+    }
+
+    /// Returns the failing Works that are not queued. One that is running counts, because its request may hang for the cause that has ended.
+    fn failing(&self, filter: impl Fn(&WorkEntry) -> bool) -> Vec<String> {
+        let all = self.entries.iter();
+        let mut names: Vec<_> = all
+            .filter(|(_, entry)| {
+                entry.is_failing && (entry.running || entry.due.is_some()) && filter(entry)
+            })
+            .map(|(name, _)| name.clone())
+            .collect();
+        names.sort_unstable();
+        names
     }
 
     /// Returns the applied objects that match a filter, each with the name of its Work.

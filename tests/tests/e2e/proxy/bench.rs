@@ -1,4 +1,4 @@
-//! The proxy beside a direct connection to the same member. docs/benchmarks.md has the figures.
+//! The proxy beside a direct connection to the same member.
 
 use std::{process::Stdio, time::Duration};
 
