@@ -37,7 +37,7 @@ async fn wait_for_role(replica: &ControlPlane, role: &str) {
     .await;
 }
 
-async fn wait_for_leadership(replica: &ControlPlane) {
+pub async fn wait_for_leadership(replica: &ControlPlane) {
     eventually("the replica is the leader", ELECTION_TIMEOUT, async || {
         if is_leader(replica).await {
             Ok(())

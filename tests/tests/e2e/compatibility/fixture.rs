@@ -118,33 +118,22 @@ impl Fixture {
 
     /// Starts an etcd that holds the recorded keys.
     pub async fn start_etcd(&self) -> Etcd {
-        let etcd = Etcd::start_with(&["--unsafe-no-fsync"]);
-        let address = etcd.members[0].client;
-        let post = async |path: &str, body: Value| {
-            eventually("etcd accepts a write", ARRIVES, async || {
-                send_plain(address, Method::POST, path, None, &body.to_string()).await
-            })
-            .await;
-        };
-        // An upgrade does not set etcd's revision back, so it is advanced past the recorded ones. An agent deletes no
-        // object on behalf of a Work whose revision is lower than the one at which it applied the object.
         let versions = self.objects.values().filter_map(|object| {
             let version = object["metadata"]["resourceVersion"].as_str()?;
             version.parse::<u64>().ok()
         });
-        for _ in 0..versions.max().unwrap() {
-            post(
-                "/v3/kv/put",
-                json!({"key": BASE64_STANDARD.encode("/other")}),
-            )
-            .await;
-        }
+        let etcd = start_etcd_after(versions.max().unwrap()).await;
         let json = fs::read(self.path("etcd.json")).unwrap();
         let pairs: Vec<Value> = serde_json::from_slice(&json).unwrap();
         // etcd accepts at most 128 operations in a transaction.
         for chunk in pairs.chunks(100) {
             let puts = chunk.iter().map(|pair| json!({"requestPut": pair}));
-            post("/v3/kv/txn", json!({"success": puts.collect::<Vec<_>>()})).await;
+            post(
+                &etcd,
+                "/v3/kv/txn",
+                json!({"success": puts.collect::<Vec<_>>()}),
+            )
+            .await;
         }
         etcd
     }
@@ -227,4 +216,33 @@ pub fn copy_folder(from: &Path, to: &Path) {
     let mut copy = Command::new("cp");
     let status = copy.arg("-aT").args([from, to]).status().unwrap();
     assert!(status.success(), "failed to copy {}", from.display());
+}
+
+/// Starts an empty etcd. An upgrade does not set etcd's revision back, so it is advanced past the recorded ones. An agent deletes no
+/// object on behalf of a Work whose revision is lower than the one at which it applied the object.
+pub async fn start_etcd_after(revision: u64) -> Etcd {
+    let etcd = Etcd::start_with(&["--unsafe-no-fsync"]);
+    for _ in 0..revision {
+        post(
+            &etcd,
+            "/v3/kv/put",
+            json!({"key": BASE64_STANDARD.encode("/other")}),
+        )
+        .await;
+    }
+    etcd
+}
+
+async fn post(etcd: &Etcd, path: &str, body: Value) {
+    eventually("etcd accepts a write", ARRIVES, async || {
+        send_plain(
+            etcd.members[0].client,
+            Method::POST,
+            path,
+            None,
+            &body.to_string(),
+        )
+        .await
+    })
+    .await;
 }

@@ -1,23 +1,27 @@
 //! This build opens a store that release 0.3.0 wrote in the middle of each kind of move, of a rollout, a preemption, an autoscaling
 //! decision and a FleetUpgrade. [`record`] brings that state about. It uses no kubectl, which would ignore the recorded time.
-//! In `./tests/run.sh upgrade`, that release and this build take turns as leader.
+//! In `./tests/run.sh upgrade`, that release and this build take turns as leader, on etcd, whose format they share.
 
 mod record;
 
 use std::{path::Path, time::Duration};
 
-use evenkeel_tests::harness::{ControlPlane, Timings, eventually, throughout};
+use evenkeel_tests::harness::{
+    ControlPlane, Timings, etcd::Etcd, eventually, process::program, throughout,
+};
 use serde_json::{Value, json};
 
 use super::{
     Release,
-    fixture::{Fixture, copy_folder},
+    fixture::{Fixture, copy_folder, start_etcd_after},
 };
 use crate::e2e::{
-    JOINS,
+    ARRIVES, JOINS,
     delivery::fixture::{ApiServer, SETTLE_TIMEOUT, binding, condition},
+    replicas::wait_for_leadership,
 };
 
+const PROGRAM: &str = "evenkeel-control-plane";
 const ARCHIVE: &str = "moves.tar.gz";
 const NAMESPACE: &str = "shop";
 /// The clusters whose agents run. The pods of `target` start only when the test says so.
@@ -85,11 +89,18 @@ async fn what_0_3_began_waits_as_before_and_then_ends() {
         .await;
     };
     assert_waits().await;
-    if lead_as_previous(&mut control_plane).await {
-        assert_waits().await;
-        control_plane.restart().await;
-        assert_waits().await;
-    }
+    let previous = std::env::var_os("EVENKEEL_PREVIOUS_BIN_DIR")
+        .map(|folder| Path::new(&folder).join(PROGRAM));
+    let _etcd = if let Some(previous) = &previous {
+        let etcd = move_to_etcd(&mut control_plane).await;
+        for leader in [previous, &program(PROGRAM)] {
+            lead_as(&mut control_plane, leader).await;
+            assert_waits().await;
+        }
+        Some(etcd)
+    } else {
+        None
+    };
 
     targets[1]
         .switches()
@@ -103,9 +114,10 @@ async fn what_0_3_began_waits_as_before_and_then_ends() {
                 .await;
         }
     }
-    if lead_as_previous(&mut control_plane).await {
+    if let Some(previous) = &previous {
+        lead_as(&mut control_plane, previous).await;
         tokio::time::sleep(span).await;
-        control_plane.restart().await;
+        lead_as(&mut control_plane, &program(PROGRAM)).await;
     }
     hub.put(STRATEGY, &crate::e2e::rollouts::strategy("", "", ""))
         .await;
@@ -155,14 +167,21 @@ async fn what_0_3_began_waits_as_before_and_then_ends() {
     }
 }
 
-/// Restarts the control plane as the release in `EVENKEEL_PREVIOUS_BIN_DIR`. Returns false if that is not set.
-async fn lead_as_previous(control_plane: &mut ControlPlane) -> bool {
-    let Some(folder) = std::env::var_os("EVENKEEL_PREVIOUS_BIN_DIR") else {
-        return false;
-    };
-    control_plane.restart_as(&Path::new(&folder).join("evenkeel-control-plane"));
+async fn move_to_etcd(control_plane: &mut ControlPlane) -> Etcd {
+    let list = control_plane.object("/api/v1/namespaces").await.unwrap();
+    let revision = list["metadata"]["resourceVersion"].as_str().unwrap();
+    control_plane.process().terminate(ARRIVES).await;
+    let etcd = start_etcd_after(revision.parse().unwrap()).await;
+    control_plane.command(&["migrate", "to-etcd", &etcd.flag()]);
+    control_plane.restart_with(&etcd.flag()).await;
+    etcd
+}
+
+async fn lead_as(control_plane: &mut ControlPlane, program: &Path) {
+    control_plane.process().terminate(ARRIVES).await;
+    control_plane.restart_as(program);
     control_plane.ready().await;
-    true
+    wait_for_leadership(control_plane).await;
 }
 
 fn items(list: &Value) -> impl Iterator<Item = &Value> {
