@@ -274,13 +274,19 @@ impl<K: Clone + Eq + Hash + Ord> ReservationTracker<K> {
     /// Returns the capacity that is reserved for replicas that no agent has observed. It is internal.
     #[doc(hidden)]
     pub fn unobserved(&self) -> Arc<ByCluster<ReservedCapacity>> {
+        self.unobserved_since(i64::MAX)
+    }
+
+    /// Like [`Self::unobserved`], without the reservations that were made after `moment`. It is internal.
+    #[doc(hidden)]
+    pub fn unobserved_since(&self, moment: i64) -> Arc<ByCluster<ReservedCapacity>> {
         let mut taken = ByCluster::<ReservedCapacity>::default();
         for held in self.workloads.values() {
             let replica = ReplicaRequests::new(held.requirements.as_ref());
             for (cluster, reservation) in held
                 .reservations
                 .iter()
-                .filter(|(_, one)| one.replicas > one.seen)
+                .filter(|(_, one)| one.replicas > one.seen && one.reserved_at <= moment)
             {
                 (taken.entry(Arc::clone(cluster)).or_default()).add_in(
                     &held.namespace,

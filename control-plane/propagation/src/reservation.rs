@@ -105,6 +105,25 @@ pub fn lacks_capacity(
         .is_some_and(|facts| needs_victims(facts, placed, Reports::Real))
 }
 
+/// Returns whether a template would have enough if the resource summaries had the replicas that were reserved last. A summary can come
+/// before the status of a Work, and its pods then count twice. It is internal.
+#[doc(hidden)]
+pub fn is_shortage_doubtful<K: Clone + Eq + Hash + Ord>(
+    tracker: &ReservationTracker<K>,
+    moment: i64,
+    snapshot: &Snapshot<'_>,
+    template: &Interpreted<'_>,
+) -> bool {
+    let taken = tracker.unobserved_since(moment - REPORT_DELAY_SECONDS);
+    if taken == tracker.unobserved() {
+        return false;
+    }
+    let mut snapshot = snapshot.clone();
+    snapshot.others.taken = taken;
+    decide(&snapshot, template, None)
+        .is_some_and(|placed| !lacks_capacity(&snapshot, template, &placed))
+}
+
 fn with_others<'a, K: Clone + Eq + Hash + Ord>(
     tracker: &mut ReservationTracker<K>,
     request: &ReservationRequest<'_, K>,

@@ -5,8 +5,10 @@ use evenkeel_placement::{
     reservations::{ReservationTracker, WorkloadReservations},
 };
 use evenkeel_propagation::{
-    plan::{interpret::MoveInputs, plan_with},
-    reservation::{ReservationRequest, Reserve, observe, place_and_reserve, restore},
+    plan::{interpret::MoveInputs, plan_with, preemption::PreemptionInputs},
+    reservation::{
+        ReservationRequest, Reserve, is_shortage_doubtful, observe, place_and_reserve, restore,
+    },
 };
 use jiff::SignedDuration;
 use serde_json::json;
@@ -121,4 +123,38 @@ fn a_preemptor_keeps_the_reservations_of_the_clusters_that_it_is_to_leave() {
         ["a", "b"].map(|name| taken.get(name).map(ReservedCapacity::pods)),
         [Some(3); 2]
     );
+}
+
+#[test]
+fn pods_that_a_summary_may_have_before_their_status_cost_no_victim() {
+    let mut unreported = three_replicas_in_a().binding.unwrap();
+    unreported.status = None;
+    let mut tracker = ReservationTracker::default();
+    restore(&mut tracker, &"other", &unreported, (0, now()));
+    let by_capacity =
+        json!({"replicaSchedulingType": "Divided", "replicaDivisionPreference": "Aggregated"});
+    for (free, moment, is_doubtful) in [("3", 1, true), ("2", 1, false), ("3", 15, false)] {
+        let world = World {
+            template: Some(of_one_cpu_each(3)),
+            claim: Some(claim(&json!({"replicaScheduling": by_capacity}))),
+            fleet: vec![with_cpus("a", free)],
+            ..World::default()
+        };
+        let inputs = MoveInputs {
+            preemption: PreemptionInputs {
+                is_enabled: true,
+                may_preempt: true,
+                ..PreemptionInputs::default()
+            },
+            ..MoveInputs::default()
+        };
+        let found = plan_with(world.snapshot(), inputs, now(), |snapshot, template| {
+            Err(is_shortage_doubtful(&tracker, moment, snapshot, template))
+        });
+        assert_eq!(
+            found.err(),
+            Some(is_doubtful),
+            "{free} free after {moment} s"
+        );
+    }
 }

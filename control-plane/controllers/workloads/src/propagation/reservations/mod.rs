@@ -142,7 +142,10 @@ impl Reservations {
                 let Some(placed) = placed.filter(|_| declined.is_none()) else {
                     return Reserve::Current;
                 };
-                if !lacks_capacity(snapshot, template, placed) {
+                if !lacks_capacity(snapshot, template, placed)
+                    || (!self.inputs.preemptions.has_preempted(key)
+                        && reservation::is_shortage_doubtful(tracker, moment, snapshot, template))
+                {
                     return Reserve::Placed;
                 }
                 // A reserved pod counts twice for a moment once it is in a report, and that must cost no victim.
