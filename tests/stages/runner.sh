@@ -2,13 +2,14 @@
 # A part of run.sh: runs stages, and keeps their times and counts. Those are in files, because a stage may run in the background.
 
 lanes=()
-touch "$work"/{times,counts,skipped}
+touch "$work"/{times,counts,skipped,failures}
 
 finish() {
     local name seconds result
     # Each lane is a process group.
     [ ${#lanes[@]} = 0 ] || kill -- "${lanes[@]/#/-}" 2>/dev/null || true
     wait
+    cat "$work/failures"
     printf '\n%-17s %6s %6s\n' stage time budget
     while read -r name seconds result; do
         print_time "$name" "$seconds" "${budgets[$name]}" "$result"
@@ -93,6 +94,9 @@ counted() {
         if ($i ~ /^passed/) passes += $(i - 1); if ($i ~ /^(failed|timed)/) failures += $(i - 1) } }
         END { print passes + 0, failures + 0 }' "$work/tests.log")
     [ ${#skips[@]} = 0 ] || printf '%s\n' "${skips[@]}" >>"$work/skipped"
+    # The end of the output repeats how each failure begins, because CI may keep only that.
+    awk '/thread .* panicked at/ { head = $0; left = 14; next } /SKIPPED: |stack backtrace/ { left = 0 }
+        left-- > 0 { if (head) print head; head = ""; print substr($0, 1, 240) }' "$work/tests.log" >>"$work/failures"
     echo "$passes $((failures - ${#skips[@]}))" >>"$work/counts"
     [ "$code" = 0 ] || { [ "$failures" != 0 ] && [ "$failures" = ${#skips[@]} ]; }
 }

@@ -1,6 +1,6 @@
 //! The requests that an agent makes of its member.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use evenkeel_tests::harness::Target;
 
@@ -12,6 +12,8 @@ async fn a_burst_takes_three_requests_an_object_and_neither_rest_nor_a_restart_w
     let mut fleet =
         Fleet::with_members(vec![Target::real("m1", 0).await.with_proxy().await], &[]).await;
     fleet.apply_policy("apps/v1/Deployment", "m1", "", "").await;
+    // At its start the agent scans each of the member's kinds once, which on a busy machine ends at any time.
+    let scanned = std::cell::RefCell::new(BTreeSet::new());
     let requests = || {
         let mut all = fleet.members[0].take_requests();
         let is_probe = |path: &str| {
@@ -25,13 +27,15 @@ async fn a_burst_takes_three_requests_an_object_and_neither_rest_nor_a_restart_w
             .contains(&path)
         };
         all.retain(|request| {
-            !request.contains("watch=")
-                && !request.ends_with("/selfsubjectrulesreviews")
-                && !request.strip_prefix("GET ").is_some_and(is_probe)
+            let is_first_scan = request.ends_with("&limit=500&continue=")
+                && scanned.borrow_mut().insert(request.clone());
+            !(is_first_scan
+                || request.contains("watch=")
+                || request.ends_with("/selfsubjectrulesreviews")
+                || request.strip_prefix("GET ").is_some_and(is_probe))
         });
         all
     };
-    // At its start the agent lists each of the member's kinds once.
     loop {
         tokio::time::sleep(Duration::from_secs(2)).await;
         if requests().is_empty() {

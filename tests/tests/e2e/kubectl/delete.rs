@@ -1,4 +1,4 @@
-//! `kubectl delete` and `wait`.
+//! `kubectl delete` and `wait`. A timeout leaves a busy machine the time for kubectl's first list, before which its error is another.
 
 use evenkeel_tests::harness::{Case, On};
 
@@ -85,7 +85,7 @@ pub const CASES: &[Case] = &[
             configmap "f" deleted
             $ kubectl get cm f -o jsonpath='{.metadata.finalizers} {.metadata.deletionGracePeriodSeconds}'
             ["example.com/wait"] 0
-            $ kubectl delete cm f --timeout=1s
+            $ kubectl delete cm f --timeout=5s
             ? 1
             configmap "f" deleted
             error: timed out waiting for the condition on configmaps/f
@@ -177,14 +177,14 @@ pub const CASES: &[Case] = &[
             configmap/c condition met
             $ kubectl wait --for=jsonpath='{.data.a}' cm/c
             configmap/c condition met
-            $ kubectl wait --for=jsonpath='{.data.a}'=2 cm/c --timeout=1s
+            $ kubectl wait --for=jsonpath='{.data.a}'=2 cm/c --timeout=5s
             ? 1
             error: timed out waiting for the condition on configmaps/c
             $ kubectl wait --for=condition=Nothing cm/c --timeout=0
             ? 1
             error: condition not met for configmaps/c
             $ kubectl wait --for=delete cm/none
-            $ kubectl wait --for=create cm/none --timeout=1s
+            $ kubectl wait --for=create cm/none --timeout=5s
             ? 1
             error: timed out waiting for the condition
             $ kubectl wait --for=create cm/later --timeout=30s > waited & pid=$!; kubectl create configmap later; wait $pid; cat waited
