@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Evenkeel on this machine: a control plane, three member clusters with an agent each, a Deployment that is spread over
-# their zones, survives a bad image and a Kubernetes upgrade and fails over when a cluster dies, and hosted clusters in simulated clouds.
+# their zones, survives two bad images and a Kubernetes upgrade and fails over when a cluster dies, and hosted clusters in simulated clouds.
 # Needs cargo, and installs a C compiler, kubectl and Kubernetes where they are needed and missing.
 set -euo pipefail
 
@@ -390,6 +390,7 @@ MANIFESTS
     done
     show hub rollout undo deployment/web -n shop
     await 60 "the template is good again" hub rollout status deployment/web -n shop --timeout=1s
+    $real || source deploy/demo-metrics.sh
     await 120 "two pods run in every zone again" spread 2 "${clusters[@]}"
 
     say "What the loss of each region would do, before it happens"

@@ -1,4 +1,4 @@
-//! Keeps the annotations on the Cluster that describe this agent: its version, its proxy and its roles in the member.
+//! Keeps the annotations on the Cluster that describe this agent: its version, what it serves, and its roles in the member.
 
 use std::time::Duration;
 
@@ -8,6 +8,7 @@ use evenkeel_member::{
 };
 use evenkeel_shared::{
     cluster::Cluster,
+    gates::inquiry,
     identity::{AGENT_ROLES_ANNOTATION, AGENT_VERSION_ANNOTATION, DEFAULT_ROLES, NARROWED_ROLES},
     names::AGENT_NAMESPACE,
     proxy::{DISABLED, ENABLED, SUPPORT_ANNOTATION},
@@ -88,6 +89,7 @@ pub async fn run(
     loop {
         let mut wanted = vec![
             (AGENT_VERSION_ANNOTATION, env!("CARGO_PKG_VERSION")),
+            (inquiry::SUPPORT_ANNOTATION, ENABLED),
             (
                 SUPPORT_ANNOTATION,
                 if serves_proxy { ENABLED } else { DISABLED },

@@ -7,7 +7,7 @@ use evenkeel_control_plane_cli::{
     Cli, Command, approve, backup, ca, cordon, discover, doctor, drain, encryption, import,
     kubeconfig, migrate, reports, restore, revoke, survivability, token, ui, unjoin,
 };
-use evenkeel_control_plane_cli::{pause, recover, terminal};
+use evenkeel_control_plane_cli::{pause, preflight, recover, terminal};
 use evenkeel_control_plane_server::{
     config::{ServeFlags, Settings},
     server::{ControlPlane, log, notify, open_files},
@@ -62,6 +62,7 @@ async fn run(cli: Cli) -> Outcome {
         Some(Command::Why(flags)) => return Ok(reports::why(&flags).await?.print()?),
         Some(Command::Diff(flags)) => return Ok(reports::diff(&flags).await?.print()?),
         Some(Command::History(flags)) => return Ok(reports::history(&flags).await?.print()?),
+        Some(Command::Preflight(flags)) => return Ok(preflight::run(&flags).await?.print()?),
         Some(Command::Token(command)) => token::run(&command).await?,
         Some(Command::Kubeconfig(flags)) => kubeconfig::run(&flags).await?,
         Some(Command::Ui(flags)) => ui::run(&flags).await?,

@@ -28,6 +28,7 @@ rules:
   - apiGroups: ["", apps]
     resources: [pods/log, replicasets]
     verbs: [get]
+  # A preflight tries a pod, which needs create on pods. A MetricProvider with a Service needs get on services/proxy in its namespace.
 ---
 # An agent that may impersonate anyone is an administrator too. To allow the cluster proxy for some, give this role a rule with
 # resourceNames.

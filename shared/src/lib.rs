@@ -29,6 +29,8 @@ pub mod explanation;
     reason = "variants are named after the API's own reasons"
 )]
 pub mod field;
+#[doc(hidden)]
+pub mod gates;
 pub mod health;
 #[doc(hidden)]
 pub mod holdings;

@@ -116,5 +116,7 @@ wire! {
     pub struct RolloutStrategyExtensions {
         /// Whether a template that is new to the fleet passes the stages too. If false, it goes to all its clusters at once.
         pub stage_first_revision: bool,
+        /// Whether each cluster's agent dry-runs a revision before its first stage opens. A rejection pauses the rollout.
+        pub preflight: bool,
     }
 }

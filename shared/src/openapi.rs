@@ -37,6 +37,7 @@ shapes! {
     bool => {"type": "boolean"},
     // A kind without a status.
     () => {"type": "object"},
+    f64 => {"type": "number", "format": "double"},
     i32 => {"type": "integer", "format": "int32"},
     i64 => {"type": "integer", "format": "int64"},
     u64 => {"type": "integer", "format": "int64", "minimum": 0},

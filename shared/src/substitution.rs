@@ -13,7 +13,8 @@ pub enum Variable<'a> {
 }
 
 impl<'a> Variable<'a> {
-    fn parse(name: &'a str) -> Option<Self> {
+    /// Parses a name such as `cluster.region`.
+    pub fn parse(name: &'a str) -> Option<Self> {
         let is_key = |key: &str| {
             !key.is_empty()
                 && key
@@ -51,30 +52,44 @@ pub fn substitute(
     text: &str,
     mut lookup: impl FnMut(&str, Variable<'_>) -> Option<String>,
 ) -> Result<String, SubstitutionError> {
-    let (mut result, mut rest) = (String::new(), text);
+    substitute_with(
+        text,
+        SubstitutionError::Syntax,
+        |position, name, default| {
+            let variable = Variable::parse(name).ok_or(SubstitutionError::Syntax(position))?;
+            (lookup(name, variable))
+                .filter(|value| !value.is_empty() || default.is_none())
+                .or(default.map(str::to_owned))
+                .ok_or_else(|| SubstitutionError::Missing(name.to_owned()))
+        },
+    )
+}
+
+/// Replaces each `${NAME}` and `${NAME:=DEFAULT}` with what `value` returns for its position, its name and its default. `invalid` gets
+/// the position of one that is not closed.
+pub fn substitute_with<E>(
+    text: &str,
+    invalid: impl Fn(usize) -> E,
+    mut value: impl FnMut(usize, &str, Option<&str>) -> Result<String, E>,
+) -> Result<String, E> {
+    let (mut result, mut rest, mut position) = (String::new(), text, 0);
     while let Some((before, after)) = rest.split_once("${") {
         result += before;
+        position += before.chars().count() + 2;
         if before.ends_with('$') {
             result.push('{');
             rest = after;
             continue;
         }
-        let invalid =
-            || SubstitutionError::Syntax(text[..text.len() - after.len()].chars().count() - 1);
         let (expression, tail) = after
             .split_once('}')
             .filter(|(inner, _)| !inner.contains("${"))
-            .ok_or_else(invalid)?;
+            .ok_or_else(|| invalid(position - 1))?;
         let (name, default) = expression
             .split_once(":=")
             .map_or((expression, None), |(name, default)| (name, Some(default)));
-        let value = lookup(name, Variable::parse(name).ok_or_else(invalid)?);
-        let value = value
-            .as_deref()
-            .filter(|value| !value.is_empty() || default.is_none());
-        result += value
-            .or(default)
-            .ok_or_else(|| SubstitutionError::Missing(name.to_owned()))?;
+        result += &value(position - 1, name, default)?;
+        position += expression.chars().count() + 1;
         rest = tail;
     }
     Ok(result + rest)

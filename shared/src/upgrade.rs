@@ -155,6 +155,8 @@ wire! {
         pub approvals: Vec<StageApproval>,
         /// The clusters in the order of their stages, and by name within a stage.
         pub clusters: Vec<ClusterUpgrade>,
+        /// The measurements of the stages' checks, for each cluster.
+        pub checks: Vec<crate::gates::checks::CheckStatus>,
     }
 
     /// One cluster in an upgrade.

@@ -161,3 +161,4 @@
 # - A rollout under way may write its status at a restart, because reports do not count for 45 s. The checker exempts such a rollout.
 # - In those 45 s a move says that it waits for its replacement to be available, also if that is reported available.
 # - `resume --dry-run` says Update for an object that a suspension has kept from ever reaching its cluster.
+# - A simulation and a drain's plan do not foresee that a workload will wait for a policy of its `dependsOn` which its new cluster lacks.

@@ -1,10 +1,11 @@
 // A Deployment in the real members m1 and m2, as the administrator and a member of its team see it.
 
 import assert from "node:assert/strict";
+import { createServer } from "node:http";
 
 import { apply, ask, check, command, eventually, go, kubectl, link, MARKUP, scenario, section, sees } from "./browser.js";
 
-const { NS: namespace } = process.env;
+const { NS: namespace, METRICS_PORT: metricsPort } = process.env;
 const labels = { app: "web" };
 const pod = { containers: [{ name: "markup", image: "app:1" }], volumes: [{ name: "key", secret: { secretName: "key" } }] };
 const topologySpreadConstraints = ["topology.kubernetes.io/zone", "topology.evenkeel.io/cluster"].map((topologyKey) => ({
@@ -14,15 +15,20 @@ const topologySpreadConstraints = ["topology.kubernetes.io/zone", "topology.even
 }));
 const patchCluster = (name, patch) => kubectl(["patch", "cluster", name, "--type=merge", "-p", JSON.stringify(patch)]);
 
+const answer = JSON.stringify({ status: "success", data: { resultType: "scalar", result: [0, "0.02"] } });
+createServer((_, response) => response.setHeader("Connection", "close").end(answer)).listen(Number(metricsPort), "127.0.0.1").unref();
+const checks = [{ name: "errors", provider: "metrics", query: "errors", max: 0.05, interval: "1s" }];
+
 await patchCluster("m1", { metadata: { labels: { ring: "canary" } }, spec: { region: "eu-west" } });
 await patchCluster("m2", { spec: { region: "us-east" } });
 await apply(
   { apiVersion: "cluster.karmada.io/v1alpha1", kind: "Cluster", metadata: { name: "spare" }, spec: { syncMode: "Pull", region: "eu-west" } },
+  { apiVersion: "rollout.evenkeel.io/v1alpha1", kind: "MetricProvider", metadata: { name: "metrics" }, spec: { url: `http://127.0.0.1:${metricsPort}` } },
   {
     apiVersion: "rollout.evenkeel.io/v1alpha1",
     kind: "RolloutStrategy",
     metadata: { name: "careful" },
-    spec: { stages: [{ name: "canary", labelSelector: { matchLabels: { ring: "canary" } } }, { name: "production", labelSelector: {}, requireApproval: true }] },
+    spec: { stages: [{ name: "canary", labelSelector: { matchLabels: { ring: "canary" } }, checks }, { name: "production", labelSelector: {}, requireApproval: true }] },
   },
   { apiVersion: "v1", kind: "Secret", metadata: { name: "key", namespace }, stringData: { key: "hunter2hunter2" } },
   { apiVersion: "apps/v1", kind: "Deployment", metadata: { name: "web", namespace, labels: { tier: "front" } }, spec: { replicas: 4, selector: { matchLabels: labels }, template: { metadata: { labels, annotations: { notes: "first\nsecond\nthird" } }, spec: pod } } },
@@ -89,6 +95,9 @@ await scenario(async (open) => {
   await sees(section(page, "Rollout"), "Needs approval", "Passed", "Revision 1 → 2 in m1, m2");
   await sees(section(page, "Rollout").locator("del"), "app:1");
   await sees(section(page, "Rollout").locator("ins"), "app:2");
+  await sees(page.getByRole("list", { name: "Metric checks" }), "errors in m1", "Last: 0.02. It must be at most 0.05.");
+  const [point, bound] = await Promise.all([".point", ".bound"].map((part) => page.locator(`.plot ${part}`).first().boundingBox()));
+  assert.ok(bound.y < point.y, "the bar stays below its bound");
   await agree(page, "NeedsApproval", "Needs approval");
   await page.getByRole("button", { name: "Show the manifest for m1" }).click();
   await sees(page.getByRole("group", { name: "Manifest" }), '"image": "app:2"');

@@ -232,6 +232,22 @@ impl ApiClient {
         self.send(Method::PATCH, &path, kind, encode(body)?).await
     }
 
+    /// Returns whether the server would replace an object with this one, and stores nothing.
+    pub(crate) async fn dry_run_replace<B: Serialize>(
+        &self,
+        path: &str,
+        body: &B,
+    ) -> Result<(), RequestError> {
+        let path = format!("{path}?dryRun=All&fieldValidation=Strict");
+        let replaced = self.send::<serde::de::IgnoredAny>(
+            Method::PUT,
+            &path,
+            "application/json",
+            encode(body)?,
+        );
+        replaced.await.map(drop)
+    }
+
     /// Sends a JSON patch.
     pub(crate) async fn json_patch<B: Serialize>(
         &self,

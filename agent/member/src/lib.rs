@@ -22,10 +22,13 @@ pub mod deliver;
 mod deprecations;
 #[cfg(test)]
 mod fake;
+mod inquiries;
 mod json;
 pub mod member;
 pub mod metrics;
 mod nodes;
+#[doc(hidden)]
+pub mod prometheus;
 pub mod proxy;
 mod response;
 pub mod status;

@@ -14,7 +14,7 @@ use crate::{
     autoscaling,
     client::ApiClient,
     deliver::{WorkController, works_path},
-    deprecations,
+    deprecations, inquiries,
     metrics::Metrics,
     nodes::{self, BudgetSink, Inventory, KubeletSink},
     status::{
@@ -124,6 +124,12 @@ impl MemberRuntime {
             control.clone(),
             member.clone(),
             current.clone(),
+        ));
+        tasks.spawn(inquiries::run(
+            control.clone(),
+            member.clone(),
+            current.clone(),
+            served.clone(),
         ));
         let pod_locations = Arc::new(PodLocationIndex::default());
         let reporter = TopologyReporter {

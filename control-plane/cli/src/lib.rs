@@ -23,6 +23,7 @@ pub mod import;
 pub mod kubeconfig;
 pub mod migrate;
 pub mod pause;
+pub mod preflight;
 pub mod recover;
 pub mod remote;
 pub mod reports;
@@ -90,8 +91,10 @@ pub enum Command {
     Why(reports::WhyFlags),
     /// Show what a rollout changes in each cluster, or else the last change of the pod template. Exits with 3 during a rollout, and with --live unless every member is in sync
     Diff(reports::DiffFlags),
-    /// List a template's last edits, approvals, rollbacks, drift repairs and moves, with their times, authors and causes
+    /// List a template's last edits, approvals, rollbacks, measurements, drift repairs and moves, with their times, authors and causes
     History(reports::TemplateFlags),
+    /// Ask each member whether it would accept what some files lead to, and store nothing. Exits with 3 if one rejects it
+    Preflight(preflight::PreflightFlags),
     /// Print a link that signs you in to the web UI. The control plane must be running
     Ui(ui::UiFlags),
     /// Keep new workloads away from a cluster

@@ -30,7 +30,7 @@ use evenkeel_api::{
 };
 use evenkeel_store::AttributeExtractor;
 #[doc(hidden)]
-pub use fleet::autoscaling::metrics_reports;
+pub use fleet::{autoscaling::metrics_reports, gates::inquiries};
 pub use fleet::{
     explanation::kinds as explanations, inventory::decisions, kinds as fleet,
     simulation::kind as simulations,

@@ -186,6 +186,11 @@ pub fn attached(template: &TemplateInfo, current: Option<&ResourceBinding>) -> R
     metadata(&mut binding.metadata, template, None);
     spec(&mut binding.spec, template, &PropagationSpec::default());
     annotate(&mut binding, ROLLOUT_STRATEGY_ANNOTATION, None);
+    annotate(
+        &mut binding,
+        evenkeel_shared::gates::order::ORDER_ANNOTATION,
+        None,
+    );
     binding.spec.placement = None;
     binding.spec.clusters.clear();
     binding.spec.graceful_eviction_tasks.clear();

@@ -135,6 +135,7 @@ pub fn remove_ended(
         floor,
         rules,
         needed_in: &needed_in,
+        dependents_in: &needed_in,
         is_fenced: false,
         is_blocked: false,
         job: None,

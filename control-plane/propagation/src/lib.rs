@@ -30,6 +30,8 @@ pub mod explain;
 pub mod failover;
 #[doc(hidden)]
 pub mod former;
+#[doc(hidden)]
+pub mod gates;
 pub mod history;
 pub mod imported;
 mod in_sync;

@@ -50,10 +50,25 @@ impl LeaderLink {
 
     /// Posts JSON to the leader, and returns its response.
     pub async fn post(&self, path: &str, body: &Value) -> Result<Value, StatusError> {
+        self.post_within(Duration::ZERO, path, body).await
+    }
+
+    /// Like [`Self::post`], for a request on which the leader may `wait` this long.
+    pub async fn post_within(
+        &self,
+        wait: Duration,
+        path: &str,
+        body: &Value,
+    ) -> Result<Value, StatusError> {
+        if !wait.is_zero() && self.current.lock().await.0.is_none() {
+            // The search for the leader holds the lock, so it is made with a request that is answered at once.
+            let probe = serde_json::json!({"apiVersion": body["apiVersion"], "kind": body["kind"], "metadata": {"name": "leader"}});
+            Box::pin(self.post(path, &probe)).await?;
+        }
         let body = Bytes::from(body.to_string());
         let (known, tried) = self.current.lock().await.clone();
         if let Some(sender) = known
-            && let Ok(Ok(answer)) = timeout(TIMEOUT, send(sender, path, body.clone())).await
+            && let Ok(Ok(answer)) = timeout(TIMEOUT + wait, send(sender, path, body.clone())).await
         {
             return Ok(answer);
         }

@@ -4,7 +4,7 @@
 //! - [`fleet`]: the pods of all members, as if they were in one cluster
 //! - [`members`]: sends a request to a member, in pull or push mode
 //! - [`tunnels`]: the connections that agents open on demand; [`peers`] passes one on to another replica
-//! - [`leader`]: passes a request on to the replica that leads, as [`metrics_reports`] does
+//! - [`leader`]: passes a request on to the replica that leads, as [`metrics_reports`] and [`inquiries`] do
 //! - [`limits`]: the open streams of each user
 //! - [`bulk`]: tunes the allocator while streams carry much data
 //!
@@ -15,6 +15,7 @@
 mod bulk;
 mod cluster;
 mod fleet;
+pub mod inquiries;
 mod leader;
 mod limits;
 mod members;

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use evenkeel_api::{authorship, status::StatusError};
+use evenkeel_control_plane_common::cache::rollouts;
 use evenkeel_control_plane_workloads::history::{RETURNED_LABEL, is_record};
 use evenkeel_propagation::{
     history, placements,
@@ -15,7 +16,7 @@ use evenkeel_propagation::{
     template::group_of,
     work,
 };
-use evenkeel_shared::{binding::ResourceBinding, rollout::RevisionObject};
+use evenkeel_shared::{binding::ResourceBinding, gates::GateStatus, rollout::RevisionObject};
 use evenkeel_store::{Key, ListQuery, Resource, Scope};
 use jiff::Timestamp;
 use serde_json::{Value, json};
@@ -154,7 +155,52 @@ fn placements_of(binding: &ResourceBinding) -> Vec<placements::Entry> {
     entries
 }
 
+/// The most measurements in a history.
+const MAX_MEASUREMENTS: usize = 20;
+
 impl Workload<'_> {
+    /// Returns the last measurements of the rollout's latest revision, if the user may read the rollout.
+    fn measurements(&self, snapshot: &Snapshot<'_>) -> Vec<placements::Entry> {
+        let gates = snapshot.rollout.own.stored.as_ref().and_then(|rollout| {
+            let namespace = rollout.metadata.namespace.as_deref();
+            let key = Key::new(
+                rollouts::rollouts(namespace.is_some()),
+                namespace,
+                rollout.name(),
+            );
+            let stored = self.reader.reports.census.store.get(&key);
+            let stored = stored.filter(|_| {
+                self.reader
+                    .may("get", &key.resource, rollout.namespace(), rollout.name())
+            })?;
+            serde_json::from_value::<GateStatus>(
+                serde_json::from_slice::<Value>(&stored.json).ok()?["status"].take(),
+            )
+            .ok()
+        });
+        let mut entries = Vec::new();
+        for check in gates.iter().flat_map(|gates| &gates.checks) {
+            entries.extend(check.measurements.iter().filter_map(|one| {
+                Some(placements::Entry {
+                    time: one.time.as_ref()?.0,
+                    cause: "Measured".to_owned(),
+                    change: format!("revision {}", check.revision),
+                    message: format!(
+                        "{} in {}: {} {}",
+                        check.name,
+                        check.cluster,
+                        one.result.as_ref()?,
+                        one.value
+                    )
+                    .trim_end()
+                    .to_owned(),
+                })
+            }));
+        }
+        entries.sort_by_key(|entry| entry.time);
+        entries.split_off(entries.len().saturating_sub(MAX_MEASUREMENTS))
+    }
+
     /// Returns the journal of the template, and the edits of its policy and of its dependencies as far as the user may read those.
     fn journals(&self, snapshot: &Snapshot<'_>, summary: &Summary) -> Vec<placements::Entry> {
         let Some(template) = snapshot.template.filter(|_| self.is_readable) else {
@@ -284,7 +330,8 @@ pub(super) fn history(workload: &Workload<'_>) -> Result<Vec<placements::Entry>,
                 })
             })
         });
-        let mut entries: Vec<_> = (workload.journals(snapshot, &summary).into_iter())
+        let mut entries: Vec<_> = (workload.measurements(snapshot).into_iter())
+            .chain(workload.journals(snapshot, &summary))
             .chain(revisions)
             .chain(snapshot.binding.iter().flat_map(placements_of))
             .collect();

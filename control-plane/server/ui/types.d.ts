@@ -120,7 +120,19 @@ interface Rollout extends ApiObject {
     stages?: { name: string; endTime?: string }[];
     approvals?: { stage: string; user: string }[];
     clusters?: { name: string; stage?: string; revision?: number; state?: string; message?: string }[];
+    checks?: CheckStatus[];
   };
+}
+
+interface CheckStatus {
+  name: string;
+  cluster: string;
+  revision?: number;
+  min?: number;
+  max?: number;
+  failures?: number;
+  message?: string;
+  measurements?: { time?: string; value?: string; result?: string }[];
 }
 
 interface RolloutStrategy extends ApiObject {
@@ -242,7 +254,7 @@ interface ClusterUpgrade {
 
 interface FleetUpgrade extends ApiObject {
   spec: { kubernetesVersion: string; paused?: boolean; evacuate?: boolean; confirmedBlocks?: string[] };
-  status?: { phase?: string; stage?: string; message?: string; conditions?: Condition[]; clusters?: ClusterUpgrade[]; approvals?: { stage: string; user: string }[] };
+  status?: { phase?: string; stage?: string; message?: string; conditions?: Condition[]; clusters?: ClusterUpgrade[]; checks?: CheckStatus[]; approvals?: { stage: string; user: string }[] };
 }
 
 interface Problem extends Omit<Summary, "policy" | "staleClusters"> {

@@ -4,8 +4,11 @@
 //! - [`windows`]: when a stage may start a change
 //! - [`sequence`]: opens and passes the stages in order
 //! - [`clock`]: the soak and the progress deadline of one cluster
+//! - [`checks`]: judges a soaking cluster by metrics, and [`query`] fills in the variables of their PromQL
 
+pub mod checks;
 pub mod clock;
+pub mod query;
 pub mod sequence;
 pub mod strategy;
 pub mod windows;

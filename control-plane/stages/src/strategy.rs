@@ -5,12 +5,12 @@ use evenkeel_shared::rollout::{
     self, DEFAULT_PROGRESS_DEADLINE, FailureAction, REMAINING_STAGE, RolloutStage,
     RolloutStrategySpec,
 };
-use evenkeel_shared::windows::StageWindows;
+use evenkeel_shared::{gates::checks::StageChecks, windows::StageWindows};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use serde::Deserialize as _;
 use serde_json::Value;
 
-use crate::windows::Windows;
+use crate::{checks::Check, windows::Windows};
 
 /// The stages and limits of a rollout. Durations are in seconds.
 #[derive(Clone, Debug)]
@@ -31,6 +31,9 @@ pub struct Stage {
     selector: Requirements,
     max_concurrency: Option<IntOrString>,
     windows: Windows,
+    checks: Vec<Check>,
+    /// Whether the strategy has `preflight`. The released [`Strategy`] cannot take a field.
+    follows_preflight: bool,
 }
 
 impl Strategy {
@@ -55,7 +58,7 @@ impl Strategy {
         }
     }
 
-    /// Decodes a stored spec with its windows, which [`RolloutStrategySpec`] lacks. It is internal.
+    /// Decodes a stored spec with its windows, checks and preflight, which [`RolloutStrategySpec`] lacks. It is internal.
     #[doc(hidden)]
     pub fn decode(spec: &Value) -> serde_json::Result<Self> {
         let mut strategy = Self::new(&RolloutStrategySpec::deserialize(spec)?);
@@ -67,8 +70,23 @@ impl Strategy {
             // A later database of time zones may lack a name.
             stage.windows = Windows::parse(&StageWindows::deserialize(fields)?, "")
                 .unwrap_or_else(|_| Windows::never());
+            let checks = StageChecks::deserialize(fields)?.checks;
+            stage.checks = checks.into_iter().map(Check::new).collect();
+            stage.follows_preflight = spec["preflight"] == true;
         }
         Ok(strategy)
+    }
+
+    /// Returns whether the members dry-run a revision before its first stage. It is internal.
+    #[doc(hidden)]
+    pub fn has_preflight(&self) -> bool {
+        self.stages.iter().any(|stage| stage.follows_preflight)
+    }
+
+    /// Returns whether the strategy has a preflight or a check. It is internal.
+    #[doc(hidden)]
+    pub fn has_gates(&self) -> bool {
+        self.has_preflight() || self.stages.iter().any(|stage| !stage.checks.is_empty())
     }
 
     /// Returns the first stage that selects a cluster.
@@ -90,7 +108,15 @@ impl Stage {
             selector: Requirements::of_selector(&stage.label_selector.clone().unwrap_or_default()),
             max_concurrency: stage.max_concurrency.clone(),
             windows: Windows::always(),
+            checks: Vec::new(),
+            follows_preflight: false,
         }
+    }
+
+    /// Returns the checks that judge the stage's clusters. It is internal.
+    #[doc(hidden)]
+    pub fn checks(&self) -> &[Check] {
+        &self.checks
     }
 
     /// Returns when the stage may start a change. It is internal.

@@ -4,7 +4,10 @@ use evenkeel_shared::{
     rollout::{ClusterRolloutState as Clock, ClusterRolloutStatus},
     upgrade::{Block, BlockType, ClusterUpgrade, UpgradeState as State, minor},
 };
-use evenkeel_stages::clock::{self, Health};
+use evenkeel_stages::{
+    checks::{self, Verdict},
+    clock::Health,
+};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use crate::{
@@ -94,13 +97,9 @@ impl Planner<'_> {
             unhealthy_seconds: cluster.unhealthy_seconds,
             ..ClusterRolloutStatus::default()
         };
-        clock::advance(
-            &mut clocks,
-            (&health, None),
-            soak,
-            strategy.progress_deadline,
-            now,
-        );
+        let verdict = checks::judge(stage.checks(), &self.status.checks, (&cluster.name, 0), now);
+        let limits = (soak, strategy.progress_deadline);
+        checks::advance(&mut clocks, (&health, None), &verdict, limits, now);
         cluster.state = (states
             .into_iter()
             .find(|(_, clock)| Some(clock) == clocks.state.as_ref()))
@@ -112,6 +111,10 @@ impl Planner<'_> {
             && !is(cluster, &[State::Failed])
         {
             self.wait(cluster, Some(Wait::Workloads(why)));
+        } else if let Verdict::NoData(why) = verdict
+            && is(cluster, &[State::Soaking])
+        {
+            self.wait(cluster, Some(Wait::Metrics(why)));
         }
         if is(cluster, &[State::Failed]) {
             cluster.blocks.push(unhealthy(cluster));

@@ -37,6 +37,8 @@ pub(crate) enum Wait {
     Drain(String),
     /// A workload, or the cluster's report about them, in words.
     Workloads(String),
+    /// A metric check has no data, in words.
+    Metrics(String),
     Nodes(String),
     /// This step may be sent.
     Sending(String),
@@ -66,6 +68,7 @@ impl fmt::Display for Wait {
             | Self::Owner(text)
             | Self::Operation { what: text, .. }
             | Self::Workloads(text)
+            | Self::Metrics(text)
             | Self::Nodes(text) => f.write_str(text),
         }
     }
@@ -81,6 +84,7 @@ impl Wait {
             Self::LastUpgrade | Self::Sync(_) | Self::Sending(_) => format!("kubectl describe hostedcluster {cluster} says what keeps the change from the cloud"),
             Self::Drain(_) => "Give the replacements what they lack, which kubectl evenkeel where shows, or set spec.evacuate to false".to_owned(),
             Self::Workloads(_) => "kubectl evenkeel where shows what the workload lacks".to_owned(),
+            Self::Metrics(_) => "Correct the check in the RolloutStrategy, or its MetricProvider".to_owned(),
             Self::Nodes(_) => "Check the pool in the cloud, or confirm the failed check of its nodes".to_owned(),
         })
     }

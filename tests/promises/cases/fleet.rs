@@ -136,6 +136,16 @@ impl Fleet {
         self.stores.lose(&self.crashes).await;
     }
 
+    pub async fn restart_control_plane(&self) {
+        self.crashes
+            .send(Crash {
+                after_writes: 0,
+                downtime: 0,
+            })
+            .unwrap();
+        sleep(Duration::from_secs(7)).await;
+    }
+
     pub async fn restart_agent(&self, member: usize) {
         let crash = Crash {
             after_writes: 0,

@@ -5,6 +5,7 @@ mod accidents;
 mod fleet;
 mod followers;
 mod moves;
+mod order;
 mod policies;
 mod preemption;
 mod rollouts;

@@ -18,6 +18,7 @@
 //! | Applying only what differs, and all of that | [`record`], [`aliases`] |
 //! | Fairness, and Namespaces before their workloads | [`queue`], [`namespace`] |
 //! | Emergency stops, restores, and objects that no Work names | [`gate`], [`suspended`], [`holdings`], [`scanner`] |
+//! | Dry runs before a rollout | [`preflight`] |
 //! | Status reporting | [`interpreter`], [`diagnosis`], [`redact`], [`suspended`] |
 
 mod abridged;
@@ -48,6 +49,7 @@ mod namespace;
 mod observations;
 mod order;
 mod ownership;
+pub(crate) mod preflight;
 mod projection;
 mod queue;
 mod reconcile;

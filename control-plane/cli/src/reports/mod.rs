@@ -143,7 +143,7 @@ pub(super) async fn fetch<T: DeserializeOwned>(
 }
 
 impl ReportFlags {
-    fn answer(
+    pub(super) fn answer(
         &self,
         json: &Value,
         has_found: bool,

@@ -17,6 +17,11 @@ pub fn strategies() -> Resource {
     Resource::new(GROUP, "rolloutstrategies")
 }
 
+/// Returns the store's resource for MetricProviders.
+pub fn providers() -> Resource {
+    Resource::new(GROUP, "metricproviders")
+}
+
 /// Returns the store's resource for RolloutSnapshots.
 pub fn snapshots() -> Resource {
     Resource::new(GROUP, "rolloutsnapshots")

@@ -6,6 +6,7 @@
 #![doc(hidden)]
 
 pub mod autoscaling;
+pub mod gates;
 pub mod history;
 pub mod policy_metadata;
 pub mod propagation;

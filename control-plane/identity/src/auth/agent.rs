@@ -92,7 +92,8 @@ pub fn authorize_agent(
                 request.namespace == "default" && (writes || verb == "create")
             }
         }
-        ("autoscaling.evenkeel.io", "metricsreports", "") => verb == "create",
+        ("autoscaling.evenkeel.io", "metricsreports", "")
+        | ("rollout.evenkeel.io", "inquiryreports", "") => verb == "create",
         ("", "configmaps", "") => {
             request.namespace == execution_namespace(cluster)
                 && own(evenkeel_shared::holdings::CONFIG_MAP)

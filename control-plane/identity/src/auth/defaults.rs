@@ -12,7 +12,7 @@ const ROLLOUTS: &[&str] = &[
     "rolloutstrategies",
     "stagedrollouts",
 ];
-/// The role, and its binding, that lets every user ask for a simulation. The answer has only what the user may read.
+/// The role, and its binding, that lets every user ask for a simulation or a preflight. The answer has only what the user may read.
 const SIMULATOR: &str = "evenkeel:placement-simulator";
 
 /// The fleet's resources that the `view` role may read.
@@ -287,7 +287,10 @@ pub fn objects() -> Vec<DefaultObject> {
             SIMULATOR,
             &[],
             &rules(
-                &[(simulation::GROUP, &["placementsimulations"])],
+                &[
+                    (simulation::GROUP, &["placementsimulations"]),
+                    (ROLLOUT_GROUP, &["preflights"]),
+                ],
                 &["create"],
             ),
         ),

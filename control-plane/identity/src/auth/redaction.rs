@@ -27,6 +27,7 @@ impl Conversion for WithoutSecretData {
         // A short password could be guessed from its digest.
         if let Some(Value::Object(annotations)) = work.pointer_mut("/metadata/annotations") {
             annotations.remove(evenkeel_shared::rollout::DIGEST_ANNOTATION);
+            annotations.remove(evenkeel_shared::gates::order::EARLIER_CONTENTS_ANNOTATION);
         }
         let manifests = work
             .pointer_mut("/spec/workload/manifests")

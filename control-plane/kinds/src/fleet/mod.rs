@@ -5,6 +5,7 @@ pub(crate) mod autoscaling;
 mod cluster;
 pub(crate) mod explanation;
 mod extension;
+pub(crate) mod gates;
 mod hosted;
 pub(crate) mod inventory;
 mod overrides;
@@ -30,6 +31,7 @@ use evenkeel_shared::{
     binding::{ClusterResourceBinding, ResourceBinding},
     cluster::Cluster,
     customization::ResourceInterpreterCustomization,
+    gates::checks::MetricProvider,
     openapi::Shape,
     overrides::{ClusterOverridePolicy, OverridePolicy},
     policy::{
@@ -76,6 +78,7 @@ fn describe_kinds() -> Vec<Kind> {
     kinds.extend(autoscaling::kinds());
     kinds.extend(config());
     kinds.extend(rollout::kinds());
+    kinds.push(gates::providers());
     kinds.extend(approval::kinds());
     kinds.push(upgrade::kind());
     for kind in &mut kinds {
@@ -114,8 +117,9 @@ fn shape(kind: &str) -> Option<Value> {
         FederatedHPA::KIND => FederatedHPA::shape(),
         CronFederatedHPA::KIND => CronFederatedHPA::shape(),
         RolloutStrategy::KIND => extension::shape::<RolloutStrategy>(&rollout::EXTENSIONS),
-        StagedRollout::KIND => StagedRollout::shape(),
-        ClusterStagedRollout::KIND => ClusterStagedRollout::shape(),
+        MetricProvider::KIND => MetricProvider::shape(),
+        StagedRollout::KIND => extension::shape::<StagedRollout>(&rollout::GATES),
+        ClusterStagedRollout::KIND => extension::shape::<ClusterStagedRollout>(&rollout::GATES),
         FleetUpgrade::KIND => FleetUpgrade::shape(),
         RolloutSnapshot::KIND => RolloutSnapshot::shape(),
         RolloutApproval::KIND => extension::shape::<RolloutApproval>(&approval::EXTENSIONS),

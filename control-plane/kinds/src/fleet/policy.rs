@@ -5,7 +5,9 @@ use evenkeel_api::{
     status::StatusError,
 };
 use evenkeel_shared::{
+    decode,
     field::FieldError,
+    gates::order::{DependsOn, PolicyName},
     moves::{ClusterFailoverExtensions, Fencing, STATUS_AGGREGATIONS},
     openapi::Shape,
     policy::PropagationExtensions,
@@ -16,11 +18,19 @@ use serde_json::Value;
 
 use super::{
     extension::{self, Extension},
-    typed::PROPAGATION,
+    gates::validate_name,
+    typed::{self, PROPAGATION},
 };
 
 const ROLLOUT_STRATEGY: &str = "rolloutStrategyName";
-pub const EXTENSIONS: [Extension; 2] = [
+/// The most policies in one `dependsOn`.
+const MAX_DEPENDENCIES: usize = 16;
+pub const EXTENSIONS: [Extension; 3] = [
+    Extension {
+        path: &["spec"],
+        shape: DependsOn::shape,
+        fields: &["dependsOn"],
+    },
     Extension {
         path: &["spec"],
         shape: PropagationExtensions::shape,
@@ -51,11 +61,34 @@ fn set_permanent_id(context: &RequestContext, policy: &mut Value, old: &Value) {
     }
 }
 
+fn validate_order(names: &[PolicyName]) -> Vec<FieldError> {
+    if names.len() > MAX_DEPENDENCIES {
+        return vec![FieldError::too_many(
+            "spec.dependsOn",
+            names.len(),
+            MAX_DEPENDENCIES,
+        )];
+    }
+    let mut errors = Vec::new();
+    for (index, one) in names.iter().enumerate() {
+        let path = format!("spec.dependsOn[{index}].name");
+        if names[..index].contains(one) {
+            errors.push(FieldError::duplicate(&path, &one.name.as_str().into()));
+        }
+        errors.extend(validate_name(path, &one.name, subdomain));
+    }
+    errors
+}
+
 pub struct PolicyStrategy;
 
 impl Strategy for PolicyStrategy {
     fn prune(&self, object: &mut Value) -> Vec<String> {
-        extension::prune(&EXTENSIONS, object, |object| PROPAGATION.prune(object))
+        let mut dropped = extension::prune(&EXTENSIONS, object, |object| PROPAGATION.prune(object));
+        let unknown = (object.get_mut("spec").into_iter())
+            .flat_map(|spec| typed::prune::<Vec<PolicyName>>(spec, "dependsOn"));
+        dropped.extend(unknown.map(|path| format!("spec.{path}")));
+        dropped
     }
 
     fn default(&self, object: &mut Value) {
@@ -93,6 +126,12 @@ impl Strategy for PolicyStrategy {
             "spec.failover.cluster.fencing",
             Fencing::KNOWN,
         ));
+        if object["spec"].is_object() {
+            match decode::read::<DependsOn>(&object["spec"], "spec") {
+                Ok(fields) => errors.extend(validate_order(&fields.value.depends_on)),
+                Err(error) => errors.push(error),
+            }
+        }
         let (strategy, path) = (
             &object["spec"][ROLLOUT_STRATEGY],
             format!("spec.{ROLLOUT_STRATEGY}"),

@@ -2,10 +2,17 @@
 
 use std::sync::Arc;
 
-use evenkeel_api::kind::{Kind, KindScope, Strategy};
+use evenkeel_api::{
+    kind::{Kind, KindScope, RequestContext, Strategy},
+    status::StatusError,
+};
 use evenkeel_shared::{
     decode,
     field::FieldError,
+    gates::{
+        GateStatus,
+        checks::{MetricCheck, StageChecks},
+    },
     moves::RolloutStrategyExtensions,
     openapi::Shape,
     rollout::{
@@ -22,6 +29,7 @@ use serde_json::Value;
 use super::{
     age_column,
     extension::{self, Extension},
+    gates::validate_checks,
     typed::{self, Typed},
 };
 use crate::{
@@ -40,19 +48,56 @@ const STRATEGY: Typed<RolloutStrategySpec> = Typed {
     status: None,
 };
 
-const STAGE_FIRST_REVISION: &str = "stageFirstRevision";
-pub const EXTENSIONS: [Extension; 2] = [
+const SWITCHES: [&str; 2] = ["stageFirstRevision", "preflight"];
+pub const EXTENSIONS: [Extension; 3] = [
     Extension {
         path: &["spec"],
         shape: RolloutStrategyExtensions::shape,
-        fields: &[STAGE_FIRST_REVISION],
+        fields: &SWITCHES,
     },
     Extension {
         path: &["spec", "stages", extension::EACH],
         shape: StageWindows::shape,
         fields: &["windows", "blackoutDates", "timeZone"],
     },
+    Extension {
+        path: &["spec", "stages", extension::EACH],
+        shape: StageChecks::shape,
+        fields: &["checks"],
+    },
 ];
+pub const GATES: [Extension; 1] = [Extension {
+    path: &["status"],
+    shape: GateStatus::shape,
+    fields: &["checks", "preflight"],
+}];
+
+/// The strategy of the kinds of rollouts. Their released type lacks the gates' records, so a write without them keeps those of its revision.
+struct KeepsGates;
+
+impl Strategy for KeepsGates {
+    fn prepare_update(
+        &self,
+        _: &RequestContext,
+        new: &mut Value,
+        old: &Value,
+    ) -> Result<(), StatusError> {
+        let Some(Value::Object(status)) = new.get_mut("status") else {
+            return Ok(());
+        };
+        for field in GATES[0].fields {
+            let records = (status.remove(*field)).unwrap_or_else(|| old["status"][field].clone());
+            let is_current = |record: &&Value| Some(&record["revision"]) == status.get("revision");
+            let kept: Vec<_> = items(&records, "")
+                .iter()
+                .filter(is_current)
+                .cloned()
+                .collect();
+            status.extend((!kept.is_empty()).then(|| ((*field).to_owned(), kept.into())));
+        }
+        Ok(())
+    }
+}
 
 /// The strategy of the kind RolloutStrategy.
 struct WithExtensions;
@@ -64,7 +109,8 @@ impl Strategy for WithExtensions {
             .pointer_mut("/spec/stages")
             .and_then(Value::as_array_mut);
         for (index, stage) in stages.into_iter().flatten().enumerate() {
-            let unknown = typed::prune::<Vec<Window>>(stage, "windows");
+            let mut unknown = typed::prune::<Vec<Window>>(stage, "windows");
+            unknown.extend(typed::prune::<Vec<MetricCheck>>(stage, "checks"));
             dropped.extend(
                 unknown
                     .iter()
@@ -79,16 +125,15 @@ impl Strategy for WithExtensions {
     }
 
     fn validate(&self, object: &Value) -> Vec<FieldError> {
-        let (mut errors, value) = (
-            STRATEGY.validate(object),
-            &object["spec"][STAGE_FIRST_REVISION],
-        );
-        if !value.is_null() && !value.is_boolean() {
-            errors.push(FieldError::type_invalid(
-                format!("spec.{STAGE_FIRST_REVISION}"),
-                value,
-                "must be of type boolean",
-            ));
+        let mut errors = STRATEGY.validate(object);
+        for (field, value) in SWITCHES.map(|field| (field, &object["spec"][field])) {
+            if !value.is_null() && !value.is_boolean() {
+                errors.push(FieldError::type_invalid(
+                    format!("spec.{field}"),
+                    value,
+                    "must be of type boolean",
+                ));
+            }
         }
         for (index, stage) in items(object, "/spec/stages")
             .iter()
@@ -105,6 +150,10 @@ impl Strategy for WithExtensions {
                 ),
                 Err(error) => errors.push(error),
             }
+            match decode::read::<StageChecks>(stage, &path) {
+                Ok(fields) => errors.extend(validate_checks(&fields.value.checks, &path)),
+                Err(error) => errors.push(error),
+            }
         }
         errors
     }
@@ -117,6 +166,12 @@ impl Strategy for WithExtensions {
         let spec = RolloutStrategySpec::deserialize(&new["spec"]).unwrap_or_default();
         if stages.iter().any(has_windows) && !spec.stages.iter().any(selects_all) {
             warnings.push("the clusters that no stage selects have no window; add a last stage with labelSelector {} to give them one".to_owned());
+        }
+        let compares = |check: &Value| text(check, "/query").contains("${stable.clusters}");
+        if let Some(last) = spec.stages.iter().position(selects_all)
+            && items(&stages[last], "/checks").iter().any(compares)
+        {
+            warnings.push(format!("spec.stages[{last}].checks: the last stage leaves no cluster for ${{stable.clusters}}, so it waits for ever"));
         }
         warnings
     }
@@ -194,6 +249,7 @@ fn rollout_kind(kind: &'static str, plural: &'static str, singular: &'static str
                 |object, _| text(object, "/status/message").into(),
             ),
         ],
+        strategy: Arc::new(KeepsGates),
         ..Kind::new(GROUP, "v1alpha1", kind, plural, singular)
     }
 }

@@ -3,6 +3,7 @@
 mod authorship;
 mod autoscaling;
 mod deletion;
+mod gates;
 mod hosted;
 mod interpreter;
 mod json;
@@ -22,6 +23,7 @@ pub use authorship::PolicyAuthorship;
 
 pub(crate) use autoscaling::AutoscalerChecks;
 pub use deletion::DeletionProtection;
+pub use gates::GateChecks;
 pub use hosted::HostedPreview;
 pub use interpreter::InterpreterChecks;
 pub(crate) use namespace_size::NamespaceLimit;

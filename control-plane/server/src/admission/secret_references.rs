@@ -21,7 +21,7 @@ const CONNECTION_FIELDS: [&str; 5] = [
     "insecureSkipTLSVerification",
 ];
 
-/// Checks the references to Secrets in Clusters and HostedClusters.
+/// Checks the references to Secrets in Clusters, HostedClusters and MetricProviders.
 pub struct SecretReferences {
     pub authorizers: Authorizers,
 }
@@ -41,6 +41,18 @@ impl SecretReferences {
             }
         }
         Ok(())
+    }
+
+    fn check_provider(&self, user: &UserInfo, old: &Value, new: &Value) -> Result<(), String> {
+        let (namespace, name) = (
+            text(&new["secretRef"]["namespace"]),
+            text(&new["secretRef"]["name"]),
+        );
+        if name.is_empty() || old == new {
+            return Ok(());
+        }
+        let permitted = Permission::read_secret(namespace, name).require(&self.authorizers, user);
+        permitted.map_err(|why| format!("spec.secretRef is set or redirected, and {why}"))
     }
 
     fn check_hosted_cluster(
@@ -88,6 +100,7 @@ impl Admission for SecretReferences {
         let checked = match (attributes.group.as_str(), attributes.resource.as_str()) {
             ("cluster.karmada.io", "clusters") => self.check_cluster(user, old, new),
             ("hosted.evenkeel.io", "hostedclusters") => self.check_hosted_cluster(user, old, new),
+            ("rollout.evenkeel.io", "metricproviders") => self.check_provider(user, old, new),
             _ => Ok(()),
         };
         checked.map_err(|why| {

@@ -133,6 +133,7 @@ pub(super) fn build(
             confirms_deletion: settings.hosted_confirm_deletion,
         }))
         .admission(Arc::new(admission::WorkFinalizer(store.clone())))
+        .admission(Arc::new(admission::GateChecks(store.clone())))
         .admission(Arc::new(admission::UpgradedVersions))
         .admission(Arc::new(admission::NamespaceLimit {
             store: store.clone(),

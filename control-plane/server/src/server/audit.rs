@@ -179,11 +179,12 @@ impl AuditLog {
     }
 }
 
-/// Returns whether a request is an agent's Lease renewal, status write or MetricsReport. 10,000 agents send about 2,000 of them a second.
+/// Returns whether a request is an agent's Lease renewal, status write, MetricsReport or InquiryReport. 10,000 agents send about 2,000 of them a second.
 fn is_heartbeat(user: &UserInfo, attributes: &Attributes) -> bool {
     let is_lease_or_status = match (&*attributes.group, &*attributes.resource) {
         ("coordination.k8s.io", "leases") => true,
-        ("autoscaling.evenkeel.io", "metricsreports") => {
+        ("autoscaling.evenkeel.io", "metricsreports")
+        | ("rollout.evenkeel.io", "inquiryreports") => {
             return identity::is_agent(&user.name, &user.groups)
                 || evenkeel_control_plane_proxy::peers::is_replica(user);
         }

@@ -50,7 +50,7 @@ use evenkeel_control_plane_identity::{
     token_secrets,
 };
 use evenkeel_control_plane_workloads::{
-    autoscaling, history, policy_metadata,
+    autoscaling, gates, history, policy_metadata,
     propagation::{
         Controller as Propagation, Inputs, PlanningSettings, Scheduler, Standby,
         eviction_gate::EvictionGate, eviction_metrics::Metrics as FailoverMetrics,
@@ -445,6 +445,13 @@ impl ControllerContext {
         autoscaling
             .start(&runtime)
             .map_err(ServeError::MissingKind)?;
+        gates::start(
+            &runtime,
+            &self.client,
+            Arc::clone(&scheduler),
+            &self.operations.inquiries,
+        )
+        .map_err(ServeError::MissingKind)?;
         runtime.spawn(Propagation::new(
             scheduler,
             self.client.clone(),

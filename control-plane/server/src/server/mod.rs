@@ -51,11 +51,11 @@ use evenkeel_control_plane_identity::{
     pki::{Pki, PkiError, PkiOptions, shared_ca::SharedCaError},
 };
 use evenkeel_control_plane_proxy::{
-    metrics_reports,
+    inquiries, metrics_reports,
     peers::{self, Peers},
 };
 use evenkeel_control_plane_workloads::{
-    autoscaling,
+    autoscaling, gates,
     propagation::{Scheduler, simulation::Simulations},
 };
 use evenkeel_hosted::provider::Clouds;
@@ -321,6 +321,7 @@ impl ControlPlane {
             },
             cloud_proxy,
             metrics_reports: autoscaling::Endpoint::default(),
+            inquiries: gates::Endpoint::default(),
             revoker: Revoker {
                 store: store.clone(),
                 pki: Arc::clone(&pki),
@@ -345,6 +346,12 @@ impl ControlPlane {
             peers.clone(),
         ));
         registry.register([evenkeel_kinds::metrics_reports(reports)]);
+        let inquiries = Arc::new(inquiries::Handler::new(
+            operations.inquiries.clone(),
+            peers.clone(),
+            operations.simulations.clone(),
+        ));
+        registry.register(evenkeel_kinds::inquiries(inquiries.clone(), inquiries));
         registry.register(chains.reviews.iter().cloned());
         registry.register([evenkeel_kinds::service_accounts(chains.tokens.clone())]);
         let isolation = Isolation::new(store.clone(), &settings.cluster_health);
@@ -524,6 +531,7 @@ impl ControlPlane {
 #[derive(Clone)]
 struct Operations {
     metrics_reports: autoscaling::Endpoint,
+    inquiries: gates::Endpoint,
     simulations: Simulations,
     inspector: Inspector,
     cloud_proxy: Option<Proxy>,

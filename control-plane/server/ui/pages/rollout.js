@@ -4,6 +4,7 @@ import { pathOf, ROLLOUT_API, send } from "../api.js";
 import { h } from "../dom.js";
 import { badge, button, muted, pending, section } from "../widgets.js";
 import { diffView } from "./changes.js";
+import { checkPlots } from "./checks.js";
 
 /** @type {Record<string, Tone>} */
 const TONES = { Succeeded: "good", Updated: "good", Paused: "bad", RolledBack: "bad", Failed: "bad", Pending: "neutral", Unchanged: "neutral" };
@@ -70,6 +71,7 @@ export function rolloutSection(page, namespace, name, report, query) {
     "Rollout",
     h("p", stateBadge(phase), ` Revision ${revision} with the strategy ${rollout.spec.strategyName}. ${message}`),
     h("ol.stages", [...new Set(order)].map(stageItem)),
+    checkPlots(rollout.status.checks?.filter((check) => check.revision === revision)),
     diff ? diff.isStaged && diffView(diff) : phase !== "Succeeded" && pending(error, "the diff"),
     waiting && decision(waiting),
   );

@@ -5,6 +5,7 @@ import { h } from "../dom.js";
 import { byName, conditionOf, count, groupBy, NONE } from "../format.js";
 import { keyOf } from "../live.js";
 import { badge, button, heading, link, loaded, muted, notice, section, table } from "../widgets.js";
+import { checkPlots } from "./checks.js";
 import { LIST_CLUSTERS } from "./fleet.js";
 
 export const LIST_UPGRADES = { verb: "list", group: "hosted.evenkeel.io", resource: "fleetupgrades" };
@@ -106,6 +107,7 @@ function upgradeSection(page, upgrade, asked) {
         ],
         "Steps left": ({ steps }) => steps?.join(", ") ?? NONE,
       }),
+      checkPlots(upgrade.status?.checks),
       approvals.map(({ stage, user }) => muted(`Stage ${stage} is approved by ${user}.`)),
       actions(page, upgrade, asked),
     ],

@@ -425,3 +425,26 @@ fn what_a_drain_has_not_solved_blocks_the_next_step() {
     world.run(10);
     assert_eq!(world.cluster(0).cleared_step, "control plane to 1.35");
 }
+
+#[test]
+fn the_checks_of_a_stage_judge_an_upgraded_cluster() {
+    for (answer, expected) in [
+        (Ok("0"), "Upgraded"),
+        (Ok("1"), "Failed"),
+        (Err("no series"), "Soaking"),
+    ] {
+        let mut world = World::new(
+            json!({"soak": "5s", "checks": [{"name": "errors", "provider": "p", "query": "up", "max": 0.1}]}),
+        );
+        world.run(10);
+        world.raise("a");
+        assert!(world.run(20).starts_with("Soaking"));
+        let records = &mut world.upgrade.status.as_mut().unwrap().checks;
+        world.strategy.stages[0].checks()[0].record(records, ("a", 0), answer, world.now);
+        assert!(world.run(2).starts_with(expected), "{answer:?}");
+        assert_eq!(
+            world.cluster(0).message.contains("the check errors"),
+            answer != Ok("0")
+        );
+    }
+}

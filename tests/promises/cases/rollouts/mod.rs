@@ -1,5 +1,6 @@
 //! Staged rollouts to a canary `m1` and a production cluster `m2`.
 
+mod checks;
 mod dependencies;
 mod gates;
 mod services;

@@ -69,8 +69,11 @@ impl Checker {
             }
         }
         let Some(after) = after else { return };
-        if before.is_none_or(|before| before.image != after.image) && cluster != Cluster::CANARY {
-            self.check_gates(cluster, &written, after);
+        if before.is_none_or(|before| before.image != after.image) {
+            self.check_order(cluster, &written, after.image);
+            if cluster != Cluster::CANARY {
+                self.check_gates(cluster, &written, after);
+            }
         }
         if before
             .zip(same)
@@ -78,6 +81,7 @@ impl Checker {
         {
             self.check_window(cluster, app, horizon);
             self.check_concurrency(cluster, app, after);
+            self.check_preflight(cluster, app, after.image);
         }
         let is_repair = self.has_step(
             horizon,

@@ -2,10 +2,11 @@
 
 use serde_json::Value;
 
-use super::{Checker, DELIVERY, Rule, world::Copy};
+use super::{Checker, DELIVERY, Rule, is_obstructing, world::Copy};
 use crate::history::{
-    Action, Cluster, SOAK, Setting, Time,
-    app::Strategy,
+    Action, Cluster, Program, SOAK, Setting, Time,
+    app::{Image, Strategy},
+    gates::{STRICT_CLUSTER, base},
     intent::{Intent, Written},
     manifests::secret_value,
     upgrade::is_window_open,
@@ -114,7 +115,87 @@ impl Checker {
                 Rule::SoakSkipped,
                 format!("although it has served in {cluster} for only {soaked} s"),
             )),
+            // The pods below a partition have the metrics of an earlier image.
+            Some(_)
+                if self.setup.has(Setting::MetricChecks)
+                    && (Image {
+                        version,
+                        ..Image::default()
+                    })
+                    .errs()
+                    && !self.was_ever(app, |one| one.app.partition > 0) =>
+            {
+                Some((
+                    Rule::FailingRevisionSpread,
+                    format!("although its error rate is high in {cluster}"),
+                ))
+            }
             Some(_) => None,
+        }
+    }
+
+    /// No copy is updated to an image that one of the application's clusters would reject, if that cluster could always be asked.
+    pub(super) fn check_preflight(&mut self, cluster: Cluster, app: &str, image: Image) {
+        let is_tried = self.setup.has(Setting::Preflight) && image.is_rejected();
+        let Some(edited) = self.staged_at(app, image.version).filter(|_| is_tried) else {
+            return;
+        };
+        let start = edited - 2 * DELIVERY;
+        let is_asked = |intent: &Intent, written: &Written| {
+            written.app.policy.strategy.is_some()
+                && written.active.strategy.is_some()
+                && intent.allows(written, STRICT_CLUSTER)
+                && !intent.cut_off.contains(&STRICT_CLUSTER)
+                && !is_obstructing(intent, STRICT_CLUSTER)
+        };
+        let is_target = self
+            .written(app)
+            .and_then(|one| self.binding(one))
+            .is_some_and(|one| one.clusters.contains_key(&STRICT_CLUSTER))
+            && self
+                .moves
+                .get(app)
+                .into_iter()
+                .flatten()
+                .all(|at| *at < edited);
+        let has_run = self
+            .held(STRICT_CLUSTER)
+            .serving
+            .get(app)
+            .is_some_and(|series| series.ever(0, |pods| *pods > 0));
+        if is_target
+            && has_run
+            && self.has_always(app, start, is_asked)
+            && !self.has_step(start, |step| {
+                matches!(step, Action::Crash(Program::Agent(STRICT_CLUSTER), _))
+            })
+        {
+            let message =
+                format!("gets {image} in {cluster}, although {STRICT_CLUSTER} rejects it");
+            self.report(Rule::RejectedRevisionStarted, app, None, message);
+        }
+    }
+
+    /// A copy gets an image only in a cluster in which the base that was written with it, or a later one, has served.
+    pub(super) fn check_order(&mut self, cluster: Cluster, written: &Written, image: Image) {
+        let app = written.app.name.as_str();
+        let first = self
+            .intent
+            .since(0)
+            .find(|intent| has_version(intent, app, image.version));
+        let Some(base) = first
+            .filter(|_| self.setup.has(Setting::Ordered))
+            .map(|intent| base(intent, written.app.team()))
+        else {
+            return;
+        };
+        let mut proven = self.held(cluster).proven.keys();
+        if !proven.any(|(name, version)| *name == base.name && *version >= base.image.version) {
+            let message = format!(
+                "gets {image} in {cluster}, where {} of its base has not served",
+                base.image
+            );
+            self.report(Rule::OrderBroken, app, None, message);
         }
     }
 

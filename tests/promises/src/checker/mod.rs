@@ -5,7 +5,7 @@
 //! - [`changes`]: what a single change in a member must not do
 //! - [`service`]: when serving replicas may go
 //! - [`moves`]: what a change in a binding must not do
-//! - [`gates`]: stages, approvals and windows
+//! - [`gates`]: stages, approvals, windows, checks, the preflight and the order between policies
 //! - [`lasting`]: differences that may not last
 //! - [`whole`]: what pods need in their cluster
 //! - [`settled`]: what holds once the fleet has settled, judged with a [`search`] for a placement

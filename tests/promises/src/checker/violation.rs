@@ -43,6 +43,9 @@ pub enum Rule {
     ConcurrencyExceeded,
     SuspendedCopyChanged,
     DependencyUnapproved,
+    FailingRevisionSpread,
+    RejectedRevisionStarted,
+    OrderBroken,
     RestrictionBroken,
     QuotaExceeded,
     CapacityOverbooked,
@@ -110,8 +113,16 @@ impl Rule {
             | UpgradeUnfinished
             | EvacuatedForGood
             | GoodRevisionRolledBack => (6, "Progress"),
-            ApprovalSkipped | CanarySkipped | SoakSkipped | ConcurrencyExceeded
-            | SuspendedCopyChanged | DependencyUnapproved | WindowIgnored => (7, "Gates hold"),
+            ApprovalSkipped
+            | CanarySkipped
+            | SoakSkipped
+            | ConcurrencyExceeded
+            | SuspendedCopyChanged
+            | DependencyUnapproved
+            | WindowIgnored
+            | FailingRevisionSpread
+            | RejectedRevisionStarted
+            | OrderBroken => (7, "Gates hold"),
             RestrictionBroken | QuotaExceeded | CapacityOverbooked => (8, "Limits hold"),
             DifferenceUnreported
             | FrozenCopyUnreported

@@ -4,7 +4,7 @@ use super::{
     Action, Behaviour, History, MemberField, Setting,
     accident::Accident,
     app::{App, Edit, Kind, Mode, Start, Strategy},
-    features::{FEATURES, Feature, SETTINGS},
+    features::{FEATURES, Feature, GATES, SETTINGS},
     intent::Intent,
 };
 
@@ -26,7 +26,7 @@ pub fn missing(histories: &[History]) -> Vec<String> {
     for (feature, _) in FEATURES {
         require(format!("{feature:?}"), &|used| used.has(feature));
     }
-    for (setting, _) in SETTINGS {
+    for (setting, _) in SETTINGS.into_iter().chain(GATES) {
         require(format!("{setting:?}"), &|used| used.needs(setting));
     }
     for kind in Kind::ALL {
@@ -146,6 +146,9 @@ impl<'a> Used<'a> {
                     self.app(|app| app.prunes && app.config > 0 && app.policy.strategy.is_none())
                 }
                 Setting::EditedPorts => self.step(|step| matches!(step, Action::EditPort(..))),
+                Setting::MetricChecks => self.app(|app| is_released(app) && app.image.errs()),
+                Setting::Preflight => self.app(|app| is_released(app) && app.image.is_rejected()),
+                Setting::Ordered => self.app(|app| app.image.version > 0),
                 Setting::ServicePolicies => self.has(Feature::Services),
                 Setting::ReleaseSelectors => self.app(|app| app.has_service && app.config > 0),
             }

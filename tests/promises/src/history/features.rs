@@ -163,6 +163,12 @@ pub enum Setting {
     Pruning,
     /// People edit the port of a Service in its members.
     EditedPorts,
+    /// The stages before production check an error rate, which some images fail.
+    MetricChecks,
+    /// The strategies have `preflight`, in which one member rejects the pods of some images.
+    Preflight,
+    /// Every policy depends on that of its team's base, which has a new image with each release.
+    Ordered,
 }
 
 /// Each setting, with the percentage of the seeds that have it.
@@ -195,6 +201,13 @@ pub const SETTINGS: [(Setting, u32); 23] = {
         (EditedPorts, 30),
     ]
 };
+
+/// The settings of [`super::gates`], which only simulated histories have.
+pub const GATES: [(Setting, u32); 3] = [
+    (Setting::MetricChecks, 35),
+    (Setting::Preflight, 35),
+    (Setting::Ordered, 20),
+];
 
 impl Setting {
     /// Returns whether it needs the model's cloud, clock or volumes.

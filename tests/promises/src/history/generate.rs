@@ -14,7 +14,7 @@ use super::{
     Step, Team,
     app::{App, Edit, Kind, Mode, Policy, Start, Strategy},
     autoscaling,
-    features::{FEATURES, FREQUENT, Feature, SETTINGS},
+    features::{FEATURES, FREQUENT, Feature, GATES, SETTINGS},
     intent::Intent,
     settings::{
         declare_out_of_service, drain_for_a_moment, edit_ports, give_all_services,
@@ -103,6 +103,10 @@ pub fn history(seed: u64, driver: Driver) -> History {
     }
     if driver == Driver::Simulated {
         setup.accident = super::accident::Accident::draw(&mut random, steps.len());
+        let gates = GATES
+            .into_iter()
+            .filter(|(_, percent)| random.random_ratio(*percent, 100));
+        setup.settings.extend(gates.map(|(setting, _)| setting));
     }
     History { seed, setup, steps }
 }

@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 use super::{
     APPLICATION_TOLERATION, Cluster, EVICTION_TIMEOUT, SOAK, Setting, Setup, Team,
     app::{App, Kind, Mode, Policy, Strategy},
+    gates,
     intent::{Intent, Written},
 };
 
@@ -71,6 +72,7 @@ pub fn all(setup: &Setup, intent: &Intent) -> Vec<Value> {
             "spec": {"namespaceSelector": {"matchLabels": {"team": Team(0).to_string()}}, "allowedPriorityClasses": ["high"]},
         }));
     }
+    let before_applications = objects.len();
     if setup.has(Setting::ServicePolicies) {
         let served = intent.apps.values().filter(|one| one.app.has_service);
         objects.extend(served.map(|written| service_policy(&written.app)));
@@ -88,7 +90,11 @@ pub fn all(setup: &Setup, intent: &Intent) -> Vec<Value> {
         let name = object["metadata"]["name"].as_str().unwrap_or_default();
         if object["kind"] == "PropagationPolicy" && intent.apps.contains_key(name) {
             let suspended = intent.suspended.get(name);
+            let base = gates::base(intent, intent.apps[name].app.team()).name;
             extend_policy(&mut object["spec"], setup, suspended);
+            if setup.has(Setting::Ordered) {
+                object["spec"]["dependsOn"] = json!([{"name": base}]);
+            }
         }
         let team = object["metadata"]["namespace"].clone();
         let job = if object["kind"] == "CronJob" {
@@ -127,7 +133,14 @@ pub fn all(setup: &Setup, intent: &Intent) -> Vec<Value> {
         if object["kind"] == "StatefulSet" && setup.has(Setting::ScalingDeletesClaims) {
             object["spec"]["persistentVolumeClaimRetentionPolicy"]["whenScaled"] = "Delete".into();
         }
+        if object["kind"] == "RolloutStrategy" {
+            gates::extend_strategy(setup, &mut object["spec"]);
+        }
     }
+    objects.splice(
+        before_applications..before_applications,
+        gates::objects(setup, intent),
+    );
     objects
 }
 

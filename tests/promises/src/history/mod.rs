@@ -14,6 +14,7 @@ mod autoscaling;
 pub mod coverage;
 mod features;
 pub mod file;
+pub mod gates;
 pub mod generate;
 pub mod intent;
 pub mod manifests;

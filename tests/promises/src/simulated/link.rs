@@ -3,16 +3,17 @@
 use std::{sync::Arc, time::Duration};
 
 use evenkeel_api::{Server, auth::UserInfo};
+use evenkeel_simulate::real::objects::Objects;
 use futures::StreamExt as _;
 use http::{Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt as _, BodyStream, StreamBody};
 use kube::client::Body;
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::{sync::watch, time::sleep};
 use tower::BoxError;
 
-use super::fuse::Fuse;
-use crate::{admission, fleet::Behaviours};
+use super::{fuse::Fuse, member::inquiries};
+use crate::{admission, fleet::Behaviours, history::Cluster};
 
 /// An API server, or `None` while it is down.
 pub type Endpoint = watch::Receiver<Option<Arc<Server>>>;
@@ -26,11 +27,20 @@ pub struct Link {
     pub is_certified: Option<watch::Receiver<bool>>,
     /// The behaviours of the member, if its webhook applies to this client.
     pub webhook: Option<Behaviours>,
+    /// The member with a client of it, if this client may make inquiries there.
+    pub member: Option<(Cluster, Objects)>,
     /// The fuse of the client's program.
     pub fuse: Fuse,
 }
 
 type ResponseBody = http_body_util::combinators::UnsyncBoxBody<bytes::Bytes, BoxError>;
+
+fn respond((code, body): (StatusCode, Value)) -> Result<Response<ResponseBody>, BoxError> {
+    let body = http_body_util::Full::from(body.to_string());
+    Ok(Response::builder()
+        .status(code)
+        .body(body.map_err(BoxError::from).boxed_unsync())?)
+}
 
 impl Link {
     pub fn new(endpoint: Endpoint, name: &str, groups: &[&str]) -> Self {
@@ -45,6 +55,7 @@ impl Link {
             connected: None,
             is_certified: None,
             webhook: None,
+            member: None,
             fuse: Fuse::default(),
         }
     }
@@ -69,10 +80,16 @@ impl Link {
         if is_write && self.hangs(request.uri().path()) {
             sleep(admission::TIMEOUT).await;
             let status = json!({"kind": "Status", "status": "Failure", "code": 500, "reason": "InternalError", "message": "failed calling webhook: context deadline exceeded"});
-            let body = http_body_util::Full::from(status.to_string());
-            let response = Response::builder().status(StatusCode::INTERNAL_SERVER_ERROR);
-            return Ok(response.body(body.map_err(BoxError::from).boxed_unsync())?);
+            return respond((StatusCode::INTERNAL_SERVER_ERROR, status));
         }
+        let (head, body) = request.into_parts();
+        let body = body.collect_bytes().await?;
+        if let Some(member) = &self.member
+            && let Some(answer) = inquiries::answer(member, &head.uri, &body).await
+        {
+            return respond(answer);
+        }
+        let request = Request::from_parts(head, Body::from(body));
         // A request that has arrived is carried out, even if its client goes away.
         let mut user = Arc::clone(&self.user);
         if self.is_certified.as_ref().is_some_and(|is| *is.borrow()) {

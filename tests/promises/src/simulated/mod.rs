@@ -216,6 +216,7 @@ async fn start_member(
         },
         Link {
             webhook: Some(behaviours.subscribe()),
+            member: Some((cluster, objects.clone())),
             ..Link::new(endpoint, member::AGENT, &[MASTERS])
         },
     ];

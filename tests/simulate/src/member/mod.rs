@@ -6,14 +6,14 @@
 //! - [`access`]: authentication and authorization
 //! - [`population`]: the initial nodes and pods
 //! - [`front`], [`switches`]: fault injection
-//! - `logs`: the logs of pods
+//! - `containers`: the logs of pods, and a Prometheus
 //! - [`version`], [`pools`]: the Kubernetes versions of the API server and of the nodes
 //! - [`webhook`]: a mutating admission webhook
 
 pub mod access;
+mod containers;
 pub mod controllers;
 pub mod front;
-mod logs;
 pub mod pools;
 pub mod population;
 pub mod steps;
@@ -131,7 +131,7 @@ impl Member {
             .admission(Arc::new(webhook::Webhook(switches.clone())))
             .namespaces(Resource::new("", "namespaces"))
             .openapi(evenkeel_kinds::definitions())
-            .relay(Arc::new(logs::Logs {
+            .relay(Arc::new(containers::Containers {
                 cluster: options.name.clone(),
             }))
             .route("/version", Arc::new(version::Version(switches.clone())));

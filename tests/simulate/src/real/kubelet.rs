@@ -6,6 +6,7 @@
 //! | `missing` | stays Pending in `ImagePullBackOff` |
 //! | `crash` | runs and never turns Ready |
 //! | `endless` | runs and is Ready, in a Job too |
+//! | `networked` | also has an address, at which [`super::pod_network`] reaches loopback |
 //! | anything else | runs and is Ready, or succeeds if a Job owns it |
 
 use evenkeel_member::{
@@ -93,5 +94,5 @@ fn status(pod: &Value) -> Value {
     let containers = containers().map(|one| {
         json!({"name": one["name"], "image": one["image"], "imageID": "", "containerID": "fake://0", "restartCount": 0, "ready": ready, "state": state})
     });
-    json!({"phase": phase, "startTime": now, "conditions": conditions, "containerStatuses": containers.collect::<Vec<_>>()})
+    json!({"phase": phase, "podIP": has("networked").then_some("192.0.2.1"), "startTime": now, "conditions": conditions, "containerStatuses": containers.collect::<Vec<_>>()})
 }

@@ -37,6 +37,7 @@ pub struct Release {
 pub struct Kubernetes {
     kubelet: Option<AbortOnDropHandle<()>>,
     _streams: AbortOnDropHandle<()>,
+    pod_network: (u16, AbortOnDropHandle<()>),
     /// The processes, in the order of [`PROGRAMS`].
     processes: Vec<Process>,
     /// The administrator's kubeconfig.
@@ -75,6 +76,7 @@ impl Kubernetes {
         let mut cluster = Self {
             kubelet: None,
             _streams: streams,
+            pod_network: super::pod_network::serve().await,
             processes: Vec::new(),
             kubeconfig: folder.write("kubeconfig", &kubeconfig),
             ports,
@@ -154,6 +156,13 @@ impl Kubernetes {
         command
             .args(flags.split_whitespace())
             .current_dir(self.folder.path());
+        if program == "kube-apiserver" {
+            command.env(
+                "HTTPS_PROXY",
+                format!("http://127.0.0.1:{}", self.pod_network.0),
+            );
+            command.env_remove("NO_PROXY").env_remove("no_proxy");
+        }
         let log = self.folder.path().join(format!("{program}.log"));
         let process = Process::start(program, &mut command, &log);
         self.processes

@@ -2,6 +2,7 @@
 //!
 //! - [`kubernetes`]: starts etcd, kube-apiserver, kube-controller-manager and kube-scheduler on loopback
 //! - `kubelet`: a fake kubelet for its nodes
+//! - `pod_network`: lets kube-apiserver reach what a test runs in place of a pod
 //! - [`cleanup`]: deletes what a test created in a cluster that outlives the test
 //! - [`objects`]: an untyped client that addresses objects by API path
 //! - [`proxy`]: a fault injection proxy in front of a cluster
@@ -11,6 +12,7 @@ pub mod cleanup;
 mod kubelet;
 pub mod kubernetes;
 pub mod objects;
+mod pod_network;
 pub mod proxy;
 mod spdy;
 mod streams;

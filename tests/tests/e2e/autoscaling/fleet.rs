@@ -240,6 +240,18 @@ async fn metrics_reach_the_leader_from_push_mode_and_through_a_standby() {
     fleet.hub.apply(&autoscaler(spec)).await;
     wait_for_pods(&fleet.m, &[3]).await;
 
+    // The questions of a preflight take the same way.
+    let file = fleet
+        .control_plane
+        .folder
+        .write("web.yaml", &deployment("", POD));
+    let printed = crate::e2e::operations::remote(
+        &fleet.control_plane,
+        &format!("preflight -n {namespace} -f {}", file.display()),
+    )
+    .await;
+    assert_eq!(printed.unwrap(), "1 accepted, 0 rejected, 0 unchecked.\n");
+
     // An override that sets the replicas in every cluster stops the scaling.
     fleet.hub.apply("{apiVersion: policy.karmada.io/v1alpha1, kind: OverridePolicy, metadata: {name: two}, spec: {
         resourceSelectors: [{apiVersion: apps/v1, kind: Deployment}],

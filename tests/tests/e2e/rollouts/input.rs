@@ -16,7 +16,48 @@ async fn mistakes_are_named_by_their_field() {
             &format!("rolloutStrategyName: {name}"),
         )
     };
+    let checked = |fields: &str| {
+        strategy(
+            &format!("checks: [{{name: errors, provider: p, {fields}}}]"),
+            "",
+            "",
+        )
+    };
+    let provider = |spec: &str| {
+        format!(
+            "{{apiVersion: rollout.evenkeel.io/v1alpha1, kind: MetricProvider, metadata: {{name: p}}, spec: {{{spec}}}}}"
+        )
+    };
     for (manifest, expected) in [
+        (
+            checked("query: up"),
+            "spec.stages[0].checks[0].max: Required value",
+        ),
+        (
+            checked("query: 'sum(up', max: 1"),
+            "spec.stages[0].checks[0].query: Invalid value",
+        ),
+        (
+            checked("query: 'up{a=${workload.name}}', max: 1"),
+            "spec.stages[0].checks[0].query: Invalid value",
+        ),
+        (
+            checked("query: up, max: 1, interval: 0s"),
+            "spec.stages[0].checks[0].interval",
+        ),
+        (
+            checked("query: up, max: 1"),
+            "Warning: spec.stages[0].checks[0].provider",
+        ),
+        (provider(""), "spec.url: Required value"),
+        (
+            provider("url: 'https://me:secret@metrics.example'"),
+            "spec.url: Forbidden",
+        ),
+        (
+            provider("service: {namespace: a, name: b, port: 1, path: /../secrets}"),
+            "spec.service.path: Invalid value",
+        ),
         (
             strategy("soak: 10", "", ""),
             "spec.stages[0].soak: Invalid value",

@@ -1,8 +1,11 @@
 //! Staged rollouts and the history of workloads, on real members.
 
+mod checks;
 mod history;
 mod input;
 mod kinds;
+mod order;
+mod preflight;
 mod releases;
 mod stages;
 

@@ -23,6 +23,10 @@ async fn a_workload_is_followed_from_its_rollout_to_the_loss_of_a_cluster() {
     let mut fleet = Fleet::with_flags(2, &["--failover", "--failover-toleration=1h"]).await;
     let mut command = script("workload.js", &fleet.control_plane);
     command.env("NS", &fleet.members[0].namespace);
+    command.env(
+        "METRICS_PORT",
+        evenkeel_tests::harness::free_port().to_string(),
+    );
     run(&mut command, async |_| fleet.agents[1].kill()).await;
 }
 

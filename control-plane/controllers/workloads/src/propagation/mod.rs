@@ -12,6 +12,7 @@ pub mod eviction_gate;
 pub mod eviction_metrics;
 mod explain;
 mod first_delivery;
+mod gate_inputs;
 mod inputs;
 mod left_behind;
 pub mod metrics;
@@ -131,8 +132,15 @@ impl Scheduler {
         subject: &'a Subject<'_>,
         draft: Option<ResourceBinding>,
     ) -> Result<(Snapshot<'a>, Context), StatusError> {
-        let (key, (mut snapshot, context)) =
+        let (key, (mut snapshot, mut context)) =
             (subject.key, self.inputs.snapshot_with(subject, draft)?);
+        self.inputs
+            .follow_dependencies(key, &mut snapshot, &self.queue)?;
+        context.moves.order.prerequisites = (self.inputs).prerequisites(
+            key,
+            (&snapshot, &context.moves),
+            &mut context.former_dependents,
+        )?;
         for (index, watched) in [
             (&self.inputs.rollouts, &context.former_dependents),
             (&self.inputs.selections, &context.selected),
@@ -151,8 +159,6 @@ impl Scheduler {
             + usize::from(snapshot.binding.is_some())
             + snapshot.works.len();
         self.metrics.decodes.inc_by(read as u64);
-        self.inputs
-            .follow_dependencies(key, &mut snapshot, &self.queue)?;
         Ok((snapshot, context))
     }
 

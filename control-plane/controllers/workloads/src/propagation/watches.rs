@@ -271,9 +271,15 @@ impl Scheduler {
     }
 
     fn policy_changed(&self, event: &Event) {
+        let named = self.inputs.order.set_policy(event);
         self.inputs
             .policies
             .apply(event, |namespace, before, after| {
+                let dependents = self
+                    .inputs
+                    .order
+                    .dependents(namespace, event.object.key.name());
+                self.queue.add_all(dependents.into_keys());
                 for policy in before.into_iter().chain(after) {
                     if policy.undecodable {
                         // The selectors of an unreadable policy are unknown, so it may hold any template.
@@ -282,6 +288,16 @@ impl Scheduler {
                     self.enqueue_selected(namespace, &policy.spec.resource_selectors);
                 }
             });
+        // The cache does not have `dependsOn`. The bindings of the named policies record their place in the order too.
+        let key = &event.object.key;
+        for name in
+            (named.iter()).flat_map(|names| names.iter().map(String::as_str).chain([key.name()]))
+        {
+            let policy = self
+                .inputs
+                .named_policy(key.namespace().unwrap_or_default(), name);
+            self.queue.add_selected(policy.unwrap_or_default().1);
+        }
     }
 
     fn override_policy_changed(&self, event: &Event) {
@@ -342,6 +358,7 @@ impl Scheduler {
                 self.inputs
                     .preemptions
                     .set_binding(&template, binding.as_ref());
+                self.inputs.order.set_binding(&template, binding.as_ref());
                 // What the workload uses may have been frozen with it.
                 if let Some(namespace) = template
                     .namespace()

@@ -190,6 +190,7 @@ impl<'a> Writer<'a> {
         let is_behind = matches!(selection, Selection::Earlier(_))
             || held_for.is_some()
             || inputs.awaited_dependencies.contains_key(name)
+            || inputs.order.prerequisites.contains_key(name)
             || selector.is_behind(name)
             || selector.is_withheld(view)
             || (matches!(next, Err(Keep::RolloutUndecided))

@@ -2,6 +2,7 @@
 
 pub(crate) mod content;
 pub(crate) mod failover;
+pub(crate) mod order;
 pub(crate) mod preemption;
 pub(crate) mod rollouts;
 
@@ -16,6 +17,7 @@ use evenkeel_placement::{
 };
 use evenkeel_shared::{
     binding::{BindingSnapshot, ResourceBinding},
+    gates::GateStatus,
     policy::StatusAggregation,
     rollout::StagedRollout,
     work::Work,
@@ -25,6 +27,7 @@ use serde_json::Value;
 
 use self::{
     failover::{FailoverState, RecentlyReady},
+    order::OrderInputs,
     preemption::PreemptionInputs,
     rollouts::RolloutInputs,
 };
@@ -158,6 +161,9 @@ pub struct MoveInputs {
     /// When the hold for a fleet-wide outage last ended.
     pub hold_ended: Option<Timestamp>,
     pub preemption: PreemptionInputs,
+    /// The measurements and the dry runs of the template's rollout.
+    pub gates: GateStatus,
+    pub order: OrderInputs,
     /// The replicas that a simulation predicts to be stuck, by cluster.
     pub assumed_stuck: BTreeMap<String, i32>,
     /// Whether a simulation has reached the time at which the pods that others have reserved capacity for have their nodes.

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use evenkeel_shared::{
     binding::{BindingPriority, ResourceBinding},
     capacity::PREEMPTIBLE_ANNOTATION,
+    gates::order::ORDER_ANNOTATION,
     moves::Fencing,
     names, well_known,
 };
@@ -88,6 +89,7 @@ impl Order {
         if source == Source::Unclaimed && !snapshot.required_by.is_empty() {
             // The strategy of its former policy would keep a dependency from workloads that have none.
             binding::annotate(&mut binding, binding::ROLLOUT_STRATEGY_ANNOTATION, None);
+            binding::annotate(&mut binding, ORDER_ANNOTATION, None);
         }
         let spec = &binding.spec;
         let is_placement_new =
@@ -149,6 +151,12 @@ fn claimed(facts: Facts<'_>, claim: &Claim) -> ResourceBinding {
     let inputs = facts.inputs;
     let mut binding = binding::desired(info, claim, snapshot.binding.as_ref());
     inheritance::inherit(&mut binding, snapshot);
+    let order = inputs.order.policy.as_ref();
+    binding::annotate(
+        &mut binding,
+        ORDER_ANNOTATION,
+        order.map(|order| serde_json::json!(order).to_string()),
+    );
     binding::annotate(
         &mut binding,
         FENCING_ANNOTATION,

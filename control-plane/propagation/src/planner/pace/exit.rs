@@ -34,6 +34,8 @@ pub(crate) struct Exits<'f, 'a> {
     pub rules: FailoverRules,
     /// The clusters in which workloads may still use the object.
     pub needed_in: &'a BTreeSet<String>,
+    /// The clusters that have a workload whose policy depends on the object's.
+    pub dependents_in: &'a BTreeSet<String>,
     pub is_fenced: bool,
     /// Whether a replacement cannot come.
     pub is_blocked: bool,
@@ -70,6 +72,10 @@ impl Exits<'_, '_> {
             && !observed.is_fresh(from)
             && task.producer == TAINT_PRODUCER
             && tolerates(spec, cluster, self.rules, observed.now);
+        let is_needed = self.needed_in.contains(from)
+            || (self.dependents_in.contains(from)
+                && task.producer != PREEMPTION_PRODUCER
+                && !is_force_drained(cluster));
         let waits = [
             (task.suppress_deletion == Some(true), Wait::Release),
             (
@@ -81,10 +87,7 @@ impl Exits<'_, '_> {
                 self.job.is_some_and(|(_, job)| job.kept.contains(from)),
                 Wait::Replacement(Vec::new()),
             ),
-            (
-                self.needed_in.contains(from) && !is_direct(task),
-                Wait::Dependents,
-            ),
+            (is_needed && !is_direct(task), Wait::Dependents),
             (
                 task.reason == RELABELLED_REASON && !self.is_late(task),
                 Wait::Labels,

@@ -137,6 +137,7 @@ pub(crate) fn pace<'a>(
         floor: Floor::new(&binding.spec, observed, &memory, &due),
         rules: facts.rules,
         needed_in: &facts.snapshot.needed_in,
+        dependents_in: &facts.inputs.order.dependents_in,
         is_fenced: is_fenced(binding),
         is_blocked: !blocked.is_empty()
             || (binding.spec.clusters.is_empty() && facts.info.replicas != Some(0)),
@@ -271,8 +272,9 @@ impl<'a> Pace<'a> {
     fn request_checks(&mut self, facts: Facts<'_>) {
         let (snapshot, inputs, observed) = (facts.snapshot, facts.inputs, facts.observed);
         let rules = facts.rules;
-        let waits_for_others =
-            !inputs.frozen_in.is_empty() || !inputs.awaited_dependencies.is_empty();
+        let waits_for_others = !inputs.frozen_in.is_empty()
+            || !inputs.awaited_dependencies.is_empty()
+            || !inputs.order.prerequisites.is_empty();
         self.requeue
             .within(waits_for_others.then_some(OTHERS_CHECK_SECONDS));
         let spec = &self.binding.spec;

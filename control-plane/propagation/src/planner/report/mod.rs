@@ -2,6 +2,7 @@
 
 pub(crate) mod decision;
 pub(crate) mod moves;
+mod order;
 pub(crate) mod remarks;
 pub(crate) mod rollout;
 pub(crate) mod shortages;
@@ -105,6 +106,8 @@ impl Progress {
                 .state
                 .get_or_insert((WorkloadState::NeedsApproval, message));
         }
+        let waiting = order::state(&facts.info.kind, &facts.inputs.order.prerequisites);
+        rollout.state = (waiting.into_iter().chain(rollout.state)).min_by_key(|(state, _)| *state);
         plan.steps
             .extend(writes.steps.into_iter().chain(rollout.steps.drain(..)));
         plan.problem_events = (writes.detached.iter().map(moves::claims_event))

@@ -124,6 +124,7 @@ impl Blocked {
     pub fn describe(&self, cluster: &str) -> String {
         let why = match self {
             Self::Rollout => "waits for the rollout",
+            Self::Prerequisite(one) => &one.to_string(),
             Self::JobPart => "takes over no part of the Job, because it has one",
             Self::Suspended => "is suspended",
             Self::Paused => "starts no pod until the Deployment is resumed",

@@ -30,6 +30,7 @@ impl fmt::Display for Remark<'_> {
             Self::Paused => "the Deployment is paused",
             Self::NoNode => "the DaemonSet matches no node with this revision",
             Self::Forbidden(name) => &restriction::forbidden_message(name),
+            Self::Prerequisite(one) => &format!("it {one}"),
             Self::Unhealthy(work) => &unhealthy(*work),
             Self::AilingBefore(work) => &format!(
                 "its pods did not run before this revision either: {}",

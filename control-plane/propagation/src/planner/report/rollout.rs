@@ -77,7 +77,14 @@ impl RolloutPlan {
             (next.state.as_ref()).map_or_else(String::new, |note| note.sentence(status.revision));
         // These waits are recorded when they begin.
         let begun = (next.state.iter())
-            .filter(|note| matches!(note, Note::AwaitsApproval(_) | Note::FollowsRollback { .. }))
+            .filter(|note| {
+                matches!(
+                    note,
+                    Note::AwaitsApproval(_)
+                        | Note::FollowsRollback { .. }
+                        | Note::PreflightRejected(_)
+                )
+            })
             .filter(|_| status.message != message);
         let events = (next.notes.iter().chain(begun))
             .filter_map(|note| note.event(status.revision))
@@ -229,7 +236,7 @@ impl Note {
             Self::ClusterFailed(one) => format!("Revision {} is not healthy in cluster {} of stage {}: {}", one.revision, one.name, one.stage, one.message),
             Self::Failed(failure, pending) if pending.is_empty() => failure.sentence(),
             Self::Failed(failure, pending) => format!("{} The rollback is not complete in {}.", failure.sentence(), list(pending)),
-            Self::Resumed => format!("Revision {n} goes on, because it no longer has too many failed clusters."),
+            Self::Resumed => format!("Revision {n} goes on, because what paused it has ended."),
             Self::Succeeded => format!("Revision {n} has passed all stages."),
             Self::FollowsRollback { neighbour, stable, except } => format!(
                 "The rollout of {}, is rolled back. Until that goes on, revision {n} waits and its clusters return to revision {stable}{}{}.",
@@ -247,6 +254,11 @@ impl Note {
             Self::AwaitsReturn(stage) => format!("Waiting for the workload to return to stage {stage}, which it left before the revision had passed. Place it there again, or edit the strategy."),
             Self::AwaitsHealth(clusters) => format!("Waiting for {} to become healthy.", list(clusters)),
             Self::AwaitsReports(clusters) => format!("Waiting for a current report from {}.", list(clusters)),
+            Self::AwaitsPreflight(clusters) => format!("Waiting for the preflight in {}.", list(clusters)),
+            Self::PreflightRejected(clusters) => format!("Revision {n} has not started, because its preflight is rejected in {}.", list(clusters)),
+            Self::PreflightIncomplete(clusters) => format!("Revision {n} has had no preflight in {}.", list(clusters)),
+            Self::AwaitsData(clusters) => format!("Waiting for the metrics of {}.", list(clusters)),
+            Self::AwaitsMeasurement(clusters) => format!("Waiting for the checks to pass in {}.", list(clusters)),
             Self::AwaitsSoak(Some(end)) => format!("Waiting for the soak to end at {end}."),
             Self::AwaitsSoak(None) => "Waiting for the soak to end.".to_owned(),
             Self::AwaitsNeighbour(neighbour) => format!("Revision {n} has passed all stages, and waits for the rollout of {}.", neighbour.clause()),
@@ -258,6 +270,7 @@ impl Note {
     fn event(&self, revision: i64) -> Option<RolloutEvent> {
         let (reason, subject, is_warning) = match self {
             Self::StrategyCameLate => ("RolloutUnstaged", "", true),
+            Self::PreflightIncomplete(_) => ("RolloutUnstaged", "/preflight", true),
             Self::HasNoReplica(stage) | Self::NoPodRan(stage) => {
                 ("RolloutUnstaged", &**stage, true)
             }
@@ -269,7 +282,9 @@ impl Note {
             Self::Failed(failure, _) if failure.rolled_back_to.is_some() => {
                 ("RolloutRolledBack", "", true)
             }
-            Self::Failed(..) | Self::FollowsRollback { .. } => ("RolloutPaused", "", true),
+            Self::Failed(..) | Self::FollowsRollback { .. } | Self::PreflightRejected(_) => {
+                ("RolloutPaused", "", true)
+            }
             Self::Resumed => ("RolloutResumed", "", false),
             Self::Succeeded => ("RolloutSucceeded", "", false),
             _ => return None,

@@ -1,6 +1,7 @@
 //! Revise: which content may each cluster have? This pass alone advances rollouts and chooses manifests.
 
 pub(crate) mod baseline;
+mod order;
 pub(crate) mod paused;
 pub(crate) mod replacement;
 pub(crate) mod rollout;
@@ -41,11 +42,13 @@ pub(crate) enum Keep {
     RolloutUndecided,
     /// 3. The manifest cannot be rendered, and an outdated one is safer than a wrong one.
     Unrenderable(RenderError),
-    /// 4. A workload that uses the object is suspended there.
+    /// 4. The policies in the `dependsOn` are not ready there, and the cluster has no Work to scale.
+    Prerequisite,
+    /// 5. A workload that uses the object is suspended there.
     Frozen,
-    /// 5. A PlacementRestriction of this name forbids the cluster, and the Work does not shrink.
+    /// 6. A PlacementRestriction of this name forbids the cluster, and the Work does not shrink.
     Restricted(String),
-    /// 6. A quota or a failing script holds the change, and the Work does not shrink.
+    /// 7. A quota or a failing script holds the change, and the Work does not shrink.
     Held,
 }
 
@@ -150,6 +153,7 @@ impl<'a> Revision<'a> {
             && self.job.completions.is_empty()
             && self.facts.inputs.pod_labels.is_none()
             && self.facts.inputs.awaited_dependencies.is_empty()
+            && self.facts.inputs.order.prerequisites.is_empty()
     }
 
     pub fn name_in(&self, cluster: &str) -> &str {
@@ -204,6 +208,7 @@ impl<'a> Revision<'a> {
             self.render(selection, cluster, sized)
                 .map_err(Keep::Unrenderable)?
         };
+        let work = self.in_order(name, work)?;
         if !is_stand_in && current.is_some_and(|current| current.spec == work.spec) {
             return Ok(work);
         }
@@ -243,7 +248,7 @@ impl<'a> Revision<'a> {
         }
     }
 
-    fn render(
+    pub fn render(
         &self,
         selection: Selection<'_>,
         cluster: &ClusterView,

@@ -5,13 +5,17 @@ use evenkeel_shared::binding::TargetCluster;
 use super::{Keep, Revision, paused};
 use crate::{
     binding, jobs,
-    planner::{input::failover::PREEMPTION_PRODUCER, observe::tasks::has_joined},
+    planner::{
+        input::{failover::PREEMPTION_PRODUCER, order::Prerequisite},
+        observe::tasks::has_joined,
+    },
     work::{self, RenderError},
 };
 
 /// Why a cluster does not get the replicas that a move gives it.
 pub(crate) enum Blocked {
     Rollout,
+    Prerequisite(Prerequisite),
     /// The cluster has a part of the Job, and can take no other.
     JobPart,
     Suspended,
@@ -52,6 +56,10 @@ impl Revision<'_> {
             } else {
                 match self.work(view, binding) {
                     Err(Keep::Unrenderable(error)) => Some(Blocked::Unrenderable(error)),
+                    Err(Keep::Prerequisite) => {
+                        (self.facts.inputs.order.prerequisites.get(name).cloned())
+                            .map(Blocked::Prerequisite)
+                    }
                     Err(Keep::Held) if !current.is_some_and(work::has_overrides) => {
                         Some(Blocked::Quota)
                     }

@@ -1,6 +1,7 @@
 //! Placement benchmarks: the round trip of one workload to a member, and a thousand workloads over a thousand clusters.
 
 mod autoscalers;
+mod checks;
 mod cost;
 mod delivery;
 mod direct;
@@ -47,6 +48,8 @@ enum Benchmark {
     Simulation(scale::Flags),
     /// Measure the processor time and the writes of a FederatedHPA for each workload, with steady metrics.
     Autoscalers(scale::Flags),
+    /// Measure the processor time of a metric check for each workload, and what it does to heartbeats. It needs --statuses.
+    Checks(scale::Flags),
 }
 
 #[tokio::main]
@@ -60,6 +63,7 @@ async fn main() -> ExitCode {
         Benchmark::Agent(flags) => cost::run_agent(&flags).await,
         Benchmark::Scale(flags) => scale::run(&flags).await,
         Benchmark::Autoscalers(flags) => autoscalers::run(&flags).await,
+        Benchmark::Checks(flags) => checks::run(&flags).await,
         Benchmark::Simulation(flags) => simulation::run(&flags).await,
     };
     report_outcome("place-load", outcome)

@@ -481,6 +481,15 @@ pub async fn place_workloads(
     control_plane: &ControlPlane,
     flags: &Flags,
 ) -> Result<Duration, LoadError> {
+    place_staged(control_plane, flags, None).await
+}
+
+/// Does the same as [`place_workloads`], with a RolloutStrategy.
+pub async fn place_staged(
+    control_plane: &ControlPlane,
+    flags: &Flags,
+    strategy: Option<&str>,
+) -> Result<Duration, LoadError> {
     let groups = |count: usize| json!([{"spreadByField": "cluster", "minGroups": count, "maxGroups": count}]);
     let copied = json!({"spreadConstraints": groups(flags.copies)});
     let divided = json!({
@@ -492,7 +501,10 @@ pub async fn place_workloads(
     let started = Instant::now();
     for (kind, placement) in [("copied", copied), ("divided", divided)] {
         let selects = json!({"labelSelector": {"matchLabels": {"kind": kind}}});
-        let body = objects::policy(kind, &selects, &placement);
+        let mut body = objects::policy(kind, &selects, &placement);
+        if let Some(name) = strategy {
+            body["spec"]["rolloutStrategyName"] = name.into();
+        }
         objects::create(&mut connection, &objects::policies(), &body).await?;
     }
     let first = format!("{}?limit=1", objects::bindings());

@@ -9,7 +9,7 @@ use crate::{
         world::{items, text},
     },
     history::{
-        Action, Behaviour, Cluster,
+        Action, Behaviour, Cluster, Setting,
         app::{Edit, Start, Strategy},
         intent::{Intent, Written},
         manifests::{OVERRIDDEN_REGISTRY, secret_value},
@@ -172,7 +172,11 @@ impl Settled<'_> {
                     .iter()
                     .any(|one| checker.setup.is_production(*one) && self.binding.share(*one) > 0)
         };
+        let image = self.written.app.image;
+        let is_stopped = (checker.setup.has(Setting::MetricChecks) && image.errs())
+            || (checker.setup.has(Setting::Preflight) && image.is_rejected());
         checker.has_always(name, 0, is_sound)
+            && !is_stopped
             && !checker.has_step(0, |step| matches!(step, Action::Reject(own) if own == name))
             && (is_approved || self.written.active.strategy == Some(Strategy::Soak))
             && !self.intent.draining.iter().any(is_needed)

@@ -8,6 +8,7 @@
 mod budget;
 mod daemon_set;
 mod deployment;
+pub mod inquiries;
 mod job;
 mod pods;
 mod stateful_set;

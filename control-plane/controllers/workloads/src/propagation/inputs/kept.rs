@@ -91,7 +91,7 @@ impl Inputs {
         self.presence.forget_unbound(key, has_works);
     }
 
-    fn binding_for(&self, key: &TemplateKey) -> Option<ResourceBinding> {
+    pub(super) fn binding_for(&self, key: &TemplateKey) -> Option<ResourceBinding> {
         self.locate(&*self.kind_of(key)?, key).ok()?.1
     }
 

@@ -9,6 +9,7 @@ mod kept;
 pub(super) mod keys;
 mod matches;
 mod namespace;
+mod order;
 pub(super) mod overlay;
 pub(super) mod overridden;
 pub(super) mod policy_cache;
@@ -77,10 +78,11 @@ pub struct Inputs {
     interpreters: Arc<Interpreters>,
     pub(super) index: Arc<Index>,
     pub(super) presence: Arc<Presence>,
+    pub(super) order: Arc<order::OrderIndex>,
     preempts: bool,
     pub(super) preemptions: Arc<Preemptions>,
     pub(super) dependencies: Arc<DependencyIndex>,
-    /// For each former dependency, the workloads whose rollout it waits for.
+    /// For each template, the workloads whose progress it waits for: as a former dependency, or by a `dependsOn`.
     pub(super) rollouts: Arc<DependencyIndex>,
     /// For each Service whose selector has changed, the workloads whose pod labels it follows.
     pub(super) selections: Arc<DependencyIndex>,
@@ -118,6 +120,7 @@ impl Inputs {
             interpreters: Arc::default(),
             index: Arc::default(),
             presence: Arc::default(),
+            order: Arc::default(),
             preempts: settings.preempts,
             preemptions: Arc::default(),
             dependencies: Arc::default(),

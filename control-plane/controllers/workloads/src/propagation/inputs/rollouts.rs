@@ -16,6 +16,7 @@ use evenkeel_propagation::{
 use evenkeel_shared::{
     binding::{ResourceBinding, TargetCluster},
     condition,
+    gates::GateStatus,
     rollout::{RevisionObject, StagedRollout, StagedRolloutStatus},
     well_known,
     work::Work,
@@ -92,6 +93,31 @@ impl Inputs {
         })
     }
 
+    /// Reads what the gates have recorded in a rollout's status, for which its released type has no fields.
+    pub(super) fn read_gates(&self, rollout: &Rollout) -> Result<GateStatus, StatusError> {
+        #[derive(Default, serde::Deserialize)]
+        #[serde(default)]
+        struct Recorded {
+            status: GateStatus,
+        }
+        let has_gates = rollout.strategy.as_ref().is_some_and(|one| one.has_gates());
+        let stored = rollout
+            .stored
+            .as_ref()
+            .filter(|_| has_gates)
+            .and_then(|one| {
+                let namespace = one.metadata.namespace.as_deref();
+                self.store.get(&Key::new(
+                    rollouts::rollouts(namespace.is_some()),
+                    namespace,
+                    one.name(),
+                ))
+            });
+        Ok(stored
+            .map_or(Ok(Recorded::default()), |one| decode(&one.json))?
+            .status)
+    }
+
     /// Reads the rollouts that include a template as a dependency. `deleted` is its key, if it is gone or terminating.
     pub(crate) fn read_rollouts_of_dependents<'a>(
         &self,
@@ -124,7 +150,10 @@ impl Inputs {
         Ok(dependents)
     }
 
-    fn binding_of(&self, id: &TemplateId) -> Result<Option<ResourceBinding>, StatusError> {
+    pub(crate) fn binding_of(
+        &self,
+        id: &TemplateId,
+    ) -> Result<Option<ResourceBinding>, StatusError> {
         let bindings = if id.namespace().is_some() {
             &self.kinds.bindings
         } else {

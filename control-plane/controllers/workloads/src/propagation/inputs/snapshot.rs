@@ -14,6 +14,7 @@ use evenkeel_interpreter::Interpreter;
 use evenkeel_placement::reservations::OtherWorkloads;
 use evenkeel_propagation::{
     binding::Claim,
+    gates::OrderInputs,
     plan::{Snapshot, interpret::MoveInputs},
     policies::ClaimState,
     quota::Quotas,
@@ -58,7 +59,7 @@ pub(crate) struct Context {
     pub keys: BindingKeys,
     /// The `Lazy` policy that waits for an edit of the template.
     pub deferred: Option<String>,
-    /// The workloads whose old pods still need the template.
+    /// The workloads whose old pods still need the template, and those that it waits for by a `dependsOn`.
     pub former_dependents: BTreeSet<TemplateKey>,
     /// The time after which the clusters stop keeping a deleted template.
     pub kept_for: Option<Duration>,
@@ -246,6 +247,12 @@ impl Inputs {
         let mut kept = self.kept(key, &snapshot);
         kept.workloads.extend(dependents.rollouts);
         let has_orphaned_user = self.has_orphaned_user(key, &snapshot, &kept);
+        let order = OrderInputs {
+            policy: (snapshot.claim.as_ref())
+                .and_then(|claim| self.order.place_of(claim, snapshot.binding.as_ref())),
+            dependents_in: self.follow_dependents(key, &snapshot, &mut kept),
+            ..OrderInputs::default()
+        };
         let context = Context {
             keys,
             deferred,
@@ -260,7 +267,8 @@ impl Inputs {
             moves: MoveInputs {
                 preemption,
                 neighbours: self.read_neighbours(&snapshot.rollout.own)?,
-
+                gates: self.read_gates(&snapshot.rollout.own)?,
+                order,
                 frozen_in: self.frozen_in(key, &snapshot)?,
                 kept_in: kept.clusters,
                 has_orphaned_user,

@@ -1,11 +1,12 @@
 //! Answers PlacementSimulations, and previews the placements of dry runs. Neither writes anything, or holds a lock of the real
 //! scheduler for longer than it takes to copy its reservations.
 //!
-//! `assumptions` overlays the stored state, `run` schedules the affected templates, and `outage` answers FleetUpgrades.
+//! `assumptions` overlays the stored state, `run` schedules the affected templates, `outage` answers FleetUpgrades, and `manifests` Preflights.
 
 mod assumptions;
 mod crds;
 mod gaps;
+mod manifests;
 mod outage;
 mod races;
 mod run;
@@ -41,7 +42,7 @@ use http::StatusCode;
 use parking_lot::{Mutex, RwLock};
 use serde::Deserialize as _;
 use serde_json::Value;
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use self::assumptions::Assumptions;
 use self::run::{Failure, Limits};
@@ -262,6 +263,39 @@ impl Simulations {
         ))
     }
 
+    /// Like [`Self::complete`], and tries again if a controller writes the object's status between the read and the dry run.
+    async fn complete_anew(
+        &self,
+        client: &Client,
+        user: &UserInfo,
+        path: &str,
+        object: Value,
+    ) -> Result<(Arc<Kind>, Value), StatusError> {
+        let mut attempts = 0;
+        loop {
+            match self.complete(client, user, path, object.clone()).await {
+                Err(failure) if failure.code == StatusCode::CONFLICT && attempts < 5 => {
+                    attempts += 1;
+                }
+                completed => return completed,
+            }
+        }
+    }
+
+    /// Waits until a simulation may run.
+    async fn start_running(&self) -> Result<(OwnedSemaphorePermit, Arc<Scheduler>), StatusError> {
+        let permit =
+            tokio::time::timeout(MAX_WAIT, Arc::clone(&self.0.running).acquire_owned()).await;
+        let permit = (permit.ok().and_then(Result::ok))
+            .ok_or_else(|| StatusError::busy("other simulations are running; try again later"))?;
+        let scheduler = self
+            .scheduler()
+            .ok_or_else(|| StatusError::busy("the scheduler is starting; try again later"))?;
+        // The first poll of a request holds a slot that other users wait for. All polls count against the user's CPU budget.
+        tokio::task::yield_now().await;
+        Ok((permit, scheduler))
+    }
+
     async fn answer(
         self,
         client: Client,
@@ -281,26 +315,12 @@ impl Simulations {
         let ticket = self.admit_user(&user)?;
         let mut objects = Vec::new();
         for (i, object) in spec.apply.into_iter().enumerate() {
-            let (path, mut attempts) = (format!("spec.apply[{i}]"), 0);
-            objects.push(loop {
-                // A controller may write the object's status between the read and the dry run.
-                match self.complete(&client, &user, &path, object.clone()).await {
-                    Err(failure) if failure.code == StatusCode::CONFLICT && attempts < 5 => {
-                        attempts += 1;
-                    }
-                    completed => break completed?,
-                }
-            });
+            objects.push(
+                self.complete_anew(&client, &user, &format!("spec.apply[{i}]"), object)
+                    .await?,
+            );
         }
-        let permit =
-            tokio::time::timeout(MAX_WAIT, Arc::clone(&self.0.running).acquire_owned()).await;
-        let permit = permit
-            .map_err(|_| StatusError::busy("other simulations are running; try again later"))?;
-        let scheduler = self
-            .scheduler()
-            .ok_or_else(|| StatusError::busy("the scheduler is starting; try again later"))?;
-        // The first poll of a request holds a slot that other users wait for. All polls count against the user's CPU budget.
-        tokio::task::yield_now().await;
+        let (permit, scheduler) = self.start_running().await?;
         body["status"] = off_worker_thread(move || {
             let _held = (ticket, permit);
             let mut assumed = Assumptions::new(&scheduler);
@@ -325,16 +345,7 @@ impl Simulations {
         user: &UserInfo,
         mut assumed: Assumptions,
     ) -> Result<PlacementSimulationStatus, StatusError> {
-        let effects =
-            run::simulate(scheduler, &mut assumed, SIMULATION).map_err(
-                |failure| match failure {
-                    Failure::TooLarge(why) => invalid(&[FieldError::forbidden(
-                        "spec",
-                        &format!("the simulation is too large: {why}"),
-                    )]),
-                    Failure::Error(error) => error,
-                },
-            )?;
+        let effects = run::simulate(scheduler, &mut assumed, SIMULATION)?;
         let short = |effect: &SimulatedWorkload| effect.unplaced_replicas > 0;
         let all_short = effects.iter().filter(|(_, effect)| short(effect)).count();
         let workloads = self.visible(scheduler, user, effects);
@@ -411,6 +422,18 @@ fn get<'a>(resource: &'a Resource, namespace: Option<&'a str>, name: &'a str) ->
         resource: resource.plural(),
         namespace: namespace.unwrap_or_default(),
         name,
+    }
+}
+
+impl From<Failure> for StatusError {
+    fn from(failure: Failure) -> Self {
+        match failure {
+            Failure::TooLarge(why) => invalid(&[FieldError::forbidden(
+                "spec",
+                &format!("the simulation is too large: {why}"),
+            )]),
+            Failure::Error(error) => error,
+        }
     }
 }
 

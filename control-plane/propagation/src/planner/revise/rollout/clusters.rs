@@ -4,7 +4,7 @@ use evenkeel_shared::rollout::{
     ClusterRolloutState as State, ClusterRolloutStatus, RolloutPhase, StagedRolloutStatus,
 };
 use evenkeel_stages::{
-    clock,
+    checks,
     strategy::{Stage, Strategy},
 };
 
@@ -144,11 +144,11 @@ fn follow_stage(
         _ => cluster.revision == before.revision && !is_rolled_back,
     };
     if is_watched {
-        let left = clock::advance(
+        let left = checks::advance(
             cluster,
             (&participant.health, participant.generation),
-            soak,
-            strategy.progress_deadline,
+            &participant.verdict,
+            (soak, strategy.progress_deadline),
             draft.now,
         );
         draft.requeue_within(left.into_iter().chain(participant.untrusted_for).min());

@@ -7,7 +7,10 @@ use evenkeel_shared::{
     rollout::{ClusterRolloutState as State, StagedRolloutStatus},
     work::Work,
 };
-use evenkeel_stages::clock::Health;
+use evenkeel_stages::{
+    checks::{self, Verdict},
+    clock::Health,
+};
 
 use super::{
     neighbours,
@@ -16,7 +19,7 @@ use super::{
 use crate::{
     binding,
     planner::{
-        input::{Snapshot, failover::RecentlyReady, rollouts::Dependency},
+        input::{Snapshot, failover::RecentlyReady, order::Prerequisite, rollouts::Dependency},
         observe::{Facts, copy::CopyView, reports, state::ObservedState, tasks::awaits_purge},
         revise::{Keep, Revision, baseline, paused::is_paused, selection::Selector},
     },
@@ -36,7 +39,7 @@ pub(super) struct Participant<'a> {
     pub has_applied: bool,
     /// Whether the cluster's Work has its revision.
     pub has_work: bool,
-    /// Whether a quota or a restriction keeps the revision, or a dependency of it, out of the cluster's Works.
+    /// Whether a quota, a restriction or a `dependsOn` keeps the revision, or a dependency of it, out of the cluster's Works.
     pub is_held: bool,
     /// Whether a dependency of the revision waits for the rollout of another workload.
     pub is_blocked: bool,
@@ -44,6 +47,8 @@ pub(super) struct Participant<'a> {
     /// if the Work is about to change.
     pub generation: Option<i64>,
     pub health: Health,
+    /// What the checks of its stage say about the running revision.
+    pub verdict: Verdict,
     /// Why the cluster is not healthy with its revision by its last report, even if that does not count yet.
     pub problem: Option<String>,
 }
@@ -124,7 +129,8 @@ impl<'a> Member<'_, 'a> {
         let lacks_dependency = self.awaited.filter(|(_, work)| work.is_none());
         let is_limited = (self.is_held
             && !changes_shared_dependency(self.selector, self.status, name))
-            || snapshot.restrictions.forbidding(view, spec).is_some();
+            || snapshot.restrictions.forbidding(view, spec).is_some()
+            || self.prerequisite().is_some();
         let untrusted_for = snapshot.recently_ready.remaining_seconds(name);
         let reported =
             (self.wait()).map_or_else(|| self.health(), |why| Health::Waiting(why.to_string()));
@@ -146,6 +152,7 @@ impl<'a> Member<'_, 'a> {
                         .saturating_add(observed.copy(name)?.generation),
                 )
             }),
+            verdict: self.verdict(),
             problem: reported.problem().map(str::to_owned),
             health: match reported {
                 Health::Healthy | Health::Unhealthy(_) if untrusted_for.is_some() => {
@@ -154,6 +161,25 @@ impl<'a> Member<'_, 'a> {
                 _ => reported,
             },
         }
+    }
+
+    /// Returns the policy that keeps the revision, or a dependency of it, out of the cluster.
+    fn prerequisite(&self) -> Option<&'a Prerequisite> {
+        self.facts.inputs.order.prerequisites.get(&self.view.name)
+    }
+
+    /// Checks judge pods, so the other objects of a policy pass without them.
+    fn verdict(&self) -> Verdict {
+        let is_judged = self.status.is_running() && binding::runs_pods(&self.selector.binding.spec);
+        let strategy = self.selector.own().strategy.as_ref().filter(|_| is_judged);
+        let all = strategy.map_or(&[][..], |strategy| strategy.stage_of(self.view).checks());
+        let subject = (self.view.name.as_str(), self.status.revision);
+        checks::judge(
+            all,
+            &self.facts.inputs.gates.checks,
+            subject,
+            self.facts.now,
+        )
     }
 
     /// Returns whether the cluster has a new revision, whose pods do not run for a cause that is older.
@@ -193,6 +219,9 @@ impl<'a> Member<'_, 'a> {
         ];
         if let Some((_, why)) = waits.into_iter().find(|(applies, _)| *applies) {
             return Some(why);
+        }
+        if let Some(prerequisite) = self.prerequisite() {
+            return Some(Remark::Prerequisite(prerequisite));
         }
         // A restriction would keep any revision out, and its dependencies too.
         let forbidding = snapshot

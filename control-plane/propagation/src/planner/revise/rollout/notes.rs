@@ -8,6 +8,8 @@ use evenkeel_stages::strategy::Stage;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
+use crate::planner::input::order::Prerequisite;
+
 /// A step that a rollout's latest revision has taken, or what it waits for. A plain `String` is the name of a stage.
 #[derive(Clone)]
 pub(crate) enum Note {
@@ -47,6 +49,14 @@ pub(crate) enum Note {
     AwaitsReturn(String),
     AwaitsHealth(Vec<Named>),
     AwaitsReports(Vec<Named>),
+    AwaitsPreflight(Vec<Named>),
+    PreflightRejected(Vec<Named>),
+    /// The first stage opens although these clusters have not accepted the dry run.
+    PreflightIncomplete(Vec<Named>),
+    /// A check has no data about these clusters.
+    AwaitsData(Vec<Named>),
+    /// The soak of these clusters is over, and a check has yet to pass.
+    AwaitsMeasurement(Vec<Named>),
     AwaitsSoak(Option<Timestamp>),
     AwaitsNeighbour(Neighbour),
     /// The rollout has ended, and these clusters are behind.
@@ -120,6 +130,7 @@ pub(crate) enum Remark<'a> {
     NoNode,
     /// The PlacementRestriction of this name forbids the cluster.
     Forbidden(&'a str),
+    Prerequisite(&'a Prerequisite),
     /// The Work has the revision if it is given.
     Unhealthy(Option<&'a Work>),
     AilingBefore(&'a Work),

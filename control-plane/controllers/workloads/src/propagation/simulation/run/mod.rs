@@ -145,6 +145,31 @@ pub(super) fn simulate(
     if assumed.affected.is_empty() && assumed.unblocked.is_empty() {
         return Ok(Vec::new());
     }
+    let simulated = run(scheduler, assumed, limits)?.simulated.into_iter();
+    Ok(simulated
+        .filter_map(|(key, one)| Some((key, one.effect?)))
+        .collect())
+}
+
+/// Returns the inputs with the assumed objects, and the binding that each affected template would have.
+pub(super) fn bindings(
+    scheduler: &Scheduler,
+    assumed: &mut Assumptions,
+    limits: Limits,
+) -> Result<(Inputs, BTreeMap<TemplateKey, ResourceBinding>), Failure> {
+    let Run {
+        inputs, simulated, ..
+    } = run(scheduler, assumed, limits)?;
+    Ok((
+        inputs,
+        simulated
+            .into_iter()
+            .filter_map(|(key, one)| Some((key, one.binding?)))
+            .collect(),
+    ))
+}
+
+fn run(scheduler: &Scheduler, assumed: &mut Assumptions, limits: Limits) -> Result<Run, Failure> {
     let has_class = assumed
         .overlay
         .objects
@@ -203,11 +228,7 @@ pub(super) fn simulate(
             .values_mut()
             .for_each(Simulated::count_only_losses);
     }
-    Ok(run
-        .simulated
-        .into_iter()
-        .filter_map(|(key, simulated)| Some((key, simulated.effect?)))
-        .collect())
+    Ok(run)
 }
 
 fn simulator(scheduler: &Scheduler, assumed: &Assumptions) -> Simulator<TemplateKey> {

@@ -111,7 +111,7 @@ impl Run {
                     preemptors,
                     ..context.moves.preemption
                 },
-
+                order: context.moves.order,
                 assumes_pods_have_nodes: self.have_nodes,
                 ..MoveInputs::default()
             },

@@ -12,6 +12,7 @@
 
 mod leaving;
 mod opening;
+mod preflight;
 
 use evenkeel_placement::fleet::ClusterView;
 use evenkeel_shared::{
@@ -21,6 +22,7 @@ use evenkeel_shared::{
     well_known,
 };
 use evenkeel_stages::{
+    checks::Verdict,
     clock::soak_end,
     sequence::{self, Demand, Staged, Wait},
     strategy::{Stage, Strategy},
@@ -107,7 +109,7 @@ pub(super) fn advance(
     } else if revision.holds_content && progress.draft.status.stages.is_empty() {
         // The other objects of the release would go ahead of its pods.
         progress.draft.state = Some(Note::AwaitsQuota);
-    } else {
+    } else if !progress.awaits_preflight() {
         progress.run();
     }
 }
@@ -216,6 +218,10 @@ impl Progress<'_> {
                     Note::AwaitsApproval(stage.name.clone())
                 }
                 Wait::Window => Note::AwaitsWindow(stage.clone(), now),
+                Wait::Clusters(why @ Note::AwaitsData(_)) => {
+                    self.draft.obstacle = Some(WorkloadState::RolloutPaused);
+                    why
+                }
                 Wait::Clusters(why) => why,
             });
             return self.draft.status.stage.clone_from(&stage.name);
@@ -342,6 +348,13 @@ impl Progress<'_> {
             self.provers(stage)
                 .filter(move |cluster| is(cluster, &state))
         };
+        let lacks_data = |cluster: &&ClusterRolloutStatus| {
+            (self.participants.get(cluster.name.as_str()))
+                .is_some_and(|one| matches!(one.verdict, Verdict::NoData(_)))
+        };
+        if let Some(clusters) = named(in_state(State::Soaking).filter(lacks_data)) {
+            return Some(Note::AwaitsData(clusters));
+        }
         let is_blocked = in_state(State::Pending).next().is_some();
         let updating = self
             .updating(stage)
@@ -356,6 +369,9 @@ impl Progress<'_> {
         let end = in_state(State::Soaking)
             .map(|cluster| soak_end(cluster, stage.soak))
             .max()?;
+        if end.is_some_and(|end| end <= self.draft.now) {
+            return named(in_state(State::Soaking)).map(Note::AwaitsMeasurement);
+        }
         Some(Note::AwaitsSoak(end))
     }
 }
@@ -449,6 +465,7 @@ impl Staged for Progress<'_> {
     fn on_open(&mut self, stage: &Stage) {
         let (name, mut stages) = (&stage.name, self.strategy.stages.iter());
         self.warn_of_left_out(stages.position(|one| one.name == *name).unwrap_or(0));
+        self.warn_of_unchecked();
         let approver = self.approver(stage).map(str::to_owned);
         self.draft.notes.push(Note::Entered {
             stage: name.clone(),

@@ -1,0 +1,58 @@
+//! Answers the gates controller's questions about templates.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use evenkeel_control_plane_common::{
+    cache::{fleet::Fleet, rollouts::TemplateId},
+    clock,
+};
+use evenkeel_propagation::{
+    binding,
+    gates::{self, Manifests},
+};
+use evenkeel_shared::binding::ObjectReference;
+
+use super::Scheduler;
+
+impl Scheduler {
+    pub(crate) fn fleet(&self) -> &Arc<Fleet> {
+        &self.inputs.fleet
+    }
+
+    /// Returns whether a template runs pods, or may as far as is known.
+    pub(crate) fn runs_pods(&self, template: &ObjectReference) -> bool {
+        let found = self.inputs.binding_of(&TemplateId::of(template));
+        found
+            .ok()
+            .flatten()
+            .is_none_or(|one| binding::runs_pods(&one.spec))
+    }
+
+    /// Returns the manifests that a revision would change in some clusters. It has none while the template cannot be read.
+    pub(crate) fn manifests_of_revision(
+        &self,
+        template: &ObjectReference,
+        revision: i64,
+        clusters: &[String],
+    ) -> BTreeMap<String, Manifests> {
+        let read = || {
+            let key = (self.inputs.keys_of([TemplateId::of(template)]).pop())
+                .filter(|_| self.is_synced())?;
+            let subject = self
+                .inputs
+                .subject(&self.inputs.kind_of(&key)?, &key)
+                .ok()?;
+            let (mut snapshot, _) = self.inputs.snapshot(&subject).ok()?;
+            self.inputs
+                .follow_dependencies(&key, &mut snapshot, &self.queue)
+                .ok()?;
+            Some(gates::manifests_of_revision(
+                &snapshot,
+                revision,
+                clusters,
+                clock::now(),
+            ))
+        };
+        read().unwrap_or_default()
+    }
+}

@@ -1,0 +1,143 @@
+//! Renders what the objects of a Preflight would send to each cluster.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use evenkeel_api::{auth::UserInfo, loopback::Client, status::StatusError};
+use evenkeel_control_plane_common::{clock, permission::Permission};
+use evenkeel_propagation::gates::{self, Manifests, Undeliverable};
+use evenkeel_runtime::off_worker_thread;
+use evenkeel_store::Key;
+use serde::Deserialize as _;
+use serde_json::Value;
+
+use super::{Assumptions, SIMULATION, Simulations, assumptions, get, run};
+use crate::propagation::inputs::{overridden::OverridePolicy, policy_cache::CachedPolicy as _};
+
+/// The most dry runs of one request.
+const MAX_MANIFESTS: usize = 5000;
+
+/// One template in one cluster. The cluster is empty if the object would reach none.
+pub struct Rendered {
+    pub object: String,
+    pub cluster: String,
+    pub manifests: Manifests,
+}
+
+impl Rendered {
+    fn nowhere(object: String, why: &str) -> Self {
+        Self {
+            object,
+            cluster: String::new(),
+            manifests: Err(Undeliverable::Forbidden(why.to_owned())),
+        }
+    }
+}
+
+impl Simulations {
+    /// Returns the manifests of the templates that some objects are or affect. The user has to be allowed to apply the objects, and sees
+    /// only the templates that they may read. The first value counts against the user's limit until it is dropped.
+    pub async fn render(
+        &self,
+        client: &Client,
+        user: &UserInfo,
+        objects: Vec<Value>,
+    ) -> Result<(impl Send + use<>, Vec<Rendered>), StatusError> {
+        let (ticket, table) = (self.admit_user(user)?, client.server().registry().table());
+        let (mut rendered, mut completed) = (Vec::new(), Vec::new());
+        for object in objects {
+            let text = |pointer| {
+                object
+                    .pointer(pointer)
+                    .and_then(Value::as_str)
+                    .unwrap_or_default()
+            };
+            let title = format!("{} {}", text("/kind"), text("/metadata/name"));
+            match (table.kinds.iter())
+                .find(|one| one.kind == text("/kind") && one.api_version() == text("/apiVersion"))
+            {
+                None => rendered.push(Rendered::nowhere(
+                    title,
+                    "the control plane does not serve its kind yet",
+                )),
+                Some(kind) if !assumptions::is_supported(kind) || kind.kind == "Cluster" => {}
+                Some(_) => completed.push(self.complete_anew(client, user, &title, object).await?),
+            }
+        }
+        for (kind, object) in &completed {
+            let text = |field: &str| object["metadata"][field].as_str();
+            let key = Key::new(
+                kind.resource(),
+                text("namespace"),
+                text("name").unwrap_or_default(),
+            );
+            let reading = get(&key.resource, key.namespace(), key.name());
+            let writing = match client.server().store().get(&key) {
+                Some(_) => Permission {
+                    verb: "patch",
+                    ..reading
+                },
+                None => Permission {
+                    verb: "create",
+                    name: "",
+                    ..reading
+                },
+            };
+            (writing.require(&self.0.authorizers, user))
+                .map_err(|why| StatusError::forbidden(kind.group, kind.plural, key.name(), &why))?;
+        }
+        let (permit, scheduler) = self.start_running().await?;
+        off_worker_thread(|| {
+            let (_held, mut assumed) = (permit, Assumptions::new(&scheduler));
+            for (kind, object) in completed {
+                if OverridePolicy::resources().contains(&kind.resource()) {
+                    let namespace = object["metadata"]["namespace"].as_str().unwrap_or_default();
+                    let selectors =
+                        Vec::deserialize(&object["spec"]["resourceSelectors"]).unwrap_or_default();
+                    let mut bound = scheduler.inputs.index.bound();
+                    bound.retain(|key| {
+                        selectors.is_empty()
+                            && (namespace.is_empty() || key.namespace() == Some(namespace))
+                    });
+                    assumed.affected.extend(
+                        bound
+                            .into_iter()
+                            .chain(scheduler.inputs.selected_by(namespace, &selectors)),
+                    );
+                }
+                assumed.assume(&scheduler, &kind, object)?;
+            }
+            let given: BTreeSet<_> = assumed.overlay.objects.keys().cloned().collect();
+            let mut wanted = assumed.affected.clone();
+            wanted.retain(|key| self.may_get(user, &key.resource, key.namespace(), key.name()));
+            let (inputs, bindings) = run::bindings(&scheduler, &mut assumed, SIMULATION)?;
+            for key in wanted {
+                let kind: Arc<_> = inputs.served(&key.resource)?;
+                let (object, subject) = (
+                    format!("{} {}", kind.kind, key.name()),
+                    inputs.subject(&kind, &key)?,
+                );
+                let snapshot = inputs.snapshot(&subject)?.0;
+                let all = (bindings.get(&key).or(snapshot.binding.as_ref()))
+                    .map(|one| gates::manifests_of_template(&snapshot, one, clock::now()));
+                let all = all.unwrap_or_default();
+                if all.is_empty() && given.contains(&key) && kind.kind != "Namespace" {
+                    rendered.push(Rendered::nowhere(
+                        object.clone(),
+                        "no policy places it in a cluster",
+                    ));
+                }
+                rendered.extend(all.into_iter().map(|(cluster, manifests)| Rendered {
+                    object: object.clone(),
+                    cluster,
+                    manifests,
+                }));
+                if rendered.len() > MAX_MANIFESTS {
+                    return Err(StatusError::bad_request(format!(
+                        "spec.apply: the objects lead to more than {MAX_MANIFESTS} dry runs; send fewer"
+                    )));
+                }
+            }
+            Ok((ticket, rendered))
+        })
+    }
+}

@@ -1,0 +1,44 @@
+//! Words what a template waits for because of its policy's `dependsOn`.
+
+use std::{collections::BTreeMap, fmt};
+
+use evenkeel_shared::state::WorkloadState;
+
+use crate::{
+    planner::input::order::{Prerequisite, Unmet},
+    status::listed,
+};
+
+impl fmt::Display for Prerequisite {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self {
+            policy,
+            object,
+            why,
+        } = self;
+        write!(f, "waits for the policy {policy}, ")?;
+        match why {
+            Unmet::NoPolicy => write!(f, "which does not exist"),
+            Unmet::NoObject => write!(f, "which places nothing there"),
+            Unmet::NotPlaced => write!(f, "which does not place {object} there"),
+            Unmet::NotCurrent => write!(f, "of which {object} is not current there"),
+            Unmet::NotHealthy => write!(f, "of which {object} is not healthy there"),
+        }
+    }
+}
+
+/// Returns the state of a template whose content waits in some clusters. It names the most lasting cause.
+pub(super) fn state(
+    kind: &str,
+    waits: &BTreeMap<String, Prerequisite>,
+) -> Option<(WorkloadState, String)> {
+    let first = waits.values().min_by_key(|one| one.why)?;
+    let clusters = waits.iter().filter(|(_, one)| *one == first);
+    let clusters = listed(clusters.map(|(name, _)| name.as_str()).collect::<Vec<_>>());
+    let state = if first.why <= Unmet::NotPlaced {
+        WorkloadState::RolloutPaused
+    } else {
+        WorkloadState::RollingOut
+    };
+    Some((state, format!("In {clusters} the {kind} {first}.")))
+}

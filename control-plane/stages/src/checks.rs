@@ -1,0 +1,352 @@
+//! Judges a soaking cluster by the measurements of its stage's checks.
+//!
+//! 1. A check is measured once in each `interval`, for the first time one interval into the soak.
+//! 2. A cluster fails when a check has more failed measurements than its `failureLimit`.
+//! 3. The soak stands still while a check has no data.
+//! 4. The soak ends only when the last measurement of each check is recent and has passed.
+
+use evenkeel_shared::{
+    condition::whole_second,
+    gates::{
+        checks::{
+            CheckStatus, DEFAULT_INTERVAL, Measurement, MeasurementResult as Outcome, MetricCheck,
+        },
+        shortened,
+    },
+    names::fnv1a_64,
+    rollout::{self, ClusterRolloutState as State, ClusterRolloutStatus},
+};
+use jiff::Timestamp;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+
+use crate::clock::{self, Health};
+
+/// The seconds beyond its interval for which a measurement is recent. The next one may be under way.
+const RECENT_SECONDS: i64 = 30;
+/// The most measurements that a status lists: of one check in one cluster, and of all together.
+const MAX_MEASUREMENTS: (usize, usize) = (20, 400);
+/// The records of clusters that no longer soak are dropped above this number.
+const MAX_RECORDS: usize = 100;
+/// A soak that does not end.
+const ENDLESS: i64 = i64::MAX / 2;
+
+/// A check of a stage.
+#[derive(Clone, Debug)]
+pub struct Check {
+    pub spec: MetricCheck,
+    /// The interval in seconds.
+    pub interval: i64,
+    digest: String,
+}
+
+/// What the checks say about one cluster. The later variant counts for several checks.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Verdict {
+    Passed,
+    /// A check has no recent measurement that has passed.
+    Undecided,
+    /// A check has no data, for this reason.
+    NoData(String),
+    Failed(String),
+}
+
+/// A cluster with the revision that is measured in it.
+pub type Subject<'a> = (&'a str, i64);
+
+fn seconds_of(measurement: &Measurement) -> i64 {
+    measurement
+        .time
+        .as_ref()
+        .map_or(0, |time| time.0.as_second())
+}
+
+/// Rounds a value to six significant digits.
+fn rounded(value: f64) -> f64 {
+    format!("{value:.5e}").parse().unwrap_or(value)
+}
+
+impl Check {
+    pub(crate) fn new(spec: MetricCheck) -> Self {
+        let identity =
+            serde_json::json!([spec.provider, spec.query, spec.min, spec.max]).to_string();
+        let interval = rollout::seconds(&spec.interval).or(rollout::seconds(DEFAULT_INTERVAL));
+        Self {
+            interval: interval.unwrap_or(0).max(1),
+            digest: format!("{:016x}", fnv1a_64(identity.as_bytes())),
+            spec,
+        }
+    }
+
+    fn record_in<'a>(
+        &self,
+        records: &'a [CheckStatus],
+        (cluster, revision): Subject<'_>,
+    ) -> Option<&'a CheckStatus> {
+        records.iter().find(|one| {
+            one.cluster == cluster
+                && one.name == self.spec.name
+                && one.revision == revision
+                && one.digest == self.digest
+        })
+    }
+
+    /// Returns the seconds until the next measurement of a cluster that has been soaking `since`. There is none before the soak has run.
+    pub fn due_in(
+        &self,
+        records: &[CheckStatus],
+        subject: Subject<'_>,
+        since: Option<Timestamp>,
+        now: Timestamp,
+    ) -> Option<i64> {
+        let last = (self.record_in(records, subject)).and_then(|record| record.measurements.last());
+        let elapsed = now.as_second() - last.map(seconds_of).or(since.map(Timestamp::as_second))?;
+        // A time in the future means that the clock was set back.
+        Some(if elapsed < 0 {
+            0
+        } else {
+            (self.interval - elapsed).max(0)
+        })
+    }
+
+    /// Adds the answer of a provider to the records. An error says why there is no value.
+    pub fn record(
+        &self,
+        records: &mut Vec<CheckStatus>,
+        subject: Subject<'_>,
+        answer: Result<&str, &str>,
+        now: Timestamp,
+    ) {
+        let MetricCheck { name, min, max, .. } = &self.spec;
+        let mut record =
+            (self.record_in(records, subject).cloned()).unwrap_or_else(|| CheckStatus {
+                name: name.clone(),
+                cluster: subject.0.to_owned(),
+                revision: subject.1,
+                digest: self.digest.clone(),
+                min: *min,
+                max: *max,
+                ..CheckStatus::default()
+            });
+        let number = answer.and_then(|text| {
+            let number = text.parse::<f64>().ok().filter(|number| !number.is_nan());
+            number.ok_or("the value is NaN, as after a division of zero by zero")
+        });
+        let value = number
+            .map(|number| format!("{:?}", rounded(number)))
+            .unwrap_or_default();
+        let value = value.trim_end_matches(".0");
+        let (result, message) = match (number, min, max) {
+            (Err(why), ..) => (Outcome::NoData, shortened(why)),
+            (Ok(number), Some(min), _) if number < *min => {
+                (Outcome::Failed, format!("{value} is below {min}"))
+            }
+            (Ok(number), _, Some(max)) if number > *max => {
+                (Outcome::Failed, format!("{value} is above {max}"))
+            }
+            _ => (Outcome::Passed, String::new()),
+        };
+        record.failures += i32::from(result == Outcome::Failed);
+        record.message = message;
+        record.measurements.push(Measurement {
+            time: Some(Time(whole_second(now))),
+            value: value.to_owned(),
+            result: Some(result),
+        });
+        match (records.iter_mut()).find(|one| one.cluster == record.cluster && one.name == *name) {
+            Some(known) => *known = record,
+            None => records.push(record),
+        }
+    }
+
+    fn judge(&self, records: &[CheckStatus], subject: Subject<'_>, now: Timestamp) -> Verdict {
+        let Some((record, last)) = (self.record_in(records, subject))
+            .and_then(|record| Some((record, record.measurements.last()?)))
+        else {
+            return Verdict::Undecided;
+        };
+        let (name, why) = (&record.name, &record.message);
+        let is_recent =
+            now.as_second() - seconds_of(last) <= self.interval.saturating_add(RECENT_SECONDS);
+        match (&last.result, record.failures) {
+            (Some(Outcome::Failed), 1) if self.spec.failure_limit < 1 => {
+                Verdict::Failed(format!("the check {name} has failed: {why}"))
+            }
+            (_, failures) if failures > self.spec.failure_limit => {
+                let why = if last.result == Some(Outcome::Failed) {
+                    format!(": {why}")
+                } else {
+                    String::new()
+                };
+                Verdict::Failed(format!("the check {name} has failed {failures} times{why}"))
+            }
+            (Some(Outcome::NoData), _) => {
+                Verdict::NoData(format!("the check {name} has no data: {why}"))
+            }
+            (Some(Outcome::Passed), _) if is_recent => Verdict::Passed,
+            _ => Verdict::Undecided,
+        }
+    }
+}
+
+/// Returns what some checks say about a cluster.
+pub fn judge(
+    checks: &[Check],
+    records: &[CheckStatus],
+    subject: Subject<'_>,
+    now: Timestamp,
+) -> Verdict {
+    let verdicts = checks
+        .iter()
+        .map(|check| check.judge(records, subject, now));
+    verdicts.max().unwrap_or(Verdict::Passed)
+}
+
+/// Keeps the records within the size of an object. Those of the clusters that `have_passed` go first.
+pub fn trim(records: &mut Vec<CheckStatus>, have_passed: impl Fn(&str) -> bool) {
+    let mut excess = records.len().saturating_sub(MAX_RECORDS);
+    records.retain(|record| {
+        let goes = excess > 0 && have_passed(&record.cluster);
+        excess -= usize::from(goes);
+        !goes
+    });
+    let kept = (MAX_MEASUREMENTS.1 / records.len().max(1)).clamp(1, MAX_MEASUREMENTS.0);
+    for CheckStatus { measurements, .. } in records {
+        measurements.drain(..measurements.len().saturating_sub(kept));
+    }
+}
+
+/// Like [`clock::advance`], for a cluster whose checks have this verdict.
+pub fn advance(
+    cluster: &mut ClusterRolloutStatus,
+    (health, generation): (&Health, Option<i64>),
+    verdict: &Verdict,
+    (soak, deadline): (i64, i64),
+    now: Timestamp,
+) -> Option<i64> {
+    let is_soaking = |cluster: &ClusterRolloutStatus| cluster.state == Some(State::Soaking);
+    match verdict {
+        Verdict::Passed => clock::advance(cluster, (health, generation), soak, deadline, now),
+        Verdict::Failed(why) => {
+            (cluster.state, cluster.since, cluster.message) =
+                (Some(State::Failed), None, why.clone());
+            None
+        }
+        Verdict::NoData(why) if is_soaking(cluster) && *health == Health::Healthy => {
+            clock::advance(
+                cluster,
+                (&Health::Waiting(why.clone()), generation),
+                soak,
+                deadline,
+                now,
+            )
+        }
+        Verdict::NoData(_) | Verdict::Undecided => {
+            let left = clock::advance(cluster, (health, generation), ENDLESS, deadline, now)?;
+            Some(if is_soaking(cluster) {
+                left - (ENDLESS - soak.min(ENDLESS))
+            } else {
+                left
+            })
+            .filter(|left| *left > 0)
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SUBJECT: Subject<'static> = ("paris", 2);
+
+    fn check(max: f64) -> Check {
+        Check::new(MetricCheck {
+            name: "errors".to_owned(),
+            max: Some(max),
+            interval: "10s".to_owned(),
+            failure_limit: 1,
+            ..MetricCheck::default()
+        })
+    }
+
+    fn at(second: i64) -> Timestamp {
+        Timestamp::from_second(second).unwrap()
+    }
+
+    /// Soaks a healthy cluster for 30 s with one answer in each interval, and returns its state and when it reached that.
+    fn soak(answers: &[Result<&str, &str>]) -> (State, i64) {
+        let (checks, mut records, mut answers) = ([check(0.05)], Vec::new(), answers.iter());
+        let mut cluster = ClusterRolloutStatus::default();
+        for second in 0..200 {
+            let since = cluster.since.as_ref().map(|since| since.0);
+            if checks[0].due_in(&records, SUBJECT, since, at(second)) == Some(0)
+                && let Some(answer) = answers.next()
+            {
+                checks[0].record(&mut records, SUBJECT, *answer, at(second));
+            }
+            let verdict = judge(&checks, &records, SUBJECT, at(second));
+            advance(
+                &mut cluster,
+                (&Health::Healthy, None),
+                &verdict,
+                (30, 60),
+                at(second),
+            );
+            if cluster.state != Some(State::Soaking) {
+                return (cluster.state.unwrap(), second);
+            }
+        }
+        (State::Soaking, 200)
+    }
+
+    #[test]
+    fn measurements_decide_a_soak() {
+        let (good, bad, none) = (Ok("0.05"), Ok("+Inf"), Err("no series"));
+        for (answers, expected) in [
+            (vec![good, good, good], (State::Updated, 30)),
+            (vec![good, good, bad, good], (State::Updated, 40)),
+            (vec![bad, good, bad], (State::Failed, 30)),
+            (
+                vec![good, none, Ok("NaN"), good, good],
+                (State::Updated, 50),
+            ),
+            (vec![none; 30], (State::Soaking, 200)),
+            (vec![], (State::Soaking, 200)),
+        ] {
+            assert_eq!(soak(&answers), expected, "{answers:?}");
+        }
+    }
+
+    #[test]
+    fn only_recent_measurements_of_the_same_check_and_revision_count() {
+        let mut records = Vec::new();
+        check(1.0).record(&mut records, SUBJECT, Ok("0.123456789"), at(0));
+        assert_eq!(records[0].measurements[0].value, "0.123457");
+        let verdict = |max, subject, second| judge(&[check(max)], &records, subject, at(second));
+        assert_eq!(verdict(1.0, SUBJECT, 40), Verdict::Passed);
+        for (max, subject, second) in [
+            (1.0, SUBJECT, 41),
+            (2.0, SUBJECT, 0),
+            (1.0, ("paris", 3), 0),
+            (1.0, ("ohio", 2), 0),
+        ] {
+            assert_eq!(verdict(max, subject, second), Verdict::Undecided);
+        }
+    }
+
+    #[test]
+    fn a_wide_rollout_keeps_its_failures_and_few_measurements() {
+        let mut records = Vec::new();
+        for second in 0..3 {
+            for cluster in 0..600 {
+                check(1.0).record(&mut records, (&cluster.to_string(), 2), Ok("2"), at(second));
+            }
+        }
+        trim(&mut records, |cluster| cluster.len() < 3);
+        assert_eq!(records.len(), 500);
+        assert!(
+            records
+                .iter()
+                .all(|one| (one.failures, one.measurements.len()) == (3, 1))
+        );
+    }
+}

@@ -1,0 +1,118 @@
+//! The policy `web`, which depends on the policy `db`.
+
+use crate::fleet::*;
+
+const DB: &str = "apps/v1/deployments/db";
+const AFTER_DB: &str = "dependsOn: [{name: db}]";
+
+fn db(image: &str) -> String {
+    workload(
+        "Deployment",
+        "db",
+        "replicas: 1",
+        &format!("containers: [{{name: app, image: '{image}'}}]"),
+    )
+}
+
+async fn start(fleet: &Fleet, placement: &str) {
+    let hub = &fleet.hub;
+    hub.apply(&own_policy("db", placement, "")).await;
+    hub.apply(&own_policy("web", placement, AFTER_DB)).await;
+    hub.apply(&db("db")).await;
+    hub.apply(&deployment("replicas: 2", APP)).await;
+    hub.wait_for_available("web", 2).await;
+}
+
+#[test]
+fn a_dependent_waits_for_its_dependency_and_says_why() {
+    case(2, &[], async |fleet| {
+        let (hub, web) = (&fleet.hub, binding("web-deployment"));
+        hub.apply(&own_policy("web", "", AFTER_DB)).await;
+        hub.apply(&deployment("replicas: 1", APP)).await;
+        hub.wait_for_text(&web, "waits for the policy db, which does not exist")
+            .await;
+        hub.apply(&own_policy("db", IN_M1, "")).await;
+        hub.apply(&db("missing")).await;
+        hub.wait_for_text(&web, "In m2 the Deployment waits for the policy db, which does not place Deployment db there").await;
+        fleet.m[0].assert_stays(WEB, "", Value::Null).await;
+        hub.apply(&db("db")).await;
+        fleet.m[0].wait_for_object(WEB).await;
+        fleet.m[1].assert_stays(WEB, "", Value::Null).await;
+    });
+}
+
+#[test]
+fn an_unhealthy_dependency_holds_an_update_but_no_scaling_or_rollback() {
+    case(1, &[], async |fleet| {
+        let (hub, member) = (&fleet.hub, &fleet.m[0]);
+        start(&fleet, "").await;
+        hub.set_image("web", "second").await;
+        member.wait_for_value(WEB, IMAGE, "second").await;
+        hub.apply(&db("missing")).await;
+        hub.set_image("web", "third").await;
+        hub.scale(WEB, 1).await;
+        member.wait_for_value(WEB, "/spec/replicas", 1).await;
+        member.assert_stays(WEB, IMAGE, "second").await;
+        hub.wait_for_text(
+            &binding("web-deployment"),
+            "Deployment db is not healthy there",
+        )
+        .await;
+        hub.set_image("web", "app").await;
+        member.wait_for_value(WEB, IMAGE, "app").await;
+    });
+}
+
+#[test]
+fn a_move_brings_the_dependency_first_and_takes_it_away_last() {
+    for is_failover in [false, true] {
+        case(
+            2,
+            &["--failover", "--failover-toleration=10s"],
+            async |fleet| {
+                let (hub, old, new) = (&fleet.hub, &fleet.m[0], &fleet.m[1]);
+                hub.cordon(M2).await;
+                start(&fleet, ONE_CLUSTER).await;
+                hub.apply(&db("db:v1-slow")).await;
+                hub.wait_for_pods("db").await;
+                hub.uncordon(M2).await;
+                if is_failover {
+                    fleet.disconnect(0);
+                } else {
+                    hub.drain(M1).await;
+                }
+                new.wait_for_object(WEB).await;
+                assert_eq!(new.field(DB, "/status/availableReplicas").await, 1);
+                if !is_failover {
+                    old.wait_for_deletion(DB).await;
+                    assert_eq!(old.get(WEB).await, Value::Null);
+                }
+            },
+        );
+    }
+}
+
+#[test]
+fn objects_that_are_deleted_together_leave_in_reverse_order() {
+    case(1, &[], async |fleet| {
+        let (hub, member) = (&fleet.hub, &fleet.m[0]);
+        start(&fleet, "").await;
+        member
+            .patch(
+                WEB,
+                json!({"metadata": {"finalizers": ["example.com/slow"]}}),
+            )
+            .await;
+        let policy = |name| format!("policy.karmada.io/v1alpha1/propagationpolicies/{name}");
+        for address in [&policy("db"), DB, &policy("web"), WEB] {
+            hub.delete(address).await;
+        }
+        member
+            .assert_stays(DB, "/status/availableReplicas", 1)
+            .await;
+        member
+            .patch(WEB, json!({"metadata": {"finalizers": null}}))
+            .await;
+        member.wait_for_deletion(DB).await;
+    });
+}

@@ -1,0 +1,50 @@
+//! What a member answers without its API server: the queries of its Prometheus, and the dry runs that its admission rejects.
+
+use evenkeel_simulate::real::objects::Objects;
+use http::{StatusCode, Uri};
+use serde_json::{Value, json};
+
+use crate::{
+    history::{Cluster, gates::STRICT_CLUSTER},
+    kubelet::Pod,
+};
+
+/// Returns the answer to an agent's request, unless the API server gives it.
+pub async fn answer(
+    (cluster, objects): &(Cluster, Objects),
+    uri: &Uri,
+    body: &[u8],
+) -> Option<(StatusCode, Value)> {
+    if uri.path().ends_with("/proxy/api/v1/query") {
+        let app = uri.query()?.split("%22").nth(1)?;
+        let pods = objects
+            .list(&format!("/api/v1/pods?labelSelector=app%3D{app}"))
+            .await
+            .ok()?;
+        let serving = pods.iter().filter_map(Pod::of).filter(Pod::serves);
+        // One scrape in five is missing.
+        let latest = serving
+            .map(|pod| pod.image)
+            .max_by_key(|image| image.version)
+            .filter(|_| rand::random_ratio(4, 5));
+        let series: Vec<_> = latest
+            .iter()
+            .map(|image| json!({"value": [0, if image.errs() { "1" } else { "0" }]}))
+            .collect();
+        return Some((
+            StatusCode::OK,
+            json!({"status": "success", "data": {"resultType": "vector", "result": series}}),
+        ));
+    }
+    if *cluster != STRICT_CLUSTER
+        || !uri.path().ends_with("/pods")
+        || uri.query() != Some("dryRun=All")
+    {
+        return None;
+    }
+    let pod = Pod::of(&serde_json::from_slice(body).ok()?)?;
+    let status = json!({"kind": "Status", "status": "Failure", "code": 403, "reason": "Forbidden", "message": "the image is not signed"});
+    pod.image
+        .is_rejected()
+        .then_some((StatusCode::FORBIDDEN, status))
+}

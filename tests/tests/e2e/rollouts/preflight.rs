@@ -1,0 +1,104 @@
+//! Dry runs that the members' own admission answers.
+
+use evenkeel_tests::harness::eventually;
+use serde_json::Value;
+
+use super::{
+    IMAGE, ROLLOUT,
+    stages::{start, wait_for_rollout},
+    strategy,
+};
+use crate::e2e::{
+    delivery::fixture::{APP, Fleet, SETTLE_TIMEOUT, STAGED, WEB, binding, deployment, workload},
+    operations::{assert_has, remote},
+};
+
+const ADMISSION: &str = "/apis/admissionregistration.k8s.io/v1";
+/// Rejects the pods of the image `unsigned`, and not their Deployment.
+const SIGNED_IMAGES: &str = r#"
+{apiVersion: admissionregistration.k8s.io/v1, kind: ValidatingAdmissionPolicy, metadata: {name: $NS}, spec: {
+  matchConstraints: {resourceRules: [{apiGroups: [''], apiVersions: [v1], operations: [CREATE], resources: [pods]}]},
+  validations: [{expression: "object.spec.containers.all(one, one.image != 'unsigned')", message: the image is not signed}]}}
+---
+{apiVersion: admissionregistration.k8s.io/v1, kind: ValidatingAdmissionPolicyBinding, metadata: {name: $NS}, spec: {policyName: $NS,
+  validationActions: [Deny], matchResources: {namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: $NS}}}}}"#;
+
+async fn preflight(fleet: &Fleet, manifests: &str) -> Result<String, String> {
+    let file = fleet.control_plane.folder.write("change.yaml", manifests);
+    remote(
+        &fleet.control_plane,
+        &format!("preflight -n {} -f {}", fleet.hub.namespace, file.display()),
+    )
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn admission_in_the_last_stage_stops_a_revision_before_the_canary() {
+    let fleet = start(&[], &strategy("", "", "preflight: true")).await;
+    let (hub, canary, production) = (&fleet.hub, &fleet.m[0], &fleet.m[1]);
+    hub.apply(&deployment("replicas: 1", APP)).await;
+    fleet
+        .apply_policy("apps/v1/Deployment", "m1, m2", "", STAGED)
+        .await;
+    wait_for_rollout(&fleet).await;
+    for resource in [
+        "validatingadmissionpolicies",
+        "validatingadmissionpolicybindings",
+    ] {
+        fleet.members[1].delete_on_drop(&format!("{ADMISSION}/{resource}/{}", hub.namespace));
+    }
+    production.apply(SIGNED_IMAGES).await;
+    canary
+        .run("label namespace $NS pod-security.kubernetes.io/enforce=baseline")
+        .await;
+
+    let unsigned = deployment("replicas: 1", "containers: [{name: app, image: unsigned}]");
+    let printed = eventually("the policy is in force", SETTLE_TIMEOUT, async || {
+        preflight(&fleet, &unsigned).await.map_or_else(Ok, Err)
+    })
+    .await;
+    assert_has(
+        &printed,
+        &[
+            "in m2: its pods:",
+            "the image is not signed",
+            "1 accepted, 1 rejected, 0 unchecked.",
+        ],
+    );
+    let privileged = workload(
+        "Deployment",
+        "new",
+        "",
+        &format!("{APP}, hostNetwork: true"),
+    );
+    assert_has(
+        &preflight(&fleet, &privileged).await.unwrap_err(),
+        &["in m1", "violates PodSecurity"],
+    );
+    let accepted = preflight(&fleet, &workload("Deployment", "new", "", APP)).await;
+    assert_eq!(accepted.unwrap(), "2 accepted, 0 rejected, 0 unchecked.\n");
+    for server in [hub, canary, production] {
+        assert_eq!(server.get("apps/v1/deployments/new").await, Value::Null);
+    }
+    let request = format!(
+        "{{apiVersion: rollout.evenkeel.io/v1alpha1, kind: Preflight, metadata: {{name: p}}, spec: {{apply: [{}]}}}}",
+        unsigned.replace("{name: web}", "{name: web, namespace: $NS}")
+    );
+    let refused = hub
+        .try_with("create --as=ann --validate=false -f -", &request)
+        .await;
+    assert_has(&refused.stderr, &["ann", "deployments"]);
+
+    hub.apply(&unsigned).await;
+    hub.wait_for_value(ROLLOUT, "/status/phase", "Paused").await;
+    let why = hub
+        .wait_for_condition(&binding("web-deployment"), "Ready", "False")
+        .await;
+    assert_has(
+        &why,
+        &["preflight is rejected in m2", "the image is not signed"],
+    );
+    assert_eq!(canary.field(WEB, "/metadata/generation").await, 1);
+    hub.run("set image deployment/web app=signed").await;
+    production.wait_for_value(WEB, IMAGE, "signed").await;
+}
