@@ -162,3 +162,5 @@
 # - In those 45 s a move says that it waits for its replacement to be available, also if that is reported available.
 # - `resume --dry-run` says Update for an object that a suspension has kept from ever reaching its cluster.
 # - A simulation and a drain's plan do not foresee that a workload will wait for a policy of its `dependsOn` which its new cluster lacks.
+# - A preflight checks nothing in a namespace that a member does not have yet, accepts a pod that is larger than a whole ResourceQuota,
+#   and misses a cycle of `dependsOn` that only its files close.

@@ -73,7 +73,9 @@ stop_members() {
 # The stage "schedules" runs these tests, and the stage "test" does not.
 long=(hosted::crash::every_step_of_every_operation hosted::crash::every_step_of_creation_and_deletion hosted::load::two_thousand
     hosted::launch_templates::template_operations_survive_a_crash_at_every_step failover::schedules::invariants_hold rollout::schedules:: rollout::neighbours::
-    failover::spread::the_spread_is_restored_after_random_faults e2e::simulation::property::)
+    failover::spread::the_spread_is_restored_after_random_faults e2e::simulation::property::
+    e2e::delivery::drift_generated:: e2e::conformance::variants_of e2e::conformance::random_requests e2e::trust::random_policies::
+    e2e::capacity::accuracy::the_estimate_matches_kube_scheduler e2e::ui::scenarios::a_large_fleet e2e::linearizable::operations_through_all)
 
 # nextest FLAG…: runs the tests that are not long.
 nextest() {

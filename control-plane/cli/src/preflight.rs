@@ -63,8 +63,10 @@ fn read(path: &Path) -> Result<Vec<Value>, Box<dyn Error>> {
         evenkeel_program::text::read(path)
     };
     // The error quotes no line, because the file may have Secrets.
-    let documents: Vec<Value> = serde_saphyr::from_multiple(&text.map_err(|error| failed(&error))?)
-        .map_err(|error| {
+    let options = serde_saphyr::options! { legacy_octal_numbers: true };
+    let documents: Vec<Value> =
+        serde_saphyr::from_multiple_with_options(&text.map_err(|error| failed(&error))?, options)
+            .map_err(|error| {
             let place = error
                 .location()
                 .map(|at| format!(" in line {}, column {}", at.line(), at.column()));

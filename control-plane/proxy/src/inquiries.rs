@@ -19,6 +19,7 @@ use evenkeel_shared::{
     identity::agent_cluster,
     rollout::GROUP,
 };
+use evenkeel_store::{Key, Resource};
 use futures::{StreamExt as _, future::BoxFuture, stream};
 use serde::Deserialize as _;
 use serde_json::{Value, json};
@@ -126,6 +127,11 @@ impl Handler {
         let mut preflight = Preflight::deserialize(&body)
             .map_err(|error| StatusError::bad_request(error.to_string()))?;
         let PreflightSpec { apply } = std::mem::take(&mut preflight.spec);
+        let named = |one: &Value| [one["kind"].clone(), one["metadata"]["name"].clone()];
+        let (applied, store) = (
+            &apply.iter().map(named).collect::<Vec<_>>(),
+            client.server().store(),
+        );
         let (_ticket, rendered) = self
             .simulations
             .render(&client, &request.user, apply)
@@ -143,7 +149,23 @@ impl Handler {
                             .map_err(|error| *failure.lock() = Some(error))
                             .unwrap_or_default()
                     };
-                    let finding = dry_run(one.manifests, ask).await.pop().unwrap_or_default();
+                    let namespace = (one.manifests.iter().flatten().next()).and_then(|first| {
+                        Some(first["metadata"]["namespace"].as_str()?.to_owned())
+                    });
+                    // `propagateDeps` brings an account along that the control plane already has.
+                    let is_coming = |kind: &str, name: &str| {
+                        let account = Key::new(
+                            Resource::new("", "serviceaccounts"),
+                            namespace.as_deref(),
+                            name,
+                        );
+                        applied.contains(&[kind, name].map(Value::from))
+                            || (kind == "ServiceAccount" && store.get(&account).is_some())
+                    };
+                    let finding = dry_run(one.manifests, is_coming, ask)
+                        .await
+                        .pop()
+                        .unwrap_or_default();
                     Finding {
                         object: one.object,
                         cluster: one.cluster,

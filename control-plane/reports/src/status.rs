@@ -178,7 +178,7 @@ pub(super) fn next_step(one: &Summary, now: Timestamp) -> Option<String> {
         ),
         State::RolloutPaused => (
             "diff",
-            " shows the revision. Correct the template, or remove the cause",
+            " shows the change that waits. Remove the cause, or correct the template",
         ),
         State::Unplaced => ("why", ""),
         State::QuotaExceeded => {

@@ -18,7 +18,13 @@ const MAX_TEXT_BYTES: usize = 400;
 
 /// Cuts the text of a member or of a provider, of which a status may hold one for each cluster.
 pub fn shortened(text: &str) -> String {
-    text[..text.floor_char_boundary(MAX_TEXT_BYTES)].to_owned()
+    if text.len() <= MAX_TEXT_BYTES {
+        return text.to_owned();
+    }
+    format!(
+        "{}…",
+        &text[..text.floor_char_boundary(MAX_TEXT_BYTES - '…'.len_utf8())]
+    )
 }
 
 wire! {

@@ -116,3 +116,60 @@ fn objects_that_are_deleted_together_leave_in_reverse_order() {
         member.wait_for_deletion(DB).await;
     });
 }
+
+#[test]
+fn the_order_of_the_edits_in_a_release_does_not_matter() {
+    case(1, &[], async |fleet| {
+        start(&fleet, "").await;
+        fleet.hub.set_image("web", "second").await;
+        tokio::time::sleep(std::time::Duration::from_secs(2)).await;
+        fleet.hub.apply(&db("missing")).await;
+        fleet.m[0].assert_stays(WEB, IMAGE, "app").await;
+    });
+}
+
+#[test]
+fn an_update_waits_for_the_soak_of_its_dependency() {
+    case(1, &[], async |fleet| {
+        let hub = &fleet.hub;
+        hub.apply(&strategy("", "soak: 90s", "")).await;
+        start(&fleet, "").await;
+        hub.apply(&own_policy("db", "", STAGED)).await;
+        hub.wait_for_object("rollout.evenkeel.io/v1alpha1/stagedrollouts/db-deployment")
+            .await;
+        hub.apply(&db("second")).await;
+        hub.set_image("web", "second").await;
+        hub.wait_for_text(&binding("web-deployment"), "has not passed its soak")
+            .await;
+        fleet.m[0].assert_stays(WEB, IMAGE, "app").await;
+        fleet.m[0].wait_for_value(WEB, IMAGE, "second").await;
+    });
+}
+
+#[test]
+fn a_finished_job_holds_neither_a_move_nor_a_release_after_its_deletion() {
+    case(2, &[], async |fleet| {
+        let hub = &fleet.hub;
+        hub.cordon(M2).await;
+        hub.apply(&own_policy("db", ONE_CLUSTER, "")).await;
+        hub.apply(&own_policy("web", ONE_CLUSTER, AFTER_DB)).await;
+        hub.apply(&deployment("replicas: 1", APP)).await;
+        hub.wait_for_text(&binding("web-deployment"), "which places nothing there")
+            .await;
+        hub.apply(&format!("{{apiVersion: batch/v1, kind: Job, metadata: {{name: db}},
+            spec: {{template: {{metadata: {{labels: {{app: db}}}}, spec: {{restartPolicy: Never, {APP}}}}}}}}}")).await;
+        fleet.m[0].wait_for_object(WEB).await;
+        assert_eq!(
+            fleet.m[0]
+                .field("batch/v1/jobs/db", "/status/succeeded")
+                .await,
+            1
+        );
+        hub.uncordon(M2).await;
+        hub.drain(M1).await;
+        fleet.m[1].wait_for_object(WEB).await;
+        hub.delete("batch/v1/jobs/db").await;
+        hub.set_image("web", "second").await;
+        fleet.m[1].wait_for_value(WEB, IMAGE, "second").await;
+    });
+}

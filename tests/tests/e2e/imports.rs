@@ -14,6 +14,7 @@ const LAYERS: [(&str, &[&str]); 4] = [
         "controllers/workloads",
         &[
             "autoscaling",
+            "gates",
             "propagation",
             "history",
             "policy_metadata",

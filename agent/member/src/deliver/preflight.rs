@@ -65,9 +65,12 @@ pub async fn check(member: &ApiClient, catalogue: &DiscoveredApis, manifest: &Va
         Ok(()) => Finding::new(PreflightResult::Accepted, ""),
         // The member's controllers create the pods, and not the agent.
         Err(failure)
-            if ["cannot create resource", "error looking up service account"]
-                .iter()
-                .any(|text| failure.to_string().contains(text)) =>
+            if [
+                "cannot create resource",
+                "serviceaccount \"default\" not found",
+            ]
+            .iter()
+            .any(|text| failure.to_string().contains(text)) =>
         {
             unchecked(&format!("its pods: {failure}"))
         }
@@ -183,8 +186,16 @@ async fn try_pod(
         "/api/v1/namespaces/{}/pods?dryRun=All",
         escape(&key.namespace)
     );
-    let mut created = member.create::<_, Value>(&path, &pod).await;
-    // The ServiceAccount may come with the revision, and its admission precedes Pod Security.
+    let create = async |pod: &Value| match member.create::<_, Value>(&path, pod).await {
+        Err(failure)
+            if !failure.is_conflict() && !failure.to_string().contains("exceeded quota") =>
+        {
+            Err(failure)
+        }
+        _ => Ok(()),
+    };
+    let created = create(&pod).await;
+    // The ServiceAccount may come with the revision, and its admission precedes Pod Security. So any other rejection counts first.
     if (created.as_ref()).is_err_and(|failure| {
         failure
             .to_string()
@@ -192,14 +203,7 @@ async fn try_pod(
     }) {
         pod["spec"]["serviceAccountName"] = "default".into();
         pod["spec"]["serviceAccount"] = "default".into();
-        created = member.create(&path, &pod).await;
+        create(&pod).await?;
     }
-    match created {
-        Err(failure)
-            if !failure.is_conflict() && !failure.to_string().contains("exceeded quota") =>
-        {
-            Err(failure)
-        }
-        _ => Ok(()),
-    }
+    created
 }

@@ -29,6 +29,11 @@ pub struct Entry {
 }
 
 impl Entry {
+    /// Returns whether a user has written more than the object's replicas.
+    pub fn is_edit(&self) -> bool {
+        matches!(self.sort(), (CREATED | EDITED, false))
+    }
+
     /// Each sort has its own bound, so that a scaler or a fight over a field pushes no rollback out.
     fn sort(&self) -> (&str, bool) {
         (&self.cause, self.change == REPLICAS)

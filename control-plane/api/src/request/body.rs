@@ -97,6 +97,7 @@ fn as_yaml(text: &[u8]) -> Result<Value, String> {
     }
     let options = serde_saphyr::options! {
         duplicate_keys: serde_saphyr::DuplicateKeyPolicy::LastWins,
+        legacy_octal_numbers: true,
         with_snippet: false,
     };
     match serde_saphyr::from_str_with_options(text, options.clone()) {
@@ -540,5 +541,10 @@ mod tests {
             let message = read.map_or_else(|failure| failure.message, |_| String::new());
             assert_eq!(message, why, "{version} {found}");
         }
+    }
+
+    #[test]
+    fn a_number_with_a_leading_zero_is_octal_as_in_kubernetes() {
+        assert_eq!(as_yaml(b"defaultMode: 0644").unwrap()["defaultMode"], 420);
     }
 }

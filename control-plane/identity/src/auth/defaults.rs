@@ -12,8 +12,10 @@ const ROLLOUTS: &[&str] = &[
     "rolloutstrategies",
     "stagedrollouts",
 ];
-/// The role, and its binding, that lets every user ask for a simulation or a preflight. The answer has only what the user may read.
+/// The role, and its binding, that lets every user ask for a simulation. The answer has only what the user may read.
 const SIMULATOR: &str = "evenkeel:placement-simulator";
+/// The same for a preflight, of objects that the user may write.
+const PREFLIGHT: &str = "evenkeel:preflight";
 
 /// The fleet's resources that the `view` role may read.
 const FLEET: &[(&str, &[&str])] = &[
@@ -287,12 +289,14 @@ pub fn objects() -> Vec<DefaultObject> {
             SIMULATOR,
             &[],
             &rules(
-                &[
-                    (simulation::GROUP, &["placementsimulations"]),
-                    (ROLLOUT_GROUP, &["preflights"]),
-                ],
+                &[(simulation::GROUP, &["placementsimulations"])],
                 &["create"],
             ),
+        ),
+        cluster_role(
+            PREFLIGHT,
+            &[],
+            &rules(&[(ROLLOUT_GROUP, &["preflights"])], &["create"]),
         ),
         cluster_role("cluster-admin", &[], &everything),
         aggregated("admin", &[], &admin),
@@ -313,6 +317,7 @@ pub fn objects() -> Vec<DefaultObject> {
         ("system:discovery", &["system:authenticated"]),
         ("system:basic-user", &["system:authenticated"]),
         (SIMULATOR, &["system:authenticated"]),
+        (PREFLIGHT, &["system:authenticated"]),
         (
             "system:public-info-viewer",
             &["system:authenticated", "system:unauthenticated"],

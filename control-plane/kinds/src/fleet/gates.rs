@@ -131,6 +131,12 @@ fn validate_provider(spec: &MetricProviderSpec) -> Vec<FieldError> {
         let why = "must be an http or https URL without a user, a query or a fragment; credentials go into spec.secretRef";
         errors.push(FieldError::forbidden("spec.url", why));
     }
+    if spec.url.trim_end_matches('/').ends_with("/api/v1/query") {
+        errors.push(FieldError::forbidden(
+            "spec.url",
+            "must end before /api/v1/query, which is added to it",
+        ));
+    }
     if let Some(secret) = &spec.secret_ref {
         errors.extend(validate_name(
             "spec.secretRef.namespace".to_owned(),

@@ -122,9 +122,11 @@ impl Admission for GateChecks {
         let is_strategy =
             attributes.group == rollout::GROUP && attributes.resource == "rolloutstrategies";
         for (stage, fields) in items(&object["spec"]["stages"]).filter(|_| is_strategy) {
-            for (index, name) in
-                items(&fields["checks"]).map(|(index, one)| (index, text(&one["provider"])))
-            {
+            for (index, check) in items(&fields["checks"]) {
+                let name = text(&check["provider"]);
+                if text(&check["query"]).contains("{{") {
+                    warnings.push(format!("spec.stages[{stage}].checks[{index}].query: {{{{…}}}} stays as it is; a variable is written as ${{workload.name}}"));
+                }
                 if self
                     .0
                     .get(&Key::new(rollouts::providers(), None, name))

@@ -49,6 +49,14 @@ async fn mistakes_are_named_by_their_field() {
             checked("query: up, max: 1"),
             "Warning: spec.stages[0].checks[0].provider",
         ),
+        (
+            checked("query: 'up{a=\"{{args.a}}\"}', max: 1"),
+            "stays as it is; a variable is written as",
+        ),
+        (
+            provider("url: 'https://metrics.example/api/v1/query'"),
+            "spec.url: Forbidden: must end before",
+        ),
         (provider(""), "spec.url: Required value"),
         (
             provider("url: 'https://me:secret@metrics.example'"),

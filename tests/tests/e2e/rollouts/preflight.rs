@@ -9,7 +9,9 @@ use super::{
     strategy,
 };
 use crate::e2e::{
-    delivery::fixture::{APP, Fleet, SETTLE_TIMEOUT, STAGED, WEB, binding, deployment, workload},
+    delivery::fixture::{
+        APP, Fleet, SETTLE_TIMEOUT, STAGED, WEB, binding, deployment, widget_crd, workload,
+    },
     operations::{assert_has, remote},
 };
 
@@ -101,4 +103,63 @@ async fn admission_in_the_last_stage_stops_a_revision_before_the_canary() {
     assert_eq!(canary.field(WEB, "/metadata/generation").await, 1);
     hub.run("set image deployment/web app=signed").await;
     production.wait_for_value(WEB, IMAGE, "signed").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn files_are_judged_as_their_apply_would_end() {
+    let mut fleet = Fleet::start(1).await;
+    fleet.install_widgets().await;
+    let job = format!(
+        "{{apiVersion: batch/v1, kind: Job, metadata: {{name: once}}, spec: {{template: {{spec: {{restartPolicy: Never, {APP}}}}}}}}}"
+    );
+    fleet
+        .apply_policy("apps/v1/Deployment batch/v1/Job", "m1", "", "")
+        .await;
+    fleet.hub.apply(&job).await;
+    fleet.m[0].wait_for_object("batch/v1/jobs/once").await;
+    fleet.m[0]
+        .wait_for_object("v1/serviceaccounts/default")
+        .await;
+    let web = |pod: &str| deployment("", &format!("{APP}, {pod}"));
+    let account = "{apiVersion: v1, kind: ServiceAccount, metadata: {name: own}}";
+    let class =
+        "{apiVersion: scheduling.k8s.io/v1, kind: PriorityClass, metadata: {name: own}, value: 1}";
+    let namespace = "{apiVersion: v1, kind: Namespace, metadata: {name: $NS, labels: {pod-security.kubernetes.io/enforce: restricted}}}";
+    let widget = "{apiVersion: $NS.test/v1, kind: Widget, metadata: {name: w}, spec: {shade: red}}";
+    for (files, expected) in [
+        ([&job, ""], "1 accepted, 0 rejected, 0 unchecked"),
+        (
+            [
+                &web("volumes: [{name: v, secret: {secretName: s, defaultMode: 0644}}]"),
+                "",
+            ],
+            "1 accepted",
+        ),
+        (
+            [&web("serviceAccountName: own"), ""],
+            "0 accepted, 1 rejected",
+        ),
+        (
+            [&web("serviceAccountName: own"), account],
+            "1 accepted, 0 rejected",
+        ),
+        ([&web("priorityClassName: own"), ""], "1 rejected"),
+        (
+            [&web("priorityClassName: own"), class],
+            "the PriorityClass own does not exist yet",
+        ),
+        ([&web(""), namespace], "its namespace gets other labels"),
+        (
+            [&widget_crd("shade: {type: string}"), widget],
+            "its CRD has yet to change",
+        ),
+    ] {
+        let text = format!("---\n{}", files.join("\n---\n")).replace("$NS", &fleet.hub.namespace);
+        assert_has(
+            &preflight(&fleet, &text)
+                .await
+                .unwrap_or_else(|printed| printed),
+            &[expected],
+        );
+    }
 }

@@ -252,8 +252,12 @@ impl Controller {
         let dry_runs = manifests
             .into_iter()
             .map(|(cluster, manifests)| async move {
-                let findings =
-                    dry_run(manifests, |question| self.exchange.ask(&cluster, question)).await;
+                let findings = dry_run(
+                    manifests,
+                    |_, _| false,
+                    |question| self.exchange.ask(&cluster, question),
+                )
+                .await;
                 let worst = findings
                     .into_iter()
                     .rev()

@@ -56,8 +56,10 @@ pub fn start(
 }
 
 /// Returns a finding for each of a cluster's manifests, or one that says why it has none. `ask` puts a question to its agent.
+/// `is_coming` knows by its kind and name an object that is delivered with them.
 pub async fn dry_run<F: Future<Output = Answer>>(
     manifests: Manifests,
+    is_coming: impl Fn(&str, &str) -> bool,
     ask: impl FnOnce(Question) -> F,
 ) -> Vec<Finding> {
     let manifests = match manifests {
@@ -81,19 +83,48 @@ pub async fn dry_run<F: Future<Output = Answer>>(
     if answer.findings.len() != objects.len() {
         return vec![Finding::new(PreflightResult::Unchecked, &answer.error)];
     }
+    let is_coming = |kind: &str, name: &str| {
+        objects.contains(&format!("{kind} {name}")) || is_coming(kind, name)
+    };
     let named = answer
         .findings
-        .into_iter()
-        .zip(objects)
+        .iter()
+        .zip(&objects)
         .map(|(finding, object)| {
-            let result = finding.result.filter(PreflightResult::is_known);
-            Finding {
-                object,
-                ..Finding::new(
+            let result = finding.result.clone().filter(PreflightResult::is_known);
+            let finding = match missing_object(&finding.message)
+                .filter(|(kind, name)| is_coming(kind, name))
+            {
+                // The agent has tried the pod with the default account too.
+                Some(("ServiceAccount", _)) if result == Some(PreflightResult::Rejected) => {
+                    Finding::new(PreflightResult::Accepted, "")
+                }
+                Some((kind, name)) => Finding::new(
+                    PreflightResult::Unchecked,
+                    &format!("the {kind} {name} does not exist yet"),
+                ),
+                None => Finding::new(
                     result.unwrap_or(PreflightResult::Unchecked),
                     &finding.message,
-                )
+                ),
+            };
+            Finding {
+                object: object.clone(),
+                ..finding
             }
         });
     named.collect()
+}
+
+/// Returns the kind and the name of the object for whose lack Kubernetes' admission has refused a pod.
+fn missing_object(message: &str) -> Option<(&'static str, &str)> {
+    [
+        ("ServiceAccount", ": serviceaccount \"", "\" not found"),
+        ("PriorityClass", "no PriorityClass with name ", " was found"),
+        ("RuntimeClass", "RuntimeClass \"", "\" not found"),
+    ]
+    .into_iter()
+    .find_map(|(kind, before, after)| {
+        Some((kind, message.split_once(before)?.1.split_once(after)?.0))
+    })
 }

@@ -38,6 +38,11 @@ pub enum Unmet {
     NotPlaced,
     NotCurrent,
     NotHealthy,
+    NotComplete,
+    /// Its rollout may still take it back there.
+    Soaking,
+    /// The dependent has just been edited, and an edit of the policy's objects may be on its way.
+    JustEdited,
 }
 
 /// Returns the place of a binding's policy in the order, if it has one.

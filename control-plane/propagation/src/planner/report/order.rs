@@ -23,6 +23,9 @@ impl fmt::Display for Prerequisite {
             Unmet::NotPlaced => write!(f, "which does not place {object} there"),
             Unmet::NotCurrent => write!(f, "of which {object} is not current there"),
             Unmet::NotHealthy => write!(f, "of which {object} is not healthy there"),
+            Unmet::NotComplete => write!(f, "of which {object} is not complete"),
+            Unmet::Soaking => write!(f, "of which {object} has not passed its soak there"),
+            Unmet::JustEdited => write!(f, "in case that changes in the next seconds"),
         }
     }
 }

@@ -5,7 +5,10 @@
 
 use evenkeel_interpreter::Interpreter;
 use evenkeel_placement::fleet::ClusterView;
-use evenkeel_shared::{gates::order::EARLIER_CONTENTS_ANNOTATION, job, work::Work};
+use evenkeel_shared::{
+    gates::order::EARLIER_CONTENTS_ANNOTATION, job, rollout::ClusterRolloutState as State,
+    work::Work,
+};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
@@ -158,7 +161,18 @@ impl Revision<'_> {
     #[expect(clippy::option_option, reason = "both levels are documented")]
     pub(crate) fn readiness(&self, cluster: &ClusterView) -> Option<Option<Unmet>> {
         let (spec, name) = (&self.binding.spec, cluster.name.as_str());
+        let is_job = job::is_job(self.facts.object);
+        // A Job is healthy while it runs, but what follows a migration needs its end.
+        let incomplete = |status: Option<&Value>| {
+            (status.and_then(job::final_condition))
+                .is_none_or(|one| one["type"] != "Complete")
+                .then_some(Unmet::NotComplete)
+        };
         if !work::desired_clusters(spec).contains(name) {
+            // No move repeats a run, so the run in other clusters counts.
+            if is_job {
+                return Some(incomplete(self.facts.object.get("status")));
+            }
             let is_needed = binding::runs_pods(spec) && self.facts.info.replicas != Some(0);
             return is_needed.then_some(Some(Unmet::NotPlaced));
         }
@@ -182,15 +196,20 @@ impl Revision<'_> {
         let Some(current) = current.filter(|current| current.is_applied()) else {
             return Some(Some(Unmet::NotCurrent));
         };
-        // A Job is healthy while it runs, but what follows a migration needs its end.
-        let is_healthy = if job::is_job(self.facts.object) {
-            let conditions =
-                reported_status(current).and_then(|status| status["conditions"].as_array());
-            (conditions.into_iter().flatten())
-                .any(|one| one["type"] == "Complete" && one["status"] == "True")
-        } else {
-            observed.is_rolled_out(name) || observed.is_applied_without_status(name)
-        };
-        Some((!is_healthy).then_some(Unmet::NotHealthy))
+        if is_job {
+            return Some(incomplete(reported_status(current)));
+        }
+        if !observed.is_rolled_out(name) && !observed.is_applied_without_status(name) {
+            return Some(Some(Unmet::NotHealthy));
+        }
+        let is_on_trial = (self.selector.stored.filter(|status| status.is_running()))
+            .and_then(|status| status.cluster(name))
+            .is_some_and(|one| {
+                matches!(
+                    one.state,
+                    Some(State::Updating | State::Soaking | State::Failed)
+                )
+            });
+        Some(is_on_trial.then_some(Unmet::Soaking))
     }
 }

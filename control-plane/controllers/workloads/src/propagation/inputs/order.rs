@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use evenkeel_api::status::StatusError;
+use evenkeel_api::{authorship, status::StatusError};
 use evenkeel_control_plane_common::clock;
 use evenkeel_propagation::{
     binding::{self, Claim},
@@ -18,11 +18,15 @@ use evenkeel_shared::{
 use evenkeel_store::{Event, EventKind};
 use parking_lot::RwLock;
 use serde::Deserialize;
+use serde_json::Value;
 
 use super::{Inputs, decode, index::TemplateKey, kept::Kept};
 
 /// The seconds for which a deleted object waits for dependents that stay. `kubectl delete -f` may be about to delete those too.
 const DELETION_GRACE_SECONDS: i64 = 10;
+
+/// The seconds for which an edit waits for those of its dependencies. Helm and kubectl apply a release one object at a time.
+const EDIT_GRACE_SECONDS: i64 = 5;
 
 /// The namespace and the name of a policy. The namespace of a cluster-wide one is empty.
 type PolicyId = (String, String);
@@ -149,14 +153,13 @@ impl Inputs {
                 object,
                 why,
             };
-            let absent = waits(
-                if named.is_some() {
-                    Unmet::NoObject
-                } else {
-                    Unmet::NoPolicy
-                },
-                String::new(),
-            );
+            let absent = match &named {
+                None => Some(Unmet::NoPolicy),
+                // A Job's TTL may have emptied the policy.
+                Some((_, templates)) if templates.is_empty() && !snapshot.works.is_empty() => None,
+                Some(_) => Some(Unmet::NoObject),
+            };
+            let absent = absent.map(|why| waits(why, String::new()));
             let mut found: BTreeMap<&str, Option<Prerequisite>> = BTreeMap::new();
             for other in named.iter().flat_map(|(_, templates)| templates) {
                 let policy = (
@@ -165,6 +168,10 @@ impl Inputs {
                 );
                 for (cluster, why) in self.readiness(other, policy, &due)? {
                     let known = found.entry(cluster).or_default();
+                    // A soak must delay no failover, and may need the traffic of a dependent.
+                    let why = why.filter(|why| {
+                        *why != Unmet::Soaking || snapshot.works.contains_key(cluster)
+                    });
                     if let Some(why) =
                         why.filter(|why| known.as_ref().is_none_or(|known| *why < known.why))
                     {
@@ -178,11 +185,27 @@ impl Inputs {
                     cluster.clone(),
                     found
                         .remove(cluster.as_str())
-                        .unwrap_or_else(|| Some(absent.clone()))?,
+                        .unwrap_or_else(|| absent.clone())?,
                 ))
             };
             unmet.extend(due.iter().filter_map(in_cluster));
             due.retain(|cluster| !unmet.contains_key(cluster));
+        }
+        let is_just_edited = |template: &Value| {
+            let edits = authorship::journal_of(&self.store, template);
+            (edits.iter()).any(|edit| {
+                edit.is_edit()
+                    && (0..EDIT_GRACE_SECONDS)
+                        .contains(&(clock::now().as_second() - edit.time.as_second()))
+            })
+        };
+        if !due.is_empty() && snapshot.template.is_some_and(is_just_edited) {
+            let waits = Prerequisite {
+                policy: order.depends_on[0].clone(),
+                object: String::new(),
+                why: Unmet::JustEdited,
+            };
+            unmet.extend(due.into_iter().map(|cluster| (cluster, waits.clone())));
         }
         Ok(unmet)
     }

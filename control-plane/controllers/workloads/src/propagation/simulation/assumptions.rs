@@ -11,6 +11,7 @@ use evenkeel_propagation::{
     simulation::losses::{self, Nodes},
     template::is_template_kind,
 };
+use evenkeel_shared::job;
 use evenkeel_shared::{
     cluster::Cluster,
     simulation::{Losses, SimulatedCluster},
@@ -69,6 +70,27 @@ pub(super) fn is_supported(kind: &Kind) -> bool {
         || resource == fleet::resource()
         || Policy::resources().contains(&resource)
         || OverridePolicy::resources().contains(&resource)
+}
+
+/// Gives a Job the selector and the labels that the server has generated for the stored one. No update may drop those.
+pub(super) fn keep_job_selector(object: &mut Value, stored: &Value) {
+    let template = &object["spec"]["template"];
+    let is_open = |map: &Value| map.is_object() || map.is_null();
+    if !job::is_job(stored)
+        || !object["spec"]["selector"].is_null()
+        || !template.is_object()
+        || ![&template["metadata"], &template["metadata"]["labels"]]
+            .into_iter()
+            .all(is_open)
+    {
+        return;
+    }
+    object["spec"]["selector"] = stored["spec"]["selector"].clone();
+    for name in job::GENERATED_LABELS {
+        if let Some(value) = stored["spec"]["template"]["metadata"]["labels"].get(name) {
+            object["spec"]["template"]["metadata"]["labels"][name] = value.clone();
+        }
+    }
 }
 
 impl Assumptions {

@@ -10,7 +10,7 @@ use evenkeel_store::Key;
 use serde::Deserialize as _;
 use serde_json::Value;
 
-use super::{Assumptions, SIMULATION, Simulations, assumptions, get, run};
+use super::{Assumptions, SIMULATION, Simulations, assumptions, decode, get, run};
 use crate::propagation::inputs::{overridden::OverridePolicy, policy_cache::CachedPolicy as _};
 
 /// The most dry runs of one request.
@@ -44,6 +44,12 @@ impl Simulations {
     ) -> Result<(impl Send + use<>, Vec<Rendered>), StatusError> {
         let (ticket, table) = (self.admit_user(user)?, client.server().registry().table());
         let (mut rendered, mut completed) = (Vec::new(), Vec::new());
+        let definitions = objects
+            .iter()
+            .filter(|one| one["kind"] == "CustomResourceDefinition");
+        let redefined: Vec<_> = definitions
+            .map(|one| one["spec"]["names"]["kind"].clone())
+            .collect();
         for object in objects {
             let text = |pointer| {
                 object
@@ -60,9 +66,21 @@ impl Simulations {
                     "the control plane does not serve its kind yet",
                 )),
                 Some(kind) if !assumptions::is_supported(kind) || kind.kind == "Cluster" => {}
-                Some(_) => completed.push(self.complete_anew(client, user, &title, object).await?),
+                Some(kind) => match self.complete_anew(client, user, &title, object).await {
+                    Err(failure)
+                        if matches!(failure.code.as_u16(), 400 | 422)
+                            && redefined.iter().any(|one| one == kind.kind) =>
+                    {
+                        rendered.push(Rendered::nowhere(
+                            title,
+                            &format!("its CRD has yet to change: {}", failure.message),
+                        ));
+                    }
+                    done => completed.push(done?),
+                },
             }
         }
+        let mut relabelled = BTreeSet::new();
         for (kind, object) in &completed {
             let text = |field: &str| object["metadata"][field].as_str();
             let key = Key::new(
@@ -71,7 +89,18 @@ impl Simulations {
                 text("name").unwrap_or_default(),
             );
             let reading = get(&key.resource, key.namespace(), key.name());
-            let writing = match client.server().store().get(&key) {
+            let stored = client.server().store().get(&key);
+            if let Some(stored) = stored.as_ref().filter(|_| kind.kind == "Namespace") {
+                let stored: Value = decode(&stored.json)?;
+                let mut labels = object["metadata"]["labels"]
+                    .as_object()
+                    .into_iter()
+                    .flatten();
+                if labels.any(|(name, value)| stored["metadata"]["labels"][name] != *value) {
+                    relabelled.insert(key.name().to_owned());
+                }
+            }
+            let writing = match stored {
                 Some(_) => Permission {
                     verb: "patch",
                     ..reading
@@ -116,6 +145,13 @@ impl Simulations {
                     format!("{} {}", kind.kind, key.name()),
                     inputs.subject(&kind, &key)?,
                 );
+                if key
+                    .namespace()
+                    .is_some_and(|name| relabelled.contains(name))
+                {
+                    rendered.push(Rendered::nowhere(object, "its namespace gets other labels, which no dry run can assume; apply those first"));
+                    continue;
+                }
                 let snapshot = inputs.snapshot(&subject)?.0;
                 let all = (bindings.get(&key).or(snapshot.binding.as_ref()))
                     .map(|one| gates::manifests_of_template(&snapshot, one, clock::now()));
@@ -123,7 +159,7 @@ impl Simulations {
                 if all.is_empty() && given.contains(&key) && kind.kind != "Namespace" {
                     rendered.push(Rendered::nowhere(
                         object.clone(),
-                        "no policy places it in a cluster",
+                        "no policy selects it, or its policy fits no cluster",
                     ));
                 }
                 rendered.extend(all.into_iter().map(|(cluster, manifests)| Rendered {

@@ -254,6 +254,7 @@ impl Simulations {
         {
             spec.entry("replicas").or_insert_with(|| replicas.clone());
         }
+        assumptions::keep_job_selector(&mut object, &stored);
         Ok((
             Arc::clone(served),
             client
