@@ -14,6 +14,11 @@ fn db(image: &str) -> String {
     )
 }
 
+fn job(name: &str) -> String {
+    format!("{{apiVersion: batch/v1, kind: Job, metadata: {{name: {name}}},
+          spec: {{template: {{metadata: {{labels: {{app: {name}}}}}, spec: {{restartPolicy: Never, {APP}}}}}}}}}")
+}
+
 async fn start(fleet: &Fleet, placement: &str) {
     let hub = &fleet.hub;
     hub.apply(&own_policy("db", placement, "")).await;
@@ -147,6 +152,23 @@ fn an_update_waits_for_the_soak_of_its_dependency() {
 }
 
 #[test]
+fn a_finished_job_keeps_no_dependency_in_a_drained_cluster() {
+    case(2, &[], async |fleet| {
+        let hub = &fleet.hub;
+        hub.cordon(M2).await;
+        hub.apply(&own_policy("db", ONE_CLUSTER, "")).await;
+        hub.apply(&own_policy("once", ONE_CLUSTER, AFTER_DB)).await;
+        hub.apply(&db("db")).await;
+        hub.apply(&job("once")).await;
+        hub.wait_for_value("batch/v1/jobs/once", "/status/succeeded", 1)
+            .await;
+        hub.uncordon(M2).await;
+        hub.drain(M1).await;
+        fleet.m[0].wait_for_deletion(DB).await;
+    });
+}
+
+#[test]
 fn a_finished_job_holds_neither_a_move_nor_a_release_after_its_deletion() {
     case(2, &[], async |fleet| {
         let hub = &fleet.hub;
@@ -156,8 +178,7 @@ fn a_finished_job_holds_neither_a_move_nor_a_release_after_its_deletion() {
         hub.apply(&deployment("replicas: 1", APP)).await;
         hub.wait_for_text(&binding("web-deployment"), "which places nothing there")
             .await;
-        hub.apply(&format!("{{apiVersion: batch/v1, kind: Job, metadata: {{name: db}},
-            spec: {{template: {{metadata: {{labels: {{app: db}}}}, spec: {{restartPolicy: Never, {APP}}}}}}}}}")).await;
+        hub.apply(&job("db")).await;
         fleet.m[0].wait_for_object(WEB).await;
         assert_eq!(
             fleet.m[0]

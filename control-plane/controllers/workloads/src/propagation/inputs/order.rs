@@ -14,8 +14,10 @@ use evenkeel_propagation::{
 use evenkeel_shared::{
     binding::ResourceBinding,
     gates::order::{DependsOn, PolicyOrder},
+    job,
+    work::Work,
 };
-use evenkeel_store::{Event, EventKind};
+use evenkeel_store::{Event, EventKind, Resource};
 use parking_lot::RwLock;
 use serde::Deserialize;
 use serde_json::Value;
@@ -250,6 +252,20 @@ impl Inputs {
         }
     }
 
+    /// Returns whether a cluster has an object, unless that is a Job which has finished there.
+    fn runs_in(&self, key: &TemplateKey, cluster: &str) -> bool {
+        let has_finished = |work: Work| {
+            let mut reports = work
+                .status
+                .iter()
+                .flat_map(|status| &status.manifest_statuses);
+            reports.any(|one| one.status.as_ref().and_then(job::final_condition).is_some())
+        };
+        let is_job = key.resource == Resource::new("batch", "jobs");
+        self.has_work(key, cluster)
+            && !(is_job && self.work_in(key, cluster).is_some_and(has_finished))
+    }
+
     /// Returns the Ready clusters that a moving template cannot leave, because a dependent is there. A template that is being deleted is
     /// `kept` instead, and only until the dependents that are leaving too have left.
     pub(super) fn follow_dependents(
@@ -284,7 +300,7 @@ impl Inputs {
         let live: Vec<_> = live.map(|(name, _)| name).collect();
         for (other, is_user) in self.order.dependents(&order.namespace, &order.name) {
             let shared: Vec<_> = (live.iter().copied())
-                .filter(|name| is_user && other != *key && self.has_work(&other, name))
+                .filter(|name| is_user && other != *key && self.runs_in(&other, name))
                 .collect();
             if shared.is_empty() || is_recreated {
                 continue;
