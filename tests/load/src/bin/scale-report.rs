@@ -110,7 +110,7 @@ const OVERLOAD_ROWS: &[(&str, &str, usize)] = &[
     ("turned_unknown", "Clusters that turned Unknown", 0),
 ];
 
-const SCENARIOS: [Scenario; 13] = [
+const SCENARIOS: [Scenario; 14] = [
     Scenario {
         name: "delivery",
         title: "1,000 Deployments to two real members",
@@ -195,6 +195,27 @@ const SCENARIOS: [Scenario; 13] = [
             ("autoscaler_cores", "Additional cores", 2),
             ("autoscaler_megabytes", "Additional memory, MB", 0),
             ("autoscaler_writes", "Writes", 0),
+        ],
+    },
+    Scenario {
+        name: "checks",
+        title: "1,000 soaking rollouts in 1,000 clusters, with a check every 10 s",
+        command: "place-load checks --copies 1 --shares 1 --statuses --rest 60s",
+        has_baseline: false,
+        rows: &[
+            ("without_checks_cores", "Cores without the checks", 2),
+            ("with_checks_cores", "Cores with them", 2),
+            (
+                "without_checks_renewal_ms",
+                "A heartbeat without them, ms",
+                1,
+            ),
+            ("with_checks_renewal_ms", "A heartbeat with them, ms", 1),
+            (
+                "with_checks_longest_renewal_ms",
+                "The longest heartbeat with them, ms",
+                0,
+            ),
         ],
     },
     Scenario {
