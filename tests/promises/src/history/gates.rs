@@ -72,7 +72,7 @@ pub(super) fn objects(setup: &Setup, intent: &Intent) -> Vec<Value> {
 }
 
 /// Adds the checks and the preflight to the spec of a strategy.
-pub(super) fn extend_strategy(setup: &Setup, spec: &mut Value) {
+pub fn extend_strategy(setup: &Setup, spec: &mut Value) {
     if setup.has(Setting::Preflight) {
         spec["preflight"] = true.into();
     }

@@ -41,7 +41,9 @@ impl Player<'_> {
         for cluster in self.setup.clusters().filter(|cluster| is_hosted(*cluster)) {
             self.apply(&hosted_cluster(self.setup, cluster)).await?;
         }
-        self.apply(&strategy()).await
+        let mut strategy = strategy();
+        crate::history::gates::extend_strategy(self.setup, &mut strategy["spec"]);
+        self.apply(&strategy).await
     }
 
     /// Takes a drain by the upgrade as a step, because the promises treat it like a user's.

@@ -5,7 +5,7 @@ use http::{StatusCode, Uri};
 use serde_json::{Value, json};
 
 use crate::{
-    history::{Cluster, gates::STRICT_CLUSTER},
+    history::{Cluster, app::Image, gates::STRICT_CLUSTER},
     kubelet::Pod,
 };
 
@@ -16,21 +16,29 @@ pub async fn answer(
     body: &[u8],
 ) -> Option<(StatusCode, Value)> {
     if uri.path().ends_with("/proxy/api/v1/query") {
-        let app = uri.query()?.split("%22").nth(1)?;
-        let pods = objects
-            .list(&format!("/api/v1/pods?labelSelector=app%3D{app}"))
-            .await
-            .ok()?;
-        let serving = pods.iter().filter_map(Pod::of).filter(Pod::serves);
+        let errs = match uri
+            .query()?
+            .split_once("app%3D%22")
+            .and_then(|(_, rest)| rest.split_once("%22"))
+        {
+            Some((app, _)) => {
+                let pods = objects
+                    .list(&format!("/api/v1/pods?labelSelector=app%3D{app}"))
+                    .await
+                    .ok()?;
+                let serving = pods.iter().filter_map(Pod::of).filter(Pod::serves);
+                serving
+                    .map(|pod| pod.image)
+                    .max_by_key(|image| image.version)
+                    .map(Image::errs)
+            }
+            // The query of an upgrade names no application.
+            None => Some(false),
+        };
         // One scrape in five is missing.
-        let latest = serving
-            .map(|pod| pod.image)
-            .max_by_key(|image| image.version)
-            .filter(|_| rand::random_ratio(4, 5));
-        let series: Vec<_> = latest
-            .iter()
-            .map(|image| json!({"value": [0, if image.errs() { "1" } else { "0" }]}))
-            .collect();
+        let scraped = errs.filter(|_| rand::random_ratio(4, 5));
+        let series =
+            Vec::from_iter(scraped.map(|errs| json!({"value": [0, if errs { "1" } else { "0" }]})));
         return Some((
             StatusCode::OK,
             json!({"status": "success", "data": {"resultType": "vector", "result": series}}),
