@@ -164,3 +164,7 @@
 # - A simulation and a drain's plan do not foresee that a workload will wait for a policy of its `dependsOn` which its new cluster lacks.
 # - A preflight checks nothing in a namespace that a member does not have yet, accepts a pod that is larger than a whole ResourceQuota,
 #   and misses a cycle of `dependsOn` that only its files close.
+# - A FederatedHPA of a StatefulSet with a quota and a partition alternates between 1 and 6 replicas for good (`NeverSettles` in seed 315).
+#   The cause is not known.
+# - An edit of a shared Secret does not reach a cluster in which one of its workloads is suspended and another is not (`EditUndelivered` in
+#   seed 307). The suspension is suspected as the cause, and has not been confirmed.
