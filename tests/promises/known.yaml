@@ -168,3 +168,6 @@
 #   The cause is not known.
 # - An edit of a shared Secret does not reach a cluster in which one of its workloads is suspended and another is not (`EditUndelivered` in
 #   seed 307). The suspension is suspected as the cause, and has not been confirmed.
+# - If a measurement or a dry run cannot be stored, only the log says so. The rollout goes on saying that it waits for its soak or preflight.
+# - A stage's checks are left out without a warning for a template that runs no pods.
+# - A workload that waits for a rolled-back dependency stays `RollingOut`, so `status` lists only the dependency.
