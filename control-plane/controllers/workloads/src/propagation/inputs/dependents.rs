@@ -29,7 +29,7 @@ pub(crate) struct Dependents {
     pub inherited: InheritedSettings,
     /// The clusters of dependents that have been deleted.
     pub deleted_in: BTreeSet<String>,
-    /// The dependents that need the template only until their rollout ends.
+    /// The dependents that need the template only until their rollout ends, or until they are orphaned.
     pub rollouts: BTreeSet<TemplateKey>,
 }
 
@@ -165,16 +165,20 @@ impl Inputs {
             .filter(|known| !live.contains(&known.name))
             .collect::<Vec<_>>()
         {
-            let binding = self.binding(&Key::new(
+            let key = Key::new(
                 self.kinds.bindings.resource(),
                 Some(&known.namespace),
                 &known.name,
-            ))?;
-            if binding.is_some_and(|one| {
+            );
+            if self.binding(&key)?.is_some_and(|one| {
                 evenkeel_propagation::binding::is_orphaned(&one)
                     && one.metadata.deletion_timestamp.is_none()
             }) {
                 found.inherited.preserve = true;
+                // No other index leads from that binding to this template once its own is gone.
+                found.rollouts.extend(
+                    (self.store.get(&key)).and_then(|one| self.index.template_of(&one, &table)),
+                );
                 found.required_by.push(known.clone());
                 live.insert(known.name.clone());
             }

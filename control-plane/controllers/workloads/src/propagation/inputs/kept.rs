@@ -58,7 +58,8 @@ impl Inputs {
         }
     }
 
-    /// Returns whether one of the workloads for which a deleted template stays is being orphaned. Its pods keep running.
+    /// Returns whether one of the workloads for which a deleted template stays is being orphaned. Its pods keep running. Those of the
+    /// last reconcile count too: the ServiceAccount through which a workload uses a Secret may have been orphaned first, and be gone.
     pub(super) fn has_orphaned_user(
         &self,
         key: &TemplateKey,
@@ -70,6 +71,7 @@ impl Inputs {
         snapshot.template.is_none()
             && is_named_by_pods(key)
             && (kept.workloads.iter().chain(&self.staged_dependents(key)))
+                .chain(&self.rollouts.dependencies_of(key))
                 .filter_map(|user| self.binding_for(user))
                 .any(is_leaving)
     }
