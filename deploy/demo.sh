@@ -236,6 +236,7 @@ else
     for place in paris:eu-west-3 frankfurt:eu-central-1 ohio:us-east-2; do
         name=${place%%:*} region=${place##*:}
         start "member-$name" "$bin/simulate" member "${member_flags[@]}" --name "$name" --regions "$region" --zones 2 --nodes 4 \
+            --load-balancer "192.0.2.$((${#clusters[@]} + 1))" \
             --kubeconfig "$work/$name.kubeconfig" --agent-kubeconfig "$work/$name-agent.kubeconfig"
         clusters+=("$name")
         places[$name]=--cluster-provider=local
@@ -435,6 +436,8 @@ await 20 "the conflict is reported" is_hosted '{.status.conflicts[*].path}' 'lab
 echo "In conflict: $(hosted '{range .status.conflicts[*]}{.path} is "{.desired}" here and "{.upstream}" in the cloud{end}')"
 show hub get hostedclusters
 
+[ -n "$kubeconfig" ] || source deploy/demo-traffic.sh
+
 last=${clusters[-1]}
 say "Stopping the agent of $last: its heartbeats stop"
 kill "${pids[agent-$last]}"
@@ -453,6 +456,9 @@ if [ -z "$kubeconfig" ]; then
     await 30 "the other clusters report web as healthy" settled 2
     zones "${clusters[@]:0:2}"
     show hub evenkeel history deployment/web -n shop
+    say "The requests have followed"
+    await 30 "the other clusters share the requests" shares "frankfurt 50%, paris 50%"
+    show hub get globalendpoints -n shop
 fi
 say "All that needs attention"
 show hub evenkeel status || [ $? = 3 ]

@@ -82,6 +82,14 @@ need_prometheus() {
     command -v promtool >/dev/null || apt promtool
 }
 
+# The tests run a name server of their own, in a temporary folder. They take a copy, because the system's is on root's PATH alone,
+# and Debian sets it up for /etc/bind.
+need_named() {
+    [ ! -x "$programs/bin/named" ] || return 0
+    [ -x /usr/sbin/named ] || RUNLEVEL=1 apt bind9 || return 1
+    mkdir -p "$programs/bin" && cp /usr/sbin/named "$programs/bin/named"
+}
+
 # The package starts a member of its own, which is not wanted here.
 need_etcd() {
     command -v etcd >/dev/null && command -v etcdctl >/dev/null || RUNLEVEL=1 apt etcd-server etcd-client

@@ -145,9 +145,17 @@ tests:
       - {series: 'evenkeel_workloads{job="evenkeel",instance="a",workload_namespace="shop",state="Degraded"}', values: 1x70}
       - {series: 'evenkeel_workloads{job="evenkeel",instance="a",workload_namespace="bank",state="Healthy"}', values: 9x70}
       - {series: 'evenkeel_workloads{job="evenkeel",instance="a",workload_namespace="bank",state="NeedsApproval"}', values: 1x70}
+      - {series: 'evenkeel_global_endpoints{job="evenkeel",instance="a",workload_namespace="shop",state="ProviderError"}', values: 1x70}
+      - {series: 'evenkeel_global_endpoints{job="evenkeel",instance="a",workload_namespace="bank",state="Healthy"}', values: 1x70}
       - {series: 'evenkeel_hosted_oldest_refresh_age_seconds{job="evenkeel",instance="a",provider="EKS"}', values: 0+60x70}
       - {series: 'evenkeel_leader{job="evenkeel",instance="a"}', values: 1x70}
     alert_rule_test:
+      - {eval_time: 1m, alertname: EvenkeelTrafficWrong}
+      - eval_time: 3m
+        alertname: EvenkeelTrafficWrong
+        exp_alerts:
+          - exp_labels: {severity: critical, job: evenkeel, workload_namespace: shop, state: ProviderError}
+            exp_annotations: {summary: "A GlobalEndpoint in shop is not published as wanted (ProviderError). Run kubectl evenkeel status -A."}
       - {eval_time: 4m, alertname: EvenkeelWorkloadsBroken}
       - eval_time: 6m
         alertname: EvenkeelWorkloadsBroken

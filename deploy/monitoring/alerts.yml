@@ -90,6 +90,13 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Workloads in {{ $labels.workload_namespace }} have had the state {{ $labels.state }} for an hour. Run kubectl evenkeel status -A."
+      - alert: EvenkeelTrafficWrong
+        expr: >-
+          sum by (job, workload_namespace, state) (evenkeel_global_endpoints{state!="Healthy"} and on (job, instance) evenkeel_leader == 1) > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "A GlobalEndpoint in {{ $labels.workload_namespace }} is not published as wanted ({{ $labels.state }}). Run kubectl evenkeel status -A."
       - alert: EvenkeelRolloutFailed
         expr: >-
           evenkeel_rollouts{phase=~"Paused|RolledBack"} > 0

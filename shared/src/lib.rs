@@ -66,6 +66,8 @@ pub mod taint;
 pub mod time_zone;
 pub mod topology;
 #[doc(hidden)]
+pub mod traffic;
+#[doc(hidden)]
 pub mod upgrade;
 pub mod validate;
 pub mod well_known;

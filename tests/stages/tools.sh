@@ -15,6 +15,7 @@ stage_tools() {
     need_kubernetes || missing kube-apiserver
     need_older_kubernetes || missing "Kubernetes 1.33"
     need_prometheus || missing prometheus
+    need_named || missing BIND
     need_nextest
     clients
 }

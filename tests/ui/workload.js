@@ -160,6 +160,14 @@ await scenario(async (open) => {
   await agree(page, "Healthy", /^.?Healthy/);
 
   await kubectl("delete cluster spare");
+  await apply(
+    { apiVersion: "v1", kind: "Service", metadata: { name: "front", namespace }, spec: { selector: labels, ports: [{ port: 80 }], externalIPs: ["192.0.2.7"] } },
+    { apiVersion: "policy.karmada.io/v1alpha1", kind: "PropagationPolicy", metadata: { name: "front", namespace }, spec: { resourceSelectors: [{ apiVersion: "v1", kind: "Service" }], placement: {} } },
+    { apiVersion: "traffic.evenkeel.io/v1alpha1", kind: "GlobalEndpoint", metadata: { name: "front", namespace }, spec: { hostname: "shop.example.com", source: { kind: "Service", name: "front" } } },
+  );
+  await go(page, "workloads", namespace, "web-deployment");
+  for (const name of [/^m1/, /^m2/]) await sees(section(page, "Traffic to shop.example.com").getByRole("row", { name }), "50%", "Published", "192.0.2.7");
+  await check(page, "traffic");
   await page.getByRole("link", { name: "What if" }).click();
   await sees(section(page, "Survivability").getByRole("row", { name: "region us-east" }), "Yes");
   assert.match(await command("survivability", "--lose=region"), /us-east +yes/);
@@ -167,6 +175,7 @@ await scenario(async (open) => {
   await page.getByLabel("Name").fill("us-east");
   await page.keyboard.press("Enter");
   await sees(section(page, "What would move"), "m1: 2 → 4", "m2: 2 → 0");
+  await sees(section(page, "Where the requests would go"), "m2 50%", "m1 100%");
   await check(page, "what-if");
   await patchCluster("m1", { spec: { region: "us-east" } });
   await page.getByRole("button", { name: "Simulate" }).click();
@@ -179,6 +188,7 @@ await scenario(async (open) => {
   await sees(section(page, "Workloads").getByRole("row", { name: "Deployment" }), "Healthy");
   await page.getByRole("button", { name: "Drain…" }).click();
   await sees(page.getByRole("table", { name: "The plan" }), "web", "m2 2 → 0");
+  await sees(page.getByRole("table", { name: "Traffic" }), "shop.example.com", "m1 100%");
   await check(page, "drain-plan");
   await page.getByRole("link", { name: "Fleet" }).click();
   const row = page.getByRole("row", { name: /^m2/ });

@@ -60,4 +60,6 @@ pub mod standing;
 mod state;
 pub mod status;
 pub mod template;
+#[doc(hidden)]
+pub mod traffic;
 pub mod work;

@@ -21,6 +21,7 @@ use evenkeel_shared::{
     moves::{DRAIN_FORCE, REPLACEMENT_BLOCKED, TAINT_OUT_OF_SERVICE},
     policy::PurgeMode,
     simulation::{PlacementSimulationStatus, SimulatedWorkload},
+    traffic::{TrafficEffect, TrafficStatus},
     well_known::{NO_EXECUTE, NO_SCHEDULE, TAINT_DRAIN, TAINT_UNSCHEDULABLE},
 };
 use evenkeel_store::Key;
@@ -39,6 +40,7 @@ const MAX_NAMED_REPLICAS: i32 = 20;
 pub struct DrainPlan {
     /// The workloads, and then the objects without pods.
     pub rows: Vec<Row>,
+    pub traffic: Vec<TrafficEffect>,
     pub notes: Vec<String>,
 }
 
@@ -171,7 +173,7 @@ async fn simulate(
     (reader, server): (&Reader<'_>, &Arc<Server>),
     cluster: &str,
     is_forced: bool,
-) -> Result<(PlacementSimulationStatus, Option<String>), StatusError> {
+) -> Result<(PlacementSimulationStatus, TrafficStatus, Option<String>), StatusError> {
     const GROUP: &str = "cluster.karmada.io";
     if !reader.may("get", &fleet::resource(), "", cluster) {
         return Err(StatusError::forbidden(
@@ -232,7 +234,7 @@ async fn simulate(
         .await
         .map_err(|error| failed(&error))?
         .to_bytes();
-    let mut answer: Value = serde_json::from_slice(&bytes).map_err(|error| failed(&error))?;
+    let answer: Value = serde_json::from_slice(&bytes).map_err(|error| failed(&error))?;
     if !head.status.is_success() {
         return Err(StatusError::new(
             head.status,
@@ -241,7 +243,8 @@ async fn simulate(
         ));
     }
     Ok((
-        serde_json::from_value(answer["status"].take()).map_err(|error| failed(&error))?,
+        Deserialize::deserialize(&answer["status"]).map_err(|error| failed(&error))?,
+        Deserialize::deserialize(&answer["status"]).map_err(|error| failed(&error))?,
         value,
     ))
 }
@@ -276,10 +279,21 @@ pub(super) async fn plan(
     cluster: &str,
     is_forced: bool,
 ) -> Result<DrainPlan, StatusError> {
-    let (simulated, value) = simulate((reader, server), cluster, is_forced).await?;
-    Ok(evenkeel_runtime::off_worker_thread(|| {
+    let (simulated, TrafficStatus { traffic }, value) =
+        simulate((reader, server), cluster, is_forced).await?;
+    let mut plan = evenkeel_runtime::off_worker_thread(|| {
         tabulate(reader, (cluster, value.as_deref()), &simulated, is_forced)
-    }))
+    });
+    let is_withdrawn = |one: &TrafficEffect| one.after.iter().all(|share| share.cluster != cluster);
+    plan.notes.extend(traffic.iter().any(is_withdrawn).then(|| {
+        if is_forced {
+            "A forced drain does not wait for DNS, so requests fail until resolvers have forgotten the cluster."
+        } else {
+            "The pods behind a name stay until the cluster has been withdrawn from it, and its TTL has passed."
+        }
+        .to_owned()
+    }));
+    Ok(DrainPlan { traffic, ..plan })
 }
 
 fn tabulate(
@@ -397,6 +411,7 @@ fn tabulate(
         .map(|(_, note)| note.to_owned());
     DrainPlan {
         rows,
+        traffic: Vec::new(),
         notes: notes.collect(),
     }
 }

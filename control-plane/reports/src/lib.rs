@@ -4,6 +4,7 @@
 //! - [`status`], [`fleet`]: what needs attention
 //! - [`workload`], [`application`]: what runs where, and why
 //! - [`autoscaling`]: what the autoscalers measure and decide
+//! - [`traffic`]: where the requests go
 //! - `accidents`: pauses, leftovers, and what would change after them
 //! - [`revisions`]: what changed
 //! - [`live`]: how the members differ from their manifests
@@ -26,6 +27,7 @@ pub mod live;
 pub mod revisions;
 mod services;
 pub mod status;
+pub mod traffic;
 pub mod upgrades;
 mod why;
 pub mod workload;

@@ -33,7 +33,7 @@ pub enum Severity {
     Warning,
 }
 
-/// A template, an autoscaler, a Cluster, a HostedCluster, a FleetUpgrade or a certificate that needs attention.
+/// A template, an autoscaler, a GlobalEndpoint, a Cluster, a HostedCluster, a FleetUpgrade or a certificate that needs attention.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Problem {
@@ -294,6 +294,7 @@ pub(super) fn report(
             .collect();
     }
     problems.extend(super::autoscaling::problems(reader, namespace));
+    problems.extend(super::traffic::problems(reader, namespace));
     problems.extend(status.upgrades.iter().filter_map(super::upgrades::problem));
     problems.extend(super::accidents::problems(reader, namespace, now));
     let first = ["NotWritable", "SecondInstance", fleet::NOT_READY, "Paused"];

@@ -26,6 +26,7 @@ use super::{
     Reader,
     autoscaling::AutoscalerReport,
     census::{LOST_POLICY, NO_POLICY, Summary, bindings},
+    traffic::TrafficReport,
 };
 
 /// What runs where.
@@ -40,6 +41,7 @@ pub struct WorkloadReport {
     /// The stage that waits for an approval of that revision.
     pub waiting_stage: Option<String>,
     pub clusters: Vec<ClusterReport>,
+    pub traffic: Vec<TrafficReport>,
     pub autoscalers: Vec<AutoscalerReport>,
 }
 
@@ -257,6 +259,7 @@ impl<'a> Workload<'a> {
     pub fn report(&self) -> Result<WorkloadReport, StatusError> {
         Ok(WorkloadReport {
             autoscalers: self.autoscalers(),
+            traffic: self.traffic(),
             ..self.inspect(|snapshot, summary| self.report_of(snapshot, summary))?
         })
     }
@@ -299,6 +302,7 @@ impl<'a> Workload<'a> {
             }),
             clusters,
             autoscalers: Vec::new(),
+            traffic: Vec::new(),
         }
     }
 

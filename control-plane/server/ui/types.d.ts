@@ -220,8 +220,22 @@ interface SimulatedWorkload {
   message?: string;
 }
 
+interface Share {
+  cluster: string;
+  share: number;
+}
+
+interface TrafficEffect {
+  namespace: string;
+  name: string;
+  hostname: string;
+  before?: Share[];
+  after?: Share[];
+  message?: string;
+}
+
 interface Simulation {
-  status?: { partial?: boolean; workloads?: SimulatedWorkload[]; clusters?: { name: string; lost?: boolean; shortfall?: Dictionary }[] };
+  status?: { partial?: boolean; workloads?: SimulatedWorkload[]; traffic?: TrafficEffect[]; clusters?: { name: string; lost?: boolean; shortfall?: Dictionary }[] };
 }
 
 // The reports below /evenkeel/reports, which omit no field.
@@ -290,7 +304,16 @@ interface WorkloadReport extends Summary {
   revision: number | null;
   waitingStage: string | null;
   clusters: ClusterReport[];
+  traffic?: TrafficReport[];
   autoscalers?: AutoscalerReport[];
+}
+
+interface TrafficReport {
+  name: string;
+  hostname: string;
+  targets: { cluster: string; addresses?: string[]; share: number; state: string; reason: string; message?: string }[];
+  message: string;
+  isProblem: boolean;
 }
 
 interface AutoscalerReport {
@@ -338,6 +361,7 @@ interface LiveDiff {
 
 interface DrainPlan {
   rows: { object: string; replicas: string[]; claims: string[]; plan: string }[];
+  traffic: TrafficEffect[];
   notes: string[];
 }
 

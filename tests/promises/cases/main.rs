@@ -10,3 +10,4 @@ mod policies;
 mod preemption;
 mod rollouts;
 mod stuck;
+mod traffic;

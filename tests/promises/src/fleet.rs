@@ -12,7 +12,8 @@ use crate::{
 };
 
 /// The collections of the control plane that the checker reads.
-pub const REPORTED: [&str; 8] = [
+pub const REPORTED: [&str; 9] = [
+    "/apis/traffic.evenkeel.io/v1alpha1/globalendpoints",
     "/apis/hosted.evenkeel.io/v1alpha1/fleetupgrades",
     "/apis/cluster.karmada.io/v1alpha1/clusters",
     "/apis/work.karmada.io/v1alpha2/resourcebindings",

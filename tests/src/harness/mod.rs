@@ -8,6 +8,7 @@
 pub mod agent;
 pub mod api;
 pub mod apply;
+pub mod bind;
 pub mod control_plane;
 pub mod disk;
 pub mod ensemble;

@@ -15,6 +15,7 @@ const LAYERS: [(&str, &[&str]); 4] = [
         &[
             "autoscaling",
             "gates",
+            "traffic",
             "propagation",
             "history",
             "policy_metadata",

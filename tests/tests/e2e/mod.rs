@@ -51,6 +51,7 @@ mod rollouts;
 mod simulation;
 mod tokens;
 mod topology;
+mod traffic;
 mod trust;
 mod ui;
 mod upgrades;

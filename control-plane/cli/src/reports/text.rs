@@ -7,6 +7,7 @@ use evenkeel_control_plane_reports::{
     drain::{DrainPlan, Row},
     live::LiveDiff,
     status::{Severity, Status},
+    traffic::TrafficReport,
     workload::{Reasons, WorkloadReport},
 };
 use evenkeel_propagation::plan::pending::Change;
@@ -15,7 +16,8 @@ use evenkeel_propagation::{
     placements::Entry,
     report::{ClusterReport, diff::Diff, fields::FieldChange},
 };
-use evenkeel_shared::upgrade::FleetUpgrade;
+use evenkeel_shared::{traffic::Target, upgrade::FleetUpgrade};
+use evenkeel_traffic::report::describe_shares;
 use evenkeel_upgrade::summary;
 use jiff::Timestamp;
 
@@ -188,6 +190,33 @@ fn autoscaler(report: &AutoscalerReport) -> Vec<String> {
     lines
 }
 
+fn traffic(report: &TrafficReport) -> Vec<String> {
+    let row = |one: &Target| {
+        let state = one
+            .state
+            .as_ref()
+            .map(ToString::to_string)
+            .unwrap_or_default();
+        [
+            one.cluster.clone(),
+            format!("{}%", one.share),
+            state,
+            one.addresses.join(","),
+            one.message.clone(),
+        ]
+        .map(or_none)
+    };
+    let title = format!(
+        "Traffic to {} (GlobalEndpoint {}). {}",
+        report.hostname, report.name, report.message
+    );
+    let rows = table(
+        ["CLUSTER", "SHARE", "STATE", "ADDRESSES", "MESSAGE"],
+        report.targets.iter().map(row),
+    );
+    [String::new(), title].into_iter().chain(rows).collect()
+}
+
 /// Lays out the changes that wait for members.
 pub fn changes(changes: &[Change]) -> String {
     if changes.is_empty() {
@@ -254,6 +283,7 @@ pub fn workload(report: &WorkloadReport) -> String {
         ];
         lines.extend(table(titles, report.clusters.iter().map(row)));
     }
+    lines.extend(report.traffic.iter().flat_map(traffic));
     lines.extend(report.autoscalers.iter().flat_map(autoscaler));
     if !report.next_step.is_empty() && !report.next_step.contains(" where ") {
         lines.extend([String::new(), format!("Next: {}", report.next_step)]);
@@ -353,6 +383,14 @@ pub fn drain(plan: &DrainPlan) -> Vec<String> {
         plan.rows.iter().map(row),
     );
     lines.retain(|_| !plan.rows.is_empty());
+    lines.extend(plan.traffic.iter().map(|one| {
+        format!(
+            "Traffic to {}: {} → {}",
+            one.hostname,
+            describe_shares(&one.before),
+            describe_shares(&one.after)
+        )
+    }));
     (lines.iter().chain(&plan.notes))
         .map(|line| line.trim_end().to_owned())
         .collect()

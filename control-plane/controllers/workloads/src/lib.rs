@@ -12,3 +12,4 @@ pub mod policy_metadata;
 pub mod propagation;
 pub mod quota;
 pub mod rebalancer;
+pub mod traffic;

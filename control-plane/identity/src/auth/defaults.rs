@@ -1,12 +1,13 @@
 //! The default RBAC roles and bindings. They follow kube-apiserver's bootstrap policy, extended by the fleet's kinds.
 
-use evenkeel_shared::{rollout::GROUP as ROLLOUT_GROUP, simulation};
+use evenkeel_shared::{rollout::GROUP as ROLLOUT_GROUP, simulation, traffic};
 use serde_json::{Value, json};
 
 const GROUP: &str = "rbac.authorization.k8s.io";
 const READ: &[&str] = &["get", "list", "watch"];
 const WRITE: &[&str] = &["create", "delete", "deletecollection", "patch", "update"];
 
+const ENDPOINTS: &[(&str, &[&str])] = &[(traffic::GROUP, &["globalendpoints"])];
 const ROLLOUTS: &[&str] = &[
     "clusterstagedrollouts",
     "rolloutstrategies",
@@ -297,6 +298,16 @@ pub fn objects() -> Vec<DefaultObject> {
             PREFLIGHT,
             &[],
             &rules(&[(ROLLOUT_GROUP, &["preflights"])], &["create"]),
+        ),
+        cluster_role(
+            "evenkeel:traffic-view",
+            &[(&to_view, "true")],
+            &rules(ENDPOINTS, READ),
+        ),
+        cluster_role(
+            "evenkeel:traffic-edit",
+            &[(&to_edit, "true")],
+            &rules(ENDPOINTS, WRITE),
         ),
         cluster_role("cluster-admin", &[], &everything),
         aggregated("admin", &[], &admin),

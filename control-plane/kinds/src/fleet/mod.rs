@@ -14,6 +14,7 @@ mod rollout;
 pub(crate) mod simulation;
 mod tenancy;
 mod topology;
+mod traffic;
 mod typed;
 mod upgrade;
 mod upgrade_approval;
@@ -45,6 +46,7 @@ use evenkeel_shared::{
         RolloutStrategy, StagedRollout,
     },
     topology::ClusterTopology,
+    traffic::{DNSZone, GlobalEndpoint},
     upgrade::FleetUpgrade,
     work::Work,
 };
@@ -79,6 +81,7 @@ fn describe_kinds() -> Vec<Kind> {
     kinds.extend(config());
     kinds.extend(rollout::kinds());
     kinds.push(gates::providers());
+    kinds.extend(traffic::kinds());
     kinds.extend(approval::kinds());
     kinds.push(upgrade::kind());
     for kind in &mut kinds {
@@ -118,6 +121,8 @@ fn shape(kind: &str) -> Option<Value> {
         CronFederatedHPA::KIND => CronFederatedHPA::shape(),
         RolloutStrategy::KIND => extension::shape::<RolloutStrategy>(&rollout::EXTENSIONS),
         MetricProvider::KIND => MetricProvider::shape(),
+        GlobalEndpoint::KIND => GlobalEndpoint::shape(),
+        DNSZone::KIND => DNSZone::shape(),
         StagedRollout::KIND => extension::shape::<StagedRollout>(&rollout::GATES),
         ClusterStagedRollout::KIND => extension::shape::<ClusterStagedRollout>(&rollout::GATES),
         FleetUpgrade::KIND => FleetUpgrade::shape(),

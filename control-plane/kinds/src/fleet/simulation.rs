@@ -9,9 +9,19 @@ use evenkeel_api::{
 use evenkeel_shared::{
     openapi::Shape,
     simulation::{self, PlacementSimulation, PlacementSimulationSpec, PlacementSimulationStatus},
+    traffic::TrafficStatus,
 };
 
-use super::typed::Typed;
+use super::{
+    extension::{self, Extension},
+    typed::Typed,
+};
+
+const TRAFFIC: Extension = Extension {
+    path: &["status"],
+    shape: TrafficStatus::shape,
+    fields: &["traffic"],
+};
 
 const SIMULATION: Typed<PlacementSimulationSpec, PlacementSimulationStatus> = Typed {
     default: |_| {},
@@ -26,7 +36,9 @@ pub fn kind(handler: Arc<dyn ActionHandler>) -> Kind {
         scope: KindScope::Cluster,
         storage: Storage::Deed(handler),
         strategy: Arc::new(SIMULATION),
-        openapi: Some(Packed::of_value(&PlacementSimulation::shape())),
+        openapi: Some(Packed::of_value(&extension::shape::<PlacementSimulation>(
+            &[TRAFFIC],
+        ))),
         // `spec.apply` may hold Secrets.
         confidential: true,
         ..Kind::new(

@@ -21,7 +21,7 @@ const CONNECTION_FIELDS: [&str; 5] = [
     "insecureSkipTLSVerification",
 ];
 
-/// Checks the references to Secrets in Clusters, HostedClusters and MetricProviders.
+/// Checks the references to Secrets in Clusters, HostedClusters, MetricProviders and DNSZones.
 pub struct SecretReferences {
     pub authorizers: Authorizers,
 }
@@ -43,7 +43,13 @@ impl SecretReferences {
         Ok(())
     }
 
-    fn check_provider(&self, user: &UserInfo, old: &Value, new: &Value) -> Result<(), String> {
+    fn check_provider(
+        &self,
+        user: &UserInfo,
+        path: &str,
+        old: &Value,
+        new: &Value,
+    ) -> Result<(), String> {
         let (namespace, name) = (
             text(&new["secretRef"]["namespace"]),
             text(&new["secretRef"]["name"]),
@@ -52,7 +58,7 @@ impl SecretReferences {
             return Ok(());
         }
         let permitted = Permission::read_secret(namespace, name).require(&self.authorizers, user);
-        permitted.map_err(|why| format!("spec.secretRef is set or redirected, and {why}"))
+        permitted.map_err(|why| format!("{path}.secretRef is set or redirected, and {why}"))
     }
 
     fn check_hosted_cluster(
@@ -100,7 +106,12 @@ impl Admission for SecretReferences {
         let checked = match (attributes.group.as_str(), attributes.resource.as_str()) {
             ("cluster.karmada.io", "clusters") => self.check_cluster(user, old, new),
             ("hosted.evenkeel.io", "hostedclusters") => self.check_hosted_cluster(user, old, new),
-            ("rollout.evenkeel.io", "metricproviders") => self.check_provider(user, old, new),
+            ("rollout.evenkeel.io", "metricproviders") => {
+                self.check_provider(user, "spec", old, new)
+            }
+            ("traffic.evenkeel.io", "dnszones") => {
+                self.check_provider(user, "spec.rfc2136", &old["rfc2136"], &new["rfc2136"])
+            }
             _ => Ok(()),
         };
         checked.map_err(|why| {

@@ -134,6 +134,7 @@ pub(super) fn build(
         }))
         .admission(Arc::new(admission::WorkFinalizer(store.clone())))
         .admission(Arc::new(admission::GateChecks(store.clone())))
+        .admission(Arc::new(admission::TrafficChecks(store.clone())))
         .admission(Arc::new(admission::UpgradedVersions))
         .admission(Arc::new(admission::NamespaceLimit {
             store: store.clone(),
@@ -258,6 +259,13 @@ pub(super) fn build(
     proxy_metrics.register(&mut server.metrics_registry().lock());
     metrics::register_certificates(&mut server.metrics_registry().lock(), Arc::clone(pki));
     (operations.metrics_reports).register(&mut server.metrics_registry().lock(), store.clone());
+    let endpoints = Box::new(evenkeel_control_plane_reports::traffic::Gauges(
+        server.store().clone(),
+    ));
+    server
+        .metrics_registry()
+        .lock()
+        .register_collector(endpoints);
     let gauges = Box::new(census::Gauges(census));
     server.metrics_registry().lock().register_collector(gauges);
     if let Some(log) = audit {

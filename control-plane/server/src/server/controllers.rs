@@ -58,6 +58,7 @@ use evenkeel_control_plane_workloads::{
     },
     quota,
     rebalancer::Controller as Rebalancer,
+    traffic,
 };
 use evenkeel_runtime::Runtime;
 use evenkeel_store::{Fence, Store};
@@ -452,6 +453,7 @@ impl ControllerContext {
             &self.operations.inquiries,
         )
         .map_err(ServeError::MissingKind)?;
+        traffic::start(&runtime, &self.client, &scheduler).map_err(ServeError::MissingKind)?;
         runtime.spawn(Propagation::new(
             scheduler,
             self.client.clone(),

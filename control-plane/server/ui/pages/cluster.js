@@ -9,6 +9,7 @@ import { capacity, CLUSTERS, CORDON, DRAIN, hasTaint, heartbeats, isSameTaint, i
 import { eventSection } from "./events.js";
 import { emergencyStop, isPaused } from "./stop.js";
 import { workloadLink } from "./workloads.js";
+import { trafficEffects } from "./traffic.js";
 
 /** @typedef {import("../page.js").Page} Page */
 
@@ -57,11 +58,12 @@ function workloadSection(page, cluster) {
 }
 
 /** @param {Page} page @param {DrainPlan} plan */
-function planView(page, { rows, notes }) {
+function planView(page, { rows, traffic, notes }) {
   if (rows.length === 0) return h("p", "No workload would move.");
   const lines = (/** @type {string[]} */ texts) => (texts.length > 0 ? texts.map((text) => h("div.nowrap", text)) : NONE);
   return [
     table(page, "The plan", rows, (row) => row.object, { Object: (row) => row.object, Replicas: (row) => lines(row.replicas), "Claims left": (row) => lines(row.claims), Plan: (row) => row.plan }),
+    traffic.length > 0 && trafficEffects(page, traffic),
     notes.map((note) => h("p", note)),
   ];
 }

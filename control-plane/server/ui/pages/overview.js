@@ -9,8 +9,8 @@ import { emergencyStop } from "./stop.js";
 /** @param {Problem} problem @param {boolean} mayReadClusters */
 function subject(problem, mayReadClusters) {
   const { kind, namespace, name } = problem;
-  // An autoscaler has no page of its own.
-  const isFleet = !problem.binding && (!namespace || kind.endsWith("FederatedHPA"));
+  // An autoscaler and a GlobalEndpoint have no page of their own.
+  const isFleet = !problem.binding && (!namespace || kind.endsWith("FederatedHPA") || kind === "GlobalEndpoint");
   const page = { HostedCluster: ["hosted", name], FleetUpgrade: ["upgrades"], Cluster: mayReadClusters && ["clusters", name] }[kind];
   const own = !isFleet && !["Leftover", "SecondInstance"].includes(problem.state) ? templateLink(problem) : page ? link(page, name) : name;
   return h("strong", h("span.muted", `${kind} `), namespace && [link(["workloads", namespace], namespace), " / "], own);

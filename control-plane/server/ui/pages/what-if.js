@@ -7,6 +7,7 @@ import { address, badge, chips, heading, muted, notice, section, select, table }
 import { watchClusters } from "./cluster-state.js";
 import { LIST_CLUSTERS } from "./fleet.js";
 import { DOMAINS, shortfall, simulationOf, SIMULATIONS, survivabilitySection } from "./survivability.js";
+import { trafficEffects } from "./traffic.js";
 
 export const SIMULATE = { verb: "create", group: "placement.evenkeel.io", resource: "placementsimulations" };
 const MAX_SUGGESTIONS = 100;
@@ -25,7 +26,7 @@ function moves({ before = [], after = [] }) {
 
 /** @param {Page} page @param {Simulation} simulation */
 function results(page, simulation) {
-  const { workloads = [], clusters = [], partial } = simulation.status ?? {};
+  const { workloads = [], clusters = [], traffic = [], partial } = simulation.status ?? {};
   const { short = [], stuck = [], moved = [] } = Object.groupBy(workloads, (workload) => (workload.unplacedReplicas ? "short" : workload.reason ? "stuck" : "moved"));
   const name = (/** @type {SimulatedWorkload} */ { resource }) => `${resource.kind} ${[resource.namespace, resource.name].filter(Boolean).join("/")}`;
   const change = (/** @type {SimulatedWorkload} */ workload) => chips(moves(workload)) || NONE;
@@ -43,6 +44,7 @@ function results(page, simulation) {
     stuck.length > 0 &&
       section("What would keep running, but not as its policy asks", table(page, "Stuck", stuck, name, { Object: name, Why: (workload) => h("details", h("summary", workload.reason), workload.message), Moves: change })),
     moved.length > 0 && section("What would move", table(page, "Moves", moved, name, { Workload: name, Replicas: change })),
+    traffic.length > 0 && section("Where the requests would go", trafficEffects(page, traffic)),
     clusters.length > 0 &&
       section("Affected clusters", table(page, "Affected clusters", clusters, (cluster) => cluster.name, {
         Cluster: (cluster) => cluster.name,

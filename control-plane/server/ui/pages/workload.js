@@ -12,6 +12,7 @@ import { inspection } from "./inspect.js";
 import { podSections } from "./pods.js";
 import { rolloutSection } from "./rollout.js";
 import { spreadSection } from "./spread.js";
+import { trafficSection } from "./traffic.js";
 import { CLUSTER_SCOPED, stateBadge, toneOf } from "./state.js";
 
 /** @typedef {import("../page.js").Page} Page */
@@ -61,6 +62,7 @@ export function workloadPage(page, scope, name) {
     return [
       rollout,
       copies(report, explanation),
+      report.traffic?.map((traffic) => trafficSection(page, traffic)),
       report.autoscalers?.map(autoscalerSection),
       // An approver may read no more than the report.
       explanations.error?.code !== 403 &&

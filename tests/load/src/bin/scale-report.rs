@@ -110,7 +110,7 @@ const OVERLOAD_ROWS: &[(&str, &str, usize)] = &[
     ("turned_unknown", "Clusters that turned Unknown", 0),
 ];
 
-const SCENARIOS: [Scenario; 14] = [
+const SCENARIOS: [Scenario; 15] = [
     Scenario {
         name: "delivery",
         title: "1,000 Deployments to two real members",
@@ -216,6 +216,26 @@ const SCENARIOS: [Scenario; 14] = [
                 "The longest heartbeat with them, ms",
                 0,
             ),
+        ],
+    },
+    Scenario {
+        name: "traffic",
+        title: "1,000 GlobalEndpoints in BIND, each of which loses one of its three clusters",
+        command: "place-load traffic --clusters 30 --workloads 0 --statuses --rest 60s",
+        has_baseline: false,
+        rows: &[
+            (
+                "rest_writes",
+                "Writes at rest, to the store and to the zone",
+                0,
+            ),
+            ("rest_cores", "Cores at rest", 3),
+            (
+                "withdrawal_seconds",
+                "From the last `Unknown` until all are withdrawn, s",
+                1,
+            ),
+            ("updates", "DNS updates for that", 0),
         ],
     },
     Scenario {

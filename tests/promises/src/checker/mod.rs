@@ -13,6 +13,7 @@
 //! - [`preemption`]: who may evict whom
 //! - [`autoscaling`]: what a FederatedHPA does
 //! - [`quota`]: what a team requests
+//! - [`traffic`]: where requests go
 //! - [`upgrade`]: what a cloud is asked to do
 
 pub mod accident;
@@ -30,6 +31,7 @@ mod search;
 mod series;
 mod service;
 mod settled;
+mod traffic;
 mod upgrade;
 mod violation;
 mod whole;
@@ -69,6 +71,7 @@ pub struct Checker {
     /// The pods of each application that serve in all members together.
     serving: BTreeMap<String, Series<u32>>,
     reported: Reported,
+    traffic: traffic::Traffic,
     /// The times at which the placement of each application changed.
     moves: BTreeMap<String, Vec<Time>>,
     /// The replicas that each application had placed before its latest move.
@@ -95,6 +98,7 @@ impl Checker {
             steps: Vec::new(),
             serving: BTreeMap::new(),
             reported: Reported::default(),
+            traffic: traffic::Traffic::default(),
             moves: BTreeMap::new(),
             placed_before_move: BTreeMap::new(),
             changed: BTreeMap::new(),

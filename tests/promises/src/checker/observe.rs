@@ -53,6 +53,7 @@ impl Checker {
             (None, "clusters", _) => self.observe_cluster(name, object),
             (None, "resourcebindings", _) => self.observe_binding(name, object, *is_deleted),
             (None, "stagedrollouts", _) => self.observe_rollout(name, object, *is_deleted),
+            (None, "globalendpoints", _) => self.observe_endpoint(name, current),
             (None, "fleetupgrades", _) => self.observe_upgrade(current),
             (None, crate::cloud::REQUESTS, _) => self.check_cloud_request(object),
             (None, "federatedhpas", _) => {
@@ -111,6 +112,9 @@ impl Checker {
                 None => format!("{cluster} deletes {app}"),
             });
             self.check_copy_change(cluster, app, before.as_ref(), after.as_ref());
+            if replicas == 0 && before.is_some_and(|copy| copy.replicas > 0) {
+                self.check_no_request_is_lost(cluster, app, "its pods");
+            }
         }
     }
 
@@ -146,6 +150,7 @@ impl Checker {
         (self.serving.entry(app.clone()).or_default()).set(self.now, total);
         self.changed.insert(app.clone(), self.now);
         if before != serving {
+            self.observe_answering(&app);
             // Pods come and go in bursts, of which the end is enough.
             let line = format!("{cluster} serves {app} with ");
             let earlier = format!("{:>5} s  {line}", self.now);
@@ -205,10 +210,17 @@ impl Checker {
             self.check_secret_change(cluster, object);
         }
         writes.push(self.now);
+        let service = (resource == "services").then(|| key.1.clone());
         if !is_deleted {
             self.members[cluster.0]
                 .objects
                 .insert(key, (object.clone(), writes));
+        }
+        if let Some(app) = service {
+            if is_deleted {
+                self.check_no_request_is_lost(cluster, &app, "its Service");
+            }
+            self.observe_answering(&app);
         }
     }
 

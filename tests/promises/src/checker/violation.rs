@@ -76,6 +76,8 @@ pub enum Rule {
     LeftoverUnreported,
     CloudEditOverwritten,
     DiffersFromPlainCluster,
+    RequestsLost,
+    TargetsWrong,
 }
 
 impl Rule {
@@ -144,6 +146,7 @@ impl Rule {
                 (15, "Our accidents stay ours")
             }
             DiffersFromPlainCluster => (16, "One member is a plain cluster"),
+            RequestsLost | TargetsWrong => (17, "Traffic follows"),
         }
     }
 }

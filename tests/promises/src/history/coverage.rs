@@ -148,6 +148,7 @@ impl<'a> Used<'a> {
                 Setting::EditedPorts => self.step(|step| matches!(step, Action::EditPort(..))),
                 Setting::MetricChecks => self.app(|app| is_released(app) && app.image.errs()),
                 Setting::Preflight => self.app(|app| is_released(app) && app.image.is_rejected()),
+                Setting::Traffic => self.app(|app| app.has_service) && self.has(Feature::Drains),
                 Setting::Ordered => self.app(|app| app.image.version > 0),
                 Setting::ServicePolicies => self.has(Feature::Services),
                 Setting::ReleaseSelectors => self.app(|app| app.has_service && app.config > 0),

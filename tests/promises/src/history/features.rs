@@ -169,6 +169,8 @@ pub enum Setting {
     Preflight,
     /// Every policy depends on that of its team's base, which has a new image with each release.
     Ordered,
+    /// Every Service is a LoadBalancer, with a GlobalEndpoint.
+    Traffic,
 }
 
 /// Each setting, with the percentage of the seeds that have it.
@@ -202,11 +204,12 @@ pub const SETTINGS: [(Setting, u32); 23] = {
     ]
 };
 
-/// The settings of [`super::gates`], which only simulated histories have.
-pub const GATES: [(Setting, u32); 3] = [
+/// The settings of [`super::gates`] and [`super::traffic`], which only simulated histories have.
+pub const GATES: [(Setting, u32); 4] = [
     (Setting::MetricChecks, 35),
     (Setting::Preflight, 35),
     (Setting::Ordered, 20),
+    (Setting::Traffic, 35),
 ];
 
 impl Setting {

@@ -107,6 +107,9 @@ pub fn history(seed: u64, driver: Driver) -> History {
             .into_iter()
             .filter(|(_, percent)| random.random_ratio(*percent, 100));
         setup.settings.extend(gates.map(|(setting, _)| setting));
+        if setup.has(Setting::Traffic) {
+            give_all_services(&mut steps);
+        }
     }
     History { seed, setup, steps }
 }

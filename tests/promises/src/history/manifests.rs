@@ -137,6 +137,20 @@ pub fn all(setup: &Setup, intent: &Intent) -> Vec<Value> {
             gates::extend_strategy(setup, &mut object["spec"]);
         }
     }
+    let is_exposed = |object: &&mut Value| {
+        let written = intent
+            .apps
+            .get(object["metadata"]["name"].as_str().unwrap_or_default());
+        setup.has(Setting::Traffic)
+            && object["kind"] == "Service"
+            && written.is_some_and(|one| one.app.kind.serves())
+    };
+    let endpoints: Vec<_> = objects
+        .iter_mut()
+        .filter(is_exposed)
+        .map(super::traffic::expose)
+        .collect();
+    objects.extend(endpoints);
     objects.splice(
         before_applications..before_applications,
         gates::objects(setup, intent),

@@ -19,6 +19,7 @@ pub mod generate;
 pub mod intent;
 pub mod manifests;
 mod settings;
+pub mod traffic;
 pub mod upgrade;
 
 use std::{collections::BTreeSet, fmt};

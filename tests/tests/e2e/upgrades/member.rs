@@ -6,8 +6,9 @@ use serde_json::{Value, json};
 
 use super::{DYNAMIC, UPGRADE, block_ids, upgrade};
 use crate::e2e::{
-    delivery::fixture::{APP, Fleet, WEB, deployment},
+    delivery::fixture::{Fleet, WEB, deployment},
     operations::{assert_has, remote},
+    traffic::{KINDS, NETWORKED, Site},
 };
 
 const WORK: &str = "{apiVersion: work.karmada.io/v1alpha1, kind: Work, metadata: {name: policy, namespace: karmada-es-m1},
@@ -41,17 +42,17 @@ async fn a_member_is_checked_drained_upgraded_by_its_owner_and_gets_its_workload
         Target::real("m2", 0)
     ));
     let mut fleet = Fleet::with_members(members.into(), &[]).await;
-    let hub = &fleet.hub;
-    hub.apply(&deployment("replicas: 4", APP)).await;
-    fleet
-        .apply_policy("apps/v1/Deployment", "m1, m2", DYNAMIC, "")
-        .await;
+    let (hub, mut site) = (&fleet.hub, Site::start(&fleet).await);
+    hub.apply(&deployment("replicas: 4", NETWORKED)).await;
+    fleet.apply_policy(KINDS, "m1, m2", DYNAMIC, "").await;
     hub.run("rollout status deployment/web --timeout=60s").await;
     hub.run_with("-n karmada-es-m1 create -f -", WORK).await;
     fleet.m[0].wait_for_object(BETA).await;
 
     fleet.m[0].apply(UNMANAGED).await;
 
+    site.wait_for(&fleet, &[0, 1]).await;
+    site.start_client(&fleet);
     hub.apply(&upgrade("", "1.34", "evacuate: true")).await;
     hub.approve_upgrade("remaining").await;
     hub.wait_for_upgrade("Blocked").await;
@@ -115,4 +116,6 @@ async fn a_member_is_checked_drained_upgraded_by_its_owner_and_gets_its_workload
     );
     fleet.m[1].wait_for_value(WEB, "/spec/replicas", 2).await;
     assert!(!fleet.hub.is_cluster_drained("m1").await);
+    site.wait_for(&fleet, &[0, 1]).await;
+    site.assert_no_request_is_lost();
 }

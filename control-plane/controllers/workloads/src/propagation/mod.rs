@@ -24,6 +24,7 @@ mod rollout_metrics;
 mod rollout_watches;
 mod scaling;
 pub mod simulation;
+mod traffic_inputs;
 mod watches;
 mod writer;
 
@@ -51,8 +52,8 @@ use jiff::Timestamp;
 use serde_json::Value;
 use tokio::time::Instant;
 
+pub use self::inputs::traffic::{template_entry, templates_behind};
 pub use self::inputs::{Inputs, PlanningSettings};
-pub(crate) use self::scaling::{ScaleTarget, reported_obstacle};
 use self::{
     cooldown::Cooldowns,
     inputs::{
@@ -67,6 +68,11 @@ use self::{
     queue::{Outcome, TemplateQueue},
     reservations::{Declined, Reservations},
     writer::Writer,
+};
+pub(crate) use self::{
+    inputs::dependency_index::DependencyIndex,
+    scaling::{ScaleTarget, reported_obstacle},
+    traffic_inputs::Copies,
 };
 
 /// The field manager of the replicas and the bounds that an autoscaler sets, and the component of its events.
@@ -90,6 +96,7 @@ pub struct Scheduler {
     synced: AtomicBool,
     /// Notifies the watchers of explanations when an input of the scheduler changes.
     explanation_changes: Arc<ChangeTracker>,
+    observer: std::sync::OnceLock<traffic_inputs::Observer>,
 }
 
 impl Scheduler {
@@ -106,6 +113,7 @@ impl Scheduler {
             repairs: repairs::RepairTracker::default(),
             synced: AtomicBool::default(),
             explanation_changes: Arc::default(),
+            observer: std::sync::OnceLock::new(),
         }
     }
 

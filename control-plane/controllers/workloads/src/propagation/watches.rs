@@ -22,6 +22,7 @@ use evenkeel_shared::{
     customization::ResourceInterpreterCustomization,
     policy::ResourceSelector,
     quota::FederatedResourceQuota,
+    traffic,
 };
 use evenkeel_store::{Event, EventKind, Key, Object, Resource};
 use futures::future::join_all;
@@ -84,6 +85,10 @@ impl Scheduler {
         handlers.push((authorship::resource(), Self::authorship_changed));
         handlers.push((rollouts::strategies(), Self::strategy_changed));
         handlers.push((rollouts::snapshots(), Self::snapshot_changed));
+        handlers.push((
+            Resource::new(traffic::GROUP, "globalendpoints"),
+            |this, event| this.queue.add_all(this.inputs.see_endpoint(event)),
+        ));
         for is_namespaced in [true, false] {
             handlers.push((rollouts::rollouts(is_namespaced), Self::rollout_changed));
         }
@@ -159,6 +164,7 @@ impl Scheduler {
             Cause::Template
         };
         self.queue.changed(key, event, cause);
+        self.notify(key, event);
         self.enqueue_selecting_dependents(event);
         self.enqueue_staged_dependents(event);
         if !is_status_update(event)
@@ -384,6 +390,7 @@ impl Scheduler {
             } else {
                 Cause::Edit
             };
+            self.notify(&template, event);
             self.queue.changed(&template, event, cause);
         }
         // Other placement changes are written by this controller, which enqueues the Namespace itself.
@@ -450,6 +457,7 @@ impl Scheduler {
             (false, true) => Cause::Status,
             (false, false) => Cause::Edit,
         };
+        self.notify(&template, event);
         self.queue.changed(&template, event, cause);
     }
 

@@ -5,6 +5,7 @@ pub(crate) mod failover;
 pub(crate) mod order;
 pub(crate) mod preemption;
 pub(crate) mod rollouts;
+pub(crate) mod traffic;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -164,6 +165,8 @@ pub struct MoveInputs {
     /// The measurements and the dry runs of the template's rollout.
     pub gates: GateStatus,
     pub order: OrderInputs,
+    /// It is `None` if no GlobalEndpoint leads to the template.
+    pub traffic: Option<traffic::TrafficInputs>,
     /// The replicas that a simulation predicts to be stuck, by cluster.
     pub assumed_stuck: BTreeMap<String, i32>,
     /// Whether a simulation has reached the time at which the pods that others have reserved capacity for have their nodes.

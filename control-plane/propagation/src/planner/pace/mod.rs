@@ -4,7 +4,8 @@
 //! 1. Copies grow at once, unless an old one has to end first.
 //! 2. Serving replicas go only as far as the [`floor`] allows.
 //! 3. A copy that the goal does not want has an eviction task for as long as it stays. The task ends after the deletion of its Work.
-//! 4. A suspended cluster loses nothing but the objects of deleted templates.
+//! 4. The last thing that a copy waits for is its [`traffic`].
+//! 5. A suspended cluster loses nothing but the objects of deleted templates.
 
 pub(crate) mod departures;
 pub(crate) mod exit;
@@ -12,6 +13,7 @@ pub(crate) mod floor;
 pub(crate) mod handover;
 mod refused;
 mod sizes;
+mod traffic;
 
 use std::{
     borrow::Cow,
@@ -26,7 +28,7 @@ use evenkeel_shared::{
 
 use self::{exit::Exits, floor::Floor, handover::Handover};
 use super::{
-    input::failover::FailoverRules,
+    input::{failover::FailoverRules, traffic::Traffic},
     observe::{
         Facts,
         memory::Memory,
@@ -89,6 +91,7 @@ pub(crate) enum Wait {
     FreshReport,
     ActiveJobs,
     Suspension,
+    Traffic(Traffic),
 }
 
 pub(crate) struct Pace<'a> {
@@ -156,9 +159,10 @@ pub(crate) fn pace<'a>(
         ended: Vec::new(),
         requeue: Requeue::default(),
     };
-    pace.step_leaving(revision, &mut exits);
+    pace.step_leaving(facts, revision, &mut exits);
     let begun = pace.step_others(facts, goal, revision, &exits);
     departures::record(facts, &mut pace, &begun, memory.clone());
+    traffic::record(facts, &mut pace);
     pace.step_targets(observed, facts.rules);
     sizes::adjust(facts, &mut sized, &pace);
     pace.sizes = Sizes(sized);
@@ -168,7 +172,12 @@ pub(crate) fn pace<'a>(
 
 impl<'a> Pace<'a> {
     /// Decides on each copy that has an eviction task.
-    fn step_leaving(&mut self, revision: &'a Revision<'a>, exits: &mut Exits<'_, 'a>) {
+    fn step_leaving(
+        &mut self,
+        facts: Facts<'a>,
+        revision: &'a Revision<'a>,
+        exits: &mut Exits<'_, 'a>,
+    ) {
         let (spec, observed) = (&revision.binding.spec, exits.floor.observed);
         let desired = work::desired_clusters(spec);
         for task in &spec.graceful_eviction_tasks {
@@ -181,6 +190,9 @@ impl<'a> Pace<'a> {
                 }
                 continue;
             }
+            exits.going.extend(verdict.is_ok().then_some(from));
+            let verdict =
+                verdict.and_then(|reason| traffic::wait(facts, from).map_or(Ok(reason), Err));
             let step = match &verdict {
                 _ if desired.contains(from) => Step::Run,
                 Ok(_) => Step::Remove(Permit(())),
@@ -190,9 +202,6 @@ impl<'a> Pace<'a> {
                 }
                 Err(_) => Step::Hold,
             };
-            exits
-                .going
-                .extend(matches!(step, Step::Remove(_)).then_some(from));
             let purge = verdict
                 .is_ok()
                 .then(|| exits.awaited_purge(task))
@@ -229,17 +238,21 @@ impl<'a> Pace<'a> {
                 let is_frozen = is_frozen(&binding.spec, facts.observed, name)
                     || (facts.observed.has_live_work(name)
                         && facts.inputs.frozen_in.contains(name));
+                let wait = if is_frozen {
+                    Some(Wait::Suspension)
+                } else {
+                    traffic::wait(facts, name)
+                };
+                let step = if wait.is_some() || eviction.is_some() {
+                    Step::Hold
+                } else {
+                    Step::Remove(Permit(()))
+                };
                 self.waits.extend(
-                    (is_frozen && eviction.is_none()).then_some((name.as_str(), Wait::Suspension)),
+                    wait.filter(|_| eviction.is_none())
+                        .map(|wait| (name.as_str(), wait)),
                 );
-                self.steps.insert(
-                    name,
-                    if is_frozen || eviction.is_some() {
-                        Step::Hold
-                    } else {
-                        Step::Remove(Permit(()))
-                    },
-                );
+                self.steps.insert(name, step);
                 begun.extend(eviction);
             }
         }

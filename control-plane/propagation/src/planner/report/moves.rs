@@ -13,7 +13,10 @@ use crate::{
     planner::{
         causes::{Cause, Due, Obstacle},
         deliver::volumes::Detached,
-        input::failover::{SPREAD_REASON, STUCK_REASON},
+        input::{
+            failover::{SPREAD_REASON, STUCK_REASON},
+            traffic::Traffic,
+        },
         observe::{
             Facts,
             memory::Memory,
@@ -116,6 +119,21 @@ impl fmt::Display for Wait {
             Self::FreshReport => "a current report, because the cluster has returned",
             Self::ActiveJobs => "its active Jobs to end",
             Self::Suspension => "the suspension of dispatching to end",
+            Self::Traffic(Traffic {
+                hostname,
+                deadline,
+                cached_until,
+            }) => {
+                return match (deadline, cached_until) {
+                    (Some(time), _) => {
+                        write!(f, "its withdrawal from {hostname}, at most until {time}")
+                    }
+                    (_, Some(time)) => {
+                        write!(f, "cached answers for {hostname} to expire at {time}")
+                    }
+                    _ => write!(f, "its withdrawal from {hostname}"),
+                };
+            }
         })
     }
 }

@@ -10,6 +10,7 @@ mod objects;
 mod region;
 mod scale;
 mod simulation;
+mod traffic;
 
 use std::process::ExitCode;
 
@@ -50,6 +51,8 @@ enum Benchmark {
     Autoscalers(scale::Flags),
     /// Measure the processor time of a metric check for each workload, and what it does to heartbeats. It needs --statuses.
     Checks(scale::Flags),
+    /// Measure GlobalEndpoints at rest, and after the loss of a region. It needs --statuses, 30 clusters and BIND.
+    Traffic(traffic::TrafficFlags),
 }
 
 #[tokio::main]
@@ -64,6 +67,7 @@ async fn main() -> ExitCode {
         Benchmark::Scale(flags) => scale::run(&flags).await,
         Benchmark::Autoscalers(flags) => autoscalers::run(&flags).await,
         Benchmark::Checks(flags) => checks::run(&flags).await,
+        Benchmark::Traffic(flags) => traffic::run(&flags).await,
         Benchmark::Simulation(flags) => simulation::run(&flags).await,
     };
     report_outcome("place-load", outcome)

@@ -72,6 +72,17 @@ impl Checker {
         for (rule, subject, message) in found {
             self.report(rule, &subject, None, message);
         }
+        let apps: Vec<_> = self
+            .intent
+            .now()
+            .apps
+            .keys()
+            .filter(|_| !is_obstructed)
+            .cloned()
+            .collect();
+        for app in apps {
+            self.check_targets(&app);
+        }
         self.check_writes();
     }
 }

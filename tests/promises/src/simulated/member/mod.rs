@@ -3,6 +3,7 @@
 //!
 //! - [`deployment`], [`stateful_set`], [`daemon_set`], [`job`]: the workload controllers. A Deployment owns its pods without a ReplicaSet.
 //! - [`budget`]: the status of disruption budgets
+//! - [`load_balancer`]: the addresses of Services
 //! - [`pods`]: the creation of pods within a quota, the scheduler and the kubelet
 
 mod budget;
@@ -10,6 +11,7 @@ mod daemon_set;
 mod deployment;
 pub mod inquiries;
 mod job;
+mod load_balancer;
 mod pods;
 mod stateful_set;
 mod view;
@@ -123,6 +125,7 @@ async fn run_controllers(
     let (mut cache, mut kubelet, start) =
         (Cache::default(), pods::Kubelet::default(), Instant::now());
     let mut revisions = stateful_set::Revisions::new();
+    let mut load_balancers = load_balancer::LoadBalancers::default();
     loop {
         let mut view = View::read(server, &mut cache, start.elapsed().as_secs().cast_signed());
         for (path, replicas) in rescaled(&view) {
@@ -140,6 +143,7 @@ async fn run_controllers(
         job::reconcile_all(&mut view);
         pods::report_quotas(&mut view);
         pods::bind_claims(&mut view);
+        load_balancers.reconcile(&mut view);
         let wake_at = start + Duration::from_secs(view.wake_at.unsigned_abs());
         if server.store().commit(view.into_writes()).await.is_ok() {
             tokio::select! {

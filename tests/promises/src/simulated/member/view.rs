@@ -12,7 +12,8 @@ use serde_json::{Value, json};
 
 use crate::{history::Time, kubelet::Pod};
 
-const RESOURCES: [(&str, &str); 10] = [
+const RESOURCES: [(&str, &str); 11] = [
+    ("", "services"),
     ("", "nodes"),
     ("", "pods"),
     ("", "resourcequotas"),

@@ -1,12 +1,17 @@
 //! `simulate member`: runs a simulated member cluster, or a real Kubernetes control plane with a fake kubelet.
 
-use std::{net::SocketAddr, path::PathBuf, time::Duration};
+use std::{
+    net::{IpAddr, SocketAddr},
+    path::PathBuf,
+    time::Duration,
+};
 
 use clap::Args;
 use evenkeel_simulate::{
+    kubeconfig::client_of,
     member::{Member, MemberOptions, population::Population},
     rbac,
-    real::{Kubernetes, Release},
+    real::{Kubernetes, Release, load_balancer, objects::Objects},
 };
 
 /// Simulate a Kubernetes cluster, with a working API server and fake nodes.
@@ -38,6 +43,9 @@ pub struct Flags {
     /// URL of a simulated cloud. The API server and the nodes have the versions of that cloud's cluster of the same name.
     #[arg(long, value_name = "URL")]
     cloud: Option<String>,
+    /// The address that each Service of the type LoadBalancer gets.
+    #[arg(long, value_name = "IP")]
+    load_balancer: Option<IpAddr>,
     /// Number of nodes.
     #[arg(long, default_value_t = 3)]
     nodes: usize,
@@ -118,12 +126,21 @@ async fn serve(flags: &Flags) -> Result<(), Error> {
     }
 }
 
-/// Writes the kubeconfigs.
+/// Writes the kubeconfigs, and starts the load balancer with them.
 async fn write_kubeconfigs(flags: &Flags, admin: &str) -> Result<(), Error> {
     let write = |path: &PathBuf, text: &str| {
         std::fs::write(path, text).map_err(|error| format!("{}: {error}", path.display()))
     };
     write(&flags.kubeconfig, admin)?;
+    if let Some(ip) = flags.load_balancer {
+        let objects = Objects(client_of(&flags.kubeconfig).await);
+        tokio::spawn(load_balancer::run(
+            objects,
+            "/api/v1/services".to_owned(),
+            ip,
+            Duration::ZERO,
+        ));
+    }
     if let Some(path) = &flags.agent_kubeconfig {
         write(path, &rbac::install(&flags.kubeconfig).await.kubeconfig)?;
     }

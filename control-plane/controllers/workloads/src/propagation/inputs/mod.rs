@@ -1,7 +1,7 @@
 //! The caches and indexes from which the planner's snapshot of a template is read. Nothing here writes to the store.
 
 pub(super) mod attachment;
-mod dependency_index;
+pub(super) mod dependency_index;
 pub(super) mod dependents;
 pub(super) mod followers;
 pub(super) mod index;
@@ -22,6 +22,7 @@ mod rollout_index;
 mod rollouts;
 mod services;
 pub(super) mod snapshot;
+pub(super) mod traffic;
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -86,6 +87,8 @@ pub struct Inputs {
     pub(super) rollouts: Arc<DependencyIndex>,
     /// For each Service whose selector has changed, the workloads whose pod labels it follows.
     pub(super) selections: Arc<DependencyIndex>,
+    /// For each GlobalEndpoint, the templates whose moves wait for it.
+    pub(super) endpoints: Arc<DependencyIndex>,
     pub(super) rollout_index: Arc<RolloutIndex>,
     pub(super) selectors: Arc<attachment::PodSelectors>,
     /// Why the last writes for a template were rejected: by cluster, and under the empty name for its binding and status.
@@ -126,6 +129,7 @@ impl Inputs {
             dependencies: Arc::default(),
             rollouts: Arc::default(),
             selections: Arc::default(),
+            endpoints: Arc::default(),
             rollout_index: Arc::default(),
             selectors: Arc::default(),
             rejected: Arc::default(),

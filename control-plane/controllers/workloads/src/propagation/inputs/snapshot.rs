@@ -269,6 +269,7 @@ impl Inputs {
                 neighbours: self.read_neighbours(&snapshot.rollout.own)?,
                 gates: self.read_gates(&snapshot.rollout.own)?,
                 order,
+                traffic: self.traffic(key, &snapshot),
                 frozen_in: self.frozen_in(key, &snapshot)?,
                 kept_in: kept.clusters,
                 has_orphaned_user,

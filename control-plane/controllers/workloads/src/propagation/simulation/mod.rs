@@ -1,7 +1,8 @@
 //! Answers PlacementSimulations, and previews the placements of dry runs. Neither writes anything, or holds a lock of the real
 //! scheduler for longer than it takes to copy its reservations.
 //!
-//! `assumptions` overlays the stored state, `run` schedules the affected templates, `outage` answers FleetUpgrades, and `manifests` Preflights.
+//! `assumptions` overlays the stored state, `run` schedules the affected templates, `traffic` adds the shares of GlobalEndpoints,
+//! `outage` answers FleetUpgrades, and `manifests` Preflights.
 
 mod assumptions;
 mod crds;
@@ -10,6 +11,7 @@ mod manifests;
 mod outage;
 mod races;
 mod run;
+mod traffic;
 
 use std::{
     collections::HashMap,
@@ -335,7 +337,7 @@ impl Simulations {
             }
             assumed.lose(&scheduler, &spec.without);
             assumed.include_waiting(&scheduler);
-            encode(&self.status(&scheduler, &user, assumed)?)
+            self.status(&scheduler, &user, assumed)
         })?;
         Ok(body)
     }
@@ -345,15 +347,19 @@ impl Simulations {
         scheduler: &Scheduler,
         user: &UserInfo,
         mut assumed: Assumptions,
-    ) -> Result<PlacementSimulationStatus, StatusError> {
+    ) -> Result<Value, StatusError> {
         let effects = run::simulate(scheduler, &mut assumed, SIMULATION)?;
+        let traffic: Vec<_> = (traffic::effects(scheduler, &assumed, &effects).into_iter())
+            .filter(|(key, _)| self.may_get(user, &key.resource, key.namespace(), key.name()))
+            .map(|(_, effect)| effect)
+            .collect();
         let short = |effect: &SimulatedWorkload| effect.unplaced_replicas > 0;
         let all_short = effects.iter().filter(|(_, effect)| short(effect)).count();
         let workloads = self.visible(scheduler, user, effects);
         assumed
             .losses
             .retain(|cluster| self.may_get(user, &fleet::resource(), None, &cluster.name));
-        Ok(PlacementSimulationStatus {
+        let mut status = encode(&PlacementSimulationStatus {
             partial: self.is_partial(
                 scheduler,
                 user,
@@ -361,7 +367,11 @@ impl Simulations {
             ),
             workloads,
             clusters: assumed.losses,
-        })
+        })?;
+        if !traffic.is_empty() {
+            status["traffic"] = encode(&traffic)?;
+        }
+        Ok(status)
     }
 
     /// Returns the Warnings for the dry run of one object.

@@ -1,0 +1,98 @@
+//! Reads what the GlobalEndpoints in front of a template allow its moves.
+
+use std::collections::BTreeSet;
+
+use evenkeel_propagation::{
+    binding::share,
+    plan::Snapshot,
+    traffic::{Traffic, TrafficInputs},
+};
+use evenkeel_shared::traffic::{GlobalEndpoint, parse_template};
+use evenkeel_store::{Event, EventKind, Key, Resource};
+
+use super::{Inputs, decode, index::TemplateKey};
+
+/// Returns how the status of a GlobalEndpoint in some namespace names a template.
+pub fn template_entry(key: &TemplateKey, namespace: &str) -> String {
+    let resource = format!("{}.{}", key.resource.plural(), key.resource.group());
+    let resource = resource.trim_end_matches('.');
+    match key.namespace().filter(|own| *own != namespace) {
+        Some(own) => format!("{resource}/{own}/{}", key.name()),
+        None => format!("{resource}/{}", key.name()),
+    }
+}
+
+/// Returns the templates that the status of a GlobalEndpoint names.
+pub fn templates_behind(endpoint: &GlobalEndpoint) -> BTreeSet<TemplateKey> {
+    let entries = endpoint.status.iter().flat_map(|status| &status.templates);
+    let keys = entries.filter_map(|entry| {
+        let [resource, namespace, name] = parse_template(entry, endpoint.namespace())?;
+        let (plural, group) = resource.split_once('.').unwrap_or((resource, ""));
+        Some(Key::new(
+            Resource::new(group, plural),
+            Some(namespace),
+            name,
+        ))
+    });
+    keys.collect()
+}
+
+impl Inputs {
+    /// Takes an event of a GlobalEndpoint. Returns the templates whose moves it may concern.
+    pub(crate) fn see_endpoint(&self, event: &Event) -> BTreeSet<TemplateKey> {
+        let is_live = |one: &GlobalEndpoint| {
+            event.kind != EventKind::Deleted && one.metadata.deletion_timestamp.is_none()
+        };
+        let endpoint = decode(&event.object.json)
+            .ok()
+            .filter(is_live)
+            .unwrap_or_default();
+        let (templates, targets) = (
+            templates_behind(&endpoint),
+            endpoint.status.iter().flat_map(|one| &one.targets),
+        );
+        let mut concerned = self.endpoints.set(&event.object.key, &templates);
+        let has_move = |one: &evenkeel_shared::traffic::Target| {
+            one.deadline.is_some() || one.cached_until.is_some() || !one.may_leave.is_empty()
+        };
+        if { targets }.any(has_move) {
+            concerned.extend(templates);
+        }
+        concerned
+    }
+
+    /// Returns `None` for a template without a GlobalEndpoint.
+    pub(super) fn traffic(
+        &self,
+        key: &TemplateKey,
+        snapshot: &Snapshot<'_>,
+    ) -> Option<TrafficInputs> {
+        let (endpoints, spec) = (
+            self.endpoints.dependents(key),
+            &snapshot.binding.as_ref()?.spec,
+        );
+        if endpoints.is_empty() || self.is_simulated() {
+            return None;
+        }
+        let unwanted: Vec<_> = (snapshot.works.keys())
+            .filter(|name| share(&spec.clusters, name) == 0)
+            .collect();
+        let mut inputs = TrafficInputs::new();
+        for endpoint in endpoints.iter().filter(|_| !unwanted.is_empty()) {
+            let Some(endpoint) = self
+                .store
+                .get(endpoint)
+                .and_then(|one| decode::<GlobalEndpoint>(&one.json).ok())
+            else {
+                continue;
+            };
+            let entry = template_entry(key, endpoint.namespace());
+            for cluster in &unwanted {
+                if let Some(traffic) = Traffic::of(&endpoint, cluster, &entry) {
+                    inputs.entry((*cluster).clone()).or_insert(traffic);
+                }
+            }
+        }
+        Some(inputs)
+    }
+}

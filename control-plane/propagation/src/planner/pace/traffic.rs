@@ -1,0 +1,48 @@
+//! Keeps a copy until no request comes to it. The GlobalEndpoint decides when that is, and has the deadline.
+
+use evenkeel_shared::traffic::LEAVING_ANNOTATION;
+
+use super::{Pace, Step, Wait};
+use crate::{
+    binding,
+    planner::{
+        input::traffic::leaving,
+        observe::{Facts, policy::is_force_drained},
+    },
+};
+
+/// Returns what a copy that could go waits for. A cluster that has failed is withdrawn anyway, and a forced drain does not wait.
+pub(super) fn wait(facts: Facts<'_>, cluster: &str) -> Option<Wait> {
+    let traffic = facts.inputs.traffic.as_ref()?.get(cluster)?;
+    let view = facts.observed.cluster(cluster)?;
+    (view.ready
+        && !view.terminating
+        && !is_force_drained(view)
+        && facts.observed.has_live_work(cluster))
+    .then(|| Wait::Traffic(traffic.clone()))
+}
+
+/// Names the clusters in the binding that only traffic keeps. They stay named until the deletion of their Works, and while no fresh
+/// report can say otherwise, as after a restart.
+pub(super) fn record(facts: Facts<'_>, pace: &mut Pace<'_>) {
+    let observed = facts.observed;
+    let awaits_reports = |name: &str| {
+        leaving(&pace.binding).any(|one| one == name)
+            && (observed.works.keys()).any(|one| observed.is_ready(one) && !observed.is_fresh(one))
+    };
+    let is_leaving = |name: &str, step: &Step| {
+        (matches!(step, Step::Remove(_)) && facts.observed.has_live_work(name))
+            || (pace.waits.iter()).any(|(cluster, wait)| {
+                *cluster == name && (matches!(wait, Wait::Traffic(_)) || awaits_reports(name))
+            })
+    };
+    let steps = pace.steps.iter().filter(|_| facts.inputs.traffic.is_some());
+    let names: Vec<_> = steps
+        .filter(|(name, step)| is_leaving(name, step))
+        .map(|(name, _)| *name)
+        .collect();
+    let names = (!names.is_empty()).then(|| names.join(","));
+    if binding::annotation(&pace.binding, LEAVING_ANNOTATION) != names.as_deref() {
+        binding::annotate(pace.binding.to_mut(), LEAVING_ANNOTATION, names);
+    }
+}

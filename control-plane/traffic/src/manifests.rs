@@ -1,0 +1,93 @@
+//! Reads the addresses and the backends of Services, Ingresses, HTTPRoutes and Gateways.
+
+use std::{collections::BTreeSet, net::IpAddr};
+
+use evenkeel_shared::validate::names::subdomain;
+use serde_json::Value;
+
+/// The most addresses that one cluster publishes.
+const MAX_ADDRESSES: usize = 16;
+
+pub const GATEWAY_GROUP: &str = "gateway.networking.k8s.io";
+
+fn items(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
+}
+
+/// Returns the addresses in the status of a Service, an Ingress or a Gateway, or else the `externalIPs` of a Service.
+pub fn addresses<'a>(manifest: &'a Value, status: &'a Value) -> Vec<&'a str> {
+    let balancers =
+        items(&status["loadBalancer"]["ingress"]).flat_map(|one| [&one["ip"], &one["hostname"]]);
+    let gateways = (items(&status["addresses"]))
+        .filter(|one| matches!(one["type"].as_str(), None | Some("IPAddress" | "Hostname")))
+        .map(|one| &one["value"]);
+    let reported: Vec<_> = (balancers.chain(gateways).filter_map(Value::as_str)).collect();
+    if !reported.is_empty() {
+        return reported;
+    }
+    (items(&manifest["spec"]["externalIPs"]).filter_map(Value::as_str)).collect()
+}
+
+/// Returns the valid IP addresses and host names among the texts of a member, in their canonical form.
+pub fn normalized<'a>(reported: impl IntoIterator<Item = &'a str>) -> Vec<String> {
+    let canonical = |text: &str| {
+        if let Ok(ip) = text.parse::<IpAddr>() {
+            let ip = ip.to_canonical();
+            return (!ip.is_unspecified() && !ip.is_multicast()).then(|| ip.to_string());
+        }
+        let name = text.trim_end_matches('.').to_ascii_lowercase();
+        is_host_name(&name).then_some(name)
+    };
+    let valid: BTreeSet<_> = reported.into_iter().filter_map(canonical).collect();
+    valid.into_iter().take(MAX_ADDRESSES).collect()
+}
+
+/// Returns whether a text is a DNS name in lower case that cannot be taken for an IP address.
+pub fn is_host_name(name: &str) -> bool {
+    let last = name.rsplit('.').next().unwrap_or_default();
+    subdomain(name).is_empty()
+        && name.split('.').all(|label| label.len() <= 63)
+        && !last.bytes().all(|one| one.is_ascii_digit())
+}
+
+fn is_reference(reference: &Value, group: &str, kind: &str) -> bool {
+    reference["group"].as_str().is_none_or(|one| one == group)
+        && reference["kind"].as_str().is_none_or(|one| one == kind)
+}
+
+/// Returns the Services of its own namespace to which an Ingress or an HTTPRoute sends the requests for a name. If no rule of an Ingress
+/// names it, all count: clients may come by an alias.
+pub fn backends<'a>(manifest: &'a Value, hostname: &str) -> BTreeSet<&'a str> {
+    let (spec, namespace) = (&manifest["spec"], &manifest["metadata"]["namespace"]);
+    let is_named = items(&spec["rules"]).any(|rule| rule["host"] == hostname);
+    let rules = || items(&spec["rules"]).filter(|rule| !is_named || rule["host"] == hostname);
+    let of_ingress = (rules().flat_map(|rule| items(&rule["http"]["paths"])))
+        .map(|path| &path["backend"])
+        .chain([&spec["defaultBackend"]])
+        .map(|backend| &backend["service"]);
+    let of_route = (rules().flat_map(|rule| items(&rule["backendRefs"]))).filter(|one| {
+        is_reference(one, "", "Service")
+            && one["weight"] != 0
+            && (one["namespace"].is_null() || one["namespace"] == *namespace)
+    });
+    (of_ingress.chain(of_route))
+        .filter_map(|service| service["name"].as_str())
+        .collect()
+}
+
+/// Returns the namespace and the name of each Gateway that has accepted an HTTPRoute.
+pub fn gateways<'a>(status: &'a Value, namespace: &'a str) -> BTreeSet<(&'a str, &'a str)> {
+    let is_accepted = |parent: &&Value| {
+        items(&parent["conditions"]).any(|one| one["type"] == "Accepted" && one["status"] == "True")
+    };
+    (items(&status["parents"]).filter(is_accepted))
+        .map(|parent| &parent["parentRef"])
+        .filter(|parent| is_reference(parent, GATEWAY_GROUP, "Gateway"))
+        .filter_map(|one| {
+            Some((
+                one["namespace"].as_str().unwrap_or(namespace),
+                one["name"].as_str()?,
+            ))
+        })
+        .collect()
+}

@@ -1,0 +1,143 @@
+//! What is written into a zone, and what is left alone.
+
+use evenkeel_tests::harness::bind::{Bind, resolve};
+use serde_json::json;
+
+use super::{KINDS, NAME, SERVICE, address, assign, endpoint};
+use crate::e2e::{
+    delivery::fixture::{APP, Fleet, deployment},
+    operations::{assert_has, remote},
+};
+
+const WEB_SERVICE: &str = "v1/services/web";
+const OTHERS: &str = r#"taken A 198.51.100.1
+shop MX 10 mail.example.net.
+theirs A 198.51.100.2
+_evenkeel.theirs TXT "owner=another endpoint=shop/theirs"
+* A 198.51.100.9"#;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn own_records_follow_the_addresses_and_no_other_record_is_touched() {
+    let (mut fleet, bind) = tokio::join!(Fleet::start(2), Bind::start(OTHERS));
+    let zone = bind.zone(
+        "$NS",
+        "allowedAddresses: [192.0.2.0/24, '2001:db8::/32', elb.example.net]",
+    );
+    let names = [
+        ("web", NAME),
+        ("apex", "example.com"),
+        ("any", "*.app.example.com"),
+        ("cname", "www.example.com"),
+    ];
+    let refused = [
+        ("taken", "ForeignRecords"),
+        ("theirs", "ForeignRecords"),
+        ("locked", "check the zone's update-policy"),
+    ];
+    let mut manifests = vec![zone, SERVICE.to_owned(), deployment("replicas: 1", APP)];
+    manifests.extend(names.map(|(name, hostname)| endpoint(name, hostname, "Service", "")));
+    manifests.extend(
+        refused.map(|(name, _)| endpoint(name, &format!("{name}.example.com"), "Service", "")),
+    );
+    let (hub, manifests) = (&fleet.hub, manifests.join("\n---\n"));
+    hub.apply(&manifests).await;
+    fleet.apply_policy(KINDS, "m1, m2", "", "").await;
+    assign(
+        &fleet.m[0],
+        WEB_SERVICE,
+        json!([{"ip": "192.0.2.1"}, {"ip": "2001:db8::1"}, {"ip": "203.0.113.1"}]),
+    )
+    .await;
+    assign(
+        &fleet.m[1],
+        WEB_SERVICE,
+        json!([{"hostname": "b.elb.example.net"}]),
+    )
+    .await;
+    for name in [NAME, "example.com", "x.app.example.com", "www.example.com"] {
+        bind.wait_for(name, "A", &["192.0.2.1"]).await;
+        bind.wait_for(name, "AAAA", &["2001:db8::1"]).await;
+    }
+    for (name, text) in refused {
+        hub.wait_for_text(&address(name), text).await;
+    }
+    assert!(
+        hub.apply(&endpoint("second", NAME, "Service", ""))
+            .await
+            .contains("Another GlobalEndpoint owns")
+    );
+    hub.wait_for_text(&address("second"), "HostnameTaken").await;
+    hub.wait_for_text(&address("web"), "CannotCombine").await;
+    assert_has(
+        &remote(&fleet.control_plane, "status -A").await.unwrap_err(),
+        &[
+            "taken: ForeignRecords",
+            "second: HostnameTaken",
+            "The pods in m2 get no requests",
+            "the apex of a zone cannot have a CNAME",
+        ],
+    );
+    let foreign = format!(
+        r#"evenkeel_global_endpoints{{workload_namespace="{}",state="ForeignRecords"}}"#,
+        hub.namespace
+    );
+    assert!(fleet.control_plane.metric(&foreign).await > 1.5);
+    hub.run("delete globalendpoint second").await;
+
+    // Only host names are left. The MX record keeps one name from becoming an alias, and it keeps its address.
+    assign(
+        &fleet.m[0],
+        WEB_SERVICE,
+        json!([{"hostname": "a.elb.example.net"}]),
+    )
+    .await;
+    bind.wait_for("www.example.com", "CNAME", &["a.elb.example.net."])
+        .await;
+    hub.wait_for_text(&address("web"), "ForeignRecords").await;
+    bind.wait_for(NAME, "A", &["192.0.2.1"]).await;
+    assign(&fleet.m[0], WEB_SERVICE, json!([{"ip": "192.0.2.1"}])).await;
+    hub.run(
+        "patch globalendpoint cname --type=merge -p {\"spec\":{\"hostname\":\"new.example.com\"}}",
+    )
+    .await;
+    bind.wait_for("new.example.com", "A", &["192.0.2.1"]).await;
+    bind.wait_for("www.example.com", "A", &["198.51.100.9"])
+        .await;
+    for (name, _) in names {
+        hub.wait_until(&address(name), "it is published", |one| {
+            one["status"]["targets"][0]["state"] == "Published"
+                && one["status"]["targets"][0]["addresses"] == json!(["192.0.2.1"])
+        })
+        .await;
+    }
+
+    // A restart compares, and writes nothing. A wrong key is reported.
+    let serial = bind.serial().await;
+    fleet.control_plane.restart().await;
+    let hub = &fleet.hub;
+    hub.apply(
+        "{apiVersion: v1, kind: Secret, metadata: {name: tsig}, stringData: {secret: d3Jvbmc=}}",
+    )
+    .await;
+    hub.wait_for_text(&address("locked"), "rejects the TSIG key")
+        .await;
+    hub.apply(&bind.zone("$NS", "allowedAddresses: [192.0.2.0/24]"))
+        .await;
+    hub.wait_for_text(&address("locked"), "update-policy").await;
+    assert_eq!(bind.serial().await, serial);
+
+    // The zone and its key go in the same command as the GlobalEndpoints.
+    hub.run_with("delete --ignore-not-found -f -", &manifests)
+        .await;
+    for (name, type_, left) in [
+        (NAME, "A", None),
+        ("example.com", "A", None),
+        ("_evenkeel.shop.example.com", "TXT", None),
+        (NAME, "MX", Some("10 mail.example.net.")),
+        ("taken.example.com", "A", Some("198.51.100.1")),
+        ("theirs.example.com", "A", Some("198.51.100.2")),
+    ] {
+        let (found, _) = resolve(bind.port, name, type_).await.unwrap();
+        assert!(found.iter().eq(left), "{name} {type_}: {found:?}");
+    }
+}
