@@ -61,7 +61,7 @@ impl Checker {
             return;
         };
         if !answering.now().contains(&cluster)
-            || !published.ever(self.now - TTL, |all| all.contains(&cluster))
+            || !published.ever(self.now - TTL + 1, |all| all.contains(&cluster))
         {
             return;
         }

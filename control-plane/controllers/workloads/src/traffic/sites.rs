@@ -12,9 +12,7 @@ use evenkeel_propagation::{
     traffic::{available_pods, reported_status},
 };
 use evenkeel_shared::{
-    condition,
     traffic::{GlobalEndpoint, SourceKind},
-    well_known::APPLIED,
     work::Work,
 };
 use evenkeel_store::{Key, Resource};
@@ -44,11 +42,7 @@ fn status(work: &Work) -> &Value {
 
 /// Returns whether the member has the object. One whose latest edit was refused still works, and goes on reporting its status.
 fn is_present(work: &Work) -> bool {
-    let applied = work
-        .status
-        .as_ref()
-        .and_then(|one| condition::find(&one.conditions, APPLIED));
-    applied.is_some()
+    (work.status.iter()).any(|one| !one.manifest_statuses.is_empty())
 }
 
 struct Reader<'a> {
