@@ -134,7 +134,7 @@ wire! {
         pub observed_generation: i64,
         /// The clusters that have the source or its pods, or that are still in the records.
         pub targets: Vec<Target>,
-        /// `Available` and `Published`.
+        /// `Available`, `Published`, and `Ready`, which sums them up.
         pub conditions: Vec<Condition>,
         /// The templates whose moves wait for the traffic, as `RESOURCE/NAME` or `RESOURCE/NAMESPACE/NAME`.
         pub templates: Vec<String>,

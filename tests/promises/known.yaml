@@ -171,3 +171,7 @@
 # - If a measurement or a dry run cannot be stored, only the log says so. The rollout goes on saying that it waits for its soak or preflight.
 # - A stage's checks are left out without a warning for a template that runs no pods.
 # - A workload that waits for a rolled-back dependency stays `RollingOut`, so `status` lists only the dependency.
+# - DNS records whose GlobalEndpoint a restore or a lost store has forgotten stay in their zone, and nothing reports them.
+# - A GlobalEndpoint that is deleted during a move lets the pods go at once, although resolvers may still have their address.
+# - A record's TTL that is changed in the zone is neither noticed nor restored, so a move may wait too briefly.
+# - A write that external-dns fails to make counts as confirmed, because it sets `observedGeneration` before it writes.

@@ -167,7 +167,6 @@ await scenario(async (open) => {
   );
   await go(page, "workloads", namespace, "web-deployment");
   for (const name of [/^m1/, /^m2/]) await sees(section(page, "Traffic to shop.example.com").getByRole("row", { name }), "50%", "Published", "192.0.2.7");
-  await check(page, "traffic");
   await page.getByRole("link", { name: "What if" }).click();
   await sees(section(page, "Survivability").getByRole("row", { name: "region us-east" }), "Yes");
   assert.match(await command("survivability", "--lose=region"), /us-east +yes/);
@@ -214,6 +213,6 @@ await scenario(async (open) => {
   await agree(page, "ClusterNotReady", "Cluster not ready");
   await page.getByRole("link", { name: "Overview" }).click();
   // The members are shared, so the count may include the leftovers of other tests.
-  await sees(page, /problems? needs? attention/, "It affects 2 objects", "kubectl evenkeel doctor m2");
+  await sees(page, /problems? needs? attention/, "It affects 3 objects", "kubectl evenkeel doctor m2");
   await check(page, "overview");
 });

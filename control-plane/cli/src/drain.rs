@@ -154,7 +154,12 @@ pub async fn run(flags: &DrainFlags) -> Result<String, Box<dyn Error>> {
             } else {
                 ", which is not Ready and cannot delete them"
             };
-            return Err(format!("{left} workload(s) are still in {cluster} after {}{cause}. The drain goes on; `uncordon {cluster}` ends it, and --force deletes them", flags.timeout).into());
+            let force = if flags.force {
+                ""
+            } else {
+                ", and --force deletes them"
+            };
+            return Err(format!("{left} workload(s) are still in {cluster} after {}{cause}. The drain goes on; `uncordon {cluster}` ends it{force}", flags.timeout).into());
         }
         // A cluster with many workloads is polled less often.
         tokio::time::sleep_until(

@@ -2,7 +2,7 @@
 //!
 //! 1. The available clusters are chosen in their order, as far as the records can combine them.
 //! 2. A cluster that has failed is chosen again only after a wait, unless no other is available.
-//! 3. A leaving cluster stays until those are published, and until those that have new pods have an address.
+//! 3. A leaving cluster stays until those are published, and until those that have new pods can take requests.
 //! 4. If no cluster is available, the last ones stay.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -56,6 +56,23 @@ impl Candidate<'_> {
     pub fn lacks_address(&self) -> bool {
         matches!(self.reason, Reason::NoAddress | Reason::AddressRefused)
             && self.site.leaving.is_empty()
+    }
+
+    /// Returns whether the cluster has no pods because none are to run there.
+    pub fn is_emptied(&self) -> bool {
+        self.site
+            .backends
+            .values()
+            .all(|one| one.workloads.is_empty())
+    }
+
+    /// Returns whether the cluster has pods of a workload that leaves another one.
+    pub fn replaces(&self, other: &Self) -> bool {
+        let mut workloads = self.site.backends.values().flat_map(|one| &one.workloads);
+        self.site.readiness == Readiness::Ready
+            && workloads.any(|(name, pods)| {
+                *pods > 0 && other.site.leaving.contains(name) && !self.site.leaving.contains(name)
+            })
     }
 
     fn is_published(&self) -> bool {
@@ -213,8 +230,12 @@ pub(crate) fn choose<'a>(
             || (one.reason == Reason::Recovering && !one.is_chosen)
             || (one.lacks_address() && (is_empty || now - one.since(now) < inputs.timeout))
     });
-    for one in &mut choice.all {
-        one.is_waiting = one.reason == Reason::Leaving && is_incomplete;
+    let is_replaced = |one| is_empty && choice.all.iter().any(|other| other.replaces(one));
+    let waits: Vec<_> = (choice.all.iter())
+        .map(|one| one.reason == Reason::Leaving && (is_incomplete || is_replaced(one)))
+        .collect();
+    for (one, is_waiting) in choice.all.iter_mut().zip(waits) {
+        one.is_waiting = is_waiting;
         one.reason = match &one.reason {
             Reason::Available if !one.is_chosen && is_ordered => Reason::Standby,
             Reason::Available if !one.is_chosen => Reason::CannotCombine,

@@ -36,7 +36,7 @@ pub enum Unaddressed {
 /// The available pods that a Service selects in a cluster.
 #[derive(Clone, Debug, Default)]
 pub struct Backend {
-    /// The pods of each workload, by its entry in `status.templates`.
+    /// The pods of each workload that is to have any, by its entry in `status.templates`.
     pub workloads: BTreeMap<String, i64>,
     /// Whether the Service is about to leave.
     pub is_leaving: bool,
@@ -60,8 +60,10 @@ pub struct Site {
 /// Why the provider does not have the wanted records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Failure {
-    /// The name has records that are not this GlobalEndpoint's.
+    /// The name has addresses or a mark that are not this GlobalEndpoint's.
     Foreign,
+    /// It has records of other types, which keep it from getting a CNAME record, or it is delegated to other servers.
+    Obstructed,
     /// The records differ, and may not be written.
     Differs,
     /// external-dns has yet to read the DNSEndpoint of this name.

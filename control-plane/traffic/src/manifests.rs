@@ -55,12 +55,17 @@ fn is_reference(reference: &Value, group: &str, kind: &str) -> bool {
         && reference["kind"].as_str().is_none_or(|one| one == kind)
 }
 
-/// Returns the Services of its own namespace to which an Ingress or an HTTPRoute sends the requests for a name. If no rule of an Ingress
-/// names it, all count: clients may come by an alias.
+/// Returns the Services of its own namespace to which an Ingress or an HTTPRoute sends the requests for a name. The rules of an Ingress for the
+/// name go before those for its wildcard, and those before the rules without a host. If none matches, all count: clients may come by an alias.
 pub fn backends<'a>(manifest: &'a Value, hostname: &str) -> BTreeSet<&'a str> {
     let (spec, namespace) = (&manifest["spec"], &manifest["metadata"]["namespace"]);
-    let is_named = items(&spec["rules"]).any(|rule| rule["host"] == hostname);
-    let rules = || items(&spec["rules"]).filter(|rule| !is_named || rule["host"] == hostname);
+    let wildcard = hostname
+        .split_once('.')
+        .map(|(_, parent)| format!("*.{parent}"));
+    let hosts = [hostname.into(), wildcard.into(), Value::Null];
+    let host = (hosts.iter()).find(|host| items(&spec["rules"]).any(|rule| rule["host"] == **host));
+    let rules =
+        || items(&spec["rules"]).filter(|rule| host.is_none_or(|host| rule["host"] == *host));
     let of_ingress = (rules().flat_map(|rule| items(&rule["http"]["paths"])))
         .map(|path| &path["backend"])
         .chain([&spec["defaultBackend"]])

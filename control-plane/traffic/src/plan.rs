@@ -30,7 +30,7 @@ const FORGIVEN_AFTER: i64 = 600;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Order {
     pub records: Records,
-    /// It is false while no cluster is available. The records are then only compared: after a restore, they know better.
+    /// It is false while no cluster is available, and no change is under way. The records are then only compared: after a restore, they know better.
     pub may_write: bool,
 }
 
@@ -73,6 +73,7 @@ pub fn plan(inputs: &Inputs<'_>) -> Plan {
     } else {
         planner.plan()
     };
+    report::set_ready(&mut plan.status, inputs);
     plan.status.observed_generation = endpoint.metadata.generation.unwrap_or(0);
     plan.status.templates = inputs.templates.iter().cloned().collect();
     plan
@@ -204,11 +205,8 @@ impl Planner<'_> {
             state: Some(state),
             reason: Some(one.reason.clone()),
             since: time(one.since(self.now)),
-            failures: if has_failed {
-                Some(earlier + 1)
-            } else {
-                before.failures
-            },
+            failures: (has_failed.then_some(earlier + 1).or(before.failures))
+                .filter(|_| !one.is_emptied()),
             cached_until: before.cached_until.clone().filter(|_| !one.is_chosen),
             ..Target::default()
         }
@@ -255,7 +253,10 @@ impl Planner<'_> {
         (
             Some(Order {
                 records,
-                may_write: is_available,
+                may_write: is_available
+                    || status.targets.iter().any(|one| {
+                        matches!(one.state, Some(State::Publishing | State::Withdrawing))
+                    }),
             }),
             is_confirmed,
         )

@@ -6,8 +6,10 @@ use evenkeel_shared::{
         AVAILABLE, GlobalEndpoint, GlobalEndpointStatus, PUBLISHED, Share, Target,
         TargetReason as Reason, WeightingType,
     },
+    well_known::READY,
 };
 use jiff::Timestamp;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use crate::{
     choice::{Candidate, recovery_seconds, second},
@@ -62,14 +64,23 @@ pub(crate) fn target_message(
         Reason::Available | Reason::Other(_) => "",
         Reason::LastTarget => "The cluster stays in the records until one is available.",
         Reason::Leaving if one.is_chosen && one.is_waiting => {
-            let lacking = all.iter().find(|other| other.lacks_address());
-            return lacking.map_or_else(
+            let awaited = all
+                .iter()
+                .find(|other| !other.is_chosen && (other.lacks_address() || other.replaces(one)));
+            return awaited.map_or_else(
                 || "The cluster stays until the provider has confirmed the others.".to_owned(),
-                |other| format!("The cluster stays until the {source} has an address in {} that can be published.", other.cluster),
+                |other| {
+                    format!(
+                        "The cluster stays until {} can be published. {}",
+                        other.cluster,
+                        target_message(inputs, output, other, &[])
+                            .replace("the cluster", other.cluster)
+                    )
+                },
             );
         }
         Reason::Leaving if one.is_chosen => "The pods are leaving, and no other cluster has any.",
-        Reason::Leaving => "A move takes the pods or their way in out of the cluster.",
+        Reason::Leaving => "A move is about to delete the pods or the source in the cluster.",
         Reason::Standby => "Another cluster is active.",
         Reason::CannotCombine if one.addresses.iter().any(|one| is_ip(one)) => {
             "The cluster stands by, because one name has at most 100 addresses."
@@ -202,7 +213,13 @@ pub(crate) fn set_published(
         (Some(Failure::Foreign), _) => (
             "ForeignRecords",
             format!(
-                "The name {name} has records that are not this GlobalEndpoint's, and they are left alone."
+                "The name {name} has addresses or an owner's mark that are not this GlobalEndpoint's. Delete them to hand the name over."
+            ),
+        ),
+        (Some(Failure::Obstructed), _) => (
+            "ForeignRecords",
+            format!(
+                "The name {name} is delegated by an NS record, or needs a CNAME record and has one of another type, such as TXT or MX."
             ),
         ),
         (Some(Failure::Differs), _) => (
@@ -245,13 +262,25 @@ pub(crate) fn set_published(
     );
 }
 
+/// Sums the other conditions up, for Helm and GitOps tools.
+pub(crate) fn set_ready(status: &mut GlobalEndpointStatus, inputs: &Inputs<'_>) {
+    let unmet = ([AVAILABLE, PUBLISHED].into_iter())
+        .filter_map(|type_| condition::find(&status.conditions, type_))
+        .find(|one| one.status != "True" && one.reason != NO_ZONE);
+    let (reason, message) = unmet.map_or_else(
+        || (READY.to_owned(), "The targets are as wanted.".to_owned()),
+        |one| (one.reason.clone(), one.message.clone()),
+    );
+    set(status, inputs, (READY, reason == READY), &reason, &message);
+}
+
 /// What needs attention.
 #[derive(Debug)]
 pub struct Problem {
     pub reason: String,
     pub message: String,
     pub since: Option<Timestamp>,
-    /// Whether the records are right, and only leave a cluster out.
+    /// Whether the records are right, and requests are answered.
     pub is_partial: bool,
 }
 
@@ -281,14 +310,23 @@ pub fn problem(endpoint: &GlobalEndpoint, now: Timestamp) -> Option<Problem> {
         let idle = status.targets.iter().find(|one| match one.reason {
             Some(Reason::AddressRefused | Reason::CannotCombine) => true,
             Some(Reason::NoAddress) => is_old(one.since.as_ref()),
+            Some(Reason::Leaving) => {
+                one.is_wanted() && one.deadline.is_some() && is_old(one.since.as_ref())
+            }
             _ => false,
         })?;
         Some(Problem {
             reason: idle.reason.as_ref()?.to_string(),
-            message: format!(
-                "The pods in {} get no requests. {}",
-                idle.cluster, idle.message
-            ),
+            message: match &idle.deadline {
+                Some(Time(deadline)) => format!(
+                    "A move deletes the pods in {} at {deadline}, although they get requests. {}",
+                    idle.cluster, idle.message
+                ),
+                None => format!(
+                    "The pods in {} get no requests. {}",
+                    idle.cluster, idle.message
+                ),
+            },
             since: idle.since.as_ref().map(|since| since.0),
             is_partial: true,
         })

@@ -10,7 +10,7 @@ use crate::{
     manifests,
     plan::plan,
     records::Records,
-    report::describe_shares,
+    report::{describe_shares, problem},
     zone::{self, Output},
 };
 
@@ -289,6 +289,67 @@ fn each_failure_doubles_the_wait_unless_no_other_cluster_is_available() {
     world.site("a").readiness = Readiness::Ready;
     world.set_pods("b", 0);
     assert_eq!(world.after(0), "a 100%");
+}
+
+#[test]
+fn a_scale_to_zero_is_no_failure() {
+    let mut world = World::plain(&TWO);
+    world
+        .site("a")
+        .backends
+        .get_mut("web")
+        .unwrap()
+        .workloads
+        .clear();
+    assert_eq!(world.after(0), "b 100%");
+    world.set_pods("a", 1);
+    assert_eq!(world.after(0), "a 50%, b 50%");
+}
+
+#[test]
+fn the_last_target_waits_for_a_replacement_that_lacks_another_backend() {
+    let mut world = World::plain(&TWO);
+    world
+        .site("b")
+        .backends
+        .insert("api".to_owned(), Backend::default());
+    world
+        .site("a")
+        .backends
+        .entry("api".to_owned())
+        .or_default()
+        .workloads
+        .insert("deployments.apps/api".to_owned(), 1);
+    assert!(!world.may_leave_after(0) && !world.may_leave_after(180));
+    let problem = problem(&world.endpoint, Timestamp::from_second(180).unwrap()).unwrap();
+    assert!(
+        problem
+            .message
+            .ends_with("The Service api has no available pods in b."),
+        "{problem:?}"
+    );
+}
+
+#[test]
+fn the_backends_of_an_ingress_are_those_of_the_closest_host() {
+    let rule = |host: Value, name| json!({"host": host, "http": {"paths": [{"backend": {"service": {"name": name}}}]}});
+    let rules = [
+        rule("a.example.com".into(), "exact"),
+        rule("*.example.com".into(), "wildcard"),
+        rule(Value::Null, "any"),
+    ];
+    for (hostname, count, expected) in [
+        ("a.example.com", 3, &["exact"][..]),
+        ("b.example.com", 3, &["wildcard"]),
+        ("c.b.example.com", 3, &["any"]),
+        ("example.org", 2, &["exact", "wildcard"]),
+    ] {
+        let ingress = json!({"spec": {"rules": rules[..count]}});
+        assert!(
+            manifests::backends(&ingress, hostname).iter().eq(expected),
+            "{hostname}"
+        );
+    }
 }
 
 #[test]

@@ -56,6 +56,7 @@ static API_ENABLEMENTS: LazyLock<Box<RawValue>> = LazyLock::new(|| {
     let enablements = groups.map(|(version, count)| {
         let kinds = (0..count).map(|kind| match (version, kind) {
             // The scheduler places a workload only in clusters that serve its kind.
+            ("v1", 0) => json!({"name": "services", "kind": "Service"}),
             ("apps/v1", 0) => json!({"name": "deployments", "kind": "Deployment"}),
             ("batch/v1", 0) => json!({"name": "cronjobs", "kind": "CronJob"}),
             _ => json!({"name": format!("simulatedkinds{kind:02}"), "kind": format!("SimulatedKind{kind:02}")}),

@@ -2,9 +2,10 @@
 
 use std::{collections::BTreeSet, process::Command, time::Duration};
 
+use base64::{Engine as _, engine::general_purpose::STANDARD};
 use hickory_proto::{
-    op::{Message, Query},
-    rr::{Name, RData, RecordType},
+    op::{Message, OpCode, Query, ResponseCode, UpdateMessage as _},
+    rr::{DNSClass, Name, RData, Record, RecordType, TSigner, rdata::tsig::TsigAlgorithm},
 };
 use tokio::net::UdpSocket;
 
@@ -19,6 +20,17 @@ pub struct Bind {
     _folder: Folder,
 }
 
+type Error = Box<dyn std::error::Error + Send + Sync>;
+
+async fn exchange(port: u16, message: &Message) -> Result<Message, Error> {
+    let (socket, mut buffer) = (UdpSocket::bind("127.0.0.1:0").await?, [0; 512]);
+    socket
+        .send_to(&message.to_vec()?, ("127.0.0.1", port))
+        .await?;
+    let length = tokio::time::timeout(Duration::from_secs(2), socket.recv(&mut buffer)).await??;
+    Ok(Message::from_vec(&buffer[..length])?)
+}
+
 /// Returns the data of the records with which a server answers, and their lowest TTL.
 pub async fn resolve(
     port: u16,
@@ -28,23 +40,14 @@ pub async fn resolve(
     let ask = async {
         let (type_, mut message) = (type_.parse::<RecordType>()?, Message::query());
         message.add_query(Query::query(Name::from_ascii(format!("{name}."))?, type_));
-        let (socket, mut buffer) = (UdpSocket::bind("127.0.0.1:0").await?, [0; 512]);
-        socket
-            .send_to(&message.to_vec()?, ("127.0.0.1", port))
-            .await?;
-        let length =
-            tokio::time::timeout(Duration::from_secs(2), socket.recv(&mut buffer)).await??;
-        let mut answers = Message::from_vec(&buffer[..length])?.answers;
+        let mut answers = exchange(port, &message).await?.answers;
         answers.retain(|one| one.record_type() == type_);
         let text = |data: &RData| match data {
             RData::SOA(soa) => soa.serial.to_string(),
             data => data.to_string(),
         };
         let ttl = answers.iter().map(|one| one.ttl).min().unwrap_or(0);
-        Ok::<_, Box<dyn std::error::Error + Send + Sync>>((
-            answers.iter().map(|one| text(&one.data)).collect(),
-            ttl,
-        ))
+        Ok::<_, Error>((answers.iter().map(|one| text(&one.data)).collect(), ttl))
     };
     ask.await.map_err(|error| error.to_string())
 }
@@ -96,6 +99,37 @@ impl Bind {
               rfc2136: {{server: '127.0.0.1:{}', keyName: evenkeel, secretRef: {{namespace: {namespace}, name: tsig}}}}, {spec}}}}}",
             self.port
         )
+    }
+
+    /// Deletes some sets of records, each given by its name and its type, as another user of the zone might.
+    pub async fn delete(&self, sets: &[(&str, &str)]) {
+        let (mut message, name) = (Message::query(), |text: &str| {
+            Name::from_ascii(format!("{text}.")).expect("a name")
+        });
+        message.metadata.op_code = OpCode::Update;
+        message.add_zone(Query::query(name("example.com"), RecordType::SOA));
+        for (text, type_) in sets {
+            let mut set = Record::update0(name(text), 0, type_.parse().expect("a type"))
+                .into_record_of_rdata();
+            set.dns_class = DNSClass::ANY;
+            message.add_update(set);
+        }
+        let signer = TSigner::new(
+            STANDARD.decode(KEY).expect("a key"),
+            TsigAlgorithm::HmacSha256,
+            name("evenkeel"),
+            300,
+        )
+        .expect("a signer");
+        (message.finalize(&signer, crate::clock::now().as_second().unsigned_abs()))
+            .expect("a signature");
+        assert_eq!(
+            exchange(self.port, &message)
+                .await
+                .expect("named answers")
+                .response_code,
+            ResponseCode::NoError
+        );
     }
 
     /// Returns the zone's serial number, which each update that changes something raises by one.

@@ -4,8 +4,8 @@ use std::{marker::PhantomData, sync::Arc};
 
 use evenkeel_api::kind::{Kind, KindScope};
 use evenkeel_shared::traffic::{
-    DNSZone, GROUP, GlobalEndpoint, GlobalEndpointSpec, GlobalEndpointStatus, PUBLISHED, Target,
-    ZoneSpec, ZoneStatus,
+    AVAILABLE, DNSZone, GROUP, GlobalEndpoint, GlobalEndpointSpec, GlobalEndpointStatus, PUBLISHED,
+    Target, ZoneSpec, ZoneStatus,
 };
 use evenkeel_traffic::{forecast::shares, plan::DEFAULT_TTL, report::describe_shares, validate};
 use serde::Deserialize as _;
@@ -79,6 +79,11 @@ pub(super) fn kinds() -> [Kind; 2] {
                     ))
                     .into()
                 }),
+                computed(
+                    "Available",
+                    "Whether a cluster can take requests, or why not.",
+                    |object, _| summary(object, AVAILABLE),
+                ),
                 computed(
                     "Published",
                     "Whether the provider has the records, or why not.",

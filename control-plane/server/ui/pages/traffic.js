@@ -30,7 +30,7 @@ export function trafficSection(page, { name, hostname, targets, message, isProbl
 export function trafficEffects(page, effects) {
   const shares = (/** @type {Share[]} */ all = []) => chips(all.map(({ cluster, share }) => `${cluster} ${share}%`)) || NONE;
   return table(page, "Traffic", effects, ({ namespace, name }) => `${namespace}/${name}`, {
-    Name: (effect) => effect.hostname,
+    "Traffic to": (effect) => effect.hostname,
     Now: (effect) => shares(effect.before),
     Afterwards: (effect) => [shares(effect.after), effect.message && notice("bad", effect.message)],
   });

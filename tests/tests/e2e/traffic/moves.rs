@@ -75,6 +75,12 @@ async fn a_caching_client_loses_no_request_in_planned_moves_and_a_dead_cluster_i
     run("uncordon m1").await;
     site.wait_for(&fleet, &[0, 1]).await;
 
+    hub.apply("{apiVersion: policy.karmada.io/v1alpha1, kind: OverridePolicy, metadata: {name: none}, spec: {resourceSelectors: [{apiVersion: apps/v1, kind: Deployment}],
+        overrideRules: [{targetCluster: {clusterNames: [m1]}, overriders: {plaintext: [{path: /spec/replicas, operator: replace, value: 0}]}}]}}").await;
+    fleet.m[0].wait_for_value(WEB, "/spec/replicas", 0).await;
+    hub.run("delete overridepolicy none").await;
+    site.wait_for(&fleet, &[0, 1]).await;
+
     run("drain m2").await;
     site.wait_for(&fleet, &[0]).await;
     run("uncordon m2").await;

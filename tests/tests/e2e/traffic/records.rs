@@ -14,6 +14,7 @@ const OTHERS: &str = r#"taken A 198.51.100.1
 shop MX 10 mail.example.net.
 theirs A 198.51.100.2
 _evenkeel.theirs TXT "owner=another endpoint=shop/theirs"
+sub NS ns.example.net.
 * A 198.51.100.9"#;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -31,7 +32,8 @@ async fn own_records_follow_the_addresses_and_no_other_record_is_touched() {
     ];
     let refused = [
         ("taken", "ForeignRecords"),
-        ("theirs", "ForeignRecords"),
+        ("theirs", "an owner's mark"),
+        ("below.sub", "is delegated"),
         ("locked", "check the zone's update-policy"),
     ];
     let mut manifests = vec![zone, SERVICE.to_owned(), deployment("replicas: 1", APP)];
@@ -93,7 +95,8 @@ async fn own_records_follow_the_addresses_and_no_other_record_is_touched() {
     .await;
     bind.wait_for("www.example.com", "CNAME", &["a.elb.example.net."])
         .await;
-    hub.wait_for_text(&address("web"), "ForeignRecords").await;
+    hub.wait_for_text(&address("web"), "needs a CNAME record")
+        .await;
     bind.wait_for(NAME, "A", &["192.0.2.1"]).await;
     assign(&fleet.m[0], WEB_SERVICE, json!([{"ip": "192.0.2.1"}])).await;
     hub.run(
@@ -109,6 +112,23 @@ async fn own_records_follow_the_addresses_and_no_other_record_is_touched() {
                 && one["status"]["targets"][0]["addresses"] == json!(["192.0.2.1"])
         })
         .await;
+    }
+
+    // An edit of the zone has the records compared, as happens every 30 s.
+    bind.delete(&[
+        ("_evenkeel.shop.example.com", "TXT"),
+        ("new.example.com", "A"),
+    ])
+    .await;
+    hub.patch(
+        "/traffic.evenkeel.io/v1alpha1/dnszones/example",
+        json!({"spec": {"propagationDelay": "1s"}}),
+    )
+    .await;
+    for name in [NAME, "new.example.com"] {
+        hub.wait_for_event("GlobalEndpoint", "RecordsRepaired", name)
+            .await;
+        bind.wait_for(name, "A", &["192.0.2.1"]).await;
     }
 
     // A restart compares, and writes nothing. A wrong key is reported.

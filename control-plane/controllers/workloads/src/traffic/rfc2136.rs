@@ -30,11 +30,10 @@ const FUDGE: u16 = 300;
 const MAX_BYTES: usize = 60_000;
 const OWN_TYPES: [RecordType; 3] = [RecordType::A, RecordType::AAAA, RecordType::CNAME];
 /// The types that commonly stand beside addresses. A server would delete our addresses, and then drop a CNAME record for them in silence.
-const OTHER_TYPES: [RecordType; 6] = [
+const OTHER_TYPES: [RecordType; 5] = [
     RecordType::TXT,
     RecordType::MX,
     RecordType::CAA,
-    RecordType::NS,
     RecordType::SRV,
     RecordType::HTTPS,
 ];
@@ -45,6 +44,10 @@ enum Operation {
     Compare,
     /// Changes nothing, and succeeds if the name has the mark.
     Find,
+    /// Changes nothing, and succeeds if no other record is in the way.
+    Inspect,
+    /// Marks a name again that has exactly the records.
+    Mark,
     /// Writes a name that has the mark.
     Replace,
     /// Writes a name that has neither a mark nor an address.
@@ -122,23 +125,34 @@ impl Change {
         } else {
             (9, 0)
         };
-        (self.records.len() + sets) * (self.mark.name.len() + 28)
+        (self.records.len() + sets + usize::from(self.name.num_labels()))
+            * (self.mark.name.len() + 28)
             + data
             + 2 * self.mark.data.to_string().len()
     }
 
-    fn add_to(&self, message: &mut Message, operation: Operation) {
+    fn add_to(&self, message: &mut Message, operation: Operation, zone: &Name) {
         let absent = |type_| whole_set(&self.name, type_, DNSClass::NONE);
-        if operation == Operation::Claim {
-            message.add_pre_requisite(whole_set(&self.mark.name, RecordType::TXT, DNSClass::NONE));
-            message.add_pre_requisites(OWN_TYPES.map(absent));
-        } else {
-            message.add_pre_requisite(present(&self.mark));
+        let unmarked = whole_set(&self.mark.name, RecordType::TXT, DNSClass::NONE);
+        match operation {
+            Operation::Claim => {
+                message.add_pre_requisites(OWN_TYPES.map(absent).into_iter().chain([unmarked]));
+            }
+            Operation::Mark => message.add_pre_requisite(unmarked),
+            Operation::Inspect => {}
+            _ => message.add_pre_requisite(present(&self.mark)),
         }
-        if operation == Operation::Find {
-            return;
+        // A server takes records below a delegation, and never gives them out.
+        let parents = std::iter::successors(Some(self.name.clone()), |name| Some(name.base_name()));
+        let parents =
+            parents.take_while(|name| name != zone && !name.is_root() && !self.records.is_empty());
+        message.add_pre_requisites(
+            parents.map(|name| whole_set(&name, RecordType::NS, DNSClass::NONE)),
+        );
+        if self.has(RecordType::CNAME) {
+            message.add_pre_requisites(OTHER_TYPES.map(absent));
         }
-        if operation == Operation::Compare {
+        if matches!(operation, Operation::Compare | Operation::Mark) {
             message.add_pre_requisites(self.records.iter().map(present));
             message.add_pre_requisites(
                 OWN_TYPES
@@ -146,17 +160,17 @@ impl Change {
                     .filter(|one| !self.has(*one))
                     .map(absent),
             );
-            return;
         }
-        if self.has(RecordType::CNAME) {
-            message.add_pre_requisites(OTHER_TYPES.map(absent));
+        if matches!(operation, Operation::Mark | Operation::Claim) {
+            message.add_update(self.mark.clone());
+        }
+        if !matches!(operation, Operation::Replace | Operation::Claim) {
+            return;
         }
         message.add_updates(OWN_TYPES.map(|type_| whole_set(&self.name, type_, DNSClass::ANY)));
         message.add_updates(self.records.iter().cloned());
         if self.records.is_empty() {
             message.add_update(whole_set(&self.mark.name, RecordType::TXT, DNSClass::ANY));
-        } else if operation == Operation::Claim {
-            message.add_update(self.mark.clone());
         }
     }
 }
@@ -182,7 +196,7 @@ impl Session<'_> {
         message.metadata.op_code = OpCode::Update;
         message.add_zone(Query::query(self.zone.clone(), RecordType::SOA));
         for index in indices {
-            self.changes[*index].add_to(&mut message, operation);
+            self.changes[*index].add_to(&mut message, operation, &self.zone);
         }
         let invalid = |error| format!("the update cannot be encoded: {error}");
         let verifier = message
@@ -311,6 +325,7 @@ impl Session<'_> {
         let also_gone = self.write(Operation::Replace, removed).await?;
         self.settle(&[gone, also_gone].concat(), &Ok(false));
         let [equal, different] = self.apply(Operation::Compare, compared).await?;
+        let different = self.write(Operation::Mark, different).await?;
         let (different, kept): (Vec<_>, Vec<_>) = different
             .into_iter()
             .partition(|one| jobs[*one].order.may_write);
@@ -319,7 +334,9 @@ impl Session<'_> {
         others.extend(different);
         unmarked.extend(self.write(Operation::Replace, others).await?);
         let foreign = self.write(Operation::Claim, unmarked).await?;
+        let [foreign, obstructed] = self.apply(Operation::Inspect, foreign).await?;
         self.settle(&foreign, &Err(Failure::Foreign));
+        self.settle(&obstructed, &Err(Failure::Obstructed));
         Ok(())
     }
 }

@@ -10,6 +10,7 @@ use evenkeel_control_plane_common::cache::readiness::Ready;
 use evenkeel_propagation::{
     rollout::selects,
     traffic::{available_pods, reported_status},
+    work,
 };
 use evenkeel_shared::{
     traffic::{GlobalEndpoint, SourceKind},
@@ -133,7 +134,11 @@ impl Reader<'_> {
                 pod_labels(key, own)
                     .any(|labels| selects(&manifest(work)["spec"]["selector"], labels))
             };
-            if let Some(own) = copies.works.get(cluster).filter(is_selected) {
+            let own = copies
+                .works
+                .get(cluster)
+                .filter(|own| work::replicas(own) != Some(0));
+            if let Some(own) = own.filter(is_selected) {
                 backend.workloads.insert(
                     template_entry(key, self.endpoint.namespace()),
                     available_pods(own),

@@ -162,7 +162,8 @@ pub(crate) fn pace<'a>(
     pace.step_leaving(facts, revision, &mut exits);
     let begun = pace.step_others(facts, goal, revision, &exits);
     departures::record(facts, &mut pace, &begun, memory.clone());
-    traffic::record(facts, &mut pace);
+    let emptied = traffic::hold_emptied(facts, &binding.spec, &due, &mut pace);
+    traffic::record(facts, &mut pace, &emptied);
     pace.step_targets(observed, facts.rules);
     sizes::adjust(facts, &mut sized, &pace);
     pace.sizes = Sizes(sized);

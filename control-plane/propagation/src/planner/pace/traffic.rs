@@ -1,6 +1,11 @@
 //! Keeps a copy until no request comes to it. The GlobalEndpoint decides when that is, and has the deadline.
 
-use evenkeel_shared::traffic::LEAVING_ANNOTATION;
+use std::collections::BTreeSet;
+
+use evenkeel_shared::{
+    binding::{ResourceBindingSpec, TargetCluster},
+    traffic::LEAVING_ANNOTATION,
+};
 
 use super::{Pace, Step, Wait};
 use crate::{
@@ -22,9 +27,38 @@ pub(super) fn wait(facts: Facts<'_>, cluster: &str) -> Option<Wait> {
     .then(|| Wait::Traffic(traffic.clone()))
 }
 
+/// Holds the copies that stay without replicas, as by an override, while others keep theirs. Returns their clusters.
+pub(super) fn hold_emptied<'a>(
+    facts: Facts<'_>,
+    spec: &'a ResourceBindingSpec,
+    due: &dyn Fn(&TargetCluster) -> i64,
+    pace: &mut Pace<'a>,
+) -> Vec<&'a str> {
+    let is_emptied = |one: &&TargetCluster| {
+        facts.observed.desired_replicas(&one.name) > Some(0)
+            && !pace.handover.clusters.contains_key(&one.name)
+            && due(one) == 0
+    };
+    let targets = spec
+        .clusters
+        .iter()
+        .filter(|_| facts.inputs.traffic.is_some() && spec.replicas > 0);
+    let emptied: Vec<_> = targets
+        .filter(is_emptied)
+        .map(|one| one.name.as_str())
+        .collect();
+    for name in &emptied {
+        if let Some(wait) = wait(facts, name) {
+            pace.steps.insert(name, Step::Hold);
+            pace.waits.push((name, wait));
+        }
+    }
+    emptied
+}
+
 /// Names the clusters in the binding that only traffic keeps. They stay named until the deletion of their Works, and while no fresh
 /// report can say otherwise, as after a restart.
-pub(super) fn record(facts: Facts<'_>, pace: &mut Pace<'_>) {
+pub(super) fn record(facts: Facts<'_>, pace: &mut Pace<'_>, emptied: &[&str]) {
     let observed = facts.observed;
     let awaits_reports = |name: &str| {
         leaving(&pace.binding).any(|one| one == name)
@@ -37,11 +71,12 @@ pub(super) fn record(facts: Facts<'_>, pace: &mut Pace<'_>) {
             })
     };
     let steps = pace.steps.iter().filter(|_| facts.inputs.traffic.is_some());
-    let names: Vec<_> = steps
+    let mut names: BTreeSet<_> = steps
         .filter(|(name, step)| is_leaving(name, step))
         .map(|(name, _)| *name)
         .collect();
-    let names = (!names.is_empty()).then(|| names.join(","));
+    names.extend(emptied);
+    let names = (!names.is_empty()).then(|| Vec::from_iter(names).join(","));
     if binding::annotation(&pace.binding, LEAVING_ANNOTATION) != names.as_deref() {
         binding::annotate(pace.binding.to_mut(), LEAVING_ANNOTATION, names);
     }

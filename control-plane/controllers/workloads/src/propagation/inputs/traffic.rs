@@ -74,8 +74,9 @@ impl Inputs {
         if endpoints.is_empty() || self.is_simulated() {
             return None;
         }
+        // An override may take the replicas of any cluster.
         let unwanted: Vec<_> = (snapshot.works.keys())
-            .filter(|name| share(&spec.clusters, name) == 0)
+            .filter(|name| share(&spec.clusters, name) == 0 || !snapshot.overrides.is_empty())
             .collect();
         let mut inputs = TrafficInputs::new();
         for endpoint in endpoints.iter().filter(|_| !unwanted.is_empty()) {

@@ -95,7 +95,7 @@ pub(super) fn effects(
     );
     let effects = listing.iter().flat_map(|listing| &listing.objects).filter_map(|object| {
         let endpoint: GlobalEndpoint = decode(&object.json).ok()?;
-        let status = endpoint.status.as_ref()?;
+        let status = (endpoint.status.as_ref()).filter(|one| !one.hostname.is_empty())?;
         let is_concerned = status.targets.iter().any(|one| lost.contains(one.cluster.as_str()))
             || templates_behind(&endpoint).iter().any(|key| BTreeMap::contains_key(&moved, key));
         let mut prospects = is_concerned.then(|| prospects(scheduler, &endpoint, &moved))?;
