@@ -38,6 +38,8 @@ pub(crate) struct Candidate<'a> {
     pub addresses: Vec<String>,
     /// The available pods behind the source, or the Service that has none.
     pub pods: Result<i64, &'a str>,
+    /// Whether some of them are not about to leave.
+    pub keeps_pods: bool,
     pub reason: Reason,
     pub is_chosen: bool,
     /// Whether a leaving cluster waits for another.
@@ -154,6 +156,7 @@ fn judge<'a>(
         before,
         addresses,
         pods: staying.or(pods),
+        keeps_pods: staying.is_ok(),
         reason,
         is_chosen: false,
         is_waiting: false,
@@ -230,7 +233,10 @@ pub(crate) fn choose<'a>(
             || (one.reason == Reason::Recovering && !one.is_chosen)
             || (one.lacks_address() && (is_empty || now - one.since(now) < inputs.timeout))
     });
-    let is_replaced = |one| is_empty && choice.all.iter().any(|other| other.replaces(one));
+    // A Gateway may be ready to leave before its routes' pods have begun to.
+    let is_replaced = |one: &Candidate<'_>| {
+        is_empty && (one.keeps_pods || choice.all.iter().any(|other| other.replaces(one)))
+    };
     let waits: Vec<_> = (choice.all.iter())
         .map(|one| one.reason == Reason::Leaving && (is_incomplete || is_replaced(one)))
         .collect();

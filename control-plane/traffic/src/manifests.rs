@@ -80,19 +80,26 @@ pub fn backends<'a>(manifest: &'a Value, hostname: &str) -> BTreeSet<&'a str> {
         .collect()
 }
 
-/// Returns the namespace and the name of each Gateway that has accepted an HTTPRoute.
-pub fn gateways<'a>(status: &'a Value, namespace: &'a str) -> BTreeSet<(&'a str, &'a str)> {
+/// Returns the namespace and the name of each Gateway that an HTTPRoute names, and that has accepted it.
+pub fn gateways<'a>(
+    manifest: &'a Value,
+    status: &Value,
+    namespace: &'a str,
+) -> BTreeSet<(&'a str, &'a str)> {
     let is_accepted = |parent: &&Value| {
         items(&parent["conditions"]).any(|one| one["type"] == "Accepted" && one["status"] == "True")
     };
-    (items(&status["parents"]).filter(is_accepted))
-        .map(|parent| &parent["parentRef"])
-        .filter(|parent| is_reference(parent, GATEWAY_GROUP, "Gateway"))
-        .filter_map(|one| {
-            Some((
-                one["namespace"].as_str().unwrap_or(namespace),
-                one["name"].as_str()?,
-            ))
-        })
+    let accepted: Vec<_> = (items(&status["parents"]).filter(is_accepted))
+        .filter_map(|parent| gateway(&parent["parentRef"], namespace))
+        .collect();
+    (items(&manifest["spec"]["parentRefs"]).filter_map(|one| gateway(one, namespace)))
+        .filter(|named| accepted.contains(named))
         .collect()
+}
+
+fn gateway<'a>(reference: &'a Value, namespace: &'a str) -> Option<(&'a str, &'a str)> {
+    let name = reference["name"]
+        .as_str()
+        .filter(|_| is_reference(reference, GATEWAY_GROUP, "Gateway"))?;
+    Some((reference["namespace"].as_str().unwrap_or(namespace), name))
 }

@@ -75,7 +75,12 @@ pub fn plan(inputs: &Inputs<'_>) -> Plan {
     };
     report::set_ready(&mut plan.status, inputs);
     plan.status.observed_generation = endpoint.metadata.generation.unwrap_or(0);
-    plan.status.templates = inputs.templates.iter().cloned().collect();
+    // No move waits for a name that leads elsewhere.
+    let templates = inputs
+        .templates
+        .iter()
+        .filter(|_| !plan.status.hostname.is_empty());
+    plan.status.templates = templates.cloned().collect();
     plan
 }
 
@@ -128,7 +133,7 @@ impl Planner<'_> {
             .iter()
             .any(|one| one.is_chosen && one.reason != Reason::LastTarget);
         let (order, is_confirmed) = self.order(&mut status, is_available);
-        if is_confirmed {
+        if is_confirmed && order.as_ref().is_none_or(|order| order.may_write) {
             self.confirm(&mut status);
         }
         let (mut overdue, mut times) = (Vec::new(), Vec::new());
@@ -227,7 +232,14 @@ impl Planner<'_> {
         let is_deleted = inputs.endpoint.metadata.deletion_timestamp.is_some();
         let owns = !is_deleted && matches!(inputs.zone, Ok(_) | Err(Refusal::NoZone));
         let hostname = if owns { self.output.hostname } else { "" };
-        let records = Records::of(&status.targets, self.ttl, status.weighted);
+        let is_changing =
+            |one: &Target| matches!(one.state, Some(State::Publishing | State::Withdrawing));
+        let may_write = is_available || status.targets.iter().any(is_changing);
+        let ttl = status
+            .ttl_seconds
+            .filter(|_| !may_write)
+            .unwrap_or(self.ttl);
+        let records = Records::of(&status.targets, ttl, status.weighted);
         // Until it has a target, a GlobalEndpoint leaves the records alone that it may have had before the store was lost.
         let zone =
             (self.output.zone.filter(|_| owns && !records.is_empty())).map_or("", DNSZone::name);
@@ -250,16 +262,7 @@ impl Planner<'_> {
             return (None, true);
         }
         let is_confirmed = is_same && is_confirmed(&records);
-        (
-            Some(Order {
-                records,
-                may_write: is_available
-                    || status.targets.iter().any(|one| {
-                        matches!(one.state, Some(State::Publishing | State::Withdrawing))
-                    }),
-            }),
-            is_confirmed,
-        )
+        (Some(Order { records, may_write }), is_confirmed)
     }
 
     fn confirm(&self, status: &mut GlobalEndpointStatus) {

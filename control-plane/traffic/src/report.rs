@@ -68,7 +68,7 @@ pub(crate) fn target_message(
                 .iter()
                 .find(|other| !other.is_chosen && (other.lacks_address() || other.replaces(one)));
             return awaited.map_or_else(
-                || "The cluster stays until the provider has confirmed the others.".to_owned(),
+                || "The cluster stays until others are published.".to_owned(),
                 |other| {
                     format!(
                         "The cluster stays until {} can be published. {}",

@@ -331,6 +331,60 @@ fn the_last_target_waits_for_a_replacement_that_lacks_another_backend() {
 }
 
 #[test]
+fn a_gateway_stays_while_its_cluster_alone_has_the_pods() {
+    let mut world = World::plain(&TWO[..1]);
+    (world.site("a").is_entry_leaving, world.site("a").leaving) =
+        (true, ["gateways/infra/edge".to_owned()].into());
+    world.after(0);
+    assert!(world.target("a").may_leave.is_empty() && world.target("a").deadline.is_some());
+}
+
+#[test]
+fn a_ttl_that_is_not_written_is_not_confirmed() {
+    let mut world = World::plain(&TWO[..1]);
+    world.set_pods("a", 0);
+    world.endpoint.spec.ttl = "1s".to_owned();
+    world.after(0);
+    assert_eq!(
+        world.endpoint.status.as_ref().unwrap().ttl_seconds,
+        Some(30)
+    );
+    world.set_pods("a", 1);
+    world.after(0);
+    assert_eq!(world.records.unwrap().ttl, 1);
+}
+
+#[test]
+fn only_a_gateway_that_the_route_names_counts() {
+    let parent = |name| json!({"parentRef": {"name": name}, "conditions": [{"type": "Accepted", "status": "True"}]});
+    let route = json!({"spec": {"parentRefs": [{"name": "edge", "namespace": "shop"}, {"name": "refusing"}]}});
+    assert_eq!(
+        manifests::gateways(
+            &route,
+            &json!({"parents": [parent("edge"), parent("invented")]}),
+            "shop"
+        ),
+        [("shop", "edge")].into()
+    );
+}
+
+#[test]
+fn a_deleted_zone_gives_way_to_its_successor() {
+    let zone = |name, deleted: Option<&str>| json!({"metadata": {"name": name, "deletionTimestamp": deleted}, "spec": {"zone": "example.com", "namespaces": ["*"]}});
+    let zones: Vec<DNSZone> = serde_json::from_value(json!([
+        zone("new", None),
+        zone("old", Some("2030-01-01T00:00:00Z"))
+    ]))
+    .unwrap();
+    let found = |zones| {
+        zone::find(zones, ("shop", "example.com"), "old")
+            .unwrap()
+            .name()
+    };
+    assert_eq!([found(&zones[..]), found(&zones[1..])], ["new", "old"]);
+}
+
+#[test]
 fn the_backends_of_an_ingress_are_those_of_the_closest_host() {
     let rule = |host: Value, name| json!({"host": host, "http": {"paths": [{"backend": {"service": {"name": name}}}]}});
     let rules = [
@@ -399,5 +453,6 @@ fn records_go_when_the_zone_no_longer_allows_the_namespace() {
     world.zones[0].spec.namespaces.clear();
     world.after(0);
     assert_eq!(world.records, Some(Records::default()));
-    assert_eq!(world.endpoint.status.unwrap().hostname, "");
+    let status = world.endpoint.status.unwrap();
+    assert_eq!((status.hostname.as_str(), status.templates.len()), ("", 0));
 }

@@ -47,8 +47,8 @@ pub fn find<'a>(
             (
                 zone.spec.zone.len(),
                 allows(zone),
-                zone.name() == current,
                 !is_deleted(zone),
+                zone.name() == current,
             )
         })
         .ok_or(Refusal::NoZone)?;

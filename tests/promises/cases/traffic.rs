@@ -62,6 +62,36 @@ fn a_scale_down_that_empties_a_cluster_waits_for_the_ttl_across_a_restart() {
 }
 
 #[test]
+fn a_scale_to_zero_waits_only_while_another_workload_can_take_the_requests() {
+    case(2, &[], async |fleet| {
+        let (hub, other) = (&fleet.hub, "apps/v1/deployments/other");
+        hub.apply(&own_policy(
+            "other",
+            "clusterAffinity: {clusterNames: [m2]}",
+            "",
+        ))
+        .await;
+        hub.apply(&own_policy("web", IN_M1, "")).await;
+        hub.apply(&deployment("replicas: 1", APP).replace("name: web", "name: other"))
+            .await;
+        start(&fleet, 1, "m1, m2", "").await;
+        wait_for_targets(&fleet, &["m1", "m2"]).await;
+        for (member, address, seconds) in [(0, WEB, 90..120), (1, other, 0..10)] {
+            let began = tokio::time::Instant::now();
+            hub.scale(address, 0).await;
+            fleet.m[member]
+                .wait_for_value(address, "/spec/replicas", 0)
+                .await;
+            assert!(
+                seconds.contains(&began.elapsed().as_secs()),
+                "{address}: {:?}",
+                began.elapsed()
+            );
+        }
+    });
+}
+
+#[test]
 fn a_single_writer_moves_although_it_is_the_last_target() {
     case(2, &[], async |fleet| {
         start(&fleet, 1, "m1", DIRECTLY).await;
@@ -92,5 +122,16 @@ fn the_targets_stay_during_an_emergency_stop() {
             .await;
         pause(Value::Null).await;
         wait_for_targets(&fleet, &["m2"]).await;
+        pause("incident".into()).await;
+        fleet.hub.delete(WEB).await;
+        fleet.hub.delete("v1/services/web").await;
+        fleet
+            .hub
+            .wait_for_value(ENDPOINT, "/status/conditions/1/reason", "Paused")
+            .await;
+        fleet
+            .hub
+            .assert_stays(ENDPOINT, "/status/conditions/1/reason", "Paused")
+            .await;
     });
 }

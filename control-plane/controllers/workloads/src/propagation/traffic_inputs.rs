@@ -17,6 +17,7 @@ pub(crate) struct Copies {
     pub exists: bool,
     /// The Works that are not being deleted, by cluster.
     pub works: BTreeMap<String, Work>,
+    pub is_being_deleted: bool,
     /// The clusters in which only traffic keeps it.
     pub leaving: BTreeSet<String>,
 }
@@ -38,6 +39,7 @@ impl Scheduler {
         let read = || {
             let (keys, binding) = self.inputs.locate(&*self.inputs.kind_of(key)?, key).ok()?;
             let mut works = self.inputs.works(&keys).ok()?.own;
+            let all = works.len();
             works.retain(|_, work| work.metadata.deletion_timestamp.is_none());
             Some(Copies {
                 exists: self.inputs.store.get(key).is_some(),
@@ -46,6 +48,7 @@ impl Scheduler {
                     .flat_map(leaving)
                     .map(str::to_owned)
                     .collect(),
+                is_being_deleted: works.len() < all,
                 works,
             })
         };

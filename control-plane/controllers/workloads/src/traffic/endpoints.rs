@@ -7,7 +7,9 @@ use std::{
 };
 
 use evenkeel_api::{kind::Kind, loopback::Client, status::StatusError};
-use evenkeel_control_plane_common::{clock, event::EventRecord, status_update::is_status_update};
+use evenkeel_control_plane_common::{
+    cache::fleet, clock, event::EventRecord, status_update::is_status_update,
+};
 use evenkeel_runtime::{ReconcileResult, Runtime, WorkQueue};
 use evenkeel_shared::{
     condition,
@@ -16,7 +18,7 @@ use evenkeel_shared::{
 };
 use evenkeel_store::{Event, EventKind, Key, ListQuery, Resource, Scope, Store};
 use evenkeel_traffic::{
-    input::{Inputs, Site},
+    input::Inputs,
     plan::plan,
     zone::{self, Refusal},
 };
@@ -46,13 +48,19 @@ pub(super) struct Controller {
     pub orders: Arc<Orders>,
     pub watchlist: Arc<Watchlist>,
     /// The names that each GlobalEndpoint wants or has.
-    pub claims: Arc<DependencyIndex>,
+    pub claims: DependencyIndex,
+    /// The clusters in the status of each.
+    pub places: DependencyIndex,
     pub zones: Arc<RwLock<Zones>>,
     pub running_since: Timestamp,
 }
 
 fn claim(hostname: &str) -> Key {
     Key::new(Resource::new("", "hostnames"), None, hostname)
+}
+
+fn place(cluster: &str) -> Key {
+    Key::new(fleet::resource(), None, cluster)
 }
 
 fn held_name(endpoint: &GlobalEndpoint) -> &str {
@@ -161,8 +169,15 @@ impl Controller {
 
     fn endpoint_changed(&self, event: &Event) {
         let (key, queue) = (&event.object.key, &self.orders.endpoint_queue);
-        let endpoint = serde_json::from_slice::<GlobalEndpoint>(&event.object.json).ok();
-        let names: BTreeSet<_> = (endpoint.iter().filter(|_| event.kind != EventKind::Deleted))
+        let endpoint = (serde_json::from_slice::<GlobalEndpoint>(&event.object.json).ok())
+            .filter(|_| event.kind != EventKind::Deleted);
+        let targets = endpoint
+            .iter()
+            .flat_map(|one| &one.status)
+            .flat_map(|status| &status.targets);
+        self.places
+            .set(key, &targets.map(|one| place(&one.cluster)).collect());
+        let names: BTreeSet<_> = (endpoint.iter())
             .flat_map(|one| [one.spec.hostname.as_str(), held_name(one)])
             .filter(|name| !name.is_empty())
             .map(claim)
@@ -173,26 +188,31 @@ impl Controller {
         queue.add(key.clone());
     }
 
-    /// Enqueues all GlobalEndpoints when a cluster's health or pause changes. One cluster may decide that the control plane is cut off.
+    /// Enqueues the GlobalEndpoints of a cluster whose health or pause changes, and all when that decides whether the control plane is cut off.
     async fn watch_fleet(self: Arc<Self>) {
-        let (fleet, mut known) = (self.scheduler.fleet(), BTreeMap::new());
+        let (fleet, mut known, mut is_cut_off) = (self.scheduler.fleet(), BTreeMap::new(), false);
         let changed = fleet.subscribe();
         loop {
             changed.wait().await;
-            let mut is_news = false;
             for name in changed.take() {
-                is_news |= match fleet
+                let key = place(&name);
+                let is_news = match fleet
                     .get(&name)
                     .map(|one| (one.readiness(), one.terminating, one.pause()))
                 {
                     Some(state) => known.insert(name, state.clone()) != Some(state),
                     None => known.remove(&name).is_some(),
                 };
+                if is_news {
+                    self.orders
+                        .endpoint_queue
+                        .add_all(self.places.dependents(&key));
+                }
             }
-            if is_news {
+            if std::mem::replace(&mut is_cut_off, self.scheduler.is_cut_off()) != is_cut_off {
                 self.enqueue_all();
-                tokio::time::sleep(RETRY_DELAY).await;
             }
+            tokio::time::sleep(RETRY_DELAY).await;
         }
     }
 
@@ -219,9 +239,8 @@ impl Controller {
 
     /// Returns whether the fleet's emergency stop holds in one of some clusters, or a stop in all of them, or whether one that answers has
     /// yet to be compared with a restored store.
-    fn is_paused(&self, sites: &BTreeMap<String, Site>) -> bool {
-        let clusters: Vec<_> = sites
-            .keys()
+    fn is_paused<'a>(&self, clusters: impl Iterator<Item = &'a String>) -> bool {
+        let clusters: Vec<_> = clusters
             .filter_map(|name| self.scheduler.fleet().get(name))
             .collect();
         (!clusters.is_empty() && clusters.iter().all(|one| one.is_stopped()))
@@ -266,7 +285,9 @@ impl Controller {
         let plan = plan(&Inputs {
             endpoint: &endpoint,
             has_source: observed.has_source,
-            is_paused: self.is_paused(&observed.sites),
+            is_paused: self.is_paused(
+                (observed.sites.keys()).chain(before.targets.iter().map(|one| &one.cluster)),
+            ),
             sites: observed.sites,
             templates: (observed.templates.iter())
                 .map(|one| template_entry(one, endpoint.namespace()))

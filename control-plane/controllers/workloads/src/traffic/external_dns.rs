@@ -121,7 +121,13 @@ impl<'a> Objects<'a> {
                     .delete(&self.kind, key.namespace(), &name, &preconditions)
                     .await
                     .map_err(refused)?;
-                Ok(true)
+                Err(unread)
+            }
+            None if order.records.is_empty() => {
+                let copies = self.scheduler.copies(&key);
+                (copies.works.is_empty() && !copies.is_being_deleted)
+                    .then_some(false)
+                    .ok_or(unread)
             }
             _ if order.records.is_empty() => Ok(false),
             _ if is_foreign => Err(Failure::Foreign),

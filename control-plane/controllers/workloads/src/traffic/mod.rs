@@ -28,7 +28,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 
-use super::propagation::Scheduler;
+use super::propagation::{DependencyIndex, Scheduler};
 
 /// The field manager of the controllers, and the component of their events.
 const MANAGER: &str = "evenkeel-traffic";
@@ -100,7 +100,8 @@ pub fn start(
         scheduler: Arc::clone(scheduler),
         orders,
         watchlist: Arc::default(),
-        claims: Arc::default(),
+        claims: DependencyIndex::default(),
+        places: DependencyIndex::default(),
         zones: Arc::default(),
         running_since: clock::now(),
     });

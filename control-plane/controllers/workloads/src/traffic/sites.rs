@@ -91,7 +91,9 @@ impl Reader<'_> {
         }
         let mut found = Vec::new();
         site.unaddressed = Unaddressed::NotAccepted;
-        for (namespace, name) in manifests::gateways(status(source), self.endpoint.namespace()) {
+        for (namespace, name) in
+            manifests::gateways(manifest(source), status(source), self.endpoint.namespace())
+        {
             let gateway = self.copies(&Key::new(
                 Resource::new(GATEWAY_GROUP, "gateways"),
                 Some(namespace),

@@ -27,7 +27,7 @@ pub(super) fn wait(facts: Facts<'_>, cluster: &str) -> Option<Wait> {
     .then(|| Wait::Traffic(traffic.clone()))
 }
 
-/// Holds the copies that stay without replicas, as by an override, while others keep theirs. Returns their clusters.
+/// Holds the copies that stay without replicas, after a scale-down or by an override. Returns their clusters.
 pub(super) fn hold_emptied<'a>(
     facts: Facts<'_>,
     spec: &'a ResourceBindingSpec,
@@ -42,7 +42,7 @@ pub(super) fn hold_emptied<'a>(
     let targets = spec
         .clusters
         .iter()
-        .filter(|_| facts.inputs.traffic.is_some() && spec.replicas > 0);
+        .filter(|_| facts.inputs.traffic.is_some());
     let emptied: Vec<_> = targets
         .filter(is_emptied)
         .map(|one| one.name.as_str())

@@ -7,7 +7,7 @@ use evenkeel_propagation::{
     plan::Snapshot,
     traffic::{Traffic, TrafficInputs},
 };
-use evenkeel_shared::traffic::{GlobalEndpoint, parse_template};
+use evenkeel_shared::traffic::{GlobalEndpoint, Target, TargetReason, parse_template};
 use evenkeel_store::{Event, EventKind, Key, Resource};
 
 use super::{Inputs, decode, index::TemplateKey};
@@ -47,15 +47,17 @@ impl Inputs {
             .ok()
             .filter(is_live)
             .unwrap_or_default();
-        let (templates, targets) = (
+        let (templates, mut targets) = (
             templates_behind(&endpoint),
             endpoint.status.iter().flat_map(|one| &one.targets),
         );
         let mut concerned = self.endpoints.set(&event.object.key, &templates);
-        let has_move = |one: &evenkeel_shared::traffic::Target| {
-            one.deadline.is_some() || one.cached_until.is_some() || !one.may_leave.is_empty()
+        let has_move = |one: &Target| {
+            one.deadline.is_some()
+                || one.reason == Some(TargetReason::Leaving)
+                || !one.may_leave.is_empty()
         };
-        if { targets }.any(has_move) {
+        if targets.any(has_move) {
             concerned.extend(templates);
         }
         concerned
