@@ -1,13 +1,12 @@
 //! The default RBAC roles and bindings. They follow kube-apiserver's bootstrap policy, extended by the fleet's kinds.
 
-use evenkeel_shared::{rollout::GROUP as ROLLOUT_GROUP, simulation, traffic};
+use evenkeel_shared::{rollout::GROUP as ROLLOUT_GROUP, simulation};
 use serde_json::{Value, json};
 
 const GROUP: &str = "rbac.authorization.k8s.io";
 const READ: &[&str] = &["get", "list", "watch"];
 const WRITE: &[&str] = &["create", "delete", "deletecollection", "patch", "update"];
 
-const ENDPOINTS: &[(&str, &[&str])] = &[(traffic::GROUP, &["globalendpoints"])];
 const ROLLOUTS: &[&str] = &[
     "clusterstagedrollouts",
     "rolloutstrategies",
@@ -94,6 +93,7 @@ const WORKLOADS: &[(&str, &[&str])] = &[
         &["cronfederatedhpas", "federatedhpas"],
     ),
     ("batch", &["cronjobs", "jobs"]),
+    ("traffic.evenkeel.io", &["globalendpoints"]),
     ("networking.k8s.io", &["ingresses", "networkpolicies"]),
     ("policy", &["poddisruptionbudgets"]),
     (
@@ -298,16 +298,6 @@ pub fn objects() -> Vec<DefaultObject> {
             PREFLIGHT,
             &[],
             &rules(&[(ROLLOUT_GROUP, &["preflights"])], &["create"]),
-        ),
-        cluster_role(
-            "evenkeel:traffic-view",
-            &[(&to_view, "true")],
-            &rules(ENDPOINTS, READ),
-        ),
-        cluster_role(
-            "evenkeel:traffic-edit",
-            &[(&to_edit, "true")],
-            &rules(ENDPOINTS, WRITE),
         ),
         cluster_role("cluster-admin", &[], &everything),
         aggregated("admin", &[], &admin),

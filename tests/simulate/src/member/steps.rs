@@ -5,7 +5,7 @@ use rand::{RngExt, rngs::SmallRng};
 use serde_json::Value;
 
 use super::{
-    view::View,
+    view::{Reservation, View},
     workload::{
         Action, Pod, Workload, daemonset, deployment, job, pod, replicaset, statefulset, text,
     },
@@ -59,7 +59,7 @@ pub fn plan_pods(
             actions.extend(plan_pod(view, &pod, now, &read, &mut reserved));
         }
     }
-    for node in reserved {
+    for (node, _) in reserved {
         view.unreserve(&node);
     }
     actions
@@ -71,7 +71,7 @@ fn plan_pod(
     pod: &Pod,
     now: Timestamp,
     read: impl Fn(&Pod) -> Option<Value>,
-    reserved: &mut Vec<String>,
+    reserved: &mut Vec<Reservation>,
 ) -> Option<Action> {
     let (namespace, name) = (pod.namespace.clone(), pod.name.clone());
     if pod.deleting {
@@ -91,9 +91,9 @@ fn plan_pod(
             status: pod::run(&object, &address, now),
         });
     }
-    let node = view.select_node(&object)?.0.clone();
+    let node = view.select_node(&object, reserved)?.0.clone();
     view.reserve(&node);
-    reserved.push(node.clone());
+    reserved.push((node.clone(), pod.owner.clone()));
     Some(Action::Bind {
         namespace,
         name,

@@ -13,6 +13,9 @@ use super::workload::{Pod, Workload, controller, text, uid};
 /// A workload, by kind and `namespace/name`.
 pub type Name = (Workload, Arc<str>);
 
+/// The node that a pod is about to be bound to, and the pod's owner.
+pub type Reservation = (String, Option<Box<str>>);
+
 /// The node fields that scheduling needs.
 #[derive(Clone, Debug, Default)]
 pub struct Node {
@@ -187,8 +190,21 @@ impl View {
             .collect()
     }
 
-    /// Selects the node with the fewest pods among the schedulable nodes that have capacity and match the pod's selector.
-    pub fn select_node(&self, pod: &Value) -> Option<(&String, &Node)> {
+    /// Selects the node with the fewest pods among the schedulable nodes that have capacity and match the pod's selector. A pod with
+    /// topology spread constraints first avoids the nodes of its owner's other pods, so that a rolling update keeps the spread.
+    pub fn select_node(&self, pod: &Value, reserved: &[Reservation]) -> Option<(&String, &Node)> {
+        let owner =
+            controller(pod).filter(|_| pod["spec"]["topologySpreadConstraints"][0].is_object());
+        let bound = (owner
+            .and_then(|owner| self.pods_of.get(owner))
+            .into_iter()
+            .flatten())
+        .filter_map(|path| self.pods.get(path)?.node.as_deref());
+        let planned = (reserved.iter().take_while(|_| owner.is_some()))
+            .filter(|(_, other)| other.as_deref() == owner);
+        let taken: Vec<_> = bound
+            .chain(planned.map(|(node, _)| node.as_str()))
+            .collect();
         self.nodes
             .iter()
             .filter(|(_, node)| {
@@ -196,7 +212,7 @@ impl View {
                     && node.pods < node.pod_capacity
                     && super::workload::pod::matches_node_selector(pod, &node.labels)
             })
-            .min_by_key(|(_, node)| node.pods)
+            .min_by_key(|(name, node)| (taken.iter().filter(|one| *one == name).count(), node.pods))
     }
 
     /// Counts a pod on a node before the binding's event arrives, so that scheduling the next pod accounts for it.

@@ -9,9 +9,12 @@ use super::fixture::{APP, Fleet, binding, workload};
 #[tokio::test(flavor = "multi_thread")]
 async fn a_burst_takes_three_requests_an_object_and_neither_rest_nor_a_restart_writes() {
     const COUNT: usize = 60;
-    let mut fleet =
-        Fleet::with_members(vec![Target::real("m1", 0).await.with_proxy().await], &[]).await;
-    fleet.apply_policy("apps/v1/Deployment", "m1", "", "").await;
+    // Under the name that other tests give this member, what they leave behind would be leftovers, which the agent keeps listing.
+    let member = Target::real("burst", 0).await.with_proxy().await;
+    let mut fleet = Fleet::with_members(vec![member], &[]).await;
+    fleet
+        .apply_policy("apps/v1/Deployment", "burst", "", "")
+        .await;
     // At its start the agent scans each of the member's kinds once, which on a busy machine ends at any time.
     let scanned = std::cell::RefCell::new(BTreeSet::new());
     let requests = || {
