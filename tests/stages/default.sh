@@ -18,7 +18,7 @@ stage_licences() {
 stage_scripts() {
     local modules
     command -v shellcheck >/dev/null || apt shellcheck || { skip_stage shellcheck; return; }
-    shellcheck --external-sources --check-sourced tests/run.sh .cargo/compile.sh deploy/manual.sh deploy/demo-shell.sh
+    shellcheck --external-sources --check-sourced tests/run.sh .cargo/compile.sh deploy/manual.sh deploy/demo-{shell,metrics,traffic}.sh
     modules=$(realpath -m "$target/clients/ui/node_modules")
     node_modules "$target/clients/ui" tests/ui || { skip_stage npm; return; }
     NODE_PATH=$modules "$modules/.bin/eslint" --config tests/ui/eslint.config.js --max-warnings 0 control-plane/server/ui tests/ui tests/clients

@@ -195,7 +195,7 @@ impl Planner<'_> {
             (_, WeightingType::Replicas) => one.pods.unwrap_or(1),
             _ => 1,
         };
-        let has_failed = before.is_wanted()
+        let has_failed = before.reason == Some(Reason::Available)
             && (matches!(
                 one.reason,
                 Reason::NotReady | Reason::NoPods | Reason::NoAddress

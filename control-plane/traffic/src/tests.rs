@@ -302,7 +302,19 @@ fn a_scale_to_zero_is_no_failure() {
         .workloads
         .clear();
     assert_eq!(world.after(0), "b 100%");
+    world
+        .site("b")
+        .backends
+        .get_mut("web")
+        .unwrap()
+        .workloads
+        .clear();
+    world.after(0);
+    // The last target's pods start later.
     world.set_pods("a", 1);
+    world.set_pods("b", 0);
+    assert_eq!(world.after(0), "a 100%");
+    world.set_pods("b", 1);
     assert_eq!(world.after(0), "a 50%, b 50%");
 }
 

@@ -39,10 +39,9 @@ pub(super) fn hold_emptied<'a>(
             && !pace.handover.clusters.contains_key(&one.name)
             && due(one) == 0
     };
-    let targets = spec
-        .clusters
-        .iter()
-        .filter(|_| facts.inputs.traffic.is_some());
+    // The clusters of a custom resource that is kept whole have no shares.
+    let is_counted = facts.info.replicas == Some(0) || binding::total(&spec.clusters) > 0;
+    let targets = (spec.clusters.iter()).filter(|_| facts.inputs.traffic.is_some() && is_counted);
     let emptied: Vec<_> = targets
         .filter(is_emptied)
         .map(|one| one.name.as_str())
