@@ -221,7 +221,7 @@ const SCENARIOS: [Scenario; 15] = [
     Scenario {
         name: "traffic",
         title: "1,000 GlobalEndpoints in BIND, each of which loses one of its three clusters",
-        command: "place-load traffic --clusters 30 --workloads 0 --statuses --rest 60s",
+        command: "place-load traffic --clusters 30 --workloads 0 --statuses --rest 40s",
         has_baseline: false,
         rows: &[
             (

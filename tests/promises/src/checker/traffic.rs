@@ -73,8 +73,11 @@ impl Checker {
             .reported
             .ready
             .ever(horizon, |ready| !ready.contains(&cluster));
+        // A preemption may take an application out of all its clusters at once.
+        let stays =
+            |other: Cluster| other != cluster && !self.was_preempted(app, Some(other), horizon);
         let could_take_over = |other: &Cluster| {
-            *other != cluster
+            stays(*other)
                 && answering.always(
                     horizon.max(self.now - self.setup.eviction_timeout()) - 5,
                     |all| all.contains(other),
@@ -92,11 +95,7 @@ impl Checker {
                     && one.at <= self.now - self.setup.eviction_timeout()
             })
             || !self.setup.clusters().any(|other| {
-                other != cluster
-                    && self
-                        .held(other)
-                        .serving_since(app, horizon)
-                        .all(|pods| pods > 0)
+                stays(other) && self.held(other).serving_since(app, horizon).min() > Some(0)
             });
         let is_last = !self.setup.clusters().any(|other| could_take_over(&other));
         if !(is_ordered || has_failed || (is_last && may_give_up)) {
