@@ -175,3 +175,5 @@
 # - A GlobalEndpoint that is deleted during a move lets the pods go at once, although resolvers may still have their address.
 # - A record's TTL that is changed in the zone is neither noticed nor restored, so a move may wait too briefly.
 # - A write that external-dns fails to make counts as confirmed, because it sets `observedGeneration` before it writes.
+# - If the status of a GlobalEndpoint cannot be stored, only the log says so. Its records and its moves then stand still.
+# - A DNSZone without GlobalEndpoints is Ready even if its server cannot be reached or rejects its key.

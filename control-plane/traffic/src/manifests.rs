@@ -43,7 +43,7 @@ pub fn normalized<'a>(reported: impl IntoIterator<Item = &'a str>) -> Vec<String
 }
 
 /// Returns whether a text is a DNS name in lower case that cannot be taken for an IP address.
-pub fn is_host_name(name: &str) -> bool {
+pub(crate) fn is_host_name(name: &str) -> bool {
     let last = name.rsplit('.').next().unwrap_or_default();
     subdomain(name).is_empty()
         && name.split('.').all(|label| label.len() <= 63)

@@ -46,7 +46,7 @@ pub struct Records {
 }
 
 impl Records {
-    pub fn of(targets: &[Target], ttl: i64, is_weighted: bool) -> Self {
+    pub(crate) fn of(targets: &[Target], ttl: i64, is_weighted: bool) -> Self {
         let mut records = Self::default();
         for target in targets.iter().filter(|one| one.is_wanted()) {
             // Route 53 takes weights up to 255, and sends nothing to a set with 0.
@@ -86,7 +86,7 @@ impl Records {
 }
 
 /// Sets the percentages of the requests, so that they add up to 100. `has_weights` is false if the records drop the weights.
-pub fn share_out(targets: &mut [Target], has_weights: bool) {
+pub(crate) fn share_out(targets: &mut [Target], has_weights: bool) {
     let weight = |one: &Target| {
         if has_weights {
             one.weight

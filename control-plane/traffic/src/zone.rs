@@ -27,7 +27,7 @@ pub enum Refusal {
 }
 
 /// Returns whether a name is a domain, or is below it.
-pub fn is_within(name: &str, domain: &str) -> bool {
+pub(crate) fn is_within(name: &str, domain: &str) -> bool {
     name.strip_suffix(domain)
         .is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
 }
@@ -61,13 +61,13 @@ pub fn find<'a>(
     Ok(zone)
 }
 
-pub fn is_ip(address: &str) -> bool {
+pub(crate) fn is_ip(address: &str) -> bool {
     address.parse::<IpAddr>().is_ok()
 }
 
 /// Why an address is not published.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Unusable {
+pub(crate) enum Unusable {
     NotAllowed,
     /// It is a host name, and the apex of a zone cannot have a CNAME record.
     AtApex,
@@ -83,18 +83,18 @@ pub struct Output<'a> {
 }
 
 impl Output<'_> {
-    pub fn is_weighted(&self) -> bool {
+    pub(crate) fn is_weighted(&self) -> bool {
         let external = self.zone.and_then(|zone| zone.spec.external_dns.as_ref());
         external.is_some_and(|one| one.provider == Some(DnsProvider::Aws))
     }
 
-    pub fn is_apex(&self) -> bool {
+    pub(crate) fn is_apex(&self) -> bool {
         self.zone
             .is_some_and(|zone| zone.spec.zone == self.hostname)
     }
 
     /// Returns the seconds from a confirmation until all name servers have the change.
-    pub fn delay(&self) -> i64 {
+    pub(crate) fn delay(&self) -> i64 {
         let Some(DNSZone { spec, .. }) = self.zone else {
             return 0;
         };
@@ -107,7 +107,7 @@ impl Output<'_> {
     }
 
     /// Returns the seconds for which resolvers may keep an answer.
-    pub fn ttl(&self, wanted: i64) -> i64 {
+    pub(crate) fn ttl(&self, wanted: i64) -> i64 {
         if self.is_weighted() && self.is_apex() {
             wanted.max(ALIAS_TTL)
         } else {
@@ -115,7 +115,7 @@ impl Output<'_> {
         }
     }
 
-    pub fn check(&self, address: &str) -> Result<(), Unusable> {
+    pub(crate) fn check(&self, address: &str) -> Result<(), Unusable> {
         let ip = address.parse::<IpAddr>().ok();
         let allowed = self
             .zone
@@ -135,7 +135,7 @@ impl Output<'_> {
     }
 
     /// Returns those of a cluster's addresses that it publishes: its IP addresses, or else its first host name.
-    pub fn usable(&self, addresses: &[String]) -> Vec<String> {
+    pub(crate) fn usable(&self, addresses: &[String]) -> Vec<String> {
         let valid = addresses.iter().filter(|one| self.check(one).is_ok());
         let (ips, mut names): (Vec<_>, Vec<_>) = valid.cloned().partition(|one| is_ip(one));
         names.truncate(1);
@@ -144,7 +144,7 @@ impl Output<'_> {
 
     /// Returns whether the records can have a cluster's addresses beside those of others. A CNAME record stands alone, unless it has a
     /// weight or the clusters share it.
-    pub fn can_combine(&self, present: &[&String], added: &[String]) -> bool {
+    pub(crate) fn can_combine(&self, present: &[&String], added: &[String]) -> bool {
         let Some((first, new)) = present
             .first()
             .zip(added.first())
