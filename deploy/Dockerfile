@@ -1,6 +1,6 @@
 # The images of both programs, for building with a container engine. deploy/release.sh needs none. From the repository's root:
-#   docker build -f deploy/Dockerfile --target agent         -t evenkeel-agent:0.4.0 .
-#   docker build -f deploy/Dockerfile --target control-plane -t evenkeel-control-plane:0.4.0 .
+#   docker build -f deploy/Dockerfile --target agent         -t evenkeel-agent:0.5.0 .
+#   docker build -f deploy/Dockerfile --target control-plane -t evenkeel-control-plane:0.5.0 .
 
 FROM rust:1.95.0-bookworm AS build
 # The cryptography library is C.

@@ -121,7 +121,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: control-plane
-          image: evenkeel-control-plane:0.4.0
+          image: evenkeel-control-plane:0.5.0
           args:
             - --bind=0.0.0.0:6443
             - --advertise=fleet.example.com,evenkeel-control-plane.evenkeel.svc

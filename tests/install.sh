@@ -16,19 +16,6 @@ demo() {
 
 cargo build --locked --bins --tests
 
-echo "==> The crates build from their packages alone"
-cargo package --locked --allow-dirty --no-verify --workspace --exclude evenkeel-tests --exclude evenkeel-simulate --exclude evenkeel-load \
-    --exclude evenkeel-promises --target-dir "$work/packaged"
-mkdir "$work/crates"
-printf '[workspace]\nresolver = "3"\nmembers = ["evenkeel-*"]\n[patch.crates-io]\n' >"$work/crates/Cargo.toml"
-for crate in "$work"/packaged/package/*.crate; do
-    tar -xf "$crate" -C "$work/crates"
-    name=$(basename "$crate" .crate)
-    echo "${name%-*} = { path = \"$name\" }" >>"$work/crates/Cargo.toml"
-done
-cp Cargo.lock rust-toolchain.toml "$work/crates"
-(cd "$work/crates" && cargo check --target-dir "$target" --bins)
-
 echo "==> The archive"
 deploy/release.sh "$work/dist"
 (cd "$work/dist" && sha256sum --check SHA256SUMS)

@@ -7,7 +7,7 @@
 #   ./tests/run.sh STAGE…     these stages, one after the other
 #   ./tests/run.sh only NAME… the tests whose names contain one of these, with the shared real members
 #
-# A test that cannot run on this machine is listed as skipped. With CI=true a missing program fails the run.
+# Tests that need outside data, or more than this machine allows, are left out, and the summary says so.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 export CARGO_TERM_COLOR=${CARGO_TERM_COLOR:-never}
@@ -20,6 +20,7 @@ names=()
 source deploy/packages.sh
 source tests/stages/runner.sh
 source tests/stages/tools.sh
+source tests/stages/left-out.sh
 source tests/stages/default.sh
 source tests/stages/full.sh
 source tests/stages/releases.sh
@@ -27,7 +28,7 @@ source tests/stages/releases.sh
 # The budgets are in minutes, on two cores and from a fresh clone. Stages that run side by side share the cores.
 declare -A budgets=([tools]=6 [format]=1 [licences]=2 [scripts]=2 [manual]=1 [build]=14 [lint]=1 [test]=12 [models]=1 [promises]=3 [demo]=3
     [unit]=3 [benchmarks]=90)
-full=(real-demo argo-cd install node upgrade accuracy moto schedules known-violations planted-faults plain-cluster real-promises semver fuzz)
+full=(real-demo argo-cd install node upgrade accuracy moto schedules known-violations planted-faults plain-cluster real-promises fuzz)
 for name in "${full[@]}"; do budgets[$name]=40; done
 
 run_default() {

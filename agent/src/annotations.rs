@@ -34,7 +34,7 @@ const DELIVERY_VERBS: [&str; 10] = [
 ];
 
 /// Returns an annotation of a Cluster, or the empty string.
-pub fn annotation<'a>(cluster: &'a Cluster, key: &str) -> &'a str {
+pub(crate) fn annotation<'a>(cluster: &'a Cluster, key: &str) -> &'a str {
     cluster
         .metadata
         .annotations
@@ -78,7 +78,7 @@ async fn roles(member: &ApiClient, serves_proxy: bool) -> Result<&'static str, R
 }
 
 /// Checks the annotations in each period, until the task is aborted.
-pub async fn run(
+pub(crate) async fn run(
     control: ApiClient,
     member: ApiClient,
     state: watch::Receiver<ClusterState>,

@@ -13,14 +13,17 @@ use tokio::sync::watch;
 use crate::{readiness::Readiness, register::is_removal};
 
 /// The event handler for the agent's own Cluster.
-pub struct ClusterSink {
+pub(crate) struct ClusterSink {
     cluster_state: watch::Sender<ClusterState>,
     readiness: Arc<Readiness>,
     listed: bool,
 }
 
 impl ClusterSink {
-    pub fn new(cluster_state: watch::Sender<ClusterState>, readiness: Arc<Readiness>) -> Self {
+    pub(crate) fn new(
+        cluster_state: watch::Sender<ClusterState>,
+        readiness: Arc<Readiness>,
+    ) -> Self {
         Self {
             cluster_state,
             readiness,

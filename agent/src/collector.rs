@@ -53,7 +53,7 @@ impl LastFullWrite {
 }
 
 /// The task that probes the member and reports its status.
-pub struct StatusCollector {
+pub(crate) struct StatusCollector {
     pub control: ApiClient,
     pub member: kube::Client,
     pub timings: Timings,
@@ -66,7 +66,7 @@ pub struct StatusCollector {
 
 impl StatusCollector {
     /// Probes and reports until the task is aborted.
-    pub async fn run(mut self) {
+    pub(crate) async fn run(mut self) {
         let begin = Instant::now();
         // The debouncer's clock starts at the condition's last transition, so that no time is negative.
         let (mut debounce, before) = {

@@ -17,7 +17,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(5);
 /// A leader reconnects within this time after an outage of the control plane, which is no reason to replace it.
 const STEADY: Duration = Duration::from_secs(8);
 
-pub struct Contact {
+pub(crate) struct Contact {
     bootstrapper: Bootstrapper,
     store: IdentityStore,
     /// Whether a probe has ever succeeded, or else the last error.
@@ -27,7 +27,7 @@ pub struct Contact {
 }
 
 impl Contact {
-    pub fn new(bootstrapper: &Bootstrapper, store: &IdentityStore) -> Self {
+    pub(crate) fn new(bootstrapper: &Bootstrapper, store: &IdentityStore) -> Self {
         Self {
             bootstrapper: Bootstrapper {
                 readiness: Arc::new(Readiness::new(Metrics::default())),
@@ -41,7 +41,7 @@ impl Contact {
     }
 
     /// Probes if that is due. Returns whether the leader is cut off, while this replica has reached the control plane for a while.
-    pub async fn is_better_placed(&mut self, is_leader_cut_off: bool) -> bool {
+    pub(crate) async fn is_better_placed(&mut self, is_leader_cut_off: bool) -> bool {
         let since = self.reached_since.take().filter(|_| is_leader_cut_off);
         if (self.outcome.is_ok() && !is_leader_cut_off) || Instant::now() < self.retry_at {
             return false;
@@ -63,7 +63,7 @@ impl Contact {
     }
 
     /// Fails until the control plane has been reached once, so that an upgrade with a wrong address or pin replaces no working pod.
-    pub fn readiness(&self) -> Result<(), String> {
+    pub(crate) fn readiness(&self) -> Result<(), String> {
         self.outcome.clone()
     }
 }

@@ -47,7 +47,7 @@ const VOLUNTEER_ANNOTATION: &str = "agent.evenkeel.io/volunteer";
 const LEADER_ANNOTATION: &str = "agent.evenkeel.io/leader";
 
 /// One replica's part in the election.
-pub struct Election {
+pub(crate) struct Election {
     member: ApiClient,
     namespace: String,
     identity: String,
@@ -68,7 +68,11 @@ fn mark<'a>(lease: &'a Value, name: &str) -> Option<&'a str> {
 }
 
 impl Election {
-    pub fn new(member: kube::Client, namespace: &str, readiness: Arc<Readiness>) -> Arc<Self> {
+    pub(crate) fn new(
+        member: kube::Client,
+        namespace: &str,
+        readiness: Arc<Readiness>,
+    ) -> Arc<Self> {
         let pod = std::env::var("HOSTNAME").unwrap_or_default();
         Arc::new(Self {
             member: ApiClient::new(member, REQUEST_TIMEOUT),
@@ -118,7 +122,7 @@ impl Election {
     }
 
     /// Waits as a standby until this replica leads.
-    pub async fn acquire(&self, mut contact: Contact) {
+    pub(crate) async fn acquire(&self, mut contact: Contact) {
         let (mut seen, mut last) = (None, None);
         loop {
             let outcome = match self.try_acquire(&mut seen, &mut contact).await {
@@ -209,7 +213,7 @@ impl Election {
     }
 
     /// Renews the Lease until another replica leads, and returns that one.
-    pub async fn hold(&self) -> String {
+    pub(crate) async fn hold(&self) -> String {
         let mut successor = self.successor.subscribe();
         let renewing = async {
             let mut has_failed = false;
@@ -269,7 +273,7 @@ impl Election {
     }
 
     /// Lets a standby take over at once. The caller has stopped all work.
-    pub async fn release(&self) {
+    pub(crate) async fn release(&self) {
         if self.may_write() {
             // A renewal that was under way may have changed the version.
             let released = async {
@@ -286,7 +290,7 @@ impl Election {
     }
 
     /// Returns a client of the member that only reads unless this replica has renewed the Lease in time.
-    pub fn fenced(self: &Arc<Self>) -> kube::Client {
+    pub(crate) fn fenced(self: &Arc<Self>) -> kube::Client {
         let this = Arc::clone(self);
         let send = move |request: Request<Body>| {
             let this = Arc::clone(&this);
@@ -303,7 +307,7 @@ impl Election {
     }
 
     /// Names this replica on the Cluster, and yields to one that does so later. Runs until the task is aborted.
-    pub async fn announce(
+    pub(crate) async fn announce(
         self: Arc<Self>,
         control: ApiClient,
         state: watch::Receiver<ClusterState>,

@@ -19,7 +19,7 @@ const CONNECTION_TIMEOUT: Duration = Duration::from_mins(1);
 const MAX_CONNECTIONS: usize = 16;
 
 /// Serves requests until the task is aborted.
-pub async fn serve(listener: TcpListener, vitals: Arc<Readiness>, registry: Arc<Registry>) {
+pub(crate) async fn serve(listener: TcpListener, vitals: Arc<Readiness>, registry: Arc<Registry>) {
     let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
     let mut connections = tokio::task::JoinSet::new();
     loop {
@@ -64,7 +64,7 @@ pub async fn serve(listener: TcpListener, vitals: Arc<Readiness>, registry: Arc<
 }
 
 /// Binds the listener. The error names the flag.
-pub fn bind(address: SocketAddr) -> io::Result<TcpListener> {
+pub(crate) fn bind(address: SocketAddr) -> io::Result<TcpListener> {
     evenkeel_program::listen::listen(address)
         .and_then(TcpListener::from_std)
         .map_err(|error| io::Error::new(error.kind(), format!("--health-bind {address}: {error}")))

@@ -43,7 +43,11 @@ async fn annotate(
 }
 
 /// Carries out the steps 1 and 2. Returns when another agent has displaced this one.
-pub async fn hold(control: &ApiClient, mut state: watch::Receiver<ClusterState>, period: Duration) {
+pub(crate) async fn hold(
+    control: &ApiClient,
+    mut state: watch::Receiver<ClusterState>,
+    period: Duration,
+) {
     let (own, mut has_claimed) = (format!("{:016x}", rand::random::<u64>()), false);
     let cluster = state.borrow().cluster.name().to_owned();
     loop {
@@ -75,7 +79,7 @@ pub async fn hold(control: &ApiClient, mut state: watch::Receiver<ClusterState>,
 }
 
 /// Carries out the steps 3 and 4. Returns when this agent is to register again.
-pub async fn stand_by(control: &ApiClient, cluster: &str, lease_interval: Duration) {
+pub(crate) async fn stand_by(control: &ApiClient, cluster: &str, lease_interval: Duration) {
     let path =
         format!("/apis/coordination.k8s.io/v1/namespaces/{CLUSTER_NAMESPACE}/leases/{cluster}");
     let (start, mut renewal) = (Instant::now(), None);

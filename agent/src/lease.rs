@@ -27,7 +27,7 @@ const JITTER: f64 = 0.04;
 const INITIAL_BACKOFF: Duration = Duration::from_millis(500);
 
 /// A Lease that can be renewed, and the connection over which it is renewed.
-pub trait LeaseClient {
+pub(crate) trait LeaseClient {
     /// Waits out any reconnect backoff. The returned token is cancelled when the agent leaves the current server.
     fn server(&self) -> impl Future<Output = CancellationToken> + Send;
 
@@ -38,7 +38,7 @@ pub trait LeaseClient {
 }
 
 /// The member's Lease.
-pub struct ClusterLease {
+pub(crate) struct ClusterLease {
     channel: Option<Channel>,
     control: ApiClient,
     cluster: String,
@@ -48,7 +48,7 @@ pub struct ClusterLease {
 }
 
 impl ClusterLease {
-    pub fn new(
+    pub(crate) fn new(
         channel: Option<Channel>,
         control: ApiClient,
         cluster: String,
@@ -128,7 +128,7 @@ impl LeaseClient for ClusterLease {
 
 /// A Lease that calls a function with the first renewal after a failed one. The control plane then takes the cluster's reports for
 /// current, so those that failed meanwhile must not wait out their backoff.
-pub struct OnRecovery<L, F> {
+pub(crate) struct OnRecovery<L, F> {
     lease: L,
     notify: F,
     /// Whether the last renewal has not succeeded. One that hangs is cancelled without a result.
@@ -136,7 +136,7 @@ pub struct OnRecovery<L, F> {
 }
 
 impl<L, F> OnRecovery<L, F> {
-    pub const fn new(lease: L, notify: F) -> Self {
+    pub(crate) const fn new(lease: L, notify: F) -> Self {
         Self {
             lease,
             notify,
@@ -168,7 +168,7 @@ impl<L: LeaseClient + Sync, F: Fn() + Sync> LeaseClient for OnRecovery<L, F> {
 /// Renews the Lease now and every `interval` until the task is aborted, and retries failures within the interval. It also renews
 /// right after a server switch, because the previous server may not have relayed the last heartbeat. A renewal that hangs for a
 /// whole interval triggers a switch, so that two stalled servers in a row still fit into the grace period.
-pub async fn run_heartbeat(lease: impl LeaseClient, interval: Duration, metrics: &Metrics) {
+pub(crate) async fn run_heartbeat(lease: impl LeaseClient, interval: Duration, metrics: &Metrics) {
     let mut backoff = Backoff::new(INITIAL_BACKOFF.min(interval / 8), interval / 4);
     loop {
         let server = lease.server().await;

@@ -3,6 +3,8 @@
 //!
 //! Decision logic is in synchronous functions, and async code around it does the I/O. [`run`] starts all tasks.
 
+#![warn(unreachable_pub)]
+
 mod annotations;
 mod cluster_watch;
 mod collector;

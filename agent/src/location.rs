@@ -25,13 +25,13 @@ struct Metadata {
 
 /// The distinct topology labels of the nodes.
 #[derive(Debug, Default)]
-pub struct Location {
+pub(crate) struct Location {
     pub regions: BTreeSet<String>,
     pub zones: BTreeSet<String>,
 }
 
 /// Lists the nodes in small pages, because the agent has little memory.
-pub async fn of_nodes(member: &ApiClient) -> Result<Location, RequestError> {
+pub(crate) async fn of_nodes(member: &ApiClient) -> Result<Location, RequestError> {
     let (mut location, mut path) = (Location::default(), "/api/v1/nodes?limit=100".to_owned());
     loop {
         let page: Object = member.get(&path).await?;

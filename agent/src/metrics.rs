@@ -26,7 +26,7 @@ pub struct Metrics {
 
 impl Metrics {
     /// Creates and registers the metrics.
-    pub fn new(registry: &mut Registry) -> Self {
+    pub(crate) fn new(registry: &mut Registry) -> Self {
         let metrics = Self::default();
         let registry = registry.sub_registry_with_prefix("evenkeel_agent");
         let m = metrics.clone();

@@ -54,7 +54,7 @@ impl StatusPacer {
 
 /// Returns whether a report must be written even during a pause: it changes a condition, such as Ready, or shows much less free
 /// capacity. The scheduler stops reserving capacity soon after a delivery, and would otherwise assign it twice.
-pub fn is_urgent(report: &StatusReport, cluster: &Cluster) -> bool {
+pub(crate) fn is_urgent(report: &StatusReport, cluster: &Cluster) -> bool {
     let free = |summary: &ResourceSummary, resource: &String| {
         let [all, used, pending] = [
             &summary.allocatable,

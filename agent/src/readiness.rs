@@ -7,7 +7,7 @@ use crate::metrics::Metrics;
 
 /// The state of one readiness check.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum CheckState {
+pub(crate) enum CheckState {
     /// The check has no result yet.
     Pending,
     Passing,
@@ -41,7 +41,7 @@ pub struct Check {
 }
 
 impl Readiness {
-    pub fn new(metrics: Metrics) -> Self {
+    pub(crate) fn new(metrics: Metrics) -> Self {
         Self {
             state: Mutex::new(State {
                 control_plane: CheckState::Pending,
@@ -55,7 +55,7 @@ impl Readiness {
         }
     }
 
-    pub fn set_control_plane_reachable(&self) {
+    pub(crate) fn set_control_plane_reachable(&self) {
         let mut state = self.state.lock();
         if state.control_plane != CheckState::Passing {
             tracing::info!("connected to the control plane");
@@ -64,7 +64,7 @@ impl Readiness {
         }
     }
 
-    pub fn set_control_plane_unreachable(&self, why: &str) {
+    pub(crate) fn set_control_plane_unreachable(&self, why: &str) {
         let mut state = self.state.lock();
         match &state.control_plane {
             CheckState::Failing(known) if known == why => return,
@@ -79,12 +79,12 @@ impl Readiness {
     }
 
     /// Returns whether the last attempt to reach the control plane has failed.
-    pub fn is_cut_off(&self) -> bool {
+    pub(crate) fn is_cut_off(&self) -> bool {
         matches!(self.state.lock().control_plane, CheckState::Failing(_))
     }
 
     /// Records the result of a health probe of the member.
-    pub fn set_member_health(&self, trouble: Option<&str>) {
+    pub(crate) fn set_member_health(&self, trouble: Option<&str>) {
         let check_state = trouble.map_or(CheckState::Passing, |why| {
             CheckState::Failing(why.to_owned())
         });
@@ -103,14 +103,14 @@ impl Readiness {
         state.member = check_state;
     }
 
-    pub fn set_registration(&self, error: Option<&str>) {
+    pub(crate) fn set_registration(&self, error: Option<&str>) {
         self.state.lock().registered = error.map_or(CheckState::Passing, |why| {
             CheckState::Failing(why.to_owned())
         });
     }
 
     /// Records that the agent has a client certificate with this expiry.
-    pub fn set_certificate_expiry(&self, expiry: Timestamp) {
+    pub(crate) fn set_certificate_expiry(&self, expiry: Timestamp) {
         let mut state = self.state.lock();
         state.identity = CheckState::Passing;
         state.expiry = Some(expiry);
@@ -119,18 +119,18 @@ impl Readiness {
             .set(expiry.as_second());
     }
 
-    pub fn set_identity_error(&self, why: &str) {
+    pub(crate) fn set_identity_error(&self, why: &str) {
         self.state.lock().identity = CheckState::Failing(why.to_owned());
     }
 
     /// Records that the replica stands by and whether it could take over, or with `None` that it leads.
-    pub fn set_standby(&self, standby: Option<Result<(), String>>) {
+    pub(crate) fn set_standby(&self, standby: Option<Result<(), String>>) {
         self.metrics.standby.set(standby.is_some().into());
         self.state.lock().standby = standby;
     }
 
     /// Returns the results of all readiness checks.
-    pub fn checks(&self, now: Timestamp) -> Vec<Check> {
+    pub(crate) fn checks(&self, now: Timestamp) -> Vec<Check> {
         let state = self.state.lock();
         if let Some(standby) = &state.standby {
             return vec![Check {

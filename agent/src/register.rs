@@ -11,7 +11,7 @@ use serde_json::{Map, Value, json};
 use crate::location::{self, Location};
 
 /// The API path of Clusters.
-pub const CLUSTERS_PATH: &str = "/apis/cluster.karmada.io/v1alpha1/clusters";
+pub(crate) const CLUSTERS_PATH: &str = "/apis/cluster.karmada.io/v1alpha1/clusters";
 
 /// An error in registering the member.
 #[derive(Debug, thiserror::Error)]
@@ -49,13 +49,13 @@ impl RegisterError {
 }
 
 /// Returns whether a request was rejected because the cluster was removed after the certificate or token was issued.
-pub fn is_removal(failure: &RequestError) -> bool {
+pub(crate) fn is_removal(failure: &RequestError) -> bool {
     matches!(failure, RequestError::Refused(status) if status.code == 403 && status.message.contains(REMOVED))
 }
 
 /// The values that the agent sets in the Cluster's spec.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Registration {
+pub(crate) struct Registration {
     pub name: String,
     /// The UID of the member's kube-system namespace.
     pub id: String,
@@ -161,7 +161,7 @@ fn ignored_spec(cluster: &Cluster) -> Option<&String> {
 }
 
 /// Returns the member's cluster ID, which is the UID of its kube-system namespace.
-pub async fn member_id(member: &ApiClient) -> Result<String, RegisterError> {
+pub(crate) async fn member_id(member: &ApiClient) -> Result<String, RegisterError> {
     let namespace: Value = member
         .get("/api/v1/namespaces/kube-system")
         .await
@@ -176,7 +176,7 @@ pub async fn member_id(member: &ApiClient) -> Result<String, RegisterError> {
 
 /// Returns the already registered Cluster if `error` means that the member is unavailable. The cluster ID cannot be compared
 /// then, but the agent's certificate is valid only for this Cluster.
-pub async fn find_registered(
+pub(crate) async fn find_registered(
     control: &ApiClient,
     name: &str,
     error: &RegisterError,
@@ -194,7 +194,7 @@ pub async fn find_registered(
 }
 
 /// Makes one attempt to create or update the Cluster.
-pub async fn register(
+pub(crate) async fn register(
     control: &ApiClient,
     member: &ApiClient,
     mut registration: Registration,

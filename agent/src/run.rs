@@ -98,9 +98,8 @@ pub async fn run(settings: Settings, stop: CancellationToken) -> Result<(), RunE
     outcome
 }
 
-/// Registers the member and runs its tasks over clients that are already authenticated, until a fatal error. It is internal: the
+/// Registers the member and runs its tasks over clients that are already authenticated, until a fatal error. The
 /// simulation uses it.
-#[doc(hidden)]
 pub async fn run_with_clients(
     settings: &Settings,
     control: kube::Client,

@@ -28,7 +28,7 @@ const SEND_BUFFER: usize = 128 << 10;
 const PING_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Answers the control plane's calls until the task is aborted, which closes all tunnels.
-pub async fn run(
+pub(crate) async fn run(
     channel: Channel,
     proxy: Arc<MemberProxy>,
     mut state: watch::Receiver<ClusterState>,

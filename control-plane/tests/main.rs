@@ -3,6 +3,8 @@
 mod failover;
 mod hosted;
 mod open_files;
+#[path = "../propagation/tests/plan/entry.rs"]
+mod planner;
 mod registration;
 mod retain_vectors;
 mod rollout;

@@ -1,10 +1,10 @@
-//! The `spec.capacity` of a ClusterTopology: what is free on a member's nodes and in its ResourceQuotas. The module is internal.
+//! The `spec.capacity` of a ClusterTopology: what is free on a member's nodes and in its ResourceQuotas.
 
 use k8s_openapi::api::core::v1::Taint;
 
 use crate::{
-    cluster::ResourceList, field::FieldError, quantity::Quantity, topology::Cell,
-    validate::capacity::MAX_NODES, wire::wire,
+    cluster::ResourceList, field::FieldError, quantity::Quantity, validate::capacity::MAX_NODES,
+    wire::wire,
 };
 
 /// On a binding and its Works: the workload can be preempted, so agents report the nodes of its pods.
@@ -33,22 +33,8 @@ pub const DEFAULT_GRADE_CPUS: [i64; 9] = [0, 1, 2, 4, 8, 16, 32, 64, 128];
 pub const DEFAULT_GRADE_GIBIBYTES: [i64; 9] = [0, 4, 16, 32, 64, 128, 256, 512, 1024];
 
 wire! {
-    /// The further fields of a ClusterTopology's spec.
-    pub struct TopologyExtensions {
-        /// What is free on the Ready nodes and in the ResourceQuotas. Without it, the scheduler estimates from totals.
-        pub capacity: Option<CapacityReport>,
-    }
-
-    /// The further fields of a PlacementRestriction's spec.
-    pub struct RestrictionExtensions {
-        /// The PriorityClasses that `schedulePriority` may name. With `--preemption`, a PropagationPolicy needs its class listed here.
-        pub allowed_priority_classes: Option<Vec<String>>,
-    }
-
     /// What is free on the Ready nodes of a cluster, and in its ResourceQuotas.
     pub struct CapacityReport {
-        /// A digest of the `cells` that the report belongs to. The report is ignored if they have changed since.
-        pub cells_digest: String,
         /// The resources of each row, in order. CPU is in millicores, and memory, ephemeral storage and huge pages are in MiB.
         pub resources: Vec<String>,
         /// The labels that all nodes have, as `KEY=VALUE`, apart from those of the cells.
@@ -155,20 +141,6 @@ pub fn quantity_of(resource: &str, steps: i64) -> Quantity {
         _ => Quantity::from_units(steps.saturating_mul(1 << 20))
             .with_format(crate::quantity::Format::Binary),
     }
-}
-
-/// Returns the `cellsDigest` of some cells. An earlier agent rewrites the cells and leaves the report, which then no longer matches.
-pub fn cells_digest(cells: &[Cell]) -> String {
-    // FNV-1a, because the digest has to be the same in every release.
-    let mut digest: u32 = 0x811c_9dc5;
-    for cell in cells {
-        let amounts = cell.allocatable.values().chain(cell.requested.values());
-        let amounts = amounts.flat_map(|amount| amount.value().to_le_bytes());
-        for byte in cell.name.bytes().chain(amounts) {
-            digest = (digest ^ u32::from(byte)).wrapping_mul(0x0100_0193);
-        }
-    }
-    format!("{digest:08x}")
 }
 
 /// Validates the bounds and the shape of a report.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 /// How long a change waits for the object's next ones during a burst.
-pub const WINDOW: Duration = Duration::from_secs(2);
+pub(crate) const WINDOW: Duration = Duration::from_secs(2);
 
 /// Decides whether changes are frequent enough to be joined. A single rollout is never delayed.
 #[derive(Clone, Debug)]
@@ -27,15 +27,13 @@ impl Coalescer {
     }
 
     /// Counts a change, and returns how long it should wait. `now` comes from a monotonic clock.
-    pub fn delay(&mut self, now: Duration) -> Option<Duration> {
+    pub(crate) fn delay(&mut self, now: Duration) -> Option<Duration> {
         let busy_until = self.busy_until.max(now) + self.interval;
         self.busy_until = busy_until.min(now + Self::BURST + WINDOW);
         (self.busy_until > now + Self::BURST).then_some(WINDOW)
     }
 
-    /// Like [`delay`](Self::delay), but the waits of half a second end together, so that their writes share packets and commits. It is
-    /// internal.
-    #[doc(hidden)]
+    /// Like [`delay`](Self::delay), but the waits of half a second end together, so that their writes share packets and commits.
     pub fn aligned_delay(&mut self, now: Duration) -> Option<Duration> {
         const STEP_NANOS: u32 = 500_000_000;
         let rest = Duration::new(0, STEP_NANOS - now.subsec_nanos() % STEP_NANOS);

@@ -1,11 +1,9 @@
-//! What the control plane and the agents tell each other about the fields of a manifest. The module is internal.
+//! What the control plane and the agents tell each other about the fields of a manifest.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-
-use crate::wire::wire;
 
 /// The condition of a Work or a binding whose member object lastingly differs from its manifest. It is False or absent.
 pub const IN_SYNC: &str = "InSync";
@@ -93,15 +91,4 @@ pub fn join_pointer(parent: &str, field: &str) -> String {
 pub fn split_pointer(pointer: &str) -> Option<(&str, String)> {
     let (parent, field) = pointer.rsplit_once('/')?;
     Some((parent, field.replace("~1", "/").replace("~0", "~")))
-}
-
-wire! {
-    /// The fields that Evenkeel adds to the spec of an override policy.
-    pub struct OverrideExtensions {
-        /// Whether the values of overriders may hold `${cluster.name}`, `${cluster.region}`, `${cluster.provider}`,
-        /// `${cluster.labels.KEY}` and `${cluster.annotations.KEY}`. `${VARIABLE:=TEXT}` has a default, and `$${` stands for `${`.
-        pub substitute: bool,
-        /// Whether an image overrider without a predicate also covers init containers, and the pod templates of every kind.
-        pub all_images: bool,
-    }
 }

@@ -58,6 +58,8 @@ wire! {
         pub replicas: i64,
         /// The number of replicas that the cluster reports.
         pub running: Option<i64>,
+        /// The available replicas that the cluster has last reported.
+        pub ready: Option<i64>,
         /// The health of the workload in the cluster: `Healthy`, `Unhealthy` or `Unknown`.
         pub health: Option<Health>,
         /// The cluster's capacity in replicas, including those that it already runs. Omitted if capacity is not considered.

@@ -2,8 +2,6 @@
 
 use std::fmt;
 
-pub use crate::compat::field::*;
-
 /// The type of a field error. `as_str` returns the `reason` of a Status cause.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum FieldErrorKind {

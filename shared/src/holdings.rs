@@ -1,4 +1,4 @@
-//! An agent's report of the delivered objects in its member that the control plane does not know. The module is internal.
+//! An agent's report of the delivered objects in its member that the control plane does not know.
 
 use serde::{Deserialize, Serialize};
 

@@ -7,7 +7,7 @@ pub const REMOVED_AGENTS_GROUP: &str = "system:karmada:removed-agents";
 /// The phrase in every error that such an agent receives. The agent matches on it to detect its removal.
 pub const REMOVED: &str = "was removed from the fleet";
 /// The prefix of an agent's user name (the certificate's common name). The cluster's name follows it.
-pub const AGENT_USER_PREFIX: &str = "system:karmada:agent:";
+pub(crate) const AGENT_USER_PREFIX: &str = "system:karmada:agent:";
 /// The prefix of a bootstrap token's user name. The token ID follows it.
 pub const BOOTSTRAP_USER_PREFIX: &str = "system:bootstrap:";
 /// The group of all bootstrap tokens.
@@ -50,7 +50,7 @@ pub const CA_BUNDLE_PATH: &str = "/evenkeel/ca-bundle";
 /// administrator's after the first registration, so the agent's values are ignored.
 pub const IGNORED_SPEC_ANNOTATION: &str = "agent.evenkeel.io/ignored-spec";
 
-/// On a Cluster: the version of its agent. An agent of 0.1.0 does not write it.
+/// On a Cluster: the version of its agent. Karmada's agent does not write it.
 pub const AGENT_VERSION_ANNOTATION: &str = "agent.evenkeel.io/version";
 
 /// On a Cluster: whether its agent has the [`DEFAULT_ROLES`] in the member, or [`NARROWED_ROLES`].

@@ -1,4 +1,4 @@
-//! The names and fields with which Evenkeel's programs coordinate moves and rollouts. The module is internal.
+//! The names and fields with which Evenkeel's programs coordinate moves and rollouts.
 
 use crate::{
     rollout::StagedRollout,
@@ -17,12 +17,8 @@ pub const DRAINED: &str = "Drained";
 
 /// The condition of a binding whose workload has yet to leave or shrink in a cluster. Its message says what that waits for.
 pub const MOVING: &str = "Moving";
-/// The `statusAggregation` that is like `Worst`, but leaves out the clusters that are not Ready.
-pub const WORST_READY: &str = "WorstReady";
 /// The reason in a simulation for a move whose replacement is suspended, unapproved or cannot be rendered.
 pub const REPLACEMENT_BLOCKED: &str = "ReplacementBlocked";
-/// The values of `statusAggregation`.
-pub const STATUS_AGGREGATIONS: [&str; 3] = ["Sum", "Worst", WORST_READY];
 
 /// In the reported status of a Deployment, a StatefulSet or a ReplicaSet: its `spec.replicas` in the member.
 pub const DESIRED_REPLICAS_FIELD: &str = "desiredReplicas";
@@ -97,26 +93,5 @@ wire! {
         pub stage: String,
         /// The user who rejected it.
         pub user: String,
-    }
-
-    /// The fields that Evenkeel adds to the spec of a RolloutApproval.
-    pub struct RolloutApprovalExtensions {
-        /// Rejects the revision instead. All clusters return to the stable revision, whatever the strategy's `onFailure`.
-        pub reject: bool,
-    }
-
-    /// The fields that Evenkeel adds to `failover.cluster` of a propagation policy.
-    pub struct ClusterFailoverExtensions {
-        /// With `purgeMode: Directly`, what lets a replacement start while the old cluster is not Ready: the `Timeout` (default), or
-        /// with `Required` only the taint `cluster.evenkeel.io/out-of-service` or the deletion of the Cluster.
-        pub fencing: Option<Fencing>,
-    }
-
-    /// The further fields of a RolloutStrategy's spec.
-    pub struct RolloutStrategyExtensions {
-        /// Whether a template that is new to the fleet passes the stages too. If false, it goes to all its clusters at once.
-        pub stage_first_revision: bool,
-        /// Whether each cluster's agent dry-runs a revision before its first stage opens. A rejection pauses the rollout.
-        pub preflight: bool,
     }
 }

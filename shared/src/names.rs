@@ -1,7 +1,7 @@
 //! The names of derived objects. They match Karmada's exactly, so that Karmada's agents and tools find the objects.
 
 /// The prefix of a cluster's execution namespace, which holds its Works. The cluster's name follows it.
-pub const EXECUTION_NAMESPACE_PREFIX: &str = "karmada-es-";
+pub(crate) const EXECUTION_NAMESPACE_PREFIX: &str = "karmada-es-";
 /// The namespace of the clusters' Leases and Secrets.
 pub const CLUSTER_NAMESPACE: &str = "karmada-cluster";
 /// The namespace of Karmada's own components. It is never propagated.
@@ -43,15 +43,6 @@ pub fn work_name(kind: &str, name: &str, namespace: &str) -> String {
 /// Returns the name of a resource template's binding.
 pub fn binding_name(kind: &str, name: &str) -> String {
     normalize_name(&format!("{name}-{kind}"))
-}
-
-/// Returns a hash of a binding's name that fits in a label value. `namespace` is empty for a ClusterResourceBinding.
-pub fn binding_reference_key(namespace: &str, name: &str) -> String {
-    if namespace.is_empty() {
-        digest(name)
-    } else {
-        digest(&format!("{namespace}/{name}"))
-    }
 }
 
 /// Returns whether a derived name is a valid name for a binding, a Work or an Event.

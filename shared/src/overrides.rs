@@ -54,6 +54,11 @@ wire! {
         pub target_cluster: Option<ClusterAffinity>,
         /// Deprecated: use `overrideRules`. The overriders for the clusters in `targetCluster`.
         pub overriders: Overriders,
+        /// Whether the values of overriders may hold `${cluster.name}`, `${cluster.region}`, `${cluster.provider}`,
+        /// `${cluster.labels.KEY}` and `${cluster.annotations.KEY}`. `${VARIABLE:=TEXT}` has a default, and `$${` stands for `${`.
+        pub substitute: bool,
+        /// Whether an image overrider without a predicate also covers init containers, and the pod templates of every kind.
+        pub all_images: bool,
     }
 
     /// A set of overriders and the clusters that they apply to.

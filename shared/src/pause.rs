@@ -1,5 +1,5 @@
 //! What keeps changes from reaching members: an emergency stop, the check after a restore, and the review of a cluster that the store
-//! did not know. The module is internal.
+//! did not know.
 
 use std::collections::BTreeMap;
 

@@ -3,6 +3,8 @@
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 
 use crate::{
+    gates::order::PolicyName,
+    moves::Fencing,
     placement::{ClusterAffinity, Placement},
     wire::{object, wire, words},
 };
@@ -64,6 +66,8 @@ words! {
         Sum = "Sum",
         /// The counters are those of the cluster that is furthest from its desired state.
         Worst = "Worst",
+        /// Like `Worst`, but without the clusters that are not Ready.
+        WorstReady = "WorstReady",
     }
     /// The source of a scheduling priority.
     pub enum SchedulePrioritySource {
@@ -111,16 +115,14 @@ wire! {
         pub preserve_resources_on_deletion: Option<bool>,
         /// The PriorityClass that determines which workloads are scheduled first.
         pub schedule_priority: Option<SchedulePriority>,
-    }
-
-    /// The fields that Evenkeel adds to the spec of a propagation policy. They are decoded from the same JSON as the spec.
-    pub struct PropagationExtensions {
         /// How a workload's replicas show in its template's status: `Sum` over all clusters, or those of the `Worst`
         /// cluster, which Helm and Flux need to wait for it. `WorstReady` leaves out clusters that are not Ready. Defaults to the
         /// control plane's `--status-aggregation`.
         pub status_aggregation: Option<StatusAggregation>,
         /// The RolloutStrategy whose stages a change of the selected templates passes. If unset, all clusters get it at once.
         pub rollout_strategy_name: String,
+        /// The policies whose objects have to be current and healthy in a cluster before this policy's are created or updated there.
+        pub depends_on: Vec<PolicyName>,
     }
 
     /// Selects resource templates by kind, and by name or by labels.
@@ -191,6 +193,9 @@ wire! {
         pub purge_mode: Option<PurgeMode>,
         /// The state to take from the evicted workload's status and set as labels on its replacement.
         pub state_preservation: Option<StatePreservation>,
+        /// With `purgeMode: Directly`, what lets a replacement start while the old cluster is not Ready: the `Timeout` (default), or
+        /// with `Required` only the taint `cluster.evenkeel.io/out-of-service` or the deletion of the Cluster. Only policies have it.
+        pub fencing: Option<Fencing>,
     }
 
     /// The state to carry over from an evicted workload's status.

@@ -1,4 +1,4 @@
-//! Kubernetes' formula for the resources of a pod. The scheduler, quotas and agents all count with it. The module is internal.
+//! Kubernetes' formula for the resources of a pod. The scheduler, quotas and agents all count with it.
 //!
 //! See `PodRequests` in <https://pkg.go.dev/k8s.io/component-helpers/resource>.
 
@@ -25,7 +25,7 @@ fn raise<'a>(
 }
 
 /// Returns whether a resource can be set for a pod as a whole.
-pub fn is_pod_level(name: &str) -> bool {
+pub(crate) fn is_pod_level(name: &str) -> bool {
     name == "cpu" || name == "memory" || name.starts_with("hugepages-")
 }
 

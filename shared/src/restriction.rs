@@ -24,5 +24,7 @@ wire! {
         pub allowed_tolerations: Vec<Toleration>,
         /// Whether objects that already exist in a member may be adopted with `conflictResolution: Overwrite`. Defaults to false.
         pub allow_overwrite: bool,
+        /// The PriorityClasses that `schedulePriority` may name. With `--preemption`, a PropagationPolicy needs its class listed here.
+        pub allowed_priority_classes: Option<Vec<String>>,
     }
 }

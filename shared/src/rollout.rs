@@ -8,7 +8,13 @@ use serde_json::Value;
 
 use crate::{
     binding::ObjectReference,
+    gates::{
+        checks::{CheckStatus, MetricCheck},
+        preflight::PreflightStatus,
+    },
     overrides::OverrideSpec,
+    upgrade::ApprovedKind,
+    windows::Window,
     wire::{object, wire, words},
 };
 
@@ -120,6 +126,10 @@ wire! {
         pub max_failures: i32,
         /// What happens when more clusters fail. Defaults to `Rollback`.
         pub on_failure: Option<FailureAction>,
+        /// Whether a template that is new to the fleet passes the stages too. If false, it goes to all its clusters at once.
+        pub stage_first_revision: bool,
+        /// Whether each cluster's agent dry-runs a revision before its first stage opens. A rejection pauses the rollout.
+        pub preflight: bool,
     }
 
     /// A group of clusters that get a revision together.
@@ -135,6 +145,14 @@ wire! {
         pub max_concurrency: Option<IntOrString>,
         /// Whether the stage opens only after a RolloutApproval.
         pub require_approval: bool,
+        /// The windows in which a cluster of this stage may start a change. Without any, it may at all times.
+        pub windows: Vec<Window>,
+        /// The dates on which nothing starts, each as `2027-12-24`, or as an inclusive range `2027-12-24/2028-01-02`.
+        pub blackout_dates: Vec<String>,
+        /// The IANA time zone of `windows` and `blackoutDates`, such as `Europe/Paris`. Defaults to `UTC`.
+        pub time_zone: String,
+        /// The metrics that judge each cluster of the stage during its soak. They apply to workloads and to FleetUpgrades.
+        pub checks: Vec<MetricCheck>,
     }
 
     /// The subject of a rollout.
@@ -165,6 +183,10 @@ wire! {
         pub clusters: Vec<ClusterRolloutStatus>,
         /// The revisions that are in use.
         pub revisions: Vec<Revision>,
+        /// The measurements of the stages' checks, for each cluster.
+        pub checks: Vec<CheckStatus>,
+        /// The outcome of the dry run in each cluster.
+        pub preflight: Vec<PreflightStatus>,
     }
 
     /// A stage that a revision has entered.
@@ -241,6 +263,10 @@ wire! {
         pub revision: i64,
         /// The name of the stage. Required.
         pub stage: String,
+        /// Rejects the revision instead. All clusters return to the stable revision, whatever the strategy's `onFailure`.
+        pub reject: bool,
+        /// In a ClusterRolloutApproval, the kind that `rolloutName` names: `ClusterStagedRollout` (default) or `FleetUpgrade`, which needs no `revision`.
+        pub rollout_kind: Option<ApprovedKind>,
     }
 
     /// The content of one object of a revision.
@@ -249,6 +275,8 @@ wire! {
         pub owner: ObjectReference,
         /// The object, without the fields that reach no member.
         pub object: Value,
+        /// What else its manifests depend on: which of its values are defaults, and the values of the overrides' variables.
+        pub render_inputs: Option<Value>,
         /// The generation of the object.
         pub generation: i64,
         /// The override policies that selected the object, in the order in which they apply.

@@ -43,7 +43,7 @@ pub struct Requirement {
 
 impl Requirement {
     /// Returns whether a label value, or `None` for an absent label, meets the requirement.
-    pub fn matches(&self, value: Option<&str>) -> bool {
+    pub(crate) fn matches(&self, value: Option<&str>) -> bool {
         let number = || value.and_then(|value| value.parse::<i64>().ok());
         match &self.operator {
             Operator::Exists => value.is_some(),

@@ -6,17 +6,18 @@ use crate::{
     binding::{ObjectReference, TargetCluster},
     cluster::ResourceList,
     field::FieldError,
+    traffic::TrafficEffect,
     wire::{object, wire},
 };
 
 /// The API group.
 pub const GROUP: &str = "placement.evenkeel.io";
 /// The most objects in `spec.apply`.
-pub const MAX_OBJECTS: usize = 200;
+pub(crate) const MAX_OBJECTS: usize = 200;
 /// The most entries in `spec.without.clusters`.
-pub const MAX_CLUSTERS: usize = 10_000;
+pub(crate) const MAX_CLUSTERS: usize = 10_000;
 /// The most entries in `spec.without.domains`.
-pub const MAX_DOMAINS: usize = 100;
+pub(crate) const MAX_DOMAINS: usize = 100;
 
 object! {
     /// PlacementSimulation asks the scheduler what would happen under some assumptions. It is answered at once, and is never stored.
@@ -58,6 +59,8 @@ wire! {
         pub clusters: Vec<SimulatedCluster>,
         /// Whether the caller may not read everything, so that workloads or clusters may be missing.
         pub partial: bool,
+        /// The GlobalEndpoints whose shares change, or that lead to a lost cluster.
+        pub traffic: Vec<TrafficEffect>,
     }
 
     /// The effect on one template.

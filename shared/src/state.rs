@@ -1,4 +1,4 @@
-//! The state of a resource template, which tables, commands, the web UI and metrics all show. The module is internal.
+//! The state of a resource template, which tables, commands, the web UI and metrics all show.
 //!
 //! The planner stores it as the reason of the binding's `Ready` condition.
 

@@ -1,4 +1,4 @@
-//! The variables in the values of an override policy with `substitute: true`. The module is internal.
+//! The variables in the values of an override policy with `substitute: true`.
 
 use serde_json::Value;
 

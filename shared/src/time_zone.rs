@@ -1,4 +1,4 @@
-//! Time zones from the database in the program, because a server's image may have none. The module is internal.
+//! Time zones from the database in the program, because a server's image may have none.
 
 use jiff::tz::TimeZone;
 

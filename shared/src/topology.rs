@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::Taint;
 
-pub use crate::compat::topology::*;
 use crate::{
+    capacity::CapacityReport,
     cluster::ResourceList,
     field::FieldError,
     validate::capacity,
@@ -46,6 +46,8 @@ wire! {
         pub cells: Vec<Cell>,
         /// The number of nodes that are in no cell because the limit of 128 cells was reached.
         pub omitted_nodes: i32,
+        /// What is free on the Ready nodes and in the ResourceQuotas. Without it, the scheduler estimates from totals.
+        pub capacity: Option<CapacityReport>,
     }
 
     /// A group of nodes with the same reported labels, taints and cordon state.

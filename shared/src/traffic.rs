@@ -1,4 +1,4 @@
-//! GlobalEndpoint and DNSZone (`traffic.evenkeel.io/v1alpha1`), and how a move and its traffic wait for each other. The module is internal.
+//! GlobalEndpoint and DNSZone (`traffic.evenkeel.io/v1alpha1`), and how a move and its traffic wait for each other.
 //!
 //! 1. When nothing but traffic keeps a template in a cluster, the propagation planner names that cluster in [`LEAVING_ANNOTATION`].
 //! 2. The traffic planner withdraws the cluster, waits for the provider and the TTL, and names the template in [`Target::may_leave`].
@@ -218,12 +218,6 @@ wire! {
         /// The namespace of the control plane in which the DNSEndpoints are written. A policy delivers them from there. Required, and
         /// immutable.
         pub namespace: String,
-    }
-
-    /// What a PlacementSimulation says about GlobalEndpoints.
-    pub struct TrafficStatus {
-        /// The GlobalEndpoints whose shares change, or that lead to a lost cluster.
-        pub traffic: Vec<TrafficEffect>,
     }
 
     /// The effect on one GlobalEndpoint.

@@ -1,4 +1,4 @@
-//! FleetUpgrade (`hosted.evenkeel.io/v1alpha1`): a Kubernetes upgrade of many clusters, in stages. The module is internal.
+//! FleetUpgrade (`hosted.evenkeel.io/v1alpha1`): a Kubernetes upgrade of many clusters, in stages.
 
 use std::collections::BTreeMap;
 
@@ -293,11 +293,5 @@ wire! {
         pub resource: String,
         /// The minor version that no longer serves it.
         pub removed_in: u64,
-    }
-
-    /// The fields that Evenkeel adds to the spec of a ClusterRolloutApproval.
-    pub struct ClusterApprovalExtensions {
-        /// The kind that `rolloutName` names: `ClusterStagedRollout` (default) or `FleetUpgrade`, which needs no `revision`.
-        pub rollout_kind: Option<ApprovedKind>,
     }
 }

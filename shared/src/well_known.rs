@@ -53,13 +53,6 @@ pub const CONFLICT_RESOLUTION_ANNOTATION: &str = "work.karmada.io/conflict-resol
 pub const CONFLICT_OVERWRITE: &str = "overwrite";
 /// The value of [`CONFLICT_RESOLUTION_ANNOTATION`] that leaves the existing object unchanged.
 pub const CONFLICT_ABORT: &str = "abort";
-/// The OverridePolicies that were applied.
-pub const APPLIED_OVERRIDES_ANNOTATION: &str = "policy.karmada.io/applied-overrides";
-/// The ClusterOverridePolicies that were applied.
-pub const APPLIED_CLUSTER_OVERRIDES_ANNOTATION: &str =
-    "policy.karmada.io/applied-cluster-overrides";
-/// On a binding: the placement that it was last scheduled with, as JSON.
-pub const APPLIED_PLACEMENT_ANNOTATION: &str = "policy.karmada.io/applied-placement";
 /// On a manifest: the resource template's UID.
 pub const TEMPLATE_UID_ANNOTATION: &str = "resourcetemplate.karmada.io/uid";
 /// On a manifest: the resource template's generation.
@@ -106,17 +99,11 @@ pub const NO_EXECUTE: &str = "NoExecute";
 /// The condition that says whether a member is healthy and can accept workloads.
 pub const READY: &str = "Ready";
 /// Ready is True.
-pub const REASON_CLUSTER_READY: &str = "ClusterReady";
+pub(crate) const REASON_CLUSTER_READY: &str = "ClusterReady";
 /// Ready is False: the member's API server reports that it is unhealthy.
-pub const REASON_CLUSTER_NOT_READY: &str = "ClusterNotReady";
+pub(crate) const REASON_CLUSTER_NOT_READY: &str = "ClusterNotReady";
 /// Ready is False: the member's API server is unreachable.
-pub const REASON_CLUSTER_NOT_REACHABLE: &str = "ClusterNotReachable";
-/// Ready is False: the agent failed to collect the status.
-pub const REASON_STATUS_COLLECTION_FAILED: &str = "StatusCollectionFailed";
-/// Ready is Unknown: the agent has never reported.
-pub const REASON_STATUS_NEVER_UPDATED: &str = "ClusterStatusNeverUpdated";
-/// Ready is Unknown: the agent has stopped reporting.
-pub const REASON_STATUS_UNKNOWN: &str = "ClusterStatusUnknown";
+pub(crate) const REASON_CLUSTER_NOT_REACHABLE: &str = "ClusterNotReachable";
 /// The condition that says whether `status.apiEnablements` is complete.
 pub const COMPLETE_API_ENABLEMENTS: &str = "CompleteAPIEnablements";
 /// API discovery succeeded for all groups.
@@ -155,14 +142,10 @@ pub const RELEASED: &str = "Released";
 pub const SCHEDULED: &str = "Scheduled";
 /// Scheduled is True.
 pub const REASON_SCHEDULED: &str = "Success";
-/// Scheduled is False: the scheduler failed.
-pub const REASON_SCHEDULER_ERROR: &str = "SchedulerError";
 /// Scheduled is False: no cluster passes the filters.
 pub const REASON_NO_CLUSTER_FIT: &str = "NoClusterFit";
 /// Scheduled is False: the eligible clusters lack capacity.
 pub const REASON_UNSCHEDULABLE: &str = "Unschedulable";
-/// Scheduled is False: a quota would be exceeded.
-pub const REASON_QUOTA_EXCEEDED: &str = "QuotaExceeded";
 /// The condition that says whether the resource is applied in every target cluster.
 pub const FULLY_APPLIED: &str = "FullyApplied";
 /// FullyApplied is True.

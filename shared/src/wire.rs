@@ -12,7 +12,7 @@ use crate::quantity::Quantity;
 
 /// Decides whether a field is omitted on serialization, like Go's `omitempty`. Empty strings, lists, maps and options and
 /// `false` are omitted, but numbers never are.
-pub trait Absent {
+pub(crate) trait Absent {
     /// Returns whether the value is omitted.
     fn absent(&self) -> bool;
 }

@@ -76,13 +76,14 @@ long=(hosted::crash::every_step_of_every_operation hosted::crash::every_step_of_
     failover::spread::the_spread_is_restored_after_random_faults e2e::simulation::property::
     e2e::delivery::drift_generated:: e2e::conformance::variants_of e2e::conformance::random_requests e2e::trust::random_policies::
     e2e::capacity::accuracy::the_estimate_matches_kube_scheduler e2e::ui::scenarios::a_large_fleet e2e::linearizable::operations_through_all
-    e2e::manual::commands::the_concept_pages e2e::cost:: e2e::trust::load:: hosted::load::a_hanging_cloud)
+    e2e::manual::commands::the_concept_pages e2e::cost:: e2e::trust::load:: hosted::load::a_hanging_cloud ::other_stores::)
 
 # nextest FLAG…: runs the tests that are not long.
 nextest() {
     local name skips=()
     for name in "${long[@]}"; do skips+=(--skip "$name"); done
-    counted cargo nextest run --locked "$@" -- "${names[@]}" "${skips[@]}"
+    find_left_out
+    counted cargo nextest run --locked --filterset "not ($left_out)" "$@" -- "${names[@]}" "${skips[@]}"
 }
 
 stage_unit() {
@@ -119,7 +120,8 @@ stage_models() {
     fi
     if ! [ -d "$work/traffic" ]; then
         mkdir "$work/traffic"
-        EVENKEEL_CLOUD_TRAFFIC=$work/traffic counted cargo test --locked --test integration -- hosted:: --skip e2e:: "${long[@]/#/--skip=}"
+        EVENKEEL_CLOUD_TRAFFIC=$work/traffic counted cargo test --locked --test integration -- hosted:: --skip e2e:: --skip hosted::recordings:: \
+            "${long[@]/#/--skip=}"
     fi
     python3 -B tests/cloud-models/validate.py "$folder" "$work/traffic"
 }

@@ -50,7 +50,8 @@ stage_schedules() {
     build
     EVENKEEL_SCHEDULES=5000 counted cargo test --locked --test integration -- failover::schedules:: model::
     EVENKEEL_SCHEDULES=500 counted cargo test --locked --test integration -- rollout::schedules:: rollout::neighbours::
-    counted cargo test --locked --test integration -- "${long[@]}"
+    find_left_out
+    counted cargo nextest run --locked --profile long --filterset "not ($left_out)" -- "${long[@]}"
 }
 
 stage_known_violations() {

@@ -2,7 +2,7 @@
 # A part of run.sh: runs stages, and keeps their times and counts. Those are in files, because a stage may run in the background.
 
 lanes=()
-touch "$work"/{times,counts,skipped,failures}
+touch "$work"/{times,counts,skipped,left-out,failures}
 
 finish() {
     local name seconds result
@@ -15,6 +15,7 @@ finish() {
         print_time "$name" "$seconds" "${budgets[$name]}" "$result"
     done <"$work/times"
     print_time total "$SECONDS" "${total_budget:-}" ''
+    sort -u "$work/left-out"
     sed 's/^/skipped: /' "$work/skipped"
     awk -v skipped="$(wc -l <"$work/skipped")" '{ passed += $1; failed += $2 }
         END { printf "%d passed, %d failed, %d skipped\n", passed, failed, skipped }' "$work/counts"
@@ -65,38 +66,29 @@ join() {
     lanes=()
 }
 
-# missing PROGRAM: fails the run in CI. Elsewhere the tests that need the program skip themselves.
+# missing PROGRAM: fails the run.
 missing() {
     loud "$1 is missing and cannot be installed"
-    [ "${CI:-}" != true ] || exit 1
+    exit 1
 }
 
 # skip REASON: lists the current stage as skipped.
 skip() { echo "the stage $current: $1" >>"$work/skipped"; }
 
-# skip_stage PROGRAM: does so for a missing program.
+# skip_stage PROGRAM: does so for a missing program. In CI that fails the run.
 skip_stage() {
-    missing "$1"
+    [ "${CI:-}" != true ] || missing "$1"
     skip "missing program: $1"
 }
 
-# counted COMMAND…: runs tests, and adds them to the counts. A test that cannot run panics with "SKIPPED: REASON", so the runner
-# shows it as failed. It is moved from the failures to the skipped tests here.
+# counted COMMAND…: runs tests, and adds them to the counts.
 counted() {
-    local code=0 passes failures skips
+    local code=0
     "$@" 2>&1 | tee "$work/tests.log" || code=$?
-    mapfile -t skips < <(awk -F"'" '/thread .* panicked at/ { test = $2; next }
-        test && sub(/^ *SKIPPED: /, "") { print test ": " $0 } { test = "" }' "$work/tests.log" | sort -u)
-    if [ "${CI:-}" = true ]; then
-        mapfile -t skips < <(printf '%s\n' "${skips[@]}" | grep -v -e ': missing program: ' -e '^$' || true)
-    fi
-    read -r passes failures < <(awk '/^ +Summary |^test result: / { for (i = 2; i <= NF; i++) {
+    awk '/^ +Summary |^test result: / { for (i = 2; i <= NF; i++) {
         if ($i ~ /^passed/) passes += $(i - 1); if ($i ~ /^(failed|timed)/) failures += $(i - 1) } }
-        END { print passes + 0, failures + 0 }' "$work/tests.log")
-    [ ${#skips[@]} = 0 ] || printf '%s\n' "${skips[@]}" >>"$work/skipped"
+        END { print passes + 0, failures + 0 }' "$work/tests.log" >>"$work/counts"
     # The end of the output repeats how each failure begins, because CI may keep only that.
-    awk '/thread .* panicked at/ { head = $0; left = 14; next } /SKIPPED: |stack backtrace/ { left = 0 }
-        left-- > 0 { if (head) print head; head = ""; print substr($0, 1, 240) }' "$work/tests.log" >>"$work/failures"
-    echo "$passes $((failures - ${#skips[@]}))" >>"$work/counts"
-    [ "$code" = 0 ] || { [ "$failures" != 0 ] && [ "$failures" = ${#skips[@]} ]; }
+    [ "$code" = 0 ] || grep -A 14 'panicked at' "$work/tests.log" | cut -c1-240 >>"$work/failures" || true
+    return "$code"
 }

@@ -27,8 +27,7 @@ need_nextest() {
 # tool NAME: installs `cargo NAME` if it is missing. A debug build is faster to install, and fast enough to run.
 tool() {
     cargo "$1" --version >/dev/null 2>&1 && return
-    # cargo-semver-checks would optimize its dependencies even then.
-    CARGO_PROFILE_DEV_DEBUG=false cargo install --quiet --locked --debug --config 'profile.dev.package."*".opt-level=0' "cargo-$1"
+    CARGO_PROFILE_DEV_DEBUG=false cargo install --quiet --locked --debug "cargo-$1"
 }
 
 # Installs pinned Kubernetes clients below the target directory, where the end-to-end tests find them.

@@ -244,7 +244,7 @@ def start_evictions(api, alpha):
     api.send("PATCH", f"{CLUSTERS}/beta", {"spec": {"taints": [{"key": "maintenance", "effect": "NoExecute"}]}})
     wait("the eviction has started", lambda: api.get(f"{BINDINGS}/evicted-deployment")["spec"]["gracefulEvictionTasks"])
     api.send("PATCH", f"{DEPLOYMENTS}/unhealthy", {"spec": {"replicas": 2}})
-    timers = "failover.evenkeel.io/unhealthy"
+    timers = "placement.evenkeel.io/memory"
     wait("the timer runs", lambda: "Unhealthy" in api.get(f"{BINDINGS}/unhealthy-deployment")["metadata"]["annotations"][timers])
 
 

@@ -43,7 +43,7 @@ impl RequestError {
 
     /// Returns whether this is a 404 for the named object rather than for its path. A kind that is not served at this path may
     /// still have objects, for example in another version.
-    pub fn lacks(&self, name: &str) -> bool {
+    pub(crate) fn lacks(&self, name: &str) -> bool {
         matches!(self, Self::Refused(status)
             if status.code == 404 && status.details.as_ref().is_some_and(|details| details.name == name))
     }

@@ -13,7 +13,7 @@ use crate::client::ApiClient;
 
 /// A handle to the server, shared by the client and the test.
 #[derive(Clone, Default)]
-pub struct FakeApiServer(Arc<Mutex<State>>);
+pub(crate) struct FakeApiServer(Arc<Mutex<State>>);
 
 #[derive(Default)]
 struct State {
@@ -33,39 +33,39 @@ struct State {
 
 impl FakeApiServer {
     /// Stores an object as another client would.
-    pub fn put(&self, path: &str, object: Value) {
+    pub(crate) fn put(&self, path: &str, object: Value) {
         self.0.lock().store(path, object);
     }
 
     /// Stores an object with its original resourceVersion, as a restore from a backup would.
-    pub fn restore(&self, path: &str, object: Value) {
+    pub(crate) fn restore(&self, path: &str, object: Value) {
         self.0.lock().objects.insert(path.to_owned(), object);
     }
 
-    pub fn get(&self, path: &str) -> Option<Value> {
+    pub(crate) fn get(&self, path: &str) -> Option<Value> {
         self.0.lock().objects.get(path).cloned()
     }
 
     /// Returns the writes since the last call.
-    pub fn writes(&self) -> Vec<String> {
+    pub(crate) fn writes(&self) -> Vec<String> {
         std::mem::take(&mut self.0.lock().writes)
     }
 
-    pub fn fail_requests(&self, status: Option<u16>) {
+    pub(crate) fn fail_requests(&self, status: Option<u16>) {
         self.0.lock().failing_status = status;
     }
 
-    pub fn reject_applies(&self, status: u16) {
+    pub(crate) fn reject_applies(&self, status: u16) {
         self.0.lock().apply_error_status = Some(status);
     }
 
     /// Stops serving all paths with this prefix. The stored objects are kept.
-    pub fn stop_serving(&self, root: &str) {
+    pub(crate) fn stop_serving(&self, root: &str) {
         self.0.lock().unserved_prefix = Some(root.to_owned());
     }
 
     /// Makes another field manager own a field of an object.
-    pub fn set_field_owner(&self, path: &str, field: &str, message: &str) {
+    pub(crate) fn set_field_owner(&self, path: &str, field: &str, message: &str) {
         let foreign_fields = (field.to_owned(), message.to_owned());
         self.0
             .lock()
@@ -73,7 +73,7 @@ impl FakeApiServer {
             .insert(path.to_owned(), foreign_fields);
     }
 
-    pub fn client(&self) -> ApiClient {
+    pub(crate) fn client(&self) -> ApiClient {
         let fake = self.clone();
         let service = tower::service_fn(move |request: Request<Body>| {
             let fake = fake.clone();

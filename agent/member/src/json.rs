@@ -11,7 +11,7 @@ const RESERVED: &str = "$serde_json::private::RawValue";
 
 /// Decodes JSON, and appends `_` to any key that equals [`RESERVED`]. Rejecting the key would let any user who can write one pod
 /// make the list of all pods unreadable.
-pub fn decode<T: DeserializeOwned>(text: &[u8]) -> Result<T, RequestError> {
+pub(crate) fn decode<T: DeserializeOwned>(text: &[u8]) -> Result<T, RequestError> {
     serde_json::from_slice(&rename_reserved_keys(text))
         .map_err(|error| RequestError::Garbled(error.to_string()))
 }

@@ -11,13 +11,13 @@
 //! Decision logic is in synchronous functions, and async code around it does the I/O. The caller builds the clients, and so
 //! chooses the servers and the credentials.
 
+#![warn(unreachable_pub)]
+
 mod annotations;
-#[doc(hidden)]
 pub mod autoscaling;
 pub mod backoff;
 pub mod client;
 pub mod clock;
-mod compat;
 pub mod deliver;
 mod deprecations;
 #[cfg(test)]
@@ -27,11 +27,8 @@ mod json;
 pub mod member;
 pub mod metrics;
 mod nodes;
-#[doc(hidden)]
 pub mod prometheus;
 pub mod proxy;
 mod response;
 pub mod status;
 pub mod watcher;
-
-pub use crate::compat::root::*;

@@ -142,7 +142,7 @@ impl MemberRuntime {
             standing: current.clone(),
             period,
         };
-        tasks.spawn(reporter.run_with(Arc::clone(&capacity)));
+        tasks.spawn(reporter.run(Arc::clone(&capacity)));
         let engine = WorkController {
             cluster,
             control,
@@ -153,7 +153,7 @@ impl MemberRuntime {
             asked: pod_locations,
             metrics: metrics.clone(),
         };
-        tasks.spawn(engine.run_for(Some(current)));
+        tasks.spawn(engine.run(current));
         StatusSource {
             cache,
             discovery: served,

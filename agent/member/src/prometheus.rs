@@ -1,4 +1,4 @@
-//! Asks a Prometheus-compatible API for one number. The module is internal.
+//! Asks a Prometheus-compatible API for one number.
 
 use std::time::Duration;
 

@@ -8,10 +8,10 @@ use serde::de::DeserializeOwned;
 use crate::{client::RequestError, json::decode};
 
 /// The maximum response size in bytes. It is well above the size of any object, or of the discovery of ten thousand kinds.
-pub const MAX_RESPONSE_BYTES: usize = 16 * 1024 * 1024;
+pub(crate) const MAX_RESPONSE_BYTES: usize = 16 * 1024 * 1024;
 
 /// Sends a request and decodes the response. The caller applies the timeout.
-pub async fn send_request<T: DeserializeOwned>(
+pub(crate) async fn send_request<T: DeserializeOwned>(
     client: &kube::Client,
     request: Request<Vec<u8>>,
 ) -> Result<T, RequestError> {
@@ -29,7 +29,7 @@ pub async fn send_request<T: DeserializeOwned>(
 }
 
 /// Reads the whole body. An oversized error response is still reported with its status code.
-pub async fn read_body(response: Response<Body>) -> Result<Vec<u8>, RequestError> {
+pub(crate) async fn read_body(response: Response<Body>) -> Result<Vec<u8>, RequestError> {
     let code = response.status();
     let mut body = http_body_util::BodyDataStream::new(response.into_body());
     let mut text = Vec::new();
@@ -49,7 +49,7 @@ pub async fn read_body(response: Response<Body>) -> Result<Vec<u8>, RequestError
 }
 
 /// Decodes the Status in an error body. Other text, such as a proxy's, becomes the message of a Status with this code and reason.
-pub fn status_error(code: StatusCode, text: &[u8], reason: &str) -> RequestError {
+pub(crate) fn status_error(code: StatusCode, text: &[u8], reason: &str) -> RequestError {
     let status = decode(text).unwrap_or_else(|_| {
         Status::failure(String::from_utf8_lossy(text).trim(), reason).with_code(code.as_u16())
     });

@@ -7,13 +7,13 @@ mod timings;
 
 use std::{collections::BTreeMap, fmt, net::SocketAddr, path::PathBuf};
 
-use evenkeel_program::{list, log_filter, text, yaml};
+use evenkeel_program::{dial::Proxy, list, log_filter, text, yaml};
 use evenkeel_shared::{topology::NODE_LABELS, validate::names};
 pub use flags::{Command, DurationFlag, Flags, LogFormat};
 use http::Uri;
 pub use timings::Timings;
 
-use crate::transport::{HttpProxy, Servers};
+use crate::transport::Servers;
 
 /// The limit on extra topology keys, because each one multiplies the number of cells.
 const MAX_TOPOLOGY_KEYS: usize = 8;
@@ -26,7 +26,7 @@ pub enum ConfigError {
     #[error("--config {path}: {reason}")]
     File { path: PathBuf, reason: String },
     #[error("HTTPS_PROXY {0}")]
-    Proxy(&'static str),
+    Proxy(evenkeel_program::dial::ProxyError),
     #[error("--{flag} is missing: {reason}")]
     Missing {
         flag: &'static str,
@@ -65,7 +65,7 @@ pub enum TrustAnchor {
     CaFile(PathBuf),
 }
 
-pub use crate::transport::MemberAccess;
+pub(crate) use crate::transport::MemberAccess;
 
 /// The storage location of the agent's key and certificate.
 #[derive(Clone, Debug)]
@@ -236,7 +236,7 @@ impl Settings {
             proxy: environment
                 .https_proxy
                 .as_ref()
-                .map(|url| HttpProxy::new(url, &environment.no_proxy))
+                .map(|url| Proxy::new(url, &environment.no_proxy))
                 .transpose()
                 .map_err(ConfigError::Proxy)?,
         };
@@ -303,7 +303,7 @@ fn servers(flag: &'static str, urls: &[String]) -> Result<Vec<Uri>, ConfigError>
 }
 
 /// Checks that a token is `id.secret`, with 6 and 16 lowercase letters or digits. The error never includes the token.
-pub fn check_token(token: &str) -> Result<(), ConfigError> {
+pub(crate) fn check_token(token: &str) -> Result<(), ConfigError> {
     let plain = |part: &str, length| {
         part.len() == length
             && part

@@ -21,7 +21,7 @@ const MAX_BACKOFF: Duration = Duration::from_secs(30);
 
 /// The inputs of TLS bootstrapping.
 #[derive(Clone)]
-pub struct Bootstrapper {
+pub(crate) struct Bootstrapper {
     pub servers: Servers,
     pub cluster: String,
     pub token: Option<TokenSource>,
@@ -61,7 +61,7 @@ fn startup_action(
 
 /// Returns the stored identity, or bootstraps a new one. Retries while the control plane or the member is unavailable, and
 /// fails only on a configuration error.
-pub async fn load_or_bootstrap(
+pub(crate) async fn load_or_bootstrap(
     bootstrapper: &Bootstrapper,
     store: &IdentityStore,
 ) -> Result<Identity, IdentityError> {
@@ -73,7 +73,7 @@ pub async fn load_or_bootstrap(
 
 /// Bootstraps a new identity to replace one that the control plane rejects. Fails if the control plane rejects the token
 /// too.
-pub async fn bootstrap_again(
+pub(crate) async fn bootstrap_again(
     bootstrapper: &Bootstrapper,
     store: &IdentityStore,
 ) -> Result<Identity, IdentityError> {
@@ -165,7 +165,7 @@ impl Bootstrapper {
     }
 
     /// Checks that a control plane answers which the agent would trust. It needs no token and writes nothing.
-    pub async fn probe(&self, store: &IdentityStore) -> Result<(), IdentityError> {
+    pub(crate) async fn probe(&self, store: &IdentityStore) -> Result<(), IdentityError> {
         let stored = store.load(&self.cluster).await.ok().flatten();
         let action = startup_action(stored.as_ref(), self.pin(), true, clock::now());
         let ca_pem = match (action, stored) {
@@ -183,7 +183,7 @@ impl Bootstrapper {
     }
 
     /// Makes one attempt to exchange the bootstrap token for an identity.
-    pub async fn bootstrap(&self) -> Result<Identity, IdentityError> {
+    pub(crate) async fn bootstrap(&self) -> Result<Identity, IdentityError> {
         let token = self.token()?;
         let ca_pem = self.trusted_cas().await?;
         let mut bearer = HeaderValue::from_str(&format!("Bearer {token}"))

@@ -1,7 +1,7 @@
 //! Follows a rotation of the control plane's CA. The bundle is read over the verified connection, so trust passes from one CA to
 //! the next.
 
-use std::{collections::BTreeSet, fmt::Write as _};
+use std::collections::BTreeSet;
 
 use rustls::pki_types::CertificateDer;
 use sha2::{Digest, Sha256};
@@ -13,10 +13,7 @@ use super::{Identity, certificates};
 const FORMERLY: &str = "Formerly trusted: ";
 
 fn format_pin(digest: &[u8]) -> String {
-    digest.iter().fold("sha256:".to_owned(), |mut text, byte| {
-        let _ = write!(text, "{byte:02x}");
-        text
-    })
+    format!("sha256:{}", hex::encode(digest))
 }
 
 fn parse<'a>(certificate: &'a CertificateDer<'_>) -> Option<X509Certificate<'a>> {
@@ -46,14 +43,14 @@ fn former_pins(bundle: &str) -> BTreeSet<String> {
 }
 
 /// Returns whether a bundle has the pinned CA, or has replaced one that had it. `--ca-pin` thus stays valid after a rotation.
-pub fn descends_from(bundle: &str, pin: &[u8; 32]) -> bool {
+pub(crate) fn descends_from(bundle: &str, pin: &[u8; 32]) -> bool {
     let pin = format_pin(pin);
     pins(bundle).contains(&pin) || former_pins(bundle).contains(&pin)
 }
 
 /// Returns the bundle to store if `published` differs from `current`. A bundle from `--ca-file` may hold further CAs, and is kept
 /// until the control plane rotates its CA.
-pub fn updated(current: &str, published: &str) -> Option<String> {
+pub(super) fn updated(current: &str, published: &str) -> Option<String> {
     let (own, theirs, mut former) = (pins(current), pins(published), former_pins(current));
     let is_current = if former.is_empty() {
         theirs.len() == 1 && theirs.is_subset(&own)
@@ -71,7 +68,7 @@ pub fn updated(current: &str, published: &str) -> Option<String> {
 }
 
 /// Returns whether the client certificate was signed by the first CA of `published`, or that cannot be told.
-pub fn has_current_issuer(identity: &Identity, published: &str) -> bool {
+pub(crate) fn has_current_issuer(identity: &Identity, published: &str) -> bool {
     let (chain, bundle) = (
         certificates(&identity.client).unwrap_or_default(),
         certificates(published).unwrap_or_default(),

@@ -20,7 +20,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Returns the PEM of the CA certificates that match the pin, from the public `cluster-info` ConfigMap and from the chain that
 /// the server presents.
-pub async fn discover_ca(
+pub(crate) async fn discover_ca(
     servers: &Servers,
     pin: &[u8; 32],
     readiness: &Arc<Readiness>,

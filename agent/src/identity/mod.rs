@@ -13,17 +13,17 @@ mod store;
 
 use std::{fmt, sync::Arc};
 
-pub use bootstrap::{Bootstrapper, load_or_bootstrap};
+pub(crate) use bootstrap::{Bootstrapper, load_or_bootstrap};
 use evenkeel_member::client::RequestError;
 use evenkeel_shared::identity::agent_user;
 use jiff::Timestamp;
-pub use rejoin::Rejoiner;
-pub use renew::rotate_certificate;
+pub(crate) use rejoin::Rejoiner;
+pub(crate) use renew::rotate_certificate;
 use rustls::{
     ClientConfig,
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
 };
-pub use store::IdentityStore;
+pub(crate) use store::IdentityStore;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 use crate::transport::{self, Credentials, TrustError};
@@ -73,7 +73,7 @@ pub enum IdentityError {
 
 impl IdentityError {
     /// Returns whether the error is in the configuration, so that a retry cannot succeed.
-    pub fn is_permanent(&self) -> bool {
+    pub(crate) fn is_permanent(&self) -> bool {
         matches!(
             self,
             Self::NoToken
@@ -88,7 +88,7 @@ impl IdentityError {
 
 /// The agent's key and certificate, and the control plane's CA. `Debug` never prints the key.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Identity {
+pub(crate) struct Identity {
     /// The control plane's CA, in PEM.
     pub ca_pem: String,
     /// The private key followed by the certificate chain, in PEM.
@@ -109,7 +109,11 @@ impl fmt::Debug for Identity {
 
 impl Identity {
     /// Parses the PEM texts, and checks that the certificate was issued to this cluster's agent.
-    pub fn new(ca_pem: String, client: String, cluster: &str) -> Result<Self, IdentityError> {
+    pub(crate) fn new(
+        ca_pem: String,
+        client: String,
+        cluster: &str,
+    ) -> Result<Self, IdentityError> {
         let malformed = |what: &str| IdentityError::Malformed(what.to_owned());
         let chain = certificates(&client)?;
         let first = chain.first().ok_or_else(|| malformed("no certificate"))?;
@@ -147,7 +151,7 @@ impl Identity {
     }
 
     /// Returns the TLS credentials for a connection to the control plane.
-    pub fn credentials(&self) -> Result<Credentials, IdentityError> {
+    pub(crate) fn credentials(&self) -> Result<Credentials, IdentityError> {
         let key = PrivateKeyDer::from_pem_slice(self.client.as_bytes())
             .map_err(|_| IdentityError::Malformed("no private key".to_owned()))?;
         Ok(Credentials {
@@ -179,7 +183,7 @@ pub(crate) mod tests {
     use super::*;
 
     /// Returns a self-signed identity for `cluster` that is valid from `from` to `to`, in Unix seconds.
-    pub fn identity(cluster: &str, from: i64, to: i64) -> Result<Identity, IdentityError> {
+    pub(crate) fn identity(cluster: &str, from: i64, to: i64) -> Result<Identity, IdentityError> {
         let mut params = rcgen::CertificateParams::default();
         params
             .distinguished_name

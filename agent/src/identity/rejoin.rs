@@ -14,7 +14,7 @@ const INITIAL_POLL_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_POLL_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Waits for a new bootstrap token, and exchanges it for a new identity.
-pub struct Rejoiner {
+pub(crate) struct Rejoiner {
     bootstrapper: Bootstrapper,
     store: IdentityStore,
     /// The last token with which the agent tried to rejoin.
@@ -22,7 +22,7 @@ pub struct Rejoiner {
 }
 
 impl Rejoiner {
-    pub fn new(bootstrapper: Bootstrapper, store: IdentityStore) -> Self {
+    pub(crate) fn new(bootstrapper: Bootstrapper, store: IdentityStore) -> Self {
         Self {
             bootstrapper,
             store,
@@ -32,7 +32,7 @@ impl Rejoiner {
 
     /// Returns a new identity as soon as a token is accepted. If the token does not come from a file, no new one can appear, so
     /// this returns `None`, or with `keep_waiting` waits until the agent is restarted.
-    pub async fn wait_for_identity(&mut self, keep_waiting: bool) -> Option<Identity> {
+    pub(crate) async fn wait_for_identity(&mut self, keep_waiting: bool) -> Option<Identity> {
         let comes_from_file = matches!(self.bootstrapper.token, Some(TokenSource::File(_)));
         let mut poll_backoff = Backoff::new(INITIAL_POLL_INTERVAL, MAX_POLL_INTERVAL);
         let mut logged = false;

@@ -39,7 +39,7 @@ fn min_renewal_delay(not_before: Timestamp, not_after: Timestamp, now: Timestamp
 }
 
 /// Rotates the certificate until the task is aborted. `ca_period` is the interval at which the control plane's CAs are read.
-pub async fn rotate_certificate(
+pub(crate) async fn rotate_certificate(
     mut identity: Identity,
     bootstrapper: Bootstrapper,
     store: IdentityStore,
@@ -115,7 +115,7 @@ async fn wait_for_ca_change(
 ) -> (String, bool) {
     loop {
         tokio::time::sleep(period.mul_f64(rand::random_range(0.75..1.25))).await;
-        // A control plane of 0.1.0 does not serve the path, and any other failure shows in the heartbeats too.
+        // A failure shows in the heartbeats too.
         let Ok(response) = caller.get::<Value>(CA_BUNDLE_PATH).await else {
             continue;
         };

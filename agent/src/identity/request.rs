@@ -26,7 +26,7 @@ enum CsrState {
 }
 
 /// Obtains a certificate for a key. Returns one PEM text with the key and the chain.
-pub async fn certificate(
+pub(super) async fn certificate(
     caller: &ApiClient,
     cluster: &str,
     key: &KeyPair,

@@ -18,7 +18,7 @@ const CLIENT_FILE: &str = "client.pem";
 
 /// The storage backend for the identity.
 #[derive(Clone)]
-pub enum IdentityStore {
+pub(crate) enum IdentityStore {
     Directory(PathBuf),
     Secret {
         member: ApiClient,
@@ -45,7 +45,7 @@ impl IdentityStore {
     }
 
     /// Loads the identity, or returns `None` if none is stored.
-    pub async fn load(&self, cluster: &str) -> Result<Option<Identity>, IdentityError> {
+    pub(crate) async fn load(&self, cluster: &str) -> Result<Option<Identity>, IdentityError> {
         let parts = match self {
             Self::Directory(directory) => {
                 let read = |name: &str| read_if_exists(directory.join(name));
@@ -76,7 +76,7 @@ impl IdentityStore {
     }
 
     /// Saves the identity. Each file is replaced atomically.
-    pub async fn save(&self, identity: &Identity) -> Result<(), IdentityError> {
+    pub(crate) async fn save(&self, identity: &Identity) -> Result<(), IdentityError> {
         match self {
             Self::Directory(directory) => {
                 let directory = directory.clone();

@@ -11,14 +11,14 @@ use hyper::body::Incoming;
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
 /// A response body that ends early when its token is cancelled.
-pub struct CancellableBody {
+pub(crate) struct CancellableBody {
     body: Incoming,
     cancelled: Option<Pin<Box<WaitForCancellationFutureOwned>>>,
 }
 
 impl CancellableBody {
     /// Wraps a body. Without a `cancelled` token, the body is passed through unchanged.
-    pub fn new(body: Incoming, cancelled: Option<CancellationToken>) -> Self {
+    pub(crate) fn new(body: Incoming, cancelled: Option<CancellationToken>) -> Self {
         Self {
             body,
             cancelled: cancelled.map(|cancelled| Box::pin(cancelled.cancelled_owned())),

@@ -12,6 +12,7 @@ use std::{
     time::Duration,
 };
 
+use evenkeel_program::dial::Proxy;
 use http::{HeaderValue, Request, Response, StatusCode, Uri, header};
 use hyper_util::{
     client::legacy::Client,
@@ -24,7 +25,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    Connector, HttpProxy, Servers,
+    Connector, Servers,
     cancellable_body::CancellableBody,
     endpoints::{EndpointSelector, FailoverReason},
 };
@@ -41,7 +42,7 @@ const FAILBACK_PROBE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The credentials of a connection.
 #[derive(Clone)]
-pub struct Credentials {
+pub(crate) struct Credentials {
     pub tls: Arc<ClientConfig>,
     /// The bootstrap token, which is used until the agent has a certificate.
     pub bearer: Option<HeaderValue>,
@@ -49,12 +50,12 @@ pub struct Credentials {
 
 /// A [`tower::Service`] to build a [`kube::Client`] from. Clones share the connection.
 #[derive(Clone)]
-pub struct Channel(Arc<Shared>);
+pub(crate) struct Channel(Arc<Shared>);
 
 struct Shared {
     selector: Mutex<EndpointSelector>,
     reconnect_jitter: Duration,
-    proxy: Option<HttpProxy>,
+    proxy: Option<Proxy>,
     connection: RwLock<Connection>,
     readiness: Arc<Readiness>,
 }
@@ -79,7 +80,7 @@ impl Connection {
         server: Uri,
         from: Instant,
         cancelled: CancellationToken,
-        proxy: Option<&HttpProxy>,
+        proxy: Option<&Proxy>,
     ) -> Self {
         let mut tls = (*credentials.tls).clone();
         tls.alpn_protocols = vec![b"h2".to_vec()];
@@ -123,7 +124,11 @@ impl Connection {
 
 impl Channel {
     /// Creates a channel. It connects on the first request.
-    pub fn new(servers: &Servers, credentials: Credentials, readiness: Arc<Readiness>) -> Self {
+    pub(crate) fn new(
+        servers: &Servers,
+        credentials: Credentials,
+        readiness: Arc<Readiness>,
+    ) -> Self {
         let now = Instant::now();
         let selector = EndpointSelector::new(servers, now);
         let first = selector.current().clone();
@@ -145,7 +150,7 @@ impl Channel {
 
     /// Switches to new credentials on a new connection. Requests in flight complete on the old connection, which closes after
     /// the last of them.
-    pub fn set_credentials(&self, credentials: Credentials) {
+    pub(crate) fn set_credentials(&self, credentials: Credentials) {
         let mut connection = self.0.connection.write();
         let (server, from, cancelled) = (
             connection.server.clone(),
@@ -156,12 +161,12 @@ impl Channel {
     }
 
     /// Returns a Kubernetes client that uses this channel.
-    pub fn client(&self) -> kube::Client {
+    pub(crate) fn client(&self) -> kube::Client {
         kube::Client::new(self.clone(), "default")
     }
 
     /// Sends a request to the current server on an HTTP/1.1 connection of its own, which can be upgraded.
-    pub async fn send_separately(
+    pub(crate) async fn send_separately(
         &self,
         mut request: Request<Body>,
     ) -> Result<Response<hyper::body::Incoming>, tower::BoxError> {
@@ -183,19 +188,19 @@ impl Channel {
     }
 
     /// Waits out any reconnect backoff. The returned token is cancelled when the agent leaves the current server.
-    pub async fn server(&self) -> CancellationToken {
+    pub(crate) async fn server(&self) -> CancellationToken {
         self.0.connection().await.cancelled
     }
 
     /// Switches to another server, if one is available, because the current one does not accept heartbeats.
-    pub fn switch_server(&self) {
+    pub(crate) fn switch_server(&self) {
         let connection = self.0.connection.read().clone();
         self.0
             .fail_over(&connection, FailoverReason::HeartbeatFailed);
     }
 
     /// Fails back to a preferred server whenever one is ready again. Runs until the task is aborted.
-    pub async fn run_failback(self) {
+    pub(crate) async fn run_failback(self) {
         loop {
             tokio::time::sleep(
                 self.0

@@ -12,31 +12,35 @@ use std::{
     time::Duration,
 };
 
+use evenkeel_program::dial::{Proxy, dial};
 use http::Uri;
 use rustls::{ClientConfig, pki_types::ServerName};
-use tokio::{io::BufStream, net::TcpStream};
+use tokio::io::BufStream;
 use tokio_rustls::TlsConnector;
 
-use super::{HttpProxy, stream::Stream};
+use super::stream::Stream;
 
 /// The timeout for name resolution, the TCP connect and the TLS handshake together.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Opens connections; `http` URLs go without TLS.
 #[derive(Clone)]
-pub struct Connector {
+pub(crate) struct Connector {
     tls: Option<Arc<ClientConfig>>,
     /// The name to verify in the server's certificate, instead of the URL's host.
     server_name: Option<ServerName<'static>>,
     /// If present, the connector connects only once, and sets this flag when it has.
     connected: Option<Arc<AtomicBool>>,
-    proxy: Option<HttpProxy>,
+    proxy: Option<Proxy>,
     /// The sizes of the buffers for reading and for writing below TLS.
     buffers: (usize, usize),
 }
 
 impl Connector {
-    pub fn new(tls: Option<Arc<ClientConfig>>, server_name: Option<ServerName<'static>>) -> Self {
+    pub(crate) fn new(
+        tls: Option<Arc<ClientConfig>>,
+        server_name: Option<ServerName<'static>>,
+    ) -> Self {
         Self {
             tls,
             server_name,
@@ -48,21 +52,21 @@ impl Connector {
 
     /// Buffers reads and writes below TLS, so that a bulk stream does not need a system call for each record.
     #[must_use]
-    pub fn buffered(mut self, read_bytes: usize, write_bytes: usize) -> Self {
+    pub(crate) fn buffered(mut self, read_bytes: usize, write_bytes: usize) -> Self {
         self.buffers = (read_bytes, write_bytes);
         self
     }
 
     /// Makes the connector use a proxy for the hosts that it serves.
     #[must_use]
-    pub fn through(mut self, proxy: Option<&HttpProxy>) -> Self {
+    pub(crate) fn through(mut self, proxy: Option<&Proxy>) -> Self {
         self.proxy = proxy.cloned();
         self
     }
 
     /// Limits the connector to one connection, and sets `connected` when that is established.
     #[must_use]
-    pub fn once(mut self, connected: Arc<AtomicBool>) -> Self {
+    pub(crate) fn once(mut self, connected: Arc<AtomicBool>) -> Self {
         self.connected = Some(connected);
         self
     }
@@ -96,12 +100,7 @@ impl Connector {
             .trim_start_matches('[')
             .trim_end_matches(']');
         let secure = uri.scheme_str() == Some("https");
-        let port = uri.port_u16().unwrap_or(if secure { 443 } else { 80 });
-        let tcp = match self.proxy.as_ref().and_then(|proxy| proxy.connect(uri)) {
-            Some(tunnel) => tunnel.await?,
-            None => TcpStream::connect((host, port)).await?,
-        };
-        tcp.set_nodelay(true)?;
+        let tcp = dial(uri.clone(), self.proxy.as_ref()).await?;
         if !secure {
             return Ok(Stream::plain(tcp));
         }

@@ -36,7 +36,7 @@ pub struct Servers {
     pub cluster: String,
     /// The time window over which agents that lose a server reconnect.
     pub reconnect_jitter: Duration,
-    pub proxy: Option<super::HttpProxy>,
+    pub proxy: Option<evenkeel_program::dial::Proxy>,
 }
 
 /// The reason for leaving a server.
@@ -117,7 +117,7 @@ impl EndpointSelector {
         }
     }
 
-    pub fn count(&self) -> usize {
+    pub(crate) fn count(&self) -> usize {
         self.candidates.len()
     }
 

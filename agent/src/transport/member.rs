@@ -49,7 +49,7 @@ pub enum MemberError {
 }
 
 /// The clients of the member. They connect on the first request.
-pub struct MemberClients {
+pub(crate) struct MemberClients {
     pub client: kube::Client,
     /// The client of the cluster proxy. There is none if the kubeconfig impersonates, because callers would get its groups too.
     pub for_proxy: Option<kube::Client>,
@@ -103,7 +103,7 @@ async fn read_config(paths: &[PathBuf], context: Option<String>) -> Result<Confi
 }
 
 /// Builds the clients of the member.
-pub async fn connect(access: &MemberAccess) -> Result<MemberClients, MemberError> {
+pub(crate) async fn connect(access: &MemberAccess) -> Result<MemberClients, MemberError> {
     let config = match access {
         MemberAccess::InCluster => Config::incluster()?,
         MemberAccess::Kubeconfig { paths, context } => read_config(paths, context.clone()).await?,

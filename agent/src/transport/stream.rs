@@ -18,7 +18,7 @@ use tokio_rustls::client::TlsStream;
 const BULK_WRITE_BYTES: usize = 12 << 10;
 
 /// An open connection.
-pub struct Stream {
+pub(crate) struct Stream {
     transport: Transport,
     /// Whether the next flush lets the other tasks run first, so that their further chunks share its system call.
     defers_flush: bool,

@@ -28,7 +28,7 @@ fn provider() -> Arc<CryptoProvider> {
 }
 
 /// Returns a TLS configuration that trusts these CAs and presents the client certificate, if one is given.
-pub fn client_config(
+pub(crate) fn client_config(
     ca_certificates: &[CertificateDer<'static>],
     identity: Option<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>)>,
 ) -> Result<Arc<ClientConfig>, TrustError> {
@@ -49,7 +49,10 @@ pub fn client_config(
 }
 
 /// Returns whether the SHA-256 hash of the certificate's public key equals the pin.
-pub fn matches_pin(certificate: &CertificateDer<'_>, pin: &[u8; 32]) -> Result<bool, TrustError> {
+pub(crate) fn matches_pin(
+    certificate: &CertificateDer<'_>,
+    pin: &[u8; 32],
+) -> Result<bool, TrustError> {
     let (_, parsed) = X509Certificate::from_der(certificate)
         .map_err(|error| TrustError::Malformed(error.to_string()))?;
     Ok(Sha256::digest(parsed.public_key().raw).as_slice() == pin)
@@ -57,17 +60,17 @@ pub fn matches_pin(certificate: &CertificateDer<'_>, pin: &[u8; 32]) -> Result<b
 
 /// The certificate chain that a server presented on an [`unverified`] connection.
 #[derive(Clone, Debug, Default)]
-pub struct PresentedChain(Arc<Mutex<Vec<CertificateDer<'static>>>>);
+pub(crate) struct PresentedChain(Arc<Mutex<Vec<CertificateDer<'static>>>>);
 
 impl PresentedChain {
     /// Returns the last chain, with the leaf certificate first.
-    pub fn chain(&self) -> Vec<CertificateDer<'static>> {
+    pub(crate) fn chain(&self) -> Vec<CertificateDer<'static>> {
         self.0.lock().clone()
     }
 }
 
 /// Returns a TLS configuration that skips verification, to read public data and record the chain. Never send secrets over it.
-pub fn unverified() -> Result<(Arc<ClientConfig>, PresentedChain), TrustError> {
+pub(crate) fn unverified() -> Result<(Arc<ClientConfig>, PresentedChain), TrustError> {
     let presented = PresentedChain::default();
     let config = ClientConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()?

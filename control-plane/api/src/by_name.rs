@@ -33,20 +33,20 @@ impl<Name: AsRef<str>, T> ByName<Name, T> {
             .map_err(|at| from + at)
     }
 
-    pub fn get(&self, name: &str) -> Option<&T> {
+    pub(crate) fn get(&self, name: &str) -> Option<&T> {
         self.search(name).ok().map(|at| &self.entries[at].1)
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = &(Name, T)> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &(Name, T)> {
         self.entries.iter()
     }
 
     /// Adds an entry, or replaces the one of that name.
-    pub fn insert(&mut self, name: Name, value: T) {
+    pub(crate) fn insert(&mut self, name: Name, value: T) {
         match self.search(name.as_ref()) {
             Ok(at) => self.entries[at].1 = value,
             Err(at) => {

@@ -2,8 +2,6 @@
 
 use jiff::Timestamp;
 
-pub use crate::compat::clock::*;
-
 /// Returns the current time, for timestamps in objects.
 pub(crate) fn now() -> Timestamp {
     #[expect(

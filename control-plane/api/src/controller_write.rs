@@ -45,7 +45,6 @@ pub struct Prepared {
 
 impl Client {
     /// Creates all objects in one transaction, and returns their revisions.
-    #[doc(hidden)]
     pub async fn create_all(&self, objects: Vec<Prepared>) -> Result<Vec<Revision>, StatusError> {
         let mut writes = Vec::with_capacity(objects.len());
         for Prepared { kind, key, body } in objects {
@@ -63,7 +62,6 @@ impl Client {
     }
 
     /// Makes a write, and returns the object's revision unless the write has ended its deletion.
-    #[doc(hidden)]
     pub async fn write(
         &self,
         kind: &Arc<Kind>,
@@ -105,8 +103,9 @@ impl Client {
         })
     }
 
-    /// Returns the body that a create would store. The arguments are those of [`Client::add_with_unchecked`].
-    #[doc(hidden)]
+    /// Returns the body that a create would store, for a named object that has its namespace and only known fields. The checks see a
+    /// stand-in at the path of `unchecked`, and its JSON is stored in that place. The caller must have checked that JSON, and its
+    /// depth. The field has to be atomic for field management, and the kind must have no conversion.
     pub fn prepare(
         &self,
         kind: &Arc<Kind>,

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 /// Returns the name of a value's JSON type.
-pub fn type_name(value: &Value) -> String {
+pub(crate) fn type_name(value: &Value) -> String {
     match value {
         Value::Null => "null".into(),
         Value::Bool(_) => "bool".into(),

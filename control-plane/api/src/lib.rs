@@ -19,17 +19,14 @@
 //! - [`loopback`]: the client for in-process controllers
 //! - [`lifecycle`]: the garbage collector and the namespace controller
 
-#![deny(missing_docs)]
+#![warn(unreachable_pub)]
 
 pub mod audit;
 pub mod auth;
-#[doc(hidden)]
 pub mod authorship;
 mod builtin;
 mod by_name;
 pub mod clock;
-mod compat;
-#[doc(hidden)]
 pub mod controller_write;
 pub mod crd;
 mod json_type;
@@ -50,15 +47,12 @@ pub mod status;
 mod structural;
 mod user;
 
-pub use object::encode::{attributes_of, encode};
+pub use object::{attributes::attributes_of, encode::encode};
 pub use server::{
     Limits, NonResourceHandler, PriorityClassifier, PriorityLevel, ReadinessCheck, RoleFn, Server,
     ServerBuilder, VersionInfo,
 };
-#[doc(hidden)]
 pub use structural::cel::standalone::Expression;
-
-pub use crate::compat::root::*;
 
 /// The approximate size in bytes of the chunks of list and watch responses. A chunk fits in one HTTP/2 frame and one TLS record,
 /// and is too small for allocators to request it directly from the operating system.

@@ -5,9 +5,8 @@
 
 use std::sync::Arc;
 
-use evenkeel_shared::json::parse::Path;
 use evenkeel_store::{Change, Fence, Object, Precondition};
-use serde_json::{Value, value::RawValue};
+use serde_json::Value;
 
 use crate::{
     auth::{Attributes, UserInfo},
@@ -168,30 +167,6 @@ impl Client {
         object: Value,
     ) -> Result<(), StatusError> {
         self.post(kind, namespace, object).await.map(drop)
-    }
-
-    /// Like [`add`](Self::add), for a named object that has its namespace and only known fields. The checks see a stand-in at the
-    /// path of `unchecked`, and its JSON is stored in that place. The caller must have checked that JSON, and its depth. The
-    /// field has to be atomic for field management, and the kind must have no conversion.
-    pub async fn add_with_unchecked(
-        &self,
-        kind: &Arc<Kind>,
-        namespace: Option<&str>,
-        object: Value,
-        unchecked: (Path, Box<RawValue>),
-    ) -> Result<(), StatusError> {
-        let request = self.request(kind, "create", namespace, "", None);
-        let (object, options) = (with_type_meta(object, kind), WriteOptions::default());
-        Box::pin(create::insert_with_unchecked(
-            &self.server,
-            &request,
-            &options,
-            object,
-            None,
-            Some(unchecked),
-        ))
-        .await
-        .map(drop)
     }
 
     pub(crate) async fn post(
@@ -461,8 +436,7 @@ pub(crate) fn with_type_meta(mut object: Value, kind: &Kind) -> Value {
 }
 
 impl Client {
-    /// Sets an annotation in memory, where the watchers of this replica see it although the store takes no writes. It is internal.
-    #[doc(hidden)]
+    /// Sets an annotation in memory, where the watchers of this replica see it although the store takes no writes.
     pub fn annotate_in_memory(&self, kind: &Kind, name: &str, (key, value): (&str, &str)) -> bool {
         let store = self.server().store();
         store

@@ -81,46 +81,52 @@ pub(crate) struct MessageTable {
 }
 
 impl MessageTable {
-    pub fn get() -> &'static Self {
+    pub(crate) fn get() -> &'static Self {
         static TABLE: OnceLock<MessageTable> = OnceLock::new();
         TABLE.get_or_init(|| Self::read(TEXT))
     }
 
     /// Finds a message by name, such as `apps.v1.Deployment`.
-    pub fn find(&self, name: &str) -> Option<MessageId> {
+    pub(crate) fn find(&self, name: &str) -> Option<MessageId> {
         self.ids.get(name).copied()
     }
 
-    pub fn field(&self, message: MessageId, number: u64) -> Option<&Field> {
+    pub(crate) fn field(&self, message: MessageId, number: u64) -> Option<&Field> {
         let fields = &self.messages[message.0].fields;
         let index = fields.binary_search_by_key(&number, |field| field.number);
         index.ok().map(|index| &fields[index])
     }
 
     /// Finds a field by its JSON name.
-    pub fn field_by_name(&self, message: MessageId, name: &str) -> Option<&Field> {
+    pub(crate) fn field_by_name(&self, message: MessageId, name: &str) -> Option<&Field> {
         let (of, at) = *self.messages[message.0].by_name.get(name)?;
         self.messages[of.0].fields.get(at)
     }
 
     /// Returns all fields with their JSON names, including the fields of inlined messages.
-    pub fn fields(&self, message: MessageId) -> impl Iterator<Item = (&'static str, &Field)> {
+    pub(crate) fn fields(
+        &self,
+        message: MessageId,
+    ) -> impl Iterator<Item = (&'static str, &Field)> {
         let by_name = self.messages[message.0].by_name.iter();
         by_name.filter_map(|(name, (of, at))| Some((*name, self.messages[of.0].fields.get(*at)?)))
     }
 
     /// Returns the fields that appear in JSON even when unset: as the zero value of the given type, or else as null.
-    pub fn always_serialized(&self, message: MessageId) -> &[(&'static str, Option<FieldType>)] {
+    pub(crate) fn always_serialized(
+        &self,
+        message: MessageId,
+    ) -> &[(&'static str, Option<FieldType>)] {
         &self.messages[message.0].always_serialized
     }
 
     /// Returns the name of a message, such as `apps.v1.Deployment`.
-    pub fn name(&self, message: MessageId) -> &'static str {
+    pub(crate) fn name(&self, message: MessageId) -> &'static str {
         self.messages[message.0].name
     }
 
     /// Returns whether JSON is also decoded by this message. CRDs are not: their recursive schemas have their own parsers.
-    pub fn is_typed(&self, message: MessageId) -> bool {
+    pub(crate) fn is_typed(&self, message: MessageId) -> bool {
         !self.name(message).starts_with("apiextensions.")
     }
 

@@ -35,7 +35,7 @@ impl Packed {
     }
 
     /// Compresses text.
-    pub fn pack(text: &[u8]) -> Self {
+    pub(crate) fn pack(text: &[u8]) -> Self {
         let mut encoder = GzEncoder::new(Vec::new(), Compression::default());
         // Writing into memory does not fail.
         let _ = encoder.write_all(text);
@@ -53,7 +53,7 @@ impl Packed {
     }
 
     /// Returns the decompressed text, or an empty string if the data is corrupt.
-    pub fn text(&self) -> String {
+    pub(crate) fn text(&self) -> String {
         let mut text = String::new();
         let read = GzDecoder::new(self.bytes())
             .take(MAX_BYTES)
@@ -65,7 +65,7 @@ impl Packed {
     }
 
     /// Returns the decompressed bytes, or none if the data is corrupt.
-    pub fn unpacked(&self) -> Vec<u8> {
+    pub(crate) fn unpacked(&self) -> Vec<u8> {
         let mut bytes = Vec::new();
         let read = GzDecoder::new(self.bytes())
             .take(MAX_BYTES)
@@ -88,10 +88,5 @@ impl fmt::Debug for Packed {
 }
 
 pub(crate) fn hash(bytes: &[u8]) -> String {
-    use std::fmt::Write as _;
-    let digest = Sha256::digest(bytes);
-    digest.iter().fold(String::new(), |mut text, byte| {
-        let _ = write!(text, "{byte:02X}");
-        text
-    })
+    hex::encode_upper(Sha256::digest(bytes))
 }

@@ -49,7 +49,7 @@ impl StatusError {
 
     /// Prepends texts for Warning headers.
     #[must_use]
-    pub fn with_warnings(mut self, warnings: impl IntoIterator<Item = String>) -> Self {
+    pub(crate) fn with_warnings(mut self, warnings: impl IntoIterator<Item = String>) -> Self {
         let own = std::mem::take(&mut self.warnings);
         self.warnings = warnings.into_iter().chain(own).collect();
         self
@@ -81,7 +81,7 @@ impl StatusError {
     }
 
     /// Returns the 409 error for an object that already exists.
-    pub fn already_exists(group: &str, plural: &str, name: &str) -> Self {
+    pub(crate) fn already_exists(group: &str, plural: &str, name: &str) -> Self {
         let message = format!(
             "{} \"{name}\" already exists",
             Self::qualified(group, plural)
@@ -164,7 +164,7 @@ impl StatusError {
     }
 
     /// Returns the 422 error for invalid options in the query or in a DELETE body. `kind` is, for example, `CreateOptions`.
-    pub fn options(kind: &str, errors: &[FieldError]) -> Self {
+    pub(crate) fn options(kind: &str, errors: &[FieldError]) -> Self {
         Self::invalid("meta.k8s.io", kind, "", errors)
     }
 
@@ -179,7 +179,7 @@ impl StatusError {
     }
 
     /// Returns the 405 error for a verb that the resource does not support.
-    pub fn method_not_allowed() -> Self {
+    pub(crate) fn method_not_allowed() -> Self {
         Self::new(
             StatusCode::METHOD_NOT_ALLOWED,
             "MethodNotAllowed",
@@ -199,7 +199,7 @@ impl StatusError {
     }
 
     /// Returns a 429 error that tells the client to retry after `seconds`.
-    pub fn busy_for(message: &str, seconds: u32) -> Self {
+    pub(crate) fn busy_for(message: &str, seconds: u32) -> Self {
         let mut error = Self::new(StatusCode::TOO_MANY_REQUESTS, "TooManyRequests", message)
             .with_details(json!({"retryAfterSeconds": seconds}));
         error.retry_after = Some(seconds);

@@ -92,7 +92,7 @@ fn gadget(name: &str, spec: &Value) -> Value {
 
 #[tokio::test]
 async fn a_crd_is_served_until_it_is_deleted() {
-    let attributes = attributes_of(Arc::new(Registry::new(crate::small::kinds())));
+    let attributes = attributes_of(&crate::small::kinds());
     let store = Store::in_memory(StoreOptions::new(attributes));
     let first = server(&store);
     let stop = CancellationToken::new();
@@ -179,7 +179,7 @@ async fn a_crd_is_served_until_it_is_deleted() {
 
 #[tokio::test]
 async fn crd_validation_errors_name_the_field() {
-    let attributes = attributes_of(Arc::new(Registry::new(crate::small::kinds())));
+    let attributes = attributes_of(&crate::small::kinds());
     let server = server(&Store::in_memory(StoreOptions::new(attributes)));
     let with = |pointer: &str, value: Value| {
         let mut manifest = gadgets(10);
@@ -266,7 +266,7 @@ async fn crd_validation_errors_name_the_field() {
 
 /// Returns a server with a Gadget CRD whose spec has the given schema.
 async fn server_with_spec_schema(schema: Value) -> Arc<Server> {
-    let attributes = attributes_of(Arc::new(Registry::new(crate::small::kinds())));
+    let attributes = attributes_of(&crate::small::kinds());
     let server = server(&Store::in_memory(StoreOptions::new(attributes)));
     tokio::spawn(
         CrdRegistrar::load(&server)

@@ -1,7 +1,6 @@
 //! The integration tests of this crate. They are one binary, because linking dominates the build time of a test binary.
 
 mod audit;
-mod compat;
 mod crds;
 mod fast_path;
 mod gc;

@@ -650,7 +650,7 @@ fn other_patches() {
 #[test]
 fn server_side_apply_to_the_crds_of_karmada() {
     let data = std::env::var_os("EVENKEEL_TEST_DATA")
-        .expect("SKIPPED: EVENKEEL_TEST_DATA names no folder of other projects' test data");
+        .expect("EVENKEEL_TEST_DATA names no folder of other projects' test data");
     let fixtures = std::path::absolute(data)
         .unwrap()
         .join("api-vectors/fixtures.jsonl.gz");

@@ -68,8 +68,8 @@ fn server(notes: Notes) -> Arc<Server> {
         storage: Storage::Derived(Arc::new(notes)),
         ..Kind::new("test.example.io", "v1", "Note", "notes", "note")
     });
+    let options = StoreOptions::new(attributes_of(&kinds));
     let registry = Arc::new(Registry::new(kinds));
-    let options = StoreOptions::new(attributes_of(Arc::clone(&registry)));
     Server::builder(Store::in_memory(options), registry)
         .authorizer(Arc::new(crate::small::AllowAll))
         .build()

@@ -27,7 +27,7 @@ async fn send(server: &Arc<Server>, method: &str, path: &str, body: &Value) -> R
 #[tokio::test]
 async fn a_lagging_watch_ends_with_410() {
     let registry = Arc::new(Registry::new(crate::small::kinds()));
-    let mut options = StoreOptions::new(attributes_of(Arc::clone(&registry)));
+    let mut options = StoreOptions::new(attributes_of(&crate::small::kinds()));
     options.watcher_events = 3;
     let server = Server::builder(Store::in_memory(options), registry)
         .authorizer(Arc::new(crate::small::AllowAll))
@@ -60,7 +60,7 @@ async fn a_lagging_watch_ends_with_410() {
 #[tokio::test(start_paused = true)]
 async fn a_resumed_watch_ends_with_410_if_an_object_may_have_left_its_selection() {
     let registry = Arc::new(Registry::new(crate::small::kinds()));
-    let mut options = StoreOptions::new(attributes_of(Arc::clone(&registry)));
+    let mut options = StoreOptions::new(attributes_of(&crate::small::kinds()));
     options.ring_events = 0;
     let server = Server::builder(Store::in_memory(options), registry)
         .authorizer(Arc::new(crate::small::AllowAll))
@@ -95,7 +95,7 @@ async fn a_resumed_watch_ends_with_410_if_an_object_may_have_left_its_selection(
 #[tokio::test]
 async fn a_huge_watch_timeout_does_not_panic() {
     let registry = Arc::new(Registry::new(crate::small::kinds()));
-    let options = StoreOptions::new(attributes_of(Arc::clone(&registry)));
+    let options = StoreOptions::new(attributes_of(&crate::small::kinds()));
     let server = Server::builder(Store::in_memory(options), registry)
         .authorizer(Arc::new(crate::small::AllowAll))
         .build();
@@ -121,7 +121,7 @@ async fn a_huge_watch_timeout_does_not_panic() {
 #[tokio::test(start_paused = true)]
 async fn a_watch_from_a_future_revision_ends_with_410() {
     let registry = Arc::new(Registry::new(crate::small::kinds()));
-    let options = StoreOptions::new(attributes_of(Arc::clone(&registry)));
+    let options = StoreOptions::new(attributes_of(&crate::small::kinds()));
     let server = Server::builder(Store::in_memory(options), registry)
         .authorizer(Arc::new(crate::small::AllowAll))
         .build();

@@ -9,25 +9,25 @@ const MAX_NAMED: usize = 5;
 pub(crate) struct Clauses(BTreeMap<String, BTreeSet<String>>);
 
 impl Clauses {
-    pub fn add(&mut self, cluster: &str, predicate: String) {
+    pub(crate) fn add(&mut self, cluster: &str, predicate: String) {
         self.0
             .entry(predicate)
             .or_default()
             .insert(cluster.to_owned());
     }
 
-    pub fn extend(&mut self, other: Self) {
+    pub(crate) fn extend(&mut self, other: Self) {
         for (predicate, clusters) in other.0 {
             self.0.entry(predicate).or_default().extend(clusters);
         }
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
     /// Returns the first clauses, as in `each of a, b is not Ready; c omits a metric`.
-    pub fn text(&self) -> Option<String> {
+    pub(crate) fn text(&self) -> Option<String> {
         let clause = |(predicate, clusters): (&String, &BTreeSet<String>)| {
             let names = first(clusters.iter().cloned(), ", ");
             format!(

@@ -19,11 +19,11 @@ use crate::{
 
 pub const ABLE_TO_SCALE: &str = "AbleToScale";
 pub const SCALING_ACTIVE: &str = "ScalingActive";
-pub const SCALING_LIMITED: &str = "ScalingLimited";
+pub(crate) const SCALING_LIMITED: &str = "ScalingLimited";
 /// Whether every cluster that has replicas reports every metric.
-pub const METRICS_COMPLETE: &str = "MetricsComplete";
+pub(crate) const METRICS_COMPLETE: &str = "MetricsComplete";
 /// Whether a HorizontalPodAutoscaler in a member scales the same workload.
-pub const MEMBER_AUTOSCALER: &str = "MemberAutoscaler";
+pub(crate) const MEMBER_AUTOSCALER: &str = "MemberAutoscaler";
 
 /// The reason of `AbleToScale` while the template rejects the decided replicas.
 pub const FAILED_UPDATE: &str = "FailedUpdateScale";

@@ -1,4 +1,4 @@
-//! The decisions of FederatedHPA and CronFederatedHPA. The crate does no I/O and reads no clock. It is internal.
+//! The decisions of FederatedHPA and CronFederatedHPA. The crate does no I/O and reads no clock.
 //!
 //! - [`metric`]: one view of the five types of metric
 //! - [`workload`]: what the clusters have reported, and which of that is believed
@@ -6,7 +6,8 @@
 //! - `behavior`: the stabilization windows and the limits on the rate of change
 //! - [`decision`]: the next status of a FederatedHPA
 //! - [`schedule`], [`cron`]: the times and the executions of a CronFederatedHPA
-#![doc(hidden)]
+
+#![warn(unreachable_pub)]
 
 mod behavior;
 mod clauses;

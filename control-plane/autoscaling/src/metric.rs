@@ -36,7 +36,7 @@ pub struct Metric<'a> {
 
 impl<'a> Metric<'a> {
     /// Reads a metric. Only an object that was stored without validation can fail.
-    pub fn of(spec: &'a MetricSpec) -> Option<Self> {
+    pub(crate) fn of(spec: &'a MetricSpec) -> Option<Self> {
         let type_ = spec.type_.as_ref()?;
         let (mut container, mut identifier, mut object, mut scope) = ("", None, None, None);
         let (name, target) = match type_ {
@@ -81,12 +81,12 @@ impl<'a> Metric<'a> {
     }
 
     /// Returns whether each pod has its own value.
-    pub fn is_of_pods(&self) -> bool {
+    pub(crate) fn is_of_pods(&self) -> bool {
         !matches!(self.type_, MetricType::Object | MetricType::External)
     }
 
     /// Returns a short name for messages and labels.
-    pub fn label(&self) -> String {
+    pub(crate) fn label(&self) -> String {
         match (self.container, self.object) {
             ("", None) => self.name.to_owned(),
             (container, None) => format!("{} of the container {container}", self.name),

@@ -29,7 +29,7 @@ pub(crate) fn ceil(number: f64) -> i32 {
 
 impl Calculator<'_> {
     /// Returns the replicas and the measured value, or why the metric has no value.
-    pub fn propose(&self) -> Result<(i32, MetricValue), String> {
+    pub(crate) fn propose(&self) -> Result<(i32, MetricValue), String> {
         let (metric, reading) = (self.metric, self.reading);
         if !reading.has_value {
             let why = reading.silent.text().or_else(|| reading.unread.text());

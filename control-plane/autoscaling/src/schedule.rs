@@ -19,7 +19,7 @@ pub struct Schedule {
 
 impl Schedule {
     /// Parses five fields, or a word such as `@daily`.
-    pub fn parse(text: &str, zone: TimeZone) -> Result<Self, String> {
+    pub(crate) fn parse(text: &str, zone: TimeZone) -> Result<Self, String> {
         let parser = CronParser::builder()
             .seconds(Seconds::Disallowed)
             .year(Year::Disallowed)
@@ -32,13 +32,13 @@ impl Schedule {
     }
 
     /// Returns the first time after `time`, if the schedule has one.
-    pub fn next_after(&self, time: Timestamp) -> Option<Timestamp> {
+    pub(crate) fn next_after(&self, time: Timestamp) -> Option<Timestamp> {
         let found = self.cron.find_next_occurrence(&self.local(time)?, false);
         Some(found.ok()?.0.timestamp())
     }
 
     /// Returns the last time that is not after `time`.
-    pub fn latest_until(&self, time: Timestamp) -> Option<Timestamp> {
+    pub(crate) fn latest_until(&self, time: Timestamp) -> Option<Timestamp> {
         let found = self.cron.find_previous_occurrence(&self.local(time)?, true);
         Some(found.ok()?.0.timestamp())
     }

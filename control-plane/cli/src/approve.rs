@@ -159,11 +159,12 @@ async fn resolve(
             rollout_name: summary.binding.clone(),
             revision,
             stage,
+            ..RolloutApprovalSpec::default()
         },
     ))
 }
 
-pub async fn run(flags: &ApproveFlags, rejects: bool) -> Result<String, Box<dyn Error>> {
+pub(crate) async fn run(flags: &ApproveFlags, rejects: bool) -> Result<String, Box<dyn Error>> {
     let client = flags.data.open().await?;
     if let Some(name) = flags.rollout().as_deref().and_then(approve_upgrade::named) {
         return approve_upgrade::run(&client, name, flags, rejects).await;
@@ -180,6 +181,7 @@ pub async fn run(flags: &ApproveFlags, rejects: bool) -> Result<String, Box<dyn 
                 rollout_name: rollout.clone(),
                 revision,
                 stage: stage.clone(),
+                ..RolloutApprovalSpec::default()
             },
         ),
         _ => resolve(&client, flags, verb).await?,
@@ -188,8 +190,13 @@ pub async fn run(flags: &ApproveFlags, rejects: bool) -> Result<String, Box<dyn 
         rollout_name: rollout,
         revision,
         stage,
+        ..
     } = spec.clone();
-    let (path, mut approval) = match namespace.as_str() {
+    let spec = RolloutApprovalSpec {
+        reject: rejects,
+        ..spec
+    };
+    let (path, approval) = match namespace.as_str() {
         "" => (
             "clusterrolloutapprovals".to_owned(),
             json!(ClusterRolloutApproval::new(&rollout, spec)),
@@ -199,11 +206,6 @@ pub async fn run(flags: &ApproveFlags, rejects: bool) -> Result<String, Box<dyn 
             json!(RolloutApproval::new(&rollout, spec)),
         ),
     };
-    if rejects {
-        // A control plane without reports would drop the field, and approve.
-        fetch::<Status>(&client, "status", &[("namespace", &namespace)]).await?;
-        approval["spec"]["reject"] = true.into();
-    }
     let path = format!("/apis/{}/{path}", RolloutApproval::API_VERSION);
     match client
         .call(Method::POST, &path, Some(&approval), REQUEST_TIMEOUT)

@@ -4,7 +4,7 @@ use std::error::Error;
 
 use evenkeel_shared::{
     rollout::{ClusterRolloutApproval, RolloutApprovalSpec},
-    upgrade::{FleetUpgrade, PLURAL},
+    upgrade::{ApprovedKind, FleetUpgrade, PLURAL},
 };
 use evenkeel_upgrade::events::reason;
 use http::Method;
@@ -61,10 +61,10 @@ pub(super) async fn run(
     let spec = RolloutApprovalSpec {
         rollout_name: name.to_owned(),
         stage: stage.clone(),
+        rollout_kind: Some(ApprovedKind::FleetUpgrade),
         ..RolloutApprovalSpec::default()
     };
-    let mut approval = json!(ClusterRolloutApproval::new(name, spec));
-    approval["spec"]["rolloutKind"] = FleetUpgrade::KIND.into();
+    let approval = json!(ClusterRolloutApproval::new(name, spec));
     let path = format!(
         "/apis/{}/clusterrolloutapprovals",
         ClusterRolloutApproval::API_VERSION

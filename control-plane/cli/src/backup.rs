@@ -10,22 +10,20 @@ use std::{
 };
 
 use clap::Args;
-use evenkeel_control_plane_common::admin_route::Operation as _;
 use evenkeel_control_plane_server::server::{
-    backup::{Backup, CHECKSUM_HEADER, DOWNLOAD_PATH, checksum},
+    backup::{CHECKSUM_HEADER, DOWNLOAD_PATH, checksum},
     lock::{DirLock, LockError},
 };
 use evenkeel_store::{Store, restore::REVISION_GAP};
-use http::{Method, StatusCode};
+use http::Method;
 use http_body_util::BodyExt as _;
-use serde_json::json;
 use tokio::{
     signal::unix::{SignalKind, signal},
     task::spawn_blocking,
     time::timeout,
 };
 
-use super::remote::{AdminClient, AdminClientError, Connection};
+use super::remote::{AdminClient, Connection};
 
 /// How long the control plane may take to copy its store, and to send the next bytes.
 const COPY_TIMEOUT: Duration = Duration::from_hours(1);
@@ -41,7 +39,7 @@ pub struct BackupFlags {
 }
 
 /// Writes a backup through the running control plane, or directly from the store if none is running.
-pub async fn backup(flags: &BackupFlags) -> Result<String, Box<dyn Error>> {
+pub(crate) async fn backup(flags: &BackupFlags) -> Result<String, Box<dyn Error>> {
     // A signal drops the unfinished copy, which holds Secrets.
     let (mut terminate, mut interrupt) = (
         signal(SignalKind::terminate())?,
@@ -83,11 +81,10 @@ async fn write(flags: &BackupFlags) -> Result<String, Box<dyn Error>> {
         .map(|dir| (dir, DirLock::acquire_existing(dir)))
     {
         Some((dir, Ok(_lock))) => copy_stopped(dir, &partial).await?,
-        Some((dir, Err(LockError::InUse { .. }))) => {
-            download(&flags.data.open().await?, &partial, Some(dir)).await?;
+        Some((_, Err(LockError::InUse { .. }))) | None => {
+            download(&flags.data.open().await?, &partial).await?;
         }
         Some((_, Err(error))) => return Err(error.into()),
-        None => download(&flags.data.open().await?, &partial, None).await?,
     }
     let (copy, trial) = (partial.clone(), scratch.path().join("trial"));
     let trial = spawn_blocking(move || evenkeel_store::restore(&copy, &trial))
@@ -119,24 +116,10 @@ async fn copy_stopped(data_dir: &Path, to: &Path) -> Result<(), Box<dyn Error>> 
     Ok(spawn_blocking(move || Store::backup_stopped(&data_dir, &to)).await??)
 }
 
-async fn download(
-    client: &AdminClient,
-    to: &Path,
-    data_dir: Option<&Path>,
-) -> Result<(), Box<dyn Error>> {
+async fn download(client: &AdminClient, to: &Path) -> Result<(), Box<dyn Error>> {
     let response = timeout(COPY_TIMEOUT, client.send(Method::GET, DOWNLOAD_PATH, None)).await;
-    let (head, mut body) = match response
-        .map_err(|_| "the control plane did not start to send the backup")?
-    {
-        Err(AdminClientError::Rejected {
-            code: StatusCode::NOT_FOUND,
-            ..
-        }) => {
-            let data_dir = data_dir.ok_or("a control plane of 0.1.0 cannot send a backup: run this on its machine, with --data-dir")?;
-            return fetch_from_data_dir(client, data_dir, to).await;
-        }
-        response => response?.into_parts(),
-    };
+    let response = response.map_err(|_| "the control plane did not start to send the backup")??;
+    let (head, mut body) = response.into_parts();
     let unwritable = |error: std::io::Error| format!("--to: failed to write the backup: {error}");
     let mut file = File::create_new(to).map_err(unwritable)?;
     while let Some(frame) = timeout(IDLE_TIMEOUT, body.frame())
@@ -159,25 +142,4 @@ async fn download(
         );
     }
     Ok(())
-}
-
-/// Takes a backup from a control plane of 0.1.0, which writes the file itself and may write only in its data directory.
-async fn fetch_from_data_dir(
-    client: &AdminClient,
-    data_dir: &Path,
-    to: &Path,
-) -> Result<(), Box<dyn Error>> {
-    let written =
-        std::path::absolute(data_dir.join(format!("backup-{}.redb", uuid::Uuid::new_v4())))?;
-    client
-        .call(
-            Method::POST,
-            Backup::PATH,
-            Some(&json!({"to": written})),
-            COPY_TIMEOUT,
-        )
-        .await?;
-    let copied = std::fs::copy(&written, to);
-    std::fs::remove_file(written)?;
-    Ok(copied.map(drop)?)
 }

@@ -26,7 +26,7 @@ pub struct RetireFlags {
 }
 
 /// Runs a `ca` subcommand, and returns the text for standard output.
-pub async fn run(command: &CaCommand) -> Result<String, AdminClientError> {
+pub(crate) async fn run(command: &CaCommand) -> Result<String, AdminClientError> {
     let (data, request) = match command {
         CaCommand::Status(data) => (data, CaRequest::Status),
         CaCommand::Rotate(data) => (data, CaRequest::Rotate),

@@ -89,7 +89,7 @@ pub(super) async fn change_taints(
     }
 }
 
-pub async fn cordon(
+pub(crate) async fn cordon(
     ClusterFlags { cluster, data }: &ClusterFlags,
 ) -> Result<String, Box<dyn Error>> {
     let is_changed = change_taints(&data.open().await?, cluster, &[CORDON], &[]).await?;
@@ -99,7 +99,7 @@ pub async fn cordon(
     ))
 }
 
-pub async fn uncordon(
+pub(crate) async fn uncordon(
     ClusterFlags { cluster, data }: &ClusterFlags,
 ) -> Result<String, Box<dyn Error>> {
     let client = data.open().await?;

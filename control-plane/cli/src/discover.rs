@@ -155,7 +155,7 @@ fn object_name(cluster: &str, taken: &mut BTreeSet<String>) -> String {
 }
 
 /// Lists the clusters, and returns their manifests as a YAML stream. Each manages no field, so applying it changes nothing.
-pub async fn run(flags: &DiscoverFlags) -> Result<String, Error> {
+pub(crate) async fn run(flags: &DiscoverFlags) -> Result<String, Error> {
     let (provider, places) = flags.places()?;
     let credential = flags
         .credential()

@@ -96,7 +96,7 @@ async fn progress_of(
 }
 
 /// Prints each change, and returns the last line.
-pub async fn run(flags: &DrainFlags) -> Result<String, Box<dyn Error>> {
+pub(crate) async fn run(flags: &DrainFlags) -> Result<String, Box<dyn Error>> {
     let (client, cluster) = (flags.target.data.open().await?, &flags.target.cluster);
     let taints = [CORDON, if flags.force { FORCED_DRAIN } else { DRAIN }];
     if flags.dry_run {

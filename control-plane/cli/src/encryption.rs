@@ -16,7 +16,7 @@ pub enum EncryptionCommand {
 }
 
 /// Runs an `encryption` subcommand, and returns the text for standard output.
-pub async fn run(command: &EncryptionCommand) -> Result<String, AdminClientError> {
+pub(crate) async fn run(command: &EncryptionCommand) -> Result<String, AdminClientError> {
     let (data, request) = match command {
         EncryptionCommand::Status(data) => (data, EncryptionRequest::Status),
         EncryptionCommand::Rotate(data) => (data, EncryptionRequest::Rotate),

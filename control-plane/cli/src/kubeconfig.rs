@@ -144,7 +144,7 @@ async fn user(
 }
 
 /// Returns the kubeconfig.
-pub async fn run(flags: &KubeconfigFlags) -> Result<String, Box<dyn Error>> {
+pub(crate) async fn run(flags: &KubeconfigFlags) -> Result<String, Box<dyn Error>> {
     let client = flags.data.open().await?;
     let info = client.get(CLUSTER_INFO).await?;
     let advertised = ClusterInfo::read(&info)?;

@@ -1,10 +1,8 @@
 //! The command line and its subcommands. The flags of `serve` are in [`evenkeel_control_plane_server::config`].
 //!
 //! Each other command has a module. [`remote`] is their client for a running control plane.
-//!
-//! The crate is internal.
 
-#![doc(hidden)]
+#![warn(unreachable_pub)]
 #![deny(
     clippy::print_stdout,
     reason = "`terminal::print` survives a closed pipe"
@@ -29,8 +27,9 @@ pub mod remote;
 pub mod reports;
 pub mod restore;
 pub mod revoke;
+mod run;
 pub mod survivability;
-pub mod terminal;
+mod terminal;
 pub mod token;
 pub mod ui;
 pub mod unjoin;
@@ -39,6 +38,8 @@ use std::path::PathBuf;
 
 use clap::{Args, FromArgMatches as _, Parser, Subcommand};
 use evenkeel_control_plane_server::config::{flags::ServeFlags, settings::SettingsError};
+
+pub use self::run::run;
 
 const ABOUT: &str = "The control plane for a fleet of Kubernetes clusters: an API server for kubectl, and the \
 controllers that monitor member clusters and propagate workloads to them.";
@@ -152,7 +153,7 @@ pub enum Command {
 
 impl Cli {
     /// Parses the arguments of the program, or of the kubectl plugin.
-    pub fn of_process() -> Self {
+    pub(crate) fn of_process() -> Self {
         let program = PathBuf::from(std::env::args_os().next().unwrap_or_default());
         if program.file_name().is_none_or(|name| name != PLUGIN) {
             return Self::parse();

@@ -80,7 +80,7 @@ pub enum MigrateCommandError {
 }
 
 /// Copies the store, and returns a summary for standard output.
-pub async fn run(command: &MigrateCommand) -> Result<String, MigrateCommandError> {
+pub(crate) async fn run(command: &MigrateCommand) -> Result<String, MigrateCommandError> {
     let (MigrateCommand::ToEtcd(flags) | MigrateCommand::FromEtcd(flags)) = command;
     let dir = &flags.data.data_dir;
     let (options, keyring) = (StoreOptions::without_attributes(), Keyring::default());
@@ -90,9 +90,7 @@ pub async fn run(command: &MigrateCommand) -> Result<String, MigrateCommandError
         return Err(MigrateCommandError::NoKeyFile(path.clone()));
     }
     let etcd = match Storage::resolve(&flags.storage())? {
-        Storage::Etcd(etcd) => {
-            Store::open_etcd_with_keys(&etcd, options.clone(), keyring.clone()).await?
-        }
+        Storage::Etcd(etcd) => Store::open_etcd(&etcd, options.clone(), keyring.clone()).await?,
         Storage::Embedded => return Err(MigrateCommandError::NotEtcd(flags.store.clone())),
     };
     let pki = dir.join("pki");

@@ -3,7 +3,7 @@
 use std::error::Error;
 
 use clap::Args;
-use evenkeel_propagation::plan::pending::Change;
+use evenkeel_propagation::brakes::pending::Change;
 use evenkeel_shared::pause::{EmergencyStop, PAUSED_ANNOTATION};
 use futures::StreamExt as _;
 use http::Method;
@@ -78,7 +78,7 @@ async fn annotate(
     .await
 }
 
-pub async fn pause(flags: &PauseFlags) -> Result<String, Box<dyn Error>> {
+pub(crate) async fn pause(flags: &PauseFlags) -> Result<String, Box<dyn Error>> {
     let (client, mut clusters) = (flags.data.open().await?, flags.clusters.clone());
     let stop = EmergencyStop {
         reason: flags.reason.clone().unwrap_or_default(),
@@ -100,7 +100,7 @@ pub async fn pause(flags: &PauseFlags) -> Result<String, Box<dyn Error>> {
     ))
 }
 
-pub async fn resume(flags: &ResumeFlags) -> Result<String, Box<dyn Error>> {
+pub(crate) async fn resume(flags: &ResumeFlags) -> Result<String, Box<dyn Error>> {
     let client = flags.data.open().await?;
     let paused = |one: &Value| {
         one["metadata"]["annotations"][PAUSED_ANNOTATION]

@@ -130,7 +130,7 @@ fn layout(findings: &[Finding]) -> String {
         + &format!("{accepted} accepted, {rejected} rejected, {unchecked} unchecked.")
 }
 
-pub async fn run(flags: &PreflightFlags) -> Result<Answer, Box<dyn Error>> {
+pub(crate) async fn run(flags: &PreflightFlags) -> Result<Answer, Box<dyn Error>> {
     let mut apply = (flags.filename.iter().map(|path| read(path)))
         .collect::<Result<Vec<_>, _>>()?
         .concat();

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, error::Error};
 
 use clap::Args;
 use evenkeel_member::watcher::escape;
-use evenkeel_propagation::plan::pending::Change;
+use evenkeel_propagation::brakes::pending::Change;
 use evenkeel_shared::{
     holdings::{self, Holdings},
     moves::{DELETION_ANNOTATION, Deletion},
@@ -94,7 +94,7 @@ impl<'a> Named<'a> {
     }
 }
 
-pub async fn confirm(flags: &ConfirmFlags) -> Result<String, Box<dyn Error>> {
+pub(crate) async fn confirm(flags: &ConfirmFlags) -> Result<String, Box<dyn Error>> {
     let client = flags.data.open().await?;
     let named = (flags.object.as_deref())
         .map(|object| Named::parse(object, flags.namespace.as_ref(), &client))
@@ -153,7 +153,7 @@ pub async fn confirm(flags: &ConfirmFlags) -> Result<String, Box<dyn Error>> {
 
 /// Creates the Work that a leftover names, without dispatching it, and deletes that. The agent then deletes the object as after a move,
 /// which keeps the claims of a workload.
-pub async fn delete_leftover(flags: &DeleteLeftoverFlags) -> Result<String, Box<dyn Error>> {
+pub(crate) async fn delete_leftover(flags: &DeleteLeftoverFlags) -> Result<String, Box<dyn Error>> {
     let (client, cluster) = (flags.data.open().await?, &flags.cluster);
     let (named, namespace) = (
         Named::parse(&flags.object, flags.namespace.as_ref(), &client)?,

@@ -22,8 +22,8 @@ use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
 
 /// The timeout of one request to the control plane.
-pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
-pub const CLUSTERS: &str = "/apis/cluster.karmada.io/v1alpha1/clusters";
+pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+pub(crate) const CLUSTERS: &str = "/apis/cluster.karmada.io/v1alpha1/clusters";
 /// The timeout for the TCP connection and the TLS handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum size of a response body, in bytes.
@@ -47,7 +47,7 @@ pub struct Connection {
 
 impl Connection {
     /// Returns the data directory, unless the kubeconfig counts. If both are set, a flag overrides the other's variable.
-    pub fn local(&self) -> Result<Option<&Path>, AdminClientError> {
+    pub(crate) fn local(&self) -> Result<Option<&Path>, AdminClientError> {
         let (Some(directory), Some(_)) = (&self.data_dir, &self.kubeconfig) else {
             return Ok(self.data_dir.as_deref());
         };
@@ -63,7 +63,7 @@ impl Connection {
         }
     }
 
-    pub async fn open(&self) -> Result<AdminClient, AdminClientError> {
+    pub(crate) async fn open(&self) -> Result<AdminClient, AdminClientError> {
         if let Some(directory) = self.local()? {
             if self.context.is_some() {
                 let why = "--context needs a kubeconfig, and --data-dir is set";
@@ -151,7 +151,7 @@ pub struct AdminClient {
 
 impl AdminClient {
     /// Reads `admin.kubeconfig` of a data directory.
-    pub async fn open(data_dir: &Path) -> Result<Self, AdminClientError> {
+    pub(crate) async fn open(data_dir: &Path) -> Result<Self, AdminClientError> {
         let path = data_dir.join("admin.kubeconfig");
         if let Err(error) = std::fs::File::open(&path) {
             let advice = match error.kind() {
@@ -169,7 +169,7 @@ impl AdminClient {
     }
 
     /// Reads the kubeconfig that `flag` names.
-    pub async fn from_kubeconfig(
+    pub(crate) async fn from_kubeconfig(
         flag: &str,
         path: &Path,
         context: Option<String>,
@@ -286,7 +286,7 @@ impl AdminClient {
     }
 
     /// Returns a client with the same credentials for another URL of the server.
-    pub fn at(&self, server: &str) -> Result<Self, AdminClientError> {
+    pub(crate) fn at(&self, server: &str) -> Result<Self, AdminClientError> {
         let invalid = |error: String| AdminClientError::Config(format!("{server}: {error}"));
         let cluster_url = server
             .parse()
@@ -297,17 +297,17 @@ impl AdminClient {
     }
 
     /// Returns the URL of the server.
-    pub fn server(&self) -> &str {
+    pub(crate) fn server(&self) -> &str {
         &self.server
     }
 
     /// Returns what the kubeconfig says about the server and the user.
-    pub fn config(&self) -> &Config {
+    pub(crate) fn config(&self) -> &Config {
         &self.config
     }
 
     /// Runs an administrative operation.
-    pub async fn run<O: Operation, T: DeserializeOwned>(
+    pub(crate) async fn run<O: Operation, T: DeserializeOwned>(
         &self,
         request: &O::Request,
     ) -> Result<T, AdminClientError>
@@ -325,12 +325,12 @@ impl AdminClient {
         serde_json::from_value(response).map_err(|error| self.failed(&error))
     }
 
-    pub async fn get(&self, path: &str) -> Result<Value, AdminClientError> {
+    pub(crate) async fn get(&self, path: &str) -> Result<Value, AdminClientError> {
         self.call(Method::GET, path, None, REQUEST_TIMEOUT).await
     }
 
     /// Gets an object, or returns `None` if it does not exist.
-    pub async fn find(&self, path: &str) -> Result<Option<Value>, AdminClientError> {
+    pub(crate) async fn find(&self, path: &str) -> Result<Option<Value>, AdminClientError> {
         match self.get(path).await {
             Err(AdminClientError::Rejected {
                 code: StatusCode::NOT_FOUND,
@@ -341,7 +341,7 @@ impl AdminClient {
     }
 
     /// Deletes an object if it exists.
-    pub async fn delete(&self, path: &str) -> Result<(), AdminClientError> {
+    pub(crate) async fn delete(&self, path: &str) -> Result<(), AdminClientError> {
         match self.call(Method::DELETE, path, None, REQUEST_TIMEOUT).await {
             Ok(_)
             | Err(AdminClientError::Rejected {
@@ -353,7 +353,7 @@ impl AdminClient {
     }
 
     /// Lists a collection in pages, and returns what `keep` makes of its objects.
-    pub async fn list<T>(
+    pub(crate) async fn list<T>(
         &self,
         path: &str,
         mut keep: impl FnMut(&Value) -> Option<T>,
@@ -383,7 +383,7 @@ impl AdminClient {
     }
 
     /// Sends one request of JSON, which for PATCH is a merge patch.
-    pub async fn call(
+    pub(crate) async fn call(
         &self,
         method: Method,
         path: &str,
@@ -395,7 +395,7 @@ impl AdminClient {
     }
 
     /// Sends one request, and reads the whole response.
-    pub async fn fetch(
+    pub(crate) async fn fetch(
         &self,
         method: Method,
         path: &str,
@@ -418,7 +418,7 @@ impl AdminClient {
     }
 
     /// Sends one request without a timeout. An unsuccessful response becomes an error with the message of its Status.
-    pub async fn send(
+    pub(crate) async fn send(
         &self,
         method: Method,
         path: &str,
@@ -479,7 +479,7 @@ impl AdminClient {
 }
 
 /// Parses the name of a cluster, which becomes part of paths.
-pub fn cluster_name(text: &str) -> Result<String, String> {
+pub(crate) fn cluster_name(text: &str) -> Result<String, String> {
     evenkeel_shared::validate::names::dns_label(text)
         .into_iter()
         .next()
@@ -487,7 +487,7 @@ pub fn cluster_name(text: &str) -> Result<String, String> {
 }
 
 /// Parses the URL of a server, which becomes part of manifests and command lines.
-pub fn https_url(text: &str) -> Result<String, &'static str> {
+pub(crate) fn https_url(text: &str) -> Result<String, &'static str> {
     let text = text.trim();
     let is_plain = text
         .bytes()
@@ -502,7 +502,7 @@ pub fn https_url(text: &str) -> Result<String, &'static str> {
 }
 
 /// Returns a string in an object, or the empty string.
-pub fn text<'a>(object: &'a Value, pointer: &str) -> &'a str {
+pub(crate) fn text<'a>(object: &'a Value, pointer: &str) -> &'a str {
     object
         .pointer(pointer)
         .and_then(Value::as_str)
@@ -510,7 +510,7 @@ pub fn text<'a>(object: &'a Value, pointer: &str) -> &'a str {
 }
 
 /// Returns a condition of an object, or null.
-pub fn condition<'a>(object: &'a Value, type_: &str) -> &'a Value {
+pub(crate) fn condition<'a>(object: &'a Value, type_: &str) -> &'a Value {
     let mut conditions = object["status"]["conditions"]
         .as_array()
         .into_iter()

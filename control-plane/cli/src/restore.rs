@@ -114,7 +114,7 @@ impl Access {
 }
 
 /// Restores a backup into an empty data directory, and returns the text for standard output.
-pub async fn run(flags: &RestoreFlags) -> Result<String, RestoreError> {
+pub(crate) async fn run(flags: &RestoreFlags) -> Result<String, RestoreError> {
     let replaced = match &flags.replaces {
         Some(dir) if !Store::exists(dir) => return Err(RestoreError::NoStore(dir.clone())),
         Some(dir) => Some(Access::read(dir).await.map_err(RestoreError::Replaced)?),

@@ -57,7 +57,7 @@ fn read_certificate(path: &Path) -> Result<String, PkiError> {
 }
 
 /// Revokes a credential, and returns the text for standard output.
-pub async fn run(flags: &RevokeFlags) -> Result<String, RevokeError> {
+pub(crate) async fn run(flags: &RevokeFlags) -> Result<String, RevokeError> {
     let request = match (&flags.certificate, &flags.cluster) {
         (Some(path), _) => RevokeRequest::Certificate(read_certificate(path)?),
         (None, Some(cluster)) => RevokeRequest::Cluster(cluster.clone()),

@@ -215,7 +215,7 @@ fn shortfall(status: &PlacementSimulationStatus) -> (String, Vec<String>) {
 }
 
 /// Prints a line for each loss. Returns the summary, which is an error if the fleet does not survive one.
-pub async fn run(flags: &SurvivabilityFlags) -> Result<String, Box<dyn Error>> {
+pub(crate) async fn run(flags: &SurvivabilityFlags) -> Result<String, Box<dyn Error>> {
     let client = flags.data.open().await?;
     let mut domains = domains(&client).await?;
     domains.retain(|(level, _)| flags.lose.contains(level));

@@ -7,6 +7,7 @@ use std::{
 };
 
 use regex::{Captures, Regex};
+use tabwriter::TabWriter;
 
 /// The most lines that are printed without a pager.
 const SCREEN_LINES: usize = 50;
@@ -31,8 +32,28 @@ pub(crate) fn plain(text: &str) -> String {
     escape(&text.replace(char::is_control, " "))
 }
 
+/// Returns the lines of a table, whose columns are as wide as their widest cell.
+pub(crate) fn table<const N: usize>(
+    titles: [&str; N],
+    rows: impl Iterator<Item = [String; N]>,
+) -> Vec<String> {
+    let mut text = titles.join("\t");
+    for row in rows {
+        text.push('\n');
+        text.push_str(&row.map(|cell| plain(&cell)).join("\t"));
+    }
+    let mut writer = TabWriter::new(Vec::new()).minwidth(0).padding(3);
+    // Writing to memory cannot fail.
+    let _ = writer.write_all(text.as_bytes());
+    let aligned = writer.into_inner().unwrap_or_default();
+    String::from_utf8_lossy(&aligned)
+        .lines()
+        .map(|line| line.trim_end().to_owned())
+        .collect()
+}
+
 /// Writes a text and a line break. A reader that has ended, as `head` does, is no error.
-pub fn write(text: &str) -> io::Result<()> {
+pub(crate) fn write(text: &str) -> io::Result<()> {
     match writeln!(io::stdout(), "{text}") {
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
         result => result,

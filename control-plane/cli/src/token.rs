@@ -137,7 +137,7 @@ pub enum TokenCommandError {
 }
 
 /// Runs a `token` subcommand, and returns the text for standard output.
-pub async fn run(command: &TokenCommand) -> Result<String, TokenCommandError> {
+pub(crate) async fn run(command: &TokenCommand) -> Result<String, TokenCommandError> {
     match &command.command {
         TokenAction::Create(flags) => create(flags).await,
         TokenAction::List(data) => list(data).await,
@@ -206,14 +206,10 @@ async fn create(flags: &CreateFlags) -> Result<String, TokenCommandError> {
             "the agent will dial {}, which inside its pod is the pod itself. Start the control plane with --advertise NAME[:PORT], \
              an address that the member can reach, and create the manifest again.", joining.server));
     }
-    if narrowing.is_unelected {
-        warnings.push("this manifest has one replica, because the present agent takes no part in an election and must not run twice. \
-            Once the new agent runs, create and apply the manifest again to add its standby.".to_owned());
-    }
     if narrowing.keeps_roles {
         warnings.push(format!(
             "this manifest leaves out the roles evenkeel-agent-deliver and evenkeel-agent-proxy, because those of {} were narrowed or its \
-             agent is too old to tell. For the default roles, or for a member that has none, pass --reset-roles.", flags.cluster_name.as_deref().unwrap_or_default()));
+             agent does not say. For the default roles, or for a member that has none, pass --reset-roles.", flags.cluster_name.as_deref().unwrap_or_default()));
     }
     if !flags.manifest {
         return Ok(joining.command()
@@ -259,11 +255,7 @@ async fn narrowing(
             Narrowing::record_name(name)
         );
         narrowing = match client.find(&format!("{CLUSTERS}/{name}")).await? {
-            Some(cluster) if cluster["spec"]["id"].is_string() => Narrowing {
-                is_unelected: cluster["metadata"]["annotations"]["agent.evenkeel.io/leader"]
-                    .is_null(),
-                ..Narrowing::of_cluster(&cluster)
-            },
+            Some(cluster) if cluster["spec"]["id"].is_string() => Narrowing::of_cluster(&cluster),
             _ => client
                 .find(&record)
                 .await?
@@ -279,10 +271,7 @@ async fn list(data: &Connection) -> Result<String, TokenCommandError> {
     let secrets = client
         .call(Method::GET, token::SECRETS_PATH, None, REQUEST_TIMEOUT)
         .await?;
-    let mut text = format!(
-        "{:<8} {:<24} {:<22} DESCRIPTION",
-        "ID", "CLUSTER", "EXPIRES"
-    );
+    let mut rows = Vec::new();
     for (record, secret) in token::tokens_in_list(&secrets) {
         let expires = record.expiration.map_or_else(
             || "never".to_owned(),
@@ -292,14 +281,15 @@ async fn list(data: &Connection) -> Result<String, TokenCommandError> {
             .and_then(|token| Some(token.max?.saturating_sub(token.uses.len())));
         let unbound = left.map_or_else(|| "<any new>".to_owned(), |left| format!("<{left} more>"));
         let cluster = token::bound_cluster(&record).unwrap_or(&unbound);
-        // Writing to a String does not fail.
-        let _ = write!(
-            text,
-            "\n{:<8} {cluster:<24} {expires:<22} {}",
-            record.id, record.description
-        );
+        rows.push([
+            record.id.clone(),
+            cluster.to_owned(),
+            expires,
+            record.description.clone(),
+        ]);
     }
-    Ok(text)
+    let titles = ["ID", "CLUSTER", "EXPIRES", "DESCRIPTION"];
+    Ok(crate::terminal::table(titles, rows.into_iter()).join("\n"))
 }
 
 async fn delete(flags: &DeleteFlags) -> Result<String, TokenCommandError> {

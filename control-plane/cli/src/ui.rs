@@ -36,7 +36,7 @@ pub struct UiFlags {
     pub server: Option<String>,
 }
 
-pub async fn run(flags: &UiFlags) -> Result<String, Box<dyn Error>> {
+pub(crate) async fn run(flags: &UiFlags) -> Result<String, Box<dyn Error>> {
     let client = flags.data.open().await?;
     let info = ClusterInfo::read(&client.get(CLUSTER_INFO).await?)?;
     let order = json!(LinkOrder {

@@ -83,7 +83,7 @@ async fn warnings(client: &AdminClient, cluster: &Value) -> Result<i64, Box<dyn 
         .sum())
 }
 
-pub async fn run(flags: &UnjoinFlags) -> Result<String, Box<dyn Error>> {
+pub(crate) async fn run(flags: &UnjoinFlags) -> Result<String, Box<dyn Error>> {
     let (client, name) = (flags.target.data.open().await?, &flags.target.cluster);
     let path = format!("{CLUSTERS}/{name}");
     let by_hand = format!(

@@ -1,4 +1,4 @@
-//! What the other crates of the control plane share. The crate is internal.
+//! What the other crates of the control plane share.
 //!
 //! - [`cache`]: the in-memory caches of clusters and their topology
 //! - [`clock`]: the wall clock and the monotonic clock
@@ -6,7 +6,7 @@
 //! - [`kinds`], [`maintenance`], [`status_update`]: helpers of the controllers
 //! - [`admin_route`], [`permission`]: the routes of administrative commands, and checks of a user's permissions
 
-#![doc(hidden)]
+#![warn(unreachable_pub)]
 
 pub mod admin_route;
 pub mod cache;

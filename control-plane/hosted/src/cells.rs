@@ -83,8 +83,7 @@ const fn pool_pointers(provider: Provider) -> PoolPointers {
     }
 }
 
-/// Returns the key of the node label that holds the name of a node's pool. It is internal.
-#[doc(hidden)]
+/// Returns the key of the node label that holds the name of a node's pool.
 pub const fn pool_label(provider: Provider) -> &'static str {
     pool_pointers(provider).pool_label
 }

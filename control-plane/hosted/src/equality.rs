@@ -6,7 +6,7 @@ use evenkeel_shared::hosted::table::{Field, Form, Use};
 use serde_json::Value;
 
 /// Returns whether two optional values of a field are semantically equal. Null equals absent, but an empty value does not.
-pub fn values_equal(field: &Field, a: Option<&Value>, b: Option<&Value>) -> bool {
+pub(crate) fn values_equal(field: &Field, a: Option<&Value>, b: Option<&Value>) -> bool {
     match (non_null(a), non_null(b)) {
         (a, b) if a == b => true,
         (Some(a), Some(b)) if field.version => versions_match(a, b),
@@ -17,13 +17,13 @@ pub fn values_equal(field: &Field, a: Option<&Value>, b: Option<&Value>) -> bool
 }
 
 /// Returns the value unless it is absent or null.
-pub fn non_null(value: Option<&Value>) -> Option<&Value> {
+pub(crate) fn non_null(value: Option<&Value>) -> Option<&Value> {
     value.filter(|value| !value.is_null())
 }
 
 /// Returns whether a value leaves the choice to the cloud: it is empty or 0, and the field is either create-only or always has a
 /// value in the cloud. Configs migrated from Rancher have many such values.
-pub fn defers_to_cloud(field: &Field, value: &Value) -> bool {
+pub(crate) fn defers_to_cloud(field: &Field, value: &Value) -> bool {
     let is_empty = match value {
         Value::String(text) => text.is_empty(),
         Value::Array(items) => items.is_empty(),
@@ -98,7 +98,7 @@ fn versions_match(a: &Value, b: &Value) -> bool {
 }
 
 /// Returns whether version `a` is older than `b`. Non-numeric components count as 0.
-pub fn is_older(a: &str, b: &str) -> bool {
+pub(crate) fn is_older(a: &str, b: &str) -> bool {
     version_components(a) < version_components(b)
 }
 
@@ -111,7 +111,7 @@ fn version_components(version: &str) -> Vec<u64> {
 }
 
 /// Returns the minor version, if there is one.
-pub fn minor_version(version: &str) -> Option<u64> {
+pub(crate) fn minor_version(version: &str) -> Option<u64> {
     version
         .trim_start_matches('v')
         .split('.')

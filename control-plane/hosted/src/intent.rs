@@ -10,8 +10,8 @@ use std::{
 };
 
 use evenkeel_shared::hosted::{
-    Provider,
-    intent::{CONFIRM, HeldOperation, IntentStatus, StaleValue},
+    HostedClusterStatus, Provider,
+    intent::{CONFIRM, HeldOperation, StaleValue},
 };
 use evenkeel_shared::upgrade::{EDIT_ANNOTATION, SpecEdit};
 use serde_json::Value;
@@ -33,8 +33,6 @@ pub(crate) const RESTORED: &str = "it comes from a restored backup";
 const AUTOSCALED: &str = "Autoscaled";
 /// The path of a held operation that concerns no field.
 pub(crate) const WHOLE_CLUSTER: &str = "cluster";
-/// A cause that 0.2.0 stored during an adoption.
-const ADOPTING: &str = "Adopting";
 /// The number of stale values of one leaf. An autoscaler adds one at every refresh.
 const MAX_PER_LEAF: usize = 8;
 /// The annotation in which a client-side apply keeps its file.
@@ -88,10 +86,10 @@ fn pool_of(provider: Provider, path: &str) -> Option<&str> {
 
 /// Returns whether a cause concerns the spec's current value, and so ends when that changes.
 fn is_about_spec(cause: &str) -> bool {
-    [IMPORT, RESTORE, AUTOSCALED, ADOPTING].contains(&cause)
+    [IMPORT, RESTORE, AUTOSCALED].contains(&cause)
 }
 
-fn record(status: &mut IntentStatus, path: &str, value: Option<&Value>, cause: &str) {
+fn record(status: &mut HostedClusterStatus, path: &str, value: Option<&Value>, cause: &str) {
     let values = &mut status.stale_values;
     let known: Vec<_> = (0..values.len())
         .filter(|i| values[*i].path == path)
@@ -147,7 +145,7 @@ impl Situation<'_> {
     }
 
     /// Updates the stale values with the outcome of a merge.
-    pub fn remember(&self, status: &mut IntentStatus, outcome: &MergeOutcome) {
+    pub(crate) fn remember(&self, status: &mut HostedClusterStatus, outcome: &MergeOutcome) {
         let file: Value = serde_json::from_str(self.annotation(LAST_APPLIED)).unwrap_or_default();
         let file = self.leaves(&file["spec"][self.provider.config_field()]);
         let (desired, upstream, base) = (
@@ -217,9 +215,9 @@ impl Situation<'_> {
 
     /// Takes the held changes out of `outcome`, and lists them in `status`. A confirmed one whose path is `released` stays
     /// confirmed. `token` makes the IDs of new ones unique.
-    pub fn hold(
+    pub(crate) fn hold(
         &self,
-        status: &mut IntentStatus,
+        status: &mut HostedClusterStatus,
         outcome: &mut MergeOutcome,
         released: &[String],
         token: &str,
@@ -293,7 +291,7 @@ impl Situation<'_> {
 
 /// Returns why an effect needs a confirmation, if it does.
 fn hold_reason(
-    status: &mut IntentStatus,
+    status: &mut HostedClusterStatus,
     effect: &Effect,
     [desired, upstream, base]: &[Leaves; 3],
 ) -> Option<&'static str> {

@@ -3,13 +3,13 @@
 //! [`merge`] (a three-way merge) and [`plan`] are pure, and produce [`change`]s and [`operation`]s. [`provider`] is the
 //! interface to a cloud, and [`reconcile`] runs one reconcile of one cluster. [`risk`] classifies operations, and `intent` holds
 //! the harmful ones that no edit asked for.
-#![deny(missing_docs)]
+
+#![warn(unreachable_pub)]
 
 mod capacity;
 pub mod cells;
 pub mod change;
-mod compat;
-pub mod equality;
+mod equality;
 mod intent;
 pub mod merge;
 pub mod operation;
@@ -17,7 +17,4 @@ pub mod plan;
 pub mod provider;
 pub mod reconcile;
 pub mod risk;
-#[doc(hidden)]
 pub mod versions;
-
-pub use crate::compat::root::*;

@@ -5,10 +5,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::change::Change;
-pub use crate::compat::operation::*;
 
 /// The hours after which the slowest operations, and operations that Evenkeel did not start, are reported as overdue.
-pub const MAX_OVERDUE_HOURS: i64 = 24;
+pub(crate) const MAX_OVERDUE_HOURS: i64 = 24;
 
 /// One change to a cluster in its cloud. A provider may need several requests for it, but they form one long-running
 /// operation that [`crate::provider::Cloud::poll`] tracks.
@@ -92,7 +91,7 @@ impl Operation {
     }
 
     /// Returns the hours after which the operation is reported as overdue. Clouds normally need a fraction of that.
-    pub fn patience(&self) -> i64 {
+    pub(crate) fn patience(&self) -> i64 {
         match self {
             // Nodes are replaced one at a time, and each may take an hour to drain.
             Self::UpdatePool { call, .. }

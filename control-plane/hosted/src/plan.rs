@@ -10,8 +10,7 @@ use crate::{
     versions::{pool_violation, pools_match_control_plane, skew_violation},
 };
 
-/// Returns the name of the field that holds a node pool's Kubernetes version. It is internal.
-#[doc(hidden)]
+/// Returns the name of the field that holds a node pool's Kubernetes version.
 pub const fn pool_version_field(provider: Provider) -> &'static str {
     match provider {
         Provider::Aks => "orchestratorVersion",

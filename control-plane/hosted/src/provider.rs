@@ -19,7 +19,6 @@ use evenkeel_shared::hosted::Provider;
 use futures::future::BoxFuture;
 use serde_json::Value;
 
-pub use crate::compat::provider::*;
 use crate::operation::Operation;
 
 /// The config and credential of one cluster, from which [`Clouds::connect`] builds a client.
@@ -86,27 +85,23 @@ pub trait Cloud: Send + Sync {
         Box::pin(std::future::ready(Ok(Vec::new())))
     }
 
-    /// Deletes what was created for a cluster outside it, once the cluster is gone. A failure is only logged. It is internal.
-    #[doc(hidden)]
+    /// Deletes what was created for a cluster outside it, once the cluster is gone. A failure is only logged.
     fn clean_up(&self) -> BoxFuture<'_, ()> {
         Box::pin(std::future::ready(()))
     }
 
-    /// Returns what the cloud says about upgrades of the cluster. It is internal.
-    #[doc(hidden)]
+    /// Returns what the cloud says about upgrades of the cluster.
     fn upgrade_readiness(&self) -> BoxFuture<'_, Result<UpgradeReadiness, CloudError>> {
         Box::pin(std::future::ready(Ok(UpgradeReadiness::default())))
     }
 
     /// Returns the version that a pool runs, or the control plane if the name is empty, where [`Observation::upstream`] has only the
-    /// requested one. It is internal.
-    #[doc(hidden)]
+    /// requested one.
     fn running_version(&self, _seen: &Observation, _pool: &str) -> Option<String> {
         None
     }
 
-    /// Like [`Self::start`], for an upgrade whose findings a user has confirmed. It is internal.
-    #[doc(hidden)]
+    /// Like [`Self::start`], for an upgrade whose findings a user has confirmed.
     fn start_despite_findings<'a>(
         &'a self,
         operation: &'a Operation,
@@ -151,8 +146,7 @@ pub struct Observation {
     pub pool_zones: BTreeMap<String, Vec<String>>,
 }
 
-/// What a cloud says about upgrades of a cluster. It is internal.
-#[doc(hidden)]
+/// What a cloud says about upgrades of a cluster.
 #[derive(Clone, Debug, Default)]
 pub struct UpgradeReadiness {
     /// The minor versions that the cloud offers the cluster.
@@ -162,8 +156,7 @@ pub struct UpgradeReadiness {
     pub findings: Vec<Finding>,
 }
 
-/// A cloud's objection to an upgrade. It is internal.
-#[doc(hidden)]
+/// A cloud's objection to an upgrade.
 #[derive(Clone, Debug, Default)]
 pub struct Finding {
     pub name: String,
@@ -210,7 +203,7 @@ impl Activity {
     }
 
     /// Returns whether the cluster is stopped. It can then only be started or deleted.
-    pub fn is_stopped(&self) -> bool {
+    pub(crate) fn is_stopped(&self) -> bool {
         matches!(self, Self::Busy(what) if what == Self::STOPPED)
     }
 }

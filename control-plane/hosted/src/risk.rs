@@ -213,7 +213,7 @@ pub(crate) fn leaves(provider: Provider, config: &Value) -> BTreeMap<String, Val
 }
 
 /// Returns the notable consequences of running an operation on a cluster whose config is `upstream`.
-pub fn effects(provider: Provider, upstream: &Value, operation: &Operation) -> Vec<Effect> {
+pub(crate) fn effects(provider: Provider, upstream: &Value, operation: &Operation) -> Vec<Effect> {
     let effect = |risk, path: &str, what: String| Effect {
         risk,
         path: path.to_owned(),

@@ -1,4 +1,4 @@
-//! The clouds' rules for Kubernetes versions, which the sync and FleetUpgrades share. The module is internal.
+//! The clouds' rules for Kubernetes versions, which the sync and FleetUpgrades share.
 
 use evenkeel_shared::hosted::{Provider, safety::UnfinishedPart};
 use serde_json::Value;

@@ -142,15 +142,20 @@ fn table(d: &Side, u: &Side, b: &Side, absence: bool, policy: &ConflictPolicy) -
 }
 
 fn run(desired: &Value, upstream: &Value, synced: &Value, policy: &ConflictPolicy) -> MergeOutcome {
-    merge(&MergeInput {
-        provider: Provider::Eks,
-        desired,
-        upstream,
-        synced,
-        policy,
-        allow_last_pool: false,
-        is_current: true,
-    })
+    merge(
+        &MergeInput {
+            provider: Provider::Eks,
+            desired,
+            upstream,
+            synced,
+            policy,
+            allow_last_pool: false,
+            is_current: true,
+        },
+        None,
+        &[],
+        &[],
+    )
 }
 
 #[test]
@@ -289,15 +294,20 @@ fn enabling_autoscaling_is_pushed() {
         let wanted = json!({on: true, least: 1, most: 3});
         let off = pools(json!({on: false}));
         let read = |desired: &Value, upstream: &Value, synced: &Value| {
-            merge(&MergeInput {
-                provider,
-                desired,
-                upstream,
-                synced,
-                policy: &ConflictPolicy::Hold,
-                allow_last_pool: false,
-                is_current: true,
-            })
+            merge(
+                &MergeInput {
+                    provider,
+                    desired,
+                    upstream,
+                    synced,
+                    policy: &ConflictPolicy::Hold,
+                    allow_last_pool: false,
+                    is_current: true,
+                },
+                None,
+                &[],
+                &[],
+            )
         };
         for synced in [&off, &json!(null)] {
             let got = read(&pools(wanted.clone()), &off, synced);
@@ -334,15 +344,20 @@ fn empty_create_only_fields_do_not_conflict() {
     let cloud = json!({"ipAllocationPolicy": {"clusterIpv4CidrBlock": "10.4.0.0/14", "useIpAliases": true},
         "nodePools": [{"name": "p", "config": {"serviceAccount": "default", "oauthScopes": ["s"]}}, {"name": "q"}]});
     let read = |desired: &Value, upstream: &Value, synced: &Value| {
-        merge(&MergeInput {
-            provider: Provider::Gke,
-            desired,
-            upstream,
-            synced,
-            policy: &ConflictPolicy::Hold,
-            allow_last_pool: false,
-            is_current: true,
-        })
+        merge(
+            &MergeInput {
+                provider: Provider::Gke,
+                desired,
+                upstream,
+                synced,
+                policy: &ConflictPolicy::Hold,
+                allow_last_pool: false,
+                is_current: true,
+            },
+            None,
+            &[],
+            &[],
+        )
     };
     let got = read(&config, &cloud, &json!({}));
     assert!(
@@ -402,15 +417,20 @@ fn an_empty_value_can_select_the_cloud_default() {
     let mut edited = empty.clone();
     edited["loggingService"] = json!("none");
     for (desired, pushes) in [(&empty, 0), (&edited, 1)] {
-        let got = merge(&MergeInput {
-            provider: Provider::Gke,
-            desired,
-            upstream: &cloud,
-            synced: &empty,
-            policy: &ConflictPolicy::Hold,
-            allow_last_pool: false,
-            is_current: true,
-        });
+        let got = merge(
+            &MergeInput {
+                provider: Provider::Gke,
+                desired,
+                upstream: &cloud,
+                synced: &empty,
+                policy: &ConflictPolicy::Hold,
+                allow_last_pool: false,
+                is_current: true,
+            },
+            None,
+            &[],
+            &[],
+        );
         assert!(got.conflicts.is_empty(), "{:?}", got.conflicts);
         assert_eq!(got.pushes.len(), pushes, "{:?}", got.pushes);
         assert_eq!(got.config, *desired, "the config is unchanged");
@@ -423,15 +443,20 @@ fn an_empty_value_can_select_the_cloud_default() {
 fn a_stale_read_does_not_advance_the_base() {
     let tags = |tags: Value| json!({"tags": tags});
     let read = |upstream: &Value, synced: &Value, is_current: bool| {
-        merge(&MergeInput {
-            provider: Provider::Eks,
-            desired: &tags(json!({})),
-            upstream,
-            synced,
-            policy: &ConflictPolicy::Hold,
-            allow_last_pool: false,
-            is_current,
-        })
+        merge(
+            &MergeInput {
+                provider: Provider::Eks,
+                desired: &tags(json!({})),
+                upstream,
+                synced,
+                policy: &ConflictPolicy::Hold,
+                allow_last_pool: false,
+                is_current,
+            },
+            None,
+            &[],
+            &[],
+        )
     };
     let before = tags(json!({"a": "0"}));
     let got = read(&tags(json!({})), &before, false);
@@ -560,15 +585,20 @@ fn merge_special_cases() {
 fn cloud_managed_fields_are_never_pushed() {
     let pool = |count: i64, on: bool| json!({"nodePools": [{"name": "p", "count": count, "enableAutoScaling": on}]});
     let aks = |d: &Value, u: &Value, b: &Value| {
-        merge(&MergeInput {
-            provider: Provider::Aks,
-            desired: d,
-            upstream: u,
-            synced: b,
-            policy: &ConflictPolicy::PreferDesired,
-            allow_last_pool: false,
-            is_current: true,
-        })
+        merge(
+            &MergeInput {
+                provider: Provider::Aks,
+                desired: d,
+                upstream: u,
+                synced: b,
+                policy: &ConflictPolicy::PreferDesired,
+                allow_last_pool: false,
+                is_current: true,
+            },
+            None,
+            &[],
+            &[],
+        )
     };
     let got = aks(&pool(3, true), &pool(7, true), &pool(3, true));
     assert_eq!(got.config, pool(7, true), "the autoscaler's count is shown");
@@ -604,15 +634,20 @@ fn cloud_managed_fields_are_never_pushed() {
             pools["nodePools"].as_array_mut().unwrap().push(other);
             pools
         };
-        let got = merge(&MergeInput {
-            provider: Provider::Aks,
-            desired: &json!({"nodePools": [{"name": "other"}]}),
-            upstream: &with(7),
-            synced: &with(3),
-            policy: &ConflictPolicy::Hold,
-            allow_last_pool: false,
-            is_current: true,
-        });
+        let got = merge(
+            &MergeInput {
+                provider: Provider::Aks,
+                desired: &json!({"nodePools": [{"name": "other"}]}),
+                upstream: &with(7),
+                synced: &with(3),
+                policy: &ConflictPolicy::Hold,
+                allow_last_pool: false,
+                is_current: true,
+            },
+            None,
+            &[],
+            &[],
+        );
         let held = got.conflicts.iter().map(|conflict| conflict.path.as_str());
         assert_eq!(held.collect::<Vec<_>>(), want, "scales itself: {scales}");
         assert_eq!(got.delete.len(), usize::from(scales));

@@ -11,7 +11,7 @@ use crate::json::{as_str, list};
 
 /// The path of a field in an object, as a linked list that borrows its parent.
 #[derive(Clone, Copy, Debug)]
-pub enum FieldPath<'a> {
+pub(crate) enum FieldPath<'a> {
     /// The start of a path: a top-level field or a dotted path.
     Root(&'a str),
     /// `.name`; the name may be a dotted path.
@@ -24,17 +24,17 @@ pub enum FieldPath<'a> {
 
 impl FieldPath<'_> {
     /// Returns the path of a child field.
-    pub const fn field<'b>(&'b self, name: &'b str) -> FieldPath<'b> {
+    pub(crate) const fn field<'b>(&'b self, name: &'b str) -> FieldPath<'b> {
         FieldPath::Field(self, name)
     }
 
     /// Returns the path of a list element.
-    pub const fn index(&self, index: usize) -> FieldPath<'_> {
+    pub(crate) const fn index(&self, index: usize) -> FieldPath<'_> {
         FieldPath::Index(self, index)
     }
 
     /// Returns the path of a map entry.
-    pub const fn key<'b>(&'b self, key: &'b str) -> FieldPath<'b> {
+    pub(crate) const fn key<'b>(&'b self, key: &'b str) -> FieldPath<'b> {
         FieldPath::Key(self, key)
     }
 }
@@ -51,7 +51,11 @@ impl fmt::Display for FieldPath<'_> {
 }
 
 /// Calls `check` with each element of a list and its path.
-pub fn each<'v>(of: &'v Value, at: FieldPath<'_>, mut check: impl FnMut(&'v Value, FieldPath<'_>)) {
+pub(crate) fn each<'v>(
+    of: &'v Value,
+    at: FieldPath<'_>,
+    mut check: impl FnMut(&'v Value, FieldPath<'_>),
+) {
     for (index, item) in list(of).iter().enumerate() {
         check(item, at.index(index));
     }
@@ -59,7 +63,7 @@ pub fn each<'v>(of: &'v Value, at: FieldPath<'_>, mut check: impl FnMut(&'v Valu
 
 /// A list of field errors, worded as kube-apiserver words them.
 #[derive(Debug, Default)]
-pub struct FieldErrors {
+pub(crate) struct FieldErrors {
     /// Capped at the size that a Status reports, because some checks produce output that is quadratic in the input.
     errors: Vec<FieldError>,
     bytes: usize,
@@ -76,26 +80,26 @@ impl FieldErrors {
     }
 
     /// Returns the retained errors.
-    pub fn into_vec(self) -> Vec<FieldError> {
+    pub(crate) fn into_vec(self) -> Vec<FieldError> {
         self.errors
     }
 
     /// Returns the number of errors so far, including those over the cap.
-    pub fn count(&self) -> usize {
+    pub(crate) fn count(&self) -> usize {
         self.count
     }
 
-    pub fn required(&mut self, at: FieldPath<'_>, why: &str) {
+    pub(crate) fn required(&mut self, at: FieldPath<'_>, why: &str) {
         self.push(FieldError::required(at.to_string(), why));
     }
 
-    pub fn invalid(&mut self, at: FieldPath<'_>, value: impl Into<Value>, why: &str) {
+    pub(crate) fn invalid(&mut self, at: FieldPath<'_>, value: impl Into<Value>, why: &str) {
         let error = FieldError::invalid(at.to_string(), &value.into(), why);
         self.push(error);
     }
 
     /// Adds an Invalid error that prints `shown` instead of the value's JSON.
-    pub fn invalid_as(&mut self, at: FieldPath<'_>, shown: &str, why: &str) {
+    pub(crate) fn invalid_as(&mut self, at: FieldPath<'_>, shown: &str, why: &str) {
         let mut error = FieldError::invalid(at.to_string(), &Value::Null, why);
         error.message = format!("Invalid value: {shown}");
         if !why.is_empty() {
@@ -105,57 +109,62 @@ impl FieldErrors {
     }
 
     /// Adds an Invalid error that omits the value.
-    pub fn invalid_omitted(&mut self, at: FieldPath<'_>, why: &str) {
+    pub(crate) fn invalid_omitted(&mut self, at: FieldPath<'_>, why: &str) {
         let mut error = FieldError::invalid(at.to_string(), &Value::Null, why);
         error.message = format!("Invalid value: {why}");
         self.push(error);
     }
 
-    pub fn not_supported(&mut self, at: FieldPath<'_>, value: impl Into<Value>, known: &[&str]) {
+    pub(crate) fn not_supported(
+        &mut self,
+        at: FieldPath<'_>,
+        value: impl Into<Value>,
+        known: &[&str],
+    ) {
         let error = FieldError::not_supported(at.to_string(), &value.into(), known);
         self.push(error);
     }
 
     /// Adds an Unsupported error that prints `shown` verbatim as the value.
-    pub fn not_supported_as(&mut self, at: FieldPath<'_>, shown: &str, known: &[&str]) {
+    pub(crate) fn not_supported_as(&mut self, at: FieldPath<'_>, shown: &str, known: &[&str]) {
         let mut error = FieldError::not_supported(at.to_string(), &Value::Null, known);
         error.message = error.message.replacen("null", shown, 1);
         self.push(error);
     }
 
-    pub fn forbidden(&mut self, at: FieldPath<'_>, why: &str) {
+    pub(crate) fn forbidden(&mut self, at: FieldPath<'_>, why: &str) {
         self.push(FieldError::forbidden(at.to_string(), why));
     }
 
-    pub fn duplicate(&mut self, at: FieldPath<'_>, value: impl Into<Value>) {
+    pub(crate) fn duplicate(&mut self, at: FieldPath<'_>, value: impl Into<Value>) {
         let error = FieldError::duplicate(at.to_string(), &value.into());
         self.push(error);
     }
 
     /// Adds a Duplicate error that prints `shown` verbatim as the value.
-    pub fn duplicate_as(&mut self, at: FieldPath<'_>, shown: &str) {
+    pub(crate) fn duplicate_as(&mut self, at: FieldPath<'_>, shown: &str) {
         let mut error = FieldError::duplicate(at.to_string(), &Value::Null);
         error.message = format!("Duplicate value: {shown}");
         self.push(error);
     }
 
-    pub fn not_found(&mut self, at: FieldPath<'_>, value: impl Into<Value>) {
+    pub(crate) fn not_found(&mut self, at: FieldPath<'_>, value: impl Into<Value>) {
         let error = FieldError::not_found(at.to_string(), &value.into());
         self.push(error);
     }
 
     /// Adds a NotFound error with a detail message.
-    pub fn not_found_as(&mut self, at: FieldPath<'_>, value: impl Into<Value>, why: &str) {
+    pub(crate) fn not_found_as(&mut self, at: FieldPath<'_>, value: impl Into<Value>, why: &str) {
         let mut error = FieldError::not_found(at.to_string(), &value.into());
         error.message = format!("{}: {why}", error.message);
         self.push(error);
     }
 
-    pub fn too_long(&mut self, at: FieldPath<'_>, max: usize) {
+    pub(crate) fn too_long(&mut self, at: FieldPath<'_>, max: usize) {
         self.push(FieldError::too_long(at.to_string(), max));
     }
 
-    pub fn too_many(&mut self, at: FieldPath<'_>, count: usize, max: usize) {
+    pub(crate) fn too_many(&mut self, at: FieldPath<'_>, count: usize, max: usize) {
         let error = FieldError::too_many(at.to_string(), count, max);
         self.push(error);
     }
@@ -164,26 +173,26 @@ impl FieldErrors {
 /// Checks that many fields share.
 impl FieldErrors {
     /// Adds one Invalid error for each message of a name validator.
-    pub fn invalid_each(&mut self, at: FieldPath<'_>, text: &str, messages: Vec<String>) {
+    pub(crate) fn invalid_each(&mut self, at: FieldPath<'_>, text: &str, messages: Vec<String>) {
         for why in messages {
             self.invalid(at, text, &why);
         }
     }
 
-    pub fn subdomain(&mut self, at: FieldPath<'_>, name: &str) {
+    pub(crate) fn subdomain(&mut self, at: FieldPath<'_>, name: &str) {
         self.invalid_each(at, name, names::subdomain(name));
     }
 
-    pub fn dns_label(&mut self, at: FieldPath<'_>, name: &str) {
+    pub(crate) fn dns_label(&mut self, at: FieldPath<'_>, name: &str) {
         self.invalid_each(at, name, names::dns_label(name));
     }
 
-    pub fn qualified_name(&mut self, at: FieldPath<'_>, name: &str) {
+    pub(crate) fn qualified_name(&mut self, at: FieldPath<'_>, name: &str) {
         self.invalid_each(at, name, names::qualified_name(name));
     }
 
     /// Requires each of `fields` to be a non-empty string or list.
-    pub fn require_fields(&mut self, object: &Value, at: FieldPath<'_>, fields: &[&str]) {
+    pub(crate) fn require_fields(&mut self, object: &Value, at: FieldPath<'_>, fields: &[&str]) {
         for field in fields {
             let value = &object[*field];
             if as_str(value).is_empty() && list(value).is_empty() {
@@ -193,7 +202,7 @@ impl FieldErrors {
     }
 
     /// Rejects a negative number. An absent value passes.
-    pub fn not_negative(&mut self, at: FieldPath<'_>, value: &Value) {
+    pub(crate) fn not_negative(&mut self, at: FieldPath<'_>, value: &Value) {
         if value.as_i64().is_some_and(|value| value < 0) {
             let why = "must be greater than or equal to 0";
             self.invalid(at, value.clone(), why);
@@ -201,21 +210,21 @@ impl FieldErrors {
     }
 
     /// Rejects a negative number in any of `fields`.
-    pub fn none_negative(&mut self, object: &Value, at: FieldPath<'_>, fields: &[&str]) {
+    pub(crate) fn none_negative(&mut self, object: &Value, at: FieldPath<'_>, fields: &[&str]) {
         for field in fields {
             self.not_negative(at.field(field), &object[*field]);
         }
     }
 
     /// Rejects a string that is not in `known`. An absent value passes.
-    pub fn one_of(&mut self, at: FieldPath<'_>, value: &Value, known: &[&str]) {
+    pub(crate) fn one_of(&mut self, at: FieldPath<'_>, value: &Value, known: &[&str]) {
         if value.as_str().is_some_and(|word| !known.contains(&word)) {
             self.not_supported(at, value.clone(), known);
         }
     }
 
     /// Requires a string that is in `known`.
-    pub fn required_one_of(&mut self, at: FieldPath<'_>, value: &Value, known: &[&str]) {
+    pub(crate) fn required_one_of(&mut self, at: FieldPath<'_>, value: &Value, known: &[&str]) {
         if as_str(value).is_empty() {
             self.required(at, "");
         } else {
@@ -224,7 +233,7 @@ impl FieldErrors {
     }
 
     /// Rejects a number outside the inclusive range. An absent value passes.
-    pub fn in_range(&mut self, at: FieldPath<'_>, value: &Value, min: i64, max: i64) {
+    pub(crate) fn in_range(&mut self, at: FieldPath<'_>, value: &Value, min: i64, max: i64) {
         if let Some(number) = value.as_i64()
             && !(min..=max).contains(&number)
         {
@@ -234,19 +243,19 @@ impl FieldErrors {
     }
 
     /// Validates a port number or name. An absent port counts as 0.
-    pub fn port(&mut self, at: FieldPath<'_>, port: &Value) {
+    pub(crate) fn port(&mut self, at: FieldPath<'_>, port: &Value) {
         match port.as_str() {
             Some(name) => self.port_name(at, name),
             None => self.in_range(at, &port.as_i64().unwrap_or_default().into(), 1, 65535),
         }
     }
 
-    pub fn port_name(&mut self, at: FieldPath<'_>, name: &str) {
+    pub(crate) fn port_name(&mut self, at: FieldPath<'_>, name: &str) {
         self.invalid_each(at, name, names::port_name(name));
     }
 
     /// Validates a domain-prefixed path such as `acme.io/foo`.
-    pub fn domain_path(&mut self, at: FieldPath<'_>, text: &str) {
+    pub(crate) fn domain_path(&mut self, at: FieldPath<'_>, text: &str) {
         if text.is_empty() {
             self.required(at, "");
             return;
@@ -270,7 +279,7 @@ impl FieldErrors {
     }
 
     /// Validates label keys and values. All errors are reported at the path of the map.
-    pub fn labels(&mut self, at: FieldPath<'_>, labels: &Value) {
+    pub(crate) fn labels(&mut self, at: FieldPath<'_>, labels: &Value) {
         for (key, value) in labels.as_object().into_iter().flatten() {
             let value = as_str(value);
             self.qualified_name(at, key);
@@ -279,7 +288,7 @@ impl FieldErrors {
     }
 
     /// Validates a label selector.
-    pub fn selector(&mut self, at: FieldPath<'_>, selector: &Value) {
+    pub(crate) fn selector(&mut self, at: FieldPath<'_>, selector: &Value) {
         self.labels(at.field("matchLabels"), &selector["matchLabels"]);
         let expressions = at.field("matchExpressions");
         each(&selector["matchExpressions"], expressions, |part, at| {

@@ -5,7 +5,7 @@ use serde::Deserialize as _;
 use serde_json::{Map, Value};
 
 /// Returns the value at a JSON pointer, or `null`.
-pub fn at<'a>(object: &'a Value, pointer: &str) -> &'a Value {
+pub(crate) fn at<'a>(object: &'a Value, pointer: &str) -> &'a Value {
     // `Value::pointer` copies each segment twice to unescape it, which few pointers need.
     let found = match pointer.strip_prefix('/') {
         Some(steps) if !steps.contains('~') => {
@@ -22,24 +22,24 @@ pub fn at<'a>(object: &'a Value, pointer: &str) -> &'a Value {
 }
 
 /// Returns a mutable reference to the value at a path of field names.
-pub fn nested_mut<'a>(object: &'a mut Value, fields: &[&str]) -> Option<&'a mut Value> {
+pub(crate) fn nested_mut<'a>(object: &'a mut Value, fields: &[&str]) -> Option<&'a mut Value> {
     fields
         .iter()
         .try_fold(object, |value, field| value.get_mut(field))
 }
 
 /// Returns the string at a pointer, or an empty string.
-pub fn text<'a>(object: &'a Value, pointer: &str) -> &'a str {
+pub(crate) fn text<'a>(object: &'a Value, pointer: &str) -> &'a str {
     at(object, pointer).as_str().unwrap_or_default()
 }
 
 /// Returns the integer at a pointer, or 0.
-pub fn number(object: &Value, pointer: &str) -> i64 {
+pub(crate) fn number(object: &Value, pointer: &str) -> i64 {
     at(object, pointer).as_i64().unwrap_or_default()
 }
 
 /// Returns the list at a pointer, or an empty list.
-pub fn items<'a>(object: &'a Value, pointer: &str) -> &'a [Value] {
+pub(crate) fn items<'a>(object: &'a Value, pointer: &str) -> &'a [Value] {
     at(object, pointer)
         .as_array()
         .map(Vec::as_slice)
@@ -47,22 +47,22 @@ pub fn items<'a>(object: &'a Value, pointer: &str) -> &'a [Value] {
 }
 
 /// Returns the value as a string, or an empty string.
-pub fn as_str(value: &Value) -> &str {
+pub(crate) fn as_str(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }
 
 /// Parses the value as a quantity.
-pub fn quantity(value: &Value) -> Option<Quantity> {
+pub(crate) fn quantity(value: &Value) -> Option<Quantity> {
     Option::deserialize(value).ok()?
 }
 
 /// Returns the value as a list, or an empty list.
-pub fn list(value: &Value) -> &[Value] {
+pub(crate) fn list(value: &Value) -> &[Value] {
     value.as_array().map(Vec::as_slice).unwrap_or_default()
 }
 
 /// Returns the entries of the string map at a pointer, sorted by key.
-pub fn pairs<'a>(object: &'a Value, pointer: &str) -> Vec<(&'a str, &'a str)> {
+pub(crate) fn pairs<'a>(object: &'a Value, pointer: &str) -> Vec<(&'a str, &'a str)> {
     at(object, pointer)
         .as_object()
         .map(|map| {
@@ -74,19 +74,19 @@ pub fn pairs<'a>(object: &'a Value, pointer: &str) -> Vec<(&'a str, &'a str)> {
 }
 
 /// Returns the condition of this type in `status.conditions`.
-pub fn condition<'a>(object: &'a Value, type_: &str) -> Option<&'a Value> {
+pub(crate) fn condition<'a>(object: &'a Value, type_: &str) -> Option<&'a Value> {
     items(object, "/status/conditions")
         .iter()
         .find(|condition| text(condition, "/type") == type_)
 }
 
 /// Returns whether the condition of this type is True.
-pub fn is_true(object: &Value, type_: &str) -> bool {
+pub(crate) fn is_true(object: &Value, type_: &str) -> bool {
     condition(object, type_).is_some_and(|condition| text(condition, "/status") == "True")
 }
 
 /// Sets a field to a default if it is absent or null.
-pub fn fill(object: &mut Value, field: &str, value: impl Into<Value>) {
+pub(crate) fn fill(object: &mut Value, field: &str, value: impl Into<Value>) {
     if let Some(fields) = object.as_object_mut()
         && fields.get(field).is_none_or(Value::is_null)
     {
@@ -95,13 +95,16 @@ pub fn fill(object: &mut Value, field: &str, value: impl Into<Value>) {
 }
 
 /// Returns the object in a field, creating it if the field is absent or null. Returns `None` if the field has another type.
-pub fn child<'a>(object: &'a mut Value, field: &str) -> Option<&'a mut Value> {
+pub(crate) fn child<'a>(object: &'a mut Value, field: &str) -> Option<&'a mut Value> {
     fill(object, field, Map::new());
     object.get_mut(field).filter(|child| child.is_object())
 }
 
 /// Iterates mutably over the elements of a list field that are objects.
-pub fn each_mut<'a>(object: &'a mut Value, field: &str) -> impl Iterator<Item = &'a mut Value> {
+pub(crate) fn each_mut<'a>(
+    object: &'a mut Value,
+    field: &str,
+) -> impl Iterator<Item = &'a mut Value> {
     object
         .get_mut(field)
         .and_then(Value::as_array_mut)
@@ -110,14 +113,14 @@ pub fn each_mut<'a>(object: &'a mut Value, field: &str) -> impl Iterator<Item = 
         .filter(|item| item.is_object())
 }
 
-pub fn drop_field(object: &mut Value, field: &str) {
+pub(crate) fn drop_field(object: &mut Value, field: &str) {
     if let Some(fields) = object.as_object_mut() {
         fields.remove(field);
     }
 }
 
 /// Copies a field from `old` to `new`, or removes it from `new` if `old` lacks it.
-pub fn copy_field(new: &mut Value, old: &Value, field: &str) {
+pub(crate) fn copy_field(new: &mut Value, old: &Value, field: &str) {
     let Some(fields) = new.as_object_mut() else {
         return;
     };
@@ -133,7 +136,7 @@ pub fn copy_field(new: &mut Value, old: &Value, field: &str) {
 
 /// Removes null and empty-list fields, which kube-apiserver's Go types do not distinguish from absent ones. The status is
 /// left as written.
-pub fn drop_empty(object: &mut Value) {
+pub(crate) fn drop_empty(object: &mut Value) {
     for (name, value) in object.as_object_mut().into_iter().flatten() {
         if name != "status" {
             drop_empty_nested(value);
@@ -160,7 +163,7 @@ fn drop_empty_nested(value: &mut Value) {
 }
 
 /// Lists the first ten fields in which two values differ, for an error about an immutable value.
-pub fn changed_fields(old: &Value, new: &Value) -> String {
+pub(crate) fn changed_fields(old: &Value, new: &Value) -> String {
     fn collect(path: &str, old: &Value, new: &Value, paths: &mut Vec<String>) {
         match (old, new) {
             _ if old == new || paths.len() == 10 => {}

@@ -11,7 +11,8 @@
 //! - [`schema`]: merge schemas for strategic merge patch and server-side apply
 //! - [`attributes`](mod@attributes): fast extraction of labels and selectable fields from stored objects
 
-pub mod attributes;
+#![warn(unreachable_pub)]
+
 mod builtin;
 mod column;
 mod field_errors;
@@ -29,7 +30,6 @@ use evenkeel_api::{
     schema::TypeRef,
 };
 use evenkeel_store::AttributeExtractor;
-#[doc(hidden)]
 pub use fleet::{autoscaling::metrics_reports, gates::inquiries};
 pub use fleet::{
     explanation::kinds as explanations, inventory::decisions, kinds as fleet,
@@ -62,7 +62,7 @@ pub fn definitions() -> Definitions {
 /// Returns the function with which the store extracts labels and selectable fields from objects of these kinds.
 pub fn attributes() -> AttributeExtractor {
     let kinds = kubernetes().into_iter().chain(fleet()).collect::<Vec<_>>();
-    attributes::attributes_of(&kinds)
+    evenkeel_api::attributes_of(&kinds)
 }
 
 /// Returns a built-in kind with an Age column and, by default, no `metadata.generation`.

@@ -6,12 +6,12 @@ use serde_json::Value;
 use crate::json::{at, items, pairs, text};
 
 /// The placeholder for an empty cell.
-pub const NONE: &str = "<none>";
+pub(crate) const NONE: &str = "<none>";
 /// The placeholder for an unknown value.
-pub const UNKNOWN: &str = "<unknown>";
+pub(crate) const UNKNOWN: &str = "<unknown>";
 
 /// Formats a duration like kubectl: `3s`, `2m5s`, `4d3h`, `2y12d`. Below -1 s (allowed for clock skew) it is `<invalid>`.
-pub fn duration(seconds: i64) -> String {
+pub(crate) fn duration(seconds: i64) -> String {
     let (minutes, hours, days) = (seconds / 60, seconds / 3600, seconds / 86400);
     let pair = |a: i64, a_unit: &str, b: i64, b_unit: &str| {
         if b == 0 {
@@ -36,7 +36,7 @@ pub fn duration(seconds: i64) -> String {
 }
 
 /// Formats the time since the timestamp at a pointer, or `<unknown>` if there is none.
-pub fn since(object: &Value, pointer: &str, now: Timestamp) -> String {
+pub(crate) fn since(object: &Value, pointer: &str, now: Timestamp) -> String {
     timestamp(object, pointer).map_or_else(
         || UNKNOWN.into(),
         |then| duration(now.as_second() - then.as_second()),
@@ -44,17 +44,17 @@ pub fn since(object: &Value, pointer: &str, now: Timestamp) -> String {
 }
 
 /// Parses the timestamp at a pointer.
-pub fn timestamp(object: &Value, pointer: &str) -> Option<Timestamp> {
+pub(crate) fn timestamp(object: &Value, pointer: &str) -> Option<Timestamp> {
     text(object, pointer).parse().ok()
 }
 
 /// Returns `text`, or the placeholder `empty` if it is empty.
-pub fn or<'a>(text: &'a str, empty: &'a str) -> &'a str {
+pub(crate) fn or<'a>(text: &'a str, empty: &'a str) -> &'a str {
     if text.is_empty() { empty } else { text }
 }
 
 /// Formats a label map as `a=b,c=d`, or `<none>`.
-pub fn labels(object: &Value, pointer: &str) -> String {
+pub(crate) fn labels(object: &Value, pointer: &str) -> String {
     let labels = pairs(object, pointer)
         .iter()
         .map(|(key, value)| format!("{key}={value}"))
@@ -64,7 +64,7 @@ pub fn labels(object: &Value, pointer: &str) -> String {
 }
 
 /// Formats the label selector at a pointer in selector syntax, or `<none>`.
-pub fn selector(object: &Value, pointer: &str) -> String {
+pub(crate) fn selector(object: &Value, pointer: &str) -> String {
     let mut parts = pairs(object, &format!("{pointer}/matchLabels"))
         .iter()
         .map(|(key, value)| ((*key).to_owned(), format!("{key}={value}")))
@@ -87,12 +87,12 @@ pub fn selector(object: &Value, pointer: &str) -> String {
 }
 
 /// Returns the strings in a list.
-pub fn strings(items: &[Value]) -> Vec<&str> {
+pub(crate) fn strings(items: &[Value]) -> Vec<&str> {
     items.iter().filter_map(Value::as_str).collect()
 }
 
 /// Joins the value at the pointer `field` of each list element with commas.
-pub fn join_field(list: &[Value], field: &str) -> String {
+pub(crate) fn join_field(list: &[Value], field: &str) -> String {
     list.iter()
         .map(|item| text(item, field))
         .collect::<Vec<_>>()
@@ -100,7 +100,7 @@ pub fn join_field(list: &[Value], field: &str) -> String {
 }
 
 /// Formats the number or string at a pointer, or returns the placeholder `absent`.
-pub fn scalar(object: &Value, pointer: &str, absent: &str) -> String {
+pub(crate) fn scalar(object: &Value, pointer: &str, absent: &str) -> String {
     match at(object, pointer) {
         Value::String(text) => text.clone(),
         Value::Number(number) => number.to_string(),
@@ -109,7 +109,7 @@ pub fn scalar(object: &Value, pointer: &str, absent: &str) -> String {
 }
 
 /// Abbreviates access modes: `RWO,ROX`.
-pub fn access_modes(modes: &[Value]) -> String {
+pub(crate) fn access_modes(modes: &[Value]) -> String {
     let all = [
         ("ReadWriteOnce", "RWO"),
         ("ReadOnlyMany", "ROX"),

@@ -11,7 +11,7 @@ use evenkeel_api::{
 static BYTES: &[u8] = include_bytes!("merge-schema.json.gz");
 
 /// Returns the schema of a kind, or `None` if the document lacks it.
-pub fn of(kind: &Kind) -> Option<TypeRef> {
+pub(crate) fn of(kind: &Kind) -> Option<TypeRef> {
     named(&kind.api_version(), kind.kind)
 }
 

@@ -13,7 +13,7 @@ fn pointer(path: &str) -> String {
 }
 
 /// Returns an error for each of the dotted `paths` whose value changed.
-pub fn immutable(new: &Value, old: &Value, paths: &[&str]) -> Vec<FieldError> {
+pub(crate) fn immutable(new: &Value, old: &Value, paths: &[&str]) -> Vec<FieldError> {
     let mut errors = FieldErrors::default();
     for path in paths {
         let (now, before) = (at(new, &pointer(path)), at(old, &pointer(path)));
@@ -38,7 +38,7 @@ fn percent(text: &str) -> Option<u64> {
 }
 
 /// Returns whether an integer or percentage is zero. An unparsable string counts as zero.
-pub fn is_zero(value: &Value) -> bool {
+pub(crate) fn is_zero(value: &Value) -> bool {
     let number = |text: &str| percent(text).or_else(|| text.parse().ok());
     value.as_i64() == Some(0)
         || value
@@ -47,7 +47,7 @@ pub fn is_zero(value: &Value) -> bool {
 }
 
 /// Requires a non-negative integer or a percentage.
-pub fn number_or_percent(value: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+pub(crate) fn number_or_percent(value: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     if value.as_str().is_some_and(|text| percent(text).is_none()) {
         let why = "a valid percent string must be a numeric string followed by an ending '%' (e.g. '1%',  or '93%', regex used for validation is '[0-9]+%')";
         errors.invalid(at, value.clone(), why);
@@ -57,7 +57,7 @@ pub fn number_or_percent(value: &Value, at: FieldPath<'_>, errors: &mut FieldErr
 }
 
 /// Rejects a percentage above 100%.
-pub fn at_most_100_percent(value: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+pub(crate) fn at_most_100_percent(value: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     let percent = value.as_str().and_then(percent);
     if percent.is_some_and(|percent| percent > 100) {
         errors.invalid(at, value.clone(), "must not be greater than 100%");
@@ -65,7 +65,7 @@ pub fn at_most_100_percent(value: &Value, at: FieldPath<'_>, errors: &mut FieldE
 }
 
 /// Rejects changes to `fields`, and to `immutable` itself, once `immutable` is true (ConfigMap and Secret).
-pub fn immutable_when_marked(new: &Value, old: &Value, fields: &[&str]) -> Vec<FieldError> {
+pub(crate) fn immutable_when_marked(new: &Value, old: &Value, fields: &[&str]) -> Vec<FieldError> {
     if old["immutable"] != true {
         return Vec::new();
     }

@@ -4,15 +4,15 @@ use std::{hint::black_box, sync::Arc};
 
 use criterion::{Criterion, criterion_group, criterion_main};
 use evenkeel_placement::{
-    capacity::nodes::NodeCapacity,
-    decision::{SchedulingRequest, decide},
+    capacity::{estimate::Bounds, nodes::NodeCapacity},
+    decision::{SchedulingRequest, offers::Offers, solve},
     fleet::{ClusterView, prefetch},
     reservations::{ClusterReplicas, ReservationTracker, WorkloadPlacement},
     topology::Topology,
 };
 use evenkeel_shared::{
     binding::ResourceBindingSpec,
-    capacity::{DEFAULT_GRADE_CPUS, DEFAULT_GRADE_GIBIBYTES, cells_digest},
+    capacity::{DEFAULT_GRADE_CPUS, DEFAULT_GRADE_GIBIBYTES},
     topology::ClusterTopologySpec,
 };
 use serde_json::{Value, from_value, json};
@@ -43,9 +43,14 @@ fn cluster(index: i64, nodes: i64) -> ClusterView {
         ])
     };
     let pool = |zone: i64| json!({"cell": zone, "free": (0..nodes).map(|node| row((index * 3 + zone) * nodes + node)).collect::<Vec<_>>()});
-    let report = json!({"cellsDigest": cells_digest(&spec.cells), "resources": ["pods", "cpu", "memory"], "pools": [pool(0), pool(1), pool(2)]});
+    let report =
+        json!({"resources": ["pods", "cpu", "memory"], "pools": [pool(0), pool(1), pool(2)]});
     view.set_node_capacity(
-        NodeCapacity::of(&spec, from_value(report).expect("a report")).map(Arc::new),
+        NodeCapacity::of(&ClusterTopologySpec {
+            capacity: Some(from_value(report).expect("a report")),
+            ..spec
+        })
+        .map(Arc::new),
     );
     view
 }
@@ -65,13 +70,16 @@ fn schedule_all(fleet: &[Arc<ClusterView>], workloads: &[ResourceBindingSpec]) {
         prefetch(fleet);
         let held = tracker.withdraw(&key);
         let others = tracker.others(&held, "shop", None);
-        let decision = decide(
+        let decision = solve(
             SchedulingRequest {
                 others: Some(&others),
                 ..SchedulingRequest::of(binding)
             },
+            &Bounds::default(),
+            &Offers::default(),
             fleet,
-        );
+        )
+        .decision;
         assert!(decision.scheduled);
         drop(others);
         let copies: Vec<_> = (decision.clusters.iter())

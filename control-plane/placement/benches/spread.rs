@@ -140,7 +140,7 @@ fn batches(c: &mut Criterion) {
             group.bench_function(each.0, |b| {
                 b.iter_batched(
                     || request,
-                    |request| black_box(place(request)),
+                    |request| black_box(place(request, &vec![0; request.order.len()])),
                     BatchSize::LargeInput,
                 );
             });
@@ -175,12 +175,15 @@ fn workloads(c: &mut Criterion) {
                         &Owners::default(),
                     );
                     let axes = node_set.axes(pod, applicable, &[]);
-                    let _ = black_box(place(Request {
-                        axes: &axes,
-                        order: node_set.order(),
-                        capacity: &capacity,
-                        replicas: 100,
-                    }));
+                    let _ = black_box(place(
+                        Request {
+                            axes: &axes,
+                            order: node_set.order(),
+                            capacity: &capacity,
+                            replicas: 100,
+                        },
+                        &vec![0; capacity.len()],
+                    ));
                 }
             });
         });

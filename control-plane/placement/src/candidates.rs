@@ -8,7 +8,6 @@ use std::{
 use evenkeel_shared::{placement::ClusterAffinity, taint};
 use k8s_openapi::api::core::v1::Toleration;
 
-pub use crate::compat::candidates::*;
 use crate::{
     affinity,
     fleet::{Apis, ClusterView},
@@ -164,7 +163,7 @@ fn filter_cluster<'a>(
 
 /// Returns the eligible clusters in input order, each with the index of the first tier whose affinity matches it, and the
 /// number of clusters rejected for each reason. Calls `rejects` for every rejected cluster.
-pub fn candidates<'a>(
+pub(crate) fn candidates<'a>(
     workload: Workload<'a>,
     tiers: &[Option<&ClusterAffinity>],
     tolerations: &[Toleration],
@@ -197,7 +196,7 @@ pub fn candidates<'a>(
 }
 
 /// Formats the message for a workload that fits no cluster: `0/3 clusters are available: 2 cluster(s) …, 1 cluster(s) ….`
-pub fn no_fit_message(rejected: &BTreeMap<Rejection, usize>) -> String {
+pub(crate) fn no_fit_message(rejected: &BTreeMap<Rejection, usize>) -> String {
     let total = rejected.values().sum::<usize>();
     if total == 0 {
         return "0/0 clusters are available: no cluster has joined.".into();
@@ -209,7 +208,7 @@ pub fn no_fit_message(rejected: &BTreeMap<Rejection, usize>) -> String {
 }
 
 /// Formats rejection counts as `2 cluster(s) …, 1 cluster(s) …`.
-pub fn format_rejections(rejected: &BTreeMap<Rejection, usize>) -> String {
+pub(crate) fn format_rejections(rejected: &BTreeMap<Rejection, usize>) -> String {
     rejected
         .iter()
         .map(|(rejection, count)| format!("{count} {}", rejection.text()))

@@ -7,7 +7,6 @@ use evenkeel_shared::{
     well_known,
 };
 
-pub use crate::compat::claim::*;
 use crate::selector;
 
 /// A resource template, reduced to the fields that resource selectors read.
@@ -135,17 +134,6 @@ pub fn selects(selector: &ResourceSelector, template: Template<'_>) -> Option<Im
             selector::matches(labels, template.labels).then_some(ImplicitPriority::Labels)
         }
     }
-}
-
-/// Returns the highest implicit priority among the policy's selectors that match the template.
-pub fn implicit_priority(
-    spec: &PropagationSpec,
-    template: Template<'_>,
-) -> Option<ImplicitPriority> {
-    spec.resource_selectors
-        .iter()
-        .filter_map(|selector| selects(selector, template))
-        .max()
 }
 
 /// Returns the policy that claims a template. Matching policies are ranked by these rules, in order:

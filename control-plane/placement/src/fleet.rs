@@ -185,14 +185,12 @@ impl ClusterView {
             }
     }
 
-    /// Returns the free resources of the nodes, if the agent reports them. It is internal.
-    #[doc(hidden)]
+    /// Returns the free resources of the nodes, if the agent reports them.
     pub fn node_capacity(&self) -> Option<&Arc<NodeCapacity>> {
         self.resources.as_ref()?.reported.as_ref()
     }
 
-    /// Sets the free resources of the nodes, unless the cluster has no resource summary. It is internal.
-    #[doc(hidden)]
+    /// Sets the free resources of the nodes, unless the cluster has no resource summary.
     pub fn set_node_capacity(&mut self, nodes: Option<Arc<NodeCapacity>>) {
         if let Some(resources) = &mut self.resources {
             Arc::make_mut(resources).reported = nodes;

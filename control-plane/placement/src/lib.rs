@@ -15,14 +15,14 @@
 //! - [`cluster_spread`]: Karmada's `spreadConstraints`
 //! - [`division`]: replica division among the selected clusters
 //! - [`topology_spread`]: Kubernetes' topology spread constraints, over nodes or cells
-#![deny(missing_docs)]
+
+#![warn(unreachable_pub)]
 
 pub mod affinity;
 pub mod candidates;
 pub mod capacity;
 pub mod claim;
 pub mod cluster_spread;
-mod compat;
 pub mod decision;
 pub mod division;
 pub mod fleet;
@@ -31,5 +31,3 @@ pub mod selector;
 pub mod topology;
 pub mod topology_spread;
 pub mod unsupported;
-
-pub use crate::compat::root::*;

@@ -21,9 +21,9 @@ use crate::capacity::{ReplicaRequests, ReservedCapacity};
 /// The time after which observed replicas are assumed to be in the resource summary, even if it has not changed.
 pub const REPORT_DELAY_SECONDS: i64 = 15;
 /// The time after an agent observes replicas during which a new resource summary may still not include them.
-pub const STALE_REPORT_SECONDS: i64 = 2;
+pub(crate) const STALE_REPORT_SECONDS: i64 = 2;
 /// The time after which a reservation expires, even if the replicas were never observed.
-pub const RESERVATION_TTL_SECONDS: i64 = 600;
+pub(crate) const RESERVATION_TTL_SECONDS: i64 = 600;
 
 /// A map by cluster name. It uses a fast hasher because every decision looks up every cluster.
 pub type ByCluster<T> = HashMap<Arc<str>, T, foldhash::fast::RandomState>;
@@ -133,14 +133,12 @@ pub struct WorkloadReservations {
     /// The value of [`ReservationTracker::moves`] when the workload last left a cluster, or 0.
     moved_at: u64,
     /// Whether it is an object without pods. It follows the workloads of its affinity group, and does not confine them.
-    #[doc(hidden)]
     pub only_serves_pods: bool,
 }
 
 impl WorkloadReservations {
     /// Records the replicas that agents have observed since the last decision. The next one would otherwise assume that the
-    /// resource summaries include them. It is internal.
-    #[doc(hidden)]
+    /// resource summaries include them.
     pub fn observe(&mut self, copies: &[ClusterReplicas<'_>], now: i64) {
         for copy in copies {
             if let Some(reservation) = self.reservations.get_mut(copy.cluster) {
@@ -271,14 +269,12 @@ impl<K: Clone + Eq + Hash + Ord> ReservationTracker<K> {
         others
     }
 
-    /// Returns the capacity that is reserved for replicas that no agent has observed. It is internal.
-    #[doc(hidden)]
+    /// Returns the capacity that is reserved for replicas that no agent has observed.
     pub fn unobserved(&self) -> Arc<ByCluster<ReservedCapacity>> {
         self.unobserved_since(i64::MAX)
     }
 
-    /// Like [`Self::unobserved`], without the reservations that were made after `moment`. It is internal.
-    #[doc(hidden)]
+    /// Like [`Self::unobserved`], without the reservations that were made after `moment`.
     pub fn unobserved_since(&self, moment: i64) -> Arc<ByCluster<ReservedCapacity>> {
         let mut taken = ByCluster::<ReservedCapacity>::default();
         for held in self.workloads.values() {

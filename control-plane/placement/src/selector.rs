@@ -99,12 +99,12 @@ impl Requirements {
     }
 
     /// Adds the requirement that a label has this value.
-    pub fn require_value(&mut self, key: &str, value: &str) {
+    pub(crate) fn require_value(&mut self, key: &str, value: &str) {
         self.require(key, "In", &[value.to_owned()]);
     }
 
     /// Adds a requirement from the fields of a `LabelSelectorRequirement` or a `NodeSelectorRequirement`.
-    pub fn require(&mut self, key: &str, operator: &str, values: &[String]) {
+    pub(crate) fn require(&mut self, key: &str, operator: &str, values: &[String]) {
         self.malformed |= requirement(operator, values, None).is_none();
         self.all.push(Requirement {
             key: key.to_owned(),
@@ -114,7 +114,7 @@ impl Requirements {
     }
 
     /// Adds all requirements of `other`.
-    pub fn and(&mut self, other: Self) {
+    pub(crate) fn and(&mut self, other: Self) {
         self.all.extend(other.all);
         self.malformed |= other.malformed;
     }
@@ -133,7 +133,7 @@ impl Requirements {
     }
 
     /// Returns whether there are no requirements.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.all.is_empty()
     }
 }

@@ -46,7 +46,7 @@ impl Topology {
     }
 
     /// Returns whether two topologies are equal except for free capacity, which changes constantly and moves no replicas.
-    pub fn is_alike(&self, other: &Self) -> bool {
+    pub(crate) fn is_alike(&self, other: &Self) -> bool {
         let alike = |(a, b): (&Cell, &Cell)| {
             (&a.name, &a.labels, &a.taints) == (&b.name, &b.labels, &b.taints)
                 && (a.ready, a.potential) == (b.ready, b.potential)
@@ -57,13 +57,13 @@ impl Topology {
     }
 
     /// Returns whether it is unknown if the cell's nodes have this label.
-    pub fn is_unknown(&self, cell: &Cell, label: &str) -> bool {
+    pub(crate) fn is_unknown(&self, cell: &Cell, label: &str) -> bool {
         let is_reported = cell.potential == 0 && self.labels.iter().any(|known| known == label);
         !is_reported && !cell.labels.contains_key(label)
     }
 
     /// Returns the number of pods that fit on nodes that an autoscaler could add.
-    pub fn potential(&self) -> i64 {
+    pub(crate) fn potential(&self) -> i64 {
         let each = self.cells.iter().map(|cell| cell.potential);
         each.fold(0, i64::saturating_add)
     }

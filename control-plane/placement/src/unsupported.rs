@@ -8,7 +8,6 @@ use evenkeel_shared::{
 };
 
 use crate::claim::is_template_kind;
-pub use crate::compat::unsupported::*;
 
 /// Returns the errors for which admission rejects a policy, in addition to schema validation.
 pub fn admission_errors(spec: &PropagationSpec) -> Vec<FieldError> {

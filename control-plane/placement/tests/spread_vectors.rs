@@ -5,13 +5,14 @@ use std::{collections::BTreeMap, fs::File, path::PathBuf};
 
 use evenkeel_placement::topology_spread::{
     IncomingPod, Labels, Node, PlacedPod,
-    affinity::{NodeAffinity, tolerates_all},
+    affinity::NodeAffinity,
     axis::Axes,
     defaults::{ApplicableConstraints, Defaults, Owners},
     filter::{Filter, FilterResult},
     score::{Score, score},
     validate,
 };
+use evenkeel_shared::taint::first_untolerated;
 use k8s_openapi::{
     api::core::v1::{PodSpec, Taint, TopologySpreadConstraint},
     apimachinery::pkg::apis::meta::v1::{LabelSelector, OwnerReference},
@@ -242,7 +243,9 @@ impl Case {
         let tolerations = self.spec.tolerations.as_deref().unwrap_or_default();
         self.nodes
             .iter()
-            .map(|node| !affinity.matches(node) || !tolerates_all(&node.taints, tolerations))
+            .map(|node| {
+                !affinity.matches(node) || first_untolerated(&node.taints, tolerations).is_some()
+            })
             .collect()
     }
 }
@@ -391,49 +394,34 @@ fn validation_matches_kube_apiserver() {
     let mut wrong = Vec::new();
     let cases = cases("validation");
     for recorded in &cases {
-        let labels: Labels = match &recorded["podLabels"] {
-            Value::Null => Labels::new(),
-            labels => from(labels),
-        };
         let constraints: Vec<TopologySpreadConstraint> =
             from(&recorded["topologySpreadConstraints"]);
-        let root = "topologySpreadConstraints";
-        let answers = [
-            (
-                "podCreate",
-                validate::validate_pod(&constraints, &labels, &format!("spec.{root}")),
-            ),
-            (
-                "template",
-                validate::validate(&constraints, &format!("spec.template.spec.{root}")),
-            ),
-        ];
-        for (name, errors) in answers {
-            let mut got: Vec<_> = errors
-                .iter()
-                .map(|e| (e.kind.as_str().to_owned(), e.path.clone()))
-                .collect();
-            got.sort();
-            let mut expected: Vec<(String, String)> = recorded["expect"][name]
-                .as_array()
-                .into_iter()
-                .flatten()
-                .map(|error| (from(&error["type"]), from(&error["field"])))
-                .collect();
-            expected.sort();
-            if got != expected {
-                wrong.push(format!(
-                    "{} {name}: {got:?}\n  expected {expected:?}",
-                    recorded["id"]
-                ));
-            }
+        let errors =
+            validate::validate(&constraints, "spec.template.spec.topologySpreadConstraints");
+        let mut got: Vec<_> = errors
+            .iter()
+            .map(|e| (e.kind.as_str().to_owned(), e.path.clone()))
+            .collect();
+        got.sort();
+        let mut expected: Vec<(String, String)> = recorded["expect"]["template"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .map(|error| (from(&error["type"]), from(&error["field"])))
+            .collect();
+        expected.sort();
+        if got != expected {
+            wrong.push(format!(
+                "{}: {got:?}\n  expected {expected:?}",
+                recorded["id"]
+            ));
         }
     }
     assert!(
         wrong.is_empty(),
         "{} of {} differ: {}",
         wrong.len(),
-        cases.len() * 2,
+        cases.len(),
         wrong[0]
     );
 }

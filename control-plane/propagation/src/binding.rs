@@ -28,9 +28,15 @@ pub struct Claim {
     /// The policy's permanent ID.
     pub id: String,
     pub spec: PropagationSpec,
-    pub status_aggregation: Option<StatusAggregation>,
-    /// The policy's `rolloutStrategyName`.
-    pub rollout_strategy: Option<String>,
+    /// Whether the policy has `failover.cluster.fencing: Required`.
+    pub requires_fencing: bool,
+}
+
+impl Claim {
+    /// Returns the policy's `rolloutStrategyName`, if it has one.
+    pub fn rollout_strategy(&self) -> Option<&str> {
+        Some(self.spec.rollout_strategy_name.as_str()).filter(|name| !name.is_empty())
+    }
 }
 
 /// The settings that a dependency inherits from the workloads that need it. If they differ, the setting that is on wins.
@@ -61,7 +67,7 @@ impl InheritedSettings {
 const STATUS_AGGREGATION_ANNOTATION: &str = "policy.evenkeel.io/status-aggregation";
 
 /// Returns the `statusAggregation` that a binding has from its policy.
-pub fn status_aggregation(binding: &ResourceBinding) -> Option<StatusAggregation> {
+pub(crate) fn status_aggregation(binding: &ResourceBinding) -> Option<StatusAggregation> {
     annotation(binding, STATUS_AGGREGATION_ANNOTATION).map(StatusAggregation::from)
 }
 
@@ -74,7 +80,7 @@ pub fn rollout_strategy(binding: &ResourceBinding) -> Option<&str> {
 }
 
 /// Returns the key of the permanent ID label, which differs between ResourceBindings and ClusterResourceBindings.
-pub fn id_label(namespace: &str) -> &'static str {
+pub(crate) fn id_label(namespace: &str) -> &'static str {
     if namespace.is_empty() {
         well_known::CLUSTER_BINDING_ID_LABEL
     } else {
@@ -83,7 +89,7 @@ pub fn id_label(namespace: &str) -> &'static str {
 }
 
 /// Returns the finalizer that keeps a binding until its Works are deleted.
-pub fn finalizer(namespace: &str) -> &'static str {
+pub(crate) fn finalizer(namespace: &str) -> &'static str {
     if namespace.is_empty() {
         well_known::CLUSTER_BINDING_FINALIZER
     } else {
@@ -92,7 +98,7 @@ pub fn finalizer(namespace: &str) -> &'static str {
 }
 
 /// Returns the permanent ID of a binding, or an empty string if the label was removed.
-pub fn permanent_id(binding: &ResourceBinding) -> &str {
+pub(crate) fn permanent_id(binding: &ResourceBinding) -> &str {
     label(binding, id_label(binding.namespace()))
 }
 
@@ -127,7 +133,7 @@ pub fn full_name((namespace, name): (&str, &str)) -> String {
 }
 
 /// Returns whether a binding refers to a template's group, kind, namespace and name.
-pub fn refers_to(binding: &ResourceBinding, template: &TemplateInfo) -> bool {
+pub(crate) fn refers_to(binding: &ResourceBinding, template: &TemplateInfo) -> bool {
     let reference = &binding.spec.resource;
     reference.kind == template.kind
         && reference.name == template.name
@@ -143,14 +149,13 @@ pub fn is_bound_to(binding: &ResourceBinding, template: &TemplateInfo) -> bool {
 
 /// Returns whether a binding is owned by a deleted template of the same name. A binding that was imported without its owner is
 /// not, and the template adopts it.
-pub fn has_former_owner(binding: &ResourceBinding, template: &TemplateInfo) -> bool {
+pub(crate) fn has_former_owner(binding: &ResourceBinding, template: &TemplateInfo) -> bool {
     let mut owners = binding.metadata.owner_references.iter().flatten();
     owners.any(|owner| owner.kind == template.kind && owner.uid != template.uid)
         || (is_orphaned(binding) && !is_bound_to(binding, template))
 }
 
-/// Returns whether a deletion with `--cascade=orphan` has reached a binding. It is internal.
-#[doc(hidden)]
+/// Returns whether a deletion with `--cascade=orphan` has reached a binding.
 pub fn is_orphaned(binding: &ResourceBinding) -> bool {
     annotation(binding, evenkeel_shared::delivery::ORPHANED_ANNOTATION).is_some()
 }
@@ -159,7 +164,7 @@ pub fn is_orphaned(binding: &ResourceBinding) -> bool {
 ///
 /// Labels, annotations and fields that other writers own are kept. The permanent ID is the UID of the template for which the
 /// binding was created, and survives a restore of both objects from a backup.
-pub fn desired(
+pub(crate) fn desired(
     template: &TemplateInfo,
     claim: &Claim,
     current: Option<&ResourceBinding>,
@@ -170,18 +175,25 @@ pub fn desired(
     annotate(
         &mut binding,
         STATUS_AGGREGATION_ANNOTATION,
-        claim.status_aggregation.as_ref().map(ToString::to_string),
+        claim
+            .spec
+            .status_aggregation
+            .as_ref()
+            .map(ToString::to_string),
     );
     annotate(
         &mut binding,
         ROLLOUT_STRATEGY_ANNOTATION,
-        claim.rollout_strategy.clone(),
+        claim.rollout_strategy().map(str::to_owned),
     );
     binding
 }
 
 /// Returns the attached binding of a dependency that no policy claims. It follows the workloads that depend on it.
-pub fn attached(template: &TemplateInfo, current: Option<&ResourceBinding>) -> ResourceBinding {
+pub(crate) fn attached(
+    template: &TemplateInfo,
+    current: Option<&ResourceBinding>,
+) -> ResourceBinding {
     let mut binding = current.cloned().unwrap_or_default();
     metadata(&mut binding.metadata, template, None);
     spec(&mut binding.spec, template, &PropagationSpec::default());
@@ -199,7 +211,7 @@ pub fn attached(template: &TemplateInfo, current: Option<&ResourceBinding>) -> R
 
 /// Returns the binding with its placement unchanged, for a template that is not scheduled again. If `claimed` is true, the
 /// binding keeps its policy's labels and annotations, so that no other policy can claim the template.
-pub fn with_current_placement(
+pub(crate) fn with_current_placement(
     template: &TemplateInfo,
     current: &ResourceBinding,
     claimed: bool,
@@ -232,7 +244,7 @@ fn has_replicas(binding: &ResourceBinding) -> bool {
 }
 
 /// Records that the scheduler has assigned the replicas of a custom resource, or has found them unknown.
-pub fn record_assignment(binding: &mut ResourceBinding, is_known: bool) {
+pub(crate) fn record_assignment(binding: &mut ResourceBinding, is_known: bool) {
     let is_zero = is_known && !has_replicas(binding);
     annotate(
         binding,
@@ -242,7 +254,7 @@ pub fn record_assignment(binding: &mut ResourceBinding, is_known: bool) {
 }
 
 /// Returns whether the replicas of a custom resource's clusters are the scheduler's decision.
-pub fn is_assigned(binding: &ResourceBinding) -> bool {
+pub(crate) fn is_assigned(binding: &ResourceBinding) -> bool {
     has_replicas(binding) || annotation(binding, SCALED_TO_ZERO_ANNOTATION).is_some()
 }
 
@@ -254,10 +266,9 @@ pub fn divides(placement: &Placement) -> bool {
     }) || !placement.topology_spread_constraints.is_empty()
 }
 
-/// Returns whether a binding has replicas that its placement divides. It is internal.
+/// Returns whether a binding has replicas that its placement divides.
 ///
 /// Whether inherited constraints divide them depends on the pod template, so only the shares show it. One cluster counts as a division.
-#[doc(hidden)]
 pub fn is_divided(spec: &ResourceBindingSpec) -> bool {
     let is_duplicated = || {
         spec.clusters.len() > 1
@@ -284,8 +295,7 @@ pub(crate) fn total(clusters: &[TargetCluster]) -> i64 {
         .sum()
 }
 
-/// Returns the replicas of one among some clusters. It is internal.
-#[doc(hidden)]
+/// Returns the replicas of one among some clusters.
 pub fn share(clusters: &[TargetCluster], name: &str) -> i32 {
     (clusters.iter().find(|target| target.name == name)).map_or(0, |target| target.replicas)
 }
@@ -306,7 +316,6 @@ pub fn runs_pods(spec: &ResourceBindingSpec) -> bool {
 }
 
 /// Returns whether a binding's template is of one of Kubernetes' kinds that have no pods. It moves only with the pods that use it.
-#[doc(hidden)]
 pub fn only_serves_pods(spec: &ResourceBindingSpec) -> bool {
     let (version, kind) = (&spec.resource.api_version, &spec.resource.kind);
     let resource = serde_json::json!({"apiVersion": version, "kind": kind});
@@ -470,7 +479,7 @@ fn spec(spec: &mut ResourceBindingSpec, template: &TemplateInfo, policy: &Propag
 pub const AFFINITY_ANNOTATION: &str = "placement.evenkeel.io/affinity";
 
 /// Returns the name of the affinity term that selected a binding's clusters, or an empty string.
-pub fn affinity_in_use(binding: &ResourceBinding) -> &str {
+pub(crate) fn affinity_in_use(binding: &ResourceBinding) -> &str {
     let annotations = binding.metadata.annotations.as_ref();
     let recorded = annotations.and_then(|annotations| annotations.get(AFFINITY_ANNOTATION));
     let status = binding.status.as_ref();
@@ -480,7 +489,7 @@ pub fn affinity_in_use(binding: &ResourceBinding) -> &str {
 }
 
 /// Records the affinity term that selected a binding's clusters. An empty name removes the record.
-pub fn set_affinity_in_use(binding: &mut ResourceBinding, affinity: &str) {
+pub(crate) fn set_affinity_in_use(binding: &mut ResourceBinding, affinity: &str) {
     let affinity = (!affinity.is_empty()).then(|| affinity.to_owned());
     annotate(binding, AFFINITY_ANNOTATION, affinity);
 }
@@ -492,7 +501,7 @@ pub fn annotation<'a>(binding: &'a ResourceBinding, key: &str) -> Option<&'a str
 }
 
 /// Sets or removes an annotation of a binding.
-pub fn annotate(binding: &mut ResourceBinding, key: &str, value: Option<String>) {
+pub(crate) fn annotate(binding: &mut ResourceBinding, key: &str, value: Option<String>) {
     let mut annotations = binding.metadata.annotations.take().unwrap_or_default();
     match value {
         Some(value) => annotations.insert(key.to_owned(), value),
@@ -539,7 +548,7 @@ pub fn is_reschedule_requested(binding: &ResourceBinding) -> bool {
 }
 
 /// Records that the rescheduling requested by `rescheduleTriggeredAt`, if any, has happened.
-pub fn mark_rescheduled(binding: &mut ResourceBinding) {
+pub(crate) fn mark_rescheduled(binding: &mut ResourceBinding) {
     if let Some(requested) = &binding.spec.reschedule_triggered_at {
         let requested = requested.0.to_string();
         let annotations = binding.metadata.annotations.get_or_insert_default();

@@ -6,9 +6,9 @@ use evenkeel_shared::{binding::ResourceBindingStatus, condition, well_known};
 use super::status::Problems;
 
 /// The Event reason for successful scheduling, as in Karmada.
-pub const SUCCEEDED: &str = "ScheduleBindingSucceed";
+pub(crate) const SUCCEEDED: &str = "ScheduleBindingSucceed";
 /// The Event reason for failed scheduling, as in Karmada.
-pub const FAILED: &str = "ScheduleBindingFailed";
+pub(crate) const FAILED: &str = "ScheduleBindingFailed";
 
 /// The maximum length of an Event's message.
 const MAX_MESSAGE_CHARS: usize = 1024;
@@ -29,7 +29,7 @@ impl SchedulingEvent {
 
 /// Returns an Event if the decision has a new placement or a new failure reason. A failure with only a new message gets none:
 /// its counts change whenever a cluster joins or leaves, and the `Scheduled` condition shows them.
-pub fn scheduling_event(
+pub(crate) fn scheduling_event(
     before: Option<&ResourceBindingStatus>,
     decision: &Decision,
 ) -> Option<SchedulingEvent> {
@@ -82,7 +82,7 @@ impl TemplateEvent {
 }
 
 /// Returns the warnings about problems that the binding's status did not show before.
-pub fn problem_events(
+pub(crate) fn problem_events(
     before: Option<&ResourceBindingStatus>,
     after: &ResourceBindingStatus,
     problems: &Problems,

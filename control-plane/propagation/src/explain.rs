@@ -181,6 +181,7 @@ fn clusters(
     names
         .into_iter()
         .map(|name| ClusterExplanation {
+            ready: None,
             name: name.to_owned(),
             replicas: chosen.get(name).copied().unwrap_or(0),
             running: running_replicas.get(name).copied(),
@@ -225,8 +226,7 @@ pub fn add_restrictions(
     }
 }
 
-/// Adds to an explanation all clusters that it does not account for yet, because the scheduler was not asked about them. It is internal.
-#[doc(hidden)]
+/// Adds to an explanation all clusters that it does not account for yet, because the scheduler was not asked about them.
 pub fn add_unconsidered(
     status: &mut ExplanationStatus,
     snapshot: &Snapshot<'_>,
@@ -284,8 +284,7 @@ pub fn add_unconsidered(
         }));
 }
 
-/// Replaces the groups of clusters without capacity by groups that name what they lack. It is internal.
-#[doc(hidden)]
+/// Replaces the groups of clusters without capacity by groups that name what they lack.
 pub fn add_shortages(
     status: &mut ExplanationStatus,
     snapshot: &Snapshot<'_>,

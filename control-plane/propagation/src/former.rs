@@ -1,4 +1,4 @@
-//! Remembers what the earlier manifests of a Work have named, for as long as the member may run one of them. The module is internal.
+//! Remembers what the earlier manifests of a Work have named, for as long as the member may run one of them.
 
 use std::collections::BTreeSet;
 
@@ -63,7 +63,7 @@ pub fn is_rolled_out(work: &Work) -> bool {
         Some("DaemonSet") => count("updatedNumberScheduled") < count("currentNumberScheduled"),
         _ => false,
     };
-    // An older agent does not say which generation of the Work it reports on, but it names the template's.
+    // Karmada's agent does not say which generation of the Work it reports on, but it names the template's.
     let generation = &manifest["metadata"]["annotations"]
         [evenkeel_shared::well_known::TEMPLATE_GENERATION_ANNOTATION];
     let reported_generation = status["resourceTemplateGeneration"].as_i64();

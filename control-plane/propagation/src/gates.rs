@@ -1,4 +1,4 @@
-//! Answers the gates' questions about one template, with the planner's own passes. The module is internal.
+//! Answers the gates' questions about one template, with the planner's own passes.
 
 use std::collections::BTreeMap;
 
@@ -9,12 +9,11 @@ use evenkeel_shared::{
 use jiff::Timestamp;
 use serde_json::Value;
 
-pub use crate::planner::input::order::{OrderInputs, Prerequisite, Unmet, order_of};
 use crate::{
     binding,
     planner::{
-        input::{MoveInputs, Snapshot, find_cluster, rollouts::selects_pods},
-        observe::interpret_with,
+        input::{Snapshot, find_cluster, order::Unmet, rollouts::selects_pods},
+        observe::interpret,
         place::Hold,
         revise::{Revision, selection::Selection},
     },
@@ -24,11 +23,10 @@ use crate::{
 /// Calls `read` with the contents of a binding's Works, unless its template is not to be propagated.
 fn with_revision<T>(
     (snapshot, binding): (&Snapshot<'_>, &ResourceBinding),
-    inputs: MoveInputs,
     now: Timestamp,
     read: impl FnOnce(&Revision<'_>) -> T,
 ) -> Option<T> {
-    let template = interpret_with(snapshot, inputs, now);
+    let template = interpret(snapshot, now);
     let facts = template
         .facts(snapshot)
         .filter(|_| template.is_schedulable)?;
@@ -36,9 +34,9 @@ fn with_revision<T>(
 }
 
 /// Returns the clusters whose next content has to wait for the policies in the `dependsOn`.
-pub fn due_clusters(snapshot: &Snapshot<'_>, inputs: MoveInputs, now: Timestamp) -> Vec<String> {
+pub fn due_clusters(snapshot: &Snapshot<'_>, now: Timestamp) -> Vec<String> {
     let due = snapshot.binding.as_ref().and_then(|binding| {
-        with_revision((snapshot, binding), inputs, now, |revision| {
+        with_revision((snapshot, binding), now, |revision| {
             let views = (work::targets(&binding.spec).into_iter())
                 .filter_map(|name| find_cluster(snapshot.fleet, name));
             views
@@ -53,7 +51,6 @@ pub fn due_clusters(snapshot: &Snapshot<'_>, inputs: MoveInputs, now: Timestamp)
 /// Returns those of some clusters in which a template has a part, each with why it is not ready there.
 pub fn readiness<'a>(
     snapshot: &Snapshot<'_>,
-    inputs: MoveInputs,
     clusters: &'a [String],
     now: Timestamp,
 ) -> BTreeMap<&'a str, Option<Unmet>> {
@@ -70,7 +67,7 @@ pub fn readiness<'a>(
         .as_ref()
         .filter(is_scheduled)
         .and_then(|binding| {
-            with_revision((snapshot, binding), inputs, now, |revision| {
+            with_revision((snapshot, binding), now, |revision| {
                 let in_cluster = |name| {
                     Some((
                         name,
@@ -114,23 +111,18 @@ pub fn manifests_of_template(
     binding: &ResourceBinding,
     now: Timestamp,
 ) -> BTreeMap<String, Manifests> {
-    let rendered = with_revision(
-        (snapshot, binding),
-        MoveInputs::default(),
-        now,
-        |revision| {
-            let views = (work::desired_clusters(&binding.spec).into_iter())
-                .filter_map(|name| find_cluster(snapshot.fleet, name));
-            views
-                .map(|view| {
-                    (
-                        view.name.clone(),
-                        manifests(revision, Selection::Unstaged, view),
-                    )
-                })
-                .collect()
-        },
-    );
+    let rendered = with_revision((snapshot, binding), now, |revision| {
+        let views = (work::desired_clusters(&binding.spec).into_iter())
+            .filter_map(|name| find_cluster(snapshot.fleet, name));
+        views
+            .map(|view| {
+                (
+                    view.name.clone(),
+                    manifests(revision, Selection::Unstaged, view),
+                )
+            })
+            .collect()
+    });
     rendered.unwrap_or_default()
 }
 
@@ -146,48 +138,42 @@ pub fn manifests_of_revision(
         let status = own.status_of(&binding.spec.resource.uid)?;
         let (template, others) = status.objects(number).split_first()?;
         let content = own.snapshots.get(&template.snapshot)?;
-        with_revision(
-            (snapshot, binding),
-            MoveInputs::default(),
-            now,
-            |revision| {
-                let in_cluster = |view: &ClusterView| {
-                    let mut all = manifests(revision, Selection::Earlier(content), view)?;
-                    let before = status.objects(own.revision_for(status, view));
-                    let is_delivered = |object: &&RevisionObject| {
-                        let mut dependencies = snapshot.rollout.dependencies.iter();
-                        (binding.spec.propagate_deps && !selects_pods(&object.group, &object.kind))
-                            || dependencies.any(|one| {
-                                one.reference.is_same_object(object)
-                                    && one.works.contains_key(&view.name)
-                            })
-                    };
-                    let changed = others
-                        .iter()
-                        .filter(|one| !before.contains(one))
-                        .filter(is_delivered);
-                    for content in changed.filter_map(|one| own.snapshots.get(&one.snapshot)) {
-                        let Some(mut manifest) = content.overridden(view) else {
-                            continue;
-                        };
-                        let resolution = all[0]["metadata"]["annotations"]
-                            [CONFLICT_RESOLUTION_ANNOTATION]
-                            .clone();
-                        (work::metadata_map(&mut manifest, "annotations")
-                            .entry(CONFLICT_RESOLUTION_ANNOTATION))
-                        .or_insert(resolution);
-                        all.push(manifest);
-                    }
-                    Ok(all)
+        with_revision((snapshot, binding), now, |revision| {
+            let in_cluster = |view: &ClusterView| {
+                let mut all = manifests(revision, Selection::Earlier(content), view)?;
+                let before = status.objects(own.revision_for(status, view));
+                let is_delivered = |object: &&RevisionObject| {
+                    let mut dependencies = snapshot.rollout.dependencies.iter();
+                    (binding.spec.propagate_deps && !selects_pods(&object.group, &object.kind))
+                        || dependencies.any(|one| {
+                            one.reference.is_same_object(object)
+                                && one.works.contains_key(&view.name)
+                        })
                 };
-                let views = clusters
+                let changed = others
                     .iter()
-                    .filter_map(|name| find_cluster(snapshot.fleet, name));
-                views
-                    .map(|view| (view.name.clone(), in_cluster(view)))
-                    .collect()
-            },
-        )
+                    .filter(|one| !before.contains(one))
+                    .filter(is_delivered);
+                for content in changed.filter_map(|one| own.snapshots.get(&one.snapshot)) {
+                    let Some(mut manifest) = content.overridden(view) else {
+                        continue;
+                    };
+                    let resolution =
+                        all[0]["metadata"]["annotations"][CONFLICT_RESOLUTION_ANNOTATION].clone();
+                    (work::metadata_map(&mut manifest, "annotations")
+                        .entry(CONFLICT_RESOLUTION_ANNOTATION))
+                    .or_insert(resolution);
+                    all.push(manifest);
+                }
+                Ok(all)
+            };
+            let views = clusters
+                .iter()
+                .filter_map(|name| find_cluster(snapshot.fleet, name));
+            views
+                .map(|view| (view.name.clone(), in_cluster(view)))
+                .collect()
+        })
     });
     rendered.unwrap_or_default()
 }

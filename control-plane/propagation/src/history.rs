@@ -108,8 +108,7 @@ fn has_pods_of(workload: &Value, existing: &Value) -> bool {
     own["data"] == existing["data"] && own["spec"]["template"] == existing["spec"]["template"]
 }
 
-/// Returns the number of a record. It is internal.
-#[doc(hidden)]
+/// Returns the number of a record.
 pub fn revision(record: &Value) -> i64 {
     let annotated = || {
         record["metadata"]["annotations"][REVISION_ANNOTATION]

@@ -16,15 +16,15 @@ pub const ANNOTATION: &str = "propagation.evenkeel.io/imported";
 /// On a binding: the UID that its template had in Karmada. It breaks the ties of a division, which the new UID might break otherwise.
 pub const FORMER_UID_ANNOTATION: &str = evenkeel_shared::delivery::FORMER_UID_ANNOTATION;
 /// The reason of the Scheduled condition of such a binding.
-pub const AWAITING_TAKEOVER: &str = "AwaitingTakeover";
+pub(crate) const AWAITING_TAKEOVER: &str = "AwaitingTakeover";
 
 /// Returns whether a binding was imported ahead of its template.
-pub fn awaits_template(binding: &ResourceBinding) -> bool {
+pub(crate) fn awaits_template(binding: &ResourceBinding) -> bool {
     annotation(binding, ANNOTATION).is_some() && binding.spec.resource.uid.is_empty()
 }
 
 /// Returns the message that says what an imported binding waits for, or `None` if it can be scheduled.
-pub fn awaited(snapshot: &Snapshot<'_>, binding: &ResourceBinding) -> Option<String> {
+pub(crate) fn awaited(snapshot: &Snapshot<'_>, binding: &ResourceBinding) -> Option<String> {
     annotation(binding, ANNOTATION)?;
     let claim = snapshot
         .claim

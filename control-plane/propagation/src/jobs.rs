@@ -31,7 +31,7 @@ use crate::planner::observe::{memory::is_preempted_in, tasks::has_joined};
 /// On a binding, until the whole Job has finished: the [`Outcome`] by cluster, as JSON.
 const FINISHED_ANNOTATION: &str = "propagation.evenkeel.io/finished-in";
 /// On a Work: its share of the completions before overrides.
-pub const SHARE_ANNOTATION: &str = "propagation.evenkeel.io/completions";
+pub(crate) const SHARE_ANNOTATION: &str = "propagation.evenkeel.io/completions";
 /// More outcomes would not fit into an annotation. The Works still hold the others.
 const MAX_OUTCOMES: usize = 1000;
 
@@ -99,13 +99,13 @@ pub fn is_finished(template: &Value) -> bool {
 }
 
 /// Returns whether a template is an Indexed Job.
-pub fn is_indexed(template: &Value) -> bool {
+pub(crate) fn is_indexed(template: &Value) -> bool {
     is_job(template) && template["spec"]["completionMode"] == "Indexed"
 }
 
 /// Returns the seconds until `ttlSecondsAfterFinished` of a finished Job ends. The result is not positive once it has. A Job
 /// that is protected from deletion has no TTL.
-pub fn time_to_live(template: &Value, now: Timestamp) -> Option<i64> {
+pub(crate) fn time_to_live(template: &Value, now: Timestamp) -> Option<i64> {
     let ttl = template["spec"]["ttlSecondsAfterFinished"].as_i64();
     let is_protected =
         template["metadata"]["labels"][well_known::DELETION_PROTECTED_LABEL] == "Always";
@@ -116,7 +116,11 @@ pub fn time_to_live(template: &Value, now: Timestamp) -> Option<i64> {
 }
 
 /// Records on a Job's binding the clusters in which it has finished.
-pub fn record(binding: &mut ResourceBinding, template: &Value, works: &BTreeMap<String, Work>) {
+pub(crate) fn record(
+    binding: &mut ResourceBinding,
+    template: &Value,
+    works: &BTreeMap<String, Work>,
+) {
     if !is_job(template) {
         return;
     }
@@ -139,8 +143,8 @@ pub fn record(binding: &mut ResourceBinding, template: &Value, works: &BTreeMap<
 }
 
 /// Keeps the manifest of a Job's Work in two cases. A finished Job would run again under another name. And a manifest that
-/// differs only in what is pruned is not worth an apply, since an older agent can apply a Job only once.
-pub fn keep_manifest(work: &mut Work, current: &Work) {
+/// differs only in what is pruned is not worth an apply, which could touch the immutable selector of the member's Job.
+pub(crate) fn keep_manifest(work: &mut Work, current: &Work) {
     let desired = work.spec.workload.manifests.first_mut();
     let Some((desired, existing)) = desired.zip(current.spec.workload.manifests.first()) else {
         return;
@@ -169,7 +173,7 @@ pub fn keep_manifest(work: &mut Work, current: &Work) {
 }
 
 /// Assigns all of an Indexed Job to one cluster if a decision divides it: a current target, or else the largest share.
-pub fn keep_whole(decision: &mut Decision, binding: &ResourceBindingSpec) {
+pub(crate) fn keep_whole(decision: &mut Decision, binding: &ResourceBindingSpec) {
     if decision.clusters.len() < 2 || !is_divided(binding, &decision.clusters) {
         return;
     }
@@ -223,7 +227,7 @@ pub(crate) fn has_finished_in(binding: &ResourceBinding, cluster: &str) -> bool 
 }
 
 /// Assigns the parts of a Job to clusters. `works` are the binding's, by cluster.
-pub fn assign(
+pub(crate) fn assign(
     template: &Value,
     binding: &ResourceBinding,
     works: &BTreeMap<String, Work>,
@@ -324,7 +328,7 @@ pub fn assign(
 
 /// Completes the reports from which a Job's status is aggregated. A recorded outcome stands in for a Work that is gone, and a
 /// part that has not been delivered keeps the Job from counting as complete.
-pub fn complete_reports(
+pub(crate) fn complete_reports(
     items: &mut Vec<AggregatedStatusItem>,
     binding: &ResourceBinding,
     is_undelivered: bool,

@@ -17,9 +17,9 @@ use super::{
 };
 
 /// On a binding: the generation of the template when a `Lazy` policy last saw it. It is used if the digest is missing.
-pub const GENERATION_ANNOTATION: &str = "policy.evenkeel.io/activated-generation";
+pub(crate) const GENERATION_ANNOTATION: &str = "policy.evenkeel.io/activated-generation";
 /// On a binding: the [`digest`] of the template when a `Lazy` policy last saw it.
-pub const DIGEST_ANNOTATION: &str = "policy.evenkeel.io/activated-digest";
+pub(crate) const DIGEST_ANNOTATION: &str = "policy.evenkeel.io/activated-digest";
 
 /// On a binding: the PriorityClass that a `Lazy` policy named when it last took effect. The binding's spec has only its value.
 pub(crate) const CLASS_ANNOTATION: &str = "policy.evenkeel.io/activated-priority-class";
@@ -47,13 +47,8 @@ fn digest_with(template: &Value, metadata: &Value) -> String {
     format!("{:032x}", u128::from_be_bytes(first))
 }
 
-pub fn is_lazy(claim: &Claim) -> bool {
+pub(crate) fn is_lazy(claim: &Claim) -> bool {
     claim.spec.activation_preference == Some(ActivationPreference::Lazy)
-}
-
-fn awaits_class(binding: &ResourceBinding) -> bool {
-    let mut conditions = binding.status.iter().flat_map(|status| &status.conditions);
-    conditions.any(|one| one.reason == crate::plan::scheduler::AWAITING_PRIORITY)
 }
 
 /// Replaces the settings of a `Lazy` policy with those of the current binding, unless the template has changed. Its rollout
@@ -78,21 +73,14 @@ pub fn defer(
     if !is_unchanged {
         return;
     }
-    claim.status_aggregation = super::binding::status_aggregation(current);
+    claim.spec.status_aggregation = super::binding::status_aggregation(current);
     let applied = &current.spec;
     let spec = &mut claim.spec;
     spec.placement = applied.placement.clone().unwrap_or_default();
-    match annotation(current, CLASS_ANNOTATION) {
-        Some(class) => {
-            spec.schedule_priority = Some(SchedulePriority {
-                priority_class_source: Some(SchedulePrioritySource::KubePriorityClass),
-                priority_class_name: class.to_owned(),
-            });
-        }
-        // An earlier release did not record the class.
-        None if applied.schedule_priority.is_some() || awaits_class(current) => {}
-        None => spec.schedule_priority = None,
-    }
+    spec.schedule_priority = annotation(current, CLASS_ANNOTATION).map(|class| SchedulePriority {
+        priority_class_source: Some(SchedulePrioritySource::KubePriorityClass),
+        priority_class_name: class.to_owned(),
+    });
     spec.propagate_deps = applied.propagate_deps;
     spec.scheduler_name.clone_from(&applied.scheduler_name);
     spec.failover.clone_from(&applied.failover);

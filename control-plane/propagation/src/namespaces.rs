@@ -22,19 +22,14 @@ use super::{
     skipped::SkippedNamespaces,
     work::{derived_id, prune, with_tracking_metadata},
 };
-use crate::plan::{Action, PlannedAction};
+use crate::planner::output::{Action, PlannedAction};
 
 /// On a Work: the name of the Namespace that it delivers.
-pub const NAMESPACE_ANNOTATION: &str = "propagation.evenkeel.io/namespace";
+pub(crate) const NAMESPACE_ANNOTATION: &str = "propagation.evenkeel.io/namespace";
 
 /// Returns whether a Namespace is propagated. Skipped namespaces are not, nor is `default`, which every cluster has.
 pub fn is_propagated(name: &str, skipped: &SkippedNamespaces) -> bool {
     !name.is_empty() && name != "default" && !skipped.contains(name)
-}
-
-/// Calls [`is_propagated`] with the default of `--skipped-propagating-namespaces`.
-pub fn is_propagated_by_default(name: &str) -> bool {
-    is_propagated(name, &SkippedNamespaces::default())
 }
 
 /// Returns whether a policy that claims a Namespace places it in a cluster. A Namespace uses no capacity and never moves, so
@@ -80,6 +75,7 @@ pub fn plan_namespace(
     targets: &BTreeMap<String, Arc<ClusterView>>,
     works: &BTreeMap<String, Work>,
     overrides: &[Arc<overrides::Policy>],
+    inputs: &RenderInputs,
 ) -> NamespacePlan {
     let live = namespace.filter(|object| object.pointer("/metadata/deletionTimestamp").is_none());
     let (mut steps, mut failures) = (Vec::new(), Vec::new());
@@ -103,7 +99,8 @@ pub fn plan_namespace(
         if current.is_some_and(|work| work.metadata.deletion_timestamp.is_some()) {
             continue;
         }
-        let Some((copy, applied)) = overridden(object, view, overrides, &mut failures) else {
+        let Some((copy, applied)) = overridden(object, view, overrides, inputs, &mut failures)
+        else {
             // As for other kinds, a failed override leaves the existing Work unchanged.
             continue;
         };
@@ -132,11 +129,11 @@ fn overridden(
     object: &Value,
     view: &ClusterView,
     overrides: &[Arc<overrides::Policy>],
+    inputs: &RenderInputs,
     failures: &mut Vec<OverrideFailure>,
 ) -> Option<(Value, AppliedOverrides)> {
     let mut pruned = object.clone();
     prune(&mut pruned);
-    let inputs = RenderInputs::detach(&mut pruned);
     let mut applicable: Vec<&overrides::Policy> = overrides.iter().map(Arc::as_ref).collect();
     loop {
         let mut copy = pruned.clone();
@@ -277,7 +274,13 @@ mod tests {
         for (operator, selectors, expected, skipped_policy) in table {
             let overrides = [policy(operator, selectors)];
             let fleet = clusters(&["a", "b"]);
-            let wanted = plan_namespace(Some(&shop()), &fleet, &BTreeMap::new(), &overrides);
+            let wanted = plan_namespace(
+                Some(&shop()),
+                &fleet,
+                &BTreeMap::new(),
+                &overrides,
+                &RenderInputs::default(),
+            );
             let teams: Vec<_> = wanted.steps.iter().map(team).collect();
             assert_eq!(teams, expected, "{operator} {selectors}");
             let failures = wanted.failures.iter();
@@ -296,7 +299,14 @@ mod tests {
     fn a_namespace_follows_its_objects_and_is_preserved() {
         let mut works = BTreeMap::new();
         let steps = |namespace: Option<&Value>, names: &[&str], works: &BTreeMap<String, Work>| {
-            plan_namespace(namespace, &clusters(names), works, &[]).steps
+            plan_namespace(
+                namespace,
+                &clusters(names),
+                works,
+                &[],
+                &RenderInputs::default(),
+            )
+            .steps
         };
         for step in steps(Some(&shop()), &["a", "b"], &works) {
             let Action::CreateWork { cluster, work } = step.action else {
@@ -332,7 +342,11 @@ mod tests {
             ("kube-system", false),
             ("karmada-es-a", false),
         ] {
-            assert_eq!(is_propagated_by_default(name), expected, "{name}");
+            assert_eq!(
+                is_propagated(name, &SkippedNamespaces::default()),
+                expected,
+                "{name}"
+            );
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Keeps the last placements of a binding, each with its time and its cause. The module is internal.
+//! Keeps the last placements of a binding, each with its time and its cause.
 //!
 //! They are an annotation, so an entry is part of the write that changes the placement, and lasts as long as the binding.
 
@@ -98,7 +98,7 @@ fn cause<'a>(
     let evicted = evictions.iter().find_map(|event| {
         let cause = match event.transition {
             // A change of the placement has a cause of its own.
-            _ if event.reason == crate::failover::PLACEMENT_REASON => return None,
+            _ if event.reason == crate::planner::input::failover::PLACEMENT_REASON => return None,
             Transition::Started
             | Transition::Rebalance(RebalanceStage::Started | RebalanceStage::Done) => {
                 &event.reason

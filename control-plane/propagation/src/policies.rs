@@ -5,11 +5,10 @@ use std::sync::Arc;
 use evenkeel_placement::claim::{CandidatePolicy, claim, is_wildcard, reclaim};
 use evenkeel_shared::{
     binding::ResourceBinding,
-    policy::{ActivationPreference, PropagationExtensions, PropagationPolicy, PropagationSpec},
+    moves::Fencing,
+    policy::{ActivationPreference, PropagationPolicy, PropagationSpec},
     well_known,
 };
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
-use serde::Deserialize;
 use serde_json::Value;
 
 use super::{binding, binding::Claim, lazy, overrides, template::TemplateInfo};
@@ -26,28 +25,10 @@ pub struct Policy {
     /// Whether the policy could not be decoded. It then claims no new templates, and keeps those that it has.
     pub undecodable: bool,
     pub spec: PropagationSpec,
-    pub extensions: PropagationExtensions,
     /// The limit of the wildcards, if the policy's author may not write every kind.
     pub limit: Option<WildcardLimit>,
     /// The resourceVersion of a `Lazy` policy.
     pub lazy_since: Option<u64>,
-}
-
-/// A policy of either kind as it is stored.
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct StoredPolicy {
-    metadata: Option<ObjectMeta>,
-    spec: WholeSpec,
-}
-
-/// All fields of a policy's spec. Karmada's are a released struct, which cannot take Evenkeel's.
-#[derive(Default, Deserialize)]
-struct WholeSpec {
-    #[serde(flatten)]
-    spec: PropagationSpec,
-    #[serde(flatten)]
-    extensions: PropagationExtensions,
 }
 
 /// The kinds to which the wildcards of a policy are limited.
@@ -62,14 +43,7 @@ pub struct WildcardLimit {
 impl Policy {
     /// Decodes a PropagationPolicy or a ClusterPropagationPolicy that is stored at `revision`. Both kinds have one shape.
     pub fn decode(json: &[u8], revision: u64) -> serde_json::Result<Self> {
-        let StoredPolicy {
-            metadata,
-            spec: WholeSpec { spec, extensions },
-        } = serde_json::from_slice(json)?;
-        let policy = PropagationPolicy {
-            metadata: metadata.unwrap_or_default(),
-            spec,
-        };
+        let policy: PropagationPolicy = serde_json::from_slice(json)?;
         let kinds = policy
             .metadata
             .annotations
@@ -107,7 +81,6 @@ impl Policy {
             lazy_since: (policy.spec.activation_preference == Some(ActivationPreference::Lazy))
                 .then_some(revision),
             spec: policy.spec,
-            extensions,
             limit,
         })
     }
@@ -121,7 +94,6 @@ impl Policy {
             terminating: false,
             undecodable: true,
             spec: PropagationSpec::default(),
-            extensions: PropagationExtensions::default(),
             limit: None,
             lazy_since: None,
         }
@@ -138,14 +110,19 @@ impl Policy {
     }
 
     fn claim(&self) -> Claim {
+        let mut spec = self.spec.clone();
+        // The rest of `failover` is copied into bindings, which have Karmada's fields.
+        let failover = spec
+            .failover
+            .as_mut()
+            .and_then(|failover| failover.cluster.as_mut());
+        let fencing = failover.and_then(|cluster| cluster.fencing.take());
         Claim {
             namespace: self.namespace.clone(),
             name: self.name.clone(),
             id: self.id.clone(),
-            spec: self.spec.clone(),
-            status_aggregation: self.extensions.status_aggregation.clone(),
-            rollout_strategy: Some(self.extensions.rollout_strategy_name.clone())
-                .filter(|name| !name.is_empty()),
+            spec,
+            requires_fencing: fencing == Some(Fencing::Required),
         }
     }
 
@@ -198,8 +175,6 @@ pub fn best_match(policies: &[Arc<Policy>], template: &TemplateInfo) -> Option<C
 }
 
 /// Returns the policy that a binding names, if it is `Lazy` and propagates dependencies, whether or not it still selects the template.
-/// It is internal.
-#[doc(hidden)]
 pub fn lazy_holder(
     policies: &[Arc<Policy>],
     object: Option<&Value>,

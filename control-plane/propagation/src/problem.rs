@@ -61,7 +61,7 @@ fn after_subject(message: &str) -> &str {
 
 impl<'a> Cause<'a> {
     /// Decodes the `Degraded` condition of a Work. Its message is `KIND NAME: [pod NAME: ]REASON: TEXT[ (container NAME, image IMAGE)]`.
-    pub fn of_pods(
+    pub(crate) fn of_pods(
         Condition {
             reason, message, ..
         }: &'a Condition,
@@ -78,12 +78,7 @@ impl<'a> Cause<'a> {
         let (container, image) = named.unzip();
         match reason.as_str() {
             "ErrImagePull" | "ImagePullBackOff" | "ErrImageNeverPull" | "InvalidImageName" => {
-                // An earlier agent names no image, and the kubelet does.
-                let quoted = || said.split_once("image \"")?.1.split('"').next();
-                Self::ImagePull {
-                    image: image.or_else(quoted),
-                    reason,
-                }
+                Self::ImagePull { image, reason }
             }
             "CrashLoopBackOff" => Self::Crashing { container },
             "NotReady" => Self::Unready(said),
@@ -101,7 +96,7 @@ impl<'a> Cause<'a> {
     }
 
     /// Decodes the message of a Work that is not applied, as the binding has it.
-    pub fn of_apply(message: &'a str) -> Self {
+    pub(crate) fn of_apply(message: &'a str) -> Self {
         match message
             .strip_suffix(')')
             .and_then(|rest| rest.strip_suffix(STALE)?.strip_suffix(" ("))
@@ -118,7 +113,7 @@ impl<'a> Cause<'a> {
     }
 
     /// Decodes the `InSync` condition of a Work.
-    pub fn of_difference(
+    pub(crate) fn of_difference(
         Condition {
             reason, message, ..
         }: &'a Condition,
@@ -191,7 +186,7 @@ impl<'a> Cause<'a> {
     }
 
     /// Returns the cause in one cluster, to follow a comma.
-    pub fn clause(self) -> String {
+    pub(crate) fn clause(self) -> String {
         match self.parts() {
             (clause, "") => clause,
             (clause, words) => format!("{clause}: {words:.MAX_WORDS_CHARS$}"),
@@ -375,9 +370,9 @@ mod tests {
             ),
             (
                 "ImagePullBackOff",
-                "pod cart-1: ImagePullBackOff: Back-off pulling image \"cart:x\"",
+                "pod cart-1: ImagePullBackOff: Back-off",
                 Cause::ImagePull {
-                    image: Some("cart:x"),
+                    image: None,
                     reason: "ImagePullBackOff",
                 },
             ),

@@ -39,7 +39,7 @@ pub fn subtract(sum: &mut ResourceList, amounts: &ResourceList) {
 }
 
 /// Raises each amount of `usage` to at least that of `floor`.
-pub fn raise(usage: &mut ResourceList, floor: &ResourceList) {
+pub(crate) fn raise(usage: &mut ResourceList, floor: &ResourceList) {
     for (name, amount) in floor {
         if amount_of(usage, name) < *amount {
             usage.insert(name.clone(), *amount);
@@ -75,7 +75,7 @@ pub(crate) fn usage_of_replicas(requests: Option<&ResourceList>, replicas: i64) 
 }
 
 /// Returns the pods and the requests of one manifest. A kind without replicas or components uses nothing.
-pub fn usage_of_manifest(interpreter: &Interpreter, manifest: &Value) -> ResourceList {
+pub(crate) fn usage_of_manifest(interpreter: &Interpreter, manifest: &Value) -> ResourceList {
     let usage = |requirements: Option<ReplicaRequirements>, count: i32| {
         usage_of_replicas(
             requirements
@@ -108,7 +108,7 @@ pub fn usage_of_manifest(interpreter: &Interpreter, manifest: &Value) -> Resourc
 }
 
 /// Returns the usage that was recorded on a binding.
-pub fn recorded_usage(binding: &ResourceBinding) -> Option<ResourceList> {
+pub(crate) fn recorded_usage(binding: &ResourceBinding) -> Option<ResourceList> {
     serde_json::from_str(annotation(binding, USAGE_ANNOTATION)?).ok()
 }
 
@@ -146,7 +146,7 @@ pub struct Quotas {
 
 impl Quotas {
     /// Returns why a workload may not change its usage from `before` to `after`. Only a resource that grows can exceed a quota.
-    pub fn exceeded(&self, before: &ResourceList, after: &ResourceList) -> Option<String> {
+    pub(crate) fn exceeded(&self, before: &ResourceList, after: &ResourceList) -> Option<String> {
         self.quotas.iter().find_map(|quota| {
             quota.spec.overall.iter().find_map(|(name, limit)| {
                 let resource = requested_resource(name)?;

@@ -31,8 +31,7 @@ use crate::{
     status,
 };
 
-/// The template for which [`place_and_reserve`] reserves. It is internal.
-#[doc(hidden)]
+/// The template for which [`place_and_reserve`] reserves.
 pub struct ReservationRequest<'a, K> {
     pub key: &'a K,
     /// The time on the clock of the reservations.
@@ -41,8 +40,7 @@ pub struct ReservationRequest<'a, K> {
     pub released: &'a [(Arc<str>, Option<ReplicaRequirements>, i64)],
 }
 
-/// The binding whose capacity [`place_and_reserve`] reserves. It is internal.
-#[doc(hidden)]
+/// The binding whose capacity [`place_and_reserve`] reserves.
 pub enum Reserve {
     Placed,
     Current,
@@ -54,9 +52,6 @@ pub enum Reserve {
 
 /// Withdraws a template's reservation, places the template beside the reservations of all others, and reserves for the binding that
 /// `choose` names. Also returns the members of its affinity groups that have to be scheduled again.
-///
-/// It is internal: the controller and simulations both use it.
-#[doc(hidden)]
 pub fn place_and_reserve<'a, K: Clone + Eq + Hash + Ord>(
     tracker: &mut ReservationTracker<K>,
     request: &ReservationRequest<'_, K>,
@@ -65,14 +60,13 @@ pub fn place_and_reserve<'a, K: Clone + Eq + Hash + Ord>(
     choose: impl FnOnce(&Snapshot<'a>, Option<&mut Placed>, &ReservationTracker<K>) -> Reserve,
 ) -> (Option<Placed>, Vec<K>) {
     with_others(tracker, request, snapshot, template, |snapshot, tracker| {
-        let mut placed = decide(snapshot, template, None);
+        let mut placed = decide(snapshot, template);
         let choice = choose(snapshot, placed.as_mut(), tracker);
         (placed, choice)
     })
 }
 
-/// Checks a nomination against what others have reserved since a template was `placed`, and reserves for the result. It is internal.
-#[doc(hidden)]
+/// Checks a nomination against what others have reserved since a template was `placed`, and reserves for the result.
 pub fn confirm_and_reserve<'a, K: Clone + Eq + Hash + Ord>(
     tracker: &mut ReservationTracker<K>,
     request: &ReservationRequest<'_, K>,
@@ -93,8 +87,7 @@ pub fn confirm_and_reserve<'a, K: Clone + Eq + Hash + Ord>(
     })
 }
 
-/// Returns whether a template is `placed` with less than it needs, and may preempt for the rest. It is internal.
-#[doc(hidden)]
+/// Returns whether a template is `placed` with less than it needs, and may preempt for the rest.
 pub fn lacks_capacity(
     snapshot: &Snapshot<'_>,
     template: &Interpreted<'_>,
@@ -106,8 +99,7 @@ pub fn lacks_capacity(
 }
 
 /// Returns whether a template would have enough if the resource summaries had the replicas that were reserved last. A summary can come
-/// before the status of a Work, and its pods then count twice. It is internal.
-#[doc(hidden)]
+/// before the status of a Work, and its pods then count twice.
 pub fn is_shortage_doubtful<K: Clone + Eq + Hash + Ord>(
     tracker: &ReservationTracker<K>,
     moment: i64,
@@ -120,8 +112,7 @@ pub fn is_shortage_doubtful<K: Clone + Eq + Hash + Ord>(
     }
     let mut snapshot = snapshot.clone();
     snapshot.others.taken = taken;
-    decide(&snapshot, template, None)
-        .is_some_and(|placed| !lacks_capacity(&snapshot, template, &placed))
+    decide(&snapshot, template).is_some_and(|placed| !lacks_capacity(&snapshot, template, &placed))
 }
 
 fn with_others<'a, K: Clone + Eq + Hash + Ord>(
@@ -185,8 +176,7 @@ fn add_shares(nominated: &mut ResourceBinding, placed: &ResourceBinding) {
     nominated.status.clone_from(&placed.status);
 }
 
-/// Updates a template's reservation to the replicas that the status of its binding shows. It is internal.
-#[doc(hidden)]
+/// Updates a template's reservation to the replicas that the status of its binding shows.
 pub fn observe<K: Clone + Eq + Hash + Ord>(
     tracker: &mut ReservationTracker<K>,
     request: &ReservationRequest<'_, K>,
@@ -197,8 +187,7 @@ pub fn observe<K: Clone + Eq + Hash + Ord>(
     reserve(tracker, request, held, binding, snapshot)
 }
 
-/// Sets a template's reservation to that of its stored binding. It is internal.
-#[doc(hidden)]
+/// Sets a template's reservation to that of its stored binding.
 pub fn set<K: Clone + Eq + Hash + Ord>(
     tracker: &mut ReservationTracker<K>,
     key: &K,
@@ -213,8 +202,7 @@ pub fn set<K: Clone + Eq + Hash + Ord>(
 }
 
 /// Like [`set`], for a binding that was stored before the start. If it was scheduled shortly before, the resource summaries may not
-/// include the replicas that its status shows. It is internal.
-#[doc(hidden)]
+/// include the replicas that its status shows.
 pub fn restore<K: Clone + Eq + Hash + Ord>(
     tracker: &mut ReservationTracker<K>,
     key: &K,
@@ -287,7 +275,7 @@ fn to_be_created<'a>(copy: ClusterReplicas<'a>, snapshot: &Snapshot<'_>) -> Clus
 }
 
 /// Calls `record` with the replicas and requirements for which a binding reserves capacity.
-pub fn with_placement<T>(
+pub(crate) fn with_placement<T>(
     binding: &ResourceBinding,
     record: impl FnOnce(&WorkloadPlacement<'_>) -> T,
 ) -> T {

@@ -32,6 +32,14 @@ fn text(field: Option<&String>) -> &str {
 }
 
 impl Restriction {
+    /// Returns the PriorityClasses that the restriction allows, if it limits them.
+    pub fn allowed_priority_classes(&self) -> Option<&[String]> {
+        match &self.spec {
+            Some(spec) => spec.allowed_priority_classes.as_deref(),
+            None => Some(&[]),
+        }
+    }
+
     pub fn decode(name: &str, json: &[u8]) -> Self {
         let decoded = serde_json::from_slice::<PlacementRestriction>(json);
         Self {
@@ -100,7 +108,11 @@ pub struct Restrictions(pub Vec<Arc<Restriction>>);
 
 impl Restrictions {
     /// Returns the name of the first restriction that keeps a binding out of a cluster.
-    pub fn forbidding(&self, cluster: &ClusterView, binding: &ResourceBindingSpec) -> Option<&str> {
+    pub(crate) fn forbidding(
+        &self,
+        cluster: &ClusterView,
+        binding: &ResourceBindingSpec,
+    ) -> Option<&str> {
         let placement = binding.placement.as_ref();
         let tolerations = placement.map_or(&[][..], |placement| &placement.cluster_tolerations);
         let forbidding = self
@@ -111,7 +123,7 @@ impl Restrictions {
     }
 
     /// Returns the clusters of a fleet that a binding is allowed.
-    pub fn allowed<'a>(
+    pub(crate) fn allowed<'a>(
         &self,
         fleet: Cow<'a, [Arc<ClusterView>]>,
         binding: &ResourceBindingSpec,
@@ -126,7 +138,7 @@ impl Restrictions {
     }
 
     /// Returns the clusters that a binding is kept out of, by the name of the restriction.
-    pub fn forbidden<'a>(
+    pub(crate) fn forbidden<'a>(
         &'a self,
         fleet: &'a [Arc<ClusterView>],
         binding: &ResourceBindingSpec,
@@ -144,7 +156,11 @@ impl Restrictions {
     }
 
     /// Describes [`forbidden`](Self::forbidden) in one sentence for each restriction. Each starts with a space.
-    pub fn describe(&self, fleet: &[Arc<ClusterView>], binding: &ResourceBindingSpec) -> String {
+    pub(crate) fn describe(
+        &self,
+        fleet: &[Arc<ClusterView>],
+        binding: &ResourceBindingSpec,
+    ) -> String {
         let sentence = |(name, clusters): (&str, Vec<&str>)| {
             format!(
                 " PlacementRestriction {name} does not allow {} cluster(s).",
@@ -158,7 +174,7 @@ impl Restrictions {
     }
 
     /// Turns off `Overwrite` in a rendered Work unless it is allowed. The policy, the template or an override may have set it.
-    pub fn limit_conflict_resolution(&self, work: &mut Work) {
+    pub(crate) fn limit_conflict_resolution(&self, work: &mut Work) {
         if self
             .0
             .iter()

@@ -1,4 +1,4 @@
-//! How a workload stands in one cluster, as a FleetUpgrade judges it before and after. The module is internal.
+//! How a workload stands in one cluster, as a FleetUpgrade judges it before and after.
 
 use evenkeel_shared::{
     binding::ResourceBinding, condition, moves::MOVING, well_known::SCHEDULED, work::Work,

@@ -24,11 +24,11 @@ use super::{
 /// The `appliedMessage` of a cluster that is not Ready.
 pub const STALE: &str = "stale: the cluster is not Ready; showing its last reported status";
 /// The `appliedMessage` of a Work without a reported status.
-pub const WAITING: &str = "waiting for the agent to report a status";
+pub(crate) const WAITING: &str = "waiting for the agent to report a status";
 /// The `appliedMessage` of a Work whose last report describes an earlier manifest.
-pub const OUTDATED: &str = "the agent has not applied the latest change yet";
+pub(crate) const OUTDATED: &str = "the agent has not applied the latest change yet";
 /// Replaces [`OUTDATED`] and [`WAITING`] while dispatching to the cluster is suspended.
-pub const SUSPENDED: &str = "dispatching is suspended, so the latest change is not applied";
+pub(crate) const SUSPENDED: &str = "dispatching is suspended, so the latest change is not applied";
 /// The maximum number of clusters that a condition names.
 const MAX_NAMED_CLUSTERS: usize = 5;
 const MAX_MOVING_SENTENCES: usize = 20;
@@ -103,7 +103,7 @@ impl Problems {
     }
 
     /// Returns a sentence about the pods that do not run, if there are any.
-    pub fn degraded_message(&self) -> Option<String> {
+    pub(crate) fn degraded_message(&self) -> Option<String> {
         problem::describe(
             (self.degraded.iter()).map(|(cluster, one)| (cluster.as_str(), Cause::of_pods(one))),
         )
@@ -113,7 +113,7 @@ impl Problems {
 /// Returns one `aggregatedStatus` item for each Work that is not terminating, sorted by cluster.
 ///
 /// The item of a cluster that is not Ready has the last reported status, health Unknown, and the [`STALE`] message.
-pub fn reports<'a>(
+pub(crate) fn reports<'a>(
     works: impl IntoIterator<Item = (&'a str, &'a Work)>,
     outdated: &BTreeSet<String>,
     cluster: impl Fn(&str) -> Option<&'a ClusterView>,
@@ -175,7 +175,7 @@ fn item(cluster: &str, work: &Work, is_outdated: bool) -> AggregatedStatusItem {
 }
 
 /// Returns the last reported number of replicas in each cluster.
-pub fn reported_replicas(status: &ResourceBindingStatus) -> Vec<(&str, i64)> {
+pub(crate) fn reported_replicas(status: &ResourceBindingStatus) -> Vec<(&str, i64)> {
     status
         .aggregated_status
         .iter()
@@ -214,7 +214,7 @@ pub fn created_replicas<'a>(
 }
 
 /// Returns the reports from which the interpreter aggregates the template's status.
-pub fn for_aggregation(
+pub(crate) fn for_aggregation(
     items: Vec<AggregatedStatusItem>,
     works: &BTreeMap<String, Work>,
     delivery: &Delivery,
@@ -229,7 +229,7 @@ pub fn for_aggregation(
 }
 
 /// Returns the desired status of a binding.
-pub fn render(
+pub(crate) fn render(
     binding: &ResourceBinding,
     decision: &Decision,
     items: Vec<AggregatedStatusItem>,

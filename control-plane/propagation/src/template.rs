@@ -38,7 +38,7 @@ pub struct TemplateInfo {
 
 impl TemplateInfo {
     /// Reads a template with its scheduling inputs.
-    pub fn interpreted(
+    pub(crate) fn interpreted(
         object: &Value,
         interpreter: &Interpreter,
         propagates_dependencies: bool,

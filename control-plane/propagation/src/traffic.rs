@@ -1,4 +1,4 @@
-//! What the traffic controller needs of the planner. The module is internal.
+//! What the traffic controller needs of the planner.
 
 use evenkeel_shared::work::Work;
 use serde_json::Value;

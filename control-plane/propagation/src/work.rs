@@ -65,7 +65,7 @@ pub fn desired_clusters(binding: &ResourceBindingSpec) -> BTreeSet<&str> {
 
 /// The parts of a Work that depend on the other Works of its cluster and its binding.
 #[derive(Clone, Copy, Debug)]
-pub struct WorkParams<'a> {
+pub(crate) struct WorkParams<'a> {
     /// The Work's name.
     pub name: &'a str,
     /// The cluster's share of a Job's completions.
@@ -135,7 +135,7 @@ pub enum RenderError {
 
 /// What the Works of one template have in common.
 #[derive(Clone)]
-pub struct Renderer<'a> {
+pub(crate) struct Renderer<'a> {
     metadata: &'a Value,
     /// The template after [`prune`], which gives the same result for hundreds of clusters.
     pruned: Value,
@@ -148,9 +148,10 @@ pub struct Renderer<'a> {
 }
 
 impl<'a> Renderer<'a> {
-    pub fn new(
+    pub(crate) fn new(
         template: &'a Value,
         info: &TemplateInfo,
+        inputs: &RenderInputs,
         interpreter: &'a Interpreter,
         overrides: &'a [Arc<Policy>],
     ) -> Self {
@@ -159,7 +160,7 @@ impl<'a> Renderer<'a> {
         let agent_rules = interpreter.agent_rules(&pruned);
         Self {
             metadata: &template["metadata"],
-            inputs: RenderInputs::detach(&mut pruned),
+            inputs: inputs.clone(),
             pruned,
             replicas: info.replicas,
             interpreter,
@@ -169,9 +170,9 @@ impl<'a> Renderer<'a> {
     }
 
     /// Returns a renderer for an earlier state of the template, with the present number of replicas.
-    pub fn for_content(&self, content: &'a Content) -> Result<Self, ScriptError> {
-        let mut pruned = with_replicas(content, self.interpreter, self.replicas)?;
-        let mut inputs = RenderInputs::detach(&mut pruned);
+    pub(crate) fn for_content(&self, content: &'a Content) -> Result<Self, ScriptError> {
+        let pruned = with_replicas(content, self.interpreter, self.replicas)?;
+        let mut inputs = content.inputs.clone();
         inputs.scale_like(&self.inputs);
         Ok(Self {
             inputs,
@@ -204,7 +205,11 @@ impl<'a> Renderer<'a> {
     }
 
     /// Returns a cluster's manifest after overrides and without tracking metadata, or `None` if it cannot be rendered.
-    pub fn overridden(&self, binding: &ResourceBinding, cluster: &ClusterView) -> Option<Value> {
+    pub(crate) fn overridden(
+        &self,
+        binding: &ResourceBinding,
+        cluster: &ClusterView,
+    ) -> Option<Value> {
         let mut manifest = self.divided(binding, &cluster.name).ok()?;
         self.inputs
             .render(
@@ -226,17 +231,16 @@ impl<'a> Renderer<'a> {
         overrides::containers::warn_of_skipped_images(
             (&self.pruned, manifest),
             self.overrides,
-            &self.inputs,
             cluster,
         )
     }
 
-    pub fn has_overrides(&self) -> bool {
+    pub(crate) fn has_overrides(&self) -> bool {
         !self.overrides.is_empty()
     }
 
     /// Returns the replicas in a manifest.
-    pub fn replicas_in(&self, manifest: &Value) -> Option<i64> {
+    pub(crate) fn replicas_in(&self, manifest: &Value) -> Option<i64> {
         self.interpreter
             .replicas(manifest)
             .ok()?
@@ -244,7 +248,7 @@ impl<'a> Renderer<'a> {
     }
 
     /// Renders the desired Work of a binding for one cluster, keeping the metadata that other writers added.
-    pub fn render(
+    pub(crate) fn render(
         &self,
         binding: &ResourceBinding,
         cluster: &ClusterView,

@@ -3,4 +3,3 @@
 mod documents;
 mod override_vectors;
 mod plan;
-mod taints;

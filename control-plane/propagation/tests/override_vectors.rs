@@ -7,7 +7,10 @@ use std::{
 };
 
 use evenkeel_placement::{claim::Template, fleet::ClusterView};
-use evenkeel_propagation::overrides::{Policy, apply, in_order};
+use evenkeel_propagation::{
+    overrides::{Policy, apply, in_order},
+    render_inputs::RenderInputs,
+};
 use evenkeel_shared::{cluster::Cluster, overrides::OverridePolicy};
 use serde_json::{Value, json};
 
@@ -126,6 +129,7 @@ fn overrides_match_karmada() {
             &mut object,
             in_order(&policies, template),
             &ClusterView::of(&cluster),
+            &RenderInputs::default(),
         );
         let expect = &case["expect"];
         let fails = expect.get("error").is_some() || expect.get("panic").is_some();

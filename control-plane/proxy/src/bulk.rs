@@ -29,7 +29,7 @@ static BYTES: AtomicUsize = AtomicUsize::new(0);
 static IS_SAMPLING: AtomicBool = AtomicBool::new(false);
 
 /// Returns a body whose bytes count towards the rate.
-pub fn metered(body: ProxyBody) -> ProxyBody {
+pub(crate) fn metered(body: ProxyBody) -> ProxyBody {
     let counted = body.inspect_frame(|frame| {
         BYTES.fetch_add(frame.data_ref().map_or(0, Bytes::len), Relaxed);
         if !IS_SAMPLING.swap(true, Relaxed) {

@@ -41,7 +41,7 @@ async fn send(mut sender: Sender, path: &str, body: Bytes) -> Result<Value, BoxE
 }
 
 impl LeaderLink {
-    pub fn new(peers: Peers) -> Self {
+    pub(crate) fn new(peers: Peers) -> Self {
         Self {
             peers,
             current: Mutex::default(),
@@ -49,12 +49,12 @@ impl LeaderLink {
     }
 
     /// Posts JSON to the leader, and returns its response.
-    pub async fn post(&self, path: &str, body: &Value) -> Result<Value, StatusError> {
+    pub(crate) async fn post(&self, path: &str, body: &Value) -> Result<Value, StatusError> {
         self.post_within(Duration::ZERO, path, body).await
     }
 
     /// Like [`Self::post`], for a request on which the leader may `wait` this long.
-    pub async fn post_within(
+    pub(crate) async fn post_within(
         &self,
         wait: Duration,
         path: &str,

@@ -8,9 +8,8 @@
 //! - [`limits`]: the open streams of each user
 //! - [`bulk`]: tunes the allocator while streams carry much data
 //!
-//! The crate is internal.
 
-#![doc(hidden)]
+#![warn(unreachable_pub)]
 
 mod bulk;
 mod cluster;

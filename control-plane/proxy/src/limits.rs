@@ -9,7 +9,7 @@ use prometheus_client::metrics::gauge::Gauge;
 /// The default of `--max-proxy-streams-per-identity`. It leaves some of a member's streams to other users.
 pub const DEFAULT_STREAMS_PER_IDENTITY: usize = 128;
 
-pub struct StreamLimits {
+pub(crate) struct StreamLimits {
     /// The limit of one user, or 0 for none.
     max: usize,
     open: Mutex<HashMap<String, usize>>,
@@ -17,10 +17,10 @@ pub struct StreamLimits {
 }
 
 /// Counts one request until it is dropped.
-pub struct Permit(Arc<StreamLimits>, String);
+pub(crate) struct Permit(Arc<StreamLimits>, String);
 
 impl StreamLimits {
-    pub fn new(max: usize, gauge: Gauge) -> Self {
+    pub(crate) fn new(max: usize, gauge: Gauge) -> Self {
         Self {
             max,
             open: Mutex::default(),
@@ -28,7 +28,7 @@ impl StreamLimits {
         }
     }
 
-    pub fn acquire(self: &Arc<Self>, user: &str) -> Result<Permit, StatusError> {
+    pub(crate) fn acquire(self: &Arc<Self>, user: &str) -> Result<Permit, StatusError> {
         let mut open = self.open.lock();
         let count = open.entry(user.to_owned()).or_default();
         if self.max > 0 && *count >= self.max {

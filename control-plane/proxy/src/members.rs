@@ -23,12 +23,12 @@ const GROUP: &str = "cluster.karmada.io";
 
 /// An extension of a response: the `Location` header that was taken out of it.
 #[derive(Clone)]
-pub struct Location(pub HeaderValue);
+pub(crate) struct Location(pub HeaderValue);
 
 /// The client of a push-mode cluster, and what it was built from.
 type PushClient = ((ConnectionConfig, Credentials), Arc<MemberProxy>);
 
-pub struct Members {
+pub(crate) struct Members {
     pub tunnels: Tunnels,
     /// By cluster, and by whether the client impersonates.
     push: Mutex<HashMap<(String, bool), PushClient>>,
@@ -62,7 +62,7 @@ fn agent_problem(cluster: &Cluster) -> Option<String> {
 }
 
 impl Members {
-    pub fn new(tunnels: Tunnels) -> Self {
+    pub(crate) fn new(tunnels: Tunnels) -> Self {
         Self {
             tunnels,
             push: Mutex::default(),
@@ -70,7 +70,7 @@ impl Members {
     }
 
     /// Sends a request whose URI is a path in the member. Without impersonation headers it has the agent's own permissions.
-    pub async fn send(
+    pub(crate) async fn send(
         &self,
         server: &Arc<Server>,
         name: &str,

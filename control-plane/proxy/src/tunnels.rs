@@ -70,14 +70,14 @@ struct Slot {
     failed_at: Mutex<Option<Instant>>,
 }
 
-pub struct Tunnels {
+pub(crate) struct Tunnels {
     peers: Peers,
     slots: Mutex<HashMap<String, Arc<Slot>>>,
     gauge: Gauge,
 }
 
 impl Tunnels {
-    pub fn new(peers: Peers, gauge: Gauge) -> Self {
+    pub(crate) fn new(peers: Peers, gauge: Gauge) -> Self {
         Self {
             peers,
             slots: Mutex::default(),
@@ -90,7 +90,7 @@ impl Tunnels {
     }
 
     /// Sends a request through a cluster's tunnel. An error completes the sentence "the agent …".
-    pub async fn send(
+    pub(crate) async fn send(
         &self,
         server: &Arc<Server>,
         cluster: &str,
@@ -173,7 +173,7 @@ impl Tunnels {
     }
 
     /// Takes the connection of an agent, or passes it on to the replica that asked for it.
-    pub async fn accept(&self, call: RelayRequest) -> Outcome {
+    pub(crate) async fn accept(&self, call: RelayRequest) -> Outcome {
         let RelayRequest {
             user,
             attributes,

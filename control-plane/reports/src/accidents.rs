@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use evenkeel_api::status::StatusError;
-use evenkeel_propagation::{binding, plan::pending};
+use evenkeel_propagation::{binding, brakes::pending};
 use evenkeel_shared::{
     delivery::DUPLICATE_ANNOTATION,
     holdings::{self, Holdings, Leftover},

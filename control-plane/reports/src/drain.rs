@@ -12,8 +12,7 @@ use evenkeel_control_plane_common::cache::fleet;
 use evenkeel_interpreter::Interpreter;
 use evenkeel_propagation::{
     binding::{self, full_name},
-    failover::taint_eviction::purge_mode,
-    plan::preemption::PREEMPTED,
+    planner::{input::preemption::PREEMPTED, observe::policy::purge_mode},
     template::group_of,
 };
 use evenkeel_shared::{
@@ -21,7 +20,7 @@ use evenkeel_shared::{
     moves::{DRAIN_FORCE, REPLACEMENT_BLOCKED, TAINT_OUT_OF_SERVICE},
     policy::PurgeMode,
     simulation::{PlacementSimulationStatus, SimulatedWorkload},
-    traffic::{TrafficEffect, TrafficStatus},
+    traffic::TrafficEffect,
     well_known::{NO_EXECUTE, NO_SCHEDULE, TAINT_DRAIN, TAINT_UNSCHEDULABLE},
 };
 use evenkeel_store::Key;
@@ -173,7 +172,7 @@ async fn simulate(
     (reader, server): (&Reader<'_>, &Arc<Server>),
     cluster: &str,
     is_forced: bool,
-) -> Result<(PlacementSimulationStatus, TrafficStatus, Option<String>), StatusError> {
+) -> Result<(PlacementSimulationStatus, Option<String>), StatusError> {
     const GROUP: &str = "cluster.karmada.io";
     if !reader.may("get", &fleet::resource(), "", cluster) {
         return Err(StatusError::forbidden(
@@ -244,7 +243,6 @@ async fn simulate(
     }
     Ok((
         Deserialize::deserialize(&answer["status"]).map_err(|error| failed(&error))?,
-        Deserialize::deserialize(&answer["status"]).map_err(|error| failed(&error))?,
         value,
     ))
 }
@@ -279,13 +277,12 @@ pub(super) async fn plan(
     cluster: &str,
     is_forced: bool,
 ) -> Result<DrainPlan, StatusError> {
-    let (simulated, TrafficStatus { traffic }, value) =
-        simulate((reader, server), cluster, is_forced).await?;
+    let (simulated, value) = simulate((reader, server), cluster, is_forced).await?;
     let mut plan = evenkeel_runtime::off_worker_thread(|| {
         tabulate(reader, (cluster, value.as_deref()), &simulated, is_forced)
     });
     let is_withdrawn = |one: &TrafficEffect| one.after.iter().all(|share| share.cluster != cluster);
-    plan.notes.extend(traffic.iter().any(is_withdrawn).then(|| {
+    plan.notes.extend(simulated.traffic.iter().any(is_withdrawn).then(|| {
         if is_forced {
             "A forced drain does not wait for DNS, so requests fail until resolvers have forgotten the cluster."
         } else {
@@ -293,7 +290,10 @@ pub(super) async fn plan(
         }
         .to_owned()
     }));
-    Ok(DrainPlan { traffic, ..plan })
+    Ok(DrainPlan {
+        traffic: simulated.traffic,
+        ..plan
+    })
 }
 
 fn tabulate(

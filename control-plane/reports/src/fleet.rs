@@ -86,7 +86,7 @@ pub(super) struct FleetProblems {
 }
 
 impl FleetProblems {
-    pub fn new(pki: Arc<Pki>) -> Self {
+    pub(crate) fn new(pki: Arc<Pki>) -> Self {
         Self {
             pki,
             clusters: DecodedCache::default(),
@@ -95,7 +95,12 @@ impl FleetProblems {
     }
 
     /// Returns the problems that a user may see, and counts the clusters in `status`.
-    pub fn list(&self, reader: &Reader<'_>, status: &mut Status, now: Timestamp) -> Vec<Problem> {
+    pub(crate) fn list(
+        &self,
+        reader: &Reader<'_>,
+        status: &mut Status,
+        now: Timestamp,
+    ) -> Vec<Problem> {
         let (store, mut problems) = (&reader.reports.census.store, Vec::new());
         if reader.may("list", &fleet::resource(), "", "") {
             let clusters = self.clusters.all(store, fleet::resource(), Head::of);

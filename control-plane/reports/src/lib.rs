@@ -13,9 +13,8 @@
 //!
 //! Any user may ask. An answer has only what RBAC lets that user read, and never a value of a Secret.
 //!
-//! The crate is internal.
 
-#![doc(hidden)]
+#![warn(unreachable_pub)]
 
 mod accidents;
 pub mod application;

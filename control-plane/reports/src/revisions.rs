@@ -7,7 +7,7 @@ use evenkeel_control_plane_common::cache::rollouts;
 use evenkeel_control_plane_workloads::history::{RETURNED_LABEL, is_record};
 use evenkeel_propagation::{
     history, placements,
-    plan::Snapshot,
+    planner::input::Snapshot,
     report::{
         self,
         diff::{self, Diff, Group, ObjectChange, Objects},
@@ -16,7 +16,7 @@ use evenkeel_propagation::{
     template::group_of,
     work,
 };
-use evenkeel_shared::{binding::ResourceBinding, gates::GateStatus, rollout::RevisionObject};
+use evenkeel_shared::{binding::ResourceBinding, rollout::RevisionObject};
 use evenkeel_store::{Key, ListQuery, Resource, Scope};
 use jiff::Timestamp;
 use serde_json::{Value, json};
@@ -161,25 +161,14 @@ const MAX_MEASUREMENTS: usize = 20;
 impl Workload<'_> {
     /// Returns the last measurements of the rollout's latest revision, if the user may read the rollout.
     fn measurements(&self, snapshot: &Snapshot<'_>) -> Vec<placements::Entry> {
-        let gates = snapshot.rollout.own.stored.as_ref().and_then(|rollout| {
-            let namespace = rollout.metadata.namespace.as_deref();
-            let key = Key::new(
-                rollouts::rollouts(namespace.is_some()),
-                namespace,
-                rollout.name(),
-            );
-            let stored = self.reader.reports.census.store.get(&key);
-            let stored = stored.filter(|_| {
-                self.reader
-                    .may("get", &key.resource, rollout.namespace(), rollout.name())
-            })?;
-            serde_json::from_value::<GateStatus>(
-                serde_json::from_slice::<Value>(&stored.json).ok()?["status"].take(),
-            )
-            .ok()
+        let readable = snapshot.rollout.own.stored.as_ref().filter(|rollout| {
+            let resource = rollouts::rollouts(rollout.metadata.namespace.is_some());
+            self.reader
+                .may("get", &resource, rollout.namespace(), rollout.name())
         });
+        let status = readable.and_then(|rollout| rollout.status.as_ref());
         let mut entries = Vec::new();
-        for check in gates.iter().flat_map(|gates| &gates.checks) {
+        for check in status.iter().flat_map(|status| &status.checks) {
             entries.extend(check.measurements.iter().filter_map(|one| {
                 Some(placements::Entry {
                     time: one.time.as_ref()?.0,

@@ -11,7 +11,7 @@ pub(super) struct PlacedPods(HashMap<String, Vec<Value>>);
 
 impl PlacedPods {
     /// Returns whether a Service selects any. `is_placed` gets the kind, the namespace and the name of a workload.
-    pub fn are_selected_by(
+    pub(crate) fn are_selected_by(
         &mut self,
         service: &[u8],
         store: &Store,

@@ -9,7 +9,7 @@ use evenkeel_api::{
 };
 use evenkeel_control_plane_common::{cache::fleet, clock, permission::Permission};
 use evenkeel_propagation::{
-    plan::Snapshot,
+    planner::input::Snapshot,
     report::{self, ClusterReport},
     skipped,
     template::is_template_kind,
@@ -130,7 +130,7 @@ fn kind_named(reader: &Reader<'_>, word: &str) -> Result<Arc<Kind>, StatusError>
 
 impl<'a> Workload<'a> {
     /// Finds the template of the parameters `namespace` and `name`, which is `TYPE/NAME` or the name of a binding.
-    pub fn find(reader: &'a Reader<'a>, query: &Query) -> Result<Self, StatusError> {
+    pub(crate) fn find(reader: &'a Reader<'a>, query: &Query) -> Result<Self, StatusError> {
         let (census, namespace, name) = (
             &reader.reports.census,
             query.text("namespace"),
@@ -169,7 +169,11 @@ impl<'a> Workload<'a> {
         })
     }
 
-    pub fn open(reader: &'a Reader<'a>, key: Key, kind: Arc<Kind>) -> Result<Self, StatusError> {
+    pub(crate) fn open(
+        reader: &'a Reader<'a>,
+        key: Key,
+        kind: Arc<Kind>,
+    ) -> Result<Self, StatusError> {
         let (namespace, name) = (key.namespace().unwrap_or_default(), key.name());
         let permission = Permission {
             verb: "get",
@@ -205,7 +209,7 @@ impl<'a> Workload<'a> {
     }
 
     /// Calls `read` with the planner's snapshot and the template's state. Fails if neither the template nor its binding exists.
-    pub fn inspect<T>(
+    pub(crate) fn inspect<T>(
         &self,
         read: impl FnOnce(&Snapshot<'_>, Summary) -> T,
     ) -> Result<T, StatusError> {
@@ -244,7 +248,7 @@ impl<'a> Workload<'a> {
         found.ok_or_else(|| not_found(format!("{} {name:?} not found{place}", self.kind.plural)))
     }
 
-    pub fn require_content(&self) -> Result<(), StatusError> {
+    pub(crate) fn require_content(&self) -> Result<(), StatusError> {
         let forbidden = || {
             StatusError::forbidden(
                 self.kind.group,
@@ -256,7 +260,7 @@ impl<'a> Workload<'a> {
         self.is_readable.then_some(()).ok_or_else(forbidden)
     }
 
-    pub fn report(&self) -> Result<WorkloadReport, StatusError> {
+    pub(crate) fn report(&self) -> Result<WorkloadReport, StatusError> {
         Ok(WorkloadReport {
             autoscalers: self.autoscalers(),
             traffic: self.traffic(),
@@ -264,7 +268,11 @@ impl<'a> Workload<'a> {
         })
     }
 
-    pub fn report_of(&self, snapshot: &Snapshot<'_>, mut summary: Summary) -> WorkloadReport {
+    pub(crate) fn report_of(
+        &self,
+        snapshot: &Snapshot<'_>,
+        mut summary: Summary,
+    ) -> WorkloadReport {
         if summary.has_lost_policy && summary.message.is_empty() {
             LOST_POLICY.clone_into(&mut summary.message);
         }
@@ -306,14 +314,14 @@ impl<'a> Workload<'a> {
         }
     }
 
-    pub fn manifest(&self, cluster: &str) -> Result<Value, StatusError> {
+    pub(crate) fn manifest(&self, cluster: &str) -> Result<Value, StatusError> {
         self.require_content()?;
         self.inspect(|snapshot, _| report::manifest(snapshot, cluster))?
             .ok_or_else(|| not_found(format!("the cluster {cluster:?} has no manifest of it")))
     }
 
     /// Explains the placement in one cluster, or in all if `cluster` is empty.
-    pub fn why(&self, cluster: &str) -> Result<Reasons, StatusError> {
+    pub(crate) fn why(&self, cluster: &str) -> Result<Reasons, StatusError> {
         let ((summary, reports), store) = (
             self.inspect(|snapshot, summary| (summary, report::clusters(snapshot)))?,
             &self.reader.reports.census.store,

@@ -157,7 +157,7 @@ pub(crate) mod tests {
         Resource::new("", "things")
     }
 
-    pub async fn write(store: &Store, name: &str, exists: bool) {
+    pub(crate) async fn write(store: &Store, name: &str, exists: bool) {
         let body = Body {
             json: format!(r#"{{"metadata":{{"name":"{name}"}}}}"#).into_bytes(),
             version_at: r#"{"metadata":{"#.len(),

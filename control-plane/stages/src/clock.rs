@@ -56,7 +56,7 @@ fn stop_clock(cluster: &mut ClusterRolloutStatus, now: Timestamp) {
 
 /// Moves a cluster to the state that its health calls for. Returns the seconds until its soak or its deadline ends.
 /// `generation` changes when the workload is scaled.
-pub fn advance(
+pub(crate) fn advance(
     cluster: &mut ClusterRolloutStatus,
     (health, generation): (&Health, Option<i64>),
     soak: i64,

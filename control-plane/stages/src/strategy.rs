@@ -5,10 +5,7 @@ use evenkeel_shared::rollout::{
     self, DEFAULT_PROGRESS_DEADLINE, FailureAction, REMAINING_STAGE, RolloutStage,
     RolloutStrategySpec,
 };
-use evenkeel_shared::{gates::checks::StageChecks, windows::StageWindows};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
-use serde::Deserialize as _;
-use serde_json::Value;
 
 use crate::{checks::Check, windows::Windows};
 
@@ -20,6 +17,10 @@ pub struct Strategy {
     pub progress_deadline: i64,
     pub max_failures: usize,
     pub rolls_back: bool,
+    /// Whether the members dry-run a revision before its first stage.
+    pub has_preflight: bool,
+    /// Whether a template that is new to the fleet passes the stages too.
+    pub stages_first_revision: bool,
 }
 
 /// One stage of a strategy.
@@ -32,8 +33,6 @@ pub struct Stage {
     max_concurrency: Option<IntOrString>,
     windows: Windows,
     checks: Vec<Check>,
-    /// Whether the strategy has `preflight`. The released [`Strategy`] cannot take a field.
-    follows_preflight: bool,
 }
 
 impl Strategy {
@@ -55,38 +54,14 @@ impl Strategy {
             progress_deadline: deadline.unwrap_or_default(),
             max_failures: usize::try_from(spec.max_failures).unwrap_or(0),
             rolls_back: spec.on_failure != Some(FailureAction::Pause),
+            has_preflight: spec.preflight,
+            stages_first_revision: spec.stage_first_revision,
         }
     }
 
-    /// Decodes a stored spec with its windows, checks and preflight, which [`RolloutStrategySpec`] lacks. It is internal.
-    #[doc(hidden)]
-    pub fn decode(spec: &Value) -> serde_json::Result<Self> {
-        let mut strategy = Self::new(&RolloutStrategySpec::deserialize(spec)?);
-        for (stage, fields) in strategy
-            .stages
-            .iter_mut()
-            .zip(spec["stages"].as_array().into_iter().flatten())
-        {
-            // A later database of time zones may lack a name.
-            stage.windows = Windows::parse(&StageWindows::deserialize(fields)?, "")
-                .unwrap_or_else(|_| Windows::never());
-            let checks = StageChecks::deserialize(fields)?.checks;
-            stage.checks = checks.into_iter().map(Check::new).collect();
-            stage.follows_preflight = spec["preflight"] == true;
-        }
-        Ok(strategy)
-    }
-
-    /// Returns whether the members dry-run a revision before its first stage. It is internal.
-    #[doc(hidden)]
-    pub fn has_preflight(&self) -> bool {
-        self.stages.iter().any(|stage| stage.follows_preflight)
-    }
-
-    /// Returns whether the strategy has a preflight or a check. It is internal.
-    #[doc(hidden)]
+    /// Returns whether the strategy has a preflight or a check.
     pub fn has_gates(&self) -> bool {
-        self.has_preflight() || self.stages.iter().any(|stage| !stage.checks.is_empty())
+        self.has_preflight || self.stages.iter().any(|stage| !stage.checks.is_empty())
     }
 
     /// Returns the first stage that selects a cluster.
@@ -107,20 +82,18 @@ impl Stage {
             requires_approval: stage.require_approval,
             selector: Requirements::of_selector(&stage.label_selector.clone().unwrap_or_default()),
             max_concurrency: stage.max_concurrency.clone(),
-            windows: Windows::always(),
-            checks: Vec::new(),
-            follows_preflight: false,
+            // A later database of time zones may lack a name.
+            windows: Windows::parse(stage, "").unwrap_or_else(|_| Windows::never()),
+            checks: stage.checks.iter().cloned().map(Check::new).collect(),
         }
     }
 
-    /// Returns the checks that judge the stage's clusters. It is internal.
-    #[doc(hidden)]
+    /// Returns the checks that judge the stage's clusters.
     pub fn checks(&self) -> &[Check] {
         &self.checks
     }
 
-    /// Returns when the stage may start a change. It is internal.
-    #[doc(hidden)]
+    /// Returns when the stage may start a change.
     pub const fn windows(&self) -> &Windows {
         &self.windows
     }

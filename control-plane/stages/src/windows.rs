@@ -2,11 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use evenkeel_shared::{
-    field::FieldError,
-    time_zone,
-    windows::{StageWindows, Window},
-};
+use evenkeel_shared::{field::FieldError, rollout::RolloutStage, time_zone, windows::Window};
 use jiff::{
     Timestamp, ToSpan as _,
     civil::{Date, DateTime, Time, Weekday},
@@ -97,7 +93,7 @@ fn parse_dates(text: &str) -> Option<RangeInclusive<Date>> {
 
 impl Windows {
     /// Returns the windows of a stage that is always open.
-    pub fn always() -> Self {
+    pub(crate) fn always() -> Self {
         Self {
             zone: TimeZone::UTC,
             weekly: Vec::new(),
@@ -114,7 +110,7 @@ impl Windows {
     }
 
     /// Parses the fields of the stage at `path`.
-    pub fn parse(fields: &StageWindows, path: &str) -> Result<Self, Vec<FieldError>> {
+    pub fn parse(fields: &RolloutStage, path: &str) -> Result<Self, Vec<FieldError>> {
         let lists = [
             ("windows", fields.windows.len(), MAX_WINDOWS),
             ("blackoutDates", fields.blackout_dates.len(), MAX_BLACKOUTS),

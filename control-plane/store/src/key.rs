@@ -19,7 +19,7 @@ impl Resource {
         self.0.split_once('/').map_or(&self.0, |(_, plural)| plural)
     }
 
-    pub fn as_str(&self) -> &str {
+    pub(crate) fn as_str(&self) -> &str {
         &self.0
     }
 }
@@ -100,7 +100,7 @@ impl Scope {
     }
 
     /// Returns whether `key` is in the scope. A name without a namespace matches in every namespace, and cluster-scoped objects.
-    pub fn contains(&self, key: &Key) -> bool {
+    pub(crate) fn contains(&self, key: &Key) -> bool {
         self.resource == key.resource
             && self
                 .namespace

@@ -14,8 +14,9 @@
 //! - [`encryption`]: encryption at rest
 //! - [`restore`](mod@restore): restore from a backup; [`migrate`](mod@migrate): copy one store into another
 
+#![warn(unreachable_pub)]
+
 mod cache;
-mod compat;
 mod delta;
 pub mod encryption;
 pub mod engine;
@@ -47,4 +48,5 @@ pub use store::Store;
 pub use watch::{Event, EventKind, Lagged, Watch};
 pub use write::{Change, CommitError, Precondition, Write};
 
-pub use crate::compat::root::*;
+/// The version of what is stored, in every engine: the layout, and the objects in it. A program refuses a store of a higher one.
+pub const FORMAT: u32 = 4;

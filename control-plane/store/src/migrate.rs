@@ -1,12 +1,11 @@
 //! Migration of all data from one store to another, across storage engines.
 
-use std::{fmt::Write as _, path::Path, pin::pin, sync::Arc};
+use std::{path::Path, pin::pin, sync::Arc};
 
 use bytes::Bytes;
 use futures::{Stream, TryStreamExt as _, stream};
 use sha2::{Digest as _, Sha256};
 
-pub use crate::compat::migrate::*;
 use crate::{
     Body, Change, CommitError, Key, Object, OpenError, Precondition, Store, StoreOptions, Write,
     encryption::ACTIVE_KEY,
@@ -75,6 +74,8 @@ pub async fn migrate(from: &Store, to: &Store) -> Result<ContentSummary, Migrate
         .into());
     }
     if to.has_unfinished_migration() {
+        // An earlier release may have begun it, and only the current format takes writes.
+        to.raise_format().await?;
         clear(to).await?;
     }
     let existing = content(to).await?;
@@ -82,6 +83,7 @@ pub async fn migrate(from: &Store, to: &Store) -> Result<ContentSummary, Migrate
         return Err(MigrateError::NotEmpty(existing.objects));
     }
     from.checkpoint().await?;
+    to.raise_format().await?;
     to.set_state(UNFINISHED, Bytes::from_static(b"true"))
         .await?;
     // The active key comes first, so that no Secret is ever written in plain text.
@@ -208,14 +210,9 @@ impl ContentHasher {
     }
 
     fn finish(self) -> ContentSummary {
-        let mut checksum = String::new();
-        for byte in self.digests {
-            // Writing to a `String` cannot fail.
-            let _ = write!(checksum, "{byte:02x}");
-        }
         ContentSummary {
             objects: self.objects,
-            checksum,
+            checksum: hex::encode(self.digests),
         }
     }
 }

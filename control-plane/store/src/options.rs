@@ -2,7 +2,6 @@
 
 use std::{sync::Arc, time::Duration};
 
-pub use crate::compat::options::*;
 use crate::{Attributes, Resource};
 
 /// A function that extracts labels and selectable fields from an object's JSON. It is called for objects read from an engine.

@@ -2,7 +2,6 @@
 
 use std::path::Path;
 
-pub use crate::compat::restore::*;
 use crate::{
     OpenError, Revision,
     engine::embedded::{FILE_NAME, RESTORING_NAME, copy_file, io_error, sync_dir},

@@ -77,8 +77,7 @@ impl Store {
         opened.map_err(|error| embedded::damaged_error(dir, error))
     }
 
-    /// Writes a backup of a store that is not open, and leaves the store in its format. It is internal.
-    #[doc(hidden)]
+    /// Writes a backup of a store that is not open, and leaves the store in its format.
     pub fn backup_stopped(dir: &Path, to: &Path) -> Result<(), OpenError> {
         embedded::copy_file(&dir.join(FILE_NAME), to, 0).map(drop)
     }
@@ -88,15 +87,9 @@ impl Store {
         dir.join(FILE_NAME).exists()
     }
 
-    /// Opens the store under a key prefix in etcd, which must not be encrypted. Must be called in a tokio runtime.
+    /// Opens the store under a key prefix in etcd, with the keys that an encrypted store needs. Must be called in a tokio runtime.
     #[cfg(feature = "etcd")]
-    pub async fn open_etcd(etcd: &EtcdOptions, options: StoreOptions) -> Result<Self, OpenError> {
-        Self::open_etcd_with_keys(etcd, options, Keyring::default()).await
-    }
-
-    /// Opens like [`open_etcd`](Self::open_etcd), with the keys that an encrypted store needs.
-    #[cfg(feature = "etcd")]
-    pub async fn open_etcd_with_keys(
+    pub async fn open_etcd(
         etcd: &EtcdOptions,
         options: StoreOptions,
         keyring: Keyring,
@@ -106,9 +99,8 @@ impl Store {
             .0)
     }
 
-    /// Opens like [`open_etcd_with_keys`](Self::open_etcd_with_keys), and also returns the means to renew its certificates. It is internal.
+    /// Opens like [`open_etcd`](Self::open_etcd), and also returns the means to renew its certificates.
     #[cfg(feature = "etcd")]
-    #[doc(hidden)]
     pub async fn open_etcd_with_renewal(
         etcd: &EtcdOptions,
         options: StoreOptions,
@@ -161,8 +153,7 @@ impl Store {
         Self::load(Box::new(engine), options, cipher).await
     }
 
-    /// Opens a store that passes values to `engine` as they are. It is internal: the simulation brings its own engine.
-    #[doc(hidden)]
+    /// Opens a store that passes values to `engine` as they are. The simulation brings its own engine.
     pub async fn from_engine(
         engine: Box<dyn Engine>,
         options: &StoreOptions,
@@ -425,6 +416,11 @@ impl Store {
         Ok(())
     }
 
+    /// Raises a store in etcd to [`FORMAT`](crate::FORMAT). Replicas of a lower format stop, and cannot start again.
+    pub async fn raise_format(&self) -> Result<(), CommitError> {
+        Ok(self.inner.engine.raise_format().await?)
+    }
+
     /// Returns whether other processes can use this store concurrently, which is the case on etcd.
     pub fn is_shared(&self) -> bool {
         self.inner.engine.is_shared()
@@ -465,14 +461,12 @@ impl Store {
         self.inner.engine.failure().map(|error| error.to_string())
     }
 
-    /// Returns why the store takes no writes. Unlike [`Self::failure`], that lasts until [`Self::probe`] succeeds. It is internal.
-    #[doc(hidden)]
+    /// Returns why the store takes no writes. Unlike [`Self::failure`], that lasts until [`Self::probe`] succeeds.
     pub fn write_failure(&self) -> Option<String> {
         self.inner.probe.lock().1.clone().or_else(|| self.failure())
     }
 
-    /// After a failed write, tries one of an ordinary object's largest size. Small ones may still fit into a full disk. It is internal.
-    #[doc(hidden)]
+    /// After a failed write, tries one of an ordinary object's largest size. Small ones may still fit into a full disk.
     pub async fn probe(&self) {
         const NAME: &str = "probe";
         if !std::mem::take(&mut self.inner.probe.lock().0) {

@@ -198,7 +198,7 @@ async fn a_conversion_without_space_says_so_and_leaves_the_old_store() {
     let output = converter(dir.path(), "trap '' XFSZ; ulimit -f 200").output();
     let said = String::from_utf8(output.unwrap().stdout).unwrap();
     assert!(
-        said.contains("failed to convert the store from format 1 to format 3"),
+        said.contains("failed to convert the store from format 1 to format 4"),
         "{said}"
     );
     assert_eq!(files(dir.path()), [FILE]);

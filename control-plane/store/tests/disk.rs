@@ -188,7 +188,7 @@ async fn foreign_files_are_rejected_and_not_modified() {
         (
             "newer",
             Box::new(newer),
-            "has format 7, but this version supports format 3",
+            "has format 7, but this version supports format 4",
         ),
     ];
     for (name, corrupt, expected) in table {

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use evenkeel_store::{
-    CommitError, Key, ListQuery, OpenError, Resource, Store,
+    CommitError, Key, Keyring, ListQuery, OpenError, Resource, Store,
     engine::etcd::{EtcdCredentials, EtcdOptions, Retention},
 };
 
@@ -182,7 +182,9 @@ async fn a_store_opens_at_the_first_try_while_some_members_are_down() {
     );
     // The client picks its first endpoint at random.
     for _ in 0..10 {
-        Store::open_etcd(&etcd, options()).await.expect("opened");
+        Store::open_etcd(&etcd, options(), Keyring::default())
+            .await
+            .expect("opened");
     }
 }
 
@@ -192,7 +194,7 @@ async fn an_unreachable_endpoint_is_reported_or_skipped() {
     let dead_address = free_address();
     let mut etcd = options_for(address);
     etcd.endpoints = vec![format!("http://{dead_address}")];
-    match Store::open_etcd(&with_short_deadline(&etcd), options()).await {
+    match Store::open_etcd(&with_short_deadline(&etcd), options(), Keyring::default()).await {
         Err(OpenError::Etcd { endpoints, reason }) => {
             assert_eq!(endpoints, etcd.endpoints[0]);
             assert!(!reason.is_empty());
@@ -224,7 +226,11 @@ async fn the_client_authenticates_and_refreshes_its_token() {
     };
     for wrong in [None, Some(login("guess"))] {
         etcd.login = wrong;
-        assert!(Store::open_etcd(&etcd, options()).await.is_err());
+        assert!(
+            Store::open_etcd(&etcd, options(), Keyring::default())
+                .await
+                .is_err()
+        );
     }
     etcd.login = Some(login("secret"));
     let store = open(&etcd, &options()).await;
@@ -251,15 +257,79 @@ async fn invalid_values_and_unsupported_formats_are_rejected() {
     store.close().await.expect("closed");
     let format_key = format!("/{}/format", etcd.prefix);
     for (etcd_key, value, expected) in [
-        (&format_key, "3", "has format 3"),
+        (&format_key, "5", "has format 5"),
         (&format_key, "1", etcd_key.as_str()),
     ] {
         own.ctl(&["put", etcd_key, value]);
-        match Store::open_etcd(&etcd, options()).await {
+        match Store::open_etcd(&etcd, options(), Keyring::default()).await {
             Err(OpenError::Etcd { reason, .. }) => assert!(reason.contains(expected), "{reason}"),
             other => panic!("{other:?}"),
         }
     }
+}
+
+#[tokio::test]
+async fn a_replica_stops_and_writes_nothing_once_the_format_is_raised() {
+    let own = Etcd::start();
+    let etcd = options_for(own.address);
+    let store = open(&etcd, &options()).await;
+    commit_create(&store, &key("n", "before"), "1").await;
+    // The test's runtime has one thread, so the watch has not seen this when the write is sent.
+    own.ctl(&["put", &format!("/{}/format", etcd.prefix), "5"]);
+    store
+        .commit(vec![create(&key("n", "after"), "1")])
+        .await
+        .unwrap_err();
+    let why = store.ended().await.to_string();
+    assert!(why.contains("has format 5"), "{why}");
+
+    own.ctl(&["put", &format!("/{}/format", etcd.prefix), "4"]);
+    assert!(
+        open(&etcd, &options())
+            .await
+            .get(&key("n", "after"))
+            .is_none()
+    );
+}
+
+/// An old leader that turns on encryption writes the format 2, whatever it finds there.
+#[tokio::test]
+async fn a_format_that_goes_back_stops_the_replica_and_is_raised_again() {
+    let own = Etcd::start();
+    let etcd = options_for(own.address);
+    open(&etcd, &options()).await.close().await.expect("closed");
+    let format_key = format!("/{}/format", etcd.prefix);
+    own.ctl(&["put", &format_key, "1"]);
+    for name in ["first", "second", "third"] {
+        let store = open(&etcd, &options()).await;
+        store.raise_format().await.expect("raised");
+        commit_create(&store, &key("n", name), "1").await;
+        own.ctl(&["put", &format_key, "2"]);
+        let ended = tokio::time::timeout(Duration::from_secs(10), store.ended()).await;
+        let why = ended.expect("the replica stops").to_string();
+        assert!(why.contains("format 2"), "{why}");
+    }
+}
+
+#[tokio::test]
+async fn a_migration_that_an_earlier_release_left_unfinished_starts_over() {
+    let own = Etcd::start();
+    let etcd = options_for(own.address);
+    let unfinished = open(&etcd, &options()).await;
+    commit_create(&unfinished, &key("n", "left"), "1").await;
+    unfinished
+        .set_state("migration/unfinished", "true".into())
+        .await
+        .expect("stored");
+    unfinished.close().await.expect("closed");
+    own.ctl(&["put", &format!("/{}/format", etcd.prefix), "1"]);
+
+    let source = Store::in_memory(options());
+    commit_create(&source, &key("n", "copied"), "1").await;
+    let destination = open(&etcd, &options()).await;
+    let content = evenkeel_store::migrate(&source, &destination).await;
+    assert_eq!(content.expect("migrated").objects, 1);
+    assert!(destination.get(&key("n", "left")).is_none());
 }
 
 #[tokio::test]
@@ -275,7 +345,7 @@ async fn invalid_options_are_rejected() {
     ] {
         let mut etcd = EtcdOptions::new(endpoints, "x");
         etcd.ca = ca.map(Into::into);
-        match Store::open_etcd(&etcd, options()).await {
+        match Store::open_etcd(&etcd, options(), Keyring::default()).await {
             Err(error) => assert!(error.to_string().contains(expected), "{error}"),
             Ok(_) => panic!("{expected} was accepted"),
         }
@@ -313,7 +383,9 @@ async fn a_full_etcd_rejects_writes_and_still_serves_reads() {
     let stored = store.get(&a).expect("the object exists").revision;
     assert!(stored >= at, "an acknowledged write is lost");
     // A control plane must also be able to start.
-    let again = Store::open_etcd(&full, options()).await.expect("opened");
+    let again = Store::open_etcd(&full, options(), Keyring::default())
+        .await
+        .expect("opened");
     assert_eq!(again.get(&a).expect("the object exists").revision, stored);
     again.catch_up().await.expect("the read barrier succeeds");
 }
@@ -411,8 +483,7 @@ async fn mutual_tls_rejects_untrusted_peers() {
 
     // A renewed certificate is used for later calls, and a key that does not match it is rejected.
     let short = with_short_deadline(&etcd);
-    let opened =
-        Store::open_etcd_with_renewal(&short, options(), evenkeel_store::Keyring::default());
+    let opened = Store::open_etcd_with_renewal(&short, options(), Keyring::default());
     let (renewed, renewal) = opened.await.expect("a store");
     let next = issue_certificate(&issuer, &["evenkeel"]);
     let with = |identity: Option<(&str, &str)>| EtcdOptions {
@@ -442,7 +513,7 @@ async fn mutual_tls_rejects_untrusted_peers() {
         ("wrong CA", wrong_ca),
     ] {
         assert!(
-            Store::open_etcd(&with_short_deadline(&etcd), options())
+            Store::open_etcd(&with_short_deadline(&etcd), options(), Keyring::default())
                 .await
                 .is_err(),
             "{what}"

@@ -459,6 +459,34 @@ fn table() -> Vec<(&'static str, Coverage)> {
             TestedIn(PROPAGATION, "scheduling_waits_for_the_priority_class"),
         ),
         (
+            "dependsOn.name",
+            TestedIn(
+                "tests/tests/e2e/rollouts/order.rs",
+                "an_application_waits_for_its_database",
+            ),
+        ),
+        (
+            "failover.cluster.fencing",
+            TestedIn(
+                "tests/tests/e2e/delivery/moves.rs",
+                "directly_waits_until_the_old_pods_have_ended",
+            ),
+        ),
+        (
+            "rolloutStrategyName",
+            TestedIn(
+                "control-plane/tests/rollout/cases.rs",
+                "a_change_passes_the_stages_in_order_and_then_nothing_is_written",
+            ),
+        ),
+        (
+            "statusAggregation",
+            TestedIn(
+                "tests/tests/e2e/applications/charts.rs",
+                "the_flag_is_the_default_of_status_aggregation",
+            ),
+        ),
+        (
             "schedulePriority.priorityClassSource",
             Rejected(
                 json!({"schedulePriority": {"priorityClassName": "a", "priorityClassSource": "Mine"}}),

@@ -1,5 +1,6 @@
 //! What a move waits for, and how the scheduler works round a lost cluster.
 
+use evenkeel_propagation::planner::observe::memory;
 use serde_json::{Value, json};
 
 use crate::failover::world::{GRACE, RULES, World, name};
@@ -210,7 +211,7 @@ fn what_a_dead_cluster_lacks_blocks_no_drain() {
 }
 
 #[test]
-fn a_move_that_an_earlier_release_began_waits_for_a_receiver_that_dies() {
+fn a_move_without_a_record_waits_for_a_receiver_that_dies() {
     let mut world = World::new(4, 6, &divided(&["m0", "m1", "m2"], &json!({})));
     world.rules.enabled = false;
     world.members[1].broken_until = FOREVER;
@@ -220,7 +221,7 @@ fn a_move_that_an_earlier_release_began_waits_for_a_receiver_that_dies() {
     let metadata =
         (world.works.values_mut().map(|work| &mut work.metadata)).chain([&mut binding.metadata]);
     for annotations in metadata.flat_map(|metadata| &mut metadata.annotations) {
-        annotations.remove("failover.evenkeel.io/shares-before");
+        annotations.remove(memory::ANNOTATION);
         annotations.remove(evenkeel_shared::moves::RAISE_ANNOTATION);
     }
     world.members[1].dead_until = FOREVER;
@@ -383,11 +384,12 @@ fn a_restart_does_not_move_a_victim_of_preemption_to_where_it_does_not_fit() {
             world.members[1].broken_until = FOREVER;
             world.run(10);
         }
+        let mut remembered = world.memory();
+        remembered["preempted"] = json!({"m2": "preempted by Deployment urgent"});
         let annotations = &mut world.binding.as_mut().unwrap().metadata.annotations;
-        annotations.get_or_insert_default().insert(
-            "placement.evenkeel.io/preempted".to_owned(),
-            json!({"m2": "preempted by Deployment urgent"}).to_string(),
-        );
+        annotations
+            .get_or_insert_default()
+            .insert(memory::ANNOTATION.to_owned(), remembered.to_string());
         for _ in 0..2 {
             world.run(120);
             assert_eq!(world.shares(), [600, 600], "{is_drained}");

@@ -7,7 +7,10 @@ use evenkeel_control_plane_clusters::cluster::taints::{
     Conditions, apply as taint, requested_changes,
 };
 use evenkeel_placement::{claim::Template, fleet::ClusterView};
-use evenkeel_propagation::overrides::{Policy, apply, in_order};
+use evenkeel_propagation::{
+    overrides::{Policy, apply, in_order},
+    render_inputs::RenderInputs,
+};
 use evenkeel_shared::{openapi::Shape, overrides::OverrideSpec, policy::ClusterTaintPolicySpec};
 use serde_json::{Value, json};
 
@@ -30,7 +33,8 @@ fn workload() -> Value {
         "apiVersion": "apps/v1", "kind": "Deployment",
         "metadata": {"name": "web", "namespace": "shop", "labels": {"app": "web"},
             "annotations": {"json": "{\"a\":1,\"b\":1}", "yaml": "a: 1\nb: 1\n", "note": "x"}},
-        "spec": {"replicas": 2, "minReadySeconds": 3, "template": {"spec": {"containers": [
+        "spec": {"replicas": 2, "minReadySeconds": 3, "template": {"spec": {
+            "initContainers": [{"name": "first", "image": "one.example/init:1"}], "containers": [
             {"name": "main", "image": "one.example/web:1", "command": ["run"], "args": ["--fast"]},
             {"name": "side", "image": "one.example/log:1", "command": ["run"], "args": ["--fast"]}]}}},
     })
@@ -55,7 +59,12 @@ fn overridden_workload(spec: &Value) -> String {
         name: "web",
         labels: &labels,
     };
-    match apply(&mut object, in_order([&policy], template), &cluster()) {
+    match apply(
+        &mut object,
+        in_order([&policy], template),
+        &cluster(),
+        &RenderInputs::default(),
+    ) {
         Ok(_) => object.to_string(),
         Err(error) => error.to_string(),
     }
@@ -323,6 +332,18 @@ fn every_override_policy_field_has_an_effect() {
         ));
         let old = |overriders: &Value| json!({ "overriders": overriders });
         rows.push((format!("overriders.{field}"), old(&one), old(&other)));
+    }
+    let overriders = json!({
+        "annotationsOverrider": [{"operator": "add", "value": {"note": "${cluster.name}"}}],
+        "imageOverrider": [{"component": "Tag", "operator": "replace", "value": "2"}],
+    });
+    let spec = json!({"overrideRules": [{"overriders": overriders}]});
+    for field in ["substitute", "allImages"] {
+        rows.push((
+            field.to_owned(),
+            spec.clone(),
+            with(&spec, field, true.into()),
+        ));
     }
     assert_every_field_has_an_effect(&OverrideSpec::shape(), rows, overridden_workload);
 }

@@ -12,14 +12,15 @@ use evenkeel_control_plane_common::cache::readiness::Ready;
 use evenkeel_placement::fleet::{ClusterView, Resources};
 use evenkeel_propagation::{
     binding::Claim,
-    failover::{
-        FailoverRules, FailoverState, GateState,
-        eviction::{EvictionEvent, Transition},
-        handover,
-        limiter::{EvictionLimiter, is_fleet_unhealthy},
-        observed::RecentlyReady,
+    eviction_limiter::{EvictionLimiter, MIN_READY_PERCENT, is_below_threshold},
+    planner::{
+        input::{
+            Snapshot,
+            failover::{FailoverRules, FailoverState, GateState, RecentlyReady},
+        },
+        observe::memory::{self, HANDOVER_ANNOTATION},
+        output::{Action, EvictionEvent, Plan, Transition},
     },
-    plan::{Action, Plan, Snapshot, plan, rebalance},
 };
 use evenkeel_shared::{
     binding::ResourceBinding,
@@ -31,6 +32,8 @@ use evenkeel_shared::{
 use jiff::Timestamp;
 use k8s_openapi::{api::core::v1::Taint, apimachinery::pkg::apis::meta::v1::Time};
 use serde_json::{Value, json};
+
+use crate::planner::plan;
 
 /// The seconds without a heartbeat after which a cluster's Ready condition is Unknown.
 pub const GRACE: u64 = 40;
@@ -136,8 +139,7 @@ impl World {
                 "spec": {"replicas": replicas, "template": {}},
             }),
             claim: Claim {
-                status_aggregation: None,
-                rollout_strategy: None,
+                requires_fencing: false,
                 namespace: "shop".into(),
                 name: "p".into(),
                 id: "p-1".into(),
@@ -487,7 +489,7 @@ impl World {
         let warm_up = (self.started + GRACE).saturating_sub(self.now);
         let gate = if warm_up > 0 {
             GateState::WarmingUp
-        } else if is_fleet_unhealthy(ready, self.members.len()) {
+        } else if is_below_threshold(ready, self.members.len(), MIN_READY_PERCENT) {
             GateState::FleetUnhealthy
         } else {
             GateState::Open
@@ -664,7 +666,7 @@ impl World {
                 surge += replicas;
             }
             let annotations = work.metadata.annotations.as_ref();
-            if annotations.is_some_and(|annotations| annotations.contains_key(handover::ANNOTATION))
+            if annotations.is_some_and(|annotations| annotations.contains_key(HANDOVER_ANNOTATION))
             {
                 let placed = clusters.iter().find(|target| target.name == *cluster);
                 surge += replicas - placed.map_or(0, |target| i64::from(target.replicas));
@@ -678,12 +680,7 @@ impl World {
 
     /// Returns whether a rebalancing move is in progress.
     pub fn rebalances(&self) -> bool {
-        let annotations = self
-            .binding
-            .as_ref()
-            .and_then(|binding| binding.metadata.annotations.as_ref());
-        let log_line = annotations.and_then(|annotations| annotations.get(rebalance::ANNOTATION));
-        log_line.is_some_and(|log_line| log_line.contains("\"moving\""))
+        self.memory()["rebalance"]["moving"].is_object()
     }
 
     /// Returns the replicas that the binding assigns to each region.
@@ -702,11 +699,20 @@ impl World {
         (divides || !placement.topology_spread_constraints.is_empty()).then_some(())
     }
 
+    /// Returns what the planner remembers on the binding.
+    pub fn memory(&self) -> Value {
+        let annotations = self
+            .binding
+            .as_ref()
+            .and_then(|binding| binding.metadata.annotations.as_ref());
+        let text = annotations.and_then(|annotations| annotations.get(memory::ANNOTATION));
+        text.map_or(Value::Null, |text| serde_json::from_str(text).unwrap())
+    }
+
     /// Returns the seconds until the binding avoids no cluster, or `None` if it remembers no failure.
     fn longest_backoff(&self) -> Option<u64> {
-        let annotations = self.binding.as_ref()?.metadata.annotations.as_ref()?;
-        let backoffs: BTreeMap<String, Value> =
-            serde_json::from_str(annotations.get("failover.evenkeel.io/avoided")?).unwrap();
+        let memory = self.memory();
+        let backoffs = memory["backoffs"].as_object()?;
         let left = |backoff: &Value| {
             let until: Timestamp = backoff["until"].as_str().unwrap().parse().unwrap();
             u64::try_from(self.wall().duration_until(until).as_secs()).unwrap_or(0)
@@ -760,10 +766,7 @@ impl World {
                 self.serving()
             ));
         }
-        let annotations = self.binding.as_ref().unwrap().metadata.annotations.as_ref();
-        let timers = annotations
-            .is_some_and(|annotations| annotations.contains_key("failover.evenkeel.io/unhealthy"));
-        if timers {
+        if self.memory()["timers"].is_object() {
             self.panic("an application failover timer remains");
         }
     }

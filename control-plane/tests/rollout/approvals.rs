@@ -9,7 +9,7 @@ use super::{
 };
 
 fn policy(clusters: &[&str]) -> Value {
-    json!({"propagateDeps": true, "failover": {"cluster": {"purgeMode": "Directly"}},
+    json!({"propagateDeps": true, "rolloutStrategyName": "staged", "failover": {"cluster": {"purgeMode": "Directly"}},
         "placement": {"clusterAffinity": {"clusterNames": clusters}}})
 }
 
@@ -170,7 +170,7 @@ fn a_gate_that_is_added_to_a_passed_stage_holds_the_clusters_that_come_later() {
 
 /// Returns a policy for two clusters. Rollouts skip `m1`.
 fn with_m1_suspended(clusters: [&str; 2]) -> Value {
-    json!({"propagateDeps": true, "placement": {"clusterAffinity": {"clusterNames": clusters}},
+    json!({"propagateDeps": true, "rolloutStrategyName": "staged", "placement": {"clusterAffinity": {"clusterNames": clusters}},
         "suspension": {"dispatchingOnClusters": {"clusterNames": ["m1"]}}})
 }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use evenkeel_propagation::{overrides::Policy, rollout::content::Content};
+use evenkeel_propagation::{overrides::Policy, planner::input::content::Content};
 use serde_json::{Value, json};
 
 use super::world::{CONFIG, GRACE, START, WEB, World};
@@ -302,7 +302,7 @@ fn changes_wait_for_a_missing_strategy_and_outlast_the_policy_and_the_binding() 
     world.run(500);
     assert_eq!(world.versions(WEB), "v2 v1 v1 v1");
 
-    claim.as_mut().unwrap().rollout_strategy = None;
+    claim.as_mut().unwrap().spec.rollout_strategy_name.clear();
     world.template(WEB).claim = claim;
     world.run(1);
     assert_eq!(world.versions(WEB), "v2 v2 v2 v2");
@@ -337,6 +337,7 @@ fn claim_marks_start_no_revision() {
         let template = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "c", "annotations": annotations}});
         Content::of(
             &template,
+            &evenkeel_propagation::render_inputs::RenderInputs::default(),
             &evenkeel_interpreter::Interpreter::default(),
             &[],
         )

@@ -107,8 +107,7 @@ fn failover_finds_no_unproven_dependency_in_a_cluster_without_the_workload() {
     let one = json!({"placement": {"spreadConstraints": [{"spreadByField": "cluster", "minGroups": 1, "maxGroups": 1}]}});
     let mut world = World::new(&["canary"; 2], strategy(json!({}), json!({})), &one);
     let mut everywhere = world.templates[WEB].claim.clone().unwrap();
-    (everywhere.spec, everywhere.rollout_strategy) =
-        (evenkeel_shared::policy::PropagationSpec::default(), None);
+    everywhere.spec = evenkeel_shared::policy::PropagationSpec::default();
     world.template(CONFIG).claim = Some(everywhere);
     world.run(2);
     world.set_config("bad");
@@ -179,7 +178,7 @@ fn a_dependency_whose_own_policy_suspends_it_fails_no_revision() {
     let mut world = duplicated(json!({}), json!({}));
     let mut claim = world.templates[WEB].claim.clone().unwrap();
     claim.spec = serde_json::from_value(json!({"suspension": {"dispatching": true}})).unwrap();
-    claim.rollout_strategy = None;
+    claim.spec.rollout_strategy_name.clear();
     world.template(CONFIG).claim = Some(claim);
     world.set_config("c2");
     world.set_image("v2");

@@ -68,7 +68,14 @@ fn a_failover_that_only_the_stable_requests_block_names_the_way_out() {
     request(&mut world, "v3", "1m");
     world.run(600);
     assert!(names_the_way_out(&world));
-    world.template(WEB).claim.as_mut().unwrap().rollout_strategy = None;
+    world
+        .template(WEB)
+        .claim
+        .as_mut()
+        .unwrap()
+        .spec
+        .rollout_strategy_name
+        .clear();
     world.run_until("another cluster has the template", |world| {
         world.versions(WEB).contains("v3")
     });

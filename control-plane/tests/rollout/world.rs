@@ -3,7 +3,7 @@
 //!
 //! An image or a configuration that starts with `bad` never becomes healthy.
 
-use std::{collections::BTreeMap, convert::Infallible, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc};
 
 use evenkeel_control_plane_clusters::cluster_health::conditions;
 use evenkeel_control_plane_common::cache::readiness::Ready;
@@ -11,14 +11,19 @@ use evenkeel_interpreter::Interpreter;
 use evenkeel_placement::fleet::{ClusterView, Resources};
 use evenkeel_propagation::{
     binding::Claim,
-    failover::{FailoverRules, FailoverState, GateState, observed::RecentlyReady},
     overrides,
-    plan::{Action, Snapshot, interpret::MoveInputs, place, plan_with},
-    quota::Quotas,
-    restriction::Restrictions,
-    rollout::{
-        Dependency, Dependent, Rollout, RolloutInputs, content::Content, strategy::Strategy,
+    planner::{
+        input::{
+            Snapshot,
+            content::Content,
+            failover::{FailoverRules, FailoverState, GateState, RecentlyReady},
+            rollouts::{Dependency, Dependent, Rollout, RolloutInputs},
+        },
+        output::Action,
     },
+    quota::Quotas,
+    render_inputs::RenderInputs,
+    restriction::Restrictions,
     work::targets,
 };
 use evenkeel_shared::{
@@ -27,9 +32,12 @@ use evenkeel_shared::{
     well_known,
     work::Work,
 };
+use evenkeel_stages::strategy::Strategy;
 use jiff::Timestamp;
 use k8s_openapi::{api::core::v1::Taint, apimachinery::pkg::apis::meta::v1::Time};
 use serde_json::{Value, json};
+
+use crate::planner::plan;
 
 /// The seconds without a heartbeat after which a cluster is not Ready.
 pub const GRACE: u64 = 20;
@@ -155,10 +163,10 @@ impl World {
             name: "p".into(),
             id: "p".into(),
             spec: serde_json::from_value(policy.clone()).unwrap(),
-            status_aggregation: None,
-            rollout_strategy: Some("staged".into()),
+            requires_fencing: false,
         };
         claim.spec.propagate_deps = true;
+        claim.spec.rollout_strategy_name = "staged".into();
         self.templates.insert(
             name.to_owned(),
             Template {
@@ -483,10 +491,11 @@ impl World {
     }
 
     fn rollout_of(&self, template: &Template) -> Rollout {
-        let strategy = self
-            .strategy
-            .as_ref()
-            .map(|spec| Arc::new(Strategy::decode(spec).unwrap()));
+        let strategy = self.strategy.as_ref().map(|spec| {
+            Arc::new(Strategy::new(
+                &serde_json::from_value(spec.clone()).unwrap(),
+            ))
+        });
         let snapshots = template
             .snapshots
             .iter()
@@ -515,6 +524,7 @@ impl World {
                 },
                 content: Some(Content::of(
                     &config.object,
+                    &RenderInputs::default(),
                     &Interpreter::default(),
                     &config.overrides,
                 )),
@@ -560,7 +570,7 @@ impl World {
         };
         let recent = self.members.iter().filter(|(_, member)| member.ready);
         let (template, (rollout, required_by)) = (&self.templates[name], self.links(name));
-        let snapshot = Snapshot {
+        let mut snapshot = Snapshot {
             template: Some(&template.object),
             claim: template.claim.clone(),
             binding: template.binding.clone(),
@@ -589,13 +599,8 @@ impl World {
             ..Snapshot::default()
         };
         let others = self.templates.iter().filter(|(other, _)| *other != name);
-        let inputs = MoveInputs {
-            neighbours: others.filter_map(|(_, one)| one.rollout.clone()).collect(),
-            ..MoveInputs::default()
-        };
-        let Ok(plan) = plan_with(&snapshot, inputs, self.wall(), |snapshot, template| {
-            Ok::<_, Infallible>(place(snapshot, template))
-        });
+        snapshot.neighbours = others.filter_map(|(_, one)| one.rollout.clone()).collect();
+        let plan = plan(&snapshot, self.wall());
         let next = plan
             .requeue_after
             .map(|seconds| self.now + seconds.max(1).unsigned_abs());

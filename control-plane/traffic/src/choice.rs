@@ -48,20 +48,20 @@ pub(crate) struct Candidate<'a> {
 
 impl Candidate<'_> {
     /// Returns the second since which the present reason holds.
-    pub fn since(&self, now: i64) -> i64 {
+    pub(crate) fn since(&self, now: i64) -> i64 {
         let known = second(self.before.since.as_ref());
         (known.filter(|_| self.before.reason.as_ref() == Some(&self.reason)))
             .map_or(now, |since| since.min(now))
     }
 
     /// Returns whether the cluster has pods, and requests cannot reach them.
-    pub fn lacks_address(&self) -> bool {
+    pub(crate) fn lacks_address(&self) -> bool {
         matches!(self.reason, Reason::NoAddress | Reason::AddressRefused)
             && self.site.leaving.is_empty()
     }
 
     /// Returns whether the cluster has no pods because none are to run there.
-    pub fn is_emptied(&self) -> bool {
+    pub(crate) fn is_emptied(&self) -> bool {
         self.site
             .backends
             .values()
@@ -69,7 +69,7 @@ impl Candidate<'_> {
     }
 
     /// Returns whether the cluster has pods of a workload that leaves another one.
-    pub fn replaces(&self, other: &Self) -> bool {
+    pub(crate) fn replaces(&self, other: &Self) -> bool {
         let mut workloads = self.site.backends.values().flat_map(|one| &one.workloads);
         self.site.readiness == Readiness::Ready
             && workloads.any(|(name, pods)| {

@@ -1,4 +1,4 @@
-//! Decides where the requests for a GlobalEndpoint go, without I/O. The crate is internal. docs/reference/globalendpoint.md has the rules.
+//! Decides where the requests for a GlobalEndpoint go, without I/O. docs/reference/globalendpoint.md has the rules.
 //!
 //! - [`manifests`]: what Services, Ingresses and HTTPRoutes say about addresses and backends
 //! - [`zone`]: the zone of a name, and the addresses that it can have
@@ -10,7 +10,7 @@
 //! - [`report`]: the sentences
 //! - [`validate`]: the rules of both kinds
 
-#![doc(hidden)]
+#![warn(unreachable_pub)]
 
 mod choice;
 pub mod forecast;

@@ -61,7 +61,7 @@ pub(crate) fn is_confirmed(block: &Block, upgrade: &FleetUpgrade) -> bool {
 }
 
 /// Marks the blocks that an upgrade confirms, and returns whether any other is left.
-pub fn apply_confirmations(blocks: &mut [Block], upgrade: &FleetUpgrade) -> bool {
+pub(crate) fn apply_confirmations(blocks: &mut [Block], upgrade: &FleetUpgrade) -> bool {
     for block in &mut *blocks {
         block.confirmed = is_confirmed(block, upgrade);
     }

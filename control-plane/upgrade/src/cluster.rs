@@ -38,7 +38,7 @@ pub(crate) fn is_halt(block: &Block) -> bool {
 }
 
 impl Planner<'_> {
-    pub fn advance(&mut self, cluster: &mut ClusterUpgrade) {
+    pub(crate) fn advance(&mut self, cluster: &mut ClusterUpgrade) {
         let is_done = is(cluster, &[State::Upgraded, State::Unchanged]);
         if is(cluster, &[State::Skipped])
             || (is_done && self.inputs.holds.contains_key(&cluster.name))

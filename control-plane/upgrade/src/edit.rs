@@ -50,7 +50,7 @@ impl VersionField<'_> {
         }
     }
 
-    pub fn get(self, config: &Value) -> &str {
+    pub(crate) fn get(self, config: &Value) -> &str {
         self.parent(config)
             .map_or("", |parent| text(&parent[self.name()]))
     }

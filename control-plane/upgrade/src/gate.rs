@@ -9,7 +9,7 @@ use jiff::Timestamp;
 use crate::{blocks, hosted::Hosted, steps::Step};
 
 /// Returns the stored entry of a cluster.
-pub fn entry<'a>(upgrade: &'a FleetUpgrade, cluster: &str) -> Option<&'a ClusterUpgrade> {
+pub(crate) fn entry<'a>(upgrade: &'a FleetUpgrade, cluster: &str) -> Option<&'a ClusterUpgrade> {
     upgrade
         .status
         .as_ref()?

@@ -217,11 +217,8 @@ impl Hosted {
 
     /// Returns whether the version of an edit runs.
     pub(crate) fn has_reached(&self, edit: &SpecEdit) -> bool {
-        // Releases up to 0.3.0 did not record which part has failed.
-        let has_failed = self.is_unhealthy && self.failure_of(edit).is_some();
-        (self.part(&edit.pool)).is_some_and(|one| {
-            minor(&one.running) >= minor(&edit.version) && !one.has_failed && !has_failed
-        })
+        (self.part(&edit.pool))
+            .is_some_and(|one| minor(&one.running) >= minor(&edit.version) && !one.has_failed)
     }
 
     fn failure_of(&self, edit: &SpecEdit) -> Option<&Failure> {

@@ -1,4 +1,4 @@
-//! Plans FleetUpgrades. The crate is internal, and does no I/O. See docs/reference/fleetupgrade.md.
+//! Plans FleetUpgrades. The crate does no I/O. See docs/reference/fleetupgrade.md.
 //!
 //! - [`fleet`]: what the planner reads
 //! - [`hosted`], [`steps`]: a HostedCluster's versions, and the steps that are left
@@ -10,6 +10,8 @@
 //! - [`events`]: the Events of a change of the status
 //!
 //! A drain or an edit follows only from a stored status, so a crash between two writes repeats a step and skips none.
+
+#![warn(unreachable_pub)]
 
 pub mod blocks;
 mod cluster;

@@ -43,7 +43,7 @@ impl fmt::Display for OldNodes<'_> {
 }
 
 impl OldNodes<'_> {
-    pub fn block(&self, cluster: &str) -> Block {
+    pub(crate) fn block(&self, cluster: &str) -> Block {
         let message =
             format!("The {self}. Upgrade or remove them, or confirm to leave them as they are.");
         block(

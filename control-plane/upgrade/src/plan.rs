@@ -95,7 +95,7 @@ pub fn has_succeeded(upgrade: &FleetUpgrade) -> bool {
 }
 
 /// Returns whether a cluster has nothing left to do in its upgrade.
-pub fn is_done(cluster: &ClusterUpgrade) -> bool {
+pub(crate) fn is_done(cluster: &ClusterUpgrade) -> bool {
     is(
         cluster,
         &[State::Upgraded, State::Unchanged, State::Skipped],
@@ -177,11 +177,11 @@ pub fn plan(mut inputs: Inputs<'_>) -> Plan {
 }
 
 impl<'a> Planner<'a> {
-    pub fn is_paused(&self) -> bool {
+    pub(crate) fn is_paused(&self) -> bool {
         self.inputs.upgrade.spec.paused || self.in_state(&[State::Failed]).next().is_some()
     }
 
-    pub fn in_state<'s>(
+    pub(crate) fn in_state<'s>(
         &'s self,
         states: &'s [State],
     ) -> impl Iterator<Item = &'s ClusterUpgrade> + Clone {
@@ -191,7 +191,7 @@ impl<'a> Planner<'a> {
             .filter(|cluster| is(cluster, states))
     }
 
-    pub fn stage_of(&self, cluster: &ClusterUpgrade) -> Option<&'a Stage> {
+    pub(crate) fn stage_of(&self, cluster: &ClusterUpgrade) -> Option<&'a Stage> {
         self.inputs
             .strategy?
             .stages
@@ -199,7 +199,7 @@ impl<'a> Planner<'a> {
             .find(|stage| stage.name == cluster.stage)
     }
 
-    pub fn recorded_workloads(&self) -> usize {
+    pub(crate) fn recorded_workloads(&self) -> usize {
         self.status
             .clusters
             .iter()

@@ -23,7 +23,7 @@ const FRESH_CHECK_SECONDS: (i64, i64) = (30, 60);
 impl Planner<'_> {
     /// Adds the blocks of a cluster to those that it has, and returns what else keeps it from its next step. `steps` are those of the cloud,
     /// and `stored` are the blocks of the last status.
-    pub fn preflight(
+    pub(crate) fn preflight(
         &mut self,
         cluster: &mut ClusterUpgrade,
         member: &Member,
@@ -121,7 +121,7 @@ impl Planner<'_> {
 
     /// Returns whether the checks of a cluster are recent, and were made for its next step beside the clusters that are being upgraded now.
     /// Asks for them before they are too old.
-    pub fn is_checked(&mut self, cluster: &ClusterUpgrade, is_thorough: bool) -> bool {
+    pub(crate) fn is_checked(&mut self, cluster: &ClusterUpgrade, is_thorough: bool) -> bool {
         let request = self.request(cluster, is_thorough);
         let age = (self.inputs.fleet.check(&cluster.name))
             .filter(|check| {

@@ -46,7 +46,7 @@ pub(crate) fn describe<'a>(clusters: impl Iterator<Item = &'a ClusterUpgrade>) -
 }
 
 impl<'a> Planner<'a> {
-    pub fn of_stage<'s>(
+    pub(crate) fn of_stage<'s>(
         &'s self,
         stage: &'s Stage,
     ) -> impl Iterator<Item = &'s ClusterUpgrade> + Clone {
@@ -57,7 +57,7 @@ impl<'a> Planner<'a> {
     }
 
     /// Returns a cluster that was deleted after its start, if no other has passed its stage. The upgrade may be why it was deleted.
-    pub fn lost_prover<'s>(&'s self, stage: &'s Stage) -> Option<&'s ClusterUpgrade> {
+    pub(crate) fn lost_prover<'s>(&'s self, stage: &'s Stage) -> Option<&'s ClusterUpgrade> {
         let mut clusters = self.of_stage(stage);
         let is_proven = clusters
             .clone()
@@ -73,7 +73,7 @@ impl<'a> Planner<'a> {
     }
 
     /// Returns the other clusters that any upgrade is disrupting.
-    pub fn disrupted_beside(&self, cluster: &str) -> Vec<String> {
+    pub(crate) fn disrupted_beside(&self, cluster: &str) -> Vec<String> {
         let others = (self.inputs.holds.iter())
             .filter(|(_, hold)| hold.is_disrupted)
             .map(|(name, _)| name);
@@ -86,7 +86,7 @@ impl<'a> Planner<'a> {
     }
 
     /// Returns the first stage before a cluster's that would not pass now.
-    pub fn unproven_stage_before(&self, cluster: &ClusterUpgrade) -> Option<&'a Stage> {
+    pub(crate) fn unproven_stage_before(&self, cluster: &ClusterUpgrade) -> Option<&'a Stage> {
         (self.inputs.strategy?.stages.iter())
             .take_while(|stage| stage.name != cluster.stage)
             .find(|stage| self.unfinished(stage).is_some())

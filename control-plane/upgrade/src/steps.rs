@@ -36,7 +36,7 @@ impl Hosted {
     /// 2. A pool that is behind goes first, so no cloud's limit on the skew is ever reached.
     /// 3. The control plane rises by one minor version at a time, and the pools follow each time. Below `lowest_supported`, all go there at
     ///    once.
-    pub fn steps(&self, target: u64, lowest_supported: Option<u64>) -> Option<Vec<Step>> {
+    pub(crate) fn steps(&self, target: u64, lowest_supported: Option<u64>) -> Option<Vec<Step>> {
         let current = minor(&self.control_plane.requested)?;
         let step = |pool: &str, version: String| Step {
             pool: pool.to_owned(),

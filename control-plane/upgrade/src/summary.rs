@@ -108,7 +108,7 @@ pub fn of_deletion(status: &FleetUpgradeStatus) -> Vec<String> {
 
 impl Planner<'_> {
     /// Sets the phase, the message and the condition. `wait` is what the stages wait for, if they were looked at.
-    pub fn summarize(&mut self, wait: Option<(&Stage, Wait<String>)>) {
+    pub(crate) fn summarize(&mut self, wait: Option<(&Stage, Wait<String>)>) {
         let (reason, mut message) = self.explain(wait.as_ref());
         let (is_paused, is_complete) = (self.is_paused(), reason == "Succeeded");
         let drained: Vec<_> = (self.status.clusters.iter().filter(|one| one.drained))

@@ -37,7 +37,7 @@ pub(crate) fn unhealthy(cluster: &ClusterUpgrade) -> Block {
 
 impl Planner<'_> {
     /// Ends the drain once the cluster is Ready at the new version, and runs the clocks of its soak and its deadline.
-    pub fn verify(&mut self, cluster: &mut ClusterUpgrade, member: &Member) {
+    pub(crate) fn verify(&mut self, cluster: &mut ClusterUpgrade, member: &Member) {
         let (now, Some((stage, strategy))) = (
             self.inputs.now,
             self.stage_of(cluster).zip(self.inputs.strategy),
@@ -126,7 +126,7 @@ impl Planner<'_> {
     }
 
     /// Returns the health of the workloads that were healthy at the start.
-    pub fn health(&self, cluster: &ClusterUpgrade, member: &Member) -> Health {
+    pub(crate) fn health(&self, cluster: &ClusterUpgrade, member: &Member) -> Health {
         let mut waiting = None;
         if member.has_upgrade_taints {
             return Health::Waiting("its drain is ending".to_owned());

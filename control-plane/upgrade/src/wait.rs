@@ -92,7 +92,7 @@ impl Wait {
 
 impl Planner<'_> {
     /// Says what a cluster waits for.
-    pub fn wait(&mut self, cluster: &mut ClusterUpgrade, wait: Option<Wait>) {
+    pub(crate) fn wait(&mut self, cluster: &mut ClusterUpgrade, wait: Option<Wait>) {
         cluster.message =
             (wait.as_ref()).map_or_else(String::new, |wait| format!("{:.300}", wait.to_string()));
         self.waits
@@ -100,7 +100,7 @@ impl Planner<'_> {
     }
 
     /// Returns whether a cluster has waited for the progress deadline.
-    pub fn is_overdue(&self, cluster: &ClusterUpgrade) -> bool {
+    pub(crate) fn is_overdue(&self, cluster: &ClusterUpgrade) -> bool {
         (cluster.waiting_since.as_ref().zip(self.inputs.strategy)).is_some_and(
             |(since, strategy)| {
                 self.inputs.now.duration_since(since.0).as_secs() >= strategy.progress_deadline
@@ -109,7 +109,7 @@ impl Planner<'_> {
     }
 
     /// Runs the clock of each waiting cluster. Another state or another next step starts it anew.
-    pub fn time_waits(&mut self) {
+    pub(crate) fn time_waits(&mut self) {
         let (now, mut clusters) = (self.inputs.now, std::mem::take(&mut self.status.clusters));
         for cluster in &mut clusters {
             let wait = self.waits.get(&cluster.name);

@@ -9,6 +9,8 @@
 //! A script that fails is an error, and does not fall through to the next source. The control plane asks about templates
 //! (`template`) and their status (`aggregation`), and the agent about the objects in its member (`member`).
 
+#![warn(unreachable_pub)]
+
 mod aggregation;
 pub mod builtin;
 mod conventions;
@@ -30,7 +32,6 @@ pub use self::{
     template::Replicas,
 };
 
-#[doc(hidden)]
 pub use self::conventions::health::rejection;
 
 /// On a Work: the part of its kind's [`Interpreter`] that the agent needs, as JSON. Built-in rules need none.

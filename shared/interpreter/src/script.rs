@@ -35,7 +35,7 @@ impl Operation {
     }
 
     /// Returns whether the operation needs the object in the member cluster.
-    pub fn runs_in_agent(self) -> bool {
+    pub(crate) fn runs_in_agent(self) -> bool {
         matches!(
             self,
             Self::Retain | Self::ReflectStatus | Self::InterpretHealth
@@ -181,8 +181,7 @@ type Runner = fn(&mut dyn FnMut());
 static RUNNER: std::sync::OnceLock<Runner> = std::sync::OnceLock::new();
 
 /// Makes all scripts of this process run through a function, with which a server keeps them from delaying its other tasks. Only the
-/// first call has an effect. It is internal.
-#[doc(hidden)]
+/// first call has an effect.
 pub fn run_all_through(runner: Runner) {
     RUNNER.get_or_init(|| runner);
 }

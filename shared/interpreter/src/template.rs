@@ -59,8 +59,7 @@ impl Interpreter {
         }))
     }
 
-    /// Returns what in a manifest keeps its replicas or their requests from being counted. It is internal.
-    #[doc(hidden)]
+    /// Returns what in a manifest keeps its replicas or their requests from being counted.
     pub fn uncountable(&self, manifest: &Value) -> Option<String> {
         if let Err(error) = self
             .replicas(manifest)
@@ -92,8 +91,7 @@ impl Interpreter {
         })
     }
 
-    /// Returns the templates of all pods that an object runs, also for kinds that are not divided. It is internal.
-    #[doc(hidden)]
+    /// Returns the templates of all pods that an object runs, also for kinds that are not divided.
     pub fn pod_templates(object: &Value) -> Vec<&Value> {
         replicas::pod_template(object)
             .map_or_else(|| conventions::templates_in_spec(object), |only| vec![only])

@@ -228,11 +228,10 @@ fn a_controllers_no_is_unhealthy() {
 #[test]
 fn most_examples_of_argo_cd_and_kstatus_agree() {
     let data = std::env::var_os("EVENKEEL_TEST_DATA")
-        .expect("SKIPPED: EVENKEEL_TEST_DATA names no folder of other projects' test data");
+        .expect("EVENKEEL_TEST_DATA names no folder of other projects' test data");
     let examples = std::fs::read(std::path::Path::new(&data).join("health-examples/examples.json"));
     let examples: Vec<Value> =
-        serde_json::from_slice(&examples.expect("SKIPPED: the test data lacks health-examples"))
-            .unwrap();
+        serde_json::from_slice(&examples.expect("the test data lacks health-examples")).unwrap();
     let interpreter = Interpreter::new(Vec::new(), None, true, jiff::Timestamp::UNIX_EPOCH);
     for (source, least) in [("argo-cd", 65), ("kstatus", 70)] {
         // The counts by whether they call it healthy, and whether we do.

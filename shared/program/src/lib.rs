@@ -1,9 +1,10 @@
 //! What the control plane and the agent do alike: reading flags and files as people write them, listening, and serving metrics.
-#![deny(missing_docs)]
 
+#![warn(unreachable_pub)]
+
+pub mod dial;
 pub mod duration;
 pub mod list;
-#[doc(hidden)]
 pub mod listen;
 pub mod log_filter;
 pub mod metrics;

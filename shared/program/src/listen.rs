@@ -1,4 +1,4 @@
-//! Opens listening sockets. The module is internal.
+//! Opens listening sockets.
 
 use std::{
     io,

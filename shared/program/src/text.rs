@@ -21,8 +21,7 @@ pub fn read(path: &Path) -> io::Result<String> {
     decode(&bytes).map_err(|why| io::Error::new(io::ErrorKind::InvalidData, why))
 }
 
-/// Fails for a file that is missing or may never end, such as `/dev/zero`, before a reader without a limit gets it. It is internal.
-#[doc(hidden)]
+/// Fails for a file that is missing or may never end, such as `/dev/zero`, before a reader without a limit gets it.
 pub fn check_is_finite(path: &Path) -> io::Result<()> {
     use std::os::unix::fs::FileTypeExt as _;
     let kind = std::fs::metadata(path)?.file_type();
@@ -32,29 +31,21 @@ pub fn check_is_finite(path: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Decodes UTF-8 or UTF-16. The result has no byte order marks at the start of a line, where `cat` leaves them, and its lines end
+/// Decodes UTF-8, or UTF-16 with a byte order mark. The result has no byte order marks at the start of a line, where `cat` leaves them, and its lines end
 /// with a line feed.
-pub fn decode(bytes: &[u8]) -> Result<String, String> {
-    let utf16 = |unit: fn([u8; 2]) -> u16| {
-        let (pairs, rest) = bytes.as_chunks();
-        let text =
-            char::decode_utf16(pairs.iter().copied().map(unit)).collect::<Result<String, _>>();
-        text.ok()
-            .filter(|_| rest.is_empty())
-            .ok_or("the file starts like UTF-16 but is not; save it as UTF-8")
-    };
-    let text = match bytes {
-        [0xff, 0xfe, ..] | [1..=0x7f, 0, ..] => utf16(u16::from_le_bytes)?,
-        [0xfe, 0xff, ..] | [0, 1..=0x7f, ..] => utf16(u16::from_be_bytes)?,
-        _ => String::from_utf8(bytes.to_vec()).map_err(|error| {
-            let line = bytes[..error.utf8_error().valid_up_to()]
-                .split(|byte| *byte == b'\n')
-                .count();
-            format!("line {line} is neither UTF-8 nor UTF-16; save the file as UTF-8")
-        })?,
-    };
+pub(crate) fn decode(bytes: &[u8]) -> Result<String, String> {
+    let (text, _, is_malformed) = encoding_rs::UTF_8.decode(bytes);
+    if is_malformed {
+        let line = 1 + text
+            .lines()
+            .take_while(|line| !line.contains(char::REPLACEMENT_CHARACTER))
+            .count();
+        return Err(format!(
+            "line {line} is neither UTF-8 nor UTF-16; save the file as UTF-8"
+        ));
+    }
     if text.contains('\0') {
-        return Err("the file has NUL characters, so it is no text in UTF-8 or UTF-16".to_owned());
+        return Err("the file has NUL characters; save it as UTF-8".to_owned());
     }
     Ok(text
         .trim_start_matches('\u{feff}')
@@ -75,8 +66,12 @@ mod tests {
             "a: ü\rb\r",
             "\u{feff}a: ü\n\u{feff}b\n",
         ] {
-            let utf16 =
-                |bytes: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(bytes).collect::<Vec<_>>();
+            let utf16 = |bytes: fn(u16) -> [u8; 2]| {
+                format!("\u{feff}{text}")
+                    .encode_utf16()
+                    .flat_map(bytes)
+                    .collect::<Vec<_>>()
+            };
             for bytes in [
                 text.as_bytes().to_vec(),
                 utf16(u16::to_le_bytes),
@@ -92,6 +87,7 @@ mod tests {
         for (bytes, cause) in [
             (&b"a\nb: \xfc\n"[..], "line 2"),
             (b"\xff\xfea", "UTF-16"),
+            (b"a\0:\0", "save it as UTF-8"),
             (b"\xff\xfe\0\0a\0\0\0", "NUL"),
         ] {
             assert!(decode(bytes).unwrap_err().contains(cause), "{bytes:?}");

@@ -1,6 +1,6 @@
-//! FederatedHPA (`autoscaling.karmada.io/v1alpha1`), whose fields are those of `autoscaling/v2`. The module is internal.
+//! FederatedHPA (`autoscaling.karmada.io/v1alpha1`), whose fields are those of `autoscaling/v2`.
 //!
-//! - [`cron`]: CronFederatedHPA
+//! - [`cron`]: the kind CronFederatedHPA
 //! - [`report`]: what an agent is asked to measure, and what it reports
 
 pub mod cron;

@@ -56,12 +56,6 @@ wire! {
         pub path: String,
     }
 
-    /// The checks of a RolloutStrategy's stage.
-    pub struct StageChecks {
-        /// The metrics that judge each cluster of the stage during its soak. They apply to workloads and to FleetUpgrades.
-        pub checks: Vec<MetricCheck>,
-    }
-
     /// A query, and the bounds of its value.
     pub struct MetricCheck {
         /// The name of the check. Required.

@@ -9,7 +9,7 @@ use crate::wire::{object, wire};
 pub const PATH: &str = "/apis/rollout.evenkeel.io/v1alpha1/inquiryreports";
 /// On a Cluster: there have been questions for it lately. The agents of other clusters post no reports.
 pub const REQUEST_ANNOTATION: &str = "rollout.evenkeel.io/inquiries";
-/// On a Cluster: its agent answers questions. Agents up to 0.3.0 do not write it.
+/// On a Cluster: its agent answers questions. Karmada's agent does not write it.
 pub const SUPPORT_ANNOTATION: &str = "agent.evenkeel.io/inquiries";
 
 object! {

@@ -9,12 +9,6 @@ pub const ORDER_ANNOTATION: &str = "policy.evenkeel.io/order";
 pub const EARLIER_CONTENTS_ANNOTATION: &str = "work.evenkeel.io/earlier-contents";
 
 wire! {
-    /// The field with which a propagation policy names those that go first.
-    pub struct DependsOn {
-        /// The policies whose objects have to be current and healthy in a cluster before this policy's are created or updated there.
-        pub depends_on: Vec<PolicyName>,
-    }
-
     /// Names a propagation policy.
     pub struct PolicyName {
         /// The name of a PropagationPolicy in the same namespace, or else of a ClusterPropagationPolicy. Required.

@@ -15,7 +15,6 @@ use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 
 use super::probe::Observation;
-pub use crate::compat::health_debounce::*;
 
 /// How long a change must last before it is published.
 #[derive(Clone, Copy, Debug)]

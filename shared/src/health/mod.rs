@@ -13,7 +13,6 @@ pub use self::{
     debounce::{Debounce, Decision, Published, Thresholds},
     probe::Observation,
 };
-pub use crate::compat::health::*;
 use crate::{condition, well_known::READY};
 
 /// Returns the Ready condition for an observation. While a change is being debounced, the published status and reason stay,

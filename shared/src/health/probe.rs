@@ -1,6 +1,5 @@
 //! Interprets the response of an API server's health endpoint.
 
-pub use crate::compat::health_probe::*;
 use crate::well_known::{
     REASON_CLUSTER_NOT_REACHABLE, REASON_CLUSTER_NOT_READY, REASON_CLUSTER_READY,
 };
@@ -28,10 +27,6 @@ pub enum ProbeResponse {
     Nothing(String),
 }
 
-/// The start of the text of [`Observation::Unreachable`] if only the credentials are at fault. The released enum takes no further variant.
-const INVALID_CREDENTIALS: &str =
-    "the cluster's health is not known, so it gets no new work and nothing is evicted: ";
-
 /// The health of a member according to one probe.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Observation {
@@ -39,30 +34,24 @@ pub enum Observation {
     Healthy,
     /// The API server responds and reports that it is unhealthy.
     Unhealthy(String),
-    /// The API server does not respond, or rejects the probe with 401 or 403.
+    /// The API server does not respond.
     Unreachable(String),
+    /// The credentials are missing, or the API server rejects them.
+    CredentialsInvalid(String),
 }
 
 impl Observation {
-    /// Returns the observation of a member whose credentials are missing or rejected. It is internal.
-    #[doc(hidden)]
-    pub fn without_credentials(why: &str) -> Self {
-        Self::Unreachable(format!("{INVALID_CREDENTIALS}{why}"))
-    }
-
     /// Returns whether the member is healthy.
     pub fn is_healthy(&self) -> bool {
         *self == Self::Healthy
     }
 
     /// Returns the reason for the Ready condition.
-    pub fn reason(&self) -> &'static str {
+    pub(crate) fn reason(&self) -> &'static str {
         match self {
             Self::Healthy => REASON_CLUSTER_READY,
             Self::Unhealthy(_) => REASON_CLUSTER_NOT_READY,
-            Self::Unreachable(why) if why.starts_with(INVALID_CREDENTIALS) => {
-                crate::delivery::CREDENTIALS_INVALID
-            }
+            Self::CredentialsInvalid(_) => crate::delivery::CREDENTIALS_INVALID,
             Self::Unreachable(_) => REASON_CLUSTER_NOT_REACHABLE,
         }
     }
@@ -74,7 +63,9 @@ impl Observation {
             Self::Unhealthy(why) => {
                 format!("cluster is reachable but health endpoint responded without ok: {why}")
             }
-            Self::Unreachable(why) if why.starts_with(INVALID_CREDENTIALS) => why.clone(),
+            Self::CredentialsInvalid(why) => format!(
+                "the cluster's health is not known, so it gets no new work and nothing is evicted: {why}"
+            ),
             Self::Unreachable(why) => format!("cluster is not reachable: {why}"),
         }
     }
@@ -83,7 +74,9 @@ impl Observation {
     pub fn trouble(&self) -> Option<&str> {
         match self {
             Self::Healthy => None,
-            Self::Unhealthy(why) | Self::Unreachable(why) => Some(why),
+            Self::Unhealthy(why) | Self::Unreachable(why) | Self::CredentialsInvalid(why) => {
+                Some(why)
+            }
         }
     }
 }
@@ -93,17 +86,17 @@ pub fn needs_fallback(response: &ProbeResponse) -> bool {
     matches!(response, ProbeResponse::Status { code: 404, .. })
 }
 
-/// Classifies a probe response. 200 is healthy. No response, 401 and 403 are unreachable. Every other status code is
+/// Classifies a probe response. 200 is healthy. No response is unreachable, and 401 and 403 reject the credentials. Every other status code is
 /// unhealthy.
 pub fn classify_response(response: &ProbeResponse) -> Observation {
     match response {
         ProbeResponse::Nothing(why) => Observation::Unreachable(why.clone()),
         ProbeResponse::Status { code: 200, .. } => Observation::Healthy,
-        ProbeResponse::Status { code: 401, .. } => Observation::without_credentials(
-            "the member's API server rejected the credentials (401)",
+        ProbeResponse::Status { code: 401, .. } => Observation::CredentialsInvalid(
+            "the member's API server rejected the credentials (401)".to_owned(),
         ),
-        ProbeResponse::Status { code: 403, .. } => Observation::without_credentials(
-            "the credentials may not read the member's health endpoint (403)",
+        ProbeResponse::Status { code: 403, .. } => Observation::CredentialsInvalid(
+            "the credentials may not read the member's health endpoint (403)".to_owned(),
         ),
         ProbeResponse::Status { code, body } => {
             Observation::Unhealthy(describe_failure(*code, body))

@@ -86,10 +86,8 @@ config! {
             call("cluster").words(&["None", "Unmanaged", "NodeImage", "SecurityPatch"]);
         /// The settings of the cluster autoscaler, keyed by their AKS names, such as `scan-interval`.
         auto_scaler_profile "autoScalerProfile": BTreeMap<String, String> = call("cluster");
-        + {
-            /// The mode of the `azure` network plugin: `overlay`, or empty for addresses from the subnet. Immutable.
-            "networkPluginMode": String = FIXED;
-        }
+        /// The mode of the `azure` network plugin: `overlay`, or empty for addresses from the subnet. Immutable.
+        network_plugin_mode "networkPluginMode": String = FIXED;
     }
 
     /// An AKS node pool.

@@ -3,10 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::table::{ACCESS, FIXED, IDENTITY, Owner, call, config};
-pub use crate::compat::hosted_eks::*;
 
-/// The tag by which the cluster autoscaler discovers the node groups that it scales.
-pub const AUTOSCALER_TAG: &str = "k8s.io/cluster-autoscaler/enabled";
 /// The location of that tag in a node group's config.
 const AUTOSCALER: Owner = Owner::Item("/tags/k8s.io~1cluster-autoscaler~1enabled");
 
@@ -53,14 +50,12 @@ config! {
         support_type "supportType": String = call("upgradePolicy").words(&["STANDARD", "EXTENDED"]);
         /// The managed node groups of the cluster.
         node_groups "nodeGroups": Vec<NodeGroup> = call("nodeGroups");
-        + {
-            /// How IAM principals are admitted: `CONFIG_MAP`, `API_AND_CONFIG_MAP` (the default at creation) or `API`.
-            "authenticationMode": String = call("accessConfig").words(&["CONFIG_MAP", "API_AND_CONFIG_MAP", "API"]);
-            /// The ARN of the IAM role that the EBS CSI driver is installed with.
-            "ebsCSIDriverRoleArn": String = ACCESS;
-            /// Whether the EBS CSI driver assumes its role through EKS Pod Identity instead of the cluster's OIDC provider.
-            "ebsCSIDriverPodIdentity": bool = ACCESS;
-        }
+        /// How IAM principals are admitted: `CONFIG_MAP`, `API_AND_CONFIG_MAP` (the default at creation) or `API`.
+        authentication_mode "authenticationMode": String = call("accessConfig").words(&["CONFIG_MAP", "API_AND_CONFIG_MAP", "API"]);
+        /// The ARN of the IAM role that the EBS CSI driver is installed with.
+        ebs_csi_driver_role_arn "ebsCSIDriverRoleArn": String = ACCESS;
+        /// Whether the EBS CSI driver assumes its role through EKS Pod Identity instead of the cluster's OIDC provider.
+        ebs_csi_driver_pod_identity "ebsCSIDriverPodIdentity": bool = ACCESS;
     }
 
     /// An EKS managed node group.
@@ -111,10 +106,8 @@ config! {
         update_config "updateConfig": UpdateConfig = call("updateConfig").left_when_empty();
         /// Whether EKS repairs unhealthy nodes automatically.
         node_repair "nodeRepair": bool = call("nodeRepair");
-        + {
-            /// The AMI type of the nodes, such as `BOTTLEROCKET_x86_64`. It overrides `gpu` and `arm`. Immutable.
-            "amiType": String = FIXED;
-        }
+        /// The AMI type of the nodes, such as `BOTTLEROCKET_x86_64`. It overrides `gpu` and `arm`. Immutable.
+        ami_type "amiType": String = FIXED;
     }
 
     /// A reference to one version of an EC2 launch template.

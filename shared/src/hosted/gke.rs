@@ -74,10 +74,8 @@ config! {
         /// The release channel: `UNSPECIFIED`, `RAPID`, `REGULAR`, `STABLE` or `EXTENDED`.
         release_channel "releaseChannel": String =
             call("releaseChannel").words(&["UNSPECIFIED", "RAPID", "REGULAR", "STABLE", "EXTENDED"]);
-        + {
-            /// The full name of the Cloud KMS key that encrypts Secrets in the cluster's etcd. Immutable.
-            "databaseEncryptionKey": String = FIXED;
-        }
+        /// The full name of the Cloud KMS key that encrypts Secrets in the cluster's etcd. Immutable.
+        database_encryption_key "databaseEncryptionKey": String = FIXED;
     }
 
     /// A reference to a Cloud KMS key.
@@ -181,12 +179,10 @@ config! {
         min_node_count "minNodeCount": i64 = call("poolAutoscaling").group("autoscaling");
         /// The maximum number of nodes per zone.
         max_node_count "maxNodeCount": i64 = call("poolAutoscaling").group("autoscaling");
-        + {
-            /// The minimum number of nodes in all zones together. It excludes the bounds per zone.
-            "totalMinNodeCount": i64 = call("poolAutoscaling").group("autoscaling");
-            /// The maximum number of nodes in all zones together. It excludes the bounds per zone.
-            "totalMaxNodeCount": i64 = call("poolAutoscaling").group("autoscaling");
-        }
+        /// The minimum number of nodes in all zones together. It excludes the bounds per zone.
+        total_min_node_count "totalMinNodeCount": i64 = call("poolAutoscaling").group("autoscaling");
+        /// The maximum number of nodes in all zones together. It excludes the bounds per zone.
+        total_max_node_count "totalMaxNodeCount": i64 = call("poolAutoscaling").group("autoscaling");
     }
 
     /// The automatic repair and upgrade settings of a node pool.

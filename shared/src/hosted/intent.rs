@@ -55,16 +55,6 @@ impl ConflictChoice {
 }
 
 wire! {
-    /// Further fields of a HostedCluster's status.
-    pub struct IntentStatus {
-        /// The changes that wait for a confirmation, because they could do harm and no edit asked for them.
-        pub held_operations: Vec<HeldOperation>,
-        /// The values that do not count as an edit when the spec has them, such as those of an outdated file.
-        pub stale_values: Vec<StaleValue>,
-        /// The last value of the `hosted.evenkeel.io/resolve` annotation that the controller has finished with. It settles nothing more.
-        pub last_resolve_request: Option<String>,
-    }
-
     /// A change that waits for a confirmation.
     pub struct HeldOperation {
         /// The ID that releases this one change when it is put into the annotation `hosted.evenkeel.io/confirm`.

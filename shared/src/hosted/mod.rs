@@ -8,7 +8,6 @@ pub mod aks;
 pub mod eks;
 pub mod gke;
 pub mod intent;
-#[doc(hidden)]
 pub mod safety;
 pub mod table;
 
@@ -17,7 +16,14 @@ use std::collections::BTreeMap;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use serde_json::Value;
 
-use self::{aks::AksConfig, eks::EksConfig, gke::GkeConfig, table::Field};
+use self::{
+    aks::AksConfig,
+    eks::EksConfig,
+    gke::GkeConfig,
+    intent::{HeldOperation, StaleValue},
+    safety::{PendingBase, UnfinishedPart},
+    table::Field,
+};
 use crate::wire::{object, wire, words};
 
 /// The API group.
@@ -134,6 +140,28 @@ wire! {
         pub failed_operations: Vec<OperationStatus>,
         /// The `spec.id` of the Cluster for which the agent was installed.
         pub agent_installed: Option<String>,
+        /// The changes that wait for a confirmation, because they could do harm and no edit asked for them.
+        pub held_operations: Vec<HeldOperation>,
+        /// The values that do not count as an edit when the spec has them, such as those of an outdated file.
+        pub stale_values: Vec<StaleValue>,
+        /// The last value of the `hosted.evenkeel.io/resolve` annotation that the controller has finished with. It settles nothing more.
+        pub last_resolve_request: Option<String>,
+        /// The store's revision when the status was last written. A much higher revision reveals a restore.
+        pub last_revision: String,
+        /// The time when the controller last noticed a restore, in RFC 3339 format.
+        pub restore_time: String,
+        /// `Restore` or `Import`, until the spec has been compared with the cloud. Its harmful differences are then held.
+        pub unreviewed: String,
+        /// The base that belongs to the values that the controller is about to write into the spec.
+        pub pending_base: Option<PendingBase>,
+        /// The values that create-only fields had before they changed in the cloud. A file that still has one is accepted.
+        pub former_values: Vec<StaleValue>,
+        /// The pools whose creation has failed. One that is deleted in the console is created again.
+        pub failed_creations: Vec<String>,
+        /// The time when the Cluster of the same name began to be drained for the deletion, in RFC 3339 format.
+        pub drain_time: String,
+        /// The control plane and the pools that have failed, or that do not run the version which the cloud shows as requested.
+        pub unfinished: Vec<UnfinishedPart>,
     }
 
     /// The state of a cluster in its cloud.

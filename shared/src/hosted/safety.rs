@@ -1,39 +1,16 @@
-//! The part of a HostedCluster's status that lets the sync survive a crash, a restore and an outdated file. The module is internal.
+//! The part of a HostedCluster's status that lets the sync survive a crash, a restore and an outdated file.
 
 use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use super::{
-    intent::StaleValue,
-    table::{Field, Form, Use},
-};
+use super::table::{Field, Form, Use};
 use crate::wire::wire;
 
 /// The annotation that the controller writes together with adopted values. It holds the token of a [`PendingBase`].
 pub const ADOPTION: &str = "hosted.evenkeel.io/adoption";
 
 wire! {
-    /// Further fields of a HostedCluster's status.
-    pub struct SafetyStatus {
-        /// The store's revision when the status was last written. A much higher revision reveals a restore.
-        pub last_revision: String,
-        /// The time when the controller last noticed a restore, in RFC 3339 format.
-        pub restore_time: String,
-        /// `Restore` or `Import`, until the spec has been compared with the cloud. Its harmful differences are then held.
-        pub unreviewed: String,
-        /// The base that belongs to the values that the controller is about to write into the spec.
-        pub pending_base: Option<PendingBase>,
-        /// The values that create-only fields had before they changed in the cloud. A file that still has one is accepted.
-        pub former_values: Vec<StaleValue>,
-        /// The pools whose creation has failed. One that is deleted in the console is created again.
-        pub failed_creations: Vec<String>,
-        /// The time when the Cluster of the same name began to be drained for the deletion, in RFC 3339 format.
-        pub drain_time: String,
-        /// The control plane and the pools that have failed, or that do not run the version which the cloud shows as requested.
-        pub unfinished: Vec<UnfinishedPart>,
-    }
-
     /// A control plane or a pool that is not as it was requested.
     pub struct UnfinishedPart {
         /// The name of the pool. It is unset for the control plane.

@@ -85,7 +85,7 @@ pub struct Field {
 
 impl Field {
     /// Returns a row with default settings. `config!` fills in the name and the form.
-    pub const fn of(usage: Use) -> Self {
+    pub(crate) const fn of(usage: Use) -> Self {
         Self {
             name: "",
             form: Form::Text,
@@ -106,7 +106,7 @@ impl Field {
 
     /// Puts the field in an atomic group.
     #[must_use]
-    pub const fn group(self, group: &'static str) -> Self {
+    pub(crate) const fn group(self, group: &'static str) -> Self {
         Self {
             group: Some(group),
             ..self
@@ -115,7 +115,7 @@ impl Field {
 
     /// Marks the field as a Kubernetes version.
     #[must_use]
-    pub const fn version(self) -> Self {
+    pub(crate) const fn version(self) -> Self {
         Self {
             version: true,
             ..self
@@ -124,13 +124,13 @@ impl Field {
 
     /// Lets the cloud manage the field while any of these switches is on.
     #[must_use]
-    pub const fn unless(self, owners: &'static [Owner]) -> Self {
+    pub(crate) const fn unless(self, owners: &'static [Owner]) -> Self {
         Self { owners, ..self }
     }
 
     /// Marks the field as required.
     #[must_use]
-    pub const fn required(self) -> Self {
+    pub(crate) const fn required(self) -> Self {
         Self {
             required: true,
             ..self
@@ -139,7 +139,7 @@ impl Field {
 
     /// Marks the field as not reported by the provider.
     #[must_use]
-    pub const fn unreported(self) -> Self {
+    pub(crate) const fn unreported(self) -> Self {
         Self {
             reported: false,
             ..self
@@ -148,7 +148,7 @@ impl Field {
 
     /// Makes `0.0.0.0/0` equal to an empty set.
     #[must_use]
-    pub const fn any_is_empty(self) -> Self {
+    pub(crate) const fn any_is_empty(self) -> Self {
         Self {
             any_is_empty: true,
             ..self
@@ -157,7 +157,7 @@ impl Field {
 
     /// Lets the cloud choose the value if the field is empty.
     #[must_use]
-    pub const fn left_when_empty(self) -> Self {
+    pub(crate) const fn left_when_empty(self) -> Self {
         Self {
             is_left_when_empty: true,
             ..self
@@ -166,7 +166,7 @@ impl Field {
 
     /// Sets the value that an empty string stands for.
     #[must_use]
-    pub const fn empty_means(self, text: &'static str) -> Self {
+    pub(crate) const fn empty_means(self, text: &'static str) -> Self {
         Self {
             empty_means: text,
             ..self
@@ -175,7 +175,7 @@ impl Field {
 
     /// Makes comparisons case-insensitive.
     #[must_use]
-    pub const fn any_case(self) -> Self {
+    pub(crate) const fn any_case(self) -> Self {
         Self {
             any_case: true,
             ..self
@@ -184,7 +184,7 @@ impl Field {
 
     /// Sets the fields that can each identify the referenced object.
     #[must_use]
-    pub const fn named_by(self, members: &'static [&'static str]) -> Self {
+    pub(crate) const fn named_by(self, members: &'static [&'static str]) -> Self {
         Self {
             named_by: members,
             ..self
@@ -193,7 +193,7 @@ impl Field {
 
     /// Sets the allowed values.
     #[must_use]
-    pub const fn words(self, words: &'static [&'static str]) -> Self {
+    pub(crate) const fn words(self, words: &'static [&'static str]) -> Self {
         Self { words, ..self }
     }
 
@@ -220,7 +220,7 @@ pub(super) const fn call(name: &'static str) -> Field {
 }
 
 /// A Rust type that can be the type of a config field.
-pub trait Formed {
+pub(crate) trait Formed {
     /// How values of the type are compared and merged.
     const FORM: Form;
 }
@@ -254,14 +254,11 @@ pub(super) fn schema(form: Form, mut schema: Value) -> Value {
 /// Declares config structs with optional fields. `None` (absent or null) is unmanaged; any other value, even an empty one, is
 /// managed and serialized unchanged. A `plain` struct merges by field and a `whole` struct as one value. Lists of a `keyed "f"`
 /// struct merge by the field `f`, and lists of an `element` struct are sets.
-///
-/// The scalar fields in `+ { … }` are in the table and the schema but not in the struct, whose released fields are fixed.
 macro_rules! config {
     ($(
         $(#[$($meta:tt)*])*
         $mode:ident $($key:literal)? struct $Name:ident {
             $( $(#[$($field_meta:tt)*])* $field:ident $text:literal : $type:ty = $row:expr; )*
-            $( + { $( $(#[$($added_meta:tt)*])* $added:literal : $added_type:ty = $added_row:expr; )* } )?
         }
     )*) => { $(
         $(#[$($meta)*])*
@@ -283,13 +280,7 @@ macro_rules! config {
                     form: <$type as crate::hosted::table::Formed>::FORM,
                     ..$row
                 },
-            )* $($(
-                crate::hosted::table::Field {
-                    name: $added,
-                    form: <$added_type as crate::hosted::table::Formed>::FORM,
-                    ..$added_row
-                },
-            )*)?];
+            )* ];
         }
 
         impl crate::openapi::Shape for $Name {
@@ -301,11 +292,7 @@ macro_rules! config {
                         <$type as crate::openapi::Shape>::shape(),
                     ),
                     crate::openapi::docs!($(#[$($field_meta)*])*).to_owned(),
-                ), )* $($( (
-                    $added.to_owned(),
-                    <$added_type as crate::openapi::Shape>::shape(),
-                    crate::openapi::docs!($(#[$($added_meta)*])*).to_owned(),
-                ), )*)?];
+                ), )* ];
                 crate::openapi::structure(crate::openapi::docs!($(#[$($meta)*])*), fields)
             }
         }

@@ -7,7 +7,7 @@ use crate::{
 };
 
 /// The maximum number of nodes in a cluster.
-pub const MAX_NODES: i64 = 200_000;
+pub(crate) const MAX_NODES: i64 = 200_000;
 
 /// Returns the maximum allocatable amount of a resource in a cluster, in whole units.
 fn max_allocatable(resource: &str) -> i64 {

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use k8s_openapi::{api::core::v1::Taint, apimachinery::pkg::apis::meta::v1::ObjectMeta};
+use k8s_openapi::api::core::v1::Taint;
 
 use super::{StringEnum, invalid_values, names, to_json, url};
 use crate::{
-    cluster::{Cluster, ClusterSpec, LocalSecretReference, ResourceModel, SyncMode},
+    cluster::{ClusterSpec, LocalSecretReference, ResourceModel, SyncMode},
     field::FieldError,
     quantity::Quantity,
     well_known,
@@ -19,57 +19,6 @@ const NAME_MAX: usize = 48;
 pub fn cluster(cluster_name: &str, cluster_spec: &ClusterSpec) -> Vec<FieldError> {
     let mut errors = name(cluster_name);
     errors.extend(spec(cluster_spec));
-    errors
-}
-
-/// Validates an update of a Cluster, including the checks of [`cluster`].
-pub fn cluster_update(new: &Cluster, old: &Cluster) -> Vec<FieldError> {
-    let mut errors = Vec::new();
-    let (after, before) = (&new.metadata, &old.metadata);
-    if after
-        .resource_version
-        .as_deref()
-        .unwrap_or_default()
-        .is_empty()
-    {
-        let detail = "must be specified for an update";
-        errors.push(FieldError::invalid(
-            "metadata.resourceVersion",
-            &"".into(),
-            detail,
-        ));
-    }
-    if after.generation.unwrap_or_default() < before.generation.unwrap_or_default() {
-        let detail = "must not be decremented";
-        errors.push(FieldError::invalid(
-            "metadata.generation",
-            &to_json(&after.generation),
-            detail,
-        ));
-    }
-    let immutable_fields = |metadata: &ObjectMeta| {
-        [
-            ("name", to_json(&metadata.name)),
-            ("namespace", to_json(&metadata.namespace)),
-            ("uid", to_json(&metadata.uid)),
-            ("creationTimestamp", to_json(&metadata.creation_timestamp)),
-            ("deletionTimestamp", to_json(&metadata.deletion_timestamp)),
-            (
-                "deletionGracePeriodSeconds",
-                to_json(&metadata.deletion_grace_period_seconds),
-            ),
-        ]
-    };
-    for ((field, new), (_, old)) in immutable_fields(after)
-        .into_iter()
-        .zip(immutable_fields(before))
-    {
-        if new != old {
-            let path = format!("metadata.{field}");
-            errors.push(FieldError::invalid(path, &new, "field is immutable"));
-        }
-    }
-    errors.extend(cluster(new.name(), &new.spec));
     errors
 }
 

@@ -12,7 +12,7 @@ mod rollout;
 mod tenancy;
 mod url;
 
-pub use cluster::{cluster, cluster_update};
+pub use cluster::cluster;
 pub use overrides::override_policy;
 pub use placement::{affinity, placement};
 pub use policy::{propagation_policy, taint_policy};
@@ -119,6 +119,7 @@ word!(
     crate::policy::PreemptionBehavior,
     crate::policy::PurgeMode,
     crate::policy::SchedulePrioritySource,
+    crate::upgrade::ApprovedKind,
 );
 
 /// Returns an "Unsupported value" error if an enum field is set to an unknown value.

@@ -8,7 +8,7 @@ const CONFIG_KEY: &str = "a valid config key must consist of alphanumeric charac
 const LABEL_VALUE: &str = "a valid label must be an empty string or consist of alphanumeric characters, '-', '_' or '.', and must start and end with an alphanumeric character (e.g. 'MyValue',  or 'my_value',  or '12345', regex used for validation is '(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])?')";
 
 /// The maximum length of a DNS subdomain, and so of an object name, in bytes.
-pub const MAX_SUBDOMAIN: usize = 253;
+pub(crate) const MAX_SUBDOMAIN: usize = 253;
 /// The maximum length of a DNS label or a label value, in bytes.
 pub const MAX_LABEL: usize = 63;
 

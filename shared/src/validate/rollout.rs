@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
-use super::{names::dns_label, to_json};
+use super::{names::dns_label, to_json, unsupported_value};
 use crate::{
     field::FieldError,
     rollout::{
@@ -12,6 +12,7 @@ use crate::{
         RolloutStrategySpec,
     },
     selector::LabelSelector,
+    upgrade::ApprovedKind,
 };
 
 /// The maximum number of stages in a strategy.
@@ -119,13 +120,19 @@ fn stage(stage: &RolloutStage, path: &str) -> Vec<FieldError> {
 
 /// Validates a RolloutApproval.
 pub fn rollout_approval(spec: &RolloutApprovalSpec) -> Vec<FieldError> {
+    let has_revisions = spec.rollout_kind != Some(ApprovedKind::FleetUpgrade);
     let fields = [
         ("spec.rolloutName", spec.rollout_name.is_empty()),
-        ("spec.revision", spec.revision == 0),
+        ("spec.revision", spec.revision == 0 && has_revisions),
         ("spec.stage", spec.stage.is_empty()),
     ];
     let missing = fields.into_iter().filter(|(_, is_missing)| *is_missing);
-    missing
+    let mut errors: Vec<_> = missing
         .map(|(path, _)| FieldError::required(path, ""))
-        .collect()
+        .collect();
+    errors.extend(unsupported_value(
+        spec.rollout_kind.as_ref(),
+        "spec.rolloutKind",
+    ));
+    errors
 }

@@ -44,7 +44,7 @@ fn parts(text: &str) -> Option<UrlParts<'_>> {
 }
 
 /// Validates the URL of a member's API server.
-pub fn endpoint(path: &str, text: &str) -> Vec<FieldError> {
+pub(super) fn endpoint(path: &str, text: &str) -> Vec<FieldError> {
     const FORMAT: &str = "desired format: hostname, hostname:port, IP or IP:port";
     let invalid = |detail: &str| FieldError::invalid(path, &text.into(), detail);
     let Some(parts) = parts(text) else {
@@ -74,7 +74,7 @@ pub fn endpoint(path: &str, text: &str) -> Vec<FieldError> {
 }
 
 /// Validates the URL of a proxy.
-pub fn proxy(path: &str, text: &str) -> Vec<FieldError> {
+pub(super) fn proxy(path: &str, text: &str) -> Vec<FieldError> {
     let scheme = parts(text).map_or("", |parts| parts.scheme);
     if matches!(scheme, "http" | "https" | "socks5") {
         return Vec::new();

@@ -42,9 +42,9 @@ fn cases(topic: &str) -> Vec<Value> {
     cases
 }
 
-/// Runs `evaluate` on each case of a topic and reports every result that differs from the recorded one.
-fn check(topic: &str, evaluate: impl Fn(&Value) -> Value) {
-    let mismatches = cases(topic)
+/// Runs `evaluate` on each case and reports every result that differs from the recorded one.
+fn check(cases: &[Value], evaluate: impl Fn(&Value) -> Value) {
+    let mismatches = cases
         .iter()
         .filter_map(|case| {
             let got = evaluate(&case["input"]);

@@ -3,14 +3,21 @@ use serde_json::{Value, json};
 
 #[test]
 fn names_match_karmada() {
-    super::check("names", |input| {
+    let mut cases = super::cases("names");
+    for case in &mut cases {
+        // Evenkeel labels nothing with this hash.
+        case["expect"]
+            .as_object_mut()
+            .unwrap()
+            .remove("referenceKey");
+    }
+    super::check(&cases, |input| {
         let text = |field: &str| input[field].as_str().unwrap_or_default();
         match text("op") {
             "names" => json!({
                 "workName": names::work_name(text("kind"), text("name"), text("namespace")),
                 "bindingName": names::binding_name(text("kind"), text("name")),
                 "executionNamespace": names::execution_namespace(text("cluster")),
-                "referenceKey": names::binding_reference_key(text("namespace"), text("name")),
                 "reservedNamespace": names::is_reserved_namespace(text("namespace")),
             }),
             "clusterOf" => match names::cluster_of_namespace(text("executionNamespace")) {

@@ -4,7 +4,7 @@ use serde_json::json;
 
 #[test]
 fn tolerations_match_karmada() {
-    super::check("tolerations", |input| {
+    super::check(&super::cases("tolerations"), |input| {
         let taints: Vec<Taint> =
             serde_json::from_value(input["taints"].clone()).expect("taints decode");
         let tolerations: Vec<Toleration> =

@@ -24,7 +24,7 @@ pub struct ServiceAccount {
 }
 
 impl ServiceAccount {
-    /// Skips the test unless this machine allows a private mount namespace.
+    /// Fails the test unless this machine allows a private mount namespace.
     pub fn require_mount_namespace() {
         let tried = Command::new("unshare")
             .args([
@@ -37,9 +37,10 @@ impl ServiceAccount {
                 "/var/run",
             ])
             .output();
-        if !tried.is_ok_and(|output| output.status.success()) {
-            super::skip::unsupported("unshare cannot make a mount namespace on this machine");
-        }
+        assert!(
+            tried.is_ok_and(|output| output.status.success()),
+            "unshare cannot make a mount namespace on this machine"
+        );
     }
 
     /// Requests a new token for a service account in the cluster of the admin kubeconfig at `path`.

@@ -9,7 +9,7 @@ use hickory_proto::{
 };
 use tokio::net::UdpSocket;
 
-use super::{Folder, eventually, free_port, process::Process, skip};
+use super::{Folder, eventually, free_port, process::Process, programs};
 
 /// The TSIG key `evenkeel`, in base64.
 pub const KEY: &str = "ZXZlbmtlZWwtdGVzdC1rZXktb2YtMzItYnl0ZXMtLS0=";
@@ -55,7 +55,7 @@ pub async fn resolve(
 impl Bind {
     /// Starts the server. `records` are further lines of the zone's file. The key may write any name but `locked`.
     pub async fn start(records: &str) -> Self {
-        skip::require_program("named");
+        programs::require("named");
         // A free port is reserved by its UDP socket, which the server needs too. So it stands for one in the range below.
         let is_free = |port: &u16| std::net::TcpListener::bind(("127.0.0.1", *port)).is_ok();
         let port = (0..100)

@@ -28,19 +28,6 @@ fn copy(from: &Path, to: &Path) {
 }
 
 impl Disk {
-    /// Skips the test unless this user may mount a tmpfs.
-    pub fn require_mount() {
-        let folder = super::Folder::new();
-        let mounted = Command::new("mount")
-            .args(["-t", "tmpfs", "-o", "size=4k", "evenkeel"])
-            .arg(folder.path())
-            .output();
-        if !mounted.is_ok_and(|output| output.status.success()) {
-            super::skip::unsupported("this user may not mount a tmpfs");
-        }
-        let _ = Command::new("umount").arg(folder.path()).status();
-    }
-
     /// Replaces `folder` with a 4 GiB tmpfs that has the same contents.
     pub fn mount_over(folder: &Path) -> Self {
         let this = Self {

@@ -48,7 +48,7 @@ impl Fault {
 }
 
 impl Ensemble {
-    /// Starts etcd and the replicas. Skips the test if etcd is missing or network namespaces are not allowed.
+    /// Starts etcd and the replicas.
     pub async fn start(timings: Timings) -> Self {
         Self::start_with(timings, &[], |_| Vec::new()).await
     }

@@ -26,7 +26,7 @@ pub struct Member {
 }
 
 impl Etcd {
-    /// Starts a single member. Skips the test if etcd is not installed.
+    /// Starts a single member.
     pub fn start() -> Self {
         Self::start_with(&[])
     }
@@ -47,7 +47,7 @@ impl Etcd {
     }
 
     fn start_at(addresses: Vec<(SocketAddr, SocketAddr, Option<Machine>)>, flags: &[&str]) -> Self {
-        super::skip::require_program("etcd");
+        super::programs::require("etcd");
         let all: Vec<_> = addresses
             .iter()
             .enumerate()

@@ -10,10 +10,10 @@ const LIBRARY: &str = "/usr/lib/x86_64-linux-gnu/faketime/libfaketimeMT.so.1";
 pub struct FakeTime(PathBuf);
 
 impl FakeTime {
-    /// Creates a clock with no offset, backed by `file`. Skips the test if libfaketime is not installed.
+    /// Creates a clock with no offset, backed by `file`.
     pub fn new(file: PathBuf) -> Self {
         if !Path::new(LIBRARY).exists() {
-            super::skip::missing("faketime");
+            super::programs::missing("faketime");
         }
         let clock = Self(file);
         clock.set("+0");

@@ -14,14 +14,15 @@ use super::{
     process::Process,
 };
 
-/// Returns the flags that make etcd log every request. Skips the test unless etcd is version 3.4, because the logger of 3.5
+/// Returns the flags that make etcd log every request. Etcd must be version 3.4, because the logger of 3.5
 /// and later drops lines under load.
 pub fn request_log_flags() -> [&'static str; 2] {
     let version = Command::new("etcd").arg("--version").output();
     let version = version.map(|output| String::from_utf8_lossy(&output.stdout).into_owned());
-    if !version.is_ok_and(|version| version.contains("etcd Version: 3.4.")) {
-        super::skip::unsupported("only etcd 3.4 logs every request");
-    }
+    assert!(
+        version.is_ok_and(|version| version.contains("etcd Version: 3.4.")),
+        "only etcd 3.4 logs every request"
+    );
     ["--logger=capnslog", "--log-level=debug"]
 }
 

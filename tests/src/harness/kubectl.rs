@@ -27,9 +27,9 @@ pub struct KubectlOutput {
 }
 
 impl Kubectl {
-    /// Creates a runner that keeps its discovery cache in `home`. Skips the test if kubectl is not installed.
+    /// Creates a runner that keeps its discovery cache in `home`.
     pub fn new(kubeconfig: &Path, home: &Path) -> Self {
-        super::skip::require_program("kubectl");
+        super::programs::require("kubectl");
         Self {
             kubeconfig: kubeconfig.into(),
             home: home.into(),

@@ -31,12 +31,9 @@ fn ip(arguments: &str) -> Result<String, String> {
 
 impl Machine {
     /// Creates `count` machines that are reachable from each other and from the test. Call this at most once per test process.
-    /// Skips the test if network namespaces are not allowed.
     pub fn network(count: u8) -> Vec<Self> {
-        super::skip::require_program("ip");
-        Self::try_network(count).unwrap_or_else(|why| {
-            super::skip::unsupported(&format!("no network namespaces: {why}"))
-        })
+        super::programs::require("ip");
+        Self::try_network(count).unwrap_or_else(|why| panic!("no network namespaces: {why}"))
     }
 
     fn try_network(count: u8) -> Result<Vec<Self>, String> {

@@ -28,9 +28,9 @@ pub use agent::Agent;
 pub use control_plane::{ControlPlane, Timings};
 pub use ensemble::{Ensemble, Fault};
 pub use evenkeel_simulate::{
-    pod, process, rbac,
+    pod, process, programs, rbac,
     scratch::{Folder, free_port},
-    skip, wait,
+    wait,
 };
 pub use faketime::FakeTime;
 pub use invariants::{InvariantChecker, Limits};

@@ -80,7 +80,7 @@ async fn replay_all(name: &str) {
 
 /// Replays scenarios against a control plane of their own, and returns their number. All must pass.
 async fn replay(arguments: &[&str]) -> usize {
-    evenkeel_tests::harness::skip::require_program("python3");
+    evenkeel_tests::harness::programs::require("python3");
     let folder = Path::new(env!("CARGO_MANIFEST_DIR"));
     let control_plane = ControlPlane::start_with(Timings::DEFAULT, &[]).await;
     // The scenarios' policies name these clusters, and would get a warning without them.

@@ -318,7 +318,6 @@ async fn a_graceful_shutdown_is_quick_and_loses_nothing() {
 /// A commit that fails on a full disk must not block later writes until the process is restarted.
 #[tokio::test(flavor = "multi_thread")]
 async fn writes_resume_once_a_full_disk_has_free_space() {
-    Disk::require_mount();
     let mut control_plane = ControlPlane::start().await;
     control_plane
         .process()

@@ -108,7 +108,7 @@ async fn the_control_plane_manifests_are_consistent() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn three_replicas_on_one_machine_survive_the_loss_of_the_leader() {
-    evenkeel_tests::harness::skip::require_program("etcd");
+    evenkeel_tests::harness::programs::require("etcd");
     let programs = program("evenkeel-control-plane");
     let mut command = Command::new(deploy_file("replicas.sh"));
     command

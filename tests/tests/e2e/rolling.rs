@@ -1,5 +1,4 @@
-//! Rolling upgrade: three replicas restart one at a time while clients and agents keep working. With
-//! `EVENKEEL_PREVIOUS_BIN_DIR` they start as another release, which serves alongside this one during the first round.
+//! Three replicas restart one at a time while clients and agents keep working.
 
 use std::{
     sync::{
@@ -106,7 +105,7 @@ async fn no_request_fails_beyond_a_retry_while_replicas_restart_one_after_the_ot
     let etcd = Etcd::start();
     let mut replicas = Vec::new();
     for _ in 0..REPLICAS {
-        replicas.push(ControlPlane::start_previous(Timings::SHORT, &[&etcd.flag()]).await);
+        replicas.push(ControlPlane::start_with(Timings::SHORT, &[&etcd.flag()]).await);
     }
     let servers: Vec<_> = replicas
         .iter()

@@ -117,15 +117,20 @@ fn can_build_request(provider: Provider, upstream: &Value, operation: &Operation
 }
 
 fn merged(provider: Provider, desired: &Value, upstream: &Value, synced: &Value) -> MergeOutcome {
-    merge(&MergeInput {
-        provider,
-        desired,
-        upstream,
-        synced,
-        policy: &ConflictPolicy::PreferDesired,
-        allow_last_pool: true,
-        is_current: true,
-    })
+    merge(
+        &MergeInput {
+            provider,
+            desired,
+            upstream,
+            synced,
+            policy: &ConflictPolicy::PreferDesired,
+            allow_last_pool: true,
+            is_current: true,
+        },
+        None,
+        &[],
+        &[],
+    )
 }
 
 /// Covers the input that broke Rancher's operators: network policy settings without a network policy, node pools without

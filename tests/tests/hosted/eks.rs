@@ -75,7 +75,7 @@ async fn every_operation_has_its_effect() {
         ),
         (
             field(
-                "publicAccessSources",
+                "endpointAccess",
                 "publicAccessSources",
                 json!(["10.0.0.0/8"]),
             ),

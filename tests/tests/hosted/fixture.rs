@@ -15,7 +15,7 @@ use evenkeel_hosted::{
     provider::{
         Cloud, CloudError, Clouds, ClusterAccess, Observation, OperationLookup, Progress, Started,
     },
-    reconcile::{HostedEvent, ObjectPart, ObjectWriter, WriteError, reconcile},
+    reconcile::{Context, HostedEvent, ObjectPart, ObjectWriter, WriteError, reconcile},
 };
 use evenkeel_shared::hosted::Provider;
 use evenkeel_store::{Resource, Store, StoreOptions};
@@ -250,7 +250,7 @@ impl<'a> HostedFixture<'a> {
         let token = Uuid::new_v4().to_string();
         let now = self.clock.now();
         let (pass, ended) = tokio::select! {
-            done = reconcile(object, cloud, &mut writer, &token, now) => done,
+            done = reconcile(object, cloud, &mut writer, Context::new(&token, now)) => done,
             () = crash_point.crashed.cancelled() => {
                 self.requeue_after = Some(Duration::ZERO);
                 return false;

@@ -6,12 +6,13 @@ use evenkeel_cloud::{
     aws::{Aws, AwsTransport, Credential, Endpoints, credential::Source, encode},
     clouds::Providers,
     env::EnvVars,
-    transport::{ApiCall, HttpClient, Limits, Proxy, TrustStore},
+    transport::{ApiCall, HttpClient, Limits, TrustStore},
 };
 use evenkeel_hosted::{
     merge::{MergeInput, merge},
     provider::{Clouds as _, Target},
 };
+use evenkeel_program::dial::Proxy;
 use evenkeel_shared::hosted::{ConflictPolicy, Provider};
 use serde_json::{Value, json};
 
@@ -162,7 +163,7 @@ async fn check(
             allow_last_pool: false,
             is_current: true,
         };
-        assert_eq!(merge(&input).drift, [], "{name}");
+        assert_eq!(merge(&input, None, &[], &[]).drift, [], "{name}");
     }
     configs.len()
 }

@@ -14,7 +14,7 @@ use super::clouds::{CLUSTER_DELAY, CloudFixture};
 
 fn recorded(name: &str) -> Value {
     let data = std::env::var_os("EVENKEEL_TEST_DATA")
-        .expect("SKIPPED: EVENKEEL_TEST_DATA names no folder of other projects' test data");
+        .expect("EVENKEEL_TEST_DATA names no folder of other projects' test data");
     let folder = PathBuf::from(data).join("hosted");
     let path = folder.join(format!("{name}.json"));
     let text = std::fs::read(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));

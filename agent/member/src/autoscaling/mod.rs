@@ -1,4 +1,4 @@
-//! Measures the workloads that have a FederatedHPA, and reports sums over their pods. The module is internal.
+//! Measures the workloads that have a FederatedHPA, and reports sums over their pods.
 //!
 //! - [`sample`]: reads the member's pods and metrics APIs
 //! - `pods`: sorts pods into the classes of Kubernetes' autoscaler

@@ -78,21 +78,21 @@ pub(super) struct PodValue {
 }
 
 impl Pod {
-    pub fn into_name(self) -> String {
+    pub(crate) fn into_name(self) -> String {
         self.metadata.name
     }
 
     /// Returns whether the pod neither terminates nor has failed.
-    pub fn counts(&self) -> bool {
+    pub(super) fn counts(&self) -> bool {
         self.metadata.deletion_timestamp.is_none() && self.status.phase != "Failed"
     }
 
     /// Returns whether the pod may have a value.
-    pub fn is_measurable(&self) -> bool {
+    pub(crate) fn is_measurable(&self) -> bool {
         self.counts() && self.status.phase != "Pending"
     }
 
-    pub fn is_ready(&self) -> bool {
+    pub(super) fn is_ready(&self) -> bool {
         self.status.phase == "Running" && self.readiness().is_some_and(|one| one.status == "True")
     }
 

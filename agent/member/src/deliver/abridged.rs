@@ -54,7 +54,7 @@ fn replace_long_strings(value: &mut Value) {
 }
 
 /// Returns the form in which a Work is cached.
-pub fn abridge(mut work: Work) -> Work {
+pub(crate) fn abridge(mut work: Work) -> Work {
     if sum_in_manifests(&work, |text| {
         if text.len() > MAX_KEPT_BYTES {
             text.len()
@@ -74,7 +74,7 @@ pub fn abridge(mut work: Work) -> Work {
 }
 
 /// Returns whether a cached Work must be read again before it is applied.
-pub fn is_abridged(work: &Work) -> bool {
+pub(super) fn is_abridged(work: &Work) -> bool {
     sum_in_manifests(work, |text| usize::from(text.starts_with(DIGEST_PREFIX))) > 0
 }
 

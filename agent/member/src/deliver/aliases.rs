@@ -5,7 +5,7 @@ use evenkeel_interpreter::builtin;
 use k8s_openapi::ByteString;
 use serde_json::{Value, json};
 
-pub fn resolve(manifest: &mut Value) {
+pub(super) fn resolve(manifest: &mut Value) {
     let pod = match builtin::kind(manifest) {
         Some("Secret") => return encode_string_data(manifest),
         Some("Pod") => "/spec",

@@ -14,7 +14,7 @@ use crate::{
 /// The fields of a HorizontalPodAutoscaler that retention needs.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
-pub struct Autoscaler {
+pub(super) struct Autoscaler {
     metadata: Metadata,
     spec: Spec,
     status: Status,
@@ -69,7 +69,7 @@ impl Autoscaler {
     /// 2. An autoscaler without metrics only enforces its bounds. The template may then raise the count within them. It never
     ///    lowers the count, because a short outage of the metrics would shrink a busy workload.
     /// 3. A move raises the count to `raise_to` within the bounds, because the load arrives only after the old copy is gone.
-    pub fn replica_override(&self, template: i64, live: i64, raise_to: i64) -> Option<i64> {
+    pub(crate) fn replica_override(&self, template: i64, live: i64, raise_to: i64) -> Option<i64> {
         if template == 0 || (live == 0 && self.spec.min_replicas != Some(0)) {
             return Some(template);
         }
@@ -83,7 +83,10 @@ impl Autoscaler {
 }
 
 /// Returns the autoscaler that targets a workload.
-pub async fn find(member: &ApiClient, key: &ObjectKey) -> Result<Option<Autoscaler>, RequestError> {
+pub(super) async fn find(
+    member: &ApiClient,
+    key: &ObjectKey,
+) -> Result<Option<Autoscaler>, RequestError> {
     #[derive(Deserialize)]
     struct List {
         items: Option<Vec<Autoscaler>>,
@@ -96,7 +99,7 @@ pub async fn find(member: &ApiClient, key: &ObjectKey) -> Result<Option<Autoscal
 }
 
 /// Returns the watch target for all HorizontalPodAutoscalers of the member.
-pub fn target() -> WatchTarget {
+pub(super) fn target() -> WatchTarget {
     WatchTarget {
         path: "/apis/autoscaling/v2/horizontalpodautoscalers".to_owned(),
         selector: String::new(),
@@ -104,13 +107,13 @@ pub fn target() -> WatchTarget {
 }
 
 /// Sends the namespace in which an autoscaler was deleted or retargeted, and `None` (all namespaces) after a list.
-pub struct AutoscalerSink {
+pub(crate) struct AutoscalerSink {
     targets: HashMap<Metadata, ScaleTarget>,
     changes: mpsc::Sender<Option<String>>,
 }
 
 impl AutoscalerSink {
-    pub fn new(changes: mpsc::Sender<Option<String>>) -> Self {
+    pub(super) fn new(changes: mpsc::Sender<Option<String>>) -> Self {
         Self {
             targets: HashMap::new(),
             changes,

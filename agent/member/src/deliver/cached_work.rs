@@ -10,7 +10,7 @@ use super::{
 };
 
 /// An encoded Work, with the few values that the work queue needs.
-pub struct CachedWork {
+pub(super) struct CachedWork {
     json: Box<[u8]>,
     pub uid: Option<String>,
     pub version: u64,
@@ -24,13 +24,13 @@ pub struct CachedWork {
 }
 
 /// Returns a Work without what the agent does not keep: the managedFields, and the data of a large Work.
-pub fn trim(mut work: Work) -> Work {
+pub(super) fn trim(mut work: Work) -> Work {
     work.metadata.managed_fields = None;
     abridge(work)
 }
 
 /// Returns a Work's resourceVersion as a number, for ordering events.
-pub fn work_version(work: &Work) -> u64 {
+pub(crate) fn work_version(work: &Work) -> u64 {
     let version = work.metadata.resource_version.as_deref();
     version
         .and_then(|version| version.parse().ok())
@@ -39,7 +39,7 @@ pub fn work_version(work: &Work) -> u64 {
 
 impl CachedWork {
     /// Encodes a Work that went through [`trim`].
-    pub fn new(work: &Work) -> Self {
+    pub(super) fn new(work: &Work) -> Self {
         let keys = work.spec.workload.manifests.iter().map(ObjectKey::of);
         let namespace = keys.clone().flatten().next().map(|key| {
             if key.rank() == 0 {
@@ -62,21 +62,21 @@ impl CachedWork {
         }
     }
 
-    pub fn decode(&self) -> Work {
+    pub(super) fn decode(&self) -> Work {
         serde_json::from_slice(&self.json).expect("a Work decodes from its own encoding")
     }
 }
 
 /// The encoded status of an applied object, if it has one.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct CachedStatus(Option<Box<str>>);
+pub(super) struct CachedStatus(Option<Box<str>>);
 
 impl CachedStatus {
-    pub fn new(status: Option<&Value>) -> Self {
+    pub(super) fn new(status: Option<&Value>) -> Self {
         Self(status.map(|status| status.to_string().as_str().into()))
     }
 
-    pub fn decode(&self) -> Option<Value> {
+    pub(super) fn decode(&self) -> Option<Value> {
         serde_json::from_str(self.0.as_ref()?).ok()
     }
 }

@@ -9,7 +9,7 @@ use super::{manifest::ObjectKey, member::RestMapping, reconcile::AppliedObject};
 
 /// The number of applied objects: in all, by kind and by key.
 #[derive(Default)]
-pub struct Census {
+pub(super) struct Census {
     pub total: usize,
     pub autoscaled: usize,
     kinds: HashMap<RestMapping, usize>,
@@ -26,7 +26,7 @@ fn decrement<K: Eq + Hash>(counts: &mut HashMap<K, usize>, key: &K) {
 }
 
 impl Census {
-    pub fn add(&mut self, objects: &[(ObjectKey, AppliedObject)]) {
+    pub(super) fn add(&mut self, objects: &[(ObjectKey, AppliedObject)]) {
         for (key, applied) in objects {
             self.total += 1;
             self.autoscaled += usize::from(applied.autoscaled);
@@ -36,7 +36,7 @@ impl Census {
     }
 
     /// Takes out objects that were added.
-    pub fn remove(&mut self, objects: &[(ObjectKey, AppliedObject)]) {
+    pub(super) fn remove(&mut self, objects: &[(ObjectKey, AppliedObject)]) {
         for (key, applied) in objects {
             self.total -= 1;
             self.autoscaled -= usize::from(applied.autoscaled);
@@ -45,12 +45,12 @@ impl Census {
         }
     }
 
-    pub fn kinds(&self) -> impl Iterator<Item = &RestMapping> {
+    pub(super) fn kinds(&self) -> impl Iterator<Item = &RestMapping> {
         self.kinds.keys()
     }
 
     /// Returns `false` if at most one Work applied the object.
-    pub fn may_be_contested(&self, key: &ObjectKey) -> bool {
+    pub(crate) fn may_be_contested(&self, key: &ObjectKey) -> bool {
         let owners = self.owners.get(&self.hasher.hash_one(key));
         owners.is_some_and(|owners| *owners > 1)
     }

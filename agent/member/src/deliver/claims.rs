@@ -20,7 +20,7 @@ const MAX_DEPTH: usize = 4;
 
 /// The claims that would be deleted with an object.
 #[derive(Default)]
-pub struct OwnedClaims {
+pub(crate) struct OwnedClaims {
     /// The claims, and the Namespaces and volumes that would take data with them.
     claims: Vec<Owned>,
     /// The paths of the StatefulSets that would make themselves the owners again.
@@ -188,7 +188,7 @@ impl Ancestors<'_> {
 
 impl OwnedClaims {
     /// Finds the claims of a StatefulSet, or of a custom resource and all that it owns. `path` is that of `live`.
-    pub async fn find(
+    pub(super) async fn find(
         member: &ApiClient,
         catalogue: &DiscoveredApis,
         path: &str,
@@ -242,7 +242,7 @@ impl OwnedClaims {
             .extend(deletes_claims(set).then(|| path.to_owned()));
     }
 
-    pub fn names(&self) -> Vec<String> {
+    pub(super) fn names(&self) -> Vec<String> {
         let describe = |Owned { object, plural, .. }: &Owned| match *plural {
             CLAIMS => name(object).to_owned(),
             _ => format!("of {plural}/{}", name(object)),
@@ -251,7 +251,7 @@ impl OwnedClaims {
     }
 
     /// Detaches the claims. Returns `false` if it has to be repeated once the StatefulSet controller has seen the policy `Retain`.
-    pub async fn detach(self, member: &ApiClient) -> Result<bool, RequestError> {
+    pub(crate) async fn detach(self, member: &ApiClient) -> Result<bool, RequestError> {
         for path in &self.stateful_sets {
             let patch = json!({"spec": {"persistentVolumeClaimRetentionPolicy": {"whenDeleted": "Retain"}}});
             member.merge::<_, Value>(path, &patch).await?;

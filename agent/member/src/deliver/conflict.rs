@@ -9,7 +9,7 @@ const FIELD_MANAGER_CONFLICT: &str = "FieldManagerConflict";
 
 /// The kind of a server-side apply conflict.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Conflict {
+pub(super) enum Conflict {
     /// Other managers changed the fields with an update. That is drift, and the agent reverts it with a forced apply.
     Changed,
     /// Other managers own the fields through server-side apply, so forcing them would start an endless conflict. The text lists
@@ -23,7 +23,7 @@ fn is_apply_manager(message: &str) -> bool {
 }
 
 /// Returns the field manager conflict that caused a request to fail, if any.
-pub fn conflict(failure: &RequestError) -> Option<Conflict> {
+pub(super) fn conflict(failure: &RequestError) -> Option<Conflict> {
     let RequestError::Refused(status) = failure else {
         return None;
     };
@@ -44,7 +44,7 @@ pub fn conflict(failure: &RequestError) -> Option<Conflict> {
 }
 
 /// Returns each conflicting field with the message that names its manager.
-pub fn conflicting_fields(status: &Status) -> Vec<(&str, &str)> {
+pub(super) fn conflicting_fields(status: &Status) -> Vec<(&str, &str)> {
     let causes = status.details.as_ref().map(|details| &details.causes);
     causes
         .into_iter()

@@ -23,7 +23,7 @@ const STARTING_REASONS: [&str; 2] = ["ContainerCreating", "PodInitializing"];
 
 /// The reason why pods are not running.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Cause {
+pub(super) struct Cause {
     pub reason: String,
     pub message: String,
 }
@@ -41,7 +41,7 @@ impl Cause {
 }
 
 /// Returns whether an object has pods that may not be running. One that its controller has not seen yet has nothing to find.
-pub fn needs_diagnosis(live: &Value, health: &Health) -> bool {
+pub(crate) fn needs_diagnosis(live: &Value, health: &Health) -> bool {
     let status = &live["status"];
     match builtin::kind(live) {
         Some("Job") => {
@@ -67,7 +67,7 @@ pub fn needs_diagnosis(live: &Value, health: &Health) -> bool {
 
 /// Queries the member for the reason why an object's pods are not running. Returns `None` if the member reports none.
 /// If a staged rollout manages the object (`is_staged`), a [stuck pod](is_stuck) is deleted.
-pub async fn diagnose(
+pub(crate) async fn diagnose(
     member: &ApiClient,
     key: &ObjectKey,
     applied: &AppliedObject,

@@ -25,7 +25,7 @@ struct Addition<'a> {
 
 /// Returns a merge patch that writes a rejected manifest without the additions that are in its way, and a clause for each of those.
 /// Returns `None` if they are not the cause.
-pub async fn repair(
+pub(super) async fn repair(
     member: &ApiClient,
     path: &str,
     sent: &Value,
@@ -51,7 +51,7 @@ pub async fn repair(
 
 /// Like [`repair`], for the list entries of an applied manifest that someone has given another key. The member may accept both, and
 /// would then run a renamed container twice.
-pub async fn renamed(
+pub(super) async fn renamed(
     member: &ApiClient,
     path: &str,
     sent: &Value,

@@ -18,7 +18,7 @@ const KEYED_LISTS: [(&str, &[&str]); 5] = [
 ];
 
 /// Returns whether an apply failed because of a duplicate key. kube-apiserver says so only in the message of a 500.
-pub fn is_duplicate_key_error(failure: &RequestError) -> bool {
+pub(crate) fn is_duplicate_key_error(failure: &RequestError) -> bool {
     matches!(failure, RequestError::Refused(status) if status.message.contains("duplicate entries for key"))
 }
 
@@ -40,7 +40,7 @@ fn unique(field: &str, list: &Value) -> Option<Vec<Value>> {
 }
 
 /// Returns the manifest with only the last item of each key.
-pub fn deduplicated(manifest: &Value) -> Value {
+pub(crate) fn deduplicated(manifest: &Value) -> Value {
     match manifest {
         Value::Object(fields) => fields
             .iter()
@@ -55,7 +55,7 @@ pub fn deduplicated(manifest: &Value) -> Value {
 }
 
 /// Copies the manifest's lists with duplicates into the result of applying the [`deduplicated`] manifest.
-pub fn restore(applied: &mut Value, manifest: &Value) {
+pub(super) fn restore(applied: &mut Value, manifest: &Value) {
     match (applied, manifest) {
         (Value::Object(applied), Value::Object(manifest)) => {
             for (name, desired) in manifest {
@@ -80,7 +80,7 @@ pub fn restore(applied: &mut Value, manifest: &Value) {
 }
 
 /// Returns the JSON merge patch that turns `from` into `to`.
-pub fn merge_patch(from: &Value, to: &Value) -> Value {
+pub(super) fn merge_patch(from: &Value, to: &Value) -> Value {
     let (Some(from), Some(to)) = (from.as_object(), to.as_object()) else {
         return to.clone();
     };

@@ -9,7 +9,7 @@ use super::managed_fields::{entries, is_agents_apply};
 use crate::client::RequestError;
 
 /// Returns the patch after which the member takes a manifest that it has rejected for that reason.
-pub fn patch(rejection: &RequestError, sent: &Value, live: &Value) -> Option<Value> {
+pub(super) fn patch(rejection: &RequestError, sent: &Value, live: &Value) -> Option<Value> {
     if evenkeel_interpreter::builtin::kind(sent).is_some()
         || !rejection.to_string().contains("null")
     {

@@ -40,7 +40,7 @@ use crate::{
 const CHANNEL_CAPACITY: usize = 4;
 
 /// The controller that applies one cluster's Works to the member.
-pub struct WorkController {
+pub(crate) struct WorkController {
     pub cluster: String,
     pub control: ApiClient,
     pub member: ApiClient,
@@ -70,8 +70,8 @@ enum ControllerEvent {
 struct WorkSink {
     events: mpsc::Sender<ControllerEvent>,
     asked: Arc<PodLocationIndex>,
-    /// The client and the name with which the Cluster is read, if there is one.
-    cluster: Option<(ApiClient, String)>,
+    control: ApiClient,
+    cluster: String,
     /// Whether a list has been asked for, and nothing of it has arrived.
     is_listing: bool,
 }
@@ -81,8 +81,7 @@ impl Sink<Work> for WorkSink {
         self.asked.see(&event);
         if std::mem::replace(&mut self.is_listing, matches!(event, Event::Restart))
             && !self.is_listing
-            && let Some((control, name)) = &self.cluster
-            && let Some(gate) = Gate::read(control, name).await
+            && let Some(gate) = Gate::read(&self.control, &self.cluster).await
         {
             let _ = self.events.send(ControllerEvent::Cluster(gate)).await;
         }
@@ -120,41 +119,31 @@ impl Sink<Value> for ObjectSink {
 }
 
 impl WorkController {
-    /// Runs the controller until its task is aborted.
-    pub async fn run(self) {
-        self.run_for(None).await;
-    }
-
-    /// Runs the controller. With the state of its Cluster, it obeys pauses and reports the member's holdings.
-    pub(crate) async fn run_for(
-        mut self,
-        mut cluster: Option<watch::Receiver<watchers::ClusterState>>,
-    ) {
+    /// Runs the controller until its task is aborted. It obeys the pauses of its Cluster, and reports the member's holdings.
+    pub(crate) async fn run(mut self, mut cluster: watch::Receiver<watchers::ClusterState>) {
         let (sender, mut events) = mpsc::channel(CHANNEL_CAPACITY);
         let mut watchers = JoinSet::new();
-        let mut works = watchers.spawn(self.watch_works(&sender, cluster.is_some()));
+        let mut works = watchers.spawn(self.watch_works(&sender));
         let (autoscaler_sender, mut autoscaler_changes) =
             mpsc::channel::<Option<String>>(CHANNEL_CAPACITY);
         let mut reconciles: JoinSet<(Arc<Work>, ReconcileOutcome)> = JoinSet::new();
         let (mut state, mut running) = (ControllerState::default(), HashMap::new());
         let (mut scanner, mut watched) = (Scanner::default(), Gate::default());
         loop {
-            if let Some(cluster) = &mut cluster {
-                let gate = Gate::of(&cluster.borrow_and_update().cluster);
-                if gate != watched {
-                    // The member is compared only with Works that were listed after the restore.
-                    if gate.restored.is_some()
-                        && gate.restored != watched.restored
-                        && gate.restored != state.listed_restore
-                    {
-                        works.abort();
-                        works = watchers.spawn(self.watch_works(&sender, true));
-                    }
-                    watched = gate.clone();
-                    state.set_gate(gate);
+            let gate = Gate::of(&cluster.borrow_and_update().cluster);
+            if gate != watched {
+                // The member is compared only with Works that were listed after the restore.
+                if gate.restored.is_some()
+                    && gate.restored != watched.restored
+                    && gate.restored != state.listed_restore
+                {
+                    works.abort();
+                    works = watchers.spawn(self.watch_works(&sender));
                 }
-                scanner.start(&self, &mut state);
+                watched = gate.clone();
+                state.set_gate(gate);
             }
+            scanner.start(&self, &mut state);
             state.enqueue_expired(Instant::now());
             running.extend(self.start_reconciles(&mut state, &mut reconciles));
             let timer = state.timers.first().map(|(due, _)| *due);
@@ -193,7 +182,7 @@ impl WorkController {
                     }
                 },
                 Some(Ok(step)) = scanner.tasks.join_next() => scanner.finish(&self, &mut state, step),
-                Some(()) = async { cluster.as_mut()?.changed().await.ok() } => {}
+                Ok(()) = cluster.changed() => {}
                 // Both senders live as long as the agent.
                 Ok(()) = self.served.changed() => self.apis_changed(&mut state),
                 Ok(()) = self.ready.changed() => {
@@ -209,7 +198,6 @@ impl WorkController {
     fn watch_works(
         &self,
         events: &mpsc::Sender<ControllerEvent>,
-        reads_cluster: bool,
     ) -> impl Future<Output = ()> + use<> {
         list_and_watch(
             self.control.client().clone(),
@@ -221,7 +209,8 @@ impl WorkController {
             WorkSink {
                 events: events.clone(),
                 asked: Arc::clone(&self.asked),
-                cluster: reads_cluster.then(|| (self.control.clone(), self.cluster.clone())),
+                control: self.control.clone(),
+                cluster: self.cluster.clone(),
                 is_listing: false,
             },
         )

@@ -39,7 +39,7 @@ const IMMEDIATE_REPORTS_PER_SECOND: u32 = 10;
 
 /// A watch observation of one object in the member.
 #[derive(Clone, Debug)]
-pub enum Observation {
+pub(super) enum Observation {
     /// A list contains the object. A list is accepted whatever its resourceVersions are, since the member may have been restored.
     Listed(Value),
     Changed(Value),
@@ -52,7 +52,7 @@ pub enum Observation {
 }
 
 /// A cached Work with its applied objects and retry state.
-pub struct WorkEntry {
+pub(super) struct WorkEntry {
     pub work: CachedWork,
     /// The applied objects, ordered by key. Most Works have one, and a map has room for several.
     objects: Box<[(ObjectKey, AppliedObject)]>,
@@ -89,7 +89,7 @@ impl WorkEntry {
     }
 
     /// Defers an observation until the running reconcile ends. A later change never hides an earlier list, recheck or deletion.
-    pub fn defer_observation(&mut self, key: &ObjectKey, observation: Observation) {
+    pub(crate) fn defer_observation(&mut self, key: &ObjectKey, observation: Observation) {
         let observation = match (self.deferred.remove(key), observation) {
             (Some(Observation::Listed(_)), Observation::Changed(live)) => Observation::Listed(live),
             (Some(Observation::Recheck), Observation::Changed(_) | Observation::Listed(_)) => {
@@ -105,7 +105,7 @@ impl WorkEntry {
     }
 
     /// Returns a copy of the applied objects, for a reconcile.
-    pub fn objects(&self) -> AppliedObjects {
+    pub(super) fn objects(&self) -> AppliedObjects {
         self.objects.iter().cloned().collect()
     }
 
@@ -115,7 +115,11 @@ impl WorkEntry {
     }
 
     /// Replaces the applied objects, and returns the keys of the new ones.
-    pub fn set_objects(&mut self, objects: AppliedObjects, census: &mut Census) -> Vec<ObjectKey> {
+    pub(crate) fn set_objects(
+        &mut self,
+        objects: AppliedObjects,
+        census: &mut Census,
+    ) -> Vec<ObjectKey> {
         let added = objects.keys().filter(|key| self.position(key).is_none());
         let added = added.cloned().collect();
         let mut ordered = Vec::with_capacity(objects.len());
@@ -144,7 +148,7 @@ impl WorkEntry {
 
 /// The effect of an observation on the object's Work.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Effect {
+pub(crate) enum Effect {
     Unchanged,
     /// The object's status or health differs from the reported one.
     StatusChanged,
@@ -156,7 +160,7 @@ pub enum Effect {
 
 /// All Works of the cluster, with their queue and watches.
 #[derive(Default)]
-pub struct ControllerState {
+pub(super) struct ControllerState {
     /// The entries are boxed, because up to half of a map's slots are empty.
     pub entries: HashMap<String, Box<WorkEntry>>,
     pub census: Census,
@@ -188,7 +192,7 @@ pub struct ControllerState {
 }
 
 /// Records an observation in the cached state of an object, and returns its effect.
-pub fn observation_effect(
+pub(crate) fn observation_effect(
     entry: &mut WorkEntry,
     key: &ObjectKey,
     observation: &Observation,
@@ -277,12 +281,12 @@ pub fn observation_effect(
 
 impl ControllerState {
     /// Returns whether the list of Works is complete. Until then, an object that one Work dropped may belong to an unseen Work.
-    pub fn is_synced(&self) -> bool {
+    pub(super) fn is_synced(&self) -> bool {
         self.listing.is_none()
     }
 
     /// Takes a new state of the Cluster. When a pause ends, every Work is reconciled, which costs no request for one that is in sync.
-    pub fn set_gate(&mut self, gate: Gate) {
+    pub(crate) fn set_gate(&mut self, gate: Gate) {
         if std::mem::replace(&mut self.gate, gate).is_paused && !self.gate.is_paused {
             for name in self.entries.keys().cloned().collect::<BTreeSet<_>>() {
                 self.enqueue(&name);
@@ -291,7 +295,7 @@ impl ControllerState {
     }
 
     /// Requeues a Work with deferred removals as soon as the list of Works is complete.
-    pub fn enqueue_after_sync(&mut self, name: &str) {
+    pub(crate) fn enqueue_after_sync(&mut self, name: &str) {
         if self.is_synced() {
             self.enqueue(name);
         } else {
@@ -299,7 +303,7 @@ impl ControllerState {
         }
     }
 
-    pub fn handle_work_event(&mut self, event: Event<Box<Work>>) {
+    pub(crate) fn handle_work_event(&mut self, event: Event<Box<Work>>) {
         match event {
             Event::Restart => self.listing = Some(HashSet::new()),
             Event::Listed(work) => {
@@ -388,7 +392,7 @@ impl ControllerState {
         self.enqueue(&name);
     }
 
-    pub fn forget(&mut self, name: &str) {
+    pub(super) fn forget(&mut self, name: &str) {
         if let Some(entry) = self.entries.remove(name) {
             self.census.remove(&entry.objects);
             if let Some((due, _)) = entry.due {
@@ -400,7 +404,7 @@ impl ControllerState {
     }
 
     /// Returns the name of the Work that delivers the namespace of another Work.
-    pub fn namespace_work(&self, name: &str) -> Option<String> {
+    pub(crate) fn namespace_work(&self, name: &str) -> Option<String> {
         Some(names::work_name(
             "Namespace",
             &self.entries.get(name)?.work.namespace,
@@ -410,7 +414,7 @@ impl ControllerState {
     }
 
     /// Records the state of a Namespace's Work, and enqueues the Works in that namespace if they have something else to report.
-    pub fn set_namespace(&mut self, work: &str, state: Option<NamespaceState>) {
+    pub(crate) fn set_namespace(&mut self, work: &str, state: Option<NamespaceState>) {
         let before = self.namespaces.remove(work);
         let [had, has] = [&before, &state]
             .map(|state| state.as_ref().and_then(NamespaceState::failure).is_some());
@@ -434,7 +438,7 @@ impl ControllerState {
             .extend(state.map(|state| (work.to_owned(), state)));
     }
 
-    pub fn enqueue(&mut self, name: &str) {
+    pub(super) fn enqueue(&mut self, name: &str) {
         self.enqueue_as(name, Urgency::Change);
     }
 
@@ -462,7 +466,7 @@ impl ControllerState {
     }
 
     /// Enqueues a Work whose status is to be reported. While many change, it waits for its next changes, to save writes.
-    pub fn enqueue_status(&mut self, name: &str, now: Instant) {
+    pub(crate) fn enqueue_status(&mut self, name: &str, now: Instant) {
         // The reconcile would repeat the failing write, so it must not count as a change.
         if self.entries.get(name).is_some_and(|entry| entry.is_failing) {
             return self.enqueue_as(name, Urgency::Retry);
@@ -477,7 +481,7 @@ impl ControllerState {
     }
 
     /// Enqueues a Work later. Of two timers, the earlier time and the higher urgency count.
-    pub fn schedule(&mut self, name: &str, due: Instant, urgency: Urgency) {
+    pub(super) fn schedule(&mut self, name: &str, due: Instant, urgency: Urgency) {
         let Some(entry) = self.entries.get_mut(name) else {
             return;
         };
@@ -488,7 +492,7 @@ impl ControllerState {
     }
 
     /// Enqueues the Works whose timers have expired.
-    pub fn enqueue_expired(&mut self, now: Instant) {
+    pub(crate) fn enqueue_expired(&mut self, now: Instant) {
         while let Some((due, _)) = self.timers.first()
             && *due <= now
             && let Some((_, name)) = self.timers.pop_first()
@@ -500,7 +504,7 @@ impl ControllerState {
     }
 
     /// Enqueues all Works that wait for a retry, after a change that may have unblocked them.
-    pub fn retry_all(&mut self) {
+    pub(crate) fn retry_all(&mut self) {
         for name in self.failing(|_| true) {
             if let Some(entry) = self.entries.get_mut(&name) {
                 entry.backoff.reset();
@@ -510,7 +514,7 @@ impl ControllerState {
     }
 
     /// Enqueues the Works that wait for a retry in the namespace of one that has recovered. Its pods may need their objects.
-    pub fn retry_beside(&mut self, name: &str) {
+    pub(crate) fn retry_beside(&mut self, name: &str) {
         let namespace = self.entries.get(name).map(|entry| &entry.work.namespace);
         for name in self.failing(|entry| Some(&entry.work.namespace) == namespace) {
             self.enqueue_as(&name, Urgency::Retry);
@@ -531,7 +535,7 @@ impl ControllerState {
     }
 
     /// Returns the applied objects that match a filter, each with the name of its Work.
-    pub fn applied_objects(
+    pub(crate) fn applied_objects(
         &self,
         filter: impl Fn(&ObjectKey, &AppliedObject) -> bool,
     ) -> Vec<(String, ObjectKey)> {
@@ -544,7 +548,7 @@ impl ControllerState {
         found
     }
 
-    pub fn remember_deletion(&mut self, served: RestMapping, uid: String) {
+    pub(crate) fn remember_deletion(&mut self, served: RestMapping, uid: String) {
         if self.deleted.len() == REMEMBERED_DELETIONS {
             self.deleted.pop_front();
         }
@@ -552,7 +556,7 @@ impl ControllerState {
         self.deleted_kinds.insert(served);
     }
 
-    pub fn was_deleted(&self, uid: &str) -> bool {
+    pub(crate) fn was_deleted(&self, uid: &str) -> bool {
         self.deleted.iter().any(|deleted| deleted == uid)
     }
 }

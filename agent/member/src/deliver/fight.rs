@@ -13,7 +13,7 @@ const MAX_DELAY: Duration = Duration::from_mins(1);
 
 /// The recent drift of a Work's objects.
 #[derive(Debug)]
-pub struct Fight {
+pub(super) struct Fight {
     drifts: u32,
     cause: String,
     /// The time of the next correction.
@@ -22,7 +22,7 @@ pub struct Fight {
 
 impl Fight {
     /// Counts a drift.
-    pub fn after(before: Option<&Self>, cause: String, now: Instant) -> Self {
+    pub(super) fn after(before: Option<&Self>, cause: String, now: Instant) -> Self {
         let drifts = before
             .filter(|fight| now < fight.due + QUIET)
             .map_or(0, |fight| fight.drifts);
@@ -37,7 +37,7 @@ impl Fight {
     }
 
     /// Returns the cause of a lasting fight, and the time at which it counts as over.
-    pub fn report(&self) -> Option<(&str, Instant)> {
+    pub(super) fn report(&self) -> Option<(&str, Instant)> {
         (self.drifts > TOLERATED).then(|| (self.cause.as_str(), self.due + QUIET))
     }
 }

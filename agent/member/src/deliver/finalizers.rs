@@ -16,7 +16,7 @@ fn all(live: &Value) -> impl DoubleEndedIterator<Item = (usize, &str)> {
 }
 
 /// Returns the finalizers of an object, without the one that waits for its dependents.
-pub fn of(live: &Value) -> Vec<&str> {
+pub(super) fn of(live: &Value) -> Vec<&str> {
     all(live)
         .map(|(_, name)| name)
         .filter(|name| *name != "foregroundDeletion")
@@ -24,7 +24,7 @@ pub fn of(live: &Value) -> Vec<&str> {
 }
 
 /// Returns whether the agent has applied a finalizer.
-pub fn is_delivered(live: &Value, name: &str) -> bool {
+pub(super) fn is_delivered(live: &Value, name: &str) -> bool {
     let step = format!("v:{}", json!(name));
     managed_fields::owns(
         live,
@@ -33,7 +33,7 @@ pub fn is_delivered(live: &Value, name: &str) -> bool {
 }
 
 /// Removes finalizers, and returns the resulting object.
-pub async fn withdraw(
+pub(super) async fn withdraw(
     member: &ApiClient,
     path: &str,
     live: &Value,
@@ -54,7 +54,7 @@ pub async fn withdraw(
 }
 
 /// Removes finalizers ahead of a deletion, whose `options` then require that no operator has added them again.
-pub async fn withdraw_before(
+pub(crate) async fn withdraw_before(
     options: &mut Value,
     member: &ApiClient,
     path: &str,

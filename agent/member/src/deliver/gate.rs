@@ -13,7 +13,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// What the Work controller reads of its Cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Gate {
+pub(super) struct Gate {
     pub uid: String,
     pub version: u64,
     pub is_paused: bool,
@@ -22,7 +22,7 @@ pub struct Gate {
 }
 
 impl Gate {
-    pub fn of(cluster: &Cluster) -> Self {
+    pub(super) fn of(cluster: &Cluster) -> Self {
         let (metadata, none) = (&cluster.metadata, BTreeMap::new());
         let annotations = metadata.annotations.as_ref().unwrap_or(&none);
         let version = metadata.resource_version.as_deref().unwrap_or_default();
@@ -35,7 +35,7 @@ impl Gate {
     }
 
     /// Reads the Cluster. A list of Works may come from a restored control plane before the watch of the Cluster says so.
-    pub async fn read(control: &ApiClient, cluster: &str) -> Option<Self> {
+    pub(super) async fn read(control: &ApiClient, cluster: &str) -> Option<Self> {
         let path = format!("/apis/cluster.karmada.io/v1alpha1/clusters/{cluster}");
         loop {
             match control.get(&path).await {

@@ -34,19 +34,19 @@ use crate::{
 };
 
 /// The time until leftovers are looked at again, and until a failed scan is repeated.
-pub const RECHECK_PERIOD: Duration = Duration::from_secs(15);
+pub(crate) const RECHECK_PERIOD: Duration = Duration::from_secs(15);
 const PAGE_SIZE: usize = 500;
 /// The resources that nobody delivers, and of which a member has many.
 const SKIPPED: [&str; 3] = ["events", "componentstatuses", "nodes"];
 
 /// A delivered object in the member.
-pub struct Found {
+pub(super) struct Found {
     object: Leftover,
     record: Option<Record>,
 }
 
 /// Returns one mapping for each served kind.
-pub fn all_kinds(catalogue: &DiscoveredApis) -> Vec<RestMapping> {
+pub(crate) fn all_kinds(catalogue: &DiscoveredApis) -> Vec<RestMapping> {
     let mut kinds = BTreeMap::new();
     for version in catalogue.enablements() {
         for resource in version.resources {
@@ -71,7 +71,7 @@ pub fn all_kinds(catalogue: &DiscoveredApis) -> Vec<RestMapping> {
 ///
 /// # Errors
 /// Fails if the member does not answer for one of Kubernetes' own kinds. An extension that is down must not keep a restore waiting.
-pub async fn scan(
+pub(super) async fn scan(
     member: ApiClient,
     cluster: String,
     kinds: Vec<RestMapping>,
@@ -106,7 +106,7 @@ pub async fn scan(
 }
 
 /// The object that a Work of a restored store names.
-pub struct Named {
+pub(super) struct Named {
     work: String,
     key: ObjectKey,
     mapping: RestMapping,
@@ -115,7 +115,7 @@ pub struct Named {
 }
 
 /// Returns the objects of all Works, other than Namespaces.
-pub fn named(state: &ControllerState, catalogue: &DiscoveredApis) -> Vec<Named> {
+pub(super) fn named(state: &ControllerState, catalogue: &DiscoveredApis) -> Vec<Named> {
     let works = state.entries.iter().filter(|(_, one)| one.work.rank != 0);
     let manifests = works.flat_map(|(name, one)| {
         std::iter::repeat(name).zip(one.work.decode().spec.workload.manifests)
@@ -135,7 +135,7 @@ pub fn named(state: &ControllerState, catalogue: &DiscoveredApis) -> Vec<Named> 
 }
 
 /// Adds the released objects that differ from their Works, as newer than any backup. A scan does not find them, and a Work would adopt them.
-pub async fn add_released(
+pub(crate) async fn add_released(
     member: &ApiClient,
     named: Vec<Named>,
     found: &mut Vec<Found>,
@@ -201,7 +201,7 @@ impl Found {
 
 /// Compares what a scan has found with the Works. `known` names the Works at its start, whose objects may have been deleted since.
 /// An `earlier` leftover is still one while the Work that deletes it lasts.
-pub fn compare(
+pub(super) fn compare(
     found: &[Found],
     state: &ControllerState,
     (known, earlier): (&BTreeSet<String>, &[Leftover]),
@@ -249,7 +249,7 @@ pub fn compare(
 }
 
 /// Stores a report, unless it is stored already, or is empty and would be the first.
-pub async fn publish(
+pub(super) async fn publish(
     control: ApiClient,
     cluster: String,
     holdings: Holdings,
@@ -272,8 +272,6 @@ pub async fn publish(
             .map(drop),
         Ok(Some(stored)) if stored["data"] == report["data"] => Ok(()),
         Ok(Some(_)) => control.merge::<_, Value>(&path, &report).await.map(drop),
-        // The control plane is of an earlier release.
-        Err(failure) if failure.code() == Some(403) => Ok(()),
         Err(failure) => Err(failure),
     }
 }

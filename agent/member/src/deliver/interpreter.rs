@@ -13,11 +13,11 @@ use crate::clock;
 
 /// The rules of a Work, as text.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Rules(Option<Arc<str>>);
+pub(super) struct Rules(Option<Arc<str>>);
 
 /// What the interpreter says about a live object.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Interpretation {
+pub(crate) struct Interpretation {
     pub status: Option<Value>,
     pub health: Health,
     /// The failure of a script. The health is then Unknown.
@@ -25,7 +25,7 @@ pub struct Interpretation {
 }
 
 impl Rules {
-    pub fn of(work: &Work) -> Self {
+    pub(super) fn of(work: &Work) -> Self {
         let rules = work
             .metadata
             .annotations
@@ -34,7 +34,7 @@ impl Rules {
         Self(rules.map(|text| text.as_str().into()))
     }
 
-    pub fn text(&self) -> Option<&str> {
+    pub(super) fn text(&self) -> Option<&str> {
         self.0.as_deref()
     }
 
@@ -43,7 +43,7 @@ impl Rules {
     }
 
     /// Returns the status and the health of a live object.
-    pub fn interpret(&self, live: &Value) -> Interpretation {
+    pub(crate) fn interpret(&self, live: &Value) -> Interpretation {
         let mut result = Interpretation {
             status: None,
             health: Health::Unknown,
@@ -81,7 +81,7 @@ impl Rules {
     }
 
     /// Returns a manifest with the values that a `Retain` script takes from the live object, or `None` without such a script.
-    pub fn retained(&self, manifest: &Value, live: &Value) -> Result<Option<Value>, String> {
+    pub(crate) fn retained(&self, manifest: &Value, live: &Value) -> Result<Option<Value>, String> {
         self.interpreter()?
             .retained(manifest, live)
             .map_err(|error| error.to_string())

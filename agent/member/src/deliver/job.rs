@@ -17,17 +17,17 @@ use super::{
 const VANISHED_MESSAGE: &str = "the Job disappeared from the member while the agent was not watching, so it may have finished and \
                         is not started again; delete and recreate its template to run it";
 
-pub fn is_job(key: &ObjectKey) -> bool {
+pub(super) fn is_job(key: &ObjectKey) -> bool {
     key.api_version == "batch/v1" && key.kind == "Job"
 }
 
-pub fn is_suspended(status: &Value) -> bool {
+pub(super) fn is_suspended(status: &Value) -> bool {
     let mut conditions = status["conditions"].as_array().into_iter().flatten();
     conditions.any(|one| one["type"] == "Suspended" && one["status"] == "True")
 }
 
 /// Returns the outcome for a Job with this status if the Job has finished.
-pub fn finished(status: &Value) -> Option<ApplyOutcome> {
+pub(super) fn finished(status: &Value) -> Option<ApplyOutcome> {
     let health = if final_condition(status)?["type"] == "Complete" {
         Health::Healthy
     } else {
@@ -41,7 +41,7 @@ pub fn finished(status: &Value) -> Option<ApplyOutcome> {
 
 /// Returns the outcome for a Job that is gone or being deleted and must not be created again. Returns `None` for any other
 /// object, and for a Job that is known to be unfinished.
-pub fn not_recreated(
+pub(crate) fn not_recreated(
     work: &Work,
     key: &ObjectKey,
     live: Option<&Value>,

@@ -15,10 +15,10 @@ const MAX_NAMED: usize = 5;
 
 /// The steps to a field, in the syntax of managedFields, from the field up to the root.
 #[derive(Default, PartialEq, Eq)]
-pub struct LostField(Vec<String>);
+pub(super) struct LostField(Vec<String>);
 
 /// Formats steps from the root to a field as a path.
-pub fn path<'a>(steps: impl Iterator<Item = &'a String>) -> String {
+pub(super) fn path<'a>(steps: impl Iterator<Item = &'a String>) -> String {
     let part = |step: &String| {
         (step.strip_prefix("f:"))
             .map_or_else(|| format!("[{}]", &step[2..]), |name| format!(".{name}"))
@@ -27,7 +27,7 @@ pub fn path<'a>(steps: impl Iterator<Item = &'a String>) -> String {
 }
 
 /// Joins the first few edits, and counts the others.
-pub fn join(edits: &[String]) -> String {
+pub(super) fn join(edits: &[String]) -> String {
     let (named, others) = edits.split_at(edits.len().min(MAX_NAMED));
     match others.len() {
         0 => named.join(", "),
@@ -37,7 +37,7 @@ pub fn join(edits: &[String]) -> String {
 
 /// Returns the fields of `sent` that someone has edited in the member, each with a clause that names it and its manager. A missing field
 /// counts only if the `manifest` has been applied before.
-pub fn edits(
+pub(super) fn edits(
     work: &Work,
     (manifest, sent): (&Value, &Value),
     live: &Value,
@@ -66,13 +66,13 @@ pub fn edits(
 
 impl LostField {
     /// Returns the fields that differ from the manifest, and that the agent does not own.
-    pub fn all(manifest: &Value, live: &Value) -> Vec<Self> {
+    pub(super) fn all(manifest: &Value, live: &Value) -> Vec<Self> {
         let own = entries(live).iter().find(|entry| is_agents_apply(entry));
         search(manifest, live, own.map(|entry| &entry["fieldsV1"]))
     }
 
     /// Returns the first of those.
-    pub fn find(manifest: &Value, live: &Value) -> Option<Self> {
+    pub(super) fn find(manifest: &Value, live: &Value) -> Option<Self> {
         Self::all(manifest, live).into_iter().next()
     }
 
@@ -94,7 +94,7 @@ impl LostField {
     }
 
     /// Names the field and its manager, for a drift that recurs.
-    pub fn describe(&self, live: &Value) -> String {
+    pub(super) fn describe(&self, live: &Value) -> String {
         let path = path(self.0.iter().rev());
         match self.writers(live) {
             (Some(owner), _) => format!(
@@ -168,7 +168,7 @@ fn search(manifest: &Value, live: &Value, owned: Option<&Value>) -> Vec<LostFiel
 }
 
 /// Returns whether a live object has every field of a manifest, with its value.
-pub fn has_all(manifest: &Value, live: &Value) -> bool {
+pub(crate) fn has_all(manifest: &Value, live: &Value) -> bool {
     match (manifest, live) {
         (Value::Object(fields), _) => fields
             .iter()

@@ -21,38 +21,38 @@ const SYSTEM_MANAGERS: [&str; 4] = [
 /// The member's controllers set these fields of `metadata`, and inheriting them would delete them.
 const NOT_INHERITED: [&str; 2] = ["f:finalizers", "f:ownerReferences"];
 
-pub fn entries(object: &Value) -> &[Value] {
+pub(super) fn entries(object: &Value) -> &[Value] {
     let entries = object["metadata"]["managedFields"].as_array();
     entries.map_or(&[], Vec::as_slice)
 }
 
-pub fn is_system(entry: &Value) -> bool {
+pub(super) fn is_system(entry: &Value) -> bool {
     SYSTEM_MANAGERS.iter().any(|name| entry["manager"] == *name)
 }
 
-pub fn is_main_resource(entry: &Value) -> bool {
+pub(crate) fn is_main_resource(entry: &Value) -> bool {
     entry["subresource"].as_str().is_none_or(str::is_empty)
 }
 
-pub fn is_agents_apply(entry: &Value) -> bool {
+pub(crate) fn is_agents_apply(entry: &Value) -> bool {
     entry["manager"] == AGENT_MANAGER && entry["operation"] == "Apply" && is_main_resource(entry)
 }
 
 /// Returns whether the agent has applied the field at a JSON pointer into its field set.
-pub fn owns(live: &Value, pointer: &str) -> bool {
+pub(super) fn owns(live: &Value, pointer: &str) -> bool {
     entries(live)
         .iter()
         .any(|entry| is_agents_apply(entry) && entry["fieldsV1"].pointer(pointer).is_some())
 }
 
 /// Returns whether the agent has ever applied this object.
-pub fn was_applied(live: &Value) -> bool {
+pub(crate) fn was_applied(live: &Value) -> bool {
     entries(live).iter().any(is_agents_apply)
 }
 
 /// Returns the managedFields in which the agent's apply entry also holds the fields of the agent's own updates and, with
 /// `takeover`, those of the earlier authors. Returns `None` if nothing changes.
-pub fn inherit(live: &Value, manifest: &Value, takeover: bool) -> Option<Vec<Value>> {
+pub(super) fn inherit(live: &Value, manifest: &Value, takeover: bool) -> Option<Vec<Value>> {
     let is_candidate = |entry: &Value| takeover && is_main_resource(entry) && !is_system(entry);
     let overlaps = |entry: &Value| overlaps_fields(&entry["fieldsV1"], manifest);
     let candidates = || entries(live).iter().filter(|entry| is_candidate(entry));
@@ -91,7 +91,7 @@ pub fn inherit(live: &Value, manifest: &Value, takeover: bool) -> Option<Vec<Val
 }
 
 /// Returns the managedFields in which the agent's apply entry also holds `fields`.
-pub fn with_fields(live: &Value, fields: &Value) -> Vec<Value> {
+pub(super) fn with_fields(live: &Value, fields: &Value) -> Vec<Value> {
     let mut all = entries(live).to_vec();
     for entry in all.iter_mut().filter(|entry| is_agents_apply(entry)) {
         union_fields(&mut entry["fieldsV1"], fields);
@@ -101,7 +101,7 @@ pub fn with_fields(live: &Value, fields: &Value) -> Vec<Value> {
 
 /// Returns the managedFields in which no other manager shares a field with the agent, or `None` if none does. Managers that
 /// use server-side apply keep their share unless `overwrite` is set.
-pub fn disown_others(applied: &Value, overwrite: bool) -> Option<Vec<Value>> {
+pub(crate) fn disown_others(applied: &Value, overwrite: bool) -> Option<Vec<Value>> {
     let own = entries(applied).iter().find(|one| is_agents_apply(one))?;
     let mut changed = false;
     let mut rewritten = Vec::new();
@@ -133,7 +133,7 @@ fn overlaps_fields(fields: &Value, value: &Value) -> bool {
 }
 
 /// Follows one step of a field set: `f:NAME`, `k:KEYS` or `v:VALUE`.
-pub fn child<'a>(value: &'a Value, step: &str) -> Option<&'a Value> {
+pub(super) fn child<'a>(value: &'a Value, step: &str) -> Option<&'a Value> {
     let (form, text) = step.split_once(':')?;
     if form == "f" {
         return value.get(text);

@@ -17,7 +17,7 @@ use serde_json::{Map, Value, json};
 
 /// Names an object in the member. `namespace` is empty for cluster-scoped ones.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub struct ObjectKey {
+pub(super) struct ObjectKey {
     pub api_version: String,
     pub kind: String,
     pub namespace: String,
@@ -26,7 +26,7 @@ pub struct ObjectKey {
 
 impl ObjectKey {
     /// Reads the key from an object or a manifest.
-    pub fn of(object: &Value) -> Result<Self, &'static str> {
+    pub(super) fn of(object: &Value) -> Result<Self, &'static str> {
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
         let key = Self {
             api_version: text(&object["apiVersion"]),
@@ -44,14 +44,14 @@ impl ObjectKey {
     }
 
     /// Returns the API group and version. The core group is the empty string.
-    pub fn group_version(&self) -> (&str, &str) {
+    pub(crate) fn group_version(&self) -> (&str, &str) {
         self.api_version
             .split_once('/')
             .unwrap_or(("", &self.api_version))
     }
 
     /// Returns whether both keys name the same object, ignoring the API version.
-    pub fn is_same(&self, other: &Self) -> bool {
+    pub(super) fn is_same(&self, other: &Self) -> bool {
         self.group_version().0 == other.group_version().0
             && self.kind == other.kind
             && self.namespace == other.namespace
@@ -59,7 +59,7 @@ impl ObjectKey {
     }
 
     /// Returns the apply order: 0 for Namespaces, 1 for CRDs and 2 for all other kinds.
-    pub fn rank(&self) -> u8 {
+    pub(super) fn rank(&self) -> u8 {
         match (self.group_version().0, self.kind.as_str()) {
             ("", "Namespace") => 0,
             ("apiextensions.k8s.io", "CustomResourceDefinition") => 1,
@@ -100,7 +100,7 @@ fn child<'a>(object: &'a mut Value, name: &str) -> Option<&'a mut Map<String, Va
 }
 
 /// Returns the manifest to apply: without status, defaults and server-set fields, and with the tracking metadata of its Work.
-pub fn with_tracking_metadata(manifest: &Value, work: &Work) -> Value {
+pub(crate) fn with_tracking_metadata(manifest: &Value, work: &Work) -> Value {
     let mut object = manifest.clone();
     reduce_to_written(&mut object);
     super::aliases::resolve(&mut object);
@@ -138,14 +138,14 @@ pub fn with_tracking_metadata(manifest: &Value, work: &Work) -> Value {
 }
 
 /// The labels that only record where an object comes from.
-pub const TRACKING_LABELS: [&str; 4] = [
+pub(crate) const TRACKING_LABELS: [&str; 4] = [
     MANAGED_LABEL,
     BINDING_ID_LABEL,
     CLUSTER_BINDING_ID_LABEL,
     WORK_ID_LABEL,
 ];
 /// The annotations that only record where an object comes from.
-pub const TRACKING_ANNOTATIONS: [&str; 13] = [
+pub(crate) const TRACKING_ANNOTATIONS: [&str; 13] = [
     APPLIED_ANNOTATION,
     AUTHORSHIP_ANNOTATION,
     WORK_NAMESPACE_ANNOTATION,
@@ -162,7 +162,7 @@ pub const TRACKING_ANNOTATIONS: [&str; 13] = [
 ];
 
 /// Removes the tracking labels and annotations, for a pre-existing object that outlives its Work.
-pub fn without_tracking_metadata(mut object: Value) -> Value {
+pub(crate) fn without_tracking_metadata(mut object: Value) -> Value {
     let tracking_keys: [(&str, &[&str]); 2] = [
         ("labels", &TRACKING_LABELS),
         ("annotations", &TRACKING_ANNOTATIONS),
@@ -180,7 +180,7 @@ pub fn without_tracking_metadata(mut object: Value) -> Value {
 }
 
 /// Hashes a manifest to detect changes. The hash is valid only within this process.
-pub fn digest(object: &Value) -> u64 {
+pub(super) fn digest(object: &Value) -> u64 {
     let mut hasher = DefaultHasher::new();
     object.to_string().hash(&mut hasher);
     hasher.finish()

@@ -12,7 +12,7 @@ use crate::{
 
 /// The mapping from a kind to the resource under which the member serves it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct RestMapping {
+pub(super) struct RestMapping {
     pub api_version: String,
     pub kind: String,
     pub plural: String,
@@ -21,7 +21,7 @@ pub struct RestMapping {
 
 impl RestMapping {
     /// Returns the mapping for the key's apiVersion and kind, or `None` if the member does not serve them.
-    pub fn find(catalogue: &DiscoveredApis, key: &ObjectKey) -> Option<Self> {
+    pub(super) fn find(catalogue: &DiscoveredApis, key: &ObjectKey) -> Option<Self> {
         let Resource {
             name, namespaced, ..
         } = catalogue.find(&key.api_version, &key.kind)?;
@@ -38,7 +38,7 @@ impl RestMapping {
     ///
     /// # Errors
     /// Fails if API discovery is incomplete for the group.
-    pub fn locate(
+    pub(super) fn locate(
         catalogue: &DiscoveredApis,
         key: &ObjectKey,
     ) -> Result<Option<Self>, RequestError> {
@@ -67,7 +67,7 @@ impl RestMapping {
     }
 
     /// Returns the key with its effective namespace: empty if cluster-scoped, and `default` if a namespaced key has none.
-    pub fn normalize_key(&self, key: &ObjectKey) -> ObjectKey {
+    pub(crate) fn normalize_key(&self, key: &ObjectKey) -> ObjectKey {
         let namespace = match (self.namespaced, key.namespace.as_str()) {
             (false, _) => "",
             (true, "") => "default",
@@ -80,12 +80,12 @@ impl RestMapping {
     }
 
     /// Returns the API path of an object. The key must come from [`RestMapping::normalize_key`].
-    pub fn path(&self, key: &ObjectKey) -> String {
+    pub(super) fn path(&self, key: &ObjectKey) -> String {
         format!("{}/{}", self.collection(&key.namespace), escape(&key.name))
     }
 
     /// Returns the API path of the objects in a namespace, or in all if that is empty.
-    pub fn collection(&self, namespace: &str) -> String {
+    pub(super) fn collection(&self, namespace: &str) -> String {
         let (root, plural) = (self.root(), &self.plural);
         if self.namespaced && !namespace.is_empty() {
             format!("{root}/namespaces/{}/{plural}", escape(namespace))
@@ -95,7 +95,7 @@ impl RestMapping {
     }
 
     /// Returns the watch target for all managed objects of this kind, in all namespaces.
-    pub fn target(&self) -> WatchTarget {
+    pub(super) fn target(&self) -> WatchTarget {
         WatchTarget {
             path: format!("{}/{}", self.root(), self.plural),
             selector: format!("labelSelector={}", escape(&format!("{MANAGED_LABEL}=true"))),
@@ -105,7 +105,7 @@ impl RestMapping {
 
 /// Returns the key with its effective namespace, even if the key's version is not served, because a kind has the same scope
 /// in all versions.
-pub fn with_effective_namespace(catalogue: &DiscoveredApis, key: ObjectKey) -> ObjectKey {
+pub(crate) fn with_effective_namespace(catalogue: &DiscoveredApis, key: ObjectKey) -> ObjectKey {
     match RestMapping::locate(catalogue, &key) {
         Ok(Some(mapping)) => mapping.normalize_key(&key),
         Ok(None) | Err(_) => key,
@@ -113,7 +113,7 @@ pub fn with_effective_namespace(catalogue: &DiscoveredApis, key: ObjectKey) -> O
 }
 
 /// Returns the live object, or `None` if it does not exist.
-pub async fn read(
+pub(super) async fn read(
     member: &ApiClient,
     mapping: &RestMapping,
     key: &ObjectKey,
@@ -126,7 +126,7 @@ pub async fn read(
 }
 
 /// Deletes an object with a uid precondition. In the `foreground`, the object stays until its dependents are gone.
-pub async fn delete(
+pub(super) async fn delete(
     member: &ApiClient,
     path: &str,
     live: &Value,
@@ -135,7 +135,7 @@ pub async fn delete(
     member.delete(path, &delete_options(live, foreground)).await
 }
 
-pub fn delete_options(live: &Value, foreground: bool) -> Value {
+pub(super) fn delete_options(live: &Value, foreground: bool) -> Value {
     json!({
         "apiVersion": "v1",
         "kind": "DeleteOptions",
@@ -146,7 +146,7 @@ pub fn delete_options(live: &Value, foreground: bool) -> Value {
 
 /// Creates the namespace that an applied object needs. A policy selects workloads rather than their namespace, so the member may
 /// lack it. The namespace gets no tracking metadata, so it is not deleted with the Work, and neither are other objects in it.
-pub async fn create_namespace(member: &ApiClient, name: &str) -> Result<(), RequestError> {
+pub(super) async fn create_namespace(member: &ApiClient, name: &str) -> Result<(), RequestError> {
     let namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": { "name": name }});
     match member
         .create::<_, Value>("/api/v1/namespaces", &namespace)
@@ -158,7 +158,7 @@ pub async fn create_namespace(member: &ApiClient, name: &str) -> Result<(), Requ
 }
 
 /// Creates an object without server-side apply.
-pub async fn create(
+pub(super) async fn create(
     member: &ApiClient,
     path: &str,
     manifest: &Value,
@@ -169,7 +169,7 @@ pub async fn create(
 }
 
 /// Returns whether the member would create an object from a manifest if its name were free.
-pub async fn is_valid(member: &ApiClient, path: &str, manifest: &Value) -> bool {
+pub(super) async fn is_valid(member: &ApiClient, path: &str, manifest: &Value) -> bool {
     let collection = path.rsplit_once('/').map_or(path, |(parent, _)| parent);
     let dry_run = format!("{collection}?dryRun=All");
     let answer = member.create::<_, Value>(&dry_run, manifest).await;
@@ -180,7 +180,7 @@ pub async fn is_valid(member: &ApiClient, path: &str, manifest: &Value) -> bool 
 }
 
 /// Replaces the managedFields of an object, if `entries` are given, and returns the resulting object.
-pub async fn set_managed_fields(
+pub(crate) async fn set_managed_fields(
     member: &ApiClient,
     path: &str,
     live: Value,
@@ -195,7 +195,7 @@ pub async fn set_managed_fields(
 }
 
 /// Orphans an object by removing its tracking metadata. If the uid of its `template` is given, a later Work may adopt it again.
-pub async fn release(
+pub(super) async fn release(
     member: &ApiClient,
     mapping: &RestMapping,
     key: &ObjectKey,

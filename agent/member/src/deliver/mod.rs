@@ -67,6 +67,5 @@ mod tests;
 mod tombstone;
 mod write;
 
-pub use engine::{WorkController, works_path};
-
-pub use crate::compat::deliver::*;
+pub(crate) use engine::WorkController;
+pub use engine::works_path;

@@ -14,7 +14,7 @@ use crate::client::{ApiClient, RequestError};
 
 /// The result of the last reconcile of a Namespace's Work.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct NamespaceState {
+pub(super) struct NamespaceState {
     pub name: String,
     /// Why the Namespace is not applied.
     failure: Option<String>,
@@ -26,7 +26,11 @@ pub struct NamespaceState {
 
 impl NamespaceState {
     /// Returns the state after an apply. `has_conflicts` means that all was applied but for the member's own values.
-    pub fn of(manifest: &Value, result: &ManifestResult, has_conflicts: bool) -> Option<Self> {
+    pub(super) fn of(
+        manifest: &Value,
+        result: &ManifestResult,
+        has_conflicts: bool,
+    ) -> Option<Self> {
         let key = result.key.as_ref().filter(|key| key.rank() == 0)?;
         let metadata = &without_tracking_metadata(manifest.clone())["metadata"];
         let mut keys = ["labels", "annotations"]
@@ -44,17 +48,17 @@ impl NamespaceState {
         })
     }
 
-    pub fn failure(&self) -> Option<&str> {
+    pub(super) fn failure(&self) -> Option<&str> {
         self.failure.as_deref()
     }
 
     /// Returns what the objects in the namespace report about it.
-    pub fn difference(&self) -> Option<&str> {
+    pub(super) fn difference(&self) -> Option<&str> {
         self.failure().filter(|_| self.is_reported)
     }
 
     /// Returns why an object may not be created.
-    pub fn obstacle(&self, key: &ObjectKey) -> Option<&str> {
+    pub(super) fn obstacle(&self, key: &ObjectKey) -> Option<&str> {
         let may_run_pods = match key.group_version().0 {
             "" => matches!(key.kind.as_str(), "Pod" | "ReplicationController"),
             "autoscaling" | "policy" => false,
@@ -67,7 +71,7 @@ impl NamespaceState {
 
 /// Returns the field manager for a shared namespace. Under the same one, the agents of two Clusters would remove each other's labels.
 /// An agent goes on with the plain name if that has applied the namespace before, so that it can change what it wrote then.
-pub fn shared_manager(live: Option<&Value>, cluster_uid: &str) -> String {
+pub(crate) fn shared_manager(live: Option<&Value>, cluster_uid: &str) -> String {
     let own = format!("{AGENT_MANAGER}-{cluster_uid}");
     let has_plain_name = live.is_some_and(|live| {
         !is_managed(live)
@@ -84,7 +88,7 @@ pub fn shared_manager(live: Option<&Value>, cluster_uid: &str) -> String {
 }
 
 /// Applies a manifest to a namespace that the member already had. After a conflict, it applies the rest and returns that conflict.
-pub async fn apply_shared(
+pub(crate) async fn apply_shared(
     member: &ApiClient,
     manager: &str,
     path: &str,
@@ -112,7 +116,7 @@ pub async fn apply_shared(
 }
 
 /// Returns whether a request failed because its namespace does not exist.
-pub fn is_missing(failure: &RequestError, namespace: &str) -> bool {
+pub(crate) fn is_missing(failure: &RequestError, namespace: &str) -> bool {
     matches!(failure, RequestError::Refused(status)
         if status.code == 404
             && !namespace.is_empty()

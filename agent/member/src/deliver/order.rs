@@ -15,14 +15,14 @@ use super::{entries::ControllerState, manifest::ObjectKey};
 
 /// A workload that has to be deleted first.
 #[derive(Clone)]
-pub struct AwaitedWorkload {
+pub(crate) struct AwaitedWorkload {
     pub key: ObjectKey,
     /// Whether its Work reports that the deletion is blocked.
     pub is_blocked: bool,
 }
 
 /// Returns whether a manifest is a workload. A custom resource counts if it has replicas.
-pub fn runs_pods(manifest: &Value) -> bool {
+pub(super) fn runs_pods(manifest: &Value) -> bool {
     match builtin::kind(manifest) {
         Some(kind) => matches!(
             kind,
@@ -40,7 +40,7 @@ pub fn runs_pods(manifest: &Value) -> bool {
 }
 
 /// Returns a workload that the deletion of a Work waits for. A cluster-scoped object waits for those of all namespaces.
-pub fn awaited_workload(state: &ControllerState, work: &Work) -> Option<AwaitedWorkload> {
+pub(crate) fn awaited_workload(state: &ControllerState, work: &Work) -> Option<AwaitedWorkload> {
     let how = (work.metadata.annotations.as_ref()?).get(DELETION_ANNOTATION)?;
     if work.metadata.deletion_timestamp.is_none() || how != Deletion::AfterWorkloads.as_str() {
         return None;

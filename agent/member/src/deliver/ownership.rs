@@ -14,11 +14,11 @@ use serde_json::Value;
 use super::{managed_fields, record::Record};
 
 /// In place of the template from which an object was released: a user has orphaned it, and the next template of its name adopts it.
-pub const ANY_TEMPLATE: &str = "*";
+pub(crate) const ANY_TEMPLATE: &str = "*";
 
 /// The ownership of a live object, which determines how a manifest is applied.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Ownership {
+pub(crate) enum Ownership {
     /// The object does not exist.
     Absent,
     /// The object is managed by Evenkeel, or was released from the same template. Changes to the manifest's fields are reverted.
@@ -34,7 +34,7 @@ pub enum Ownership {
     Unmanaged,
 }
 
-pub fn is_managed(object: &Value) -> bool {
+pub(super) fn is_managed(object: &Value) -> bool {
     object["metadata"]["labels"][MANAGED_LABEL] == "true"
 }
 
@@ -58,12 +58,12 @@ fn has_copied_marks(live: &Value, desired: &Value) -> bool {
 }
 
 /// Returns whether an agent has written an object. A controller may have copied the marks of its parent to it.
-pub fn is_delivered(live: &Value) -> bool {
+pub(super) fn is_delivered(live: &Value) -> bool {
     (managed_fields::entries(live).iter()).any(|entry| entry["manager"] == AGENT_MANAGER)
 }
 
 /// Returns the name of the Work in `namespace` that owns an object.
-pub fn owning_work<'a>(live: &'a Value, namespace: &str) -> Option<&'a str> {
+pub(crate) fn owning_work<'a>(live: &'a Value, namespace: &str) -> Option<&'a str> {
     let annotations = &live["metadata"]["annotations"];
     let is_from_here = is_managed(live) && annotations[WORK_NAMESPACE_ANNOTATION] == namespace;
     annotations[WORK_NAME_ANNOTATION]
@@ -72,7 +72,7 @@ pub fn owning_work<'a>(live: &'a Value, namespace: &str) -> Option<&'a str> {
 }
 
 /// Determines how `desired` may be applied to the `live` object.
-pub fn classify_ownership(live: Option<&Value>, desired: &Value) -> Ownership {
+pub(crate) fn classify_ownership(live: Option<&Value>, desired: &Value) -> Ownership {
     let Some(live) = live else {
         return Ownership::Absent;
     };
@@ -94,7 +94,12 @@ pub fn classify_ownership(live: Option<&Value>, desired: &Value) -> Ownership {
 
 /// Describes the owner of a managed object if that is another Cluster than the one with the UID `cluster`, for which `work` has
 /// the manifest `desired`. A Cluster that has joined again or was imported has a new UID, and is recognized by the template.
-pub fn other_cluster(live: &Value, work: &Work, desired: &Value, cluster: &str) -> Option<String> {
+pub(crate) fn other_cluster(
+    live: &Value,
+    work: &Work,
+    desired: &Value,
+    cluster: &str,
+) -> Option<String> {
     let [theirs, ours] = [live, desired].map(|object| &object["metadata"]["annotations"]);
     let namespace = theirs[WORK_NAMESPACE_ANNOTATION]
         .as_str()
@@ -117,7 +122,7 @@ pub fn other_cluster(live: &Value, work: &Work, desired: &Value, cluster: &str) 
 }
 
 /// Returns whether the named Work owns the object, so that the object is removed with it.
-pub fn belongs_to(live: &Value, namespace: &str, name: &str) -> bool {
+pub(crate) fn belongs_to(live: &Value, namespace: &str, name: &str) -> bool {
     owning_work(live, namespace) == Some(name)
 }
 

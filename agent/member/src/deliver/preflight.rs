@@ -22,7 +22,11 @@ use crate::{
 };
 
 /// Returns what the member says to a manifest.
-pub async fn check(member: &ApiClient, catalogue: &DiscoveredApis, manifest: &Value) -> Finding {
+pub(crate) async fn check(
+    member: &ApiClient,
+    catalogue: &DiscoveredApis,
+    manifest: &Value,
+) -> Finding {
     let unchecked = |why: &str| Finding::new(PreflightResult::Unchecked, why);
     let key = match ObjectKey::of(manifest) {
         Ok(key) => key,

@@ -11,14 +11,14 @@ use serde_json::Value;
 use super::managed_fields::{entries, is_agents_apply};
 
 /// Hashes the live values of the fields that the manifest sets. The hash is valid only within this process.
-pub fn projection(manifest: &Value, live: &Value) -> u64 {
+pub(crate) fn projection(manifest: &Value, live: &Value) -> u64 {
     let mut hasher = DefaultHasher::new();
     visit(manifest, live, &mut hasher);
     hasher.finish()
 }
 
 /// Hashes the set of the agent's fields. It changes when someone adds to a map that is owned as a whole, such as a Service's selector.
-pub fn ownership(live: &Value) -> u64 {
+pub(super) fn ownership(live: &Value) -> u64 {
     let mut hasher = DefaultHasher::new();
     let own = entries(live).iter().find(|entry| is_agents_apply(entry));
     own.map(|entry| &entry["fieldsV1"]).hash(&mut hasher);

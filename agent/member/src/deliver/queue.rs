@@ -20,7 +20,7 @@ const DIAGNOSIS_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Why a Work is reconciled, most urgent first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Urgency {
+pub(super) enum Urgency {
     Change,
     Retry,
     Diagnosis,
@@ -28,7 +28,7 @@ pub enum Urgency {
 
 /// A Work that waits in the queue, or holds a slot.
 #[derive(Clone, Debug)]
-pub struct Item {
+pub(super) struct Item {
     pub name: String,
     pub namespace: String,
     pub urgency: Urgency,
@@ -49,7 +49,7 @@ struct Waiting {
 }
 
 #[derive(Default)]
-pub struct Queue {
+pub(super) struct Queue {
     by_namespace: BTreeMap<String, Waiting>,
     positions: HashMap<String, (String, Position)>,
     running: Vec<Item>,
@@ -60,7 +60,7 @@ pub struct Queue {
 
 impl Queue {
     /// Adds a Work. One that already waits keeps its place, unless it has become more urgent.
-    pub fn add(&mut self, item: Item) {
+    pub(super) fn add(&mut self, item: Item) {
         if self
             .positions
             .get(&item.name)
@@ -83,11 +83,11 @@ impl Queue {
             .insert(position, item);
     }
 
-    pub fn contains(&self, name: &str) -> bool {
+    pub(super) fn contains(&self, name: &str) -> bool {
         self.positions.contains_key(name)
     }
 
-    pub fn remove(&mut self, name: &str) {
+    pub(super) fn remove(&mut self, name: &str) {
         if let Some((namespace, position)) = self.positions.remove(name)
             && let Some(waiting) = self.by_namespace.get_mut(&namespace)
         {
@@ -99,7 +99,7 @@ impl Queue {
     }
 
     /// Takes the next Work that may start. It holds a slot until [`Self::finish`].
-    pub fn start(&mut self, now: Instant) -> Option<Item> {
+    pub(super) fn start(&mut self, now: Instant) -> Option<Item> {
         self.next_diagnosis.take_if(|at| *at <= now);
         if self.running.len() >= SLOTS {
             return None;
@@ -123,21 +123,21 @@ impl Queue {
         Some(item)
     }
 
-    pub fn finish(&mut self, name: &str) {
+    pub(super) fn finish(&mut self, name: &str) {
         if let Some(index) = self.running.iter().position(|item| item.name == name) {
             self.running.remove(index);
         }
     }
 
     /// Takes one diagnosis from the budget, if it has one.
-    pub fn admit_diagnosis(&mut self, now: Instant) -> bool {
+    pub(crate) fn admit_diagnosis(&mut self, now: Instant) -> bool {
         let is_admitted = self.next_diagnosis.is_none();
         self.next_diagnosis.get_or_insert(now + DIAGNOSIS_INTERVAL);
         is_admitted
     }
 
     /// Returns when the budget allows the next diagnosis, if it does not now.
-    pub fn next_diagnosis(&self) -> Option<Instant> {
+    pub(crate) fn next_diagnosis(&self) -> Option<Instant> {
         self.next_diagnosis
     }
 

@@ -37,7 +37,7 @@ use crate::{
 
 /// The cached state of an object that the agent applied.
 #[derive(Clone, Debug)]
-pub struct AppliedObject {
+pub(super) struct AppliedObject {
     pub mapping: RestMapping,
     /// The hash of the applied manifest.
     pub manifest_hash: u64,
@@ -67,7 +67,12 @@ pub struct AppliedObject {
 
 impl AppliedObject {
     /// Builds the cached state from a live object.
-    pub fn from_live(served: RestMapping, rules: Rules, desired: &Value, live: &Value) -> Self {
+    pub(crate) fn from_live(
+        served: RestMapping,
+        rules: Rules,
+        desired: &Value,
+        live: &Value,
+    ) -> Self {
         let Interpretation {
             status,
             health,
@@ -100,17 +105,17 @@ impl AppliedObject {
 }
 
 /// Returns an object's resourceVersion as a number, for ordering events.
-pub fn version(object: &Value) -> u64 {
+pub(super) fn version(object: &Value) -> u64 {
     let text = object["metadata"]["resourceVersion"].as_str();
     text.and_then(|text| text.parse().ok()).unwrap_or_default()
 }
 
 /// The applied objects of one Work.
-pub type AppliedObjects = HashMap<ObjectKey, AppliedObject>;
+pub(super) type AppliedObjects = HashMap<ObjectKey, AppliedObject>;
 
 /// The result of one reconcile of a Work.
 #[derive(Debug, Default)]
-pub struct ReconcileOutcome {
+pub(super) struct ReconcileOutcome {
     /// The objects that are applied after the reconcile.
     pub objects: AppliedObjects,
     /// The updated Work, if its status was written.
@@ -176,7 +181,7 @@ impl ReconcileOutcome {
 
 /// The clients and the API discovery data that one reconcile uses.
 #[derive(Clone)]
-pub struct Reconciler {
+pub(crate) struct Reconciler {
     pub control: ApiClient,
     pub member: ApiClient,
     pub catalogue: Arc<DiscoveredApis>,
@@ -203,7 +208,11 @@ fn work_path(namespace: &str, name: &str) -> String {
 
 impl Reconciler {
     /// Reconciles a Work from the cache. An abridged one is read again, unless it is being deleted.
-    pub async fn run_cached(&self, work: Arc<Work>, cached: AppliedObjects) -> ReconcileOutcome {
+    pub(crate) async fn run_cached(
+        &self,
+        work: Arc<Work>,
+        cached: AppliedObjects,
+    ) -> ReconcileOutcome {
         if work.metadata.deletion_timestamp.is_some() || !is_abridged(&work) {
             return self.run(work, cached).await;
         }
@@ -227,7 +236,7 @@ impl Reconciler {
     }
 
     /// Reconciles the Work once. `cached` holds the objects that earlier reconciles applied.
-    pub async fn run(&self, work: Arc<Work>, cached: AppliedObjects) -> ReconcileOutcome {
+    pub(super) async fn run(&self, work: Arc<Work>, cached: AppliedObjects) -> ReconcileOutcome {
         let (is_terminating, confirmation) = (
             work.metadata.deletion_timestamp.is_some(),
             Confirmation::of(&work),

@@ -19,7 +19,7 @@ use super::{
 
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub struct Record {
+pub(super) struct Record {
     /// The UID of the Cluster, which tells control planes apart.
     pub cluster: String,
     /// The digest of the manifest and of its interpreter's rules.
@@ -56,7 +56,7 @@ fn pull_secrets(object: &Value) -> &[Value] {
 
 impl Record {
     /// Returns the record for an apply to the `live` object.
-    pub fn new(cluster: &str, work: &Work, manifest: &Value, live: Option<&Value>) -> Self {
+    pub(super) fn new(cluster: &str, work: &Work, manifest: &Value, live: Option<&Value>) -> Self {
         let own = digest(&(manifest, Rules::of(work).text()));
         let earlier =
             (live.and_then(Self::of)).filter(|one| one.manifest == own && one.cluster == cluster);
@@ -70,22 +70,22 @@ impl Record {
     }
 
     /// Returns whether this is the record of a manifest.
-    pub fn is_of(&self, work: &Work, manifest: &Value) -> bool {
+    pub(crate) fn is_of(&self, work: &Work, manifest: &Value) -> bool {
         self.manifest == digest(&(manifest, Rules::of(work).text()))
     }
 
     /// Reads the record of an object. One that an older agent has applied has none.
-    pub fn of(live: &Value) -> Option<Self> {
+    pub(super) fn of(live: &Value) -> Option<Self> {
         serde_json::from_str(live["metadata"]["annotations"][APPLIED_ANNOTATION].as_str()?).ok()
     }
 
-    pub fn annotate(&self, sent: &mut Value) {
+    pub(super) fn annotate(&self, sent: &mut Value) {
         sent["metadata"]["annotations"][APPLIED_ANNOTATION] = json!(self).to_string().into();
     }
 
     /// Returns whether `sent` was applied to the live object, and no other manager has changed it since. For an object without a
     /// record, the status of the Work that `vouches` for it decides.
-    pub fn holds(&self, sent: &Value, live: &Value, vouches: Option<&Work>) -> bool {
+    pub(super) fn holds(&self, sent: &Value, live: &Value, vouches: Option<&Work>) -> bool {
         let has_same = |key: &str| {
             sent["metadata"]["annotations"][key] == live["metadata"]["annotations"][key]
         };
@@ -114,7 +114,7 @@ impl Record {
 }
 
 /// Keeps the pull secrets that the member has added to a ServiceAccount. An apply replaces the whole list.
-pub fn retain_pull_secrets(sent: &mut Value, live: &Value) {
+pub(crate) fn retain_pull_secrets(sent: &mut Value, live: &Value) {
     let earlier = match Record::of(live) {
         Some(record) => record.pull_secrets,
         None if managed_fields::owns(live, "/f:imagePullSecrets") => return,

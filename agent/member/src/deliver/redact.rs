@@ -6,7 +6,7 @@ use crate::client::RequestError;
 
 /// Replaces the message of an error about a Secret, because the API server and its webhooks may quote the request. The status
 /// code, the reason and the field paths are kept.
-pub fn redact_secret_error(key: &ObjectKey, failure: RequestError) -> RequestError {
+pub(crate) fn redact_secret_error(key: &ObjectKey, failure: RequestError) -> RequestError {
     match failure {
         RequestError::Refused(mut status) if key.api_version == "v1" && key.kind == "Secret" => {
             let causes = status.details.iter().flat_map(|details| &details.causes);

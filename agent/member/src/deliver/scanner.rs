@@ -13,13 +13,13 @@ use super::{
 use crate::client::RequestError;
 
 /// The result of a task.
-pub enum Step {
+pub(super) enum Step {
     Scanned(Vec<Found>),
     Published,
 }
 
 #[derive(Default)]
-pub struct Scanner {
+pub(crate) struct Scanner {
     pub tasks: JoinSet<Result<Step, RequestError>>,
     /// The time of the next scan of the leftovers' kinds, or of the next attempt.
     pub due: Option<Instant>,
@@ -32,7 +32,7 @@ pub struct Scanner {
 
 impl Scanner {
     /// Starts a scan if one is due.
-    pub fn start(&mut self, controller: &WorkController, state: &mut ControllerState) {
+    pub(super) fn start(&mut self, controller: &WorkController, state: &mut ControllerState) {
         let is_due = self.due.take_if(|due| *due <= Instant::now()).is_some();
         let served = controller.served.borrow();
         if !self.tasks.is_empty() || !state.has_listed || !state.is_synced() || !served.known {
@@ -63,7 +63,7 @@ impl Scanner {
     }
 
     /// Takes the result of a task.
-    pub fn finish(
+    pub(super) fn finish(
         &mut self,
         controller: &WorkController,
         state: &mut ControllerState,

@@ -23,7 +23,7 @@ const MAX_MESSAGE_BYTES: usize = 4096;
 
 /// The outcome of applying one manifest.
 #[derive(Clone, Debug, PartialEq)]
-pub enum ApplyOutcome {
+pub(super) enum ApplyOutcome {
     /// The manifest is applied, and the object has this status and health.
     Applied {
         status: Option<Value>,
@@ -41,7 +41,7 @@ pub enum ApplyOutcome {
 
 impl ApplyOutcome {
     /// Returns why the manifest is not applied.
-    pub fn failure(&self) -> Option<&str> {
+    pub(super) fn failure(&self) -> Option<&str> {
         match self {
             Self::Applied { .. } | Self::Uninterpreted { .. } => None,
             Self::Failed(why) | Self::Rejected { why, .. } | Self::Unavailable(why) => Some(why),
@@ -51,7 +51,7 @@ impl ApplyOutcome {
 
 /// One manifest's position in its Work, and its outcome.
 #[derive(Clone, Debug, PartialEq)]
-pub struct ManifestResult {
+pub(super) struct ManifestResult {
     pub ordinal: usize,
     /// The object's key, or `None` if the manifest lacks an apiVersion, a kind or a name.
     pub key: Option<ObjectKey>,
@@ -61,7 +61,7 @@ pub struct ManifestResult {
 
 /// The result of diagnosing pods that are not running.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum PodDiagnosis {
+pub(crate) enum PodDiagnosis {
     /// All pods are running, or the member reports no cause.
     NoCause,
     /// No diagnosis ran, so the last cause remains valid.
@@ -72,14 +72,14 @@ pub enum PodDiagnosis {
 
 /// A write that has reverted edits in the member.
 #[derive(Clone, Debug)]
-pub struct Repair {
+pub(super) struct Repair {
     time: Timestamp,
     message: String,
 }
 
 impl Repair {
     /// Returns `None` without `edits`.
-    pub fn new(key: &ObjectKey, edits: &[String]) -> Option<Box<Self>> {
+    pub(super) fn new(key: &ObjectKey, edits: &[String]) -> Option<Box<Self>> {
         let describe = || Self {
             time: crate::clock::now(),
             message: format!(
@@ -92,7 +92,7 @@ impl Repair {
 }
 
 /// Names the latest of some repairs in a condition, from which the control plane records an event.
-pub fn set_repair<'a>(
+pub(crate) fn set_repair<'a>(
     status: &mut WorkStatus,
     work: &Work,
     repairs: impl Iterator<Item = &'a Repair>,
@@ -132,7 +132,7 @@ fn observed(
 }
 
 /// Sets `InSync=False` with the reason and the message of a lasting difference, or removes that condition.
-pub fn set_difference(
+pub(crate) fn set_difference(
     status: &mut WorkStatus,
     work: &Work,
     difference: Option<(&str, &str)>,
@@ -150,7 +150,7 @@ pub fn set_difference(
 }
 
 /// Returns the status of a suspended Work. If its manifests are `unchanged` since the last apply, that result remains valid.
-pub fn suspended(work: &Work, unchanged: bool, now: Timestamp) -> WorkStatus {
+pub(super) fn suspended(work: &Work, unchanged: bool, now: Timestamp) -> WorkStatus {
     let mut status = work.status.clone().unwrap_or_default();
     if unchanged {
         for condition in &mut status.conditions {
@@ -171,7 +171,7 @@ pub fn suspended(work: &Work, unchanged: bool, now: Timestamp) -> WorkStatus {
 }
 
 /// Returns the status of a Work without manifests. Its earlier objects stay in the member and still belong to it.
-pub fn empty(work: &Work, now: Timestamp) -> WorkStatus {
+pub(super) fn empty(work: &Work, now: Timestamp) -> WorkStatus {
     let mut status = work.status.clone().unwrap_or_default();
     let message = "the Work has no manifests; objects that it applied earlier are kept until the Work is deleted";
     let applied = observed(
@@ -185,7 +185,7 @@ pub fn empty(work: &Work, now: Timestamp) -> WorkStatus {
 }
 
 /// Returns the final status of a Work that left objects in the member. The control plane records it as an event.
-pub fn released(work: &Work, (reason, message): (&str, &str), now: Timestamp) -> WorkStatus {
+pub(super) fn released(work: &Work, (reason, message): (&str, &str), now: Timestamp) -> WorkStatus {
     let mut status = work.status.clone().unwrap_or_default();
     let released = observed(work, (RELEASED, "True", reason), message, now);
     condition::set(&mut status.conditions, released);
@@ -194,7 +194,7 @@ pub fn released(work: &Work, (reason, message): (&str, &str), now: Timestamp) ->
 
 /// Returns the status of a Work after its manifests were applied. While the member is unavailable, the last result is kept, but
 /// only for the generation that it was reported for.
-pub fn after_apply(
+pub(crate) fn after_apply(
     work: &Work,
     results: &[ManifestResult],
     pods: &PodDiagnosis,
@@ -364,7 +364,7 @@ fn identifier(result: &ManifestResult, key: &ObjectKey) -> ResourceIdentifier {
 }
 
 /// Returns the key of the object that an identifier names.
-pub fn key_of(identifier: &ResourceIdentifier) -> ObjectKey {
+pub(super) fn key_of(identifier: &ResourceIdentifier) -> ObjectKey {
     ObjectKey {
         api_version: if identifier.group.is_empty() {
             identifier.version.clone()
@@ -379,7 +379,7 @@ pub fn key_of(identifier: &ResourceIdentifier) -> ObjectKey {
 
 /// Returns the merge patch that sets a Work's status, or `None` if nothing changes. The patch is conditional on the
 /// resourceVersion, because it replaces the whole list of conditions, which other controllers also write.
-pub fn patch(work: &Work, desired: &WorkStatus) -> Option<Value> {
+pub(super) fn patch(work: &Work, desired: &WorkStatus) -> Option<Value> {
     let nothing = WorkStatus::default();
     let current = work.status.as_ref().unwrap_or(&nothing);
     let mut status = Map::new();

@@ -10,7 +10,7 @@ use super::cached_work::work_version;
 
 /// Adds the annotation to a manifest. An object that this Work applied before keeps its value, so that an otherwise unchanged
 /// apply stays a no-op.
-pub fn annotate(manifest: &mut Value, work: &Work, live: Option<&Value>) {
+pub(super) fn annotate(manifest: &mut Value, work: &Work, live: Option<&Value>) {
     let uid = work.metadata.uid.as_deref().unwrap_or_default();
     let existing = live.and_then(read).filter(|(by, _)| *by == uid);
     let revision = existing.map_or_else(|| work_version(work), |(_, revision)| revision);
@@ -24,12 +24,12 @@ fn read(live: &Value) -> Option<(&str, u64)> {
 }
 
 /// Returns whether a Work is at least as new as the object's annotation. Objects of older agents have none, and always pass.
-pub fn is_newer(work: &Work, live: &Value) -> bool {
+pub(crate) fn is_newer(work: &Work, live: &Value) -> bool {
     read(live).is_none_or(|(_, applied)| work_version(work) >= applied)
 }
 
 /// Returns the revision of the Work that first applied an object, or 0.
-pub fn revision(live: &Value) -> u64 {
+pub(super) fn revision(live: &Value) -> u64 {
     read(live).map_or(0, |(_, revision)| revision)
 }
 

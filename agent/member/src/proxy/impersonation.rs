@@ -31,7 +31,7 @@ fn text(value: &HeaderValue) -> String {
 }
 
 impl Impersonation {
-    pub fn new(member: ApiClient) -> Self {
+    pub(super) fn new(member: ApiClient) -> Self {
         Self {
             member,
             reviews: Mutex::default(),
@@ -39,7 +39,10 @@ impl Impersonation {
     }
 
     /// Removes the groups that may not be impersonated. Returns the user's name if that may not be impersonated either.
-    pub async fn narrow(&self, headers: &mut HeaderMap) -> Result<Option<String>, RequestError> {
+    pub(super) async fn narrow(
+        &self,
+        headers: &mut HeaderMap,
+    ) -> Result<Option<String>, RequestError> {
         let Some(user) = headers.get(USER).map(text) else {
             return Ok(None);
         };

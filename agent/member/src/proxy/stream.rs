@@ -42,7 +42,7 @@ pub fn holding(body: ProxyBody, guard: impl Send + 'static) -> ProxyBody {
 }
 
 /// Writes `outgoing` to a connection, and returns what is read from it. Dropping the result closes the connection.
-pub fn splice(
+pub(crate) fn splice(
     connection: impl AsyncRead + AsyncWrite + Send + 'static,
     mut outgoing: ProxyBody,
 ) -> ProxyBody {

@@ -14,7 +14,6 @@ use http::{Request, header};
 use serde::Deserialize;
 use serde_json::Value;
 
-pub use crate::compat::status_apis::*;
 use crate::{client::RequestError, response::send_request};
 
 /// Requests aggregated discovery. A server that does not support it responds in the legacy format.
@@ -41,7 +40,7 @@ pub struct DiscoveredApis {
 
 impl DiscoveredApis {
     /// Returns the resource for an apiVersion and a kind.
-    pub fn find(&self, api_version: &str, kind: &str) -> Option<&Resource> {
+    pub(crate) fn find(&self, api_version: &str, kind: &str) -> Option<&Resource> {
         self.versions
             .get(api_version)?
             .iter()
@@ -49,7 +48,7 @@ impl DiscoveredApis {
     }
 
     /// Finds a kind in any served version of its group, and returns it with its `group/version`. The core group is empty.
-    pub fn find_any(&self, group: &str, kind: &str) -> Option<(&str, &Resource)> {
+    pub(crate) fn find_any(&self, group: &str, kind: &str) -> Option<(&str, &Resource)> {
         let of_group = self.versions.iter().rev();
         of_group
             .filter(|(group_version, _)| group_of(group_version) == group)
@@ -60,12 +59,12 @@ impl DiscoveredApis {
     }
 
     /// Returns whether the last discovery succeeded for all versions of a group. An entirely empty result counts as a failure.
-    pub fn is_read(&self, group: &str) -> bool {
+    pub(crate) fn is_read(&self, group: &str) -> bool {
         !self.versions.is_empty() && self.unread().all(|unread| group_of(unread) != group)
     }
 
     /// Returns the reason of the CompleteAPIEnablements condition.
-    pub fn completeness(&self) -> &'static str {
+    pub(crate) fn completeness(&self) -> &'static str {
         if self.versions.is_empty() {
             REASON_EMPTY
         } else if self.unread.is_empty() {
@@ -76,12 +75,12 @@ impl DiscoveredApis {
     }
 
     /// Returns the group versions for which the last discovery failed.
-    pub fn unread(&self) -> impl Iterator<Item = &str> {
+    pub(crate) fn unread(&self) -> impl Iterator<Item = &str> {
         self.unread.iter().map(String::as_str)
     }
 
     /// Returns the resources in the form of the Cluster's `status.apiEnablements`.
-    pub fn enablements(&self) -> Vec<ApiEnablement> {
+    pub(crate) fn enablements(&self) -> Vec<ApiEnablement> {
         self.versions
             .iter()
             .map(|(group_version, resources)| ApiEnablement {
@@ -99,7 +98,7 @@ impl DiscoveredApis {
 
     /// Fills in the group versions that failed with their resources from the `last` discovery.
     #[must_use]
-    pub fn after(mut self, last: &Self) -> Self {
+    pub(crate) fn after(mut self, last: &Self) -> Self {
         for group_version in &self.unread {
             if let Some(known) = last.versions.get(group_version) {
                 self.versions
@@ -113,7 +112,7 @@ impl DiscoveredApis {
     /// Marks a `group/version` as failed.
     #[cfg(test)]
     #[must_use]
-    pub fn without(mut self, group_version: &str) -> Self {
+    pub(crate) fn without(mut self, group_version: &str) -> Self {
         self.versions.remove(group_version);
         self.unread.insert(group_version.to_owned());
         self
@@ -121,7 +120,7 @@ impl DiscoveredApis {
 
     /// Builds discovery data from tuples of apiVersion, plural, kind and namespaced.
     #[cfg(test)]
-    pub fn with(resources: &[(&str, &str, &str, bool)]) -> Self {
+    pub(crate) fn with(resources: &[(&str, &str, &str, bool)]) -> Self {
         let mut catalogue = Self::default();
         for (group_version, name, kind, namespaced) in resources {
             catalogue
@@ -282,7 +281,7 @@ async fn get(client: &kube::Client, path: &str) -> Result<Value, RequestError> {
 }
 
 /// Discovers all resources that the member serves. Fails only if `/api` or `/apis` cannot be read.
-pub async fn discover(client: &kube::Client) -> Result<DiscoveredApis, RequestError> {
+pub(crate) async fn discover(client: &kube::Client) -> Result<DiscoveredApis, RequestError> {
     let mut catalogue = DiscoveredApis::default();
     let mut unread = Vec::new();
     for root in ["/api", "/apis"] {

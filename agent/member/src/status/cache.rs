@@ -24,7 +24,7 @@ pub struct ResourceAmounts(Box<[(Box<str>, Quantity)]>);
 
 impl ResourceAmounts {
     /// Iterates over the resource names and quantities.
-    pub fn iter(&self) -> impl Iterator<Item = (&str, Quantity)> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&str, Quantity)> {
         self.0.iter().map(|(name, amount)| (&**name, *amount))
     }
 }
@@ -139,7 +139,7 @@ pub struct NodeView<'a> {
 
 /// A pod that is bound to a node and has not terminated.
 #[derive(Clone, Copy, Debug)]
-pub struct BoundPod {
+pub(crate) struct BoundPod {
     pub node: u32,
     /// The id of the pod's resource requests.
     pub requests: u32,
@@ -159,7 +159,7 @@ fn uid_of(uid: &str) -> Uid {
 
 impl NodePodCache {
     /// Creates a cache that also distinguishes nodes by these labels.
-    pub fn with_labels(extra_labels: Vec<String>) -> Self {
+    pub(crate) fn with_labels(extra_labels: Vec<String>) -> Self {
         Self {
             extra_labels,
             ..Self::default()
@@ -167,32 +167,32 @@ impl NodePodCache {
     }
 
     /// Returns the labels that distinguish nodes, the most significant first.
-    pub fn labels(&self) -> impl Iterator<Item = &str> {
+    pub(crate) fn labels(&self) -> impl Iterator<Item = &str> {
         let [first @ .., last] = &NODE_LABELS;
         let more = self.extra_labels.iter().map(String::as_str);
         first.iter().copied().chain(more).chain([*last])
     }
 
     /// Returns whether nodes and pods have both been listed at least once.
-    pub fn is_complete(&self) -> bool {
+    pub(crate) fn is_complete(&self) -> bool {
         self.pod_round.complete && self.node_round.complete
     }
 
-    pub fn pod_count(&self) -> usize {
+    pub(crate) fn pod_count(&self) -> usize {
         self.pods.len()
     }
 
-    pub fn node_count(&self) -> usize {
+    pub(crate) fn node_count(&self) -> usize {
         self.nodes.len()
     }
 
     /// Starts a new list of pods.
-    pub fn restart_pods(&mut self) {
+    pub(crate) fn restart_pods(&mut self) {
         self.pod_round.current = self.pod_round.current.wrapping_add(1);
     }
 
     /// Completes a list of pods, and removes the pods that it did not contain.
-    pub fn pods_listed(&mut self) {
+    pub(crate) fn pods_listed(&mut self) {
         let round = self.pod_round.current;
         let stale: Vec<Uid> = self
             .pods
@@ -227,7 +227,7 @@ impl NodePodCache {
         }
     }
 
-    pub fn remove_pod(&mut self, item: &PodItem) {
+    pub(crate) fn remove_pod(&mut self, item: &PodItem) {
         self.drop_pod(uid_of(&item.metadata.uid));
     }
 
@@ -245,12 +245,12 @@ impl NodePodCache {
     }
 
     /// Starts a new list of nodes.
-    pub fn restart_nodes(&mut self) {
+    pub(crate) fn restart_nodes(&mut self) {
         self.node_round.current = self.node_round.current.wrapping_add(1);
     }
 
     /// Completes a list of nodes, and removes the nodes that it did not contain.
-    pub fn nodes_listed(&mut self) {
+    pub(crate) fn nodes_listed(&mut self) {
         let round = self.node_round.current;
         let stale: Vec<u32> = self
             .nodes
@@ -289,7 +289,7 @@ impl NodePodCache {
         }
     }
 
-    pub fn remove_node(&mut self, item: &NodeItem) {
+    pub(crate) fn remove_node(&mut self, item: &NodeItem) {
         if let Some(id) = self.names.find(&item.metadata.name) {
             self.drop_node(id);
         }
@@ -305,7 +305,7 @@ impl NodePodCache {
     }
 
     /// Returns the node with this id.
-    pub fn node(&self, id: u32) -> Option<NodeView<'_>> {
+    pub(crate) fn node(&self, id: u32) -> Option<NodeView<'_>> {
         let node = self.nodes.get(&id)?;
         Some(NodeView {
             id,
@@ -316,12 +316,12 @@ impl NodePodCache {
     }
 
     /// Returns the node profile with this id.
-    pub fn looks(&self, id: u32) -> Option<&NodeProfile> {
+    pub(crate) fn looks(&self, id: u32) -> Option<&NodeProfile> {
         self.profiles.get(id)
     }
 
     /// Returns the resource requests with this id.
-    pub fn requests(&self, id: u32) -> Option<&ResourceAmounts> {
+    pub(crate) fn requests(&self, id: u32) -> Option<&ResourceAmounts> {
         self.amounts.get(id)
     }
 
@@ -332,7 +332,7 @@ impl NodePodCache {
     }
 
     /// Returns the pods that are bound to a node and have not terminated, in arbitrary order.
-    pub fn residents(&self) -> impl Iterator<Item = BoundPod> {
+    pub(crate) fn residents(&self) -> impl Iterator<Item = BoundPod> {
         (self.live_pods().map(|(_, pod)| pod)).filter(|pod| pod.node != UNSCHEDULED)
     }
 
@@ -351,12 +351,12 @@ impl NodePodCache {
     }
 
     /// Returns the nodes in arbitrary order.
-    pub fn nodes(&self) -> impl Iterator<Item = NodeView<'_>> {
+    pub(crate) fn nodes(&self) -> impl Iterator<Item = NodeView<'_>> {
         self.nodes.keys().filter_map(|id| self.node(*id))
     }
 
     /// Groups the non-terminated pods by node and requests. Groups are sorted by node, with unscheduled pods last.
-    pub fn groups(&self) -> PodGroups<'_> {
+    pub(crate) fn groups(&self) -> PodGroups<'_> {
         let active = || {
             self.pods
                 .values()
@@ -373,7 +373,8 @@ impl NodePodCache {
     }
 
     /// Returns the numbers of interned node names and resource lists.
-    pub fn distinct(&self) -> (usize, usize) {
+    #[cfg(test)]
+    fn distinct(&self) -> (usize, usize) {
         (self.names.len(), self.amounts.len())
     }
 }

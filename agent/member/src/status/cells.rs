@@ -1,9 +1,6 @@
 //! Groups nodes into cells (nodes with equal topology labels, taints and schedulability), and counts workloads' pods per cell.
 
-use std::{
-    collections::{BTreeMap, HashMap},
-    fmt::Write as _,
-};
+use std::collections::{BTreeMap, HashMap};
 
 use evenkeel_shared::{
     cluster::ResourceList,
@@ -19,28 +16,20 @@ use super::{
     items::{NodeProfile, Phase, WorkloadId},
     summary::add_scaled,
 };
-pub use crate::compat::status_cells::*;
 
 const PODS: &str = "pods";
 
 /// The topology and pod locations computed from one snapshot of the cache.
 #[derive(Debug, Default)]
-pub struct TopologySnapshot {
+pub(crate) struct TopologySnapshot {
     pub topology: ClusterTopologySpec,
     /// The pod counts of each requested workload, sorted by cell. A workload without scheduled pods has no entry.
     pub pods: HashMap<WorkloadId, Vec<CellPods>>,
 }
 
-/// Groups the nodes into cells, and locates the pods of the workloads that `is_requested` selects.
-pub fn compute_topology(
-    cache: &NodePodCache,
-    is_requested: impl Fn(WorkloadId) -> bool,
-) -> TopologySnapshot {
-    compute_with_cells(cache, is_requested).0
-}
-
-/// Like [`compute_topology`], and also returns the index of the cell for each node profile id.
-pub(super) fn compute_with_cells(
+/// Groups the nodes into cells, and locates the pods of the workloads that `is_requested` selects. Also returns the index of the cell
+/// for each node profile id.
+pub(super) fn compute_topology(
     cache: &NodePodCache,
     is_requested: impl Fn(WorkloadId) -> bool,
 ) -> (TopologySnapshot, HashMap<u32, usize>) {
@@ -100,6 +89,7 @@ pub(super) fn compute_with_cells(
     let snapshot = TopologySnapshot {
         pods: pods.collect(),
         topology: ClusterTopologySpec {
+            capacity: None,
             node_labels: labels,
             cells,
             omitted_nodes: i32::try_from(omitted).unwrap_or(i32::MAX),
@@ -202,10 +192,7 @@ fn name(profile: &NodeProfile) -> String {
     }
     part(if profile.unschedulable { "off" } else { "on" });
     name.push('-');
-    for byte in &hash.finalize()[..4] {
-        // Writing to a String cannot fail.
-        let _ = write!(name, "{byte:02x}");
-    }
+    name.push_str(&hex::encode(&hash.finalize()[..4]));
     name
 }
 
@@ -214,7 +201,10 @@ const REQUEST_CHANGE_PERCENT: i128 = 5;
 
 /// Returns whether the new topology differs enough from the published one to affect scheduling. Every change counts, except
 /// for small changes in requests.
-pub fn is_significant_change(before: &ClusterTopologySpec, now: &ClusterTopologySpec) -> bool {
+pub(crate) fn is_significant_change(
+    before: &ClusterTopologySpec,
+    now: &ClusterTopologySpec,
+) -> bool {
     let same = before.node_labels == now.node_labels
         && before.omitted_nodes == now.omitted_nodes
         && before.cells.len() == now.cells.len();
@@ -292,7 +282,7 @@ mod tests {
         );
         pod(&mut cache, "p4", "b1", &json!({"ownerReferences": null}));
         let db = WorkloadId::new("n", "StatefulSet", "db");
-        let found = compute_topology(&cache, |subject| subject == db);
+        let found = compute_topology(&cache, |subject| subject == db).0;
         let cells = &found.topology.cells;
         let shown: Vec<_> = cells
             .iter()
@@ -359,7 +349,7 @@ mod tests {
             labels["kubernetes.io/hostname"] = number.to_string().into();
             node(&mut cache, &number.to_string(), true, &labels, &json!({}));
         }
-        let topology = compute_topology(&cache, |_| false).topology;
+        let topology = compute_topology(&cache, |_| false).0.topology;
         assert_eq!(topology.cells.len(), 3);
         let given_up = ["kubernetes.io/hostname", "node.kubernetes.io/instance-type"];
         assert!(
@@ -373,7 +363,7 @@ mod tests {
             let taint = json!({"taints": [{"key": "owner", "value": number.to_string(), "effect": "NoSchedule"}]});
             node(&mut cache, &format!("t{number}"), true, &zone("a"), &taint);
         }
-        let topology = compute_topology(&cache, |_| false).topology;
+        let topology = compute_topology(&cache, |_| false).0.topology;
         assert_eq!(topology.cells.len(), MAX_CELLS);
         let kept: i32 = topology.cells.iter().map(|cell| cell.nodes).sum();
         assert_eq!(
@@ -399,7 +389,7 @@ mod tests {
                 &json!({}),
             );
         }
-        let topology_of = |cache: &NodePodCache| compute_topology(cache, |_| false).topology;
+        let topology_of = |cache: &NodePodCache| compute_topology(cache, |_| false).0.topology;
         let before = topology_of(&cache);
         pod(&mut cache, "p0", "0", &json!({}));
         assert!(!is_significant_change(&before, &topology_of(&cache)));

@@ -4,7 +4,7 @@ use std::{collections::HashMap, hash::Hash, sync::Arc};
 
 /// Counts the references to each value and drops unreferenced values, so memory is bounded by the values in use.
 #[derive(Debug)]
-pub struct Interner<T: ?Sized> {
+pub(crate) struct Interner<T: ?Sized> {
     ids: HashMap<Arc<T>, u32>,
     slots: Vec<Slot<T>>,
     free: Vec<u32>,
@@ -28,7 +28,7 @@ impl<T: ?Sized> Default for Interner<T> {
 
 impl<T: ?Sized + Eq + Hash> Interner<T> {
     /// Adds a reference to a value and returns its id. Pair with [`Interner::release`].
-    pub fn intern<V>(&mut self, value: V) -> u32
+    pub(crate) fn intern<V>(&mut self, value: V) -> u32
     where
         V: AsRef<T> + Into<Arc<T>>,
     {
@@ -53,7 +53,7 @@ impl<T: ?Sized + Eq + Hash> Interner<T> {
     }
 
     /// Removes a reference, and drops the value with the last one.
-    pub fn release(&mut self, id: u32) {
+    pub(super) fn release(&mut self, id: u32) {
         let Some(slot) = self.slots.get_mut(id as usize) else {
             return;
         };
@@ -66,17 +66,18 @@ impl<T: ?Sized + Eq + Hash> Interner<T> {
         }
     }
 
-    pub fn get(&self, id: u32) -> Option<&T> {
+    pub(super) fn get(&self, id: u32) -> Option<&T> {
         self.slots.get(id as usize)?.value.as_deref()
     }
 
     /// Returns the id of an interned value.
-    pub fn find(&self, value: &T) -> Option<u32> {
+    pub(super) fn find(&self, value: &T) -> Option<u32> {
         self.ids.get(value).copied()
     }
 
     /// Returns the number of interned values.
-    pub fn len(&self) -> usize {
+    #[cfg(test)]
+    pub(super) fn len(&self) -> usize {
         self.ids.len()
     }
 }

@@ -13,7 +13,6 @@ use evenkeel_shared::{
 use serde::Deserialize;
 
 use super::requests::PodSpec;
-pub use crate::compat::status_items::*;
 
 /// The decoded fields of a Pod.
 #[derive(Debug, Deserialize)]
@@ -76,7 +75,7 @@ pub struct WorkloadId([u8; 6]);
 
 impl WorkloadId {
     /// Returns the identity of the named workload.
-    pub fn new(namespace: &str, kind: &str, name: &str) -> Self {
+    pub(crate) fn new(namespace: &str, kind: &str, name: &str) -> Self {
         let mut hasher = DefaultHasher::new();
         (namespace, kind, name).hash(&mut hasher);
         let mut short = [0; 6];
@@ -86,7 +85,7 @@ impl WorkloadId {
 }
 
 impl PodItem {
-    pub fn phase(&self) -> Phase {
+    pub(crate) fn phase(&self) -> Phase {
         match self.status.phase.as_deref() {
             Some("Succeeded" | "Failed") => Phase::Finished,
             _ if self.metadata.deletion_timestamp.is_some() => Phase::Ending,
@@ -96,7 +95,7 @@ impl PodItem {
 
     /// Returns the workload that controls the pod, or else the pod itself. A ReplicaSet whose name ends in the pod's
     /// `pod-template-hash` resolves to its Deployment.
-    pub fn subject(&self) -> WorkloadId {
+    pub(crate) fn subject(&self) -> WorkloadId {
         let meta = &self.metadata;
         let mut owners = meta.owner_references.iter().flatten();
         let Some(owner) = owners.find(|owner| owner.controller == Some(true)) else {
@@ -182,7 +181,7 @@ const CONDITION_TAINT_PREFIXES: [&str; 2] =
     ["node.kubernetes.io/", "node.cloudprovider.kubernetes.io/"];
 
 impl NodeItem {
-    pub fn is_ready(&self) -> bool {
+    pub(crate) fn is_ready(&self) -> bool {
         let mut conditions = self.status.conditions.iter().flatten();
         conditions.any(|condition| condition.r#type == "Ready" && condition.status == "True")
     }
@@ -208,7 +207,7 @@ impl NodeItem {
     }
 
     /// Returns the node's profile, restricted to these labels.
-    pub fn looks<'a>(&self, labels: impl Iterator<Item = &'a str>) -> NodeProfile {
+    pub(crate) fn looks<'a>(&self, labels: impl Iterator<Item = &'a str>) -> NodeProfile {
         let own = self.metadata.labels.as_ref();
         let labels = labels
             .filter_map(|key| Some((key.to_owned(), own?.get(key)?.clone())))

@@ -9,12 +9,10 @@ pub(crate) mod capacity;
 pub mod cells;
 mod interner;
 pub mod items;
-pub mod pod_locations;
+pub(crate) mod pod_locations;
 pub mod probe;
 pub mod report;
 pub mod requests;
 pub mod summary;
 pub mod topology;
 pub mod watchers;
-
-pub use crate::compat::status::*;

@@ -13,7 +13,7 @@ use crate::watcher::Event;
 
 /// One Work's request for pod locations.
 #[derive(Clone, Debug, PartialEq)]
-pub struct PodLocationRequest {
+pub(crate) struct PodLocationRequest {
     pub subject: WorkloadId,
     /// The current value of the Work's `status.cells`.
     pub told: Vec<CellPods>,
@@ -21,7 +21,7 @@ pub struct PodLocationRequest {
 
 /// What the Works ask for. The Work controller's watch keeps it current.
 #[derive(Debug, Default)]
-pub struct PodLocationIndex {
+pub(crate) struct PodLocationIndex {
     /// The requests by Work name.
     requests: Mutex<BTreeMap<String, PodLocationRequest>>,
     /// The Works that have counts and no longer request them.
@@ -31,7 +31,7 @@ pub struct PodLocationIndex {
 
 impl PodLocationIndex {
     /// Updates the index from a Work event.
-    pub fn see(&self, event: &Event<Work>) {
+    pub(crate) fn see(&self, event: &Event<Work>) {
         self.preemptible.lock().see(event);
         let (mut questions, mut outdated) = (self.requests.lock(), self.outdated.lock());
         if let Event::Listed(work) | Event::Changed(work) | Event::Deleted(work) = event {
@@ -60,7 +60,7 @@ impl PodLocationIndex {
     }
 
     /// Returns a snapshot of all requests.
-    pub fn questions(&self) -> BTreeMap<String, PodLocationRequest> {
+    pub(crate) fn questions(&self) -> BTreeMap<String, PodLocationRequest> {
         self.requests.lock().clone()
     }
 
@@ -75,7 +75,7 @@ impl PodLocationIndex {
     }
 
     /// Records the value that was written to a Work's `status.cells`.
-    pub fn told(&self, work: &str, cells: &[CellPods]) {
+    pub(crate) fn told(&self, work: &str, cells: &[CellPods]) {
         if let Some(request) = self.requests.lock().get_mut(work) {
             request.told = cells.to_vec();
         }
@@ -105,7 +105,7 @@ fn request(work: &Work) -> Option<PodLocationRequest> {
 }
 
 /// Returns whether two versions of a Work differ in `status.cells`, and in nothing that needs a reconcile.
-pub fn only_cells_changed(before: &Work, after: &Work) -> bool {
+pub(crate) fn only_cells_changed(before: &Work, after: &Work) -> bool {
     let rest = |work: &Work| {
         let status = work.status.as_ref();
         status.map(|status| (status.conditions.clone(), status.manifest_statuses.clone()))

@@ -36,9 +36,7 @@ pub async fn probe(client: &kube::Client, timeout: Duration) -> Observation {
             return observation;
         }
     }
-    Observation::without_credentials(
-        "the credentials may read neither the namespace kube-system nor the nodes; restore their roles in the member",
-    )
+    Observation::CredentialsInvalid("the credentials may read neither the namespace kube-system nor the nodes; restore their roles in the member".to_owned())
 }
 
 async fn request_health(

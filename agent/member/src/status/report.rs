@@ -13,7 +13,6 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use serde_json::{Map, Value, json};
 
 use super::apis::DiscoveredApis;
-pub use crate::compat::status_report::*;
 
 /// The status fields that the agent owns. A field that is `None` is not known yet, and keeps its current value.
 #[derive(Clone, Debug, Default)]
@@ -27,7 +26,7 @@ pub struct StatusReport {
 }
 
 /// Returns the CompleteAPIEnablements condition.
-pub fn complete(catalogue: &DiscoveredApis, now: Timestamp) -> Condition {
+pub(crate) fn complete(catalogue: &DiscoveredApis, now: Timestamp) -> Condition {
     let reason = catalogue.completeness();
     let (status, message) = if reason == REASON_COMPLETE {
         ("True", "collected the complete API list".to_owned())

@@ -31,23 +31,8 @@ fn requests_of(resources: Option<&Resources>) -> Option<&ResourceList> {
     resources?.requests.as_ref()
 }
 
-/// Adds quantities to `sum`, resource by resource.
-pub fn add<'a>(
-    sum: &mut ResourceList,
-    more: impl IntoIterator<Item = (&'a String, &'a evenkeel_shared::quantity::Quantity)>,
-) {
-    for (name, amount) in more {
-        match sum.get_mut(name) {
-            Some(total) => *total += *amount,
-            None => {
-                sum.insert(name.clone(), *amount);
-            }
-        }
-    }
-}
-
 /// Returns the pod's effective resource requests.
-pub fn pod_requests(pod: &PodSpec) -> ResourceList {
+pub(crate) fn pod_requests(pod: &PodSpec) -> ResourceList {
     let init_containers = pod
         .init_containers
         .iter()

@@ -17,7 +17,7 @@ use tokio::{
 use super::{
     cache::NodePodCache,
     capacity::{CapacityInputs, Estimates},
-    cells::{TopologySnapshot, compute_with_cells, is_significant_change},
+    cells::{TopologySnapshot, compute_topology, is_significant_change},
     pod_locations::PodLocationIndex,
     watchers::ClusterState,
 };
@@ -31,7 +31,7 @@ const PAUSED_PERIODS: u32 = 6;
 const TOPOLOGIES_PATH: &str = "/apis/topology.evenkeel.io/v1alpha1/clustertopologies";
 
 /// The task that reports one member's topology.
-pub struct TopologyReporter {
+pub(crate) struct TopologyReporter {
     pub control: ApiClient,
     pub cluster: String,
     /// The API path of the cluster's Works.
@@ -45,13 +45,8 @@ pub struct TopologyReporter {
 }
 
 impl TopologyReporter {
-    /// Reports every `period` until the task is aborted.
-    pub async fn run(self) {
-        self.run_with(Arc::default()).await;
-    }
-
-    /// Like [`Self::run`], with the quotas, and in step with the Cluster's status.
-    pub(crate) async fn run_with(mut self, inputs: Arc<CapacityInputs>) {
+    /// Reports every `period` and in step with the Cluster's status, until the task is aborted.
+    pub(crate) async fn run(mut self, inputs: Arc<CapacityInputs>) {
         let mut written = None::<(ClusterTopologySpec, CapacityReport, Instant)>;
         let (mut estimates, mut paused_until) = (Estimates::default(), Instant::now());
         let mut tick = tokio::time::interval(self.period);
@@ -75,7 +70,7 @@ impl TopologyReporter {
                     continue;
                 }
                 let (snapshot, cells) =
-                    compute_with_cells(&census, |subject| workloads.contains(&subject));
+                    compute_topology(&census, |subject| workloads.contains(&subject));
                 let capacity =
                     estimates.report(&census, (&snapshot.topology, &cells), &preemptible, now);
                 (snapshot, capacity)
@@ -131,8 +126,10 @@ impl TopologyReporter {
         capacity: &CapacityReport,
     ) -> Result<(), RequestError> {
         let path = format!("{TOPOLOGIES_PATH}/{}", self.cluster);
-        let mut spec = json!(spec);
-        spec["capacity"] = json!(capacity);
+        let spec = json!(ClusterTopologySpec {
+            capacity: Some(capacity.clone()),
+            ..spec.clone()
+        });
         let mut patch = json!({ "spec": spec });
         // An empty list is omitted, and a merge patch removes only what it names.
         patch["spec"]["cells"] = spec["cells"].clone();

@@ -13,7 +13,6 @@ use super::{
     cache::NodePodCache,
     items::{NodeItem, PodItem},
 };
-pub use crate::compat::status_watchers::*;
 use crate::{
     client::{ApiClient, RequestError},
     watcher::{Event, Sink},
@@ -26,7 +25,7 @@ const MIN_DISCOVERY_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The node and pod cache, with a channel that announces when it has synced.
 #[derive(Clone)]
-pub struct CacheHandle {
+pub(crate) struct CacheHandle {
     pub census: Arc<Mutex<NodePodCache>>,
     pub complete: watch::Sender<bool>,
 }
@@ -42,7 +41,7 @@ impl CacheHandle {
 }
 
 /// Applies pod events to the cache.
-pub struct PodSink(pub CacheHandle);
+pub(crate) struct PodSink(pub CacheHandle);
 
 impl Sink<PodItem> for PodSink {
     const RELISTS_AFTER_INTERRUPTION: bool = true;
@@ -63,7 +62,7 @@ impl Sink<PodItem> for PodSink {
 }
 
 /// Applies node events to the cache.
-pub struct NodeSink(pub CacheHandle);
+pub(crate) struct NodeSink(pub CacheHandle);
 
 impl Sink<NodeItem> for NodeSink {
     const RELISTS_AFTER_INTERRUPTION: bool = true;
@@ -106,7 +105,7 @@ pub fn update_if_newer(state: &mut ClusterState, cluster: Cluster) -> bool {
 
 /// The member's discovered APIs and server version.
 #[derive(Clone, Debug, Default)]
-pub struct DiscoveryState {
+pub(crate) struct DiscoveryState {
     pub catalogue: Arc<DiscoveredApis>,
     /// The server's `gitVersion`, or `None` until it has been read.
     pub version: Option<String>,
@@ -115,7 +114,7 @@ pub struct DiscoveryState {
 }
 
 /// Refreshes [`DiscoveryState`] periodically and whenever `refresh` is notified. A failure keeps the previous data.
-pub async fn run_discovery(
+pub(crate) async fn run_discovery(
     member: ApiClient,
     served: watch::Sender<DiscoveryState>,
     refresh: Arc<Notify>,

@@ -3,7 +3,7 @@
 //! It tracks only strings, escapes and brackets. The decoder of an item checks that the item is valid JSON.
 
 /// Buffers bytes and yields complete items. Everything outside `items` is kept as the envelope.
-pub struct ListSplitter {
+pub(crate) struct ListSplitter {
     max_bytes: usize,
     /// The bytes of the current, incomplete item.
     item: Vec<u8>,
@@ -23,7 +23,7 @@ pub struct ListSplitter {
 }
 
 impl ListSplitter {
-    pub fn new(max_bytes: usize) -> Self {
+    pub(super) fn new(max_bytes: usize) -> Self {
         Self {
             max_bytes,
             item: Vec::new(),
@@ -42,7 +42,7 @@ impl ListSplitter {
     }
 
     /// Consumes bytes. Fails if an item or the envelope exceeds the size limit.
-    pub fn push(&mut self, bytes: &[u8]) -> Result<(), String> {
+    pub(super) fn push(&mut self, bytes: &[u8]) -> Result<(), String> {
         if self.ends.is_empty() {
             self.ready.clear();
             self.taken = 0;
@@ -60,14 +60,14 @@ impl ListSplitter {
     }
 
     /// Returns the next complete item.
-    pub fn next(&mut self) -> Option<&[u8]> {
+    pub(super) fn next(&mut self) -> Option<&[u8]> {
         let end = self.ends.pop_front()?;
         let start = std::mem::replace(&mut self.taken, end);
         Some(&self.ready[start..end])
     }
 
     /// Returns the list without its items. It is complete after the last byte.
-    pub fn envelope(&self) -> &[u8] {
+    pub(super) fn envelope(&self) -> &[u8] {
         &self.envelope
     }
 

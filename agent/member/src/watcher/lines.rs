@@ -1,7 +1,7 @@
 //! Splits a watch stream into lines.
 
 /// Buffers bytes and yields complete lines.
-pub struct LineSplitter {
+pub(crate) struct LineSplitter {
     buffer: Vec<u8>,
     /// The offset of the next line.
     start: usize,
@@ -11,7 +11,7 @@ pub struct LineSplitter {
 }
 
 impl LineSplitter {
-    pub fn new(max_bytes: usize) -> Self {
+    pub(super) fn new(max_bytes: usize) -> Self {
         Self {
             buffer: Vec::new(),
             start: 0,
@@ -21,7 +21,7 @@ impl LineSplitter {
     }
 
     /// Appends bytes. Fails if the unconsumed bytes exceed the size limit.
-    pub fn push(&mut self, bytes: &[u8]) -> Result<(), String> {
+    pub(super) fn push(&mut self, bytes: &[u8]) -> Result<(), String> {
         self.buffer.drain(..self.start);
         self.searched -= self.start;
         self.start = 0;
@@ -39,7 +39,7 @@ impl LineSplitter {
     }
 
     /// Returns the next complete line that is not blank.
-    pub fn next(&mut self) -> Option<&[u8]> {
+    pub(super) fn next(&mut self) -> Option<&[u8]> {
         loop {
             let found = self.buffer[self.searched..]
                 .iter()

@@ -40,7 +40,7 @@ pub(crate) struct PartialEvent(Box<[u8]>);
 
 impl PartialEvent {
     /// Returns the complete log line for `stage`.
-    pub fn with_stage(&self, stage: &str, now: Timestamp) -> Vec<u8> {
+    pub(crate) fn with_stage(&self, stage: &str, now: Timestamp) -> Vec<u8> {
         let end = format!(
             ",\"stage\":\"{stage}\",\"stageTimestamp\":\"{}\"}}",
             format_micro_time(now)

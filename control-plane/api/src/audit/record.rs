@@ -41,7 +41,7 @@ pub(super) struct CapturedData {
 }
 
 impl AuditContext {
-    pub fn new(headers: &HeaderMap, now: Timestamp) -> Self {
+    pub(crate) fn new(headers: &HeaderMap, now: Timestamp) -> Self {
         let sent = headers
             .get(AUDIT_ID_HEADER)
             .and_then(|value| value.to_str().ok())
@@ -59,23 +59,23 @@ impl AuditContext {
         }
     }
 
-    pub fn id_header(&self) -> Option<HeaderValue> {
+    pub(crate) fn id_header(&self) -> Option<HeaderValue> {
         HeaderValue::from_str(&self.id).ok()
     }
 
-    pub fn set_request_body(&self, body: &Bytes) {
+    pub(crate) fn set_request_body(&self, body: &Bytes) {
         if self.level >= Level::Request {
             self.captured.lock().request = Some(body.clone());
         }
     }
 
-    pub fn set_response_body(&self, body: &Bytes) {
+    pub(crate) fn set_response_body(&self, body: &Bytes) {
         if self.level >= Level::RequestResponse {
             self.captured.lock().response = Some(body.clone());
         }
     }
 
-    pub fn set_created_name(&self, name: &str) {
+    pub(crate) fn set_created_name(&self, name: &str) {
         name.clone_into(&mut self.captured.lock().name);
     }
 

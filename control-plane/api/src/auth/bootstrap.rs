@@ -15,9 +15,9 @@ pub const NAMESPACE: &str = "kube-system";
 /// The prefix of a token Secret's name, which is followed by the token ID.
 pub const SECRET_PREFIX: &str = "bootstrap-token-";
 /// The prefix of a token's user name, which is followed by the token ID.
-pub const USER_PREFIX: &str = "system:bootstrap:";
+pub(crate) const USER_PREFIX: &str = "system:bootstrap:";
 /// Every bearer of a bootstrap token is in this group.
-pub const GROUP: &str = "system:bootstrappers";
+pub(crate) const GROUP: &str = "system:bootstrappers";
 /// The prefix of the annotations on a token's Secret that are copied to the user's `extra`.
 pub const EXTRA_PREFIX: &str = "bootstrap.evenkeel.io/";
 

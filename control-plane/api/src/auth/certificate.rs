@@ -1,7 +1,5 @@
 //! X.509 client certificate authentication.
 
-use std::fmt::Write as _;
-
 use jiff::Timestamp;
 use sha2::{Digest, Sha256};
 use x509_parser::prelude::{FromDer, X509Certificate};
@@ -62,7 +60,7 @@ impl CertificateAuthenticator {
                 groups,
                 extra: [(
                     "authentication.kubernetes.io/credential-id".to_owned(),
-                    vec![format!("X509SHA256={}", hex(&Sha256::digest(der)))],
+                    vec![format!("X509SHA256={}", hex::encode(Sha256::digest(der)))],
                 )]
                 .into(),
             },
@@ -104,11 +102,4 @@ impl Authenticator for CertificateAuthenticator {
         let identity = credentials.certificate.map(|der| self.valid(der));
         Ok(identity.transpose()?.map(|identity| identity.user))
     }
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().fold(String::new(), |mut text, byte| {
-        let _ = write!(text, "{byte:02x}");
-        text
-    })
 }

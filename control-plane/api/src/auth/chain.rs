@@ -33,7 +33,7 @@ pub fn authenticate(
 }
 
 /// Returns a number that changes whenever the [`Authenticator::edition`] of an authenticator in the chain changes.
-pub fn edition(chain: &[Arc<dyn Authenticator>]) -> u64 {
+pub(crate) fn edition(chain: &[Arc<dyn Authenticator>]) -> u64 {
     chain.iter().fold(0, |sum, authenticator| {
         sum.wrapping_add(authenticator.edition())
     })
@@ -83,7 +83,7 @@ pub fn authorize(
 }
 
 /// Authorizes like [`authorize`], and adds the reason for an allow. Only access reviews pay for formatting that reason.
-pub fn review(
+pub(crate) fn review(
     chain: &[Arc<dyn Authorizer>],
     user: &UserInfo,
     attributes: &Attributes,

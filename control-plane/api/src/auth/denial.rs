@@ -7,7 +7,7 @@ use super::{Attributes, UserInfo};
 use crate::status::StatusError;
 
 /// Returns the 403 error with kube-apiserver's message. A non-empty `reason` from an authorizer is appended.
-pub fn forbidden(user: &UserInfo, attributes: &Attributes, reason: &str) -> StatusError {
+pub(crate) fn forbidden(user: &UserInfo, attributes: &Attributes, reason: &str) -> StatusError {
     let suffix = if reason.is_empty() {
         String::new()
     } else {

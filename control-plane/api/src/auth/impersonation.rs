@@ -18,7 +18,7 @@ const SERVICE_ACCOUNT: &str = "system:serviceaccount:";
 const AUTHENTICATION: &str = "authentication.k8s.io";
 
 /// Returns the user that the headers ask to impersonate, or `None` if there are no impersonation headers.
-pub fn requested_user(headers: &HeaderMap) -> Result<Option<UserInfo>, StatusError> {
+pub(crate) fn requested_user(headers: &HeaderMap) -> Result<Option<UserInfo>, StatusError> {
     let mut user = UserInfo::default();
     let mut has_headers = false;
     for (name, value) in headers {
@@ -104,7 +104,7 @@ fn required_checks(target: &UserInfo, verb: &str, constrained: bool) -> Vec<Attr
 }
 
 /// Checks that the requester may make `request` as `target`. `authorize` runs one authorization check for the requester.
-pub fn check(
+pub(crate) fn check(
     target: &UserInfo,
     request: &Attributes,
     authorize: &dyn Fn(&Attributes) -> Result<(), StatusError>,
@@ -146,7 +146,7 @@ fn constrained(
 }
 
 /// Adds the implicit groups of an impersonated user, such as `system:authenticated` and `system:serviceaccounts`.
-pub fn add_implicit_groups(mut user: UserInfo) -> UserInfo {
+pub(crate) fn add_implicit_groups(mut user: UserInfo) -> UserInfo {
     if let Some((namespace, _)) = service_account(&user.name)
         && user.groups.is_empty()
     {

@@ -33,7 +33,7 @@ impl Authorizer for Masters {
 }
 
 /// Returns the rules that grant every verb on all resources and all non-resource URLs.
-pub fn wildcard_rules() -> [PolicyRule; 2] {
+pub(crate) fn wildcard_rules() -> [PolicyRule; 2] {
     let all = || vec![ALL.to_owned()];
     [
         PolicyRule {

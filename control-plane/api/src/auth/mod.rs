@@ -76,8 +76,7 @@ pub trait Authenticator: Send + Sync {
         false
     }
 
-    /// Returns whether the token of a login would still be accepted as `user` if it had not expired. It is internal.
-    #[doc(hidden)]
+    /// Returns whether the token of a login would still be accepted as `user` if it had not expired.
     fn login_holds(&self, _bearer: &str, _user: &UserInfo) -> bool {
         true
     }
@@ -166,8 +165,7 @@ pub trait Admission: Send + Sync {
         Vec::new()
     }
 
-    /// Returns the texts of `Warning` headers about a deletion that does not orphan the object's dependents. It is internal.
-    #[doc(hidden)]
+    /// Returns the texts of `Warning` headers about a deletion that does not orphan the object's dependents.
     fn deletion_warnings(
         &self,
         _attributes: &Attributes,

@@ -20,7 +20,8 @@ impl StaticTokens {
     }
 
     /// Creates an authenticator with one token, for the user `admin` in `system:masters`.
-    pub fn master(token: impl Into<String>) -> Self {
+    #[cfg(test)]
+    pub(crate) fn master(token: impl Into<String>) -> Self {
         Self::new([(
             token.into(),
             UserInfo {

@@ -20,7 +20,7 @@ impl SecretText {
     }
 
     /// Returns whether `other` is the secret. It compares digests, so that timing does not reveal the secret's content.
-    pub fn matches(&self, other: &str) -> bool {
+    pub(crate) fn matches(&self, other: &str) -> bool {
         let (a, b) = (
             Sha256::digest(self.0.as_bytes()),
             Sha256::digest(other.as_bytes()),

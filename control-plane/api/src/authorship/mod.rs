@@ -1,4 +1,4 @@
-//! Records which parts of an object its users have written, who edited it last, and its [`journal`]. The module is internal.
+//! Records which parts of an object its users have written, who edited it last, and its [`journal`].
 //!
 //! managedFields cannot tell that, because a manager that creates or updates an object owns its defaults too. The record is a stored
 //! object of its own, so that clients see what kube-apiserver would show. It is named by the object's UID, is written and deleted in

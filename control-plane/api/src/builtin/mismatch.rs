@@ -11,7 +11,7 @@ pub(crate) struct TypeMismatch {
 }
 
 impl TypeMismatch {
-    pub fn new(message: String) -> Self {
+    pub(crate) fn new(message: String) -> Self {
         Self {
             path: String::new(),
             message,

@@ -21,7 +21,7 @@ pub(super) struct NamesInUse {
 
 impl NamesInUse {
     /// Adds the accepted names of a CRD.
-    pub fn add(&mut self, definition: &Value) {
+    pub(super) fn add(&mut self, definition: &Value) {
         let names = &definition["status"]["acceptedNames"];
         self.resources.extend(
             [text(names, "/plural"), text(names, "/singular")]

@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use evenkeel_shared::json::path::JsonPath;
+use kube_core::Version;
 use serde_json::Value;
 use tokio_util::sync::CancellationToken;
 
@@ -16,7 +17,6 @@ use crate::{
     kind::{Cell, Column, Conversion, Kind, KindScope, Subresource, SubresourceKind},
     object::meta,
     openapi::Packed,
-    request::version,
     schema::TypeRef,
     structural::read,
 };
@@ -205,8 +205,8 @@ fn deprecation(crd: &Value, version: &Value) -> Option<Arc<str>> {
         .iter()
         .filter(|other| other["served"] == true && other["deprecated"] != true)
         .map(|other| text(other, "/name"))
-        .filter(|other| version::priority(other) > version::priority(version_name))
-        .max_by_key(|other| version::priority(other));
+        .filter(|other| Version::parse(other).priority() > Version::parse(version_name).priority())
+        .max_by_key(|other| Version::parse(other).priority());
     let instead = replacement.map_or_else(String::new, |replacement| {
         format!("; use {group}/{replacement} {kind}")
     });

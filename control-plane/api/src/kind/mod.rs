@@ -22,7 +22,6 @@ use tokio_util::sync::CancellationToken;
 pub use virtual_kind::{ChangeTracker, VirtualResource};
 
 pub use self::registry::{Registry, Table};
-pub use crate::compat::kind::*;
 use crate::{packed::Packed, protobuf, schema::TypeRef, status::StatusError, user::UserInfo};
 
 /// Whether objects of a kind live in namespaces.
@@ -116,8 +115,7 @@ pub trait Strategy: Send + Sync {
         self.default(object);
     }
 
-    /// Corrects the result of a server-side apply of `configuration` to `old`, and its managed fields. It is internal.
-    #[doc(hidden)]
+    /// Corrects the result of a server-side apply of `configuration` to `old`, and its managed fields.
     fn finish_apply(&self, _object: &mut Value, _old: &Value, _configuration: &Value) {}
 
     /// Prepares a new object: sets the fields that the server owns, and clears those that the client may not set.
@@ -217,12 +215,10 @@ pub trait Strategy: Send + Sync {
     /// Makes kind-specific changes when the object gets its deletionTimestamp. For example, a namespace becomes Terminating.
     fn begin_delete(&self, _object: &mut Value) {}
 
-    /// Makes kind-specific changes when a deletion orphans the dependents, even if the object is terminating already. It is internal.
-    #[doc(hidden)]
+    /// Makes kind-specific changes when a deletion orphans the dependents, even if the object is terminating already.
     fn orphan(&self, _object: &mut Value) {}
 
-    /// Changes an object whose owner a client has asked to delete without its dependents. It is internal.
-    #[doc(hidden)]
+    /// Changes an object whose owner a client has asked to delete without its dependents.
     fn lose_owner(&self, _object: &mut Value) {}
 
     /// Returns the metadata fields that a status update cannot change. It may change the others.
@@ -250,7 +246,7 @@ pub trait Strategy: Send + Sync {
 }
 
 /// A strategy that overrides no hook.
-pub struct DefaultStrategy;
+pub(crate) struct DefaultStrategy;
 impl Strategy for DefaultStrategy {}
 
 /// The backend of a kind.
@@ -446,7 +442,7 @@ impl Kind {
     }
 
     /// Returns the kind of lists of this kind.
-    pub fn list_kind(&self) -> Cow<'static, str> {
+    pub(crate) fn list_kind(&self) -> Cow<'static, str> {
         match self.list_kind {
             Some(kind) => kind.into(),
             None => format!("{}List", self.kind).into(),
@@ -474,7 +470,7 @@ impl Kind {
     }
 
     /// Returns the merge schema, or an untyped one if the kind has none.
-    pub fn merge_schema(&self) -> TypeRef {
+    pub(crate) fn merge_schema(&self) -> TypeRef {
         self.schema.clone().unwrap_or_else(TypeRef::untyped)
     }
 

@@ -80,7 +80,11 @@ impl Registry {
     }
 
     /// Atomically replaces the CRD-defined kinds of a resource with `kinds`. Other kinds are not affected.
-    pub fn replace_custom(&self, resource: &Resource, kinds: impl IntoIterator<Item = Kind>) {
+    pub(crate) fn replace_custom(
+        &self,
+        resource: &Resource,
+        kinds: impl IntoIterator<Item = Kind>,
+    ) {
         let of_resource = |kind: &Kind| {
             kind.custom && kind.group == resource.group() && kind.plural == resource.plural()
         };

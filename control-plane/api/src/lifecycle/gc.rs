@@ -86,7 +86,7 @@ impl Controller for GarbageCollector {
 }
 
 impl GarbageCollector {
-    pub fn new(client: Client) -> Self {
+    pub(super) fn new(client: Client) -> Self {
         Self {
             client,
             graph: Mutex::default(),

@@ -28,7 +28,7 @@ pub(super) struct Graph {
 
 impl Graph {
     /// Starts informers for the kinds that have none yet.
-    pub fn watch_new_kinds(&mut self, server: &Server) {
+    pub(crate) fn watch_new_kinds(&mut self, server: &Server) {
         for kind in &server.registry().table().kinds {
             if matches!(kind.storage, Storage::Stored) && self.watched.insert(kind.resource()) {
                 let mut informer = Informer::new(server.store(), kind.resource());
@@ -42,7 +42,7 @@ impl Graph {
     }
 
     /// Applies one change, or waits for one. The informers are drained first, so that they keep up during a long backlog.
-    pub fn poll_change(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+    pub(crate) fn poll_change(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         while let Poll::Ready(Some(update)) = self.informers.poll_next_unpin(cx) {
             self.backlog.extend(Some(update).filter(is_relevant));
         }
@@ -55,7 +55,7 @@ impl Graph {
 
     /// Moves into the backlog every change that is visible to reads of the store. Polls each informer directly, because a change
     /// becomes readable before its watcher is woken. Returns the length of the backlog.
-    pub fn fetch_backlog(&mut self, server: &Server) -> usize {
+    pub(crate) fn fetch_backlog(&mut self, server: &Server) -> usize {
         self.watch_new_kinds(server);
         for informer in &mut self.informers {
             self.backlog
@@ -65,7 +65,7 @@ impl Graph {
     }
 
     /// Applies one change of the backlog. Returns `false` if the backlog is empty.
-    pub fn apply_next(&mut self) -> bool {
+    pub(crate) fn apply_next(&mut self) -> bool {
         match self.backlog.pop_front() {
             None => {
                 self.backlog.shrink_to(16);
@@ -93,12 +93,12 @@ impl Graph {
         true
     }
 
-    pub fn dependents_of(&self, owner_uid: &str) -> Vec<Key> {
+    pub(super) fn dependents_of(&self, owner_uid: &str) -> Vec<Key> {
         self.dependents.of(owner_uid)
     }
 
     /// Enqueues `owner` when `dependent` next changes.
-    pub fn wait_for(&mut self, dependent: &Key, owner: &Key) {
+    pub(super) fn wait_for(&mut self, dependent: &Key, owner: &Key) {
         let owners = self.blocked_owners.entry(dependent.clone()).or_default();
         owners.insert(owner.clone());
     }

@@ -7,15 +7,15 @@ use std::{borrow::Cow, cell::Cell, sync::Arc};
 
 use bytes::{BufMut, Bytes, BytesMut};
 use evenkeel_shared::json::parse::{EACH, Path, descend, parse, selects_current};
-use evenkeel_store::{Attributes, Body, Handle, Object, Resource};
+use evenkeel_store::{Attributes, Body, Handle, Object};
 use serde::Deserialize;
-use serde_json::{Map, Value, json, value::RawValue};
+use serde_json::{Map, Value, value::RawValue};
 
 use super::meta;
-use crate::kind::{Conversion, Kind, Registry};
+use crate::kind::{Conversion, Kind};
 
 /// Returns the prefix of every encoded object of a kind, such as `{"apiVersion":"v1","kind":"Secret",`.
-pub fn head(kind: &Kind) -> String {
+pub(crate) fn head(kind: &Kind) -> String {
     head_of(&kind.api_version(), kind.kind)
 }
 
@@ -132,7 +132,7 @@ fn write(json: &mut Vec<u8>, value: &impl serde::Serialize) {
 }
 
 /// Returns the labels and fields that selectors match against.
-pub fn attributes(object: &Value, kind: &Kind) -> Attributes {
+pub(crate) fn attributes(object: &Value, kind: &Kind) -> Attributes {
     let labels = meta::metadata(object)
         .and_then(|metadata| metadata.get("labels"))
         .and_then(Value::as_object)
@@ -176,29 +176,6 @@ pub(crate) fn field(object: &Value, path: &str) -> String {
     }
 }
 
-/// Returns the function with which the store computes the selector attributes of objects that it loads from disk.
-pub fn attributes_of(registry: Arc<Registry>) -> evenkeel_store::AttributeExtractor {
-    Arc::new(move |resource: &Resource, json: &[u8]| {
-        let table = registry.table();
-        let Some(kind) = table.find_resource(resource) else {
-            return Attributes::default();
-        };
-        let object = if kind.selectable_fields.is_empty() {
-            metadata::<Labelled>(json)
-                .map(|Labelled { labels }| json!({"metadata": {"labels": labels}}))
-        } else {
-            serde_json::from_slice(json).ok()
-        };
-        object.map_or_else(Attributes::default, |object| attributes(&object, kind))
-    })
-}
-
-#[derive(Deserialize)]
-struct Labelled {
-    #[serde(default)]
-    labels: Value,
-}
-
 /// Decodes the metadata of a stored object's JSON, and does not read what follows it.
 pub fn metadata<'a, T: Deserialize<'a>>(json: &'a [u8]) -> Option<T> {
     const FIELD: &[u8] = b"\"metadata\":";
@@ -207,8 +184,7 @@ pub fn metadata<'a, T: Deserialize<'a>>(json: &'a [u8]) -> Option<T> {
 }
 
 /// Returns a stored object's JSON without its managedFields, which are a third of the work of decoding it. An update without them keeps
-/// the stored ones. It is internal.
-#[doc(hidden)]
+/// the stored ones.
 pub fn without_managed_fields(json: &[u8]) -> Cow<'_, [u8]> {
     const KEY: &[u8] = b"\"managedFields\":";
     #[derive(Deserialize)]
@@ -229,7 +205,7 @@ pub fn without_managed_fields(json: &[u8]) -> Cow<'_, [u8]> {
 
 /// Decodes a stored object in the version of `kind`. The store holds only what this server encoded, so invalid JSON means
 /// corruption, and decodes as `null`.
-pub fn decode(object: &Object, kind: &Kind) -> Value {
+pub(crate) fn decode(object: &Object, kind: &Kind) -> Value {
     decode_sparse(object, kind, &[])
 }
 
@@ -256,7 +232,7 @@ fn conversion_on_read(kind: &Kind) -> Option<&dyn Conversion> {
 }
 
 /// Converts a stored object to the version of `kind`. Returns the same object if at most its `apiVersion` would differ.
-pub fn served(object: &Arc<Object>, kind: &Kind) -> Arc<Object> {
+pub(crate) fn served(object: &Arc<Object>, kind: &Kind) -> Arc<Object> {
     if conversion_on_read(kind).is_none() {
         return Arc::clone(object);
     }
@@ -278,7 +254,7 @@ pub(crate) fn serve_all(handles: &mut [Handle], kind: &Kind) {
 }
 
 /// Returns a stored object's bytes in the version of `kind`, without copying if that is the storage version.
-pub fn in_version(object: &Arc<Object>, kind: &Kind) -> Bytes {
+pub(crate) fn in_version(object: &Arc<Object>, kind: &Kind) -> Bytes {
     let (object, head) = (served(object, kind), head(kind));
     if object.json.starts_with(head.as_bytes()) {
         return object.json.clone();
@@ -291,7 +267,7 @@ pub fn in_version(object: &Arc<Object>, kind: &Kind) -> Bytes {
 }
 
 /// Returns a stored object's bytes after `apiVersion` and `kind`, starting at `"metadata":{`.
-pub fn tail(object: &Object) -> &[u8] {
+pub(crate) fn tail(object: &Object) -> &[u8] {
     const METADATA: &[u8] = b"\"metadata\":{";
     let offset = object
         .json

@@ -3,12 +3,12 @@
 use serde_json::{Map, Value};
 
 /// Returns an object's `metadata`, if it has any.
-pub fn metadata(object: &Value) -> Option<&Map<String, Value>> {
+pub(crate) fn metadata(object: &Value) -> Option<&Map<String, Value>> {
     object.get("metadata").and_then(Value::as_object)
 }
 
 /// Returns an object's `metadata`, after creating it if it is absent or not an object.
-pub fn metadata_mut(object: &mut Value) -> &mut Map<String, Value> {
+pub(crate) fn metadata_mut(object: &mut Value) -> &mut Map<String, Value> {
     if !object.is_object() {
         *object = Value::Object(Map::new());
     }
@@ -28,7 +28,7 @@ pub fn metadata_mut(object: &mut Value) -> &mut Map<String, Value> {
 }
 
 /// Returns a string field of `metadata`, or an empty string.
-pub fn text<'a>(object: &'a Value, field: &str) -> &'a str {
+pub(crate) fn text<'a>(object: &'a Value, field: &str) -> &'a str {
     metadata(object)
         .and_then(|metadata| metadata.get(field))
         .and_then(Value::as_str)
@@ -36,12 +36,12 @@ pub fn text<'a>(object: &'a Value, field: &str) -> &'a str {
 }
 
 /// Returns `metadata.name`, or an empty string.
-pub fn name(object: &Value) -> &str {
+pub(crate) fn name(object: &Value) -> &str {
     text(object, "name")
 }
 
 /// Returns `metadata.namespace`, or an empty string.
-pub fn namespace(object: &Value) -> &str {
+pub(crate) fn namespace(object: &Value) -> &str {
     text(object, "namespace")
 }
 
@@ -51,7 +51,7 @@ pub fn uid(object: &Value) -> &str {
 }
 
 /// Returns `metadata.resourceVersion`, or an empty string.
-pub fn resource_version(object: &Value) -> &str {
+pub(crate) fn resource_version(object: &Value) -> &str {
     text(object, "resourceVersion")
 }
 
@@ -61,7 +61,7 @@ pub fn is_terminating(object: &Value) -> bool {
 }
 
 /// Returns the finalizers in order.
-pub fn finalizers(object: &Value) -> Vec<&str> {
+pub(crate) fn finalizers(object: &Value) -> Vec<&str> {
     list(object, "finalizers")
         .iter()
         .filter_map(Value::as_str)
@@ -69,7 +69,7 @@ pub fn finalizers(object: &Value) -> Vec<&str> {
 }
 
 /// Returns a list field of `metadata`, or an empty list.
-pub fn list<'a>(object: &'a Value, field: &str) -> &'a [Value] {
+pub(crate) fn list<'a>(object: &'a Value, field: &str) -> &'a [Value] {
     metadata(object)
         .and_then(|metadata| metadata.get(field))
         .and_then(Value::as_array)
@@ -83,12 +83,12 @@ pub fn set(object: &mut Value, field: &str, value: impl Into<Value>) {
 }
 
 /// Removes a field of `metadata`.
-pub fn remove(object: &mut Value, field: &str) {
+pub(crate) fn remove(object: &mut Value, field: &str) {
     metadata_mut(object).remove(field);
 }
 
 /// Copies a `metadata` field from `from` to `into`, or removes it from `into` if `from` lacks it.
-pub fn copy(into: &mut Value, from: &Value, field: &str) {
+pub(crate) fn copy(into: &mut Value, from: &Value, field: &str) {
     match metadata(from).and_then(|metadata| metadata.get(field)) {
         Some(value) => set(into, field, value.clone()),
         None => remove(into, field),
@@ -96,7 +96,7 @@ pub fn copy(into: &mut Value, from: &Value, field: &str) {
 }
 
 /// Replaces the finalizers. An empty list removes the field.
-pub fn set_finalizers(object: &mut Value, finalizers: Vec<Value>) {
+pub(crate) fn set_finalizers(object: &mut Value, finalizers: Vec<Value>) {
     if finalizers.is_empty() {
         remove(object, "finalizers");
     } else {
@@ -106,7 +106,7 @@ pub fn set_finalizers(object: &mut Value, finalizers: Vec<Value>) {
 
 /// Drops `selfLink` and the empty `omitempty` fields of `metadata`, as kube-apiserver does. An empty managedFields list is
 /// kept, because it requests a reset of field ownership.
-pub fn drop_empty(object: &mut Value) {
+pub(crate) fn drop_empty(object: &mut Value) {
     const OMITTED: [&str; 11] = [
         "annotations",
         "finalizers",

@@ -7,11 +7,10 @@
 //! - [`validate`](mod@validate): the ObjectMeta validation that applies to every kind
 //! - [`typed`]: type checks of the metadata fields
 
+pub(crate) mod attributes;
 pub mod encode;
 pub mod limits;
 pub mod meta;
 pub mod names;
 pub mod typed;
 pub mod validate;
-
-pub use crate::compat::object::*;

@@ -6,10 +6,10 @@ use rand::RngExt;
 use crate::kind::NameRule;
 
 /// The length in bytes of the random suffix that is appended to a `generateName`.
-pub const SUFFIX: usize = 5;
+pub(crate) const SUFFIX: usize = 5;
 
 /// Validates a name and returns kube-apiserver's messages. With `prefix` it is a `generateName`, which may end in a dash.
-pub fn check(rule: NameRule, name: &str, prefix: bool) -> Vec<String> {
+pub(crate) fn check(rule: NameRule, name: &str, prefix: bool) -> Vec<String> {
     match rule {
         NameRule::DnsSubdomain => names::subdomain(&mask_trailing_dash(name, prefix)),
         NameRule::DnsLabel => names::dns_label(&mask_trailing_dash(name, prefix)),
@@ -34,7 +34,7 @@ pub(crate) fn generate(prefix: &str) -> String {
 }
 
 /// Returns a random suffix of five characters without vowels or look-alikes, as kube-apiserver does.
-pub fn suffix() -> String {
+pub(crate) fn suffix() -> String {
     const LETTERS: &[u8] = b"bcdfghjklmnpqrstvwxz2456789";
     let mut random = rand::rng();
     (0..SUFFIX)

@@ -3,7 +3,6 @@
 use serde_json::Value;
 
 use crate::json_type::expected;
-pub use crate::{compat::object_typed::*, json_type::type_name};
 
 #[derive(Clone, Copy)]
 enum MetadataType {
@@ -35,7 +34,7 @@ const FIELDS: [(&str, MetadataType); 15] = [
 
 /// Checks the types of the `metadata` fields, and drops unknown and null ones. Returns the paths of the unknown fields, or an
 /// error for the first field of the wrong type.
-pub fn check_metadata(object: &mut Value) -> Result<Vec<String>, String> {
+pub(crate) fn check_metadata(object: &mut Value) -> Result<Vec<String>, String> {
     let Some(metadata) = object.get_mut("metadata") else {
         return Ok(Vec::new());
     };

@@ -13,7 +13,7 @@ use crate::{kind::Kind, status::MAX_CAUSES_BYTES};
 const MAX_ANNOTATIONS: usize = 256 * 1024;
 
 /// Validates the `metadata` of an object that is created or updated.
-pub fn metadata(object: &Value, kind: &Kind) -> Vec<FieldError> {
+pub(crate) fn metadata(object: &Value, kind: &Kind) -> Vec<FieldError> {
     let mut errors = Vec::new();
     let generate = meta::text(object, "generateName");
     if !generate.is_empty() {
@@ -206,7 +206,7 @@ fn finalizers(object: &Value, kind: &Kind, errors: &mut Vec<FieldError>) {
 
 /// Validates the metadata of an update, including its immutable fields. kube-apiserver does this twice, and for some kinds
 /// validates the metadata once more, so the errors are repeated to give clients the same causes.
-pub fn metadata_update(new: &Value, old: &Value, kind: &Kind) -> Vec<FieldError> {
+pub(crate) fn metadata_update(new: &Value, old: &Value, kind: &Kind) -> Vec<FieldError> {
     const IMMUTABLE: &str = "field is immutable";
     let mut errors = Vec::new();
     validate_managers(new, &mut errors);
@@ -261,7 +261,7 @@ pub fn metadata_update(new: &Value, old: &Value, kind: &Kind) -> Vec<FieldError>
 }
 
 /// Removes owner references with a duplicate UID, and returns the warning for the client if there were any.
-pub fn dedup_owners(object: &mut Value) -> Option<String> {
+pub(crate) fn dedup_owners(object: &mut Value) -> Option<String> {
     let references = meta::list(object, "ownerReferences");
     let mut seen = std::collections::BTreeSet::new();
     let mut duplicates: Vec<&str> = Vec::new();

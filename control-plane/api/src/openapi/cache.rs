@@ -41,7 +41,7 @@ pub(crate) struct Document {
 }
 
 impl Cache {
-    pub fn new(definitions: Definitions) -> Self {
+    pub(crate) fn new(definitions: Definitions) -> Self {
         Self {
             v2_lock: BuildLock::default(),
             v3_lock: BuildLock::default(),
@@ -53,7 +53,7 @@ impl Cache {
     }
 
     /// Returns the `/openapi/v3` index, which lists the URL of each document.
-    pub fn index(&self, table: &Arc<Table>) -> Bytes {
+    pub(crate) fn index(&self, table: &Arc<Table>) -> Bytes {
         let mut index = self.index.lock();
         if let Some((known, body)) = index.as_ref()
             && Arc::ptr_eq(known, table)
@@ -74,7 +74,7 @@ impl Cache {
     }
 
     /// Returns the v3 document of a group version, or `None` if that is not served.
-    pub fn document(
+    pub(crate) fn document(
         &self,
         table: &Table,
         group: &str,
@@ -108,7 +108,12 @@ impl Cache {
     }
 
     /// Returns the v2 document.
-    pub fn v2_document(&self, table: &Arc<Table>, title: (&str, &str), protobuf: bool) -> Document {
+    pub(crate) fn v2_document(
+        &self,
+        table: &Arc<Table>,
+        title: (&str, &str),
+        protobuf: bool,
+    ) -> Document {
         let mut v2_document = self.v2_document.lock();
         let known = v2_document
             .as_ref()

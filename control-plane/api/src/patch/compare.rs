@@ -11,20 +11,20 @@ use crate::schema::{ListKind, ListType, MapType, ResolvedType, Ty};
 
 /// The fields in which two objects differ.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Comparison {
+pub(super) struct Comparison {
     pub added: FieldSet,
     pub modified: FieldSet,
     pub removed: FieldSet,
 }
 
 impl Comparison {
-    pub fn is_same(&self) -> bool {
+    pub(super) fn is_same(&self) -> bool {
         self.added.is_empty() && self.modified.is_empty() && self.removed.is_empty()
     }
 
     /// Returns the comparison without the given fields and their children.
     #[must_use]
-    pub fn without(self, fields: &FieldSet) -> Self {
+    pub(super) fn without(self, fields: &FieldSet) -> Self {
         Self {
             added: self.added.without(fields),
             modified: self.modified.without(fields),
@@ -92,7 +92,7 @@ impl Change {
 }
 
 /// Compares the old and the new version of an object.
-pub fn compare(ty: Ty<'_>, old: &Value, new: &Value) -> Comparison {
+pub(super) fn compare(ty: Ty<'_>, old: &Value, new: &Value) -> Comparison {
     compare_nodes(ty, Some(old), Some(new)).children
 }
 

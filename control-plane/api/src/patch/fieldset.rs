@@ -16,7 +16,7 @@ pub struct FieldSet(Vec<Node>);
 
 /// One path element of a field set, with its children.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Node {
+pub(crate) struct Node {
     pub(crate) element: PathElement,
     /// Whether the path to this node is itself in the set, as opposed to only paths below it.
     pub(crate) member: bool,
@@ -251,7 +251,7 @@ impl FieldSet {
     }
 
     /// Visits every path, the members of each level before their children.
-    pub fn for_each_path(&self, visit: &mut dyn FnMut(&[&PathElement])) {
+    pub(crate) fn for_each_path(&self, visit: &mut dyn FnMut(&[&PathElement])) {
         self.walk(&mut Vec::new(), visit);
     }
 

@@ -13,7 +13,7 @@ use super::PatchError;
 use crate::{json_type::expected, request::body};
 
 /// The maximum number of operations in a patch.
-pub const MAX_OPERATIONS: usize = 10_000;
+pub(crate) const MAX_OPERATIONS: usize = 10_000;
 /// The maximum number of bytes of JSON that a patch may copy, or move to a deeper level.
 const MAX_COPIED_BYTES: usize = 3 << 20;
 

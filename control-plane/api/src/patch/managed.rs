@@ -19,13 +19,13 @@ use super::{
 use crate::schema::TypeRef;
 
 /// The maximum number of Update entries of an object.
-pub const MAX_UPDATE_ENTRIES: usize = 10;
+pub(crate) const MAX_UPDATE_ENTRIES: usize = 10;
 /// The managedFields of a request are ignored if they have more entries, because later writes compare entries pairwise.
 const MAX_REQUEST_ENTRIES: usize = 1000;
 /// The manager of entries that were merged because there were too many.
-pub const OLD_UPDATES: &str = "ancient-changes";
+pub(crate) const OLD_UPDATES: &str = "ancient-changes";
 /// The manager that gets the existing fields of an untracked object at its first apply.
-pub const BEFORE_FIRST_APPLY: &str = "before-first-apply";
+pub(crate) const BEFORE_FIRST_APPLY: &str = "before-first-apply";
 
 /// The field manager of a write, with the write's endpoint and time.
 #[derive(Clone, Debug)]

@@ -3,7 +3,7 @@
 use serde_json::{Map, Value};
 
 use super::PatchError;
-use crate::{object::typed::type_name, request::body};
+use crate::{json_type::type_name, request::body};
 
 /// Parses a patch from a request body, which must be a JSON object.
 pub fn parse(text: &[u8]) -> Result<Value, PatchError> {

@@ -7,7 +7,7 @@ use serde_json::{Number, Value};
 
 /// One element of a field path.
 #[derive(Clone, Debug)]
-pub enum PathElement {
+pub(crate) enum PathElement {
     /// `f:name`: a field, or a key of a map.
     Field(Box<str>),
     /// `k:{"name":"a"}`: an element of a list, by its key fields, sorted by name.
@@ -29,7 +29,7 @@ impl PathElement {
     }
 
     /// Parses a key of a fieldsV1 object. Returns `None` if it is invalid.
-    pub fn parse(text: &str) -> Option<Self> {
+    pub(crate) fn parse(text: &str) -> Option<Self> {
         let (form, rest) = text.split_at_checked(2)?;
         match form {
             "f:" => Some(Self::Field(rest.into())),
@@ -51,7 +51,7 @@ impl PathElement {
     }
 
     /// Returns the element as a key of a fieldsV1 object.
-    pub fn to_key(&self) -> String {
+    pub(crate) fn to_key(&self) -> String {
         match self {
             Self::Field(name) => {
                 let mut text = String::with_capacity(name.len() + 2);

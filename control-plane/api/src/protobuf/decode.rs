@@ -14,7 +14,7 @@ const MAX_DEPTH: usize = 127;
 
 /// The reason why a message failed to decode.
 #[derive(Debug, thiserror::Error)]
-pub enum DecodeError {
+pub(super) enum DecodeError {
     #[error("{0}")]
     Wire(String),
     #[error("{field}: {why}")]

@@ -9,7 +9,6 @@ mod wire;
 use serde_json::{Map, Value};
 
 use self::wire::{FieldReader, WireError, WireValue};
-pub use crate::compat::protobuf::*;
 use crate::{
     builtin,
     messages::{MessageId, MessageTable},
@@ -30,7 +29,7 @@ pub struct Envelope<'a> {
 }
 
 /// Decodes the envelope of a protobuf body.
-pub fn open(bytes: &[u8]) -> Result<Envelope<'_>, String> {
+pub(crate) fn open(bytes: &[u8]) -> Result<Envelope<'_>, String> {
     let body = bytes.strip_prefix(MAGIC).ok_or_else(|| {
         "provided data does not appear to be a protobuf message, expected prefix [107 56 115 0]"
             .to_owned()

@@ -18,8 +18,8 @@ pub(super) enum WireValue<'a> {
 pub(super) enum WireError {
     #[error("malformed protobuf body: a message ends in the middle of a field")]
     Truncated,
-    #[error("malformed protobuf body: a varint has more than 64 bits")]
-    VarintOverflow,
+    #[error("malformed protobuf body: a varint is cut off, or has more than 64 bits")]
+    Varint,
     #[error("malformed protobuf body: a field has the unknown wire type {0}")]
     UnknownType(u64),
 }
@@ -30,12 +30,12 @@ pub(super) struct FieldReader<'a> {
 }
 
 impl<'a> FieldReader<'a> {
-    pub fn new(message: &'a [u8]) -> Self {
+    pub(super) fn new(message: &'a [u8]) -> Self {
         Self { rest: message }
     }
 
     /// Returns the next field's number and value, or `None` at the end.
-    pub fn next(&mut self) -> Result<Option<(u64, WireValue<'a>)>, WireError> {
+    pub(super) fn next(&mut self) -> Result<Option<(u64, WireValue<'a>)>, WireError> {
         if self.rest.is_empty() {
             return Ok(None);
         }
@@ -55,24 +55,15 @@ impl<'a> FieldReader<'a> {
     }
 
     /// Returns the next varint of a packed list, or `None` at the end.
-    pub fn next_packed(&mut self) -> Result<Option<u64>, WireError> {
+    pub(crate) fn next_packed(&mut self) -> Result<Option<u64>, WireError> {
         if self.rest.is_empty() {
             return Ok(None);
         }
         self.read_varint().map(Some)
     }
 
-    /// Reads a varint: seven bits per byte, least significant first.
     fn read_varint(&mut self) -> Result<u64, WireError> {
-        let mut number = 0;
-        for shift in (0..64).step_by(7) {
-            let byte = self.take(1)?[0];
-            number |= u64::from(byte & 0x7f) << shift;
-            if byte & 0x80 == 0 {
-                return Ok(number);
-            }
-        }
-        Err(WireError::VarintOverflow)
+        prost::encoding::decode_varint(&mut self.rest).map_err(|_| WireError::Varint)
     }
 
     fn take(&mut self, length: usize) -> Result<&'a [u8], WireError> {
@@ -114,12 +105,12 @@ mod tests {
                 &[0x12, 3, b'h', b'i'],
                 Err(WireError::Truncated),
             ),
-            ("half a number", &[0x08, 0x96], Err(WireError::Truncated)),
+            ("half a number", &[0x08, 0x96], Err(WireError::Varint)),
             ("a group", &[0x0b], Err(WireError::UnknownType(3))),
             (
                 "a long number",
                 &[0x08, 255, 255, 255, 255, 255, 255, 255, 255, 255, 255, 1],
-                Err(WireError::VarintOverflow),
+                Err(WireError::Varint),
             ),
         ];
         for (name, bytes, want) in table {

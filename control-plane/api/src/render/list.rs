@@ -18,7 +18,7 @@ pub(crate) struct ListEncoder {
 }
 
 impl ListEncoder {
-    pub fn new(page: Page, kind: &Kind) -> Self {
+    pub(crate) fn new(page: Page, kind: &Kind) -> Self {
         let (api_version, list_kind) = (kind.api_version(), kind.list_kind());
         let revision = page.revision;
         let (head, tail) = if kind.builtin {
@@ -59,12 +59,12 @@ impl ListEncoder {
     }
 
     /// Returns the number of bytes that remain.
-    pub fn remaining(&self) -> u64 {
+    pub(crate) fn remaining(&self) -> u64 {
         self.length
     }
 
     /// Returns the next chunk, or `None` at the end.
-    pub fn next_chunk(&mut self) -> Option<Bytes> {
+    pub(crate) fn next_chunk(&mut self) -> Option<Bytes> {
         let capacity =
             usize::try_from(self.length).map_or(CHUNK_SIZE, |length| length.min(CHUNK_SIZE));
         let mut chunk = BytesMut::with_capacity(capacity);
@@ -92,7 +92,7 @@ impl ListEncoder {
     }
 
     /// Returns all remaining bytes in one buffer.
-    pub fn concat(mut self) -> Vec<u8> {
+    pub(crate) fn concat(mut self) -> Vec<u8> {
         let mut all = Vec::new();
         while let Some(chunk) = self.next_chunk() {
             all.extend_from_slice(&chunk);

@@ -27,7 +27,7 @@ pub(crate) struct ObjectResponse {
 }
 
 impl ObjectResponse {
-    pub fn stored(object: Arc<Object>) -> Self {
+    pub(crate) fn stored(object: Arc<Object>) -> Self {
         Self {
             code: StatusCode::OK,
             payload: Payload::Stored(object),
@@ -35,7 +35,7 @@ impl ObjectResponse {
         }
     }
 
-    pub fn value(value: Value) -> Self {
+    pub(crate) fn value(value: Value) -> Self {
         Self {
             code: StatusCode::OK,
             payload: Payload::Value(value),
@@ -44,7 +44,7 @@ impl ObjectResponse {
     }
 
     /// Returns the object as a value, in the version of `kind`.
-    pub fn into_value(self, kind: &Kind) -> Value {
+    pub(crate) fn into_value(self, kind: &Kind) -> Value {
         match self.payload {
             Payload::Stored(object) => crate::object::encode::decode(&object, kind),
             Payload::Value(value) => value,

@@ -23,7 +23,7 @@ pub(crate) enum IncludeObject {
 
 impl IncludeObject {
     /// Parses the `includeObject` parameter. Returns `None` for an unknown value.
-    pub fn parse(text: &str) -> Option<Self> {
+    pub(crate) fn parse(text: &str) -> Option<Self> {
         match text {
             "None" => Some(Self::None),
             "Object" => Some(Self::Object),

@@ -3,7 +3,6 @@
 use http::StatusCode;
 use serde_json::json;
 
-pub use crate::compat::request_accept::*;
 use crate::status::StatusError;
 
 /// The serialization format of a response.
@@ -148,7 +147,7 @@ fn no_representation_error() -> StatusError {
 }
 
 /// Checks that the header names a supported media type or `*/*`. kube-apiserver checks this first on its built-in paths.
-pub fn check_media_type(header: &str) -> Result<(), StatusError> {
+pub(crate) fn check_media_type(header: &str) -> Result<(), StatusError> {
     let is_known = |clause: &str| {
         let type_ = clause.split(';').next().unwrap_or_default().trim();
         type_ == "*/*" || MEDIA_TYPES.split(", ").any(|known| known == type_)
@@ -160,7 +159,7 @@ pub fn check_media_type(header: &str) -> Result<(), StatusError> {
 }
 
 /// Returns the 406 error that lists the accepted media types, as kube-apiserver sends it for custom resources.
-pub fn not_acceptable_error() -> StatusError {
+pub(crate) fn not_acceptable_error() -> StatusError {
     StatusError::new(
         StatusCode::NOT_ACCEPTABLE,
         "NotAcceptable",
@@ -170,7 +169,7 @@ pub fn not_acceptable_error() -> StatusError {
 
 impl DiscoveryFormat {
     /// Parses an Accept header. An empty one accepts anything. Aggregated discovery requires `is_root` (`/api` or `/apis`).
-    pub fn parse(header: &str, is_root: bool) -> Result<Self, StatusError> {
+    pub(crate) fn parse(header: &str, is_root: bool) -> Result<Self, StatusError> {
         if header.trim().is_empty() {
             return Ok(Self::Plain);
         }

@@ -1,14 +1,11 @@
 //! Decodes objects from JSON, YAML and protobuf request bodies, with the error messages of kube-apiserver.
 
-use std::fmt::Write as _;
-
 use bytes::Bytes;
 use evenkeel_shared::json::parse::{Parsed, Untrusted, parse, parse_merging_duplicates};
 use http::StatusCode;
 use serde_json::{Value, json};
 
 use super::{duplicate_fields, quote::quote};
-pub use crate::compat::request_body::*;
 use crate::{json_type::expected, kind::Kind, protobuf, protobuf::Decoder, status::StatusError};
 
 /// The media type of a body.
@@ -34,7 +31,7 @@ pub enum MediaType {
 
 impl MediaType {
     /// Parses a Content-Type header. A missing header means JSON.
-    pub fn parse(header: Option<&str>) -> Self {
+    pub(crate) fn parse(header: Option<&str>) -> Self {
         let type_ = header.and_then(|header| header.split(';').next());
         let type_ = type_.map(|type_| type_.trim().to_ascii_lowercase());
         match type_.as_deref() {
@@ -51,7 +48,7 @@ impl MediaType {
 }
 
 /// Returns the 415 error for a body whose media type is not supported.
-pub fn unsupported_media() -> StatusError {
+pub(crate) fn unsupported_media() -> StatusError {
     StatusError::new(
         StatusCode::UNSUPPORTED_MEDIA_TYPE,
         "UnsupportedMediaType",
@@ -170,7 +167,7 @@ impl From<Value> for DecodedBody {
 
 impl DecodedBody {
     /// Returns the strict decoding errors: duplicate fields, and the `unknown` field paths.
-    pub fn complaints(&mut self, unknown: Vec<String>) -> Vec<String> {
+    pub(crate) fn complaints(&mut self, unknown: Vec<String>) -> Vec<String> {
         let mut complaints = std::mem::take(&mut self.repeated);
         if unknown.is_empty() {
             return complaints;
@@ -184,17 +181,17 @@ impl DecodedBody {
 }
 
 /// Returns the message for a body whose apiVersion and kind cannot be decoded.
-pub fn version_kind_message(why: &str) -> String {
+pub(crate) fn version_kind_message(why: &str) -> String {
     format!("couldn't get version/kind; json parse error: {why}")
 }
 
 /// Returns the message for a body that is not an object.
-pub fn not_an_object_message(found: &Value) -> String {
+pub(crate) fn not_an_object_message(found: &Value) -> String {
     version_kind_message(&expected("an object", found))
 }
 
 /// Returns the message for an unknown field.
-pub fn unknown_field(path: &str) -> String {
+pub(crate) fn unknown_field(path: &str) -> String {
     format!("unknown field \"{path}\"")
 }
 
@@ -431,12 +428,12 @@ const UNSERVED_VERSIONS: [(&str, &str); 24] = [
 ];
 
 /// Returns the message for a kind that does not exist.
-pub fn not_registered(kind: &str, version: &str) -> String {
+pub(crate) fn not_registered(kind: &str, version: &str) -> String {
     format!("no kind \"{kind}\" is registered for version \"{version}\" in scheme \"evenkeel\"")
 }
 
 /// Returns the warnings for an object in a version without a schema: every field but type and object metadata is unknown.
-pub fn unknown_field_warnings(object: &Value) -> Vec<String> {
+pub(crate) fn unknown_field_warnings(object: &Value) -> Vec<String> {
     let fields = object.as_object().into_iter().flatten();
     fields
         .filter(|(name, _)| !matches!(name.as_str(), "apiVersion" | "kind" | "metadata"))
@@ -445,7 +442,7 @@ pub fn unknown_field_warnings(object: &Value) -> Vec<String> {
 }
 
 /// Returns the error for a body whose kind does not match its URL.
-pub fn wrong_kind(value: &Value, found: &str, kind: &Kind) -> StatusError {
+pub(crate) fn wrong_kind(value: &Value, found: &str, kind: &Kind) -> StatusError {
     if kind.builtin {
         return builtin_mismatch_error("", found, kind);
     }
@@ -493,10 +490,7 @@ fn summary(text: &[u8]) -> String {
     let shown = match head.first() {
         None => return "<empty>".to_owned(),
         Some(b'{') => String::from_utf8_lossy(head).into_owned(),
-        Some(_) => head.iter().fold(String::new(), |mut text, byte| {
-            let _ = write!(text, "{byte:02x}");
-            text
-        }),
+        Some(_) => hex::encode(head),
     };
     if text.len() > LENGTH {
         format!("{shown} ...")

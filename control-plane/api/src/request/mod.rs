@@ -13,8 +13,5 @@ pub mod body;
 pub(crate) mod duplicate_fields;
 pub mod path;
 pub mod query;
-pub mod quote;
+pub(crate) mod quote;
 pub mod token;
-pub mod version;
-
-pub use crate::compat::request::*;

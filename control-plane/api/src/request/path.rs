@@ -112,7 +112,7 @@ fn resource(group: String, version: String, rest: Vec<String>) -> ResourcePath {
 }
 
 /// Returns the RBAC verb of a resource request, or `None` for a method that no resource supports.
-pub fn verb(method: &Method, path: &ResourcePath, watch: bool) -> Option<&'static str> {
+pub(crate) fn verb(method: &Method, path: &ResourcePath, watch: bool) -> Option<&'static str> {
     match (method.as_str(), path.name.is_some()) {
         ("GET" | "HEAD", true) if path.watch => Some("watch"),
         ("GET" | "HEAD", true) => Some("get"),
@@ -128,7 +128,7 @@ pub fn verb(method: &Method, path: &ResourcePath, watch: bool) -> Option<&'stati
 }
 
 /// Decodes percent-escapes. Returns `None` if one is malformed or the result is not UTF-8.
-pub fn decode(text: &str) -> Option<String> {
+pub(crate) fn decode(text: &str) -> Option<String> {
     if !text.contains('%') {
         return Some(text.to_owned());
     }

@@ -4,7 +4,6 @@ use evenkeel_shared::field::{FieldError, FieldErrorKind};
 use serde_json::json;
 
 use super::quote::quote;
-pub use crate::compat::request_query::*;
 use crate::status::StatusError;
 
 /// The query parameters of a request, in order. A name may occur more than once.
@@ -84,7 +83,7 @@ impl Query {
 
 impl Query {
     /// Checks that a parameter is absent, empty or a Go duration (`1m30s`).
-    pub fn duration(&self, name: &str) -> Result<(), String> {
+    pub(crate) fn duration(&self, name: &str) -> Result<(), String> {
         let text = self.get(name).unwrap_or_default();
         let mut rest = text.trim_start_matches(['+', '-']);
         if rest.is_empty() && text.is_empty() || rest == "0" {
@@ -356,7 +355,7 @@ fn check_manager(manager: &str, errors: &mut Vec<FieldError>) {
 }
 
 /// Returns whether the `dryRun` values request a dry run. Adds an error for values other than `All`.
-pub fn dry_run(values: &[&str], errors: &mut Vec<FieldError>) -> bool {
+pub(crate) fn dry_run(values: &[&str], errors: &mut Vec<FieldError>) -> bool {
     if values.iter().any(|value| *value != "All") {
         errors.push(FieldError::not_supported(
             "dryRun",

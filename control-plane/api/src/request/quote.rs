@@ -1,7 +1,7 @@
 //! Quoting of user text in error messages.
 
 /// Quotes and escapes a text as Go's `%q` does.
-pub fn quote(text: &str) -> String {
+pub(crate) fn quote(text: &str) -> String {
     use std::fmt::Write as _;
     let mut quoted = String::with_capacity(text.len() + 2);
     quoted.push('"');

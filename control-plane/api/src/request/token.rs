@@ -3,7 +3,6 @@
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use serde::{Deserialize, Serialize};
 
-pub use crate::compat::request_token::*;
 use crate::status::StatusError;
 
 const VERSION: &str = "meta.k8s.io/v1";
@@ -29,7 +28,7 @@ struct TokenJson {
 
 impl ContinueToken {
     /// Returns a token that continues after `path` in the snapshot at `revision`.
-    pub fn at(revision: u64, path: &str) -> Self {
+    pub(crate) fn at(revision: u64, path: &str) -> Self {
         Self {
             revision: Some(revision),
             path: path.to_owned(),
@@ -37,7 +36,7 @@ impl ContinueToken {
     }
 
     /// Returns a token that continues after `path` in the latest state, so the list may be inconsistent.
-    pub fn anew(path: &str) -> Self {
+    pub(crate) fn anew(path: &str) -> Self {
         Self {
             revision: None,
             path: path.to_owned(),

@@ -30,7 +30,6 @@ pub enum SchemaError {
 #[derive(Clone)]
 pub struct Schemas {
     arena: Arc<Arena>,
-    definitions: BTreeMap<String, TypeId>,
     roots: BTreeMap<String, TypeId>,
 }
 
@@ -65,14 +64,9 @@ impl Schemas {
             .collect();
         Ok(Self {
             arena: Arc::new(builder.arena),
-            definitions: ids,
+
             roots,
         })
-    }
-
-    /// Returns a schema by its definition name, such as `io.k8s.api.apps.v1.Deployment`.
-    pub fn definition(&self, name: &str) -> Option<TypeRef> {
-        self.definitions.get(name).map(|id| self.reference(*id))
     }
 
     /// Returns a schema by API version and kind, such as `apps/v1` and `Deployment`.

@@ -240,7 +240,7 @@ impl TypeRef {
     }
 
     /// Returns whether this is the schema of a built-in Kubernetes kind.
-    pub fn is_builtin(&self) -> bool {
+    pub(crate) fn is_builtin(&self) -> bool {
         self.arena.builtin
     }
 

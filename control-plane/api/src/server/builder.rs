@@ -143,8 +143,7 @@ impl ServerBuilder {
         self
     }
 
-    /// Selects the kinds whose [authorship](crate::authorship) is recorded. It is internal.
-    #[doc(hidden)]
+    /// Selects the kinds whose [authorship](crate::authorship) is recorded.
     #[must_use]
     pub fn record_authorship(mut self, selects: fn(&crate::kind::Kind) -> bool) -> Self {
         self.server.records_authorship = selects;
@@ -207,8 +206,7 @@ impl ServerBuilder {
         self
     }
 
-    /// Lowers the size limit of a request body for all non-resource endpoints. It is internal.
-    #[doc(hidden)]
+    /// Lowers the size limit of a request body for all non-resource endpoints.
     #[must_use]
     pub fn max_route_body(mut self, bytes: usize) -> Self {
         self.server.max_route_body = bytes;

@@ -79,7 +79,7 @@ impl Server {
 }
 
 impl CpuBudget {
-    pub fn new(cores: f64) -> Self {
+    pub(super) fn new(cores: f64) -> Self {
         Self {
             cores,
             slots: Semaphore::new(available_parallelism().map_or(1, NonZeroUsize::get)),
@@ -88,13 +88,17 @@ impl CpuBudget {
     }
 
     /// Returns whether a recent request of the user took much CPU time.
-    pub fn was_costly(&self, user: &UserInfo) -> bool {
+    pub(crate) fn was_costly(&self, user: &UserInfo) -> bool {
         let is_recent = |account: &Arc<Account>| account.state.lock().costly_until > Instant::now();
         self.accounts.lock().get(&user.name).is_some_and(is_recent)
     }
 
     /// Runs a request that is expected to be cheap. If it is not, its user is charged and its next requests count as costly.
-    pub async fn run_cheap<F: Future>(&self, user: &UserInfo, mut work: Pin<&mut F>) -> F::Output {
+    pub(crate) async fn run_cheap<F: Future>(
+        &self,
+        user: &UserInfo,
+        mut work: Pin<&mut F>,
+    ) -> F::Output {
         poll_fn(|context| {
             let started = thread_time();
             let polled = work.as_mut().poll(context);
@@ -111,7 +115,7 @@ impl CpuBudget {
     ///
     /// # Errors
     /// Fails with 429 if the user's budget is used up.
-    pub async fn run_costly<F: Future>(
+    pub(crate) async fn run_costly<F: Future>(
         &self,
         user: &UserInfo,
         mut work: Pin<&mut F>,

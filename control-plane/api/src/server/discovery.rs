@@ -1,6 +1,6 @@
 //! API discovery: the documents at and below `/api` and `/apis` that list groups, versions and resources.
 
-use std::{fmt::Write as _, sync::Arc};
+use std::sync::Arc;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use bytes::Bytes;
@@ -10,7 +10,7 @@ use sha2::{Digest as _, Sha256};
 
 use crate::{
     kind::{Kind, KindScope, Registry, Storage, Subresource, SubresourceKind, Table},
-    request::{accept::DiscoveryFormat, path::Route, version::priority},
+    request::{accept::DiscoveryFormat, path::Route},
 };
 
 /// A discovery document.
@@ -40,7 +40,7 @@ const MAX_CACHED_DOCUMENTS: usize = 512;
 impl Cache {
     /// Returns the document of a route, or `None` if the group or version does not exist. `host` is the address at which the
     /// client reached the server.
-    pub fn document(
+    pub(crate) fn document(
         &self,
         table: &Arc<Table>,
         route: &Route,
@@ -126,12 +126,7 @@ fn effective_format(route: &Route, form: DiscoveryFormat) -> DiscoveryFormat {
 
 fn encode(value: &Value, form: DiscoveryFormat) -> Document {
     let body = serde_json::to_vec(value).unwrap_or_default();
-    let hash = Sha256::digest(&body)
-        .iter()
-        .fold(String::new(), |mut text, byte| {
-            let _ = write!(text, "{byte:02X}");
-            text
-        });
+    let hash = hex::encode_upper(Sha256::digest(&body));
     Document {
         body: body.into(),
         content_type: match form {
@@ -202,7 +197,9 @@ fn versions<'a>(table: &'a Table, group: &str) -> Vec<(&'a str, Vec<&'a Kind>)> 
             None => versions.push((kind.version, vec![kind])),
         }
     }
-    versions.sort_by_key(|(version, _)| std::cmp::Reverse(priority(version)));
+    versions.sort_by_key(|(version, _)| {
+        std::cmp::Reverse(kube_core::Version::parse(version).priority())
+    });
     for (_, kinds) in &mut versions {
         if kinds.iter().all(|kind| kind.builtin) {
             kinds.sort_by_key(|kind| kind.plural);

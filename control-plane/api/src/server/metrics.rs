@@ -59,7 +59,7 @@ pub(crate) struct Metrics {
 }
 
 impl Metrics {
-    pub fn register(registry: &mut Registry) -> Self {
+    pub(crate) fn register(registry: &mut Registry) -> Self {
         let metrics = Self {
             requests: Family::default(),
             request_duration: Family::new_with_constructor(|| Histogram::new(BUCKETS)),

@@ -55,7 +55,6 @@ use tokio::sync::Semaphore;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 pub use self::{builder::ServerBuilder, limits::Limits, version::VersionInfo};
-pub use crate::compat::server::*;
 use crate::{
     audit::Audit,
     auth::{Admission, Authenticator, Authorizer, Observer, UserInfo},

@@ -32,7 +32,7 @@ struct CachedIdentity {
 const CACHE_TTL: Duration = Duration::from_mins(1);
 
 impl Peer {
-    pub fn new(certificate: Option<Vec<u8>>, address: IpAddr) -> Self {
+    pub(crate) fn new(certificate: Option<Vec<u8>>, address: IpAddr) -> Self {
         Self {
             certificate,
             address: Some(address),
@@ -42,7 +42,7 @@ impl Peer {
     }
 
     /// Returns the peer of an in-process client.
-    pub fn in_process(user: Arc<UserInfo>) -> Self {
+    pub(crate) fn in_process(user: Arc<UserInfo>) -> Self {
         Self {
             in_process: Some(user),
             ..Self::default()
@@ -50,7 +50,7 @@ impl Peer {
     }
 
     /// Returns the cached user, unless the entry has expired or belongs to another generation of the authenticators.
-    pub fn cached_user(&self, generation: u64) -> Option<Arc<UserInfo>> {
+    pub(crate) fn cached_user(&self, generation: u64) -> Option<Arc<UserInfo>> {
         if self.in_process.is_some() {
             return self.in_process.clone();
         }
@@ -64,7 +64,7 @@ impl Peer {
     }
 
     /// Caches the user and returns it. `generation` must have been read before authenticating.
-    pub fn cache_user(&self, user: UserInfo, generation: u64) -> Arc<UserInfo> {
+    pub(crate) fn cache_user(&self, user: UserInfo, generation: u64) -> Arc<UserInfo> {
         let mut cached = self.user.lock();
         // The connection's watches hold the former value, so an equal one would be a second copy for each agent.
         let former = cached.take().filter(|former| *former.user == user);

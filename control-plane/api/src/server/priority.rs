@@ -75,7 +75,7 @@ struct LevelState {
 }
 
 impl PriorityLevels {
-    pub fn new(limits: &Limits) -> Self {
+    pub(super) fn new(limits: &Limits) -> Self {
         let processors = available_parallelism().map_or(1, NonZeroUsize::get);
         Self {
             levels: PriorityLevel::ALL.map(|level| LevelState {
@@ -94,7 +94,7 @@ impl PriorityLevels {
     ///
     /// # Errors
     /// Fails with 429 if the queue is full or the wait times out.
-    pub async fn acquire_seat<'a>(
+    pub(crate) async fn acquire_seat<'a>(
         &'a self,
         level: PriorityLevel,
         metrics: &'a Metrics,
@@ -133,7 +133,7 @@ impl PriorityLevels {
 
     /// Runs `work`, holding a CPU slot of the priority level for its first poll. That poll does nearly all of a request's
     /// computation.
-    pub async fn run_with_cpu_slot<F: Future>(
+    pub(crate) async fn run_with_cpu_slot<F: Future>(
         &self,
         level: PriorityLevel,
         mut work: Pin<&mut F>,

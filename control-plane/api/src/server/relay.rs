@@ -62,14 +62,12 @@ pub trait Relay: Send + Sync {
     /// Returns a path below which the whole API is served again.
     fn alias(&self) -> &str;
 
-    /// Returns further kinds that discovery lists below the alias, each in a group of its own. It is internal.
-    #[doc(hidden)]
+    /// Returns further kinds that discovery lists below the alias, each in a group of its own.
     fn read_only_kinds(&self) -> Vec<crate::kind::Kind> {
         Vec::new()
     }
 
-    /// Returns the error for an authorized request outside its alias that the store must not answer. It is internal.
-    #[doc(hidden)]
+    /// Returns the error for an authorized request outside its alias that the store must not answer.
     fn rejects(&self, _attributes: &Attributes, _headers: &HeaderMap) -> Option<StatusError> {
         None
     }
@@ -290,7 +288,7 @@ pub(super) struct Relayed {
 }
 
 impl Relayed {
-    pub fn new(server: &Server, body: RelayBody, is_long_running: bool) -> Self {
+    pub(super) fn new(server: &Server, body: RelayBody, is_long_running: bool) -> Self {
         Self {
             body,
             drain: Box::pin(server.drain_token().cancelled_owned()),
@@ -301,7 +299,7 @@ impl Relayed {
     }
 
     /// Returns whether the body must end now, and otherwise arranges for the task to be woken for the next check.
-    pub fn is_cut_off(&mut self, server: &Server, context: &mut Context<'_>) -> bool {
+    pub(super) fn is_cut_off(&mut self, server: &Server, context: &mut Context<'_>) -> bool {
         (self.is_long_running && self.drain.as_mut().poll(context).is_ready())
             || self
                 .access
@@ -309,7 +307,7 @@ impl Relayed {
                 .is_some_and(|access| !access.allows_chunk(server, context))
     }
 
-    pub fn poll_chunk(
+    pub(crate) fn poll_chunk(
         &mut self,
         server: &Server,
         context: &mut Context<'_>,

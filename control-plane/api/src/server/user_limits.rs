@@ -57,7 +57,7 @@ struct Usage {
 }
 
 impl UserLimiter {
-    pub fn new(limits: &Limits) -> Self {
+    pub(super) fn new(limits: &Limits) -> Self {
         let positive = |count: usize| u32::try_from(count).ok().filter(|count| *count > 0);
         Self {
             hasher: RandomState::new(),
@@ -76,7 +76,7 @@ impl UserLimiter {
     ///
     /// # Errors
     /// Fails with 429 and a Retry-After if the user has exceeded a limit.
-    pub fn try_acquire<'a>(
+    pub(super) fn try_acquire<'a>(
         &'a self,
         user: &UserInfo,
         address: Option<IpAddr>,

@@ -38,7 +38,7 @@ pub(super) struct WatchAccess {
 }
 
 impl WatchAccess {
-    pub fn idle_timer() -> Pin<Box<Sleep>> {
+    pub(crate) fn idle_timer() -> Pin<Box<Sleep>> {
         Box::pin(tokio::time::sleep(IDLE_CHECK_INTERVAL))
     }
 
@@ -73,20 +73,24 @@ impl WatchAccess {
     }
 
     /// Returns whether a relayed stream may go on. A revocation ends it before its next chunk, and any other change at the next check.
-    pub fn allows_chunk(&mut self, server: &Server, context: &mut Context<'_>) -> bool {
+    pub(crate) fn allows_chunk(&mut self, server: &Server, context: &mut Context<'_>) -> bool {
         let is_current = (self.verified)
             .is_some_and(|(_, known)| known == chain::edition(&server.authenticators));
         (is_current || self.is_valid(server)) && self.is_valid_while_idle(server, context)
     }
 
     /// Returns whether the watch may send an event. It ends instead if a Warning has arisen since its headers were sent.
-    pub fn allows_event(&mut self, server: &Server) -> bool {
+    pub(crate) fn allows_event(&mut self, server: &Server) -> bool {
         self.is_valid(server)
             && (self.was_warned || read_warning::find(server, &self.attributes).is_none())
     }
 
     /// Returns whether a watch without events may go on, and arranges for its task to be woken for the next check.
-    pub fn is_valid_while_idle(&mut self, server: &Server, context: &mut Context<'_>) -> bool {
+    pub(crate) fn is_valid_while_idle(
+        &mut self,
+        server: &Server,
+        context: &mut Context<'_>,
+    ) -> bool {
         while let Some(timer) = &mut self.idle_check
             && timer.as_mut().poll(context).is_ready()
         {

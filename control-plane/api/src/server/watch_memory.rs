@@ -85,7 +85,7 @@ impl WatchMemory {
     }
 
     /// Returns the chunks of a watch in small pieces.
-    pub fn bound(
+    pub(super) fn bound(
         self: &Arc<Self>,
         mut events: BoxStream<'static, Bytes>,
     ) -> impl Stream<Item = Bytes> + Send + use<> {

@@ -41,7 +41,7 @@ pub(crate) enum JsonType {
 }
 
 impl JsonType {
-    pub fn parse(text: &str) -> Option<Self> {
+    pub(crate) fn parse(text: &str) -> Option<Self> {
         Some(match text {
             "object" => Self::Object,
             "array" => Self::Array,
@@ -53,7 +53,7 @@ impl JsonType {
         })
     }
 
-    pub fn as_str(self) -> &'static str {
+    pub(crate) fn as_str(self) -> &'static str {
         match self {
             Self::Object => "object",
             Self::Array => "array",
@@ -154,7 +154,7 @@ pub(crate) struct Bound {
 
 impl Props {
     /// Returns the schema of a field from `properties`, or else from `additionalProperties`.
-    pub fn field(&self, name: &str) -> Option<&Self> {
+    pub(crate) fn field(&self, name: &str) -> Option<&Self> {
         self.properties.get(name).or(match &self.additional {
             Additional::Schema(schema) => Some(schema),
             _ => None,
@@ -162,7 +162,7 @@ impl Props {
     }
 
     /// Returns the direct subschemas.
-    pub fn children(&self) -> impl Iterator<Item = &Self> {
+    pub(crate) fn children(&self) -> impl Iterator<Item = &Self> {
         let additional = match &self.additional {
             Additional::Schema(schema) => Some(&**schema),
             _ => None,
@@ -172,7 +172,7 @@ impl Props {
     }
 
     /// Returns whether null is a valid value here, and does not count as absent.
-    pub fn is_nullable(&self) -> bool {
+    pub(crate) fn is_nullable(&self) -> bool {
         self.nullable
     }
 }

@@ -217,7 +217,7 @@ impl Authorizer for AllowAll {
 /// Returns a server builder over an empty in-memory store.
 pub fn builder() -> ServerBuilder {
     let registry = Arc::new(Registry::new(kinds()));
-    let store = Store::in_memory(StoreOptions::new(attributes_of(Arc::clone(&registry))));
+    let store = Store::in_memory(StoreOptions::new(attributes_of(&kinds())));
     let namespaces = registry.table().kinds[0].resource();
     Server::builder(store, registry).namespaces(namespaces)
 }

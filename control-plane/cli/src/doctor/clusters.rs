@@ -114,7 +114,7 @@ fn problems(cluster: &Value, lease: &Value, server: &Server, now: Timestamp) -> 
     match annotation(cluster, AGENT_VERSION_ANNOTATION) {
         _ if server.version.is_empty() => {}
         "" => warn(format!(
-            "the agent reports no version, so it is 0.1.0 or Karmada's: upgrade it to {}",
+            "the agent reports no version, so it is Karmada's or far behind: upgrade it to {}",
             server.version
         )),
         version if numbers(version) > numbers(&server.version) => warn(format!(

@@ -58,7 +58,7 @@ fn roughly(duration: SignedDuration) -> String {
 }
 
 /// Returns the summary, which is an error if a check has failed.
-pub async fn run(flags: &DoctorFlags) -> Result<String, Box<dyn Error>> {
+pub(crate) async fn run(flags: &DoctorFlags) -> Result<String, Box<dyn Error>> {
     let (client, mut report) = (flags.data.open().await?, Report::default());
     let server = control_plane::check(&client, &mut report).await?;
     if let Err(error) = clusters::check(&client, &server, &flags.clusters, &mut report).await {

@@ -71,21 +71,15 @@ struct Report {
 
 impl Report {
     fn render(&self, dry_run: bool) -> String {
-        let width = self
-            .counts
-            .keys()
-            .map(String::len)
-            .max()
-            .unwrap_or_default()
-            .max(4);
-        let mut text = format!(
-            "{:width$}  {:>9}  EXISTING\n",
+        let titles = [
             "KIND",
-            if dry_run { "TO CREATE" } else { "CREATED" }
-        );
-        for (kind, (created, existing)) in &self.counts {
-            let _ = writeln!(text, "{kind:width$}  {created:>9}  {existing:>8}");
-        }
+            if dry_run { "TO CREATE" } else { "CREATED" },
+            "EXISTING",
+        ];
+        let rows = self.counts.iter().map(|(kind, (created, existing))| {
+            [kind.clone(), created.to_string(), existing.to_string()]
+        });
+        let mut text = crate::terminal::table(titles, rows).join("\n") + "\n";
         for (title, lines) in [
             ("Notes", &self.notes),
             ("Cannot be imported", &self.left_behind),
@@ -100,7 +94,9 @@ impl Report {
 }
 
 /// Runs the import, and returns the text for standard output.
-pub async fn run(ImportCommand::Karmada(flags): &ImportCommand) -> Result<String, ImportError> {
+pub(crate) async fn run(
+    ImportCommand::Karmada(flags): &ImportCommand,
+) -> Result<String, ImportError> {
     let source = Server::connect("--kubeconfig", &flags.kubeconfig, flags.context.clone()).await?;
     let target = Server::connect(
         "--data-dir",

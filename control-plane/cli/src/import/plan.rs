@@ -18,7 +18,7 @@ use super::server::Resource;
 /// The order of creation. A binding precedes its template, so that no policy places the template anew, and whatever shapes a
 /// manifest precedes both. A quota comes after them, because it would hold back workloads that run already, and an autoscaler after its quota.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Stage {
+pub(super) enum Stage {
     Namespaces,
     Clusters,
     Rules,
@@ -31,10 +31,10 @@ pub enum Stage {
 }
 
 /// The group, kind, namespace and name of an object.
-pub type Identity = [String; 4];
+pub(super) type Identity = [String; 4];
 
 /// An object to create.
-pub struct Item {
+pub(super) struct Item {
     pub stage: Stage,
     pub resource: Resource,
     pub object: Value,
@@ -51,7 +51,7 @@ impl fmt::Display for Item {
 }
 
 #[derive(Default)]
-pub struct Plan {
+pub(super) struct Plan {
     /// Sorted by stage.
     pub items: Vec<Item>,
     pub notes: Vec<String>,
@@ -83,7 +83,7 @@ fn identity(typed: &Value, named: &Value) -> Identity {
 }
 
 /// Returns the storage version of the kind that a CRD defines.
-pub fn defined_resource(crd: &Value) -> Option<Resource> {
+pub(crate) fn defined_resource(crd: &Value) -> Option<Resource> {
     let spec = &crd["spec"];
     let stored = spec["versions"]
         .as_array()?
@@ -97,7 +97,7 @@ pub fn defined_resource(crd: &Value) -> Option<Resource> {
 }
 
 /// Returns whether a kind holds only what each control plane makes by itself.
-pub fn is_transient(resource: &Resource) -> bool {
+pub(super) fn is_transient(resource: &Resource) -> bool {
     matches!(
         (resource.group(), resource.kind.as_str()),
         ("" | "events.k8s.io", "Event" | "Node")
@@ -329,7 +329,7 @@ impl Plan {
 }
 
 /// Plans the import of Karmada's `objects` into a control plane that serves `served`.
-pub fn plan(mut objects: BTreeMap<Resource, Vec<Value>>, served: &[Resource]) -> Plan {
+pub(super) fn plan(mut objects: BTreeMap<Resource, Vec<Value>>, served: &[Resource]) -> Plan {
     for objects in objects.values_mut() {
         objects.retain(|object| object["metadata"]["deletionTimestamp"].is_null());
     }

@@ -14,26 +14,26 @@ const PAGE_SIZE: usize = 250;
 
 /// A kind in one version.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Resource {
+pub(super) struct Resource {
     pub api_version: String,
     pub kind: String,
     pub plural: String,
 }
 
 impl Resource {
-    pub fn group(&self) -> &str {
+    pub(super) fn group(&self) -> &str {
         group_of(&self.api_version)
     }
 
     /// Returns the path of the objects in a namespace, or of all.
-    pub fn path(&self, namespace: Option<&str>) -> String {
+    pub(super) fn path(&self, namespace: Option<&str>) -> String {
         let scope = namespace
             .map(|name| format!("/namespaces/{}", escape(name)))
             .unwrap_or_default();
         format!("{}{scope}/{}", version_path(&self.api_version), self.plural)
     }
 
-    pub fn object_path(&self, namespace: Option<&str>, name: &str) -> String {
+    pub(crate) fn object_path(&self, namespace: Option<&str>, name: &str) -> String {
         format!("{}/{}", self.path(namespace), escape(name))
     }
 }
@@ -63,14 +63,14 @@ fn items<'a>(object: &'a Value, field: &str) -> impl Iterator<Item = &'a Value> 
 }
 
 /// Karmada's API server, or this control plane's.
-pub struct Server {
+pub(super) struct Server {
     pub client: ApiClient,
     /// The flag that names the server, and its URL.
     description: String,
 }
 
 impl Server {
-    pub async fn connect(
+    pub(super) async fn connect(
         flag: &str,
         kubeconfig: &Path,
         context: Option<String>,
@@ -108,7 +108,7 @@ impl Server {
 
     /// Returns the resources that can be listed and created, each group's preferred version first. Also returns a line for each
     /// group version that does not answer.
-    pub async fn resources(&self) -> Result<(Vec<Resource>, Vec<String>), ImportError> {
+    pub(super) async fn resources(&self) -> Result<(Vec<Resource>, Vec<String>), ImportError> {
         let groups = self.get("/apis").await?;
         let versions = items(&groups, "groups").flat_map(|group| {
             [&group["preferredVersion"]]
@@ -177,7 +177,7 @@ impl Server {
     }
 
     /// Returns the objects of every kind that may be imported, a custom resource in its CRD's storage version.
-    pub async fn objects(
+    pub(super) async fn objects(
         &self,
     ) -> Result<(BTreeMap<Resource, Vec<Value>>, Vec<String>), ImportError> {
         let (resources, unread) = self.resources().await?;

@@ -108,7 +108,7 @@ pub struct Answer {
 }
 
 impl Answer {
-    pub fn print(self) -> std::io::Result<ExitCode> {
+    pub(crate) fn print(self) -> std::io::Result<ExitCode> {
         if self.is_paged {
             terminal::page(&self.text)?;
         } else {
@@ -198,7 +198,7 @@ pub(super) fn chosen_namespace(client: &AdminClient) -> &str {
         .unwrap_or_default()
 }
 
-pub async fn status(
+pub(crate) async fn status(
     StatusFlags {
         all_namespaces,
         report,
@@ -216,7 +216,7 @@ pub async fn status(
     })
 }
 
-pub async fn locate(
+pub(crate) async fn locate(
     WhereFlags { manifest, target }: &WhereFlags,
 ) -> Result<Answer, Box<dyn Error>> {
     if manifest.is_some() {
@@ -233,7 +233,7 @@ pub async fn locate(
     )
 }
 
-pub async fn why(WhyFlags { cluster, target }: &WhyFlags) -> Result<Answer, Box<dyn Error>> {
+pub(crate) async fn why(WhyFlags { cluster, target }: &WhyFlags) -> Result<Answer, Box<dyn Error>> {
     let (json, reasons): (_, Reasons) = target.fetch("why", cluster.as_ref()).await?;
     let is_absent = cluster.is_some() && !reasons.groups.iter().any(|group| group.is_placed);
     target
@@ -241,7 +241,7 @@ pub async fn why(WhyFlags { cluster, target }: &WhyFlags) -> Result<Answer, Box<
         .answer(&json, is_absent, || text::reasons(&reasons))
 }
 
-pub async fn diff(
+pub(crate) async fn diff(
     DiffFlags {
         live,
         cluster,
@@ -264,7 +264,7 @@ pub async fn diff(
     })
 }
 
-pub async fn history(flags: &TemplateFlags) -> Result<Answer, Box<dyn Error>> {
+pub(crate) async fn history(flags: &TemplateFlags) -> Result<Answer, Box<dyn Error>> {
     let (json, entries): (_, Vec<Entry>) = flags.fetch("history", None).await?;
     flags
         .report

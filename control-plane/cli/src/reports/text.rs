@@ -10,7 +10,7 @@ use evenkeel_control_plane_reports::{
     traffic::TrafficReport,
     workload::{Reasons, WorkloadReport},
 };
-use evenkeel_propagation::plan::pending::Change;
+use evenkeel_propagation::brakes::pending::Change;
 use evenkeel_propagation::{
     binding::full_name,
     placements::Entry,
@@ -21,8 +21,8 @@ use evenkeel_traffic::report::describe_shares;
 use evenkeel_upgrade::summary;
 use jiff::Timestamp;
 
-use crate::terminal::escape;
 pub(crate) use crate::terminal::plain;
+use crate::terminal::{escape, table};
 
 const NONE: &str = "-";
 /// The most clusters or templates that one line names.
@@ -33,31 +33,6 @@ const MAX_PLANNED: usize = 50;
 fn join(lines: impl IntoIterator<Item = String>) -> String {
     let lines = lines.into_iter().map(|line| plain(line.trim_end()));
     lines.collect::<Vec<_>>().join("\n")
-}
-
-fn table<const N: usize>(
-    titles: [&str; N],
-    rows: impl Iterator<Item = [String; N]>,
-) -> Vec<String> {
-    let rows: Vec<_> = [titles.map(str::to_owned)]
-        .into_iter()
-        .chain(rows)
-        .collect();
-    let width = |column: usize| {
-        rows.iter()
-            .map(|row| row[column].chars().count())
-            .max()
-            .unwrap_or(0)
-    };
-    let widths: [usize; N] = std::array::from_fn(width);
-    let line = |row: &[String; N]| {
-        let cells = row
-            .iter()
-            .zip(widths)
-            .map(|(cell, width)| format!("{cell}{}", " ".repeat(width - cell.chars().count())));
-        cells.collect::<Vec<_>>().join("   ")
-    };
-    rows.iter().map(line).collect()
 }
 
 fn or_none(text: String) -> String {
@@ -99,11 +74,11 @@ fn upgrade_lines(upgrade: &FleetUpgrade) -> Vec<String> {
         .collect()
 }
 
-pub fn upgrade(upgrade: &FleetUpgrade) -> String {
+pub(crate) fn upgrade(upgrade: &FleetUpgrade) -> String {
     join(upgrade_lines(upgrade))
 }
 
-pub fn status(status: &Status, namespace: &str) -> String {
+pub(crate) fn status(status: &Status, namespace: &str) -> String {
     let mut lines = Vec::new();
     for problem in &status.problems {
         let mark = if problem.severity == Severity::Critical {
@@ -218,7 +193,7 @@ fn traffic(report: &TrafficReport) -> Vec<String> {
 }
 
 /// Lays out the changes that wait for members.
-pub fn changes(changes: &[Change]) -> String {
+pub(crate) fn changes(changes: &[Change]) -> String {
     if changes.is_empty() {
         return "Nothing would change.".to_owned();
     }
@@ -236,7 +211,7 @@ pub fn changes(changes: &[Change]) -> String {
     ))
 }
 
-pub fn workload(report: &WorkloadReport) -> String {
+pub(crate) fn workload(report: &WorkloadReport) -> String {
     let summary = &report.summary;
     let policy = if summary.policy.is_empty() {
         String::new()
@@ -291,7 +266,7 @@ pub fn workload(report: &WorkloadReport) -> String {
     join(lines)
 }
 
-pub fn reasons(reasons: &Reasons) -> String {
+pub(crate) fn reasons(reasons: &Reasons) -> String {
     let rows = reasons.groups.iter().map(|group| {
         let count = usize::try_from(group.count).unwrap_or(0);
         [
@@ -339,7 +314,7 @@ fn field(change: &FieldChange) -> impl Iterator<Item = String> {
     [format!("    {}", change.path)].into_iter().chain(lines)
 }
 
-pub fn live(diff: &LiveDiff) -> String {
+pub(crate) fn live(diff: &LiveDiff) -> String {
     let mut lines = Vec::new();
     for group in &diff.groups {
         let clusters = some(&group.clusters, group.clusters.len());
@@ -368,7 +343,7 @@ pub fn live(diff: &LiveDiff) -> String {
     join(lines)
 }
 
-pub fn drain(plan: &DrainPlan) -> Vec<String> {
+pub(crate) fn drain(plan: &DrainPlan) -> Vec<String> {
     let row = |row: &Row| {
         [
             row.object.clone(),
@@ -396,7 +371,7 @@ pub fn drain(plan: &DrainPlan) -> Vec<String> {
         .collect()
 }
 
-pub fn diff(diff: &Diff) -> String {
+pub(crate) fn diff(diff: &Diff) -> String {
     let mut lines = Vec::new();
     for group in &diff.groups {
         let (from, to) = (group.from, diff.revision);
@@ -437,7 +412,7 @@ pub fn diff(diff: &Diff) -> String {
     join(lines)
 }
 
-pub fn history(entries: &[Entry]) -> String {
+pub(crate) fn history(entries: &[Entry]) -> String {
     if entries.is_empty() {
         return "No placement is recorded.".to_owned();
     }

@@ -42,7 +42,7 @@ impl Interpreters {
         api_version: &str,
         kind: &str,
     ) -> Vec<Arc<ResourceInterpreterCustomization>> {
-        // Release 0.1.0 stored customizations unchecked. One that cannot be decoded has no target.
+        // A customization that cannot be decoded has no target.
         let mut all = self.0.all(store, resource(), |object| {
             serde_json::from_slice(&object.json).unwrap_or_default()
         });

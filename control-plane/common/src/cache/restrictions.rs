@@ -3,27 +3,13 @@
 use std::collections::BTreeMap;
 
 use evenkeel_propagation::restriction::{Restriction, Restrictions};
-use evenkeel_shared::capacity::RestrictionExtensions;
 use evenkeel_store::{Key, Resource, Store};
-use serde::Deserialize;
 
 use super::decoded::DecodedCache;
 
 /// Returns the store's resource for PlacementRestrictions.
 pub fn resource() -> Resource {
     Resource::new("policy.evenkeel.io", "placementrestrictions")
-}
-
-/// Returns the `allowedPriorityClasses` of a restriction, if it has that field.
-pub fn allowed_priority_classes(store: &Store, name: &str) -> Option<Vec<String>> {
-    #[derive(Deserialize)]
-    struct Stored {
-        spec: RestrictionExtensions,
-    }
-    let object = store.get(&Key::new(resource(), None, name))?;
-    serde_json::from_slice::<Stored>(&object.json).map_or(Some(Vec::new()), |stored| {
-        stored.spec.allowed_priority_classes
-    })
 }
 
 /// The decoded restrictions by name.

@@ -3,12 +3,13 @@
 use std::sync::Arc;
 
 use evenkeel_api::{auth::Attributes, server::ReadWarningFn};
-use evenkeel_propagation::{rollout::strategy::Strategy, template::group_of};
+use evenkeel_propagation::template::group_of;
 use evenkeel_shared::{
     binding::ObjectReference,
     names,
-    rollout::{GROUP, StagedRollout},
+    rollout::{GROUP, RolloutStrategy, StagedRollout},
 };
+use evenkeel_stages::strategy::Strategy;
 use evenkeel_store::{Key, Resource, Store};
 use serde::de::DeserializeOwned;
 
@@ -114,8 +115,8 @@ pub fn strategy(store: &Store, name: &str) -> serde_json::Result<Option<Arc<Stra
     let Some(object) = store.get(&Key::new(strategies(), None, name)) else {
         return Ok(None);
     };
-    let strategy: serde_json::Value = serde_json::from_slice(&object.json)?;
-    Ok(Some(Arc::new(Strategy::decode(&strategy["spec"])?)))
+    let strategy: RolloutStrategy = serde_json::from_slice(&object.json)?;
+    Ok(Some(Arc::new(Strategy::new(&strategy.spec))))
 }
 
 /// Warns those who read a workload that its rollout has failed. `kubectl rollout status` prints Warnings, but no condition.

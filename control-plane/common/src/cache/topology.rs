@@ -13,11 +13,10 @@ use evenkeel_placement::{
 };
 use evenkeel_runtime::Runtime;
 use evenkeel_shared::{
-    capacity::{CapacityReport, TopologyExtensions},
     hosted::Provider,
-    topology::ClusterTopologySpec,
+    topology::{ClusterTopology, ClusterTopologySpec},
 };
-use evenkeel_store::{Event, Key, Object, Resource, Store};
+use evenkeel_store::{Event, Key, Resource, Store};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -89,24 +88,10 @@ pub fn reported(
     store: &Store,
     cluster: &str,
 ) -> Option<(ClusterTopologySpec, Option<NodeCapacity>)> {
-    let (spec, report) = spec_of(&*store.get(&Key::new(resource(), None, cluster))?)?;
-    let nodes = report.and_then(|report| NodeCapacity::of(&spec, report));
+    let stored = store.get(&Key::new(resource(), None, cluster))?;
+    let ClusterTopology { spec, .. } = serde_json::from_slice(&stored.json).ok()?;
+    let nodes = NodeCapacity::of(&spec);
     Some((spec, nodes))
-}
-
-/// Returns the spec of a ClusterTopology, or `None` if it cannot be decoded, which validation prevents.
-fn spec_of(object: &Object) -> Option<(ClusterTopologySpec, Option<CapacityReport>)> {
-    #[derive(Deserialize)]
-    struct PartialTopology<T> {
-        spec: T,
-    }
-    let released: PartialTopology<ClusterTopologySpec> =
-        serde_json::from_slice(&object.json).ok()?;
-    let added = serde_json::from_slice::<PartialTopology<TopologyExtensions>>(&object.json);
-    Some((
-        released.spec,
-        added.ok().and_then(|added| added.spec.capacity),
-    ))
 }
 
 /// Returns the node pools of a HostedCluster, as last read from its cloud.

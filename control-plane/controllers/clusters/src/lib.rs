@@ -1,8 +1,8 @@
-//! The controllers of member clusters and hosted clusters, one in each module. The crate is internal.
+//! The controllers of member clusters and hosted clusters, one in each module.
 //!
 //! Only the leader runs them, apart from the heartbeat relay and the serving of PlacementDecisions.
 
-#![doc(hidden)]
+#![warn(unreachable_pub)]
 
 pub mod cluster;
 pub mod cluster_health;

@@ -172,7 +172,7 @@ impl Controller {
                         .await?;
                     reported.push((name, report.missing));
                 }
-                (_, Some(_)) if self.has_old_agent(name, cluster) => {
+                (_, Some(_)) if self.has_karmadas_agent(name, cluster) => {
                     reported.push((name, Vec::new()));
                 }
                 (_, Some(_)) => {
@@ -249,20 +249,15 @@ impl Controller {
         })
     }
 
-    /// Returns whether the agent is Karmada's, or of a release that neither obeys the pause nor reports. The backup may be older than
-    /// its upgrade, so it gets the time to name its version.
-    fn has_old_agent(&self, name: &str, cluster: &ClusterSummary) -> bool {
-        let version = cluster.annotations.get(AGENT_VERSION_ANNOTATION);
-        let is_old = version.is_none_or(|version| {
-            ["0.1.", "0.2.", "0.3."]
-                .iter()
-                .any(|old| version.starts_with(old))
-        });
+    /// Returns whether the agent is Karmada's, which neither obeys the pause nor reports. The backup may be older than a change of
+    /// the agent, so that gets the time to name its version.
+    fn has_karmadas_agent(&self, name: &str, cluster: &ClusterSummary) -> bool {
+        let is_karmadas = !cluster.annotations.contains_key(AGENT_VERSION_ANNOTATION);
         let ready_for = self
             .fleet
             .ready_since(name)
             .map_or(self.stopwatch.read(), |since| since.elapsed());
-        is_old && cluster.is_pulled() && cluster.view.ready && ready_for >= RETURN_TIME
+        is_karmadas && cluster.is_pulled() && cluster.view.ready && ready_for >= RETURN_TIME
     }
 
     /// Labels the Works of the templates of which a member has something from after the `backup`.

@@ -1,9 +1,9 @@
-//! The controllers of resource templates and their policies, one in each module. The crate is internal.
+//! The controllers of resource templates and their policies, one in each module.
 //!
 //! Each controller watches the kinds that it needs, plans over a snapshot with a pure function, and makes its writes conditional on
 //! the revisions in that snapshot. Only the leader runs them. The planner is in [`evenkeel_propagation`].
 
-#![doc(hidden)]
+#![warn(unreachable_pub)]
 
 pub mod autoscaling;
 pub mod gates;

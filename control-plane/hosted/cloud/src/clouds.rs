@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
 use evenkeel_hosted::provider::{Cloud, CloudError, Clouds, Target};
+use evenkeel_program::dial::{Proxy, ProxyError};
 use evenkeel_shared::hosted::Provider;
 use jiff::{SignedDuration, Timestamp};
 use parking_lot::Mutex;
@@ -17,9 +18,8 @@ use crate::{
     eks::{Eks, EksCache},
     env::EnvVars,
     gke::Gke,
-    google,
-    google::Google,
-    transport::{HttpClient, Limits, Proxy, ProxyError, TrustStore},
+    google::{self, Google},
+    transport::{HttpClient, Limits, TrustStore},
 };
 
 /// The shared state of a credential is dropped after it has been unused for this long.
@@ -75,8 +75,7 @@ impl Providers {
         })
     }
 
-    /// Returns the proxy that the environment names. It is internal.
-    #[doc(hidden)]
+    /// Returns the proxy that the environment names.
     pub const fn proxy(&self) -> Option<&Proxy> {
         self.proxy.as_ref()
     }

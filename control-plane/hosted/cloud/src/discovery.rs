@@ -20,7 +20,7 @@ fn items(list: &Value) -> impl Iterator<Item = &Value> {
     list.as_array().into_iter().flatten()
 }
 
-pub async fn in_eks(aws: &Aws) -> Result<Vec<Value>, CloudError> {
+pub(crate) async fn in_eks(aws: &Aws) -> Result<Vec<Value>, CloudError> {
     let (names, region) = (
         eks::list(aws, "ListClusters", "/clusters", "clusters").await?,
         aws.endpoints().region(),
@@ -31,7 +31,7 @@ pub async fn in_eks(aws: &Aws) -> Result<Vec<Value>, CloudError> {
         .collect())
 }
 
-pub async fn in_aks(azure: &Azure) -> Result<Vec<Value>, CloudError> {
+pub(crate) async fn in_aks(azure: &Azure) -> Result<Vec<Value>, CloudError> {
     let subscription = azure.subscription();
     let mut path = format!(
         "/subscriptions/{subscription}/providers/Microsoft.ContainerService/managedClusters?{AKS_API_VERSION}"
@@ -60,7 +60,7 @@ pub async fn in_aks(azure: &Azure) -> Result<Vec<Value>, CloudError> {
     Err(invalid_response("the list has too many pages"))
 }
 
-pub async fn in_gke(google: &Google, project: &str) -> Result<Vec<Value>, CloudError> {
+pub(crate) async fn in_gke(google: &Google, project: &str) -> Result<Vec<Value>, CloudError> {
     let path = format!("/v1/projects/{}/locations/-/clusters", encode(project));
     let list = google.send(&ApiCall::get("clusters.list", path)).await?;
     if items(&list["missingZones"]).next().is_some() {

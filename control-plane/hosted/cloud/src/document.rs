@@ -3,10 +3,10 @@
 use serde_json::{Map, Value, json};
 
 /// The tag or label that holds the token of the request that created a cluster. It never appears in a config.
-pub const CREATOR_TAG: &str = "evenkeel-made-by";
+pub(crate) const CREATOR_TAG: &str = "evenkeel-made-by";
 
 /// Returns tags or labels without the creator tag. Null becomes `{}`.
-pub fn without_creator_tag(tags: &Value) -> Value {
+pub(crate) fn without_creator_tag(tags: &Value) -> Value {
     let mut tags = value_or(tags, json!({}));
     if let Some(tags) = tags.as_object_mut() {
         tags.remove(CREATOR_TAG);
@@ -15,7 +15,7 @@ pub fn without_creator_tag(tags: &Value) -> Value {
 }
 
 /// Copies the creator tag from `before` into the tags or labels that replace them.
-pub fn with_creator_tag(mut tags: Value, before: &Value) -> Value {
+pub(crate) fn with_creator_tag(mut tags: Value, before: &Value) -> Value {
     if let Some(mark) = before.get(CREATOR_TAG) {
         tags[CREATOR_TAG] = mark.clone();
     }
@@ -23,19 +23,19 @@ pub fn with_creator_tag(mut tags: Value, before: &Value) -> Value {
 }
 
 /// Returns the token in the creator tag, or an empty string if the tag is missing.
-pub fn creator_token(tags: &Value) -> String {
+pub(crate) fn creator_token(tags: &Value) -> String {
     tags[CREATOR_TAG].as_str().unwrap_or_default().to_owned()
 }
 
 /// Inserts `value` unless it is null.
-pub fn put(out: &mut Map<String, Value>, field: &str, value: Value) {
+pub(crate) fn put(out: &mut Map<String, Value>, field: &str, value: Value) {
     if !value.is_null() {
         out.insert(field.to_owned(), value);
     }
 }
 
 /// Returns `value`, or `absent` if it is null.
-pub fn value_or(value: &Value, absent: Value) -> Value {
+pub(crate) fn value_or(value: &Value, absent: Value) -> Value {
     if value.is_null() {
         absent
     } else {
@@ -44,7 +44,7 @@ pub fn value_or(value: &Value, absent: Value) -> Value {
 }
 
 /// Removes the null fields of an object.
-pub fn without_nulls(mut value: Value) -> Value {
+pub(crate) fn without_nulls(mut value: Value) -> Value {
     if let Some(members) = value.as_object_mut() {
         members.retain(|_, member| !member.is_null());
     }

@@ -25,7 +25,7 @@ impl EnvVars {
     }
 
     /// Returns whether a variable is `true` (in any case) or `1`.
-    pub fn is_on(&self, name: &str) -> bool {
+    pub(crate) fn is_on(&self, name: &str) -> bool {
         self.get(name)
             .is_some_and(|value| value.eq_ignore_ascii_case("true") || value == "1")
     }

@@ -2,13 +2,13 @@
 //!
 //! All requests go through [`transport`], and each cloud has its own modules for its API. Decoding API objects and building
 //! requests are pure functions; only the clients do I/O.
-#![deny(missing_docs)]
+
+#![warn(unreachable_pub)]
 
 pub mod aks;
 pub mod aws;
 pub mod azure;
 pub mod clouds;
-mod compat;
 mod discovery;
 mod document;
 pub mod eks;
@@ -22,8 +22,6 @@ use std::sync::Arc;
 
 use evenkeel_hosted::provider::{Class, CloudError};
 use jiff::Timestamp;
-
-pub use crate::compat::root::*;
 
 /// The wall clock, for request signatures and token expiry.
 pub type Clock = Arc<dyn Fn() -> Timestamp + Send + Sync>;

@@ -22,14 +22,14 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// An access token and its expiry time.
 #[derive(Clone)]
-pub struct Token {
+pub(crate) struct Token {
     text: String,
     expires_at: Timestamp,
 }
 
 impl Token {
     /// Creates a token that expires at the given time, or in 24 hours if that is sooner.
-    pub fn new(text: &str, expires_at: Timestamp, now: Timestamp) -> Self {
+    pub(crate) fn new(text: &str, expires_at: Timestamp, now: Timestamp) -> Self {
         let latest = now.checked_add(MAX_LIFETIME).unwrap_or(now);
         Self {
             text: text.to_owned(),
@@ -38,18 +38,18 @@ impl Token {
     }
 
     /// Returns the token unless it is due for a refresh.
-    pub fn if_fresh(&self, now: Timestamp) -> Option<&str> {
+    pub(crate) fn if_fresh(&self, now: Timestamp) -> Option<&str> {
         (self.expires_at.duration_since(now) > REFRESH_MARGIN).then_some(&self.text)
     }
 
     /// Returns the token without checking its expiry.
-    pub fn into_text(self) -> String {
+    pub(crate) fn into_text(self) -> String {
         self.text
     }
 }
 
 /// Sends a token request and parses the response.
-pub async fn fetch_token(
+pub(crate) async fn fetch_token(
     http: &HttpClient,
     budget: &RetryBudget,
     redactor: &Redactor,
@@ -73,7 +73,7 @@ pub async fn fetch_token(
 }
 
 /// Sends a request to a token endpoint, with retries, and returns the JSON response.
-pub async fn document(
+pub(crate) async fn document(
     http: &HttpClient,
     budget: &RetryBudget,
     redactor: &Redactor,

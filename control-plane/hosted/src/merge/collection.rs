@@ -169,7 +169,7 @@ impl Merge<'_> {
         let may_be_unmanaged = list.pools && self.input.desired["imported"] == true;
         if list.pools && u.is_some_and(is_auto_provisioned) {
             let reason = "the cloud provisions this pool itself, so it is only observed; remove it from the spec";
-            // 0.1.0 adopted such pools, and they have a base.
+            // A pool that has a base was managed before the cloud took it over.
             if d.is_some() && b.is_some() {
                 let is_removed = self.try_adopt(describe(reason));
                 return (
@@ -306,7 +306,7 @@ impl Merge<'_> {
     }
 }
 
-/// Returns whether the cloud creates and deletes a pool by itself. It is internal.
+/// Returns whether the cloud creates and deletes a pool by itself.
 pub fn is_auto_provisioned(pool: &Value) -> bool {
     pool["autoscaling"]["autoprovisioned"] == true || pool["mode"] == "ManagedSystem"
 }

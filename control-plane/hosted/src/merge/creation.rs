@@ -6,7 +6,7 @@
 use evenkeel_shared::hosted::{ConflictPolicy, Provider};
 use serde_json::{Value, json};
 
-use super::{MergeInput, merge_without_adopting};
+use super::{MergeInput, merge};
 use crate::capacity;
 
 /// Returns the base of a cluster whose creation from `config` has succeeded: all that the request carried.
@@ -37,7 +37,7 @@ pub(crate) fn as_found(provider: Provider, config: &Value, upstream: &Value) -> 
         allow_last_pool: false,
         is_current: true,
     };
-    merge_without_adopting(&input, "").synced
+    merge(&input, Some(""), &[], &[]).synced
 }
 
 /// Returns the base of a retained cluster that is taken back: what it has at that moment, so that later console edits are kept. Pools

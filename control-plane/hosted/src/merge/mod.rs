@@ -18,7 +18,6 @@ pub mod overlay;
 pub mod settle;
 mod three_way;
 
-#[doc(hidden)]
 pub use collection::is_auto_provisioned;
 use evenkeel_shared::hosted::{
     ConflictPolicy, Difference, Provider,
@@ -26,12 +25,12 @@ use evenkeel_shared::hosted::{
     table::{Field, Form},
 };
 pub use leaf::is_switch_on;
-pub use overlay::{fill_from_upstream, overlay};
+pub(crate) use overlay::fill_from_upstream;
+pub use overlay::overlay;
 use serde_json::{Map, Value};
 pub use settle::{apply_to_base, is_visible_upstream};
-pub use three_way::{MergeAction, classify};
+pub(crate) use three_way::{MergeAction, classify};
 
-pub use crate::compat::merge::*;
 use crate::{
     capacity,
     change::{Change, Path},
@@ -94,19 +93,10 @@ pub struct MergeOutcome {
     pub is_open: bool,
 }
 
-/// Merges the desired and upstream configs against their base.
-pub fn merge(input: &MergeInput<'_>) -> MergeOutcome {
-    merge_with_choices(input, None, &[], &[])
-}
-
-/// Merges like [`merge`], for when the spec cannot be updated. Leaves that would be adopted become conflicts with the reason
-/// `why`, and the other leaves are merged as usual.
-pub fn merge_without_adopting(input: &MergeInput<'_>, why: &str) -> MergeOutcome {
-    merge_with_choices(input, Some(why), &[], &[])
-}
-
-/// Merges with choices that override the policy for single conflicts.
-pub(crate) fn merge_with_choices(
+/// Merges the desired and upstream configs against their base. `choices` override the policy for single conflicts.
+///
+/// `adoption_error` says why the spec cannot be updated. Leaves that would be adopted then become conflicts with that reason.
+pub fn merge(
     input: &MergeInput<'_>,
     adoption_error: Option<&str>,
     choices: &[ConflictChoice],

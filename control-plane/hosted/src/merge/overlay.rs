@@ -55,7 +55,11 @@ pub fn overlay(
 }
 
 /// Returns the config with every unset field filled in from the cloud, which makes those fields managed.
-pub fn fill_from_upstream(fields: &'static [Field], config: &Value, upstream: &Value) -> Value {
+pub(crate) fn fill_from_upstream(
+    fields: &'static [Field],
+    config: &Value,
+    upstream: &Value,
+) -> Value {
     let mut filled = config.as_object().cloned().unwrap_or_else(Map::new);
     for field in fields.iter().filter(|field| field.is_merged()) {
         let Some(upstream_value) = non_null(upstream.get(field.name)) else {

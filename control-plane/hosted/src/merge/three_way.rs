@@ -3,7 +3,7 @@
 
 /// The action that the merge takes for a leaf.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum MergeAction {
+pub(crate) enum MergeAction {
     /// Neither side changed the leaf, so it is in sync.
     InStep,
     /// Only the cloud changed the leaf. Its value is copied to the config.
@@ -17,7 +17,7 @@ pub enum MergeAction {
 }
 
 /// Chooses the action from the pairwise equality of the desired (d), upstream (u) and base (b) values.
-pub fn classify(d_is_b: bool, u_is_b: bool, d_is_u: bool) -> MergeAction {
+pub(crate) fn classify(d_is_b: bool, u_is_b: bool, d_is_u: bool) -> MergeAction {
     match (d_is_b, u_is_b) {
         (true, true) => MergeAction::InStep,
         (true, false) => MergeAction::Adopt,

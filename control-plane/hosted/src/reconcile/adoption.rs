@@ -17,10 +17,10 @@ const MAX_FORMER_VALUES: usize = 200;
 
 impl State {
     /// Advances the base if an interrupted reconcile has written the spec that belongs to it.
-    pub fn finish_adoption(&mut self) {
+    pub(crate) fn finish_adoption(&mut self) {
         let written = &self.object["metadata"]["annotations"][ADOPTION];
         if let Some(pending) =
-            (self.safety.pending_base).take_if(|pending| *written == pending.token)
+            (self.status.pending_base).take_if(|pending| *written == pending.token)
         {
             self.set_base(pending.synced_spec.unwrap_or_default());
         }
@@ -33,7 +33,7 @@ impl State {
             create_only_values(fields, adopted),
             create_only_values(fields, self.config()),
         );
-        let former = &mut self.safety.former_values;
+        let former = &mut self.status.former_values;
         for (path, value) in before {
             let is_kept = kept.get(&path) == Some(&value);
             let lost = StaleValue {
@@ -59,10 +59,10 @@ impl Reconciler<'_> {
         self.state.remember_former_values(&outcome.config);
         // A write that is rejected at every refresh keeps its token, so that the status rests.
         let synced_spec = Some(outcome.synced.clone());
-        let known = (self.state.safety.pending_base.take())
+        let known = (self.state.status.pending_base.take())
             .filter(|known| known.synced_spec == synced_spec);
         let token = known.map_or_else(|| self.token.to_owned(), |known| known.token);
-        self.state.safety.pending_base = Some(PendingBase {
+        self.state.status.pending_base = Some(PendingBase {
             token: token.clone(),
             synced_spec,
         });
@@ -77,7 +77,7 @@ impl Reconciler<'_> {
             }
             written => {
                 written?;
-                self.state.safety.pending_base = None;
+                self.state.status.pending_base = None;
                 self.state.observe_own_write();
                 Ok(None)
             }

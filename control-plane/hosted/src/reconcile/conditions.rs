@@ -20,7 +20,7 @@ const MAX_REPORTED_CONFLICTS: usize = 5;
 
 impl State {
     /// Sets the phase and conditions after a merge. `pending` has the operations to send now or later.
-    pub fn update_sync_status(
+    pub(crate) fn update_sync_status(
         &mut self,
         plan: &Plan,
         pending: &[Operation],
@@ -92,7 +92,7 @@ impl State {
     }
 
     /// Sets the Held condition. Returns its message if a change is held.
-    pub fn report_held(&mut self, now: Timestamp) -> Option<String> {
+    pub(crate) fn report_held(&mut self, now: Timestamp) -> Option<String> {
         let listed: Vec<_> = self
             .held()
             .take(MAX_REPORTED_CONFLICTS)
@@ -113,11 +113,11 @@ impl State {
         Some(message)
     }
 
-    pub fn set_phase(&mut self, phase: Phase) {
+    pub(super) fn set_phase(&mut self, phase: Phase) {
         self.status.phase = Some(phase);
     }
 
-    pub fn set_synced(&mut self, is: bool, reason: &str, message: &str, now: Timestamp) {
+    pub(crate) fn set_synced(&mut self, is: bool, reason: &str, message: &str, now: Timestamp) {
         self.set_condition(
             "Synced",
             if is { "True" } else { "False" },
@@ -127,24 +127,24 @@ impl State {
         );
     }
 
-    pub fn is_synced(&self) -> bool {
+    pub(super) fn is_synced(&self) -> bool {
         condition::find(&self.status.conditions, "Synced").is_some_and(|one| one.status == "True")
     }
 
     /// Returns whether the Synced condition has this message.
-    pub fn has_reported(&self, message: &str) -> bool {
+    pub(super) fn has_reported(&self, message: &str) -> bool {
         condition::find(&self.status.conditions, "Synced").is_some_and(|one| one.message == message)
     }
 
     /// Sets the Synced condition to False, unless it has a more specific cause already.
-    pub fn doubt_synced(&mut self, reason: &str, message: &str, now: Timestamp) {
+    pub(crate) fn doubt_synced(&mut self, reason: &str, message: &str, now: Timestamp) {
         let synced = condition::find(&self.status.conditions, "Synced");
         if synced.is_none_or(|one| one.status != "False" || one.reason == PROGRESSING) {
             self.set_synced(false, reason, message, now);
         }
     }
 
-    pub fn set_updating(&mut self, is: bool, what: &str, now: Timestamp) {
+    pub(crate) fn set_updating(&mut self, is: bool, what: &str, now: Timestamp) {
         let (status, reason) = if is {
             ("True", "Running")
         } else {
@@ -154,14 +154,14 @@ impl State {
     }
 
     /// Returns when the Updating condition became True, or `now` if it is not True.
-    pub fn updating_since(&self, now: Timestamp) -> Timestamp {
+    pub(crate) fn updating_since(&self, now: Timestamp) -> Timestamp {
         let updating = condition::find(&self.status.conditions, "Updating");
         let updating = updating.filter(|updating| updating.status == "True");
         updating.map_or(now, |updating| updating.last_transition_time.0)
     }
 
     /// Marks the running operation as overdue and returns whether it was not marked before.
-    pub fn mark_overdue(&mut self, message: &str, now: Timestamp) -> bool {
+    pub(crate) fn mark_overdue(&mut self, message: &str, now: Timestamp) -> bool {
         let before = condition::find(&self.status.conditions, "Updating");
         let is_new = before.is_none_or(|before| before.reason != OVERDUE);
         self.set_condition("Updating", "True", OVERDUE, message, now);
@@ -169,12 +169,12 @@ impl State {
     }
 
     /// Returns whether the CredentialsValid condition is False.
-    pub fn is_credential_rejected(&self) -> bool {
+    pub(crate) fn is_credential_rejected(&self) -> bool {
         condition::find(&self.status.conditions, "CredentialsValid")
             .is_some_and(|valid| valid.status == "False")
     }
 
-    pub fn set_credentials_valid(
+    pub(crate) fn set_credentials_valid(
         &mut self,
         are: bool,
         reason: &str,
@@ -185,7 +185,7 @@ impl State {
         self.set_condition("CredentialsValid", status, reason, message, now);
     }
 
-    pub fn set_condition(
+    pub(crate) fn set_condition(
         &mut self,
         type_: &str,
         status: &str,

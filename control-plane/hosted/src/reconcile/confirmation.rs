@@ -24,8 +24,8 @@ pub(super) fn id(subject: Subject, object: &Value, restore_time: &str) -> String
 }
 
 impl State {
-    pub fn is_restored(&self) -> bool {
-        self.safety.unreviewed == intent::RESTORE
+    pub(super) fn is_restored(&self) -> bool {
+        self.status.unreviewed == intent::RESTORE
     }
 }
 
@@ -33,10 +33,10 @@ impl Reconciler<'_> {
     /// Voids the confirmations of a restored object, because users may have withdrawn what they asked for.
     pub(super) fn note_restore(&mut self) {
         let state = &mut self.state;
-        state.intent.held_operations.clear();
-        state.safety.drain_time.clear();
-        state.safety.restore_time = self.now.to_string();
-        intent::RESTORE.clone_into(&mut state.safety.unreviewed);
+        state.status.held_operations.clear();
+        state.status.drain_time.clear();
+        state.status.restore_time = self.now.to_string();
+        intent::RESTORE.clone_into(&mut state.status.unreviewed);
         state.doubt_synced(
             "Restored",
             "the cloud has not been read since the restore",
@@ -61,7 +61,7 @@ impl Reconciler<'_> {
                 "another HostedCluster has created it",
             ),
         };
-        let id = id(subject, &state.object, &state.safety.restore_time);
+        let id = id(subject, &state.object, &state.status.restore_time);
         let held = HeldOperation {
             confirmed: intent::is_confirmed(&state.object, &id),
             id,
@@ -72,7 +72,7 @@ impl Reconciler<'_> {
             reason: reason.to_owned(),
         };
         let confirmed = held.confirmed;
-        state.intent.held_operations = vec![held];
+        state.status.held_operations = vec![held];
         confirmed
     }
 }

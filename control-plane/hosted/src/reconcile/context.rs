@@ -1,4 +1,4 @@
-//! What a reconcile knows beyond its HostedCluster and its cloud. The module is internal.
+//! What a reconcile knows beyond its HostedCluster and its cloud.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -9,7 +9,6 @@ use serde_json::Value;
 use crate::{operation::Operation, provider::Observation};
 
 /// The other objects of the control plane that concern one HostedCluster. The defaults are those of an empty fleet.
-#[doc(hidden)]
 pub trait Fleet: Send + Sync {
     /// Returns the name of another HostedCluster that manages the observed cluster. If there is none and this one `claims` it,
     /// no other one begins to manage it during this reconcile.
@@ -57,7 +56,6 @@ pub trait Fleet: Send + Sync {
 impl Fleet for () {}
 
 /// The inputs of one reconcile.
-#[doc(hidden)]
 #[derive(Clone, Copy)]
 pub struct Context<'a> {
     /// A text that is unique to the reconcile.
@@ -90,7 +88,6 @@ impl<'a> Context<'a> {
 }
 
 /// Returns the store's revision when the controller last wrote a HostedCluster's status. A user's write does not advance it.
-#[doc(hidden)]
 pub fn last_revision(object: &Value) -> u64 {
     [
         &object["status"]["lastRevision"],

@@ -34,23 +34,23 @@ impl Reconciler<'_> {
 
     /// Returns whether the deletion waits for a confirmation, and reports that.
     fn awaits_confirmation(&mut self) -> bool {
-        self.state.intent.held_operations.clear();
+        self.state.status.held_operations.clear();
         if (self.context.confirms_deletion || self.state.is_restored())
             && !self.confirm(Subject::Deletion)
         {
             let message = format!(
                 "the cluster is deleted once you confirm that with the annotation {}; to keep it, set spec.deletionPolicy to Retain",
-                intent::confirmation(&self.state.intent.held_operations[0].id)
+                intent::confirmation(&self.state.status.held_operations[0].id)
             );
             self.warn_unsynced("Held", &message);
-            self.state.safety.drain_time.clear();
+            self.state.status.drain_time.clear();
         }
         self.state.report_held(self.now).is_some()
     }
 
     /// Asks for the Cluster to be drained. Returns whether the deletion still waits for that, and reports it.
     fn awaits_drain(&mut self) -> bool {
-        let since = &mut self.state.safety.drain_time;
+        let since = &mut self.state.status.drain_time;
         if since.is_empty() {
             *since = self.now.to_string();
         }

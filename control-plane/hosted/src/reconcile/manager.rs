@@ -1,4 +1,4 @@
-//! Decides which of the HostedClusters that name one cloud cluster manages it. The module is internal.
+//! Decides which of the HostedClusters that name one cloud cluster manages it.
 
 use evenkeel_shared::hosted::{Phase, Provider};
 use serde_json::Value;
@@ -47,7 +47,7 @@ impl Reconciler<'_> {
     pub(super) fn other_manager(&self, observation: &Observation) -> Option<String> {
         let state = &self.state;
         let takeover =
-            confirmation::id(Subject::Takeover, &state.object, &state.safety.restore_time);
+            confirmation::id(Subject::Takeover, &state.object, &state.status.restore_time);
         let claims = state.owns_cluster() || intent::is_confirmed(&state.object, &takeover);
         self.context.fleet.other_manager(observation, claims)
     }
@@ -68,7 +68,7 @@ impl Reconciler<'_> {
     pub(super) fn take_over(&mut self, observation: &Observation) {
         if !observation.made_by.is_empty() && self.confirm(Subject::Takeover) {
             self.state.status.created = Some(observation.made_by.clone());
-            intent::IMPORT.clone_into(&mut self.state.safety.unreviewed);
+            intent::IMPORT.clone_into(&mut self.state.status.unreviewed);
             self.state.status.operation = None;
             let (provider, config) = (self.state.provider, self.state.config());
             let base = creation::as_retained(provider, config, &observation.upstream);

@@ -20,7 +20,12 @@ use crate::{
 
 impl State {
     /// Merges the spec with the cloud's config. `why`, if set, is the reason that upstream values cannot be adopted.
-    pub fn merge(&self, upstream: &Value, why: Option<&str>, now: Timestamp) -> MergeOutcome {
+    pub(super) fn merge(
+        &self,
+        upstream: &Value,
+        why: Option<&str>,
+        now: Timestamp,
+    ) -> MergeOutcome {
         let provider = self.provider;
         let mut config = self.config().clone();
         if self.is_new() {
@@ -28,7 +33,7 @@ impl State {
         }
         let mut synced = self.settled_base(upstream);
         // A pool that never worked is deleted in the console to try again, so its removal is not adopted.
-        for name in &self.safety.failed_creations {
+        for name in &self.status.failed_creations {
             let gone = Operation::DeletePool { name: name.clone() };
             if merge::is_visible_upstream(provider, &gone, upstream) {
                 synced = merge::apply_to_base(provider, &synced, &gone);
@@ -44,7 +49,7 @@ impl State {
             allow_last_pool: self.allows_last_pool(),
             is_current: self.remaining_edit_lag(now).is_none(),
         };
-        merge::merge_with_choices(&input, why, &self.choices(), &self.failed_pools)
+        merge::merge(&input, why, &self.choices(), &self.failed_pools)
     }
 
     /// Returns the base with what the last operation has done to the cloud.
@@ -84,12 +89,12 @@ impl State {
 
     /// Records that the choices have had their effect, once none waits for a push. A later conflict then needs a new choice, even
     /// if it has the same values.
-    pub fn retire_choices(&mut self, outcome: &MergeOutcome) {
+    pub(crate) fn retire_choices(&mut self, outcome: &MergeOutcome) {
         let is_waiting =
             |choice: &ConflictChoice| outcome.drift.iter().any(|drift| choice.is_about(drift));
         if !self.choices().iter().any(is_waiting) {
             let annotation = self.object["metadata"]["annotations"][RESOLVE].as_str();
-            self.intent.last_resolve_request = annotation.map(str::to_owned);
+            self.status.last_resolve_request = annotation.map(str::to_owned);
         }
     }
 
@@ -100,40 +105,42 @@ impl State {
             upstream,
             base: self.synced_spec(),
             succeeded: self.unsettled_operation(),
-            unreviewed: &self.safety.unreviewed,
+            unreviewed: &self.status.unreviewed,
         }
     }
 
     /// Updates the stale values before a merge's config replaces the spec's.
-    pub fn remember_stale_values(&mut self, upstream: &Value, outcome: &MergeOutcome) {
-        let mut intent = self.intent.clone();
-        self.situation(upstream).remember(&mut intent, outcome);
-        self.intent = intent;
-        self.safety.unreviewed.clear();
+    pub(crate) fn remember_stale_values(&mut self, upstream: &Value, outcome: &MergeOutcome) {
+        let mut status = self.status.clone();
+        self.situation(upstream).remember(&mut status, outcome);
+        self.status = status;
+        self.status.unreviewed.clear();
     }
 
     /// Takes the changes that no edit has asked for out of `outcome`, and lists them as the held ones.
-    pub fn hold_stale(&mut self, upstream: &Value, outcome: &mut MergeOutcome, token: &str) {
-        let mut intent = self.intent.clone();
-        let early = (intent.held_operations).extract_if(.., |held| is_about_replacement(held));
+    pub(crate) fn hold_stale(&mut self, upstream: &Value, outcome: &mut MergeOutcome, token: &str) {
+        let mut status = self.status.clone();
+        let early = status
+            .held_operations
+            .extract_if(.., |held| is_about_replacement(held));
         // Such an ID was shown only after the removal's other hold had been confirmed.
         let released: Vec<_> = (early.filter(|held| intent::is_confirmed(&self.object, &held.id)))
             .map(|held| held.path)
             .collect();
         self.situation(upstream)
-            .hold(&mut intent, outcome, &released, token);
-        self.intent = intent;
+            .hold(&mut status, outcome, &released, token);
+        self.status = status;
     }
 
     /// Takes the held and the waiting changes out of `outcome`. Returns a message for each that was not held before.
-    pub fn hold(
+    pub(super) fn hold(
         &mut self,
         upstream: &Value,
         outcome: &mut MergeOutcome,
         token: &str,
     ) -> Vec<String> {
         let (early, stale): (Vec<_>, Vec<_>) =
-            (self.intent.held_operations.iter().cloned()).partition(is_about_replacement);
+            (self.status.held_operations.iter().cloned()).partition(is_about_replacement);
         self.hold_stale(upstream, outcome, token);
         self.await_replacements(upstream, outcome, &early, token);
         for held in self.held() {
@@ -152,8 +159,8 @@ impl State {
     }
 
     /// Returns the changes that wait for a confirmation.
-    pub fn held(&self) -> impl Iterator<Item = &HeldOperation> {
-        self.intent
+    pub(super) fn held(&self) -> impl Iterator<Item = &HeldOperation> {
+        self.status
             .held_operations
             .iter()
             .filter(|held| !held.confirmed)

@@ -10,7 +10,6 @@ mod conditions;
 mod confirmation;
 mod context;
 mod delete;
-#[doc(hidden)]
 pub mod manager;
 mod merging;
 mod operation;
@@ -97,21 +96,9 @@ pub struct ReconcileOutcome {
     pub told: Vec<HostedEvent>,
 }
 
-/// Reconciles one HostedCluster, and also returns the write error that interrupted it, if any. `token` must be unique per call
-/// and becomes the idempotency token of a new operation. `cloud` is the client, or the error from building it.
+/// Reconciles one HostedCluster, and also returns the write error that interrupted it, if any.
+/// `cloud` is the client, or the error from building it.
 pub async fn reconcile(
-    object: Value,
-    cloud: Result<Box<dyn Cloud>, CloudError>,
-    writer: &mut dyn ObjectWriter,
-    token: &str,
-    now: Timestamp,
-) -> (ReconcileOutcome, Result<(), WriteError>) {
-    reconcile_with(object, cloud, writer, Context::new(token, now)).await
-}
-
-/// Like [`reconcile`], for a HostedCluster that is part of a fleet. It is internal.
-#[doc(hidden)]
-pub async fn reconcile_with(
     object: Value,
     cloud: Result<Box<dyn Cloud>, CloudError>,
     writer: &mut dyn ObjectWriter,
@@ -184,11 +171,7 @@ impl Reconciler<'_> {
         if !self.state.is_deleting() && self.state.add_finalizer(FINALIZER) {
             self.save(ObjectPart::Main).await?;
         }
-        if self.context.is_restored {
-            // Until this is stored, a user's write could hide the restore of an object from 0.2.0.
-            self.save(ObjectPart::Status).await?;
-        }
-        let unpolled = (self.state.status.clone(), self.state.safety.clone());
+        let unpolled = self.state.status.clone();
         // A poll in another account does not find a create request, and would give up the claim to the cluster.
         let has_claim = self.state.owns_cluster();
         if !self.poll_operation(cloud).await? {
@@ -199,7 +182,7 @@ impl Reconciler<'_> {
         let is_trusted = read.as_ref().is_ok_and(|(_, account)| is_ours(account));
         if !is_trusted {
             // Another account's answer about an operation proves nothing, so the operation is polled again.
-            (self.state.status, self.state.safety) = unpolled;
+            self.state.status = unpolled;
             self.outcome = ReconcileOutcome::default();
         }
         let (observation, account) = match read {
@@ -286,7 +269,7 @@ impl Reconciler<'_> {
             return self.report_unmanaged().await;
         }
         let message = format!("creating the cluster in {}", provider.name());
-        self.state.intent.held_operations.clear();
+        self.state.status.held_operations.clear();
         self.state.set_phase(Phase::Creating);
         self.state.set_synced(false, "Creating", &message, self.now);
         self.state.expire_create_request(self.now);
@@ -346,12 +329,12 @@ impl Reconciler<'_> {
     async fn save(&mut self, part: ObjectPart) -> Result<(), WriteError> {
         let mut object = self.state.object.clone();
         if part == ObjectPart::Status {
-            if self.can_skip_status_write(&object["status"], &self.state.status_json()) {
+            if self.can_skip_status_write(&object["status"], &json!(self.state.status)) {
                 return Ok(());
             }
             let revision = self.context.revision.map(|revision| revision.to_string());
-            self.state.safety.last_revision = revision.unwrap_or_default();
-            object["status"] = self.state.status_json();
+            self.state.status.last_revision = revision.unwrap_or_default();
+            object["status"] = json!(self.state.status);
         }
         self.state.object = self.writer.save(&object, part).await?;
         Ok(())

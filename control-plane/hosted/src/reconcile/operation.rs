@@ -142,7 +142,7 @@ impl Reconciler<'_> {
             }
             Ok(Progress::Failed(message)) => {
                 if let Operation::CreatePool { name, .. } = &operation {
-                    self.state.safety.failed_creations.push(name.clone());
+                    self.state.status.failed_creations.push(name.clone());
                 }
                 self.record_failure(&operation, message, None);
                 Ok(true)
@@ -188,7 +188,7 @@ impl Reconciler<'_> {
             && !self.state.is_replaced(&observation)
         {
             self.state.record_observation(&observation);
-            self.state.safety.unfinished =
+            self.state.status.unfinished =
                 versions::unfinished(self.state.provider, cloud, &observation);
             self.state.status.last_refresh_time = Some(self.now.to_string());
         }

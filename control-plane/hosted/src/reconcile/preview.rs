@@ -127,8 +127,7 @@ pub(super) fn shrunk_by(
     operations.iter().filter_map(shrunk).collect()
 }
 
-/// Returns the pools that a spec deletes or shrinks, each with the most nodes that it keeps. A held removal is left out. It is internal.
-#[doc(hidden)]
+/// Returns the pools that a spec deletes or shrinks, each with the most nodes that it keeps. A held removal is left out.
 pub fn shrinking_pools(object: &Value, now: Timestamp) -> BTreeMap<String, u64> {
     let status = &object["status"];
     let is_settled = status["drift"].is_null()
@@ -155,8 +154,7 @@ pub fn shrinking_pools(object: &Value, now: Timestamp) -> BTreeMap<String, u64> 
     })
 }
 
-/// Describes the harmful operations that a HostedCluster has yet to run. It is internal.
-#[doc(hidden)]
+/// Describes the harmful operations that a HostedCluster has yet to run.
 pub fn pending_harm(object: &Value, now: Timestamp) -> Vec<String> {
     let Some(state) = state_of(object) else {
         return Vec::new();
@@ -178,15 +176,13 @@ pub fn pending_harm(object: &Value, now: Timestamp) -> Vec<String> {
         .collect()
 }
 
-/// Returns the ID that confirms the deletion of a HostedCluster's cluster. It is internal.
-#[doc(hidden)]
+/// Returns the ID that confirms the deletion of a HostedCluster's cluster.
 pub fn deletion_id(object: &Value) -> String {
     let restore_time = object["status"]["restoreTime"].as_str();
     confirmation::id(Subject::Deletion, object, restore_time.unwrap_or_default())
 }
 
-/// Returns the warning for the deletion of a HostedCluster, if that deletes the cloud's cluster. It is internal.
-#[doc(hidden)]
+/// Returns the warning for the deletion of a HostedCluster, if that deletes the cloud's cluster.
 pub fn deletion_warning(object: &Value, confirms_deletion: bool) -> Option<String> {
     let state = state_of(object).filter(State::deletes_cluster)?;
     let (provider, config, id) = (state.provider, state.config(), deletion_id(object));

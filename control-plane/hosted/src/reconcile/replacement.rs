@@ -40,7 +40,11 @@ fn operation_of(Push { change, call, .. }: &Push) -> Option<Operation> {
 
 impl State {
     /// Returns the pools of the spec that are missing, have failed or have yet to grow.
-    pub fn awaited_pools(&self, upstream: &Value, outcome: &MergeOutcome) -> BTreeSet<String> {
+    pub(crate) fn awaited_pools(
+        &self,
+        upstream: &Value,
+        outcome: &MergeOutcome,
+    ) -> BTreeSet<String> {
         let provider = self.provider;
         let works = |name: &String| {
             !self.failed_pools.contains(name)
@@ -69,7 +73,7 @@ impl State {
     }
 
     /// Takes the removals that have to wait out of `outcome`. `earlier` are the operations that were held before.
-    pub fn await_replacements(
+    pub(crate) fn await_replacements(
         &mut self,
         upstream: &Value,
         outcome: &mut MergeOutcome,
@@ -111,7 +115,7 @@ impl State {
             } else {
                 "delete the pool with its nodes"
             };
-            self.intent.held_operations.push(HeldOperation {
+            self.status.held_operations.push(HeldOperation {
                 id,
                 path,
                 desired,

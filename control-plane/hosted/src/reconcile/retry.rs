@@ -26,7 +26,7 @@ impl State {
     }
 
     /// Puts the errors of the operations that the predicate accepts into the Synced condition, and returns whether there are any.
-    pub fn report_failures(
+    pub(crate) fn report_failures(
         &mut self,
         is_pending: impl Fn(&Operation) -> bool,
         now: Timestamp,
@@ -46,7 +46,7 @@ impl State {
     }
 
     /// Lets a failed operation be sent again at once.
-    pub fn end_failure_backoff(&mut self, operation: &Operation) {
+    pub(crate) fn end_failure_backoff(&mut self, operation: &Operation) {
         for record in (self.status.operation.iter_mut()).chain(&mut self.status.failed_operations) {
             record.retry_after.take_if(|_| {
                 record.outcome == FAILED && record.request == serde_json::to_value(operation).ok()
@@ -55,7 +55,7 @@ impl State {
     }
 
     /// Stops the clock of an operation that the cloud has not accepted, while it is not sent.
-    pub fn forget_refusals(&mut self, operation: &Operation) {
+    pub(crate) fn forget_refusals(&mut self, operation: &Operation) {
         for record in (self.status.operation.iter_mut()).chain(&mut self.status.failed_operations) {
             record
                 .refused_since
@@ -91,7 +91,7 @@ impl State {
 
     /// Clears `status.operation` for `request`, moving a different failed operation to `status.failedOperations`. Returns the
     /// number of earlier failures of `request`, and since when the cloud has not been accepting it.
-    pub fn rotate_operation(&mut self, request: &Value) -> (i64, Option<String>) {
+    pub(crate) fn rotate_operation(&mut self, request: &Value) -> (i64, Option<String>) {
         let last = self.status.operation.take();
         let same = last
             .as_ref()
@@ -113,7 +113,7 @@ impl State {
     }
 
     /// Returns whether an operation is a change of a resource that stays failed until a change succeeds.
-    pub fn awaits_resend(&self, operation: &Operation) -> bool {
+    pub(crate) fn awaits_resend(&self, operation: &Operation) -> bool {
         match operation {
             Operation::Upgrade { .. } | Operation::UpdateCluster { .. } => self.is_failed,
             Operation::UpdatePool { name, .. } => {
@@ -124,7 +124,7 @@ impl State {
     }
 
     /// Returns failed operations whose values the cloud reports as applied. The resource stays failed until they are resent.
-    pub fn operations_to_resend(&self, observation: &Observation) -> Vec<Operation> {
+    pub(crate) fn operations_to_resend(&self, observation: &Observation) -> Vec<Operation> {
         let failed = self
             .recorded_operations()
             .filter(|(record, _)| record.outcome == FAILED);
@@ -153,13 +153,17 @@ impl State {
     }
 
     /// Returns whether an attempt at an operation has failed.
-    pub fn has_failed(&self, operation: &Operation) -> bool {
+    pub(super) fn has_failed(&self, operation: &Operation) -> bool {
         (self.recorded_operations())
             .any(|(record, known)| record.failures > 0 && known == *operation)
     }
 
     /// Returns the remaining backoff of an operation that failed recently.
-    pub fn remaining_backoff(&self, operation: &Operation, now: Timestamp) -> Option<Duration> {
+    pub(super) fn remaining_backoff(
+        &self,
+        operation: &Operation,
+        now: Timestamp,
+    ) -> Option<Duration> {
         let mut failed = self.recorded_operations();
         let (known, _) = failed.find(|(_, known)| known == operation)?;
         time_until(known.retry_after.as_ref()?.parse().ok()?, now)

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use evenkeel_shared::hosted::{
     ALLOW_LAST_POOL, Difference, FINALIZER, HostedClusterStatus, OperationStatus, Provider,
-    ProviderStatus, REFRESH, intent::IntentStatus, safety::SafetyStatus,
+    ProviderStatus, REFRESH,
 };
 use jiff::{SignedDuration, Timestamp};
 use serde::Deserialize;
@@ -30,8 +30,6 @@ pub(super) struct State {
     pub object: Value,
     pub provider: Provider,
     pub status: HostedClusterStatus,
-    pub intent: IntentStatus,
-    pub safety: SafetyStatus,
     /// Whether the last observation reports the cluster as failed.
     pub is_failed: bool,
     /// The pools that the last observation reports as failed.
@@ -41,11 +39,9 @@ pub(super) struct State {
 }
 
 impl State {
-    pub fn new(object: Value, provider: Provider) -> Self {
+    pub(super) fn new(object: Value, provider: Provider) -> Self {
         let status = HostedClusterStatus::deserialize(&object["status"]).unwrap_or_default();
         let mut state = Self {
-            intent: IntentStatus::deserialize(&object["status"]).unwrap_or_default(),
-            safety: SafetyStatus::deserialize(&object["status"]).unwrap_or_default(),
             object,
             provider,
             status,
@@ -57,45 +53,34 @@ impl State {
         state
     }
 
-    /// Returns the whole status, as it is stored.
-    pub fn status_json(&self) -> Value {
-        let mut status = json!(self.status);
-        for more in [json!(self.intent), json!(self.safety)] {
-            if let (Value::Object(fields), Value::Object(more)) = (&mut status, more) {
-                fields.extend(more);
-            }
-        }
-        status
-    }
-
-    pub fn config(&self) -> &Value {
+    pub(super) fn config(&self) -> &Value {
         &self.object["spec"][self.provider.config_field()]
     }
 
-    pub fn set_config(&mut self, config: Value) {
+    pub(super) fn set_config(&mut self, config: Value) {
         self.object["spec"][self.provider.config_field()] = config;
     }
 
-    pub fn is_imported(&self) -> bool {
+    pub(crate) fn is_imported(&self) -> bool {
         self.config()["imported"] == true
     }
 
     /// Returns whether the cluster is not imported and its config has not been filled in from the cloud yet.
-    pub fn is_new(&self) -> bool {
+    pub(super) fn is_new(&self) -> bool {
         self.synced_spec().is_null() && !self.is_imported()
     }
 
     /// Returns whether this object may change the cluster, because it imported or created it.
-    pub fn owns_cluster(&self) -> bool {
+    pub(crate) fn owns_cluster(&self) -> bool {
         self.is_imported() || self.status.has_made(self.provider)
     }
 
-    pub fn is_deleting(&self) -> bool {
+    pub(super) fn is_deleting(&self) -> bool {
         !self.object["metadata"]["deletionTimestamp"].is_null()
     }
 
     /// Returns whether deleting the object deletes a cluster: one that it has requested, and neither imported, retained nor orphaned.
-    pub fn deletes_cluster(&self) -> bool {
+    pub(crate) fn deletes_cluster(&self) -> bool {
         let was_requested = self.owns_cluster() || !self.status.asked.is_empty();
         let mut finalizers = self.object["metadata"]["finalizers"]
             .as_array()
@@ -109,7 +94,7 @@ impl State {
     }
 
     /// Returns whether the spec has changed since the controller last read the cloud for it.
-    pub fn is_edited(&self) -> bool {
+    pub(super) fn is_edited(&self) -> bool {
         self.status.observed_generation != self.object["metadata"]["generation"].as_i64()
     }
 
@@ -117,12 +102,12 @@ impl State {
         self.object["metadata"]["annotations"][name].as_str()
     }
 
-    pub fn allows_last_pool(&self) -> bool {
+    pub(crate) fn allows_last_pool(&self) -> bool {
         self.annotation(ALLOW_LAST_POOL) == Some("true")
     }
 
     /// Records the observed generation and refresh request. A new generation sets `lastEditTime` to `now`.
-    pub fn observe_spec(&mut self, now: Timestamp) {
+    pub(crate) fn observe_spec(&mut self, now: Timestamp) {
         if self.is_edited() {
             self.status.last_edit_time = Some(now.to_string());
         }
@@ -130,19 +115,19 @@ impl State {
     }
 
     /// Records the observed generation and refresh request without counting a user's edit.
-    pub fn observe_own_write(&mut self) {
+    pub(crate) fn observe_own_write(&mut self) {
         self.status.last_refresh_request = self.annotation(REFRESH).map(str::to_owned);
         self.status.observed_generation = self.object["metadata"]["generation"].as_i64();
     }
 
     /// Returns for how much longer reads of the cloud may predate the last edit of the spec.
-    pub fn remaining_edit_lag(&self, now: Timestamp) -> Option<Duration> {
+    pub(crate) fn remaining_edit_lag(&self, now: Timestamp) -> Option<Duration> {
         let edited = self.status.last_edit_time.as_ref()?;
         time_until(edited.parse::<Timestamp>().ok()? + MAX_READ_LAG, now)
     }
 
     /// Adds a finalizer and returns whether it was missing.
-    pub fn add_finalizer(&mut self, finalizer: &str) -> bool {
+    pub(crate) fn add_finalizer(&mut self, finalizer: &str) -> bool {
         let list = &mut self.object["metadata"]["finalizers"];
         if !list.is_array() {
             *list = json!([]);
@@ -165,29 +150,29 @@ impl State {
         status.get_or_insert_default()
     }
 
-    pub fn upstream(&self) -> Option<&Value> {
+    pub(super) fn upstream(&self) -> Option<&Value> {
         self.status.of(self.provider)?.upstream_spec.as_ref()
     }
 
-    pub fn synced_spec(&self) -> &Value {
+    pub(crate) fn synced_spec(&self) -> &Value {
         let status = self.status.of(self.provider);
         let synced = status.and_then(|status| status.synced_spec.as_ref());
         synced.unwrap_or(&Value::Null)
     }
 
     /// Returns whether the cluster is in this account. An unknown account on either side matches.
-    pub fn is_in_account(&self, account: &str) -> bool {
+    pub(crate) fn is_in_account(&self, account: &str) -> bool {
         let known = self.known_account();
         known.is_empty() || account.is_empty() || known.eq_ignore_ascii_case(account)
     }
 
-    pub fn known_account(&self) -> &str {
+    pub(crate) fn known_account(&self) -> &str {
         let status = self.status.of(self.provider);
         status.map_or("", |status| status.account.as_str())
     }
 
     /// Resets the provider status for a cluster that is about to be created in this account.
-    pub fn reset_provider_status(&mut self, account: String) {
+    pub(crate) fn reset_provider_status(&mut self, account: String) {
         *self.provider_status_mut() = ProviderStatus {
             account,
             ..ProviderStatus::default()
@@ -195,7 +180,7 @@ impl State {
     }
 
     /// Clears `status.created` once the last request is too old to take effect, so that a later cluster is not claimed.
-    pub fn expire_create_request(&mut self, now: Timestamp) {
+    pub(crate) fn expire_create_request(&mut self, now: Timestamp) {
         let requested = self.status.operation.as_ref();
         let requested = requested.and_then(|current| current.started.parse::<Timestamp>().ok());
         if requested.is_none_or(|requested| now.duration_since(requested) >= MAX_CREATE_DELAY) {
@@ -204,7 +189,7 @@ impl State {
     }
 
     /// Records the token of a create request.
-    pub fn record_create_request(&mut self, token: &str) {
+    pub(crate) fn record_create_request(&mut self, token: &str) {
         self.status.created.get_or_insert_with(|| token.to_owned());
         let requested = &mut self.status.asked;
         requested.push(token.to_owned());
@@ -215,7 +200,7 @@ impl State {
 
     /// Claims a cluster that reports the token of one of this object's create requests, however late it appears. Gives up the claim
     /// to a new cluster that reports another token.
-    pub fn claim_if_created(&mut self, Observation { made_by, .. }: &Observation) {
+    pub(crate) fn claim_if_created(&mut self, Observation { made_by, .. }: &Observation) {
         if self.status.asked.contains(made_by) {
             if !self.owns_cluster() {
                 self.status.created = Some(made_by.clone());
@@ -226,21 +211,23 @@ impl State {
     }
 
     /// Returns whether the cluster that this object created was replaced by another of the same name.
-    pub fn is_replaced(&self, observation: &Observation) -> bool {
+    pub(super) fn is_replaced(&self, observation: &Observation) -> bool {
         !self.is_imported() && self.knows_other(observation)
     }
 
     /// Returns whether the status is about another cluster of the same name.
-    pub fn knows_other(&self, observation: &Observation) -> bool {
+    pub(crate) fn knows_other(&self, observation: &Observation) -> bool {
         let status = self.status.of(self.provider);
         let known = status.map_or("", |status| status.instance.as_str());
         !known.is_empty() && !observation.instance.is_empty() && known != observation.instance
     }
 
     /// Drops all status about the cluster, including the record that this object created it.
-    pub fn forget_cluster(&mut self) {
-        self.intent = IntentStatus::default();
-        self.safety.drain_time.clear();
+    pub(crate) fn forget_cluster(&mut self) {
+        self.status.held_operations.clear();
+        self.status.stale_values.clear();
+        self.status.last_resolve_request = None;
+        self.status.drain_time.clear();
         let before = std::mem::take(&mut self.status);
         self.status = HostedClusterStatus {
             conditions: before.conditions,
@@ -252,7 +239,7 @@ impl State {
         };
     }
 
-    pub fn record_observation(&mut self, observation: &Observation) {
+    pub(crate) fn record_observation(&mut self, observation: &Observation) {
         self.is_failed = matches!(observation.activity, Activity::Failed(_));
         self.failed_pools.clone_from(&observation.failed_pools);
         self.made_by.clone_from(&observation.made_by);
@@ -277,7 +264,7 @@ impl State {
     }
 
     /// Stores the base of a merge, which includes what the last operation has done.
-    pub fn set_base(&mut self, base: Value) {
+    pub(crate) fn set_base(&mut self, base: Value) {
         if let Some(last) = &mut self.status.operation {
             last.settled |= !last.outcome.is_empty();
         }
@@ -286,9 +273,9 @@ impl State {
 
     /// Copies a merge result into the status and returns the new conflicts. A known conflict is not new when only its upstream
     /// value changed, because the size of an autoscaling pool changes constantly.
-    pub fn record_merge(&mut self, outcome: &MergeOutcome) -> Vec<Difference> {
+    pub(crate) fn record_merge(&mut self, outcome: &MergeOutcome) -> Vec<Difference> {
         self.set_base(outcome.synced.clone());
-        (self.safety.failed_creations).retain(|name| self.failed_pools.contains(name));
+        (self.status.failed_creations).retain(|name| self.failed_pools.contains(name));
         self.update_effective_spec();
         self.status.managed_fields.clone_from(&outcome.managed);
         self.status.drift.clone_from(&outcome.drift);
@@ -308,26 +295,26 @@ impl State {
     }
 
     /// Returns the last stored operation, if it can be decoded.
-    pub fn operation(&self) -> Option<Operation> {
+    pub(super) fn operation(&self) -> Option<Operation> {
         decode_operation(self.status.operation.as_ref()?)
     }
 
     /// Returns the last operation if it succeeded and the base does not include its changes yet.
-    pub fn unsettled_operation(&self) -> Option<Operation> {
+    pub(crate) fn unsettled_operation(&self) -> Option<Operation> {
         let current = self.status.operation.as_ref()?;
         let is = current.outcome == SUCCEEDED && !current.settled;
         is.then(|| self.operation()).flatten()
     }
 
     /// Returns whether the last operation is unfinished or not yet in the base.
-    pub fn has_pending_operation(&self) -> bool {
+    pub(crate) fn has_pending_operation(&self) -> bool {
         let current = self.status.operation.as_ref();
         current.is_some_and(|current| current.outcome.is_empty())
             || self.unsettled_operation().is_some()
     }
 
     /// Returns the time since the cloud was last read.
-    pub fn time_since_refresh(&self, now: Timestamp) -> SignedDuration {
+    pub(crate) fn time_since_refresh(&self, now: Timestamp) -> SignedDuration {
         let refreshed = self.status.last_refresh_time.as_ref();
         let refreshed = refreshed.and_then(|time| time.parse::<Timestamp>().ok());
         refreshed.map_or(SignedDuration::MAX, |refreshed| {
@@ -336,7 +323,7 @@ impl State {
     }
 
     /// Returns whether reads of the cloud may still predate the end of the last operation.
-    pub fn may_lag(&self, now: Timestamp) -> bool {
+    pub(crate) fn may_lag(&self, now: Timestamp) -> bool {
         let ended = self.status.operation.as_ref();
         let ended = ended.and_then(|current| current.finished.as_ref()?.parse().ok());
         ended.is_some_and(|ended: Timestamp| now.duration_since(ended) < MAX_READ_LAG)

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use evenkeel_shared::hosted::{Phase, Provider};
+use serde_json::json;
 
 use super::{BUSY_INTERVAL, ObjectPart, Reconciler, WriteError, preview::shrunk_by};
 use crate::{
@@ -24,7 +25,7 @@ impl Reconciler<'_> {
         observation: &Observation,
     ) -> Result<(), WriteError> {
         self.state.record_observation(observation);
-        self.state.safety.unfinished =
+        self.state.status.unfinished =
             versions::unfinished(self.state.provider, cloud, observation);
         if observation.activity.is_stopped() {
             return self.report_stopped().await;
@@ -54,7 +55,7 @@ impl Reconciler<'_> {
             self.outcome.again = self.state.remaining_edit_lag(self.now);
         }
         if outcome.config == *self.state.config() {
-            self.state.safety.pending_base = None;
+            self.state.status.pending_base = None;
         } else if let Some(error) = self.adopt(&outcome).await? {
             let why = format!("failed to write the cloud's values to the spec: {error}");
             if self.state.is_new() {
@@ -84,7 +85,7 @@ impl Reconciler<'_> {
         let mut startable = Vec::new();
         for operation in &pending {
             let mut object = self.state.object.clone();
-            object["status"] = self.state.status_json();
+            object["status"] = json!(self.state.status);
             let Some(why) = self.context.fleet.withholds(&object, operation) else {
                 if self.context.fleet.is_step(operation) {
                     self.state.end_failure_backoff(operation);
@@ -127,7 +128,7 @@ impl Reconciler<'_> {
             return Vec::new();
         }
         let repeated = self.context.fleet.repeated_step().filter(|step| {
-            (self.state.safety.unfinished.iter())
+            (self.state.status.unfinished.iter())
                 .any(|one| one.pool == step.pool().unwrap_or_default())
         });
         for resend in self

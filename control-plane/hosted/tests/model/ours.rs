@@ -62,15 +62,20 @@ impl ReconcilerModel {
     /// sometimes treats a fresh read as possibly stale.
     fn merge(&self, upstream: &Value, seen: usize) -> MergeOutcome {
         let is_cautious = (seen + self.edited).is_multiple_of(3);
-        merge(&MergeInput {
-            provider: Provider::Eks,
-            desired: &self.config,
-            upstream,
-            synced: &self.synced,
-            policy: &ConflictPolicy::Hold,
-            allow_last_pool: false,
-            is_current: seen >= self.edited && !is_cautious,
-        })
+        merge(
+            &MergeInput {
+                provider: Provider::Eks,
+                desired: &self.config,
+                upstream,
+                synced: &self.synced,
+                policy: &ConflictPolicy::Hold,
+                allow_last_pool: false,
+                is_current: seen >= self.edited && !is_cautious,
+            },
+            None,
+            &[],
+            &[],
+        )
     }
 
     /// Polls the pending operation and returns whether a running operation blocks the reconcile.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use evenkeel_hosted::{
     provider::{Class, CloudError},
-    reconcile::reconcile,
+    reconcile::{Context, reconcile},
 };
 use futures::executor::block_on;
 use serde_json::{Value, json};
@@ -625,7 +625,12 @@ fn a_missing_secret_sets_credentials_valid_to_false() {
     };
     let now = world.0.lock().now;
     let mut writer = world.clone();
-    let (_, ended) = block_on(reconcile(object, Err(error), &mut writer, "t", now));
+    let (_, ended) = block_on(reconcile(
+        object,
+        Err(error),
+        &mut writer,
+        Context::new("t", now),
+    ));
     ended.expect("the status is written");
     assert_eq!(world.condition("CredentialsValid")["status"], "False");
     world.converge();

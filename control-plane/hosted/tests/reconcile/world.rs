@@ -8,7 +8,7 @@ use evenkeel_hosted::{
         Activity, Class, Cloud, CloudError, ClusterAccess, Observation, OperationLookup, Progress,
         Started,
     },
-    reconcile::{ObjectPart, ObjectWriter, ReconcileOutcome, WriteError, reconcile},
+    reconcile::{Context, ObjectPart, ObjectWriter, ReconcileOutcome, WriteError, reconcile},
 };
 use futures::{FutureExt, future::BoxFuture};
 use jiff::Timestamp;
@@ -279,7 +279,7 @@ impl Fixture {
         };
         let cloud: Box<dyn Cloud> = Box::new(self.clone());
         let mut writer = self.clone();
-        let future = reconcile(object, Ok(cloud), &mut writer, &token, now);
+        let future = reconcile(object, Ok(cloud), &mut writer, Context::new(&token, now));
         let (outcome, ended) = future.now_or_never()?;
         ended.expect("there is no write conflict");
         Some(outcome)

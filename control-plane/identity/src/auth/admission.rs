@@ -17,12 +17,12 @@ use super::{
 use crate::registration::{Approval, CertificateRequest, ClusterLookup, review_request};
 
 /// Restricts the writes of agents, and checks new CertificateSigningRequests. All other writes are admitted.
-pub struct AgentAdmission {
+pub(crate) struct AgentAdmission {
     fleet: Arc<dyn ClusterLookup + Send + Sync>,
 }
 
 impl AgentAdmission {
-    pub fn new(fleet: Arc<dyn ClusterLookup + Send + Sync>) -> Self {
+    pub(crate) fn new(fleet: Arc<dyn ClusterLookup + Send + Sync>) -> Self {
         Self { fleet }
     }
 }

@@ -17,7 +17,7 @@ const READ: &[&str] = &["get", "list", "watch"];
 const WRITE: &[&str] = &["update", "patch"];
 
 /// Returns the names of a member's Secrets in `karmada-cluster`: its own token and its impersonation token.
-pub fn secret_names(cluster: &str) -> Vec<String> {
+pub(crate) fn secret_names(cluster: &str) -> Vec<String> {
     // Otherwise a cluster named `a-impersonator` would own the impersonation Secret of cluster `a`.
     let own = (!cluster.ends_with("-impersonator")).then(|| cluster.to_owned());
     own.into_iter()
@@ -26,13 +26,13 @@ pub fn secret_names(cluster: &str) -> Vec<String> {
 }
 
 /// Returns the name of an agent's leader election Lease in `karmada-system`.
-pub fn election_lease(cluster: &str) -> String {
+pub(crate) fn election_lease(cluster: &str) -> String {
     format!("karmada-agent-{cluster}")
 }
 
 /// Authorizes a request of the agent of `cluster`, or returns the reason for the denial. `requester` returns the creator of a
 /// CertificateSigningRequest. The name of a created object is in the body, so [`super::admission`] checks it.
-pub fn authorize_agent(
+pub(crate) fn authorize_agent(
     cluster: &str,
     user: &str,
     request: &Attributes,
@@ -169,12 +169,12 @@ pub(super) fn is_discovery(path: &str) -> bool {
 }
 
 /// Allows or denies every request of an agent, so RBAC cannot grant it more. It has no opinion on other users.
-pub struct AgentAuthorizer {
+pub(crate) struct AgentAuthorizer {
     requester: CsrRequesterLookup,
 }
 
 impl AgentAuthorizer {
-    pub fn new(requester: CsrRequesterLookup) -> Self {
+    pub(crate) fn new(requester: CsrRequesterLookup) -> Self {
         Self { requester }
     }
 }

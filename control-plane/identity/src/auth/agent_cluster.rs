@@ -8,7 +8,7 @@ use serde_json::{Map, Value};
 use super::agent::secret_names;
 
 /// The fields of the spec that describe the cluster. The agent sets those that are still empty at its first registration. Later
-/// changes are ignored and not rejected, because an agent of 0.1.0 whose flags differ would never finish its registration.
+/// changes are ignored and not rejected, because Karmada's agent, if its flags differ, would never finish its registration.
 const DESCRIPTION: [&str; 5] = ["apiEndpoint", "provider", "region", "zone", "zones"];
 /// The further fields of the spec that an agent may set when it creates its Cluster.
 const AT_CREATION: [&str; 2] = ["taints", "resourceModels"];

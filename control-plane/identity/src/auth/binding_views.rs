@@ -20,12 +20,12 @@ fn source_resource(group: &str, resource: &str) -> Option<(&'static str, &'stati
 }
 
 /// Authorizes a read of a virtual resource by asking another authorizer about the underlying binding.
-pub struct BindingViewAuthorizer {
+pub(crate) struct BindingViewAuthorizer {
     rules: Arc<dyn Authorizer>,
 }
 
 impl BindingViewAuthorizer {
-    pub fn new(rules: Arc<dyn Authorizer>) -> Self {
+    pub(crate) fn new(rules: Arc<dyn Authorizer>) -> Self {
         Self { rules }
     }
 

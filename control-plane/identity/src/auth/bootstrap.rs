@@ -10,12 +10,12 @@ use super::{
 };
 
 /// Allows or denies every request of a bootstrap token user. It has no opinion on other users.
-pub struct BootstrapAuthorizer {
+pub(crate) struct BootstrapAuthorizer {
     requester: CsrRequesterLookup,
 }
 
 impl BootstrapAuthorizer {
-    pub fn new(requester: CsrRequesterLookup) -> Self {
+    pub(crate) fn new(requester: CsrRequesterLookup) -> Self {
         Self { requester }
     }
 }

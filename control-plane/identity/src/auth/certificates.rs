@@ -16,7 +16,7 @@ use crate::{
 /// Authenticates client certificates, unless they are revoked or their CA is retired.
 ///
 /// An agent certificate issued before its cluster was removed loses all permissions.
-pub struct ClientCertAuthenticator {
+pub(crate) struct ClientCertAuthenticator {
     inner: CertificateAuthenticator,
     clock: Clock,
     fleet: Arc<ClusterIndex>,
@@ -24,7 +24,7 @@ pub struct ClientCertAuthenticator {
 }
 
 impl ClientCertAuthenticator {
-    pub fn new(clock: Clock, fleet: Arc<ClusterIndex>, pki: Arc<Pki>) -> Self {
+    pub(crate) fn new(clock: Clock, fleet: Arc<ClusterIndex>, pki: Arc<Pki>) -> Self {
         Self {
             inner: CertificateAuthenticator::new(Arc::clone(&clock)),
             clock,

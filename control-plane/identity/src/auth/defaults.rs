@@ -150,25 +150,13 @@ pub type DefaultObject = (&'static str, Option<&'static str>, Value);
 
 /// Returns the rules that a stored default ClusterRole should have, or `None` if it needs no update. As in Kubernetes, missing
 /// rules are added and further ones are kept, unless the role has the annotation `rbac.authorization.kubernetes.io/autoupdate:
-/// "false"`. Works are taken out, because 0.1.0 let `view` read them.
-pub fn updated_rules(stored: &Value, default: &Value) -> Option<Vec<Value>> {
+/// "false"`.
+pub(crate) fn updated_rules(stored: &Value, default: &Value) -> Option<Vec<Value>> {
     if stored["metadata"]["annotations"]["rbac.authorization.kubernetes.io/autoupdate"] == "false" {
         return None;
     }
     let current = stored["rules"].as_array().cloned().unwrap_or_default();
     let mut rules = current.clone();
-    rules.retain_mut(|rule| {
-        let is_of_works = rule["apiGroups"] == json!(["work.karmada.io"]);
-        let Some(resources) = rule
-            .get_mut("resources")
-            .and_then(Value::as_array_mut)
-            .filter(|_| is_of_works)
-        else {
-            return true;
-        };
-        resources.retain(|resource| resource != "works" && resource != "works/status");
-        !resources.is_empty()
-    });
     for rule in default["rules"].as_array().into_iter().flatten() {
         if !rules.contains(rule) {
             rules.push(rule.clone());

@@ -15,7 +15,7 @@ use http::StatusCode;
 use crate::registration::csr::REGISTRARS_GROUP;
 
 /// A name that no Service can have.
-pub const NO_SERVICE: &str = "-";
+pub(crate) const NO_SERVICE: &str = "-";
 
 /// Adapts the requests of both programs.
 pub fn filter(user: &UserInfo, request: &Attributes) -> Option<Intervention> {

@@ -19,7 +19,7 @@
 pub mod admission;
 pub mod agent;
 mod agent_cluster;
-pub mod binding_views;
+pub(crate) mod binding_views;
 pub mod bootstrap;
 pub mod certificates;
 mod controller_user;
@@ -32,7 +32,7 @@ pub mod redaction;
 pub mod rollouts;
 pub mod sessions;
 pub mod setup;
-pub mod signers;
+pub(crate) mod signers;
 
 use std::sync::Arc;
 
@@ -45,7 +45,7 @@ use evenkeel_shared::identity;
 pub use setup::{AuthChains, ensure_default_objects, publish_cluster_info};
 
 /// Returns the user who created the named CertificateSigningRequest, or `None` if it does not exist.
-pub type CsrRequesterLookup = Arc<dyn Fn(&str) -> Option<String> + Send + Sync>;
+pub(crate) type CsrRequesterLookup = Arc<dyn Fn(&str) -> Option<String> + Send + Sync>;
 
 /// Returns the priority level of a request. Lease renewals and health probes must never queue behind other traffic. Neither
 /// must an agent's read or create of its Cluster, because an agent does not renew its Lease until it has registered.

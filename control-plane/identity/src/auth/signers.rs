@@ -21,11 +21,11 @@ const RESOURCE: &str = "certificatesigningrequests";
 const CLIENT_SIGNER: &str = "kubernetes.io/kube-apiserver-client";
 
 /// Checks a user's permissions on the signer of a CertificateSigningRequest.
-pub struct SignerAdmission(Arc<[Arc<dyn Authorizer>]>);
+pub(crate) struct SignerAdmission(Arc<[Arc<dyn Authorizer>]>);
 
 impl SignerAdmission {
     /// Creates the plugin, which checks permissions against `authorizers`.
-    pub fn new(authorizers: Arc<[Arc<dyn Authorizer>]>) -> Self {
+    pub(crate) fn new(authorizers: Arc<[Arc<dyn Authorizer>]>) -> Self {
         Self(authorizers)
     }
 

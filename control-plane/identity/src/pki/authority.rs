@@ -64,7 +64,7 @@ impl Authority {
     }
 
     /// Returns the trusted CAs in PEM.
-    pub fn bundle(&self) -> String {
+    pub(crate) fn bundle(&self) -> String {
         self.trusted()
             .map(|certificate| certificate_pem(certificate))
             .collect()
@@ -78,12 +78,12 @@ impl Authority {
     }
 
     /// Returns whether there is or was another CA.
-    pub fn is_rotated(&self) -> bool {
+    pub(crate) fn is_rotated(&self) -> bool {
         !self.others.is_empty() || !self.cross.is_empty()
     }
 
     /// Returns whether a client certificate that a TLS handshake once verified is from a CA that has not been retired since.
-    pub fn still_trusts(&self, der: &[u8]) -> bool {
+    pub(crate) fn still_trusts(&self, der: &[u8]) -> bool {
         (self.cross.is_empty() && !self.is_successor)
             || self.trusted().any(|ca| is_signed_by(der, ca))
     }

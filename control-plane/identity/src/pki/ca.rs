@@ -51,7 +51,7 @@ pub fn subject(common_name: &str, organization: Option<&str>) -> DistinguishedNa
 }
 
 /// Returns the time of issue of a certificate, given its backdated `notBefore`.
-pub fn issued_at(not_before: Timestamp) -> Timestamp {
+pub(crate) fn issued_at(not_before: Timestamp) -> Timestamp {
     saturating_add(not_before, BACKDATE)
 }
 
@@ -61,12 +61,6 @@ fn asn1_time(time: Timestamp) -> Result<ASN1Time, PkiError> {
 
 fn saturating_add(time: Timestamp, by: Duration) -> Timestamp {
     time.checked_add(by).unwrap_or(Timestamp::MAX)
-}
-
-pub(super) fn push_hex(mut text: String, byte: u8) -> String {
-    use fmt::Write as _;
-    let _ = write!(text, "{byte:02x}");
-    text
 }
 
 fn random_serial() -> Result<SerialNumber, PkiError> {
@@ -80,7 +74,7 @@ fn random_serial() -> Result<SerialNumber, PkiError> {
 
 impl CertificateAuthority {
     /// Loads the CA from `directory`, or generates one if the directory has none.
-    pub fn open_or_create(directory: &Path, now: Timestamp) -> Result<Self, PkiError> {
+    pub(crate) fn open_or_create(directory: &Path, now: Timestamp) -> Result<Self, PkiError> {
         if StoredCa::read(directory)?.is_none() {
             StoredCa::generate(now)?.write(directory)?;
             tracing::info!(directory = %directory.display(), "CA generated");
@@ -110,10 +104,7 @@ impl CertificateAuthority {
         let mut params = CertificateParams::default();
         // Each CA gets a unique name, so that clients and error messages can tell two of them apart.
         let serial = random_serial()?;
-        let name = serial.as_ref()[..4]
-            .iter()
-            .copied()
-            .fold("evenkeel-ca-".to_owned(), push_hex);
+        let name = format!("evenkeel-ca-{}", hex::encode(&serial.as_ref()[..4]));
         params.distinguished_name = subject(&name, None);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.key_usages = vec![
@@ -130,7 +121,7 @@ impl CertificateAuthority {
     }
 
     /// Loads a CA from a certificate file and a key file, and checks that they match and are valid at `now`.
-    pub fn load(
+    pub(crate) fn load(
         certificate_path: &Path,
         key_path: &Path,
         now: Timestamp,
@@ -183,9 +174,7 @@ impl CertificateAuthority {
         let certificate = CertificateDer::from(der);
         let issuer = Issuer::from_ca_cert_der(&certificate, key)
             .map_err(|error| invalid(format!("cannot be used to issue certificates: {error}")))?;
-        let pin = Sha256::digest(&spki)
-            .into_iter()
-            .fold("sha256:".to_owned(), push_hex);
+        let pin = format!("sha256:{}", hex::encode(Sha256::digest(&spki)));
         Ok(Self {
             issuer,
             certificate,
@@ -197,7 +186,7 @@ impl CertificateAuthority {
 
     /// Issues a certificate for a public key, valid from five minutes ago until `lifetime` from now, but never outside the CA's
     /// validity. All other fields come from `params`.
-    pub fn issue(
+    pub(crate) fn issue(
         &self,
         mut params: CertificateParams,
         key: &impl PublicKeyData,
@@ -220,12 +209,8 @@ impl CertificateAuthority {
             .map_err(|error| PkiError::Issue(error.to_string()))
     }
 
-    pub fn certificate(&self) -> &CertificateDer<'static> {
+    pub(crate) fn certificate(&self) -> &CertificateDer<'static> {
         &self.certificate
-    }
-
-    pub fn certificate_pem(&self) -> String {
-        certificate_pem(&self.certificate)
     }
 
     pub fn not_after(&self) -> Timestamp {

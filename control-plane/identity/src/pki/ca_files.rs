@@ -31,7 +31,7 @@ pub struct StoredCa {
 }
 
 impl StoredCa {
-    pub fn generate(now: Timestamp) -> Result<Self, PkiError> {
+    pub(crate) fn generate(now: Timestamp) -> Result<Self, PkiError> {
         let (certificate, key) = CertificateAuthority::generate(now)?;
         Ok(Self {
             certificate,
@@ -60,7 +60,7 @@ impl StoredCa {
     }
 
     /// Parses the result of [`encode`](Self::encode). `source` names it in errors.
-    pub fn decode(text: &str, source: &Path) -> Result<Self, PkiError> {
+    pub(crate) fn decode(text: &str, source: &Path) -> Result<Self, PkiError> {
         let (pair, rotation) =
             text.split_at(text.find("-----BEGIN EVENKEEL").unwrap_or(text.len()));
         let key_start = pair
@@ -144,7 +144,7 @@ impl StoredCa {
     }
 
     /// Returns whether rotating or retiring has led from `other` to this CA.
-    pub fn supersedes(&self, other: &Self) -> bool {
+    pub(crate) fn supersedes(&self, other: &Self) -> bool {
         if self.certificate == other.certificate {
             return self.previous.is_none() && other.previous.is_some();
         }

@@ -87,7 +87,7 @@ pub fn read(path: &Path) -> Result<String, PkiError> {
     read_if_exists(path)?.ok_or_else(|| io(path)(ErrorKind::NotFound.into()))
 }
 
-pub fn blocks(path: &Path, text: &str) -> Result<Vec<Pem>, PkiError> {
+pub(crate) fn blocks(path: &Path, text: &str) -> Result<Vec<Pem>, PkiError> {
     pem::parse_many(text).map_err(|error| PkiError::file(path, format!("not PEM: {error}")))
 }
 
@@ -105,7 +105,7 @@ pub fn certificates(path: &Path, text: &str) -> Result<Vec<Vec<u8>>, PkiError> {
 }
 
 /// Returns the private key of a PEM file in DER. Other blocks, such as `EC PARAMETERS`, may precede it.
-pub fn private_key(path: &Path, text: &str) -> Result<Vec<u8>, PkiError> {
+pub(crate) fn private_key(path: &Path, text: &str) -> Result<Vec<u8>, PkiError> {
     let key = blocks(path, text)?
         .into_iter()
         .find(|block| block.tag().ends_with("PRIVATE KEY"))

@@ -17,7 +17,7 @@ pub const FLEET_PATH: &str = "/apis/search.karmada.io/v1alpha1/proxying/karmada/
 const LIFETIME: Duration = Duration::from_hours(365 * 24);
 
 /// Returns a kubeconfig with only the CAs and a server, as cluster-info publishes it.
-pub fn anonymous(server: &str, bundle: &str) -> String {
+pub(crate) fn anonymous(server: &str, bundle: &str) -> String {
     let ca = BASE64_STANDARD.encode(bundle);
     format!(
         "apiVersion: v1\nclusters:\n- cluster:\n    certificate-authority-data: {ca}\n    server: {server}\n  name: \"\"\n\

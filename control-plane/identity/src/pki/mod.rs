@@ -35,10 +35,12 @@ use std::{
 use admin_ledger::AdminLedger;
 pub use authority::Authority;
 pub use ca::certificate_pem;
-pub use ca::{CertificateAuthority, issued_at, subject};
+pub(crate) use ca::issued_at;
+pub use ca::{CertificateAuthority, subject};
 pub use error::PkiError;
 use evenkeel_api::auth::Clock;
-pub use inspect::{certificate_id, is_signed_by, not_after};
+pub(crate) use inspect::is_signed_by;
+pub use inspect::{certificate_id, not_after};
 use jiff::{SignedDuration, Timestamp};
 use parking_lot::{Mutex, RwLock};
 use rcgen::SanType;
@@ -46,7 +48,8 @@ use rustls::{ServerConfig, pki_types::CertificateDer, server::ProducesTickets};
 use serving::ServingCertificate;
 pub use serving::{ServingFiles, host_name};
 use sni::SniCertificate;
-pub use tls::{describe_error, provider};
+pub(crate) use tls::describe_error;
+pub use tls::provider;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -361,7 +364,7 @@ impl Pki {
     }
 
     /// Renews or reloads the certificates once. An error is logged, and the current certificate stays in use.
-    pub fn refresh(&self, now: Timestamp) {
+    pub(crate) fn refresh(&self, now: Timestamp) {
         if self.operator_ca.is_some()
             && let Err(error) = self.reload_ca(now)
         {

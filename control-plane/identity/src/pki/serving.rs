@@ -89,7 +89,7 @@ pub(super) fn names(
 }
 
 impl ServingCertificate {
-    pub fn issue(
+    pub(super) fn issue(
         authority: &Authority,
         names: &[SanType],
         now: Timestamp,
@@ -113,7 +113,7 @@ impl ServingCertificate {
     }
 
     /// Reads a certificate and its key.
-    pub fn read(paths: &ServingFiles) -> Result<Self, PkiError> {
+    pub(super) fn read(paths: &ServingFiles) -> Result<Self, PkiError> {
         let path = &paths.certificate;
         let chain: Vec<_> = files::certificates(path, &files::read(path)?)?
             .into_iter()
@@ -126,7 +126,7 @@ impl ServingCertificate {
     }
 
     /// Loads the operator's certificate and key, and checks that clients which trust the CA will accept them.
-    pub fn load(
+    pub(super) fn load(
         paths: &ServingFiles,
         ca: &CertificateAuthority,
         now: Timestamp,
@@ -153,13 +153,13 @@ impl ServingCertificate {
     }
 
     /// Returns the chain with its key, unless the two do not match.
-    pub fn certified_key(&self) -> Result<Arc<CertifiedKey>, rustls::Error> {
+    pub(crate) fn certified_key(&self) -> Result<Arc<CertifiedKey>, rustls::Error> {
         CertifiedKey::from_der(self.chain.clone(), self.key.clone_key(), &tls::provider())
             .map(Arc::new)
     }
 
     /// Returns the expiry time of the leaf certificate.
-    pub fn not_after(&self) -> Timestamp {
+    pub(super) fn not_after(&self) -> Timestamp {
         super::not_after(&self.chain[0]).unwrap_or(Timestamp::MIN)
     }
 }

@@ -65,7 +65,7 @@ fn load(files: &ServingFiles, own: &[u8], now: Timestamp) -> Result<Arc<Certifie
 
 impl SniCertificate {
     /// Loads the files. `own` is the fleet's own serving certificate.
-    pub fn open(files: &ServingFiles, own: &[u8]) -> Result<Self, PkiError> {
+    pub(super) fn open(files: &ServingFiles, own: &[u8]) -> Result<Self, PkiError> {
         // An expired certificate must not keep the control plane from starting, because agents do not need it. Each reload reports it.
         Ok(Self {
             current: RwLock::new(load(files, own, Timestamp::MIN)?),
@@ -74,7 +74,7 @@ impl SniCertificate {
     }
 
     /// Loads the files again. After an error the earlier certificate stays in use.
-    pub fn reload(&self, own: &[u8], now: Timestamp) -> Result<(), PkiError> {
+    pub(super) fn reload(&self, own: &[u8], now: Timestamp) -> Result<(), PkiError> {
         *self.current.write() = load(&self.files, own, now)?;
         Ok(())
     }

@@ -120,7 +120,7 @@ impl ClientCertVerifier for AcceptsEarly {
 }
 
 /// Returns a readable message for a rustls certificate error.
-pub fn describe_error(error: &rustls::Error) -> String {
+pub(crate) fn describe_error(error: &rustls::Error) -> String {
     match error {
         rustls::Error::InvalidCertificate(reason) => match reason {
             CertificateError::Expired | CertificateError::ExpiredContext { .. } => {

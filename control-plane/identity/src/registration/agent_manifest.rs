@@ -22,8 +22,6 @@ pub struct Narrowing {
     /// Whether the agent's roles are narrowed, or may be, because it does not report on them.
     pub keeps_roles: bool,
     pub is_without_proxy: bool,
-    /// Whether an agent without leader election is installed. Kubernetes would scale that one up before it replaces it.
-    pub is_unelected: bool,
 }
 
 impl Narrowing {
@@ -37,7 +35,6 @@ impl Narrowing {
         Self {
             keeps_roles: has_joined && annotations[AGENT_ROLES_ANNOTATION] != DEFAULT_ROLES,
             is_without_proxy: annotations[SUPPORT_ANNOTATION] == DISABLED,
-            is_unelected: false,
         }
     }
 
@@ -60,7 +57,6 @@ impl Narrowing {
         Self {
             keeps_roles: config_map["data"]["keepRoles"] == "true",
             is_without_proxy: config_map["data"]["withoutProxy"] == "true",
-            is_unelected: false,
         }
     }
 
@@ -84,13 +80,5 @@ impl Narrowing {
         documents
             .join("\n---\n")
             .replace(LAST_ARGUMENT, &format!("{LAST_ARGUMENT}{added}"))
-            .replace(
-                "replicas: 2\n",
-                if self.is_unelected {
-                    "replicas: 1\n"
-                } else {
-                    "replicas: 2\n"
-                },
-            )
     }
 }

@@ -12,7 +12,7 @@ use evenkeel_shared::{
 use super::csr::{CertificateRequest, Subject};
 
 /// The key that binds a bootstrap token to one cluster, both in its Secret's annotations and in its user's `extra`.
-pub const BOUND_CLUSTER: &str = "bootstrap.evenkeel.io/cluster-name";
+pub(crate) const BOUND_CLUSTER: &str = "bootstrap.evenkeel.io/cluster-name";
 
 /// The result of reviewing a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,7 +45,7 @@ pub trait ClusterLookup {
 }
 
 /// Reviews a request's requester and content.
-pub fn review_request(request: &CertificateRequest, fleet: &dyn ClusterLookup) -> Approval {
+pub(crate) fn review_request(request: &CertificateRequest, fleet: &dyn ClusterLookup) -> Approval {
     let spec = &request.spec;
     let is_in = |group: &str| spec.groups.iter().any(|member| member == group);
     let is_bootstrap_user = is_in(BOOTSTRAP_GROUP);
@@ -129,7 +129,7 @@ fn check_client_certificate(request: &CertificateRequest, subject: &Subject) -> 
 }
 
 /// Returns why `name` is not a valid cluster name, or `None` if it is valid.
-pub fn bad_cluster_name(name: &str) -> Option<String> {
+pub(crate) fn bad_cluster_name(name: &str) -> Option<String> {
     if name.len() > 48 {
         return Some("must be no more than 48 bytes".into());
     }

@@ -128,7 +128,13 @@ impl ClusterIndex {
     }
 
     /// Records an approved request. Its key owns the cluster's name until the request is deleted or the cluster is removed.
-    pub fn claim(&self, cluster: &str, request: &str, subject: &Subject, created: Timestamp) {
+    pub(crate) fn claim(
+        &self,
+        cluster: &str,
+        request: &str,
+        subject: &Subject,
+        created: Timestamp,
+    ) {
         let mut state = self.state.write();
         let claims = state.claims.entry(cluster.to_owned()).or_default();
         if claims.iter().all(|claim| claim.request != request) {
@@ -167,7 +173,7 @@ impl ClusterIndex {
     }
 
     /// Releases the claim of a deleted request.
-    pub fn release(&self, request: &str) {
+    pub(crate) fn release(&self, request: &str) {
         self.state.write().claims.retain(|_, claims| {
             claims.retain(|claim| claim.request != request);
             !claims.is_empty()
@@ -185,7 +191,7 @@ impl ClusterIndex {
     }
 
     /// Returns the user who created a CertificateSigningRequest.
-    pub fn requester(store: &Store, name: &str) -> Option<String> {
+    pub(crate) fn requester(store: &Store, name: &str) -> Option<String> {
         let key = Key::new(
             Resource::new("certificates.k8s.io", "certificatesigningrequests"),
             None,

@@ -1,7 +1,5 @@
 //! The agent's image, and the control plane's address and CA pin that a joining agent needs.
 
-use std::fmt::Write as _;
-
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use rustls::pki_types::{CertificateDer, pem::PemObject};
 use serde::Deserialize;
@@ -52,10 +50,10 @@ impl ClusterInfo {
         let der = CertificateDer::from_pem_slice(&pem).map_err(|error| error.to_string())?;
         let (_, certificate) =
             X509Certificate::from_der(&der).map_err(|error| error.to_string())?;
-        let mut pin = "sha256:".to_owned();
-        for byte in Sha256::digest(certificate.public_key().raw) {
-            let _ = write!(pin, "{byte:02x}");
-        }
+        let pin = format!(
+            "sha256:{}",
+            hex::encode(Sha256::digest(certificate.public_key().raw))
+        );
         Ok(Self {
             server: entry.server,
             pin,

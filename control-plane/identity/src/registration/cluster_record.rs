@@ -12,9 +12,9 @@ use serde_json::{Value, json};
 /// On a Cluster: the expiry of the last certificate of its agent. It is set from the first renewal on.
 pub const EXPIRY_ANNOTATION: &str = "registration.evenkeel.io/certificate-expiry";
 /// On a Cluster: the pin of the CA that signed that certificate.
-pub const CA_ANNOTATION: &str = "registration.evenkeel.io/ca-pin";
+pub(crate) const CA_ANNOTATION: &str = "registration.evenkeel.io/ca-pin";
 /// The key of a token's [`ClusterAttributes`], both in its Secret's annotations and in its user's `extra`.
-pub const ATTRIBUTES_KEY: &str = "bootstrap.evenkeel.io/cluster-attributes";
+pub(crate) const ATTRIBUTES_KEY: &str = "bootstrap.evenkeel.io/cluster-attributes";
 
 /// The registration state of a Cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -13,9 +13,9 @@ use x509_parser::{
 };
 
 /// The group of the certificates that `karmadactl register` gets in place of its RBAC generator's.
-pub const REGISTRARS_GROUP: &str = "system:karmada:registrars";
+pub(crate) const REGISTRARS_GROUP: &str = "system:karmada:registrars";
 /// Their user name.
-pub const REGISTRAR_USER: &str = "system:karmada:registrar";
+pub(crate) const REGISTRAR_USER: &str = "system:karmada:registrar";
 
 /// The fields of a CertificateSigningRequest that approval and signing use.
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -79,22 +79,22 @@ pub struct Subject {
 
 impl Subject {
     /// Returns whether this is the identity of `karmadactl register`, which has no permissions.
-    pub fn is_registrar(&self) -> bool {
+    pub(crate) fn is_registrar(&self) -> bool {
         self.common_name == REGISTRAR_USER && self.organizations == [REGISTRARS_GROUP]
     }
 
     /// Returns the SHA-256 digest of the public key, in base64.
-    pub fn key_digest(&self) -> String {
+    pub(crate) fn key_digest(&self) -> String {
         BASE64_STANDARD.encode(Sha256::digest(&self.public_key))
     }
 }
 
 impl CertificateRequest {
-    pub fn read(object: &Value) -> Result<Self, String> {
+    pub(crate) fn read(object: &Value) -> Result<Self, String> {
         Self::deserialize(object).map_err(|error| error.to_string())
     }
 
-    pub fn condition(&self, type_: &str) -> Option<&Condition> {
+    pub(crate) fn condition(&self, type_: &str) -> Option<&Condition> {
         self.status
             .conditions
             .iter()
@@ -102,7 +102,7 @@ impl CertificateRequest {
             .find(|condition| condition.type_ == type_)
     }
 
-    pub fn is_issued(&self) -> bool {
+    pub(crate) fn is_issued(&self) -> bool {
         self.status
             .certificate
             .as_ref()
@@ -110,7 +110,7 @@ impl CertificateRequest {
     }
 
     /// Parses `spec.request` and verifies its signature, which proves that the requester holds the private key.
-    pub fn subject(&self) -> Result<Subject, String> {
+    pub(crate) fn subject(&self) -> Result<Subject, String> {
         let text = BASE64_STANDARD
             .decode(&self.spec.request)
             .map_err(|_| "spec.request is not base64")?;

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::{ClusterLookup, csr::Subject};
 
 /// A fleet with one cluster (`north`, ID `id-north`), one claimed name (`claimed`) and one removed cluster (`removed`).
-pub struct OneCluster;
+pub(crate) struct OneCluster;
 
 impl ClusterLookup for OneCluster {
     fn has_cluster(&self, name: &str) -> bool {
@@ -41,7 +41,7 @@ impl ClusterLookup for OneCluster {
 }
 
 /// Returns a request with this subject and no requester. `change` may alter the certificate parameters.
-pub fn request(
+pub(crate) fn request(
     common_name: &str,
     organizations: &[&str],
     change: impl FnOnce(&mut CertificateParams),
@@ -77,7 +77,7 @@ pub fn request(
 }
 
 /// Returns the request that this cluster's agent makes.
-pub fn agent_request(cluster: &str) -> Value {
+pub(crate) fn agent_request(cluster: &str) -> Value {
     request(
         &format!("system:karmada:agent:{cluster}"),
         &[AGENTS_GROUP],
@@ -86,7 +86,7 @@ pub fn agent_request(cluster: &str) -> Value {
 }
 
 /// Sets the requester of a request, as the API server does.
-pub fn with_requester(
+pub(crate) fn with_requester(
     mut request: Value,
     user: &str,
     groups: &[&str],

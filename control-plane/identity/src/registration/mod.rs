@@ -32,7 +32,8 @@ pub mod signer;
 pub mod token;
 pub mod token_uses;
 
-pub use approver::{Approval, BOUND_CLUSTER, ClusterLookup, review_request};
+pub use approver::{Approval, ClusterLookup};
+pub(crate) use approver::{BOUND_CLUSTER, review_request};
 pub use cluster_index::ClusterIndex;
 pub use controller::{Registration, run};
 pub use csr::CertificateRequest;

@@ -23,7 +23,7 @@ pub enum Action {
 }
 
 /// Returns the next action for a request. It is level-triggered: the result is the same until the inputs change or time passes.
-pub fn next_action(
+pub(crate) fn next_action(
     request: &CertificateRequest,
     fleet: &dyn ClusterLookup,
     now: Timestamp,

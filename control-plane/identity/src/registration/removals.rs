@@ -33,7 +33,7 @@ pub struct Removal {
 impl Removal {
     /// Returns the removal that revokes all that either of two does.
     #[must_use]
-    pub fn merge(self, other: Self) -> Self {
+    pub(crate) fn merge(self, other: Self) -> Self {
         Self {
             asked: self.asked.max(other.asked),
             done: self.done.max(other.done),
@@ -122,7 +122,7 @@ impl Removals {
     }
 
     /// Returns a number that grows with every removal and revocation.
-    pub fn generation(&self) -> u64 {
+    pub(crate) fn generation(&self) -> u64 {
         self.read().generation
             + self
                 .revocations

@@ -70,7 +70,7 @@ pub struct Revocations {
 }
 
 impl Revocations {
-    pub fn new(store: Store) -> Self {
+    pub(crate) fn new(store: Store) -> Self {
         Self {
             store,
             cached: Mutex::default(),
@@ -78,7 +78,7 @@ impl Revocations {
     }
 
     /// Returns the list and its revision, which is 0 if nothing was ever revoked.
-    pub fn read(&self) -> Result<(Revision, Arc<RevocationList>), serde_json::Error> {
+    pub(crate) fn read(&self) -> Result<(Revision, Arc<RevocationList>), serde_json::Error> {
         let mut cached = self.cached.lock();
         if let Some(object) = self
             .store

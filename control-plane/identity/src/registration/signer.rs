@@ -26,7 +26,7 @@ const MIN_LIFETIME: Duration = Duration::from_mins(10);
 
 impl Lifetimes {
     /// The upper limit of any lifetime: 120 days.
-    pub const MAX: Duration = Duration::from_hours(120 * 24);
+    pub(crate) const MAX: Duration = Duration::from_hours(120 * 24);
 
     /// An agent renews after at most 72% of the lifetime, so it outlasts an outage of 33 days whenever that begins.
     const OF_AGENTS: Self = Self {
@@ -57,7 +57,7 @@ impl Lifetimes {
 }
 
 /// Signs an approved request. An error becomes the message of its `Failed` condition.
-pub fn sign(
+pub(crate) fn sign(
     ca: &CertificateAuthority,
     request: &CertificateRequest,
     lifetimes: Lifetimes,

@@ -9,9 +9,9 @@ use serde_json::Value;
 use super::{BOUND_CLUSTER, cluster_record::ClusterRecord};
 
 /// On a token's Secret: its uses, as a JSON list. An unlimited token has none.
-pub const USES_ANNOTATION: &str = "registration.evenkeel.io/uses";
+pub(crate) const USES_ANNOTATION: &str = "registration.evenkeel.io/uses";
 /// On a token's Secret: the number of clusters that it may register.
-pub const MAX_USES_ANNOTATION: &str = "registration.evenkeel.io/max-uses";
+pub(crate) const MAX_USES_ANNOTATION: &str = "registration.evenkeel.io/max-uses";
 /// The time that an agent has to register after its request was approved. After that its key may be lost, and can be replaced.
 const REGISTRATION_TIMEOUT: Duration = Duration::from_mins(2);
 
@@ -54,14 +54,14 @@ impl TokenUses {
     }
 
     /// Returns whether the token has admitted this key for this cluster. Such a key may ask again.
-    pub fn has_admitted(&self, cluster: &str, key: &str) -> bool {
+    pub(crate) fn has_admitted(&self, cluster: &str, key: &str) -> bool {
         self.uses
             .iter()
             .any(|used| used.cluster == cluster && used.key == key)
     }
 
     /// Checks that the token may admit a key for a cluster. `record` is that cluster, if it exists.
-    pub fn check(
+    pub(crate) fn check(
         &self,
         cluster: &str,
         key: &str,

@@ -6,7 +6,7 @@ use crate::field_errors::{FieldErrors, FieldPath};
 
 impl FieldErrors {
     /// Validates an IP address.
-    pub fn ip_address(&mut self, at: FieldPath<'_>, text: &str) {
+    pub(crate) fn ip_address(&mut self, at: FieldPath<'_>, text: &str) {
         match text.parse::<IpAddr>() {
             Ok(IpAddr::V6(address)) if address.to_ipv4_mapped().is_some() => {
                 self.invalid(at, text, "must not be an IPv4-mapped IPv6 address");
@@ -23,7 +23,7 @@ impl FieldErrors {
     }
 
     /// Rejects addresses that cannot be an endpoint: unspecified, loopback, link-local and link-local multicast.
-    pub fn endpoint_ip(&mut self, at: FieldPath<'_>, text: &str) {
+    pub(crate) fn endpoint_ip(&mut self, at: FieldPath<'_>, text: &str) {
         let Ok(address) = text.parse::<IpAddr>() else {
             return;
         };
@@ -60,7 +60,7 @@ impl FieldErrors {
     }
 
     /// Validates a CIDR.
-    pub fn cidr(&mut self, at: FieldPath<'_>, text: &str) {
+    pub(crate) fn cidr(&mut self, at: FieldPath<'_>, text: &str) {
         let strict = parse_cidr(text);
         match strict.or_else(|| parse_cidr(&strip_leading_zeros(text))) {
             None => {
@@ -89,12 +89,12 @@ fn parse_lenient(text: &str) -> Option<IpAddr> {
 }
 
 /// Returns whether `text` is an IP address, allowing leading zeros.
-pub fn is_address(text: &str) -> bool {
+pub(crate) fn is_address(text: &str) -> bool {
     parse_lenient(text).is_some()
 }
 
 /// Returns a warning if an IP address is not in canonical form.
-pub fn ip_warning(at: FieldPath<'_>, text: &str) -> Option<String> {
+pub(crate) fn ip_warning(at: FieldPath<'_>, text: &str) -> Option<String> {
     match (text.parse::<IpAddr>(), parse_lenient(text)?) {
         (Ok(IpAddr::V4(_)), _) => None,
         (Ok(IpAddr::V6(address)), _) if address.to_ipv4_mapped().is_none() => {
@@ -115,7 +115,7 @@ pub fn ip_warning(at: FieldPath<'_>, text: &str) -> Option<String> {
 }
 
 /// Returns a warning if an IPv6 CIDR is not in canonical form.
-pub fn cidr_warning(at: FieldPath<'_>, text: &str) -> Option<String> {
+pub(crate) fn cidr_warning(at: FieldPath<'_>, text: &str) -> Option<String> {
     let (address, length) = parse_cidr(text)?;
     let canonical = format!("{address}/{length}");
     (address.is_ipv6() && canonical != text).then(|| {
@@ -147,7 +147,7 @@ fn strip_leading_zeros(text: &str) -> String {
 }
 
 /// Parses a CIDR into its address and prefix length.
-pub fn parse_cidr(text: &str) -> Option<(IpAddr, u32)> {
+pub(crate) fn parse_cidr(text: &str) -> Option<(IpAddr, u32)> {
     let (address, length) = text.split_once('/')?;
     let address = address.parse::<IpAddr>().ok()?;
     let is_plain = length == "0" || !length.starts_with(['0', '+']);
@@ -167,7 +167,7 @@ fn bits(address: IpAddr) -> u128 {
 }
 
 /// Returns the address with all bits beyond the prefix length cleared.
-pub fn masked(address: IpAddr, length: u32) -> u128 {
+pub(crate) fn masked(address: IpAddr, length: u32) -> u128 {
     let beyond = width(address) - length;
     bits(address)
         .checked_shr(beyond)

@@ -14,7 +14,7 @@ use crate::{
     status,
 };
 
-pub fn kinds() -> Vec<Kind> {
+pub(crate) fn kinds() -> Vec<Kind> {
     vec![Kind {
         categories: &["api-extensions"],
         scope: KindScope::Cluster,

@@ -11,7 +11,7 @@ use crate::{
 
 const REASON: &str = "a condition reason must start with alphabetic character, optionally followed by a string of alphanumeric characters or '_,:', and must end with an alphanumeric character or '_' (e.g. 'my_name',  or 'MY_NAME',  or 'MyName',  or 'ReasonA,ReasonB',  or 'ReasonA:ReasonB', regex used for validation is '[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?')";
 
-pub fn conditions(conditions: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+pub(crate) fn conditions(conditions: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     let mut types = BTreeSet::new();
     each(conditions, at, |condition, at| {
         let type_ = as_str(&condition["type"]);

@@ -17,7 +17,7 @@ use crate::{
     json::{drop_field, items, text},
 };
 
-pub fn kinds() -> Vec<Kind> {
+pub(crate) fn kinds() -> Vec<Kind> {
     vec![Kind {
         columns: vec![
             shown(

@@ -49,7 +49,7 @@ const SELECTOR_PATHS: &[FieldMapping] = &[
 ];
 
 /// Returns the Event kind of `events.k8s.io`.
-pub fn kinds() -> Vec<Kind> {
+pub(crate) fn kinds() -> Vec<Kind> {
     vec![Kind {
         strategy: Arc::new(EventsV1),
         rechecked: true,
@@ -60,7 +60,7 @@ pub fn kinds() -> Vec<Kind> {
 }
 
 /// Returns the Event kind of the core group.
-pub fn core() -> Kind {
+pub(crate) fn core() -> Kind {
     Kind {
         strategy: Arc::new(Event),
         names: NameRule::PathSegment,

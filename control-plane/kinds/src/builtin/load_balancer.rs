@@ -16,7 +16,7 @@ fn points(object: &Value) -> &Value {
 }
 
 /// Defaults `ipMode` to `VIP` for each entry that has an IP.
-pub fn default_ip_mode(service: &mut Value) {
+pub(crate) fn default_ip_mode(service: &mut Value) {
     let Some(balancer) = service.pointer_mut("/status/loadBalancer") else {
         return;
     };
@@ -28,7 +28,7 @@ pub fn default_ip_mode(service: &mut Value) {
 }
 
 /// Validates a Service's entries. Only type LoadBalancer may have any, and each IP needs an `ipMode`.
-pub fn validate_service_status(new: &Value, old: &Value, errors: &mut FieldErrors) {
+pub(crate) fn validate_service_status(new: &Value, old: &Value, errors: &mut FieldErrors) {
     if new["spec"]["type"] != "LoadBalancer" {
         if !list(points(new)).is_empty() {
             let why = "may only be used when `spec.type` is 'LoadBalancer'";
@@ -53,7 +53,7 @@ pub fn validate_service_status(new: &Value, old: &Value, errors: &mut FieldError
 }
 
 /// Validates the IPs and hostnames. An IP that is already in the stored status is not checked again.
-pub fn validate_ingress_status(new: &Value, old: &Value, errors: &mut FieldErrors) {
+pub(crate) fn validate_ingress_status(new: &Value, old: &Value, errors: &mut FieldErrors) {
     let known = list(points(old));
     each(points(new), INGRESS_PATH, |point, at| {
         let (address, name) = (as_str(&point["ip"]), as_str(&point["hostname"]));

@@ -18,7 +18,7 @@ use crate::{
     validation::immutable,
 };
 
-pub fn kinds() -> Vec<Kind> {
+pub(crate) fn kinds() -> Vec<Kind> {
     vec![Kind {
         scope: KindScope::Cluster,
         columns: vec![

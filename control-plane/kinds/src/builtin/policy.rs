@@ -19,7 +19,7 @@ use crate::{
     validation::{at_most_100_percent, number_or_percent},
 };
 
-pub fn kinds() -> Vec<Kind> {
+pub(crate) fn kinds() -> Vec<Kind> {
     vec![Kind {
         short_names: &["pdb"],
         columns: vec![

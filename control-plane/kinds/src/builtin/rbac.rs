@@ -18,7 +18,7 @@ use crate::{
 const GROUP: &str = "rbac.authorization.k8s.io";
 
 /// Returns Role, ClusterRole and their bindings.
-pub fn kinds() -> Vec<Kind> {
+pub(crate) fn kinds() -> Vec<Kind> {
     let rbac = |kind, plural, singular, scope, columns, strategy: Arc<dyn Strategy>| Kind {
         scope,
         columns,

@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// Returns DeviceClass, ResourceClaim, ResourceClaimTemplate and ResourceSlice.
-pub fn kinds() -> Vec<Kind> {
+pub(crate) fn kinds() -> Vec<Kind> {
     let of = |kind, plural, singular| Kind {
         unconditional_update: true,
         delete_answers_object: true,

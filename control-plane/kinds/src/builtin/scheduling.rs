@@ -15,7 +15,7 @@ use crate::{
     validation::immutable,
 };
 
-pub fn kinds() -> Vec<Kind> {
+pub(crate) fn kinds() -> Vec<Kind> {
     vec![Kind {
         short_names: &["pc"],
         scope: KindScope::Cluster,

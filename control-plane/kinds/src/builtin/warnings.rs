@@ -24,7 +24,7 @@ fn annotations(key: &str) -> String {
 }
 
 /// Warns about the deprecated class annotation, on create only.
-pub fn ingress(new: &Value, old: Option<&Value>) -> Vec<String> {
+pub(crate) fn ingress(new: &Value, old: Option<&Value>) -> Vec<String> {
     const KEY: &str = "kubernetes.io/ingress.class";
     let is_deprecated =
         !annotation(new, KEY).is_null() && new["spec"]["ingressClassName"].is_null();
@@ -34,7 +34,7 @@ pub fn ingress(new: &Value, old: Option<&Value>) -> Vec<String> {
 }
 
 /// Warns about non-canonical CIDRs in `ipBlock`s.
-pub fn network_policy(policy: &Value) -> Vec<String> {
+pub(crate) fn network_policy(policy: &Value) -> Vec<String> {
     let (spec, at, mut texts) = (&policy["spec"], FieldPath::Root("spec"), Vec::new());
     for (direction, peers) in [("ingress", "from"), ("egress", "to")] {
         each(&spec[direction], at.field(direction), |rule, at| {
@@ -51,7 +51,7 @@ pub fn network_policy(policy: &Value) -> Vec<String> {
 }
 
 /// Warns about deprecated Node fields and non-canonical pod CIDRs.
-pub fn node(node: &Value) -> Vec<String> {
+pub(crate) fn node(node: &Value) -> Vec<String> {
     let (spec, mut texts) = (&node["spec"], Vec::new());
     if !spec["configSource"].is_null() {
         texts.push("spec.configSource: the feature is removed".to_owned());
@@ -71,7 +71,7 @@ pub fn node(node: &Value) -> Vec<String> {
 }
 
 /// Warns about non-canonical addresses, unless the endpoints controller wrote the object.
-pub fn endpoints(endpoints: &Value) -> Vec<String> {
+pub(crate) fn endpoints(endpoints: &Value) -> Vec<String> {
     let mut texts = Vec::new();
     if endpoints["metadata"]["labels"]["endpoints.kubernetes.io/managed-by"]
         == "endpoint-controller"
@@ -93,7 +93,7 @@ pub fn endpoints(endpoints: &Value) -> Vec<String> {
 }
 
 /// Warns about FQDN EndpointSlices on create, and about non-canonical addresses unless a built-in controller wrote them.
-pub fn endpoint_slice(new: &Value, old: Option<&Value>) -> Vec<String> {
+pub(crate) fn endpoint_slice(new: &Value, old: Option<&Value>) -> Vec<String> {
     let mut texts = Vec::new();
     let is_fqdn = new["addressType"] == "FQDN";
     if is_fqdn && old.is_none() {
@@ -124,7 +124,7 @@ pub fn endpoint_slice(new: &Value, old: Option<&Value>) -> Vec<String> {
 }
 
 /// Warns when the deprecated `enforce-mountable-secrets` annotation is added.
-pub fn service_account(new: &Value, old: Option<&Value>) -> Vec<String> {
+pub(crate) fn service_account(new: &Value, old: Option<&Value>) -> Vec<String> {
     const KEY: &str = "kubernetes.io/enforce-mountable-secrets";
     let is_new = old.is_none_or(|old| annotation(old, KEY).is_null());
     let text = format!(
@@ -135,7 +135,7 @@ pub fn service_account(new: &Value, old: Option<&Value>) -> Vec<String> {
 }
 
 /// Warns about deprecated annotations, labels, plugins and reclaim policies in a PersistentVolume.
-pub fn volume(volume: &Value) -> Vec<String> {
+pub(crate) fn volume(volume: &Value) -> Vec<String> {
     const OPTIONS: &str = "volume.beta.kubernetes.io/mount-options";
     const PLUGINS: [(&str, &str, &str); 6] = [
         ("cephfs", "cephfs", "v1.28, non-functional in v1.31+"),
@@ -182,7 +182,7 @@ fn selector(selector: &Value, at: FieldPath<'_>, texts: &mut Vec<String>) {
 }
 
 /// Warns about the deprecated class annotation and fractional sizes in a PersistentVolumeClaim.
-pub fn claim(claim: &Value) -> Vec<String> {
+pub(crate) fn claim(claim: &Value) -> Vec<String> {
     let is_deprecated = !annotation(claim, CLASS).is_null();
     let class = is_deprecated.then(|| format!("{}: {CLASS_FIELD}", annotations(CLASS)));
     let amounts = claim_spec(&claim["spec"], FieldPath::Root("spec"));
@@ -190,7 +190,7 @@ pub fn claim(claim: &Value) -> Vec<String> {
 }
 
 /// Warns about fractional byte values in a PersistentVolumeClaim spec.
-pub fn claim_spec(spec: &Value, at: FieldPath<'_>) -> Vec<String> {
+pub(crate) fn claim_spec(spec: &Value, at: FieldPath<'_>) -> Vec<String> {
     let mut texts = Vec::new();
     let at = at.field("resources");
     for field in ["requests", "limits"] {
@@ -202,7 +202,7 @@ pub fn claim_spec(spec: &Value, at: FieldPath<'_>) -> Vec<String> {
 }
 
 /// Warns about deprecated node labels in `allowedTopologies`.
-pub fn storage_class(class: &Value) -> Vec<String> {
+pub(crate) fn storage_class(class: &Value) -> Vec<String> {
     let mut texts = Vec::new();
     let field_path = FieldPath::Root("allowedTopologies");
     each(&class["allowedTopologies"], field_path, |topology, at| {
@@ -221,7 +221,7 @@ pub fn storage_class(class: &Value) -> Vec<String> {
 }
 
 /// Warns about deprecated node labels in a CSIStorageCapacity.
-pub fn capacity(capacity: &Value) -> Vec<String> {
+pub(crate) fn capacity(capacity: &Value) -> Vec<String> {
     let (nodes, mut texts) = (&capacity["nodeTopology"], Vec::new());
     selector(nodes, FieldPath::Root("nodeTopology"), &mut texts);
     let labels = nodes["matchLabels"].as_object().into_iter();
@@ -234,7 +234,7 @@ pub fn capacity(capacity: &Value) -> Vec<String> {
 }
 
 /// Warns about deprecated node labels in the node selector.
-pub fn runtime_class(class: &Value) -> Vec<String> {
+pub(crate) fn runtime_class(class: &Value) -> Vec<String> {
     let labels = at(class, "/scheduling/nodeSelector").as_object();
     let labels = labels.into_iter().flat_map(serde_json::Map::keys);
     let old = labels.filter_map(|key| label_deprecation(key));
@@ -243,7 +243,7 @@ pub fn runtime_class(class: &Value) -> Vec<String> {
 }
 
 /// Warns about reserved names of webhook configurations and admission policies.
-pub fn admission(object: &Value) -> Vec<String> {
+pub(crate) fn admission(object: &Value) -> Vec<String> {
     const STATIC: &str = ".static.k8s.io";
     let is_static = text(object, "/metadata/name").ends_with(STATIC);
     let text = format!(
@@ -253,7 +253,7 @@ pub fn admission(object: &Value) -> Vec<String> {
 }
 
 /// Warns about non-canonical addresses or CIDRs in one list field of a Service spec.
-pub fn addresses(spec: &Value, field: &str) -> Vec<String> {
+pub(crate) fn addresses(spec: &Value, field: &str) -> Vec<String> {
     let at = FieldPath::Root("spec");
     let field_path = at.field(field);
     let all = list(&spec[field]).iter().enumerate();

@@ -10,15 +10,12 @@ use evenkeel_api::{
 use evenkeel_shared::{
     condition,
     field::FieldError,
-    moves::{
-        self, REJECTED_ANNOTATION, Rejection, RolloutApprovalExtensions, UNAPPROVED_ANNOTATION,
-    },
-    openapi::Shape,
+    moves::{self, REJECTED_ANNOTATION, Rejection, UNAPPROVED_ANNOTATION},
     rollout::{
         ClusterRolloutApproval, ClusterStagedRollout, GROUP, RolloutApproval, RolloutApprovalSpec,
         RolloutStrategy, StageApproval, StagedRollout,
     },
-    upgrade::{ApprovedKind, ClusterApprovalExtensions, FleetUpgrade},
+    upgrade::ApprovedKind,
     validate,
 };
 use futures::future::BoxFuture;
@@ -26,65 +23,33 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use super::{
-    extension::{self, Extended, Extension},
-    typed::Typed,
-    upgrade_approval,
-};
+use super::{typed::Typed, upgrade_approval};
 
 /// The attempts to update a rollout that the controller writes at the same time.
 const MAX_ATTEMPTS: usize = 20;
 
 const APPROVAL: Typed<RolloutApprovalSpec> = Typed {
     default: |_| {},
-    validate: |spec, _| validate::rollout_approval(spec),
+    validate: |spec, _| validate_namespaced(spec),
     warn: None,
     status: None,
 };
 
-const REJECT: Extension = Extension {
-    path: &["spec"],
-    shape: RolloutApprovalExtensions::shape,
-    fields: &["reject"],
-};
-pub const EXTENSIONS: [Extension; 1] = [REJECT];
-pub const CLUSTER_EXTENSIONS: [Extension; 2] = [
-    REJECT,
-    Extension {
-        path: &["spec"],
-        shape: ClusterApprovalExtensions::shape,
-        fields: &["rolloutKind"],
-    },
-];
-
-const STRATEGY: Extended<RolloutApprovalSpec, RolloutApprovalExtensions> = Extended {
-    released: APPROVAL,
-    extensions: &EXTENSIONS,
-    validate: |_| Vec::new(),
+const CLUSTER_APPROVAL: Typed<RolloutApprovalSpec> = Typed {
+    validate: |spec, _| validate::rollout_approval(spec),
+    ..APPROVAL
 };
 
-/// The strategy of ClusterRolloutApproval, which may name a FleetUpgrade. That has no revisions.
-struct ClusterStrategy;
-
-impl Strategy for ClusterStrategy {
-    fn prune(&self, object: &mut Value) -> Vec<String> {
-        extension::prune(&CLUSTER_EXTENSIONS, object, |object| APPROVAL.prune(object))
-    }
-
-    fn validate(&self, object: &Value) -> Vec<FieldError> {
-        let mut errors = STRATEGY.validate(object);
-        errors.retain(|error| !(is_for_upgrade(object) && error.path == "spec.revision"));
-        errors.extend(extension::one_of(
-            object,
+/// The right to approve in one namespace must not open an upgrade.
+fn validate_namespaced(spec: &RolloutApprovalSpec) -> Vec<FieldError> {
+    let mut errors = validate::rollout_approval(spec);
+    if spec.rollout_kind.is_some() {
+        errors.push(FieldError::forbidden(
             "spec.rolloutKind",
-            ApprovedKind::KNOWN,
+            "only a ClusterRolloutApproval may name a kind",
         ));
-        errors
     }
-}
-
-fn is_for_upgrade(approval: &Value) -> bool {
-    approval["spec"]["rolloutKind"] == FleetUpgrade::KIND
+    errors
 }
 
 /// Approves or rejects the rollouts of one kind.
@@ -94,10 +59,10 @@ struct Approver {
     rollouts: &'static str,
 }
 
-pub fn kinds() -> [Kind; 2] {
+pub(super) fn kinds() -> [Kind; 2] {
     let kind = |kind, plural, singular, rollouts| Kind {
         storage: Storage::Deed(Arc::new(Approver { kind, rollouts })),
-        strategy: Arc::new(STRATEGY),
+        strategy: Arc::new(APPROVAL),
         ..Kind::new(GROUP, "v1alpha1", kind, plural, singular)
     };
     [
@@ -109,7 +74,7 @@ pub fn kinds() -> [Kind; 2] {
         ),
         Kind {
             scope: KindScope::Cluster,
-            strategy: Arc::new(ClusterStrategy),
+            strategy: Arc::new(CLUSTER_APPROVAL),
             ..kind(
                 ClusterRolloutApproval::KIND,
                 "clusterrolloutapprovals",
@@ -129,12 +94,10 @@ impl ActionHandler for Approver {
     ) -> BoxFuture<'static, Result<Value, StatusError>> {
         let this = *self;
         Box::pin(async move {
-            // The right to approve in one namespace must not open an upgrade.
-            let is_cluster_scoped = this.kind == ClusterRolloutApproval::KIND;
-            let errors = if is_cluster_scoped {
-                ClusterStrategy.validate(&body)
+            let errors = if this.kind == ClusterRolloutApproval::KIND {
+                CLUSTER_APPROVAL.validate(&body)
             } else {
-                STRATEGY.validate(&body)
+                APPROVAL.validate(&body)
             };
             if !errors.is_empty() {
                 return Err(StatusError::invalid(
@@ -145,12 +108,12 @@ impl ActionHandler for Approver {
                 ));
             }
             let spec: RolloutApprovalSpec = decode(&body["spec"])?;
-            let (rejects, mut attempts) = (body["spec"]["reject"] == true, 1);
+            let mut attempts = 1;
             loop {
-                let recorded = if is_cluster_scoped && is_for_upgrade(&body) {
-                    upgrade_approval::approve(&client, &context, &spec, rejects).await
+                let recorded = if spec.rollout_kind == Some(ApprovedKind::FleetUpgrade) {
+                    upgrade_approval::approve(&client, &context, &spec).await
                 } else {
-                    this.approve(&client, &context, &spec, rejects).await
+                    this.approve(&client, &context, &spec).await
                 };
                 match recorded {
                     Err(failure) if failure.reason == "Conflict" && attempts < MAX_ATTEMPTS => {
@@ -173,7 +136,6 @@ impl Approver {
         client: &Client,
         context: &RequestContext,
         spec: &RolloutApprovalSpec,
-        rejects: bool,
     ) -> Result<(), StatusError> {
         let table = client.server().registry().table();
         let kind = |name| {
@@ -206,7 +168,7 @@ impl Approver {
         let status = rollout.status.get_or_insert_default();
         // `status.approvals` are those of the latest revision.
         if was_left_out
-            && !rejects
+            && !spec.reject
             && spec.revision == status.stable_revision
             && spec.revision != status.revision
         {
@@ -220,7 +182,7 @@ impl Approver {
             return Ok(());
         }
         let is_open = status.is_running()
-            || (was_left_out && status.revision == status.stable_revision && !rejects);
+            || (was_left_out && status.revision == status.stable_revision && !spec.reject);
         let gated = strategy
             .spec
             .stages
@@ -238,11 +200,11 @@ impl Approver {
                 spec.rollout_name, status.revision
             ))
         } else if let Some(rejection) = rejection {
-            if rejects {
+            if spec.reject {
                 return Ok(());
             }
             revision(&format!("{} has rejected it", rejection.user))
-        } else if is_approved && !rejects {
+        } else if is_approved && !spec.reject {
             return Ok(());
         } else if !is_open {
             let phase = status
@@ -261,7 +223,7 @@ impl Approver {
             FieldError::not_supported("spec.stage", &spec.stage.as_str().into(), &gated)
         } else {
             let (stage, user) = (spec.stage.clone(), context.user.name.clone());
-            if rejects {
+            if spec.reject {
                 let rejection = json!(Rejection {
                     revision: spec.revision,
                     stage,

@@ -213,7 +213,7 @@ fn cron_columns() -> Vec<Column> {
     reference_columns().into_iter().chain(own).collect()
 }
 
-pub fn kinds() -> [Kind; 2] {
+pub(crate) fn kinds() -> [Kind; 2] {
     [
         Kind {
             short_names: &["fhpa"],
@@ -244,8 +244,7 @@ pub fn kinds() -> [Kind; 2] {
     ]
 }
 
-/// Returns the kind MetricsReport, whose requests `handler` answers. It is internal.
-#[doc(hidden)]
+/// Returns the kind MetricsReport, whose requests `handler` answers.
 pub fn metrics_reports(handler: Arc<dyn Review>) -> Kind {
     Kind {
         scope: KindScope::Cluster,

@@ -33,7 +33,7 @@ use crate::{
     print, status,
 };
 
-pub fn kind() -> Kind {
+pub(super) fn kind() -> Kind {
     Kind {
         scope: KindScope::Cluster,
         columns: columns(),
@@ -145,7 +145,7 @@ fn columns() -> Vec<Column> {
         column(
             "Agent",
             1,
-            "The version of the cluster's agent, from 0.2.0 on.",
+            "The version of the cluster's agent.",
             |object, _| print::or(annotation(object, AGENT_VERSION_ANNOTATION), print::NONE).into(),
         ),
         // The control plane adds this field for tables only.

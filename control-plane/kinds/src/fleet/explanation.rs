@@ -36,7 +36,7 @@ pub fn kinds(
                 "placementexplanations",
                 "placementexplanation",
                 namespaced,
-                &with_ready(PlacementExplanation::shape()),
+                &PlacementExplanation::shape(),
             )
         },
         Kind {
@@ -47,20 +47,10 @@ pub fn kinds(
                 "clusterplacementexplanations",
                 "clusterplacementexplanation",
                 cluster_scoped,
-                &with_ready(ClusterPlacementExplanation::shape()),
+                &ClusterPlacementExplanation::shape(),
             )
         },
     ]
-}
-
-/// Adds the field that the released type of a cluster's explanation cannot take.
-fn with_ready(mut shape: Value) -> Value {
-    let cluster =
-        &mut shape["properties"]["status"]["properties"]["clusters"]["items"]["properties"];
-    cluster["ready"] = cluster["running"].clone();
-    cluster["ready"]["description"] =
-        "The available replicas that the cluster has last reported.".into();
-    shape
 }
 
 fn columns() -> Vec<Column> {

@@ -240,8 +240,7 @@ pub(super) fn providers() -> Kind {
     }
 }
 
-/// Returns the kinds InquiryReport and Preflight, whose requests the handlers answer. Both may carry Secrets. It is internal.
-#[doc(hidden)]
+/// Returns the kinds InquiryReport and Preflight, whose requests the handlers answer. Both may carry Secrets.
 pub fn inquiries(reports: Arc<dyn Review>, preflights: Arc<dyn ActionHandler>) -> [Kind; 2] {
     [
         Kind {

@@ -15,7 +15,7 @@ const GROUP: &str = "multicluster.x-k8s.io";
 const VERSIONS: [&str; 2] = ["v1alpha2", "v1alpha1"];
 
 /// Returns the ClusterProfile kind in each version.
-pub fn profiles() -> Vec<Kind> {
+pub(crate) fn profiles() -> Vec<Kind> {
     let kind = |version| Kind {
         columns: vec![
             shown("Manager", "string", "The cluster manager.", |object, _| {

@@ -4,7 +4,6 @@ mod approval;
 pub(crate) mod autoscaling;
 mod cluster;
 pub(crate) mod explanation;
-mod extension;
 pub(crate) mod gates;
 mod hosted;
 pub(crate) mod inventory;
@@ -101,36 +100,28 @@ fn shape(kind: &str) -> Option<Value> {
         Work::KIND => Work::shape(),
         ResourceBinding::KIND => ResourceBinding::shape(),
         ClusterResourceBinding::KIND => ClusterResourceBinding::shape(),
-        PropagationPolicy::KIND => extension::shape::<PropagationPolicy>(&policy::EXTENSIONS),
-        ClusterPropagationPolicy::KIND => {
-            extension::shape::<ClusterPropagationPolicy>(&policy::EXTENSIONS)
-        }
+        PropagationPolicy::KIND => PropagationPolicy::shape(),
+        ClusterPropagationPolicy::KIND => ClusterPropagationPolicy::shape(),
         ResourceInterpreterCustomization::KIND => ResourceInterpreterCustomization::shape(),
-        OverridePolicy::KIND => extension::shape::<OverridePolicy>(&overrides::EXTENSIONS),
-        ClusterOverridePolicy::KIND => {
-            extension::shape::<ClusterOverridePolicy>(&overrides::EXTENSIONS)
-        }
+        OverridePolicy::KIND => OverridePolicy::shape(),
+        ClusterOverridePolicy::KIND => ClusterOverridePolicy::shape(),
         ClusterTaintPolicy::KIND => ClusterTaintPolicy::shape(),
-        ClusterTopology::KIND => extension::shape::<ClusterTopology>(&topology::EXTENSIONS),
+        ClusterTopology::KIND => ClusterTopology::shape(),
         WorkloadRebalancer::KIND => WorkloadRebalancer::shape(),
-        PlacementRestriction::KIND => {
-            extension::shape::<PlacementRestriction>(&tenancy::EXTENSIONS)
-        }
+        PlacementRestriction::KIND => PlacementRestriction::shape(),
         FederatedResourceQuota::KIND => FederatedResourceQuota::shape(),
         FederatedHPA::KIND => FederatedHPA::shape(),
         CronFederatedHPA::KIND => CronFederatedHPA::shape(),
-        RolloutStrategy::KIND => extension::shape::<RolloutStrategy>(&rollout::EXTENSIONS),
+        RolloutStrategy::KIND => RolloutStrategy::shape(),
         MetricProvider::KIND => MetricProvider::shape(),
         GlobalEndpoint::KIND => GlobalEndpoint::shape(),
         DNSZone::KIND => DNSZone::shape(),
-        StagedRollout::KIND => extension::shape::<StagedRollout>(&rollout::GATES),
-        ClusterStagedRollout::KIND => extension::shape::<ClusterStagedRollout>(&rollout::GATES),
+        StagedRollout::KIND => StagedRollout::shape(),
+        ClusterStagedRollout::KIND => ClusterStagedRollout::shape(),
         FleetUpgrade::KIND => FleetUpgrade::shape(),
         RolloutSnapshot::KIND => RolloutSnapshot::shape(),
-        RolloutApproval::KIND => extension::shape::<RolloutApproval>(&approval::EXTENSIONS),
-        ClusterRolloutApproval::KIND => {
-            extension::shape::<ClusterRolloutApproval>(&approval::CLUSTER_EXTENSIONS)
-        }
+        RolloutApproval::KIND => RolloutApproval::shape(),
+        ClusterRolloutApproval::KIND => ClusterRolloutApproval::shape(),
         _ => return None,
     })
 }

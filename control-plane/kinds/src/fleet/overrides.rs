@@ -1,28 +1,16 @@
 //! The strategy of OverridePolicies and ClusterOverridePolicies.
 
 use evenkeel_api::kind::Strategy;
-use evenkeel_shared::{
-    delivery::OverrideExtensions, field::FieldError, openapi::Shape, substitution,
-};
+use evenkeel_shared::{field::FieldError, substitution};
 use serde_json::Value;
 
-use super::{
-    extension::{self, Extension},
-    typed::OVERRIDES,
-};
+use super::typed::OVERRIDES;
 
-const OPTIONS: [&str; 2] = ["substitute", "allImages"];
-pub const EXTENSIONS: [Extension; 1] = [Extension {
-    path: &["spec"],
-    shape: OverrideExtensions::shape,
-    fields: &OPTIONS,
-}];
-
-pub struct OverrideStrategy;
+pub(crate) struct OverrideStrategy;
 
 impl Strategy for OverrideStrategy {
     fn prune(&self, object: &mut Value) -> Vec<String> {
-        extension::prune(&EXTENSIONS, object, |object| OVERRIDES.prune(object))
+        OVERRIDES.prune(object)
     }
 
     fn default(&self, object: &mut Value) {
@@ -31,16 +19,6 @@ impl Strategy for OverrideStrategy {
 
     fn validate(&self, object: &Value) -> Vec<FieldError> {
         let (mut errors, mut sample) = (Vec::new(), object.clone());
-        for option in OPTIONS {
-            let value = &object["spec"][option];
-            if !value.is_null() && !value.is_boolean() {
-                errors.push(FieldError::type_invalid(
-                    format!("spec.{option}"),
-                    value,
-                    "must be of type boolean",
-                ));
-            }
-        }
         if object["spec"]["substitute"] == true {
             // The other rules, such as those for the values of labels, see a letter in place of each variable.
             for (path, text) in substitution::texts(&mut sample["spec"]) {

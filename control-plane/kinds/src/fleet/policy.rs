@@ -1,47 +1,23 @@
-//! The strategy of PropagationPolicy and ClusterPropagationPolicy: Karmada's spec, Evenkeel's extensions and the permanent ID.
+//! The strategy of PropagationPolicy and ClusterPropagationPolicy: the spec and the permanent ID.
 
 use evenkeel_api::{
     kind::{RequestContext, Strategy},
     status::StatusError,
 };
 use evenkeel_shared::{
-    decode,
     field::FieldError,
-    gates::order::{DependsOn, PolicyName},
-    moves::{ClusterFailoverExtensions, Fencing, STATUS_AGGREGATIONS},
-    openapi::Shape,
-    policy::PropagationExtensions,
+    gates::order::PolicyName,
+    moves::Fencing,
+    policy::{PropagationSpec, StatusAggregation},
     validate::names::subdomain,
     well_known,
 };
 use serde_json::Value;
 
-use super::{
-    extension::{self, Extension},
-    gates::validate_name,
-    typed::{self, PROPAGATION},
-};
+use super::{gates::validate_name, typed::PROPAGATION};
 
-const ROLLOUT_STRATEGY: &str = "rolloutStrategyName";
 /// The most policies in one `dependsOn`.
 const MAX_DEPENDENCIES: usize = 16;
-pub const EXTENSIONS: [Extension; 3] = [
-    Extension {
-        path: &["spec"],
-        shape: DependsOn::shape,
-        fields: &["dependsOn"],
-    },
-    Extension {
-        path: &["spec"],
-        shape: PropagationExtensions::shape,
-        fields: &["statusAggregation", ROLLOUT_STRATEGY],
-    },
-    Extension {
-        path: &["spec", "failover", "cluster"],
-        shape: ClusterFailoverExtensions::shape,
-        fields: &["fencing"],
-    },
-];
 
 /// Labels a policy with its permanent ID, by which Karmada's tools find its bindings and templates.
 fn set_permanent_id(context: &RequestContext, policy: &mut Value, old: &Value) {
@@ -80,15 +56,42 @@ fn validate_order(names: &[PolicyName]) -> Vec<FieldError> {
     errors
 }
 
-pub struct PolicyStrategy;
+/// Validates the fields that Karmada's policies do not have.
+pub(super) fn validate_additions(spec: &PropagationSpec) -> Vec<FieldError> {
+    let mut errors = validate_order(&spec.depends_on);
+    if let Some(StatusAggregation::Other(given)) = &spec.status_aggregation {
+        errors.push(FieldError::not_supported(
+            "spec.statusAggregation",
+            &given.as_str().into(),
+            StatusAggregation::KNOWN,
+        ));
+    }
+    let failover = spec
+        .failover
+        .as_ref()
+        .and_then(|failover| failover.cluster.as_ref());
+    if let Some(Fencing::Other(given)) = failover.and_then(|cluster| cluster.fencing.as_ref()) {
+        errors.push(FieldError::not_supported(
+            "spec.failover.cluster.fencing",
+            &given.as_str().into(),
+            Fencing::KNOWN,
+        ));
+    }
+    if !spec.rollout_strategy_name.is_empty() {
+        errors.extend(validate_name(
+            "spec.rolloutStrategyName".to_owned(),
+            &spec.rollout_strategy_name,
+            subdomain,
+        ));
+    }
+    errors
+}
+
+pub(crate) struct PolicyStrategy;
 
 impl Strategy for PolicyStrategy {
     fn prune(&self, object: &mut Value) -> Vec<String> {
-        let mut dropped = extension::prune(&EXTENSIONS, object, |object| PROPAGATION.prune(object));
-        let unknown = (object.get_mut("spec").into_iter())
-            .flat_map(|spec| typed::prune::<Vec<PolicyName>>(spec, "dependsOn"));
-        dropped.extend(unknown.map(|path| format!("spec.{path}")));
-        dropped
+        PROPAGATION.prune(object)
     }
 
     fn default(&self, object: &mut Value) {
@@ -115,42 +118,7 @@ impl Strategy for PolicyStrategy {
     }
 
     fn validate(&self, object: &Value) -> Vec<FieldError> {
-        let mut errors = PROPAGATION.validate(object);
-        errors.extend(extension::one_of(
-            object,
-            "spec.statusAggregation",
-            &STATUS_AGGREGATIONS,
-        ));
-        errors.extend(extension::one_of(
-            object,
-            "spec.failover.cluster.fencing",
-            Fencing::KNOWN,
-        ));
-        if object["spec"].is_object() {
-            match decode::read::<DependsOn>(&object["spec"], "spec") {
-                Ok(fields) => errors.extend(validate_order(&fields.value.depends_on)),
-                Err(error) => errors.push(error),
-            }
-        }
-        let (strategy, path) = (
-            &object["spec"][ROLLOUT_STRATEGY],
-            format!("spec.{ROLLOUT_STRATEGY}"),
-        );
-        match strategy {
-            Value::Null => {}
-            Value::String(name) if name.is_empty() => {}
-            Value::String(name) => errors.extend(
-                subdomain(name)
-                    .iter()
-                    .map(|why| FieldError::invalid(&path, strategy, why)),
-            ),
-            _ => errors.push(FieldError::type_invalid(
-                path,
-                strategy,
-                "must be of type string",
-            )),
-        }
-        errors
+        PROPAGATION.validate(object)
     }
 
     fn warnings(&self, new: &Value, old: Option<&Value>) -> Vec<String> {

@@ -2,36 +2,19 @@
 
 use std::sync::Arc;
 
-use evenkeel_api::{
-    kind::{Kind, KindScope, RequestContext, Strategy},
-    status::StatusError,
-};
+use evenkeel_api::kind::{Kind, KindScope};
 use evenkeel_shared::{
-    decode,
     field::FieldError,
-    gates::{
-        GateStatus,
-        checks::{MetricCheck, StageChecks},
-    },
-    moves::RolloutStrategyExtensions,
-    openapi::Shape,
     rollout::{
         ClusterStagedRollout, DEFAULT_PROGRESS_DEADLINE, GROUP, RolloutSnapshot, RolloutStage,
         RolloutStrategy, RolloutStrategySpec, StagedRollout,
     },
     validate,
-    windows::{StageWindows, Window},
 };
 use evenkeel_stages::windows::Windows;
-use serde::Deserialize as _;
 use serde_json::Value;
 
-use super::{
-    age_column,
-    extension::{self, Extension},
-    gates::validate_checks,
-    typed::{self, Typed},
-};
+use super::{age_column, gates::validate_checks, typed::Typed};
 use crate::{
     column::{Print, shown, wide},
     json::{fill, items, text},
@@ -43,138 +26,46 @@ const STRATEGY: Typed<RolloutStrategySpec> = Typed {
         fill(spec, "maxFailures", 0);
         fill(spec, "onFailure", "Rollback");
     },
-    validate: |spec, _| validate::rollout_strategy(spec),
-    warn: Some(unreachable_stages),
+    validate: |spec, _| validate_strategy(spec),
+    warn: Some(warn_of_strategy),
     status: None,
 };
 
-const SWITCHES: [&str; 2] = ["stageFirstRevision", "preflight"];
-pub const EXTENSIONS: [Extension; 3] = [
-    Extension {
-        path: &["spec"],
-        shape: RolloutStrategyExtensions::shape,
-        fields: &SWITCHES,
-    },
-    Extension {
-        path: &["spec", "stages", extension::EACH],
-        shape: StageWindows::shape,
-        fields: &["windows", "blackoutDates", "timeZone"],
-    },
-    Extension {
-        path: &["spec", "stages", extension::EACH],
-        shape: StageChecks::shape,
-        fields: &["checks"],
-    },
-];
-pub const GATES: [Extension; 1] = [Extension {
-    path: &["status"],
-    shape: GateStatus::shape,
-    fields: &["checks", "preflight"],
-}];
-
-/// The strategy of the kinds of rollouts. Their released type lacks the gates' records, so a write without them keeps those of its revision.
-struct KeepsGates;
-
-impl Strategy for KeepsGates {
-    fn prepare_update(
-        &self,
-        _: &RequestContext,
-        new: &mut Value,
-        old: &Value,
-    ) -> Result<(), StatusError> {
-        let Some(Value::Object(status)) = new.get_mut("status") else {
-            return Ok(());
-        };
-        for field in GATES[0].fields {
-            let records = (status.remove(*field)).unwrap_or_else(|| old["status"][field].clone());
-            let is_current = |record: &&Value| Some(&record["revision"]) == status.get("revision");
-            let kept: Vec<_> = items(&records, "")
-                .iter()
-                .filter(is_current)
-                .cloned()
-                .collect();
-            status.extend((!kept.is_empty()).then(|| ((*field).to_owned(), kept.into())));
+fn validate_strategy(spec: &RolloutStrategySpec) -> Vec<FieldError> {
+    let mut errors = validate::rollout_strategy(spec);
+    for (index, stage) in spec.stages.iter().enumerate() {
+        let path = format!("spec.stages[{index}]");
+        if let Err(invalid) = Windows::parse(stage, &path) {
+            errors.extend(invalid);
         }
-        Ok(())
+        errors.extend(validate_checks(&stage.checks, &path));
     }
+    errors
 }
 
-/// The strategy of the kind RolloutStrategy.
-struct WithExtensions;
-
-impl Strategy for WithExtensions {
-    fn prune(&self, object: &mut Value) -> Vec<String> {
-        let mut dropped = extension::prune(&EXTENSIONS, object, |object| STRATEGY.prune(object));
-        let stages = object
-            .pointer_mut("/spec/stages")
-            .and_then(Value::as_array_mut);
-        for (index, stage) in stages.into_iter().flatten().enumerate() {
-            let mut unknown = typed::prune::<Vec<Window>>(stage, "windows");
-            unknown.extend(typed::prune::<Vec<MetricCheck>>(stage, "checks"));
-            dropped.extend(
-                unknown
-                    .iter()
-                    .map(|path| format!("spec.stages[{index}].{path}")),
-            );
-        }
-        dropped
-    }
-
-    fn default(&self, object: &mut Value) {
-        Strategy::default(&STRATEGY, object);
-    }
-
-    fn validate(&self, object: &Value) -> Vec<FieldError> {
-        let mut errors = STRATEGY.validate(object);
-        for (field, value) in SWITCHES.map(|field| (field, &object["spec"][field])) {
-            if !value.is_null() && !value.is_boolean() {
-                errors.push(FieldError::type_invalid(
-                    format!("spec.{field}"),
-                    value,
-                    "must be of type boolean",
-                ));
-            }
-        }
-        for (index, stage) in items(object, "/spec/stages")
-            .iter()
-            .enumerate()
-            .filter(|(_, stage)| stage.is_object())
-        {
-            let path = format!("spec.stages[{index}]");
-            match decode::read::<StageWindows>(stage, &path) {
-                Ok(fields) => errors.extend(
-                    Windows::parse(&fields.value, &path)
-                        .err()
-                        .into_iter()
-                        .flatten(),
-                ),
-                Err(error) => errors.push(error),
-            }
-            match decode::read::<StageChecks>(stage, &path) {
-                Ok(fields) => errors.extend(validate_checks(&fields.value.checks, &path)),
-                Err(error) => errors.push(error),
-            }
-        }
-        errors
-    }
-
-    fn warnings(&self, new: &Value, old: Option<&Value>) -> Vec<String> {
-        let (mut warnings, stages) = (STRATEGY.warnings(new, old), items(new, "/spec/stages"));
-        let has_windows = |stage: &Value| {
-            !items(stage, "/windows").is_empty() || !items(stage, "/blackoutDates").is_empty()
-        };
-        let spec = RolloutStrategySpec::deserialize(&new["spec"]).unwrap_or_default();
-        if stages.iter().any(has_windows) && !spec.stages.iter().any(selects_all) {
+fn warn_of_strategy(spec: &RolloutStrategySpec) -> Vec<String> {
+    let mut warnings = Vec::new();
+    let Some(last) = spec.stages.iter().position(selects_all) else {
+        let has_windows =
+            |stage: &RolloutStage| !stage.windows.is_empty() || !stage.blackout_dates.is_empty();
+        if spec.stages.iter().any(has_windows) {
             warnings.push("the clusters that no stage selects have no window; add a last stage with labelSelector {} to give them one".to_owned());
         }
-        let compares = |check: &Value| text(check, "/query").contains("${stable.clusters}");
-        if let Some(last) = spec.stages.iter().position(selects_all)
-            && items(&stages[last], "/checks").iter().any(compares)
-        {
-            warnings.push(format!("spec.stages[{last}].checks: the last stage leaves no cluster for ${{stable.clusters}}, so it waits for ever"));
-        }
-        warnings
+        return warnings;
+    };
+    if last + 1 < spec.stages.len() {
+        warnings.push(format!(
+            "spec.stages[{last}] selects all clusters, so the stages after it get none"
+        ));
     }
+    if spec.stages[last]
+        .checks
+        .iter()
+        .any(|check| check.query.contains("${stable.clusters}"))
+    {
+        warnings.push(format!("spec.stages[{last}].checks: the last stage leaves no cluster for ${{stable.clusters}}, so it waits for ever"));
+    }
+    warnings
 }
 
 fn selects_all(stage: &RolloutStage) -> bool {
@@ -183,17 +74,6 @@ fn selects_all(stage: &RolloutStage) -> bool {
             + selector.match_expressions.iter().flatten().count()
             == 0
     })
-}
-
-fn unreachable_stages(spec: &RolloutStrategySpec) -> Vec<String> {
-    let warning = |first| {
-        format!("spec.stages[{first}] selects all clusters, so the stages after it get none")
-    };
-    (spec.stages.iter().position(selects_all))
-        .filter(|first| first + 1 < spec.stages.len())
-        .map(warning)
-        .into_iter()
-        .collect()
 }
 
 /// Formats the clusters that are healthy with the latest revision, and all clusters, as `2/5`.
@@ -249,13 +129,12 @@ fn rollout_kind(kind: &'static str, plural: &'static str, singular: &'static str
                 |object, _| text(object, "/status/message").into(),
             ),
         ],
-        strategy: Arc::new(KeepsGates),
         ..Kind::new(GROUP, "v1alpha1", kind, plural, singular)
     }
 }
 
 /// Returns the stored kinds. All but RolloutStrategy are written by the control plane alone, and need no validation.
-pub fn kinds() -> [Kind; 4] {
+pub(super) fn kinds() -> [Kind; 4] {
     [
         Kind {
             scope: KindScope::Cluster,
@@ -279,7 +158,7 @@ pub fn kinds() -> [Kind; 4] {
                 ),
                 age_column(),
             ],
-            strategy: Arc::new(WithExtensions),
+            strategy: Arc::new(STRATEGY),
             ..Kind::new(
                 GROUP,
                 "v1alpha1",

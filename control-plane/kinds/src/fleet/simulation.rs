@@ -7,21 +7,11 @@ use evenkeel_api::{
     openapi::Packed,
 };
 use evenkeel_shared::{
-    openapi::Shape,
+    openapi::Shape as _,
     simulation::{self, PlacementSimulation, PlacementSimulationSpec, PlacementSimulationStatus},
-    traffic::TrafficStatus,
 };
 
-use super::{
-    extension::{self, Extension},
-    typed::Typed,
-};
-
-const TRAFFIC: Extension = Extension {
-    path: &["status"],
-    shape: TrafficStatus::shape,
-    fields: &["traffic"],
-};
+use super::typed::Typed;
 
 const SIMULATION: Typed<PlacementSimulationSpec, PlacementSimulationStatus> = Typed {
     default: |_| {},
@@ -36,9 +26,7 @@ pub fn kind(handler: Arc<dyn ActionHandler>) -> Kind {
         scope: KindScope::Cluster,
         storage: Storage::Deed(handler),
         strategy: Arc::new(SIMULATION),
-        openapi: Some(Packed::of_value(&extension::shape::<PlacementSimulation>(
-            &[TRAFFIC],
-        ))),
+        openapi: Some(Packed::of_value(&PlacementSimulation::shape())),
         // `spec.apply` may hold Secrets.
         confidential: true,
         ..Kind::new(

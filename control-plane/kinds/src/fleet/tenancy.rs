@@ -4,10 +4,8 @@ use std::{marker::PhantomData, sync::Arc};
 
 use evenkeel_api::kind::{Kind, KindScope};
 use evenkeel_shared::{
-    capacity::RestrictionExtensions,
     field::FieldError,
     names,
-    openapi::Shape,
     quota::{
         FederatedResourceQuota, FederatedResourceQuotaSpec, FederatedResourceQuotaStatus,
         requested_resource,
@@ -17,29 +15,25 @@ use evenkeel_shared::{
 };
 use serde_json::Value;
 
-use super::{
-    age_column, computed,
-    extension::{Extended, Extension},
-    fleet_kind,
-    typed::Typed,
-};
+use super::{age_column, computed, fleet_kind, typed::Typed};
 use crate::status;
 
 const RESTRICTION: Typed<PlacementRestrictionSpec> = Typed {
     default: |_| {},
-    validate: |spec, _| validate::placement_restriction(spec),
+    validate: |spec, _| {
+        let mut errors = validate::placement_restriction(spec);
+        errors.extend(validate_classes(spec));
+        errors
+    },
     warn: None,
     status: None,
 };
 
-pub const EXTENSIONS: [Extension; 1] = [Extension {
-    path: &["spec"],
-    shape: RestrictionExtensions::shape,
-    fields: &["allowedPriorityClasses"],
-}];
-
-fn validate_classes(added: &RestrictionExtensions) -> Vec<FieldError> {
-    (added.allowed_priority_classes.iter().flatten().enumerate())
+fn validate_classes(spec: &PlacementRestrictionSpec) -> Vec<FieldError> {
+    spec.allowed_priority_classes
+        .iter()
+        .flatten()
+        .enumerate()
         .filter(|(_, name)| !names::is_valid(name))
         .map(|(index, name)| {
             let path = format!("spec.allowedPriorityClasses[{index}]");
@@ -80,16 +74,12 @@ fn format_amounts(list: &Value) -> Value {
     amounts.collect::<Vec<_>>().join(",").into()
 }
 
-pub fn kinds() -> [Kind; 2] {
+pub(super) fn kinds() -> [Kind; 2] {
     [
         Kind {
             scope: KindScope::Cluster,
             columns: vec![age_column()],
-            strategy: Arc::new(Extended {
-                released: RESTRICTION,
-                extensions: &EXTENSIONS,
-                validate: validate_classes,
-            }),
+            strategy: Arc::new(RESTRICTION),
             ..Kind::new(
                 "policy.evenkeel.io",
                 "v1alpha1",

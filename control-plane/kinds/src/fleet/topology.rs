@@ -4,17 +4,13 @@ use std::sync::Arc;
 
 use evenkeel_api::kind::{Cell, Column, Kind, KindScope};
 use evenkeel_shared::{
-    capacity::{self, TopologyExtensions},
-    openapi::Shape,
+    capacity,
     topology::{self, ClusterTopology, ClusterTopologySpec},
 };
 use jiff::Timestamp;
 use serde_json::Value;
 
-use super::{
-    extension::{Extended, Extension},
-    typed::Typed,
-};
+use super::typed::Typed;
 use crate::{
     column::{CREATED, custom},
     json::{items, text},
@@ -24,28 +20,20 @@ use crate::{
 /// The agent writes the whole object, so it has no status subresource.
 const TOPOLOGY: Typed<ClusterTopologySpec> = Typed {
     default: |_| {},
-    validate: |spec, _| topology::validate(spec),
+    validate: |spec, _| {
+        let mut errors = topology::validate(spec);
+        errors.extend(spec.capacity.iter().flat_map(capacity::validate));
+        errors
+    },
     warn: None,
     status: None,
 };
 
-pub const EXTENSIONS: [Extension; 1] = [Extension {
-    path: &["spec"],
-    shape: TopologyExtensions::shape,
-    fields: &["capacity"],
-}];
-
-pub fn kind() -> Kind {
+pub(super) fn kind() -> Kind {
     Kind {
         scope: KindScope::Cluster,
         columns: columns(),
-        strategy: Arc::new(Extended {
-            released: TOPOLOGY,
-            extensions: &EXTENSIONS,
-            validate: |added: &TopologyExtensions| {
-                added.capacity.iter().flat_map(capacity::validate).collect()
-            },
-        }),
+        strategy: Arc::new(TOPOLOGY),
         ..Kind::new(
             "topology.evenkeel.io",
             "v1alpha1",

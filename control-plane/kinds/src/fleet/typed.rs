@@ -23,7 +23,7 @@ use serde_json::{Value, json};
 use crate::json::{at, fill, text};
 
 /// The strategy of a kind with a spec of type `S` and, optionally, a status of type `T`.
-pub struct Typed<S, T = ()> {
+pub(super) struct Typed<S, T = ()> {
     /// Applies defaults to the spec.
     pub default: fn(&mut Value),
     /// Validates the spec, given the object's namespace (empty if it is cluster-scoped).
@@ -43,7 +43,7 @@ impl<S, T> Clone for Typed<S, T> {
 impl<S, T> Copy for Typed<S, T> {}
 
 /// Work has no defaults. Its manifests come from the resource template and are left untouched.
-pub const WORK: Typed<WorkSpec, WorkStatus> = Typed {
+pub(super) const WORK: Typed<WorkSpec, WorkStatus> = Typed {
     default: |_| {},
     validate: |spec, _| validate::work(spec),
     warn: None,
@@ -51,7 +51,7 @@ pub const WORK: Typed<WorkSpec, WorkStatus> = Typed {
 };
 
 /// ResourceBinding and ClusterResourceBinding.
-pub const BINDING: Typed<ResourceBindingSpec, ResourceBindingStatus> = Typed {
+pub(super) const BINDING: Typed<ResourceBindingSpec, ResourceBindingStatus> = Typed {
     default: |spec| {
         fill(spec, "conflictResolution", "Abort");
         default_failover(spec);
@@ -63,7 +63,7 @@ pub const BINDING: Typed<ResourceBindingSpec, ResourceBindingStatus> = Typed {
 };
 
 /// PropagationPolicy and ClusterPropagationPolicy.
-pub const PROPAGATION: Typed<PropagationSpec> = Typed {
+pub(super) const PROPAGATION: Typed<PropagationSpec> = Typed {
     default: |spec| {
         fill(spec, "conflictResolution", "Abort");
         fill(spec, "preemption", "Never");
@@ -78,7 +78,7 @@ pub const PROPAGATION: Typed<PropagationSpec> = Typed {
 };
 
 /// OverridePolicy and ClusterOverridePolicy.
-pub const OVERRIDES: Typed<OverrideSpec> = Typed {
+pub(super) const OVERRIDES: Typed<OverrideSpec> = Typed {
     default: |_| {},
     validate: validate::override_policy,
     warn: None,
@@ -86,7 +86,7 @@ pub const OVERRIDES: Typed<OverrideSpec> = Typed {
 };
 
 /// ResourceInterpreterCustomization.
-pub const CUSTOMIZATION: Typed<CustomizationSpec> = Typed {
+pub(crate) const CUSTOMIZATION: Typed<CustomizationSpec> = Typed {
     default: |_| {},
     validate: |spec, _| evenkeel_interpreter::script::validate(spec),
     warn: None,
@@ -94,7 +94,7 @@ pub const CUSTOMIZATION: Typed<CustomizationSpec> = Typed {
 };
 
 /// WorkloadRebalancer.
-pub const REBALANCER: Typed<RebalancerSpec, RebalancerStatus> = Typed {
+pub(crate) const REBALANCER: Typed<RebalancerSpec, RebalancerStatus> = Typed {
     default: |_| {},
     validate: |spec, _| validate_rebalancer(spec),
     warn: None,
@@ -128,7 +128,7 @@ fn validate_rebalancer(spec: &RebalancerSpec) -> Vec<FieldError> {
 }
 
 /// ClusterTaintPolicy. NoExecute taints are always allowed: permission to write the policy is enough.
-pub const TAINTS: Typed<ClusterTaintPolicySpec> = Typed {
+pub(super) const TAINTS: Typed<ClusterTaintPolicySpec> = Typed {
     default: |_| {},
     validate: |spec, _| {
         let mut errors = validate::taint_policy(spec, true);
@@ -200,6 +200,7 @@ fn validate_propagation(spec: &PropagationSpec, namespace: &str) -> Vec<FieldErr
             errors.push(error);
         }
     }
+    errors.extend(super::policy::validate_additions(spec));
     errors
 }
 
@@ -229,7 +230,7 @@ fn default_placement(spec: &mut Value) {
 
 /// Prunes the fields that `T` does not know and returns the paths of those that were not null. A value that fails to decode
 /// is left for validation to report.
-pub fn prune<T: DeserializeOwned>(object: &mut Value, field: &str) -> Vec<String> {
+pub(super) fn prune<T: DeserializeOwned>(object: &mut Value, field: &str) -> Vec<String> {
     let Some(part) = object.get_mut(field) else {
         return Vec::new();
     };
@@ -246,7 +247,7 @@ pub fn prune<T: DeserializeOwned>(object: &mut Value, field: &str) -> Vec<String
 }
 
 /// Prunes unknown top-level fields and returns their names.
-pub fn prune_fields(object: &mut Value, known: &[&str]) -> Vec<String> {
+pub(crate) fn prune_fields(object: &mut Value, known: &[&str]) -> Vec<String> {
     let mut dropped = Vec::new();
     if let Some(fields) = object.as_object_mut() {
         fields.retain(|name, value| {
@@ -262,7 +263,7 @@ pub fn prune_fields(object: &mut Value, known: &[&str]) -> Vec<String> {
 }
 
 /// Returns all type errors that the schema finds in `field`, or else the decoder's single error `found`.
-pub fn type_errors<S: Shape, T: Shape>(
+pub(crate) fn type_errors<S: Shape, T: Shape>(
     object: &Value,
     field: &str,
     found: FieldError,
@@ -282,7 +283,9 @@ pub fn type_errors<S: Shape, T: Shape>(
 }
 
 /// Returns the type errors in the object's status, if it has one.
-pub fn check_status<S: Shape, T: Shape + DeserializeOwned>(object: &Value) -> Vec<FieldError> {
+pub(crate) fn check_status<S: Shape, T: Shape + DeserializeOwned>(
+    object: &Value,
+) -> Vec<FieldError> {
     let read = |status| decode::read::<T>(status, "status").err();
     let error = object.get("status").and_then(read);
     error.map_or_else(Vec::new, |error| {

@@ -111,7 +111,7 @@ fn progress(upgrade: &Value) -> Value {
     format!("{}/{}", done.count(), clusters.len()).into()
 }
 
-pub fn kind() -> Kind {
+pub(super) fn kind() -> Kind {
     let string = |name, description, print: Print| shown(name, "string", description, print);
     Kind {
         scope: KindScope::Cluster,

@@ -21,7 +21,6 @@ pub(super) async fn approve(
     client: &Client,
     context: &RequestContext,
     spec: &RolloutApprovalSpec,
-    rejects: bool,
 ) -> Result<(), StatusError> {
     let table = client.server().registry().table();
     let kind = |group, name| {
@@ -36,7 +35,7 @@ pub(super) async fn approve(
             &[error],
         ))
     };
-    if rejects {
+    if spec.reject {
         return invalid(FieldError::forbidden(
             "spec.reject",
             "an upgrade cannot be rolled back; pause or delete the FleetUpgrade instead",

@@ -19,7 +19,7 @@ use crate::{
     print, status,
 };
 
-pub fn kinds() -> Vec<Kind> {
+pub(super) fn kinds() -> Vec<Kind> {
     vec![
         Kind {
             short_names: &["wk"],

@@ -1,6 +1,7 @@
 //! Table-driven tests across all kinds.
 
 mod any;
+mod attributes;
 mod autoscaling;
 mod defaults;
 mod services;

@@ -13,7 +13,7 @@ pub(crate) struct Amounts {
 }
 
 impl Amounts {
-    pub fn get(&self, name: &str) -> Option<i64> {
+    pub(crate) fn get(&self, name: &str) -> Option<i64> {
         match name {
             CPU => self.cpu,
             MEMORY => self.memory,
@@ -22,7 +22,7 @@ impl Amounts {
     }
 
     /// Sets the amount of a resource, or removes the resource if `amount` is `None`.
-    pub fn set(&mut self, name: &str, amount: Option<i64>) {
+    pub(crate) fn set(&mut self, name: &str, amount: Option<i64>) {
         match name {
             CPU => self.cpu = amount,
             MEMORY => self.memory = amount,
@@ -36,18 +36,18 @@ impl Amounts {
     }
 
     /// Adds to the amount of a resource, and removes the resource if the sum is zero.
-    pub fn add(&mut self, name: &str, amount: i64) {
+    pub(crate) fn add(&mut self, name: &str, amount: i64) {
         let sum = self.get(name).unwrap_or(0).saturating_add(amount);
         self.set(name, (sum != 0).then_some(sum));
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = (&str, i64)> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&str, i64)> {
         let inline = [(CPU, self.cpu), (MEMORY, self.memory)].into_iter();
         (inline.filter_map(|(name, amount)| Some((name, amount?))))
             .chain(self.others.iter().map(|(name, amount)| (&**name, *amount)))
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.cpu.is_none() && self.memory.is_none() && self.others.is_empty()
     }
 

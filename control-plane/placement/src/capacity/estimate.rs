@@ -1,4 +1,4 @@
-//! The one estimate of how many more replicas a cluster can run. The module is internal.
+//! The one estimate of how many more replicas a cluster can run.
 //!
 //! 1. If the agent reports the free resources of its nodes, replicas are fitted onto those that the pods may use.
 //! 2. Otherwise the totals decide, as far as the cells allow.

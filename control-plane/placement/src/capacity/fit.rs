@@ -41,7 +41,7 @@ fn rounded_up(resource: &str, amount: Quantity) -> i64 {
 }
 
 impl<'a> Needs<'a> {
-    pub fn new(requests: Option<&'a ResourceList>) -> Self {
+    pub(crate) fn new(requests: Option<&'a ResourceList>) -> Self {
         let requests = requests
             .into_iter()
             .flatten()

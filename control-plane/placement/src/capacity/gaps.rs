@@ -1,5 +1,5 @@
 //! Finds the workloads of which more or fewer pods fit into a cluster, depending on the nodes that the new pods of others get. Each
-//! resource is judged by itself. The module is internal.
+//! resource is judged by itself.
 
 use std::collections::BTreeMap;
 

@@ -5,18 +5,13 @@
 //! cluster without a resource summary has no capacity.
 
 mod amounts;
-#[doc(hidden)]
 pub mod estimate;
 pub(crate) mod fit;
-#[doc(hidden)]
 pub mod gaps;
 mod member_quota;
 pub mod models;
-#[doc(hidden)]
 pub mod nodes;
-#[doc(hidden)]
 pub mod shortage;
-#[doc(hidden)]
 pub mod shrink;
 
 use std::collections::BTreeMap;
@@ -29,7 +24,6 @@ use evenkeel_shared::{
 };
 use models::{FitCache, Models};
 
-pub use crate::compat::capacity::*;
 use crate::fleet::Resources;
 
 /// The requests of one replica or one set of components: millicores for CPU, whole units for everything else.
@@ -73,13 +67,8 @@ impl<'a> ReplicaRequests<'a> {
     }
 }
 
-/// Returns how many more replicas with these requirements fit in the cluster; without requirements, its free pod slots.
-/// The result is capped at `i32::MAX`, the largest replica count that a binding can hold.
-pub fn replicas(resources: Option<&Resources>, requirements: Option<&ReplicaRequirements>) -> i64 {
-    available(resources, &mut ReplicaRequests::new(requirements))
-}
-
-/// Like [`replicas`], but takes parsed requests, in which intermediate results are cached for the next cluster.
+/// Returns how many more replicas fit in the cluster; without requirements, its free pod slots. The result is capped at `i32::MAX`,
+/// the largest replica count that a binding can hold. Intermediate results are cached in `replica` for the next cluster.
 pub fn available(resources: Option<&Resources>, replica: &mut ReplicaRequests<'_>) -> i64 {
     let Some(resources) = resources else {
         return 0;
@@ -129,8 +118,7 @@ impl ReservedCapacity {
         replica.add_to(&mut self.amounts, replicas);
     }
 
-    /// Like [`Self::add`], for a workload in a namespace. It is internal.
-    #[doc(hidden)]
+    /// Like [`Self::add`], for a workload in a namespace.
     pub fn add_in(&mut self, namespace: &str, replica: &ReplicaRequests<'_>, replicas: i64) {
         self.add(replica, replicas);
         let (namespace, mut part) = (self.namespaces.remove_entry(namespace))
@@ -143,8 +131,7 @@ impl ReservedCapacity {
     }
 
     /// Takes back as much of the released capacity as a cluster's pending pods lack. They get it first, and free none if they are the
-    /// ones that go. It is internal.
-    #[doc(hidden)]
+    /// ones that go.
     pub fn yield_to_pending(&mut self, resources: &Resources) {
         for (name, free) in resources.free.iter() {
             let shortfall = self.amount(name).max(free).min(0);
@@ -176,7 +163,7 @@ impl ReservedCapacity {
     }
 
     /// Returns whether nothing is reserved.
-    pub fn is_nothing(&self) -> bool {
+    pub(crate) fn is_nothing(&self) -> bool {
         self.pods == 0 && self.amounts.is_empty() && self.namespaces.is_empty()
     }
 }
@@ -255,8 +242,7 @@ pub fn sets(resources: Option<&Resources>, components: &[Component]) -> i64 {
     fit.min(i64::from(i32::MAX))
 }
 
-/// Returns the requirements of all pods of some components together. It is internal.
-#[doc(hidden)]
+/// Returns the requirements of all pods of some components together.
 pub fn requirements_of_set(components: &[Component]) -> ReplicaRequirements {
     ReplicaRequirements {
         resource_request: estimate::requests_of_set(components),

@@ -106,7 +106,7 @@ pub(super) struct FitCache(Vec<(Arc<[ResourceModel]>, Vec<i64>)>);
 
 impl FitCache {
     /// Returns how many replicas fit on all nodes of a cluster. `needs` must be the same in every call.
-    pub fn replicas(&mut self, resources: &Resources, needs: &ResourceRequests<'_>) -> i64 {
+    pub(super) fn replicas(&mut self, resources: &Resources, needs: &ResourceRequests<'_>) -> i64 {
         let models = &resources.models;
         let mut known = self.0.iter();
         let index = known.position(|(list, _)| Arc::ptr_eq(list, models));
@@ -146,7 +146,7 @@ pub(super) struct Models<'a> {
 
 impl<'a> Models<'a> {
     /// Returns `None` if the cluster has no resource models, or its node counts are missing or negative.
-    pub fn of(resources: &'a Resources) -> Option<Self> {
+    pub(super) fn of(resources: &'a Resources) -> Option<Self> {
         if !are_reported(resources) {
             return None;
         }
@@ -164,7 +164,7 @@ impl<'a> Models<'a> {
     }
 
     /// Returns how many component sets, up to `max_sets`, fit when each component is placed first-fit.
-    pub fn sets(mut self, components: &[(ResourceRequests<'_>, i64)], max_sets: i64) -> i64 {
+    pub(super) fn sets(mut self, components: &[(ResourceRequests<'_>, i64)], max_sets: i64) -> i64 {
         let mut steps = 0;
         for done in 0..max_sets {
             for (needs, replicas) in components {

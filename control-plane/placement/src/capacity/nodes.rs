@@ -1,4 +1,4 @@
-//! The free resources of a cluster's nodes, as its agent reports them. The module is internal.
+//! The free resources of a cluster's nodes, as its agent reports them.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -6,7 +6,7 @@ use std::{
 };
 
 use evenkeel_shared::{
-    capacity::{self, CapacityReport, Occupant, QuotaReport},
+    capacity::{self, Occupant, QuotaReport},
     cluster::ResourceList,
     topology::ClusterTopologySpec,
 };
@@ -55,12 +55,12 @@ pub(super) struct Pool {
 
 impl Layout {
     /// Returns the value of a label on the nodes of a pool, if it is reported and they have it.
-    pub fn label<'a>(&'a self, pool: &'a Pool, key: &str) -> Option<&'a String> {
+    pub(super) fn label<'a>(&'a self, pool: &'a Pool, key: &str) -> Option<&'a String> {
         pool.labels.get(key).or_else(|| self.labels.get(key))
     }
 
     /// Returns whether it is unknown if the nodes of a pool have a label.
-    pub fn is_unknown(&self, pool: &Pool, key: &str) -> bool {
+    pub(super) fn is_unknown(&self, pool: &Pool, key: &str) -> bool {
         self.label(pool, key).is_none()
             && (capacity::is_unreported_label(key)
                 || (self.unknown_labels.iter()).any(|unknown| unknown == key || unknown == "*"))
@@ -73,11 +73,10 @@ fn parse_labels(labels: &[String]) -> impl Iterator<Item = (String, String)> {
 }
 
 impl NodeCapacity {
-    /// Reads a report. Returns `None` if it is invalid, or does not belong to these cells.
-    pub fn of(spec: &ClusterTopologySpec, report: CapacityReport) -> Option<Self> {
-        if report.cells_digest != capacity::cells_digest(&spec.cells)
-            || !capacity::validate(&report).is_empty()
-        {
+    /// Reads the report of a topology. Returns `None` if it has none, or an invalid one.
+    pub fn of(spec: &ClusterTopologySpec) -> Option<Self> {
+        let report = spec.capacity.clone()?;
+        if !capacity::validate(&report).is_empty() {
             return None;
         }
         let (cells, width) = (Topology::of(spec).cells, report.resources.len());

@@ -1,4 +1,4 @@
-//! Says what limits the replicas of a workload in a cluster. The module is internal.
+//! Says what limits the replicas of a workload in a cluster.
 
 use evenkeel_shared::{capacity::quantity_of, quantity::Quantity};
 

@@ -1,4 +1,4 @@
-//! A cluster's nodes as they will be once node pools have been deleted or shrunk. The module is internal.
+//! A cluster's nodes as they will be once node pools have been deleted or shrunk.
 
 use std::collections::BTreeMap;
 

@@ -11,7 +11,7 @@ use super::{
 ///
 /// The most preferred clusters are taken first. While their capacity is too small, the least preferred of them is replaced
 /// with the remaining cluster that has the most capacity.
-pub fn choose<'a>(
+pub(crate) fn choose<'a>(
     sorted: &[Candidate<'a>],
     limits: Limits,
     need: CapacityNeed,
@@ -55,7 +55,7 @@ pub fn choose<'a>(
 }
 
 /// Returns the total number of replicas that the candidates can hold.
-pub fn total_capacity(candidates: &[Candidate<'_>]) -> i64 {
+pub(crate) fn total_capacity(candidates: &[Candidate<'_>]) -> i64 {
     candidates
         .iter()
         .map(|candidate| candidate.available)

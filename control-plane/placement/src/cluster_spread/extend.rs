@@ -17,7 +17,7 @@ pub(crate) fn is_full(clusters: usize, constraints: &[SpreadConstraint]) -> bool
 
 /// Returns the candidates that already have the workload, plus as many others, in order of preference, as the constraints
 /// allow. Returns `None` if no candidate has the workload, or if the result violates a constraint or lacks capacity.
-pub fn extend<'a>(
+pub(crate) fn extend<'a>(
     candidates: &[Candidate<'a>],
     constraints: &[SpreadConstraint],
     need: CapacityNeed,

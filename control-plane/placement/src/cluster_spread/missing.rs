@@ -12,13 +12,13 @@ use crate::fleet::ClusterView;
 pub(crate) struct MissingGroups<'a>(Vec<(GroupBy<'a>, usize, BTreeSet<Option<String>>)>);
 
 impl<'a> MissingGroups<'a> {
-    pub fn new(constraints: &'a [SpreadConstraint]) -> Self {
+    pub(crate) fn new(constraints: &'a [SpreadConstraint]) -> Self {
         let groups = SpreadLimits::new(constraints).groups.into_iter();
         let empty = groups.map(|(by, limits)| (by, limits.min, BTreeSet::new()));
         Self(empty.collect())
     }
 
-    pub fn add(&mut self, cluster: &ClusterView) {
+    pub(crate) fn add(&mut self, cluster: &ClusterView) {
         self.0.retain_mut(|(by, min, groups)| {
             groups.insert(by.of(cluster));
             groups.len() < *min
@@ -26,7 +26,7 @@ impl<'a> MissingGroups<'a> {
     }
 
     /// Returns whether some clusters add all missing groups.
-    pub fn are_among(&self, clusters: &[&ClusterView]) -> bool {
+    pub(crate) fn are_among(&self, clusters: &[&ClusterView]) -> bool {
         let mut rest = self.clone();
         for cluster in clusters {
             rest.add(cluster);
@@ -35,7 +35,7 @@ impl<'a> MissingGroups<'a> {
     }
 
     /// Returns the index of the first cluster that adds the most missing groups, if any is missing.
-    pub fn best_of(&self, clusters: &[&ClusterView]) -> Option<usize> {
+    pub(crate) fn best_of(&self, clusters: &[&ClusterView]) -> Option<usize> {
         if self.0.is_empty() {
             return None;
         }

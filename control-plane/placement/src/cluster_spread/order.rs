@@ -18,7 +18,7 @@ pub struct Candidate<'a> {
 }
 
 /// Sorts candidates by preference: lowest tier, then highest score, then most capacity, then name.
-pub fn sort(candidates: &mut [Candidate<'_>]) {
+pub(crate) fn sort(candidates: &mut [Candidate<'_>]) {
     // The input is usually sorted by name already, so the first sort takes one pass. The second sort is stable.
     candidates.sort_unstable_by(|a, b| a.cluster.name.cmp(&b.cluster.name));
     candidates.sort_by_key(|one| (one.tier, Reverse(one.score), Reverse(one.available)));

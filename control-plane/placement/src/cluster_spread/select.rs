@@ -74,7 +74,7 @@ pub(super) enum GroupBy<'a> {
 impl GroupBy<'_> {
     /// Returns a cluster's group, or `None` if it has none and so cannot be selected. A multi-zone cluster is grouped only
     /// with clusters that have the same list of zones.
-    pub fn of(&self, cluster: &ClusterView) -> Option<String> {
+    pub(super) fn of(&self, cluster: &ClusterView) -> Option<String> {
         let given = |value: &str| (!value.is_empty()).then(|| value.to_owned());
         match self {
             Self::Region => given(&cluster.region),
@@ -102,7 +102,7 @@ pub(super) struct SpreadLimits<'a> {
 }
 
 impl<'a> SpreadLimits<'a> {
-    pub fn new(constraints: &'a [SpreadConstraint]) -> Self {
+    pub(super) fn new(constraints: &'a [SpreadConstraint]) -> Self {
         let mut spread_limits = Self::default();
         for constraint in constraints {
             let number = |given: Option<i64>| {

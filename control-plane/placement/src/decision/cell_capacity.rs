@@ -19,11 +19,11 @@ use crate::{
 };
 
 /// The workload's pod count per cell, by cluster name, as the agents report it.
-pub type ReportedPods<'a> = &'a [(&'a str, &'a [CellPods])];
+pub(crate) type ReportedPods<'a> = &'a [(&'a str, &'a [CellPods])];
 
 /// A table of all cells. Each vector has one entry per cell, unless stated otherwise.
 #[derive(Debug, Default)]
-pub struct CellTable {
+pub(crate) struct CellTable {
     /// The cells as nodes of the spread engine, with only the labels that the constraints use.
     pub nodes: Vec<Node>,
     /// The index of the cell's cluster among the selected clusters.
@@ -118,7 +118,7 @@ fn locate_replicas(own: u64, seen: &[u64], open: &[bool]) -> Vec<u64> {
 
 impl CellTable {
     /// Adds the cells of a cluster that has `own` replicas. Only the label keys in `labels` are copied to the cells.
-    pub fn add(
+    pub(crate) fn add(
         &mut self,
         candidate: &Candidate<'_>,
         own: u64,
@@ -153,7 +153,7 @@ impl CellTable {
     }
 
     /// Returns the replicas that agents report, per cell. Each cluster's count is divided like its assigned replicas.
-    pub fn reported(&self, chosen: &[Candidate<'_>], seen: &[(&str, i64)]) -> Vec<u64> {
+    pub(crate) fn reported(&self, chosen: &[Candidate<'_>], seen: &[(&str, i64)]) -> Vec<u64> {
         let seen: HashMap<&str, i64> = seen.iter().copied().collect();
         let mut reported = vec![0; self.cluster.len()];
         for (at, candidate) in chosen.iter().enumerate() {

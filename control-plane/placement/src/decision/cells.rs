@@ -19,7 +19,6 @@ use super::{
     eligible_nodes::NodeFilter,
     explanation::TermResult,
 };
-pub use crate::compat::decision_cells::*;
 use crate::{
     cluster_spread::order::Candidate,
     division::assign::DivisionRequest,
@@ -116,7 +115,7 @@ impl fmt::Display for UnplacedReplicas {
 /// Returns a workload's effective constraints: those of the policy and, with `inheritTopologySpreadConstraints`, those of the
 /// pod template whose `topologyKey` and `whenUnsatisfiable` the policy does not use. If the policy inherits and there are no
 /// constraints at all, the defaults apply, as they do in kube-scheduler.
-pub fn constraints(
+pub(crate) fn constraints(
     placement: &Placement,
     pod: Option<&PodTemplateInfo>,
     defaults: &Defaults,
@@ -148,7 +147,7 @@ pub fn constraints(
 
 /// The cells of the selected clusters, with the constraints resolved against them.
 #[derive(Debug)]
-pub struct CellLayout {
+pub(crate) struct CellLayout {
     places: NodeSet,
     axes: Axes,
     cell_table: CellTable,
@@ -157,7 +156,7 @@ pub struct CellLayout {
 
 impl CellLayout {
     /// Builds the cells of the selected clusters for a scheduling request.
-    pub fn new(
+    pub(crate) fn new(
         demand: DivisionRequest<'_>,
         chosen: &[Candidate<'_>],
         constraints: &Constraints,
@@ -215,7 +214,7 @@ impl CellLayout {
     }
 
     /// Returns the request for the topology spread engine.
-    pub fn wish(&self) -> SpreadRequest<'_> {
+    pub(crate) fn wish(&self) -> SpreadRequest<'_> {
         SpreadRequest {
             axes: &self.axes,
             order: self.places.order(),
@@ -227,18 +226,18 @@ impl CellLayout {
     }
 
     /// Returns the cells, with the labels that the constraints use.
-    pub fn nodes(&self) -> &[Node] {
+    pub(crate) fn nodes(&self) -> &[Node] {
         self.places.nodes()
     }
 
     /// Returns the table with each cell's cluster, replicas and capacity.
-    pub fn ground(&self) -> &CellTable {
+    pub(crate) fn ground(&self) -> &CellTable {
         &self.cell_table
     }
 }
 
 /// Spreads replicas over the cells of the selected clusters. If only some fit, returns that partial assignment.
-pub fn spread(
+pub(crate) fn spread(
     demand: DivisionRequest<'_>,
     chosen: &[Candidate<'_>],
     constraints: &Constraints,

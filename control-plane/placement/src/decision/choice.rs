@@ -6,21 +6,16 @@ use evenkeel_shared::{
 };
 
 use super::{
-    SchedulingRequest, cells,
-    cells::UnplacedReplicas,
+    SchedulingRequest,
+    cells::{self, UnplacedReplicas},
     explanation::TermResult,
-    offers::{Limit, Offers, Round, Shortfall},
+    offers::{Limit, Round, Shortfall},
     selection::{SelectedClusters, shares},
     ties::break_ties,
 };
-pub use crate::compat::decision_choice::*;
 use crate::{
-    capacity::estimate::Bounds,
     cluster_spread::{order::Candidate, select::SelectError},
-    division::{
-        assign,
-        assign::{DivisionError, DivisionRequest, assign},
-    },
+    division::assign::{self, DivisionError, DivisionRequest, assign},
     fleet::ClusterView,
 };
 
@@ -59,24 +54,6 @@ pub struct Assignment {
 
 /// The capacity value that stands for "unlimited".
 pub(super) const UNLIMITED_CAPACITY: i64 = i32::MAX as i64;
-
-/// Selects among the eligible clusters, each given with its overflow tier, and assigns replicas.
-///
-/// Running replicas stay in their clusters as long as those are eligible and the constraints are satisfied. The reasoning is
-/// recorded in `term_explanation`, if that is given.
-pub fn choose(
-    request: &SchedulingRequest<'_>,
-    eligible: &[(&ClusterView, u32)],
-    term_explanation: Option<&mut TermResult>,
-) -> Result<Assignment, AssignmentError> {
-    let round = Round {
-        bounds: &Bounds::default(),
-        offers: &Offers::default(),
-        is_last: false,
-        previous: &request.binding.clusters,
-    };
-    choose_within(request, round, eligible, term_explanation).map(|choice| choice.assignment)
-}
 
 /// An assignment within some offers.
 pub(super) struct Bounded {
@@ -132,6 +109,8 @@ fn not_enough(available: i64) -> AssignmentError {
     .into()
 }
 
+/// Selects among the eligible clusters, each given with its overflow tier, and assigns replicas. Running replicas stay in their
+/// clusters as long as those are eligible and the constraints are satisfied.
 pub(super) fn choose_within(
     request: &SchedulingRequest<'_>,
     round: Round<'_>,
@@ -303,8 +282,7 @@ fn spread(
     Ok(strict.lacking(Limit::Skew, wanted - held))
 }
 
-/// Returns whether a placement divides by dynamic weights, or packs. It is internal.
-#[doc(hidden)]
+/// Returns whether a placement divides by dynamic weights, or packs.
 pub fn divides_by_capacity(placement: &Placement) -> bool {
     placement
         .replica_scheduling

@@ -17,7 +17,7 @@ use crate::{
 
 /// The node requirements of a workload's pods.
 #[derive(Debug)]
-pub struct NodeFilter<'a> {
+pub(crate) struct NodeFilter<'a> {
     requirements: Option<&'a ReplicaRequirements>,
     pub(crate) replica: ReplicaRequests<'a>,
     pub(crate) needs: Needs<'a>,
@@ -30,7 +30,7 @@ pub struct NodeFilter<'a> {
 
 impl<'a> NodeFilter<'a> {
     /// Creates the filter from the requirements of one replica.
-    pub fn new(needs: Option<&'a ReplicaRequirements>) -> Self {
+    pub(crate) fn new(needs: Option<&'a ReplicaRequirements>) -> Self {
         let claim = needs.and_then(|needs| needs.node_claim.as_ref());
         let terms = claim
             .and_then(|claim| claim.hard_node_affinity.as_ref())
@@ -54,7 +54,7 @@ impl<'a> NodeFilter<'a> {
     }
 
     /// Returns whether a cell's labels, as far as they are reported, match the node selector and node affinity.
-    pub fn accepts(&mut self, topology: &Topology, cell: &Cell) -> bool {
+    pub(crate) fn accepts(&mut self, topology: &Topology, cell: &Cell) -> bool {
         self.matches(
             |label| topology.is_unknown(cell, label),
             |label| cell.labels.get(label),
@@ -120,7 +120,7 @@ impl<'a> NodeFilter<'a> {
     }
 
     /// Returns the first taint of a cell that the pods do not tolerate.
-    pub fn taint<'b>(&self, cell: &'b Cell) -> Option<&'b Taint> {
+    pub(crate) fn taint<'b>(&self, cell: &'b Cell) -> Option<&'b Taint> {
         self.first_untolerated(&cell.taints)
     }
 
@@ -129,13 +129,17 @@ impl<'a> NodeFilter<'a> {
     }
 
     /// Returns how many replicas fit in a cell: on its Ready nodes, plus on nodes that an autoscaler would add.
-    pub fn room_of(&mut self, cell: &Cell) -> i64 {
+    pub(crate) fn room_of(&mut self, cell: &Cell) -> i64 {
         capacity::available(Some(&cell.resources), &mut self.replica).saturating_add(cell.potential)
     }
 
     /// Returns how many replicas fit on the eligible nodes of a cluster by its totals, after subtracting the capacity that is
     /// reserved for other workloads.
-    pub fn room(&mut self, cluster: &ClusterView, reserved: Option<&ReservedCapacity>) -> i64 {
+    pub(crate) fn room(
+        &mut self,
+        cluster: &ClusterView,
+        reserved: Option<&ReservedCapacity>,
+    ) -> i64 {
         let cluster_capacity =
             capacity::unreserved(cluster.resources.as_deref(), &mut self.replica, reserved);
         let Some(topology) = &cluster.topology else {

@@ -10,13 +10,12 @@
 //! - [`outcome`]: the decision and its messages; [`explanation`]: the outcome for every cluster
 
 pub mod balance;
-pub mod cell_capacity;
+pub(crate) mod cell_capacity;
 pub mod cells;
 pub mod choice;
 mod cluster_limits;
-pub mod eligible_nodes;
+pub(crate) mod eligible_nodes;
 pub mod explanation;
-#[doc(hidden)]
 pub mod offers;
 pub mod outcome;
 mod selection;
@@ -31,7 +30,6 @@ use evenkeel_shared::{
 };
 
 pub use self::outcome::{Decision, FilterCounts, reason};
-#[doc(hidden)]
 pub use self::solve::solve;
 use self::{
     balance::Balance,
@@ -40,7 +38,6 @@ use self::{
     offers::{Offers, Round},
     selection::SelectedClusters,
 };
-pub use crate::compat::decision::*;
 use crate::{
     candidates::{Workload, candidates},
     capacity::estimate::Bounds,
@@ -101,31 +98,9 @@ impl<'a> SchedulingRequest<'a> {
     }
 }
 
-/// Schedules a binding.
-///
-/// 1. If scheduling is postponed or suspended, or the binding names another scheduler, the current clusters are kept.
-/// 2. Affinity terms are tried in order, starting with the one in use (or the first, when rescheduling from scratch) and
-///    wrapping round. The first term wins whose eligible clusters satisfy the `spreadConstraints` and have capacity for the replicas.
-/// 3. Replicas are duplicated, divided or spread ([`choice`]).
-/// 4. If no term succeeds, the current clusters are kept, so that a running workload is never left without a cluster.
-/// 5. In every case, a cluster that is deleted or being deleted is dropped.
-pub fn decide(request: SchedulingRequest<'_>, fleet: &[impl Borrow<ClusterView>]) -> Decision {
-    solve(request, &Bounds::default(), &Offers::default(), fleet).decision
-}
-
 /// Checks the topology spread of a binding's running pods over its eligible clusters, and proposes up to `max_moves` moves
 /// that improve it. Default constraints are not checked.
 pub fn balance(
-    request: SchedulingRequest<'_>,
-    fleet: &[impl Borrow<ClusterView>],
-    max_moves: u64,
-) -> Balance {
-    balance_within(request, &Bounds::default(), fleet, max_moves)
-}
-
-/// Like [`balance()`], with all inputs of the estimate. It is internal.
-#[doc(hidden)]
-pub fn balance_within(
     request: SchedulingRequest<'_>,
     bounds: &Bounds,
     fleet: &[impl Borrow<ClusterView>],

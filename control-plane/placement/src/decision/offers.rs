@@ -1,4 +1,4 @@
-//! What a caller allows the scheduler to do in each cluster, and what a solution lacks. The module is internal.
+//! What a caller allows the scheduler to do in each cluster, and what a solution lacks.
 //!
 //! With the default offers, the scheduler decides as Karmada's does.
 
@@ -120,7 +120,7 @@ pub(super) struct Round<'a> {
 }
 
 impl Round<'_> {
-    pub fn max(&self, cluster: &str) -> i64 {
+    pub(super) fn max(&self, cluster: &str) -> i64 {
         let offer = self.offers.of(cluster);
         if self.is_last {
             offer.last_resort.max(offer.max)

@@ -6,7 +6,6 @@ use evenkeel_shared::binding::TargetCluster;
 
 use super::explanation::DecisionExplanation;
 use crate::candidates::{Rejection, format_rejections};
-pub use crate::compat::decision_outcome::*;
 
 /// The reasons of the Scheduled condition.
 pub mod reason {

@@ -193,7 +193,7 @@ impl Rules<'_> {
 }
 
 impl<'a> SelectedClusters<'a> {
-    pub fn new(
+    pub(super) fn new(
         request: &SchedulingRequest<'a>,
         round: Round<'a>,
         eligible: &[(&'a ClusterView, u32)],

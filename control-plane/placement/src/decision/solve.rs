@@ -41,8 +41,17 @@ impl Attempt {
     }
 }
 
-/// Schedules like [`super::decide`], within offers. Last resorts get only the replicas that no term takes without them. A part of the
-/// replicas is placed only if it is no smaller than the current placement, or if a topology spread limits it. It is internal.
+/// Schedules a binding within offers.
+///
+/// 1. If scheduling is postponed or suspended, or the binding names another scheduler, the current clusters are kept.
+/// 2. Affinity terms are tried in order, starting with the one in use (or the first, when rescheduling from scratch) and
+///    wrapping round. The first term wins whose eligible clusters satisfy the `spreadConstraints` and have capacity for the replicas.
+/// 3. Replicas are duplicated, divided or spread ([`super::choice`]).
+/// 4. If no term succeeds, the current clusters are kept, so that a running workload is never left without a cluster.
+/// 5. In every case, a cluster that is deleted or being deleted is dropped.
+///
+/// Last resorts get only the replicas that no term takes without them. A part of the
+/// replicas is placed only if it is no smaller than the current placement, or if a topology spread limits it.
 pub fn solve(
     request: SchedulingRequest<'_>,
     bounds: &Bounds,

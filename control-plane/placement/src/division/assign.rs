@@ -14,7 +14,6 @@ use super::{
     check::check,
     webster::{Party, TieBreak, allocate},
 };
-pub use crate::compat::division_assign::*;
 use crate::{affinity, fleet::ClusterView};
 
 /// A selected cluster that can receive replicas.

@@ -3,7 +3,6 @@
 use evenkeel_shared::binding::TargetCluster;
 
 use super::assign::{Candidate, DivisionRequest, Method, method};
-pub use crate::compat::division_check::*;
 
 /// An invariant that a division violates.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -1,12 +1,9 @@
 //! Divides a Job's `completions` among clusters in proportion to their shares of its `parallelism`.
 
-use std::collections::BTreeMap;
-
 use evenkeel_shared::binding::TargetCluster;
 use serde_json::Value;
 
 use super::webster::{Party, TieBreak, allocate};
-pub use crate::compat::division_completions::*;
 
 /// Returns a Job's `spec.completions`, or `None` if it is not set.
 ///
@@ -44,38 +41,4 @@ pub fn divide(completions: i64, clusters: &[TargetCluster], uid: &str) -> Vec<(S
         .into_iter()
         .map(|party| (party.name.to_owned(), party.seats))
         .collect()
-}
-
-/// Like [`divide`], but the clusters in `current_shares` keep their completions, because that field of a Job is immutable.
-/// The other clusters divide the remainder. If the current shares exceed the total, or no other cluster can take the
-/// remainder, all completions are divided again.
-pub fn divide_remainder(
-    completions: i64,
-    clusters: &[TargetCluster],
-    current_shares: &BTreeMap<&str, i64>,
-    uid: &str,
-) -> Vec<(String, i64)> {
-    let (existing, new): (Vec<_>, Vec<_>) = clusters
-        .iter()
-        .cloned()
-        .partition(|cluster| current_shares.contains_key(cluster.name.as_str()));
-    let kept = existing.iter().map(|cluster| {
-        let share = current_shares[cluster.name.as_str()];
-        (cluster.name.clone(), share)
-    });
-    let mut shares: Vec<_> = kept.collect();
-    let taken = shares
-        .iter()
-        .fold(0_i64, |sum, (_, share)| sum.saturating_add(*share));
-    let rest = completions.saturating_sub(taken);
-    if rest < 0 || existing.is_empty() {
-        return divide(completions, clusters, uid);
-    }
-    let others = divide(rest, &new, uid);
-    if rest > 0 && others.is_empty() {
-        return divide(completions, clusters, uid);
-    }
-    shares.extend(others);
-    shares.sort();
-    shares
 }

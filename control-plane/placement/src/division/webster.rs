@@ -4,8 +4,6 @@
 
 use std::{cmp::Ordering, collections::BinaryHeap};
 
-pub use crate::compat::division_webster::*;
-
 /// A participant in the allocation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Party<'a> {

@@ -1,9 +1,6 @@
 //! Node filters: `nodeSelector`, required node affinity, and taints.
 
-use evenkeel_shared::taint;
-use k8s_openapi::api::core::v1::{
-    NodeSelectorRequirement, NodeSelectorTerm, PodSpec, Taint, Toleration,
-};
+use k8s_openapi::api::core::v1::{NodeSelectorRequirement, NodeSelectorTerm, PodSpec};
 
 use super::{Labels, Node};
 use crate::selector::Requirements;
@@ -89,12 +86,12 @@ impl NodeAffinity {
     }
 
     /// Returns whether the pod has no requirements, so that every node matches.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.selector.is_empty() && self.terms.is_none()
     }
 
     /// Returns whether a node with these labels matches, ignoring `matchFields`.
-    pub fn accepts(&self, labels: &Labels) -> bool {
+    pub(crate) fn accepts(&self, labels: &Labels) -> bool {
         let fits = |term: &Term| !term.empty && term.labels.matches(labels);
         self.selector.matches(labels)
             && self
@@ -111,9 +108,4 @@ impl NodeAffinity {
                 .as_ref()
                 .is_none_or(|terms| terms.iter().any(|term| term.matches(node)))
     }
-}
-
-/// Returns whether every `NoSchedule` and `NoExecute` taint is tolerated.
-pub fn tolerates_all(taints: &[Taint], tolerations: &[Toleration]) -> bool {
-    taint::first_untolerated(taints, tolerations).is_none()
 }

@@ -8,9 +8,9 @@ use super::Labels;
 use crate::selector::Requirements;
 
 /// The `whenUnsatisfiable` value of a hard constraint: the pod stays unscheduled rather than violate it.
-pub const DO_NOT_SCHEDULE: &str = "DoNotSchedule";
+pub(crate) const DO_NOT_SCHEDULE: &str = "DoNotSchedule";
 /// The `whenUnsatisfiable` value of a soft constraint: nodes that reduce skew are preferred.
-pub const SCHEDULE_ANYWAY: &str = "ScheduleAnyway";
+pub(crate) const SCHEDULE_ANYWAY: &str = "ScheduleAnyway";
 
 /// The pods that a constraint counts.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,7 +25,7 @@ pub enum CountedPods {
 
 impl CountedPods {
     /// Builds the effective selector. Each key in `matchLabelKeys` that the pod has must equal the pod's value.
-    pub fn new(
+    pub(crate) fn new(
         selector: Option<&LabelSelector>,
         match_label_keys: &[String],
         pod_labels: &Labels,
@@ -47,7 +47,7 @@ impl CountedPods {
     }
 
     /// Returns whether an existing pod with these labels is counted.
-    pub fn counts(&self, labels: &Labels) -> bool {
+    pub(crate) fn counts(&self, labels: &Labels) -> bool {
         match self {
             Self::Nothing | Self::SelfOnly => false,
             Self::Matching(requirements) => requirements.matches(labels),
@@ -55,7 +55,7 @@ impl CountedPods {
     }
 
     /// Returns whether the incoming pod adds one to its domain's count in the skew calculation.
-    pub fn matches_self(&self, labels: &Labels) -> bool {
+    pub(crate) fn matches_self(&self, labels: &Labels) -> bool {
         match self {
             Self::Nothing => false,
             Self::SelfOnly => true,
@@ -85,14 +85,14 @@ pub struct Constraint {
 
 impl Constraint {
     /// Resolves a constraint from a pod's spec.
-    pub fn new(given: &TopologySpreadConstraint, pod_labels: &Labels) -> Self {
+    pub(crate) fn new(given: &TopologySpreadConstraint, pod_labels: &Labels) -> Self {
         let keys = given.match_label_keys.as_deref().unwrap_or_default();
         let counted = CountedPods::new(given.label_selector.as_ref(), keys, pod_labels);
         Self::with_counted(given, counted)
     }
 
     /// Resolves a constraint with a selector from elsewhere. Default constraints need this, because they have none.
-    pub fn with_counted(given: &TopologySpreadConstraint, counted: CountedPods) -> Self {
+    pub(crate) fn with_counted(given: &TopologySpreadConstraint, counted: CountedPods) -> Self {
         Self {
             topology_key: given.topology_key.clone(),
             max_skew: i64::from(given.max_skew),

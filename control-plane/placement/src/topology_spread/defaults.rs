@@ -68,7 +68,7 @@ impl Defaults {
     }
 
     /// Returns whether scoring ignores a node that lacks the key of any soft constraint.
-    pub fn need_all_keys(&self) -> bool {
+    pub(crate) fn need_all_keys(&self) -> bool {
         matches!(self, Self::List(_))
     }
 }

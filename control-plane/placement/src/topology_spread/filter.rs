@@ -66,7 +66,7 @@ impl DomainCounts {
     }
 
     /// Returns the global minimum, from which skew is measured.
-    pub fn minimum(&self, min_domains: i64) -> i64 {
+    pub(crate) fn minimum(&self, min_domains: i64) -> i64 {
         if self.domains < min_domains {
             return 0;
         }
@@ -110,11 +110,6 @@ impl<'a> Filter<'a> {
             tables,
             minima,
         }
-    }
-
-    /// Returns whether there is no hard constraint, so that every node passes.
-    pub fn is_skipped(&self) -> bool {
-        self.axes.is_empty()
     }
 
     /// Filters one node. The first constraint that fails determines the result.

@@ -60,7 +60,7 @@ pub enum Exclusion {
 
 impl Exclusion {
     /// Creates the exclusion for an untolerated taint.
-    pub fn taint(taint: &Taint) -> Self {
+    pub(crate) fn taint(taint: &Taint) -> Self {
         let value = taint.value.as_deref().unwrap_or_default();
         let equals = if value.is_empty() { "" } else { "=" };
         Self::Taint(format!("{}{equals}{value}:{}", taint.key, taint.effect))
@@ -90,7 +90,7 @@ impl NodeSet {
     }
 
     /// Returns the nodes in their original order.
-    pub fn nodes(&self) -> &[Node] {
+    pub(crate) fn nodes(&self) -> &[Node] {
         &self.nodes
     }
 
@@ -100,7 +100,7 @@ impl NodeSet {
     }
 
     /// Returns the domains of a topology key, computing them on first use.
-    pub fn key(&mut self, key: &str) -> Arc<TopologyKey> {
+    pub(crate) fn key(&mut self, key: &str) -> Arc<TopologyKey> {
         if let Some(cached) = self.keys.get(key) {
             return cached.clone();
         }
@@ -122,7 +122,7 @@ impl NodeSet {
     }
 
     /// Like [`Self::axes`], for a caller that has already evaluated node affinity and taints for each node.
-    pub fn axes_where(
+    pub(crate) fn axes_where(
         &mut self,
         pod: IncomingPod<'_>,
         applicable: ApplicableConstraints,
@@ -146,23 +146,6 @@ impl NodeSet {
             soft,
             need_all_keys: applicable.need_all_keys,
         }
-    }
-
-    /// Returns for each node the reason, if any, why the pod cannot run on it.
-    pub fn exclusions(&self, pod: IncomingPod<'_>) -> Vec<Option<Exclusion>> {
-        let tolerations = pod.spec.tolerations.as_deref().unwrap_or_default();
-        let mut exclusions: Vec<_> = self
-            .accepted(pod)
-            .into_iter()
-            .map(|accepted| (!accepted).then_some(Exclusion::Affinity))
-            .collect();
-        for &index in &self.tainted {
-            let taints = &self.nodes[index].taints;
-            if let Some(taint) = taint::first_untolerated(taints, tolerations) {
-                exclusions[index].get_or_insert_with(|| Exclusion::taint(taint));
-            }
-        }
-        exclusions
     }
 
     fn accepted(&self, pod: IncomingPod<'_>) -> Vec<bool> {

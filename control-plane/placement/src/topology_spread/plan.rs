@@ -2,7 +2,7 @@
 
 use super::{
     axis::Axes,
-    batch::{Request, WorkLimitExceeded, place_with_existing, remove},
+    batch::{Request, WorkLimitExceeded, place, remove},
     check::check,
     nodes::Exclusion,
     search::place_all,
@@ -47,7 +47,7 @@ pub enum PlanError {
 
 impl SpreadRequest<'_> {
     /// Returns how many replicas a node can hold, which is 0 if it is excluded.
-    pub fn limit(&self, node: usize) -> u64 {
+    pub(crate) fn limit(&self, node: usize) -> u64 {
         match self.exclusions[node] {
             Some(_) => 0,
             None => self.capacity[node],
@@ -56,7 +56,7 @@ impl SpreadRequest<'_> {
 
     /// Returns the current replicas that can stay on each node. Spread constraints never move running replicas: a node
     /// loses them only if it is excluded or its capacity has shrunk.
-    pub fn may_stay(&self) -> Vec<u64> {
+    pub(crate) fn may_stay(&self) -> Vec<u64> {
         (0..self.order.len())
             .map(|node| self.previous[node].min(self.limit(node)))
             .collect()
@@ -125,7 +125,7 @@ pub fn plan(spread_request: SpreadRequest<'_>) -> Result<Plan, PlanError> {
             })
             .collect();
         let left = spread_request.replicas - staying;
-        let placed = place_with_existing(request(&free_capacity, left), &replicas)?;
+        let placed = place(request(&free_capacity, left), &replicas)?;
         unplaced = placed.unplaced;
         let joint = (unplaced > 0)
             .then(|| place_all(spread_request, &replicas, &placed.replicas, left))

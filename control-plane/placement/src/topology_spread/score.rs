@@ -5,7 +5,7 @@
 use super::axis::{Axes, Axis};
 
 /// The best normalised score.
-pub const MAX_SCORE: i64 = 100;
+pub(crate) const MAX_SCORE: i64 = 100;
 
 /// The score of one feasible node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

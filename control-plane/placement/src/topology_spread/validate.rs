@@ -9,26 +9,9 @@ use k8s_openapi::{
 };
 use serde_json::{Value, json};
 
-use super::{
-    Labels,
-    constraint::{DO_NOT_SCHEDULE, SCHEDULE_ANYWAY},
-};
+use super::constraint::{DO_NOT_SCHEDULE, SCHEDULE_ANYWAY};
 
 const POLICIES: [&str; 2] = ["Honor", "Ignore"];
-
-/// Validates a pod's constraints as kube-apiserver does on creation, which first merges `matchLabelKeys` into the selector.
-/// `path` is the field path of the list (`spec.topologySpreadConstraints`).
-pub fn validate_pod(
-    constraints: &[TopologySpreadConstraint],
-    pod_labels: &Labels,
-    path: &str,
-) -> Vec<FieldError> {
-    let merged: Vec<_> = constraints
-        .iter()
-        .map(|constraint| merge_keys(constraint, pod_labels))
-        .collect();
-    validate(&merged, path)
-}
 
 /// Validates the constraints of a pod template, without merging `matchLabelKeys`.
 pub fn validate(constraints: &[TopologySpreadConstraint], path: &str) -> Vec<FieldError> {
@@ -39,29 +22,6 @@ pub fn validate(constraints: &[TopologySpreadConstraint], path: &str) -> Vec<Fie
         check(constraint, later, &path, &mut errors);
     }
     errors
-}
-
-/// Merges `matchLabelKeys` into the selector, as kube-apiserver does when it stores a pod.
-pub fn merge_keys(
-    constraint: &TopologySpreadConstraint,
-    pod_labels: &Labels,
-) -> TopologySpreadConstraint {
-    let mut merged = constraint.clone();
-    if let Some(selector) = &mut merged.label_selector {
-        for key in constraint.match_label_keys.iter().flatten() {
-            if let Some(value) = pod_labels.get(key) {
-                selector
-                    .match_expressions
-                    .get_or_insert_default()
-                    .push(LabelSelectorRequirement {
-                        key: key.clone(),
-                        operator: "In".to_owned(),
-                        values: Some(vec![value.clone()]),
-                    });
-            }
-        }
-    }
-    merged
 }
 
 fn check(

@@ -22,7 +22,10 @@ fn capacity_estimates_match_karmada() {
         let resources = Resources::of(&from::<Cluster>(&input["cluster"]));
         let (field, got) = if input["op"] == "replicas" {
             let requirements: Option<ReplicaRequirements> = from(&input["replicaRequirements"]);
-            let got = capacity::replicas(resources.as_ref(), requirements.as_ref());
+            let got = capacity::available(
+                resources.as_ref(),
+                &mut capacity::ReplicaRequests::new(requirements.as_ref()),
+            );
             ("replicas", got)
         } else {
             let components: Option<Vec<Component>> = from(&input["components"]);

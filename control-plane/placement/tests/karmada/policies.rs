@@ -57,7 +57,10 @@ fn policy_claims_match_karmada() {
                     } else {
                         format!("{}/{}", policy.namespace, policy.name)
                     };
-                    let number = match claim::implicit_priority(policy.spec, template) {
+                    let selectors = policy.spec.resource_selectors.iter();
+                    let priorities =
+                        selectors.filter_map(|selector| claim::selects(selector, template));
+                    let number = match priorities.max() {
                         None => 0,
                         Some(ImplicitPriority::All) => 1,
                         Some(ImplicitPriority::Labels) => 2,

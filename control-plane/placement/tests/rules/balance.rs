@@ -2,7 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use evenkeel_placement::decision::{SchedulingRequest, balance, balance::Balance};
+use evenkeel_placement::{
+    capacity::estimate::Bounds,
+    decision::{SchedulingRequest, balance, balance::Balance},
+};
 use evenkeel_shared::{binding::TargetCluster, work::CellPods};
 use proptest::prelude::*;
 use serde_json::json;
@@ -34,6 +37,7 @@ fn a_violation_is_detected_from_reported_pod_locations() {
                 held: &held,
                 ..request(&binding)
             },
+            &Bounds::default(),
             &fleet,
             5,
         )
@@ -70,7 +74,7 @@ fn capacity_does_not_change_the_fingerprint() {
     let cells = |rooms: [&[&str]; 3]| {
         let fleet = ["m", "n", "o"].iter().zip(rooms);
         let fleet: Vec<_> = fleet.map(|(name, cells)| cluster(name, cells)).collect();
-        match balance(request(&binding), &fleet, 1) {
+        match balance(request(&binding), &Bounds::default(), &fleet, 1) {
             Balance::Violated(found) => found.cells,
             other => panic!("{other:?}"),
         }
@@ -151,7 +155,7 @@ proptest! {
                 .filter(|(_, replicas)| *replicas > 0)
                 .collect();
             let binding = binding(total, &placement, &clusters);
-            let better = match balance(SchedulingRequest { held: &held, ..request(&binding) }, &fleet, 2) {
+            let better = match balance(SchedulingRequest { held: &held, ..request(&binding) }, &Bounds::default(), &fleet, 2) {
                 Balance::Violated(found) => {
                     prop_assert!(before.is_none_or(|before| found.excess < before));
                     before = Some(found.excess);
@@ -195,7 +199,7 @@ fn with_directly_no_cluster_gives_up_its_last_replica() {
             held: &[("m", &seen), ("n", &seen)],
             ..request(&binding)
         };
-        let Balance::Violated(found) = balance(requested, &fleet, 1) else {
+        let Balance::Violated(found) = balance(requested, &Bounds::default(), &fleet, 1) else {
             panic!("expected a violation");
         };
         assert_eq!(found.better.is_some(), moves, "{mode}");

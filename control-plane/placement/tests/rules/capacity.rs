@@ -10,6 +10,10 @@ use evenkeel_shared::{
 };
 use serde_json::json;
 
+fn fitting(resources: Option<&Resources>, needs: Option<&ReplicaRequirements>) -> i64 {
+    capacity::available(resources, &mut capacity::ReplicaRequests::new(needs))
+}
+
 fn cluster(nodes: i64) -> Option<Resources> {
     let cluster: Cluster = serde_json::from_value(json!({
         "metadata": {"name": "m"},
@@ -41,14 +45,11 @@ fn requirements(cpu: &str) -> ReplicaRequirements {
 fn extreme_sizes_finish_quickly() {
     let most = i64::from(i32::MAX);
     assert_eq!(
-        capacity::replicas(cluster(i64::MAX).as_ref(), Some(&requirements("1m"))),
+        fitting(cluster(i64::MAX).as_ref(), Some(&requirements("1m"))),
         most
     );
-    assert_eq!(capacity::replicas(cluster(i64::MAX).as_ref(), None), most);
-    assert_eq!(
-        capacity::replicas(cluster(1).as_ref(), Some(&requirements("9E"))),
-        0
-    );
+    assert_eq!(fitting(cluster(i64::MAX).as_ref(), None), most);
+    assert_eq!(fitting(cluster(1).as_ref(), Some(&requirements("9E"))), 0);
     let sets = capacity::sets(
         cluster(i64::MAX).as_ref(),
         &[component(1, "1"), component(3, "2")],
@@ -82,7 +83,7 @@ fn an_estimate_does_not_affect_the_next() {
     let resources = cluster(9);
     let estimate = |cpu: &str| {
         let sets = capacity::sets(resources.as_ref(), &[component(2, cpu), component(1, "1")]);
-        let replicas = capacity::replicas(resources.as_ref(), Some(&requirements(cpu)));
+        let replicas = fitting(resources.as_ref(), Some(&requirements(cpu)));
         (sets, replicas)
     };
     let before = resources.clone();
@@ -152,7 +153,7 @@ fn cached_estimates_equal_uncached_ones() {
             let expected = i64::try_from(cpu / 2).unwrap() * nodes + 32;
             let available = capacity::available(resources.as_ref(), &mut replica);
             assert_eq!(available, expected, "{nodes} nodes with {cpu} CPUs");
-            let alone = capacity::replicas(resources.as_ref(), Some(&needs));
+            let alone = fitting(resources.as_ref(), Some(&needs));
             assert_eq!(available, alone, "{nodes} nodes with {cpu} CPUs");
         }
     }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use evenkeel_placement::{
-    decision::{Decision, SchedulingRequest, cells::PodTemplateInfo, decide},
+    decision::{Decision, SchedulingRequest, cells::PodTemplateInfo},
     fleet::{ClusterView, Resources},
     topology::{Cell, Topology},
     topology_spread::defaults::{Defaults, NONE},
@@ -14,6 +14,8 @@ use evenkeel_shared::{
     work::CellPods,
 };
 use serde_json::{Value, json};
+
+use super::decision::solved;
 
 const ZONE: &str = "topology.kubernetes.io/zone";
 const ARCH: &str = "kubernetes.io/arch";
@@ -236,7 +238,7 @@ fn reported_nodes_determine_the_spread() {
             .collect();
         let mut binding = binding(replicas, &over_zones(change), &[]);
         binding.replica_requirements = serde_json::from_value(needs).unwrap();
-        let decision = decide(request(&binding), &fleet);
+        let decision = solved(request(&binding), &fleet);
         assert_eq!(
             shares(&decision.clusters),
             expected,
@@ -261,7 +263,7 @@ fn match_label_keys_select_the_counted_pods() {
             pod: Some(&pod),
             ..request(&binding)
         };
-        let clusters = decide(requested, &fleet).clusters;
+        let clusters = solved(requested, &fleet).clusters;
         let found: i32 = clusters.iter().map(|target| target.replicas).sum();
         assert_eq!(found, placed, "{keys}: {}", shares(&clusters));
     }
@@ -287,7 +289,7 @@ fn the_last_replica_that_a_cluster_admits_goes_to_its_emptiest_zone() {
             seen: &[("m", 1), ("n", 1)],
             ..request(&binding)
         };
-        let placed = shares(&decide(requested, &fleet).clusters);
+        let placed = shares(&solved(requested, &fleet).clusters);
         assert_eq!(placed, "m=2 n=2", "the first pod runs in {cell}");
     }
 }
@@ -310,7 +312,7 @@ fn a_limited_cluster_fills_the_zones_that_other_clusters_leave() {
         let binding = binding(replicas, &over_zones(&json!({})), &[("n", running)]);
         let fleet = [limited, cluster("n", &["a:9"])];
         assert_eq!(
-            shares(&decide(request(&binding), &fleet).clusters),
+            shares(&solved(request(&binding), &fleet).clusters),
             expected
         );
     }
@@ -333,7 +335,7 @@ fn scaling_uses_reported_pod_locations() {
             held: &held,
             ..request(&binding)
         };
-        assert_eq!(shares(&decide(requested, &fleet).clusters), expected);
+        assert_eq!(shares(&solved(requested, &fleet).clusters), expected);
     }
     // Scaling down removes a replica from the zone with the most reported pods.
     let fewer = self::binding(4, &over_zones(&json!({})), &[("m", 3), ("n", 2)]);
@@ -343,7 +345,7 @@ fn scaling_uses_reported_pod_locations() {
             held: &held,
             ..request(&fewer)
         };
-        assert_eq!(shares(&decide(requested, &fleet).clusters), expected);
+        assert_eq!(shares(&solved(requested, &fleet).clusters), expected);
     }
 }
 
@@ -384,7 +386,7 @@ fn defaults_apply_when_inheriting_from_a_template_without_constraints() {
             defaults,
             ..request(&binding)
         };
-        let Decision { clusters, .. } = decide(requested, &fleet);
+        let Decision { clusters, .. } = solved(requested, &fleet);
         assert_eq!(shares(&clusters), expected, "{placement} {pod:?}");
     }
 }

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use evenkeel_placement::{
     capacity::{ReplicaRequests, ReservedCapacity},
-    decision::{Decision, SchedulingRequest, decide, explanation::ClusterOutcome},
+    decision::{Decision, SchedulingRequest, explanation::ClusterOutcome},
     fleet::{ClusterView, Resources},
     reservations::{
         ClusterReplicas, OtherWorkloads, ReservationTracker, WorkloadPlacement,
@@ -13,6 +13,8 @@ use evenkeel_placement::{
 };
 use evenkeel_shared::binding::ResourceBindingSpec;
 use serde_json::{Value, json};
+
+use super::decision::solved;
 
 fn cluster(name: &str, region: &str, pods: u32) -> ClusterView {
     let summary = json!({"allocatable": {"pods": pods.to_string()}});
@@ -63,13 +65,13 @@ fn reserved_capacity_is_not_assigned_twice() {
         taken: Arc::new([("a".into(), taken)].into_iter().collect()),
         ..OtherWorkloads::default()
     };
-    let alone = decide(SchedulingRequest::of(&binding), &fleet);
+    let alone = solved(SchedulingRequest::of(&binding), &fleet);
     assert_eq!(shares(&alone), ["a=8"]);
     let request = SchedulingRequest {
         others: Some(&others),
         ..SchedulingRequest::of(&binding)
     };
-    assert_eq!(shares(&decide(request, &fleet)), ["b=8"]);
+    assert_eq!(shares(&solved(request, &fleet)), ["b=8"]);
 }
 
 /// Workloads scheduled in quick succession must not overcommit the last reported capacity (Karmada issues 4708 and 1385).
@@ -95,7 +97,7 @@ fn a_burst_of_workloads_shares_the_reported_capacity() {
                 others: Some(&others),
                 ..SchedulingRequest::of(&binding)
             };
-            let decision = decide(request, fleet);
+            let decision = solved(request, fleet);
             let copies = decision.clusters.iter().map(|target| ClusterReplicas {
                 cluster: &target.name,
                 replicas: target.replicas.into(),
@@ -151,7 +153,7 @@ fn a_burst_of_workloads_shares_the_reported_capacity() {
             others: Some(others),
             ..SchedulingRequest::of(&binding)
         };
-        decide(request, &fleet).scheduled
+        solved(request, &fleet).scheduled
     };
     assert!(request(2, &others) && !request(3, &others), "{others:?}");
 }
@@ -199,7 +201,7 @@ fn workload_affinity_filters_clusters_but_keeps_current_ones() {
             others: Some(&others),
             ..SchedulingRequest::of(&binding)
         };
-        let decision = decide(request, &fleet);
+        let decision = solved(request, &fleet);
         let names = decision.clusters.iter().map(|target| target.name.as_str());
         assert!(names.eq(expected.iter().copied()), "{name}: {decision:?}");
         if expected.is_empty() {
@@ -248,12 +250,12 @@ fn an_explanation_covers_every_cluster() {
     ];
     for (placement, expected) in table {
         let binding = binding(4, &placement);
-        let plain = decide(SchedulingRequest::of(&binding), &fleet);
+        let plain = solved(SchedulingRequest::of(&binding), &fleet);
         let request = SchedulingRequest {
             accounted: true,
             ..SchedulingRequest::of(&binding)
         };
-        let mut explained = decide(request, &fleet);
+        let mut explained = solved(request, &fleet);
         let account = explained
             .account
             .take()
@@ -293,14 +295,14 @@ fn messages_list_chosen_clusters_and_why_others_were_not() {
         cluster("c", "us", 5),
     ];
     fleet[2].terminating = true;
-    let decision = decide(SchedulingRequest::of(&binding(3, &aggregated())), &fleet);
+    let decision = solved(SchedulingRequest::of(&binding(3, &aggregated())), &fleet);
     assert_eq!(decision.message, "3 replicas placed in 1 cluster: a (3).");
     assert_eq!(
         decision.against(),
         "Not chosen: 1 cluster(s) is being deleted, 1 cluster(s) were eligible but not needed."
     );
     let many: Vec<_> = (0..9).map(|n| cluster(&format!("m{n}"), "eu", 1)).collect();
-    let decision = decide(SchedulingRequest::of(&binding(0, &json!({}))), &many);
+    let decision = solved(SchedulingRequest::of(&binding(0, &json!({}))), &many);
     assert_eq!(
         decision.message,
         "Placed in 9 clusters: m0, m1, m2, m3, m4 and 4 more."

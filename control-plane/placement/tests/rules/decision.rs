@@ -3,9 +3,10 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use evenkeel_placement::{
+    capacity::estimate::Bounds,
     decision::{
-        Decision, SchedulingRequest, WaitReason, cells::PodTemplateInfo, decide as decide_asked,
-        reason,
+        Decision, SchedulingRequest, WaitReason, cells::PodTemplateInfo, offers::Offers, reason,
+        solve,
     },
     fleet::{ClusterView, Resources},
 };
@@ -13,6 +14,14 @@ use evenkeel_shared::binding::{ResourceBindingSpec, TargetCluster};
 use k8s_openapi::api::core::v1::Taint;
 use proptest::prelude::*;
 use serde_json::{Value, json};
+
+/// Schedules without bounds and offers.
+pub fn solved(
+    request: SchedulingRequest<'_>,
+    fleet: &[impl std::borrow::Borrow<ClusterView>],
+) -> Decision {
+    solve(request, &Bounds::default(), &Offers::default(), fleet).decision
+}
 
 pub fn decide(
     binding: &ResourceBindingSpec,
@@ -23,7 +32,7 @@ pub fn decide(
         affinity_in_use,
         ..SchedulingRequest::of(binding)
     };
-    decide_asked(request, fleet)
+    solved(request, fleet)
 }
 
 pub fn cluster(name: &str) -> ClusterView {
@@ -228,7 +237,7 @@ fn a_postponed_binding_keeps_its_clusters() {
         held_back: Some(wait),
         ..SchedulingRequest::of(&binding)
     };
-    let decision = decide_asked(request, &[cluster("a")]);
+    let decision = solved(request, &[cluster("a")]);
     assert!(!decision.scheduled);
     assert_eq!(decision.reason, "AwaitingOverrides");
     assert_eq!(names(&decision), ["a"]);
@@ -448,7 +457,7 @@ fn template_constraints_apply_when_the_policy_inherits_them() {
             pod: Some(&pod),
             ..SchedulingRequest::of(&binding)
         };
-        assert_eq!(shares(&decide_asked(request, &fleet)), expected);
+        assert_eq!(shares(&solved(request, &fleet)), expected);
     }
 }
 
@@ -462,8 +471,8 @@ fn rescheduling_from_scratch_ignores_current_clusters() {
         fresh,
         ..SchedulingRequest::of(&binding)
     };
-    assert_eq!(shares(&decide_asked(request(false), &fleet)), ["a=2"]);
-    assert_eq!(shares(&decide_asked(request(true), &fleet)), ["b=2"]);
+    assert_eq!(shares(&solved(request(false), &fleet)), ["a=2"]);
+    assert_eq!(shares(&solved(request(true), &fleet)), ["b=2"]);
 }
 
 #[test]
@@ -568,7 +577,7 @@ proptest! {
         let current = current.iter().map(String::as_str).collect::<Vec<_>>();
         let binding = binding(&placement, &current);
         let [plain, explained] = [false, true].map(|accounted| {
-            let decision = decide_asked(SchedulingRequest { accounted, ..SchedulingRequest::of(&binding) }, &fleet);
+            let decision = solved(SchedulingRequest { accounted, ..SchedulingRequest::of(&binding) }, &fleet);
             (decision.clusters, decision.reason, decision.message)
         });
         prop_assert_eq!(plain, explained);
@@ -639,10 +648,6 @@ fn unobserved_replicas_reduce_capacity() {
             seen: &seen,
             ..SchedulingRequest::of(&binding)
         };
-        assert_eq!(
-            shares(&decide_asked(request, &fleet)),
-            [expected],
-            "{seen:?}"
-        );
+        assert_eq!(shares(&solved(request, &fleet)), [expected], "{seen:?}");
     }
 }

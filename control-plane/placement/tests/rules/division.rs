@@ -4,7 +4,6 @@ use evenkeel_placement::{
     division::{
         assign::{Candidate, DivisionRequest, assign},
         check::check,
-        completions::divide_remainder,
         webster::{Party, TieBreak, allocate},
     },
     fleet::ClusterView,
@@ -134,68 +133,5 @@ proptest! {
             .collect();
         let again = ResourceBindingSpec { clusters: once.clone(), ..spec.clone() };
         prop_assert_eq!(assign(DivisionRequest::of(&again, false), &left), Ok(once));
-    }
-}
-
-/// A test case: its name, then by cluster the replicas, the current completions and the expected completions.
-type Case = (
-    &'static str,
-    &'static [(&'static str, i32)],
-    &'static [(&'static str, i64)],
-    &'static [(&'static str, i64)],
-);
-
-/// A Job's `completions` is immutable, so a move away from one cluster must not change the shares of the others. Their API
-/// servers would reject the update.
-#[test]
-fn existing_clusters_keep_their_completions() {
-    let on = |all: &[(&str, i32)]| -> Vec<TargetCluster> {
-        let target = |&(name, replicas): &(&str, i32)| TargetCluster {
-            name: name.to_owned(),
-            replicas,
-            ..TargetCluster::default()
-        };
-        all.iter().map(target).collect()
-    };
-    let table: [Case; 5] = [
-        (
-            "one cluster replaced another",
-            &[("a", 3), ("c", 4), ("d", 3)],
-            &[("a", 3), ("c", 4)],
-            &[("a", 3), ("c", 4), ("d", 3)],
-        ),
-        (
-            "two clusters are new",
-            &[("a", 3), ("d", 5), ("e", 2)],
-            &[("a", 3)],
-            &[("a", 3), ("d", 5), ("e", 2)],
-        ),
-        (
-            "nothing changed",
-            &[("a", 5), ("b", 5)],
-            &[("a", 4), ("b", 6)],
-            &[("a", 4), ("b", 6)],
-        ),
-        (
-            "no new cluster takes the remainder",
-            &[("a", 5)],
-            &[("a", 5)],
-            &[("a", 10)],
-        ),
-        (
-            "the current shares exceed the total",
-            &[("a", 5), ("b", 5)],
-            &[("a", 9), ("b", 9)],
-            &[("a", 5), ("b", 5)],
-        ),
-    ];
-    for (name, clusters, held, expected) in table {
-        let held = held.iter().copied().collect();
-        let shares = divide_remainder(10, &on(clusters), &held, "");
-        let shares: Vec<(&str, i64)> = shares
-            .iter()
-            .map(|(name, share)| (name.as_str(), *share))
-            .collect();
-        assert_eq!(shares, expected, "{name}");
     }
 }

@@ -13,9 +13,7 @@ use evenkeel_placement::{
     reservations::OtherWorkloads,
     topology::Topology,
 };
-use evenkeel_shared::{
-    binding::ResourceBindingSpec, capacity::cells_digest, topology::ClusterTopologySpec,
-};
+use evenkeel_shared::{binding::ResourceBindingSpec, topology::ClusterTopologySpec};
 use serde_json::{Value, from_value, json};
 
 /// Four idle nodes of 8 CPUs and 16Gi. Two of them have two GPUs each and the label `gpu=a100`.
@@ -29,14 +27,21 @@ fn cluster(is_reported: bool, models: &Value) -> ClusterView {
     ]}))
     .unwrap();
     let report = json!({
-        "cellsDigest": if is_reported { cells_digest(&spec.cells) } else { "stale".to_owned() },
-        "resources": ["pods", "cpu", "memory", "example.com/gpu"],
+                "resources": ["pods", "cpu", "memory", "example.com/gpu"],
         "pools": [{"free": [[2, 110, 8000, 16384, 0]]}, {"labels": ["gpu=a100"], "free": [[2, 110, 8000, 16384, 2]]}],
         "quotas": [{"namespace": "limited", "name": "q", "free": {"requests.cpu": "3"}}],
     });
     let mut view = ClusterView::of(&from_value(cluster).unwrap());
     view.topology = Some(Arc::new(Topology::of(&spec)));
-    view.set_node_capacity(NodeCapacity::of(&spec, from_value(report).unwrap()).map(Arc::new));
+    if is_reported {
+        view.set_node_capacity(
+            NodeCapacity::of(&ClusterTopologySpec {
+                capacity: Some(from_value(report).unwrap()),
+                ..spec
+            })
+            .map(Arc::new),
+        );
+    }
     view
 }
 
@@ -101,9 +106,9 @@ proptest::proptest! {
         let expected: i64 = free.clone().map(|row| row[0] * (row[2] / millis)).sum();
         let mut view = cluster(true, &json!([]));
         let spec: ClusterTopologySpec = from_value(json!({"cells": [{"name": "c", "nodes": 32, "ready": 32}]})).unwrap();
-        let report = json!({"cellsDigest": cells_digest(&spec.cells), "resources": ["pods", "cpu", "memory"],
+        let report = json!({"resources": ["pods", "cpu", "memory"],
             "pools": [{"free": free.collect::<Vec<_>>()}]});
-        view.set_node_capacity(Some(Arc::new(NodeCapacity::of(&spec, from_value(report).unwrap()).unwrap())));
+        view.set_node_capacity(Some(Arc::new(NodeCapacity::of(&ClusterTopologySpec { capacity: Some(from_value(report).unwrap()), ..spec }).unwrap())));
         let requirements = json!({"resourceRequest": {"cpu": format!("{millis}m")}});
         proptest::prop_assert_eq!(estimate(&view, "", &requirements, &OtherWorkloads::default()), expected);
     }

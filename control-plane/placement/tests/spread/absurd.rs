@@ -24,7 +24,7 @@ fn two_billion_replicas_over_a_million_cells() {
         capacity: &instance.capacity,
         replicas: MANY,
     };
-    let placed = place(request).unwrap();
+    let placed = place(request, &vec![0; order.len()]).unwrap();
     assert_eq!(placed.unplaced, 0);
     for (parts, of) in
         [(4, |place| place % 4), (250_000, |place| place / 4)] as [(usize, fn(usize) -> usize); 2]
@@ -118,12 +118,15 @@ fn doubling_the_replicas_costs_no_more_than_the_rounds_that_differ() {
     let instance = cross(1000, 3, &[(0, 1, true), (1, 1, false)], u64::MAX);
     let order = by_name(&instance.names);
     let at = |replicas| {
-        place(Request {
-            axes: &instance.axes,
-            order: &order,
-            capacity: &instance.capacity,
-            replicas,
-        })
+        place(
+            Request {
+                axes: &instance.axes,
+                order: &order,
+                capacity: &instance.capacity,
+                replicas,
+            },
+            &vec![0; order.len()],
+        )
         .unwrap()
     };
     let (once, twice) = (at(30_000), at(60_000));

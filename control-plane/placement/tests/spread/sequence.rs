@@ -66,7 +66,7 @@ fn agrees(instance: &Instance) -> Result<(), TestCaseError> {
         replicas: *replicas,
     };
     prop_assert_eq!(
-        place(request),
+        place(request, &vec![0; order.len()]),
         Ok(one_by_one(axes, &names, capacity, *replicas))
     );
     Ok(())

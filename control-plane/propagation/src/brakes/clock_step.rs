@@ -1,5 +1,4 @@
-//! Moves the stored times of a template's waits along with a step of the wall clock, so that each lasts as long as it would have. The
-//! module is internal.
+//! Moves the stored times of a template's waits along with a step of the wall clock, so that each lasts as long as it would have.
 
 use evenkeel_shared::well_known::RESCHEDULED_ANNOTATION;
 use jiff::{SignedDuration, Timestamp};

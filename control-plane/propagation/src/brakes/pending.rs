@@ -1,4 +1,4 @@
-//! Says what would change in members if no write were [withheld](super::withhold). The module is internal.
+//! Says what would change in members if no write were [withheld](super::withhold).
 
 use evenkeel_shared::{
     delivery::IN_SYNC, moves::DESIRED_REPLICAS_FIELD, pause::CHANGES_PAUSED, work::Work,
@@ -11,7 +11,7 @@ use crate::{
     binding,
     planner::{
         deliver::{self, removal},
-        input::{MoveInputs, Snapshot},
+        input::Snapshot,
         observe::Facts,
         output::Action,
         pace,
@@ -130,14 +130,14 @@ pub fn of_work(cluster: &str, work: &Work) -> Option<Change> {
 }
 
 /// Returns the changes that the stored binding of a template has yet to make to its Works, also those at the end of a move.
-pub fn of_template(snapshot: &Snapshot<'_>, inputs: &MoveInputs, now: Timestamp) -> Vec<Change> {
+pub fn of_template(snapshot: &Snapshot<'_>, now: Timestamp) -> Vec<Change> {
     let template = (snapshot.template.zip(snapshot.interpreted_template()))
         .filter(|(_, info)| !info.terminating);
     let live = (snapshot.binding.as_ref()).filter(|one| one.metadata.deletion_timestamp.is_none());
     let steps = match template.as_ref().zip(live) {
         Some(((object, info), binding)) => {
             let is_held = quota::is_held(binding);
-            let facts = Facts::new(snapshot, (object, info), inputs, now);
+            let facts = Facts::new(snapshot, (object, info), now);
             let revision = Revision::new(
                 facts,
                 binding,
@@ -145,7 +145,7 @@ pub fn of_template(snapshot: &Snapshot<'_>, inputs: &MoveInputs, now: Timestamp)
             );
             deliver::works(facts, &revision, &pace::pace(facts, None, &revision)).steps
         }
-        None => removal::remove_works(snapshot, inputs),
+        None => removal::remove_works(snapshot),
     };
     let wanted = live
         .map(|one| work::desired_clusters(&one.spec))

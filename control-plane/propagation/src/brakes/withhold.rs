@@ -1,4 +1,4 @@
-//! Takes the writes that may not reach a member yet out of a plan. The module is internal.
+//! Takes the writes that may not reach a member yet out of a plan.
 //!
 //! The planner does not know of them, and plans them again until they are made. A write of a Work is withheld, by the first rule:
 //!

@@ -16,9 +16,7 @@ use super::{
     patch::{self, PatchError},
     targets,
 };
-use crate::{
-    binding::full_name, events::TemplateEvent, render_inputs::RenderInputs, status::join_truncated,
-};
+use crate::{binding::full_name, events::TemplateEvent, status::join_truncated};
 
 /// Returns an upper bound of the bytes that image, command and args overriders add, since they repeat for each container.
 pub(super) fn max_growth(object: &Value, overriders: &Overriders, covers_all: bool) -> usize {
@@ -152,12 +150,11 @@ fn all_images(object: &Value) -> Vec<String> {
 pub(crate) fn warn_of_skipped_images(
     (template, manifest): (&Value, &Value),
     policies: &[Arc<Policy>],
-    inputs: &RenderInputs,
     cluster: &ClusterView,
 ) -> Option<TemplateEvent> {
     let (policy, skipped) = policies
         .iter()
-        .filter(|policy| !inputs.options_of(policy).all_images)
+        .filter(|policy| !policy.spec.all_images)
         .map(|policy| (policy, skipped_images(template, manifest, policy, cluster)))
         .find(|(_, skipped)| !skipped.is_empty())?;
     let message = format!(

@@ -64,7 +64,7 @@ pub fn apply(object: &mut Value, overrider: &FieldOverrider) -> Result<(), Overr
     };
     let Some(edited) = edited.filter(|text| read(text).is_ok_and(|value| value == expected)) else {
         let named: Vec<_> = steps.iter().map(|step| step.sub_path.as_str()).collect();
-        return Err(OverriderError::Undecodable(format!(
+        return Err(OverriderError::NotEditable(format!(
             "{:.200} cannot be changed alone in the document at {path:?}, as when an alias, a merge key or a duplicate key shares a value",
             named.join(", ")
         )));

@@ -80,7 +80,7 @@ impl Image {
 }
 
 /// Returns the image reference with the overrider applied.
-pub fn overridden(image: &str, overrider: &ImageOverrider) -> Result<String, ImageError> {
+pub(crate) fn overridden(image: &str, overrider: &ImageOverrider) -> Result<String, ImageError> {
     let operator = match &overrider.operator {
         Some(OverriderOperator::Other(other)) => return Err(ImageError::Operator(other.clone())),
         None => return Err(ImageError::Operator(String::new())),

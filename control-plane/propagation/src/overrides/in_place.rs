@@ -25,7 +25,7 @@ pub(super) struct Edit {
 
 impl Edit {
     /// Resolves a JSON pointer in the value of a document before the operation.
-    pub fn new(mut value: &Value, pointer: &str, operation: Operation) -> Self {
+    pub(super) fn new(mut value: &Value, pointer: &str, operation: Operation) -> Self {
         let (mut path, mut tokens) = (Vec::new(), pointer.split('/').skip(1).peekable());
         while let Some(token) = tokens.next() {
             if let Value::Array(items) = value {

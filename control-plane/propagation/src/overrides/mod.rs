@@ -54,7 +54,7 @@ pub fn qualified_kind(group: &str, kind: &str) -> String {
 }
 
 /// Returns whether a value of [`KINDS_ANNOTATION`] has the kind of a template.
-pub fn lists_kind(kinds: &str, template: Template<'_>) -> bool {
+pub(crate) fn lists_kind(kinds: &str, template: Template<'_>) -> bool {
     let kind = qualified_kind(group_of(template.api_version), template.kind);
     kinds.split(',').any(|one| one == kind)
 }
@@ -158,9 +158,14 @@ pub enum OverriderError {
     Operator(String),
     #[error("the value at {0:?} is not a valid JSON or YAML document: {1}")]
     Document(String, String),
-    /// The policy cannot be decoded, its variables cannot be substituted, or a document cannot be edited in place.
-    #[error("{0}")]
+    #[error("failed to decode the policy: {0}")]
     Undecodable(String),
+    /// The variables of a rule cannot be substituted.
+    #[error("{0}")]
+    Substitution(String),
+    /// A document cannot be edited in place.
+    #[error("{0}")]
+    NotEditable(String),
     #[error("after the patch at {0:?}, the manifest or its metadata is not an object")]
     NotAnObject(String),
     #[error(
@@ -179,7 +184,7 @@ pub struct AppliedOverrides {
 }
 
 /// Returns how specifically a policy selects a template, if it does. A policy without selectors selects everything.
-pub fn closeness(policy: &Policy, template: Template<'_>) -> Option<ImplicitPriority> {
+pub(crate) fn closeness(policy: &Policy, template: Template<'_>) -> Option<ImplicitPriority> {
     if !policy.namespace.is_empty() && policy.namespace != template.namespace {
         return None;
     }
@@ -220,15 +225,6 @@ pub fn apply<'a>(
     object: &mut Value,
     policies: impl IntoIterator<Item = &'a Policy>,
     cluster: &ClusterView,
-) -> Result<AppliedOverrides, OverrideError> {
-    apply_with(object, policies, cluster, &RenderInputs::default())
-}
-
-/// Applies policies like [`apply`], with their options.
-pub(crate) fn apply_with<'a>(
-    object: &mut Value,
-    policies: impl IntoIterator<Item = &'a Policy>,
-    cluster: &ClusterView,
     inputs: &RenderInputs,
 ) -> Result<AppliedOverrides, OverrideError> {
     let mut applied = AppliedOverrides::default();
@@ -240,11 +236,9 @@ pub(crate) fn apply_with<'a>(
             cause,
         };
         if let Some(why) = &policy.decode_error {
-            return Err(failed(OverriderError::Undecodable(format!(
-                "failed to decode the policy: {why}"
-            ))));
+            return Err(failed(OverriderError::Undecodable(why.clone())));
         }
-        let options = inputs.options_of(policy);
+        let options = &policy.spec;
         for (_, overriders) in policy
             .rules()
             .filter(|(target, _)| targets(*target, cluster))
@@ -399,7 +393,7 @@ pub const APPLIED_ANNOTATIONS: [&str; 2] = [
 
 /// Returns the Work annotations that list the applied overrides. Long ones name only the policies, because all annotations
 /// of an object share 256 KiB.
-pub fn applied_annotations(applied: &AppliedOverrides) -> BTreeMap<String, String> {
+pub(crate) fn applied_annotations(applied: &AppliedOverrides) -> BTreeMap<String, String> {
     const MAX_ANNOTATION_BYTES: usize = 64 << 10;
     let text = |items: &[(String, Overriders)]| {
         let whole = items.iter();
@@ -457,7 +451,13 @@ mod tests {
             };
             let mut pod =
                 json!({"kind": "Pod", "spec": {"containers": vec![json!({"name": "a"}); 200]}});
-            let error = apply(&mut pod, [&policy], &ClusterView::default()).unwrap_err();
+            let error = apply(
+                &mut pod,
+                [&policy],
+                &ClusterView::default(),
+                &RenderInputs::default(),
+            )
+            .unwrap_err();
             assert_eq!(error.cause, want);
         }
     }

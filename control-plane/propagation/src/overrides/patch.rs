@@ -27,7 +27,7 @@ pub enum PatchError {
 }
 
 /// Checks the syntax and the depth of a JSON pointer. The empty pointer names the whole object.
-pub fn check_pointer(path: &str) -> Result<(), PatchError> {
+pub(crate) fn check_pointer(path: &str) -> Result<(), PatchError> {
     if !path.is_empty() && !path.starts_with('/') {
         Err(PatchError::InvalidPointer(path.to_owned()))
     } else if path.matches('/').count() > MAX_DEPTH {

@@ -87,12 +87,11 @@ pub(super) fn substituted(
             }
             value.filter(|_| problem.is_none())
         });
-        // The released enum cannot take a further variant.
         *text = problem
             .take()
             .map_or(result.map_err(|error| error.to_string()), Err)
-            .map_err(OverriderError::Undecodable)?;
+            .map_err(OverriderError::Substitution)?;
     }
     serde_json::from_value(overriders)
-        .map_err(|error| OverriderError::Undecodable(error.to_string()))
+        .map_err(|error| OverriderError::Substitution(error.to_string()))
 }

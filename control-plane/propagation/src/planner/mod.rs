@@ -11,15 +11,15 @@
 //! | [`deliver`] | Which writes follow? |
 //! | [`report`] | What do users read? |
 
-pub(crate) mod causes;
-pub(crate) mod deliver;
-pub(crate) mod input;
-pub(crate) mod observe;
-pub(crate) mod output;
+pub mod causes;
+pub mod deliver;
+pub mod input;
+pub mod observe;
+pub mod output;
 pub(crate) mod pace;
-pub(crate) mod place;
-pub(crate) mod report;
-pub(crate) mod revise;
+pub mod place;
+pub mod report;
+pub mod revise;
 pub mod steady;
 
 use std::borrow::{Borrow, Cow};
@@ -30,12 +30,12 @@ use jiff::Timestamp;
 
 use self::{
     deliver::{deleted::deliver_deleted, removal},
-    input::{MoveInputs, Snapshot},
-    observe::{Facts, Interpreted, interpret_with, order::Order},
+    input::Snapshot,
+    observe::{Facts, Interpreted, interpret, order::Order},
     output::{Action, Plan, Transition, step},
     pace::Pace,
     place::{
-        Hold, Placed,
+        Placed,
         need::Reports,
         preemption::{self, Nomination, Owner, needs_victims},
     },
@@ -46,37 +46,30 @@ use crate::{jobs, placements};
 
 /// Returns the next writes for a template, whose policy [`crate::policies::activated`] has matched into the snapshot. Applying
 /// plan after plan leads to a state whose plan is empty.
-pub fn plan(snapshot: &Snapshot<'_>, now: Timestamp) -> Plan {
-    let template = observe::interpret(snapshot, now);
-    let placed = decide(snapshot, &template, None);
-    render_and_aggregate(snapshot, template, placed)
-}
-
-/// Plans like [`plan`]. `place` stands for the passes up to Place, around which the controller reserves capacity under a lock, and may
-/// decline to plan.
-pub fn plan_with<'a, S: Borrow<Snapshot<'a>>, E>(
+///
+/// `place` stands for the passes up to Place, around which the controller reserves capacity under a lock, and may decline to plan.
+pub fn plan<'a, S: Borrow<Snapshot<'a>>, E>(
     mut snapshot: S,
-    inputs: MoveInputs,
     now: Timestamp,
     place: impl FnOnce(&mut S, &Interpreted<'a>) -> Result<Option<Placed>, E>,
 ) -> Result<Plan, E> {
-    let template = interpret_with(snapshot.borrow(), inputs, now);
+    let template = interpret(snapshot.borrow(), now);
     let placed = place(&mut snapshot, &template)?;
-    Ok(render_and_aggregate(snapshot.borrow(), template, placed))
+    Ok(render_and_aggregate(
+        snapshot.borrow(),
+        &template,
+        placed.as_ref(),
+    ))
 }
 
 /// Runs the passes up to Place. Returns `None` if the template should have no binding.
-pub(crate) fn decide(
-    snapshot: &Snapshot<'_>,
-    template: &Interpreted<'_>,
-    hold: Option<Hold>,
-) -> Option<Placed> {
+pub fn decide(snapshot: &Snapshot<'_>, template: &Interpreted<'_>) -> Option<Placed> {
     let facts = template
         .facts(snapshot)
         .filter(|_| template.is_schedulable)?;
     let order = Order::of(facts)?;
     let causes = causes::find(facts, &order);
-    let mut placed = place::place(facts, order, &causes, (hold, 0));
+    let mut placed = place::place(facts, order, &causes, 0);
     report::decision::describe(facts, &mut placed);
     Some(placed)
 }
@@ -122,28 +115,21 @@ pub fn nominate<K: Clone>(
 
 /// Writes the binding if it differs from `placed`. Once it is current, renders its Works, advances its rollout and
 /// aggregates their status.
-#[expect(clippy::needless_pass_by_value, reason = "the signature is released")]
-pub fn render_and_aggregate(
+fn render_and_aggregate(
     snapshot: &Snapshot<'_>,
-    template: Interpreted<'_>,
-    placed: Option<Placed>,
+    template: &Interpreted<'_>,
+    placed: Option<&Placed>,
 ) -> Plan {
-    let mut plan = match (template.facts(snapshot), &placed, &snapshot.binding) {
+    let mut plan = match (template.facts(snapshot), placed, &snapshot.binding) {
         (Some(facts), Some(placed), _) => plan_placed(facts, placed),
-        (.., None) => removal::without_binding(snapshot, &template.inputs, template.now),
-        (.., Some(current)) => removal::unplaced(
-            snapshot,
-            &template.inputs,
-            current,
-            template.info(),
-            template.now,
-        ),
+        (.., None) => removal::without_binding(snapshot, template.now),
+        (.., Some(current)) => removal::unplaced(snapshot, current, template.info(), template.now),
     };
     let clean_up = rollout::clean_up(snapshot, &plan.steps, template.now);
     plan.steps.extend(clean_up.steps);
     plan.steps.extend(deliver_deleted(
         snapshot,
-        template.inputs.deleted_dependency.as_ref(),
+        snapshot.deleted_dependency.as_ref(),
     ));
     plan.requeue_after = plan
         .requeue_after
@@ -211,16 +197,8 @@ fn plan_placed(facts: Facts<'_>, placed: &Placed) -> Plan {
 }
 
 /// Schedules an existing binding without writing anything. Returns the binding as it would be, and the decision.
-pub fn dry_run(snapshot: &Snapshot<'_>, now: Timestamp) -> Option<(ResourceBinding, Decision)> {
-    dry_run_with(snapshot, MoveInputs::default(), now, |_, _| {
-        Owner::<()>::Protected
-    })
-}
-
-/// Schedules like [`dry_run`], with all inputs.
-pub fn dry_run_with<K: Clone>(
+pub fn dry_run<K: Clone>(
     snapshot: &Snapshot<'_>,
-    inputs: MoveInputs,
     now: Timestamp,
     owner: impl Fn(&str, &str) -> Owner<K>,
 ) -> Option<(ResourceBinding, Decision)> {
@@ -229,9 +207,8 @@ pub fn dry_run_with<K: Clone>(
         template: Some((object, snapshot.interpreted_template()?)),
         is_schedulable: true,
         now,
-        inputs,
     };
-    let mut placed = decide(snapshot, &template, None)?;
+    let mut placed = decide(snapshot, &template)?;
     with_departures(snapshot, &template, &mut placed);
     if let Some(nomination) = nominate(snapshot, &template, &placed, Reports::Real, owner) {
         nomination.announce(&mut placed);

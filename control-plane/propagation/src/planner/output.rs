@@ -193,7 +193,7 @@ pub(crate) struct Requeue(pub Option<i64>);
 
 impl Requeue {
     /// Asks for a reconcile after each of some times that is still to come.
-    pub fn within(&mut self, seconds: impl IntoIterator<Item = i64>) {
+    pub(crate) fn within(&mut self, seconds: impl IntoIterator<Item = i64>) {
         self.0 = seconds
             .into_iter()
             .filter(|left| *left > 0)

@@ -1,4 +1,4 @@
-//! Steady templates. The module is internal.
+//! Steady templates.
 //!
 //! A template is steady if it is placed, its Works are current, and no rule reads the progress that its members report. Such a report
 //! changes only the status, which [`plan_reports`] computes without scheduling or rendering.
@@ -21,7 +21,7 @@ use jiff::Timestamp;
 
 use super::{
     deliver::volumes,
-    input::{MoveInputs, Snapshot},
+    input::Snapshot,
     observe::{
         Facts,
         memory::{FENCING_ANNOTATION, HANDOVER_ANNOTATION},
@@ -110,7 +110,6 @@ pub fn plan_reports(snapshot: &Snapshot<'_>, now: Timestamp) -> Option<Plan> {
         targets: targets.into_iter().map(str::to_owned).collect(),
         ..Delivery::default()
     };
-    let inputs = MoveInputs::default();
     let mut plan = Plan {
         outcome: Some(decision.reason),
         ..Plan::default()
@@ -120,7 +119,7 @@ pub fn plan_reports(snapshot: &Snapshot<'_>, now: Timestamp) -> Option<Plan> {
         ..Progress::default()
     };
     super::report::status::update(
-        Facts::new(snapshot, (template, &info), &inputs, now),
+        Facts::new(snapshot, (template, &info), now),
         current,
         &decision,
         progress,

@@ -65,7 +65,13 @@ pub fn of_rollout(snapshot: &Snapshot<'_>, objects: &dyn Objects) -> Option<Diff
         snapshot,
         status,
         objects,
-        renderer: Renderer::new(template, &info, &snapshot.interpreter, &snapshot.overrides),
+        renderer: Renderer::new(
+            template,
+            &info,
+            &snapshot.render_inputs,
+            &snapshot.interpreter,
+            &snapshot.overrides,
+        ),
     };
     let mut groups = BTreeMap::<_, Vec<String>>::new();
     for cluster in &status.clusters {

@@ -1,4 +1,4 @@
-//! Says what runs where, from the planner's snapshot of a template. The module is internal.
+//! Says what runs where, from the planner's snapshot of a template.
 //!
 //! [`diff`] says what a rollout changes, as [`fields`] of each object, and [`live`] how the object in a member differs from its manifest.
 

@@ -38,13 +38,13 @@ use crate::{
     jobs,
     planner::{
         input::{
-            MoveInputs, Snapshot,
+            Snapshot,
             failover::{FailoverState, PREEMPTION_PRODUCER},
             preemption::PREEMPTED,
         },
         nominate,
         observe::{
-            interpret_with,
+            interpret,
             overflow::{forget_pending, overflow},
             policy::{has, has_claims, purge_mode},
         },
@@ -84,14 +84,12 @@ pub struct Outcome<K> {
     pub affected: Vec<K>,
 }
 
-/// A template for [`Simulator::place_with`]. It is internal.
-#[doc(hidden)]
+/// A template for [`Simulator::place`].
 pub struct SimulatedTemplate<'a, K> {
     pub key: &'a K,
     /// Its real binding.
     pub stored: Option<&'a ResourceBinding>,
     pub is_retry: bool,
-    pub inputs: MoveInputs,
     /// Whether the control plane moves stuck replicas.
     pub moves_stuck: bool,
     /// Whether the control plane rebalances, which a simulation does not.
@@ -106,8 +104,7 @@ struct Round<K> {
     nomination: Option<Nomination<K>>,
 }
 
-/// Marks the effect on a workload that is preempted. It is internal.
-#[doc(hidden)]
+/// Marks the effect on a workload that is preempted.
 pub fn mark_preempted(effect: &mut SimulatedWorkload, clusters: Vec<String>) {
     let clusters = crate::status::join_truncated(clusters);
     if effect.reason.is_empty() {
@@ -119,62 +116,42 @@ pub fn mark_preempted(effect: &mut SimulatedWorkload, clusters: Vec<String>) {
 impl<K: Clone + Eq + Hash + Ord> Simulator<K> {
     /// Schedules one template, and reserves its capacity. `stored` is its real binding, and `snapshot.binding` may be the outcome
     /// of an earlier call. Only with `is_retry` does it see the capacity that others have released, because clusters report that later.
+    ///
+    /// As in a fleet, the template preempts, and replicas that do not fit move on. Also returns its victims, whose pods are then off
+    /// their nodes, and the clusters in which its pods are pending for a time.
     pub fn place(
         &mut self,
-        key: &K,
-        snapshot: Snapshot<'_>,
-        stored: Option<&ResourceBinding>,
-        is_retry: bool,
-    ) -> Outcome<K> {
-        let template = SimulatedTemplate {
-            key,
-            stored,
-            is_retry,
-            inputs: MoveInputs::default(),
-            moves_stuck: false,
-            rebalances: false,
-        };
-        self.place_with(template, snapshot, |_, _| Owner::Protected)
-            .0
-    }
-
-    /// Like [`Self::place`], with what follows in a fleet: the template preempts, and replicas that do not fit move on. Also returns
-    /// its victims, whose pods are then off their nodes, and the clusters in which its pods are pending for a time. It is internal.
-    #[doc(hidden)]
-    pub fn place_with(
-        &mut self,
-        mut template: SimulatedTemplate<'_, K>,
+        template: &SimulatedTemplate<'_, K>,
         mut snapshot: Snapshot<'_>,
         owner: impl Fn(&str, &str) -> Owner<K>,
     ) -> (Outcome<K>, Option<Nomination<K>>, Vec<String>) {
-        if template.inputs.preemption.may_preempt {
+        if snapshot.preemption.may_preempt {
             // As for a real preemptor, the pods that agents have observed do not count twice.
             self.reservations
                 .settle(self.moment + REPORT_DELAY_SECONDS, |_| None);
         }
-        let mut round = self.place_once(&template, &snapshot, &owner);
+        let mut round = self.place_once(template, &snapshot, &owner);
         let nomination = round.nomination.take();
         if let Some(nomination) = &nomination {
             self.fleet.clone_from(&nomination.fleet);
             forget_pending(&mut snapshot);
-            round = self.place_once(&template, &snapshot, &|_, _| Owner::Protected);
+            round = self.place_once(template, &snapshot, &|_, _| Owner::Protected);
         }
         let pending = round.overflowing.keys().cloned().collect();
         // The replicas of one cluster move in each round.
         for _ in 0..round.overflowing.len() * usize::from(template.moves_stuck) {
             let mut next = snapshot.clone();
             next.binding.clone_from(&round.outcome.binding);
-            template.inputs.assumed_stuck = std::mem::take(&mut round.overflowing);
+            next.assumed_stuck = std::mem::take(&mut round.overflowing);
             let affected = std::mem::take(&mut round.outcome.affected);
-            round = self.place_once(&template, &next, &|_, _| Owner::Protected);
+            round = self.place_once(template, &next, &|_, _| Owner::Protected);
             round.outcome.affected.extend(affected);
         }
+        let before = snapshot.binding.take();
         // The nomination has taken a victim's pods off their nodes already.
         let is_free = |cluster: &str| {
-            self.lost.contains(cluster)
-                || template.inputs.preemption.preemptors.contains_key(cluster)
+            self.lost.contains(cluster) || snapshot.preemption.preemptors.contains_key(cluster)
         };
-        let before = snapshot.binding.take();
         let mut released = before
             .map(|before| released(&before, round.outcome.binding.as_ref()))
             .unwrap_or_default();
@@ -215,7 +192,7 @@ impl<K: Clone + Eq + Hash + Ord> Simulator<K> {
                 work.status = None;
             }
         }
-        let template = interpret_with(&snapshot, simulated.inputs.clone(), self.now);
+        let template = interpret(&snapshot, self.now);
         let (mut overflowing, mut nomination) = (BTreeMap::new(), None);
         let is_finished = snapshot.template.is_some_and(jobs::is_finished);
         let wanted = template
@@ -348,8 +325,7 @@ fn released(
     })
 }
 
-/// Changes a simulated binding as if its preempted copies were gone. It is internal.
-#[doc(hidden)]
+/// Changes a simulated binding as if its preempted copies were gone.
 pub fn end_preemptions(binding: &mut ResourceBinding) {
     for task in (binding.spec.graceful_eviction_tasks)
         .extract_if(.., |task| task.producer == PREEMPTION_PRODUCER)

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use evenkeel_propagation::planner::observe::memory;
 use evenkeel_shared::{moves::DESIRED_REPLICAS_FIELD, work::Health};
 use serde_json::{Value, json};
 
@@ -156,7 +157,7 @@ fn replicas_that_wait_for_a_purge_are_missing_in_the_status() {
                 "replicaScheduling": {"replicaSchedulingType": "Divided", "replicaDivisionPreference": "Weighted"}}));
             claim.spec.failover =
                 serde_json::from_value(json!({"cluster": {"purgeMode": "Directly"}})).unwrap();
-            claim.status_aggregation = serde_json::from_value(json!("Worst")).unwrap();
+            claim.spec.status_aggregation = serde_json::from_value(json!("Worst")).unwrap();
             Some(claim)
         };
         let mut world = World {
@@ -214,7 +215,7 @@ fn only_a_shrink_within_the_decrease_of_the_template_deletes_claims() {
 }
 
 #[test]
-fn the_size_of_an_autoscaled_copy_is_inferred_for_an_earlier_agent() {
+fn the_size_of_an_autoscaled_copy_is_inferred_for_karmadas_agent() {
     let status = json!({"replicas": 6, "updatedReplicas": 6, "availableReplicas": 5});
     let mut world = running(deployment(1), &status);
     place_in(&mut world, "b");
@@ -246,7 +247,9 @@ fn is_unavailable(template: Value, (status, health): (&Value, Health), other: &V
     reported.manifest_statuses[0].health = Some(health);
     world.settle();
     let annotations = world.binding.unwrap().metadata.annotations.unwrap();
-    annotations.contains_key("failover.evenkeel.io/unhealthy")
+    annotations
+        .get(memory::ANNOTATION)
+        .is_some_and(|memory| memory.contains("timers"))
 }
 
 #[test]

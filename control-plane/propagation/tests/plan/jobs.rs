@@ -41,7 +41,6 @@ fn a_divided_job_is_completed_in_parts() {
     }
 }
 
-/// An agent of 0.1.0 can apply a Job only once, so an upgrade must not rewrite the Work of a Job that runs.
 #[test]
 fn a_job_keeps_a_manifest_that_differs_only_in_pruned_fields() {
     let mut serving = (*cluster("a", true, false)).clone();

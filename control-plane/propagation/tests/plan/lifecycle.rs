@@ -3,11 +3,10 @@
 use std::{sync::Arc, time::Duration};
 
 use evenkeel_placement::fleet::ClusterView;
-use evenkeel_propagation::plan::plan;
 use evenkeel_shared::{binding::BindingSnapshot, work::Work};
 use serde_json::{Value, json};
 
-use super::{World, claim, cluster, deployment, now, placed};
+use super::{World, claim, cluster, deployment, now, placed, plan};
 
 /// Karmada issue 5003: the labels that mark member objects as managed must not depend on a webhook.
 #[test]

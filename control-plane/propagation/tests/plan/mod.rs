@@ -2,6 +2,7 @@
 
 mod convergence;
 mod copies;
+mod entry;
 mod jobs;
 mod lifecycle;
 mod moves;
@@ -19,11 +20,16 @@ use std::{collections::BTreeMap, sync::Arc};
 use evenkeel_placement::fleet::{ClusterView, Resources};
 use evenkeel_propagation::{
     binding::Claim,
-    failover::{FailoverState, observed::RecentlyReady},
     overrides,
-    plan::{
-        Action, PlannedAction, Priority, Snapshot, interpret::MoveInputs, place, plan, plan_with,
-        steady, twins,
+    planner::{
+        input::{
+            Priority, Snapshot,
+            content::Content,
+            failover::{FailoverState, RecentlyReady},
+            rollouts::RolloutInputs,
+        },
+        output::Action,
+        steady,
     },
     quota::Quotas,
 };
@@ -34,6 +40,8 @@ use evenkeel_shared::{
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use serde_json::{Value, json};
+
+use self::entry::plan;
 
 fn now() -> Timestamp {
     "2026-01-02T03:04:05Z".parse().unwrap()
@@ -71,39 +79,12 @@ fn deployment(generation: i64) -> Value {
 
 fn claim(placement: &Value) -> Claim {
     Claim {
-        status_aggregation: None,
-        rollout_strategy: None,
+        requires_fencing: false,
         namespace: "shop".into(),
         name: "everywhere".into(),
         id: "p-1".into(),
         spec: serde_json::from_value(json!({"placement": placement})).unwrap(),
     }
-}
-
-/// Checks that a plan with abbreviated twins stands for the same Works as one without.
-fn assert_twins_are_whole_works(snapshot: &Snapshot<'_>, steps: &[PlannedAction]) {
-    let created = |steps: &[PlannedAction]| {
-        let (mut works, mut whole) = (BTreeMap::new(), Work::default());
-        for step in steps {
-            if let Action::CreateWork { cluster, work } = &step.action {
-                if twins::is_abbreviated(work) {
-                    twins::set_identity(&mut whole, work.namespace(), twins::id(work));
-                } else {
-                    whole = work.clone();
-                }
-                works.insert(cluster.clone(), whole.clone());
-            }
-        }
-        works
-    };
-    let inputs = MoveInputs {
-        has_own_writer: true,
-        ..MoveInputs::default()
-    };
-    let Ok(abbreviated) = plan_with(snapshot, inputs, now(), |snapshot, template| {
-        Ok::<_, std::convert::Infallible>(place(snapshot, template))
-    });
-    assert_eq!(created(&abbreviated.steps), created(steps));
 }
 
 /// The part of the API server that propagation talks to.
@@ -122,6 +103,7 @@ struct World {
     recently_ready: RecentlyReady,
     priority: Priority,
     quotas: Quotas,
+    rollout: RolloutInputs,
     events: Vec<String>,
 }
 
@@ -141,6 +123,7 @@ impl World {
             recently_ready: self.recently_ready.clone(),
             priority: self.priority.clone(),
             quotas: self.quotas.clone(),
+            rollout: self.rollout.clone(),
             ..Snapshot::default()
         }
     }
@@ -149,7 +132,6 @@ impl World {
         let snapshot = self.snapshot();
         let plan = plan(&snapshot, now());
         let is_steady = steady::binding_after(&snapshot, &plan).is_some();
-        assert_twins_are_whole_works(&snapshot, &plan.steps);
         let news = plan.scheduling_event.iter();
         let news: Vec<_> = news
             .map(|one| format!("{}: {}", one.reason(), one.message))
@@ -166,10 +148,35 @@ impl World {
         for action in actions.clone() {
             self.apply(action);
         }
+        self.assert_new_works_are_whole(&actions);
         if is_steady {
             self.assert_steady();
         }
         actions
+    }
+
+    /// An existing Work is rendered by itself, so the next plan would correct a twin that differs.
+    fn assert_new_works_are_whole(&self, actions: &[Action]) {
+        let is_new = |name: &str| {
+            actions.iter().any(
+                |action| matches!(action, Action::CreateWork { cluster, .. } if cluster == name),
+            )
+        };
+        // A Work that takes back a copy is no twin, and the next plan goes on with its move.
+        let is_successor = |work: &Work| {
+            work.metadata
+                .annotations
+                .iter()
+                .any(|all| all.contains_key("work.evenkeel.io/successor"))
+        };
+        for step in plan(&self.snapshot(), now()).steps {
+            if let Action::UpdateWork { cluster, work } = step.action
+                && is_new(&cluster)
+                && !is_successor(&work)
+            {
+                assert_eq!(work, self.works[&cluster]);
+            }
+        }
     }
 
     /// Checks that no plan has to follow, and that the next reports need only their own planner.
@@ -234,7 +241,16 @@ impl World {
                 work.metadata.deletion_timestamp = Some(Time(now()));
             }
             Action::UpdateTemplateStatus(template) => self.template = Some(template),
-            Action::WriteRollout { .. } | Action::DeleteRollout | Action::DeleteSnapshot(_) => {
+            Action::WriteRollout { rollout, snapshots } if rollout.status.is_none() => {
+                for snapshot in snapshots {
+                    self.rollout
+                        .own
+                        .snapshots
+                        .insert(snapshot.name().to_owned(), Content::from_snapshot(snapshot));
+                }
+            }
+            Action::DeleteSnapshot(name) => drop(self.rollout.own.snapshots.remove(&name)),
+            Action::WriteRollout { .. } | Action::DeleteRollout => {
                 panic!("a rollout without a strategy")
             }
             Action::MarkTemplate(patch) => {

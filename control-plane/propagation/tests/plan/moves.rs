@@ -1,19 +1,13 @@
 //! The size of each copy while replicas move.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::sync::Arc;
 
 use evenkeel_placement::fleet::{ClusterView, Resources};
-use evenkeel_propagation::{
-    failover::{
-        handover::{ANNOTATION, handover},
-        observed::{ObservedState, RecentlyReady},
-    },
-    overrides,
-};
+use evenkeel_propagation::{overrides, planner::observe::memory::HANDOVER_ANNOTATION};
 use evenkeel_shared::well_known::TAINT_DRAIN;
 use serde_json::{Value, json};
 
-use super::{World, claim, cluster, deployment, now, placed, shares, weighted};
+use super::{World, claim, cluster, deployment, placed, shares, weighted};
 
 /// If an override policy lowers the replicas in one cluster, the others must not wait for replicas that it will never have
 /// before they scale down.
@@ -48,7 +42,7 @@ fn a_share_that_an_override_policy_lowers_is_not_waited_for() {
         let [a, b] = requested;
         assert_eq!(shares(&world), [("a".to_owned(), a), ("b".to_owned(), b)]);
         let annotations = world.works["a"].metadata.annotations.as_ref().unwrap();
-        assert!(!annotations.contains_key(ANNOTATION), "{own}");
+        assert!(!annotations.contains_key(HANDOVER_ANNOTATION), "{own}");
     }
 }
 
@@ -176,7 +170,7 @@ fn the_replicas_of_a_lost_cluster_take_capacity_that_appears_after_their_evictio
 }
 
 #[test]
-fn an_eviction_that_an_earlier_release_began_also_takes_capacity_that_appears_later() {
+fn an_eviction_without_a_record_also_takes_capacity_that_appears_later() {
     let mut world = strictly_spread(7);
     world.settle();
     lose_c(&mut world);
@@ -338,18 +332,9 @@ fn a_handover_keeps_the_replicas_whose_new_cluster_is_lost() {
     world.settle();
     assert_eq!(shares(&world), [("a".to_owned(), 3), ("b".to_owned(), 3)]);
 
-    let mut spec = world.binding.clone().unwrap().spec;
-    spec.clusters.retain(|target| target.name == "a");
-    let observed = ObservedState {
-        works: &world.works,
-        fleet: &world.fleet,
-        recently_ready: &RecentlyReady::default(),
-        outdated: &BTreeSet::new(),
-        generation: 1,
-        now: now(),
-    };
-    let kept = handover(&spec, observed, world.failover.rules, |_| None);
-    assert_eq!(kept.clusters.get("a"), Some(&(3, now())));
+    world.fleet[1] = cluster("b", false, false);
+    world.settle();
+    assert_eq!(shares(&world)[0], ("a".to_owned(), 3));
 }
 
 #[test]

@@ -4,10 +4,10 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use evenkeel_placement::{capacity::nodes::NodeCapacity, reservations::ReservationTracker};
 use evenkeel_propagation::{
-    plan::{interpret::MoveInputs, preemption::Owner},
+    planner::place::preemption::Owner,
     simulation::{SimulatedTemplate, Simulator},
 };
-use evenkeel_shared::{capacity::cells_digest, topology::ClusterTopologySpec};
+use evenkeel_shared::topology::ClusterTopologySpec;
 use serde_json::{from_value, json};
 
 use super::{
@@ -38,10 +38,14 @@ fn fill(world: &mut World, cluster: usize, (own, other): (i64, &str), updated: i
         json!({"name": "c", "nodes": 1, "ready": 1, "allocatable": {"cpu": "5", "pods": "10"}});
     let spec: ClusterTopologySpec = from_value(json!({"cells": [cell]})).unwrap();
     let pods = |count: i64| json!([[0, count, count * 1000, 0]]);
-    let full = json!({"cellsDigest": cells_digest(&spec.cells), "resources": ["pods", "cpu", "memory"],
+    let full = json!({"resources": ["pods", "cpu", "memory"],
         "pools": [{"free": [[1, 5, 0, 0]]}],
         "occupants": [{"work": work.name(), "nodes": pods(own)}, {"work": other, "nodes": pods(5 - own)}]});
-    let nodes = NodeCapacity::of(&spec, from_value(full).unwrap()).unwrap();
+    let nodes = NodeCapacity::of(&ClusterTopologySpec {
+        capacity: Some(from_value(full).unwrap()),
+        ..spec
+    })
+    .unwrap();
     Arc::make_mut(&mut world.fleet[cluster]).set_node_capacity(Some(Arc::new(nodes)));
     let report = work.status.as_mut().unwrap();
     let status = report.manifest_statuses[0].status.as_mut().unwrap();
@@ -72,13 +76,13 @@ fn simulate(replicas: i32) -> (bool, i64, i64) {
 fn simulate_in(mut world: World, replicas: i32) -> (bool, [Option<i64>; 2]) {
     world.template = Some(of_one_cpu_each(replicas));
     let mut simulator = simulator_of(&world);
-    let mut inputs = MoveInputs::default();
-    (inputs.preemption.is_enabled, inputs.preemption.may_preempt) = (true, true);
+    let mut snapshot = world.snapshot();
+    snapshot.preemption.is_enabled = true;
+    snapshot.preemption.may_preempt = true;
     let template = SimulatedTemplate {
         key: &"web",
         stored: world.binding.as_ref(),
         is_retry: false,
-        inputs,
         moves_stuck: false,
         rebalances: false,
     };
@@ -86,13 +90,18 @@ fn simulate_in(mut world: World, replicas: i32) -> (bool, [Option<i64>; 2]) {
         "leaving" => Owner::None,
         _ => Owner::Protected,
     };
-    let (own, nomination, _) = simulator.place_with(template, world.snapshot(), owner);
+    let (own, nomination, _) = simulator.place(&template, snapshot, owner);
     let later = World {
         template: Some(of_one_cpu_each(3)),
         claim: world.claim.clone(),
         ..World::default()
     };
-    let later = simulator.place(&"later", later.snapshot(), None, false);
+    let template = SimulatedTemplate {
+        key: &"later",
+        stored: None,
+        ..template
+    };
+    let (later, ..) = simulator.place(&template, later.snapshot(), owner);
     let unplaced = [own, later].map(|outcome| Some(outcome.effect?.unplaced_replicas));
     (nomination.is_some(), unplaced)
 }
@@ -141,11 +150,22 @@ fn a_static_assignment_caps_a_share_although_no_report_has_the_pods_that_run() {
     let quota = json!({"metadata": {"name": "shop"}, "spec": {"staticAssignments": assignments}});
     world.quotas.quotas = vec![from_value(quota).unwrap()];
     let mut simulator = simulator_of(&world);
-    simulator.place(&"web", world.snapshot(), None, false);
+    let new = SimulatedTemplate {
+        key: &"web",
+        stored: None,
+        is_retry: false,
+        moves_stuck: false,
+        rebalances: false,
+    };
+    simulator.place(&new, world.snapshot(), |_, _| Owner::Protected);
     world.settle();
     world.run_agents();
     world.settle();
     world.template = Some(of_one_cpu_each(5));
-    let outcome = simulator.place(&"web", world.snapshot(), world.binding.as_ref(), false);
+    let scaled = SimulatedTemplate {
+        stored: world.binding.as_ref(),
+        ..new
+    };
+    let (outcome, ..) = simulator.place(&scaled, world.snapshot(), |_, _| Owner::Protected);
     assert_eq!(outcome.effect.unwrap().unplaced_replicas, 2);
 }

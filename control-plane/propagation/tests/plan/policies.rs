@@ -1,12 +1,14 @@
 //! What a policy decides, and what happens when it changes.
 
 use evenkeel_propagation::{
-    binding,
-    binding::Claim,
-    explain,
-    failover::observed::RecentlyReady,
-    lazy,
-    plan::{Priority, Snapshot, dry_run, plan, steady},
+    binding::{self, Claim},
+    explain, lazy,
+    planner::{
+        dry_run,
+        input::{Priority, Snapshot, failover::RecentlyReady},
+        place::preemption::Owner,
+        steady,
+    },
     template::TemplateInfo,
 };
 use evenkeel_shared::policy::ActivationPreference;
@@ -14,7 +16,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use serde_json::json;
 
 use super::{
-    World, claim, cluster, cluster_with_capacity, deployment, now, placed, shares, weighted,
+    World, claim, cluster, cluster_with_capacity, deployment, now, placed, plan, shares, weighted,
     work_specs,
 };
 
@@ -261,7 +263,7 @@ fn an_explanation_matches_the_decision_and_names_each_cluster_once() {
         ..world.snapshot()
     };
     let current = world.binding.as_ref().unwrap();
-    let (desired, decision) = dry_run(&snapshot, now()).unwrap();
+    let (desired, decision) = dry_run(&snapshot, now(), |_, _| Owner::<()>::Protected).unwrap();
     assert_eq!(desired.spec, current.spec, "the binding is up to date");
     let status = explain::status(current, &desired, &decision, world.fleet.len());
     assert_eq!(status.scheduled, Some(true));
@@ -303,7 +305,7 @@ fn an_explanation_matches_the_decision_and_names_each_cluster_once() {
         ..world.snapshot()
     };
     let current = world.binding.as_ref().unwrap();
-    let (desired, decision) = dry_run(&snapshot, now()).unwrap();
+    let (desired, decision) = dry_run(&snapshot, now(), |_, _| Owner::<()>::Protected).unwrap();
     let status = explain::status(current, &desired, &decision, world.fleet.len());
     assert_eq!(
         status.clusters[1].reason,

@@ -3,12 +3,18 @@
 use std::sync::Arc;
 
 use evenkeel_placement::{capacity::ReplicaRequests, fleet::ClusterView};
-use evenkeel_propagation::plan::{
-    interpret::MoveInputs,
-    place, plan_with,
-    preemption::{Owner, PreemptionInputs, Reports, WorkloadName, nominate},
+use evenkeel_propagation::planner::{
+    decide, dry_run,
+    input::{
+        Snapshot,
+        preemption::{PreemptionInputs, WorkloadName},
+    },
+    nominate,
+    observe::memory,
+    place::{need::Reports, preemption::Owner},
+    plan,
 };
-use evenkeel_shared::well_known::TAINT_DRAIN;
+use evenkeel_shared::{binding::ResourceBinding, well_known::TAINT_DRAIN};
 use serde_json::{Value, json};
 
 use super::{
@@ -17,11 +23,16 @@ use super::{
     now, shares, weighted,
 };
 
+fn placed(snapshot: &Snapshot<'_>) -> ResourceBinding {
+    let (binding, _) = dry_run(snapshot, now(), |_, _| Owner::<()>::Protected).unwrap();
+    binding
+}
+
 fn mark_preempted_in_c(world: &mut World) {
     let annotations = &mut world.binding.as_mut().unwrap().metadata.annotations;
     annotations.get_or_insert_default().insert(
-        "placement.evenkeel.io/preempted".to_owned(),
-        json!({"c": "preempted by Deployment urgent"}).to_string(),
+        memory::ANNOTATION.to_owned(),
+        json!({"preempted": {"c": "preempted by Deployment urgent"}}).to_string(),
     );
 }
 
@@ -145,16 +156,10 @@ fn a_preemptor_reserves_the_capacity_that_only_pods_counted_twice_keep_from_it()
     let requirements = serde_json::from_value(json!({"resourceRequest": {"cpu": "1"}})).unwrap();
     let taken = Arc::make_mut(&mut snapshot.others.taken);
     (taken.entry("a".into()).or_default()).add(&ReplicaRequests::new(Some(&requirements)), 1);
-    let inputs = MoveInputs {
-        preemption: PreemptionInputs {
-            is_enabled: true,
-            may_preempt: true,
-            ..PreemptionInputs::default()
-        },
-        ..MoveInputs::default()
-    };
-    let nominated = plan_with(snapshot, inputs, now(), |snapshot, template| {
-        let placed = place(snapshot, template).unwrap();
+    snapshot.preemption.is_enabled = true;
+    snapshot.preemption.may_preempt = true;
+    let nominated = plan(snapshot, now(), |snapshot, template| {
+        let placed = decide(snapshot, template).unwrap();
         assert!(!placed.decision().scheduled);
         snapshot.others.taken = Arc::default();
         let owner = |_: &str, _: &str| Owner::<()>::Protected;
@@ -204,17 +209,13 @@ fn a_victim_does_not_return_while_its_preemptor_waits() {
     mark_preempted_in_c(&mut world);
     world.fleet.push(with_cpus("c", "2"));
     for (contested, clusters) in [("c", 1), ("a", 2)] {
-        let mut inputs = MoveInputs::default();
-        inputs.preemption.contested.insert(contested.to_owned());
-        let placed = plan_with(world.snapshot(), inputs, now(), |snapshot, template| {
-            Err(place(snapshot, template)
-                .unwrap()
-                .binding
-                .spec
-                .clusters
-                .len())
-        });
-        assert_eq!(placed.err(), Some(clusters), "{contested}");
+        let mut snapshot = world.snapshot();
+        snapshot.preemption.contested.insert(contested.to_owned());
+        assert_eq!(
+            placed(&snapshot).spec.clusters.len(),
+            clusters,
+            "{contested}"
+        );
     }
 }
 
@@ -230,14 +231,12 @@ fn a_preemption_is_not_cancelled_while_its_cluster_is_contested() {
     world.run_agents();
     world.settle();
     let mut tasks_after = |edit: &dyn Fn(&mut PreemptionInputs, WorkloadName)| {
-        let mut inputs = MoveInputs::default();
-        inputs.preemption.is_enabled = true;
+        let mut snapshot = world.snapshot();
+        snapshot.preemption.is_enabled = true;
         let name = WorkloadName::of(&world.binding.as_ref().unwrap().spec);
-        edit(&mut inputs.preemption, name);
-        let placed = plan_with(world.snapshot(), inputs, now(), |snapshot, template| {
-            Err(Box::new(place(snapshot, template).unwrap().binding))
-        });
-        let binding = world.binding.insert(*placed.unwrap_err());
+        edit(&mut snapshot.preemption, name);
+        let next = placed(&snapshot);
+        let binding = world.binding.insert(next);
         binding.spec.graceful_eviction_tasks.len()
     };
     let nominated = tasks_after(&|inputs, name| drop(inputs.preemptors.insert("b".into(), name)));
@@ -261,15 +260,13 @@ fn two_preemptions_that_are_cancelled_together_restore_both_copies() {
     let before = world.binding.clone().unwrap().spec.clusters;
     world.fleet.push(with_cpus("c", "3"));
     for (nominated, tasks) in [(&["a", "b"][..], 2), (&[], 0)] {
-        let mut inputs = MoveInputs::default();
-        inputs.preemption.is_enabled = true;
+        let mut snapshot = world.snapshot();
+        snapshot.preemption.is_enabled = true;
         let name = WorkloadName::of(&world.binding.as_ref().unwrap().spec);
         let preemptors = nominated.iter().map(|&one| (one.to_owned(), name.clone()));
-        inputs.preemption.preemptors.extend(preemptors);
-        let placed = plan_with(world.snapshot(), inputs, now(), |snapshot, template| {
-            Err(Box::new(place(snapshot, template).unwrap().binding))
-        });
-        let binding = world.binding.insert(*placed.unwrap_err());
+        snapshot.preemption.preemptors.extend(preemptors);
+        let next = placed(&snapshot);
+        let binding = world.binding.insert(next);
         assert_eq!(binding.spec.graceful_eviction_tasks.len(), tasks);
     }
     assert_eq!(world.binding.unwrap().spec.clusters, before);
@@ -295,7 +292,7 @@ fn a_victim_stays_one_while_a_cluster_that_is_not_ready_fixes_its_shares() {
     (dead.ready, dead.taints) = (false, serde_json::from_value(taints).unwrap());
     world.settle();
     let annotations = world.binding.unwrap().metadata.annotations.unwrap();
-    assert!(annotations.contains_key("placement.evenkeel.io/preempted"));
+    assert!(annotations[memory::ANNOTATION].contains("preempted"));
 }
 
 #[test]
@@ -311,14 +308,12 @@ fn a_victim_is_not_drained_into_the_cluster_in_which_it_is_preempted() {
     world.settle();
     let drain = json!([{"key": TAINT_DRAIN, "effect": "NoExecute"}]);
     Arc::make_mut(&mut world.fleet[1]).taints = serde_json::from_value(drain).unwrap();
-    let mut inputs = MoveInputs::default();
-    inputs.preemption.is_enabled = true;
+    let mut snapshot = world.snapshot();
+    snapshot.preemption.is_enabled = true;
     let name = WorkloadName::of(&world.binding.as_ref().unwrap().spec);
-    inputs.preemption.preemptors.insert("a".into(), name);
-    let placed = plan_with(world.snapshot(), inputs, now(), |snapshot, template| {
-        Err(Box::new(place(snapshot, template).unwrap().binding))
-    });
-    let tasks = placed.unwrap_err().spec.graceful_eviction_tasks;
+    snapshot.preemption.preemptors.insert("a".into(), name);
+    let next = placed(&snapshot);
+    let tasks = next.spec.graceful_eviction_tasks;
     let left: Vec<_> = tasks.iter().map(|task| &task.from_cluster).collect();
     assert_eq!(left, ["a"]);
 }
@@ -338,16 +333,14 @@ fn the_rate_limit_does_not_let_a_victim_leave_as_if_it_were_none() {
         world.run_agents();
         world.settle();
         world.claim = in_cluster(next);
-        let mut inputs = MoveInputs::default();
-        inputs.preemption.is_enabled = true;
-        let name = WorkloadName::of(&world.binding.as_ref().unwrap().spec);
-        inputs.preemption.preemptors.insert("a".into(), name);
         let mut snapshot = world.snapshot();
-        snapshot.failover.gate = evenkeel_propagation::failover::GateState::RateLimited;
-        let placed = plan_with(snapshot, inputs, now(), |snapshot, template| {
-            Err(Box::new(place(snapshot, template).unwrap().binding))
-        });
-        let tasks = placed.unwrap_err().spec.graceful_eviction_tasks;
+        snapshot.preemption.is_enabled = true;
+        let name = WorkloadName::of(&world.binding.as_ref().unwrap().spec);
+        snapshot.preemption.preemptors.insert("a".into(), name);
+        snapshot.failover.gate =
+            evenkeel_propagation::planner::input::failover::GateState::RateLimited;
+        let next = placed(&snapshot);
+        let tasks = next.spec.graceful_eviction_tasks;
         let reasons: Vec<_> = tasks.iter().map(|task| &task.reason).collect();
         assert_eq!(reasons, expected);
     }

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use evenkeel_propagation::plan::{Action, plan};
+use evenkeel_propagation::planner::output::Action;
 use evenkeel_shared::moves::{DESIRED_REPLICAS_FIELD, SERVING_ELSEWHERE_ANNOTATION};
 use serde_json::{Value, json};
 
 use super::{
     World, claim, cluster, deployment,
     moves::{of_one_cpu_each, with_cpus},
-    now, weighted,
+    now, plan, weighted,
 };
 
 /// Returns a workload of two replicas that has moved from `a` to `b`, while `a` refuses to delete it.

@@ -5,7 +5,7 @@ use evenkeel_placement::{
     reservations::{ReservationTracker, WorkloadReservations},
 };
 use evenkeel_propagation::{
-    plan::{interpret::MoveInputs, plan_with, preemption::PreemptionInputs},
+    planner::plan,
     reservation::{
         ReservationRequest, Reserve, is_shortage_doubtful, observe, place_and_reserve, restore,
     },
@@ -96,25 +96,20 @@ fn a_preemptor_keeps_the_reservations_of_the_clusters_that_it_is_to_leave() {
         moment: 0,
         released: &[],
     };
-    let planned = plan_with(
-        world.snapshot(),
-        MoveInputs::default(),
-        now(),
-        |snapshot, template| {
-            place_and_reserve(
-                &mut tracker,
-                &request,
-                snapshot,
-                template,
-                |_, placed, _| {
-                    let mut nominated = Box::new(placed.unwrap().binding.clone());
-                    nominated.spec.clusters[0].name = "b".to_owned();
-                    Reserve::Nominated(nominated)
-                },
-            );
-            Err(())
-        },
-    );
+    let planned = plan(world.snapshot(), now(), |snapshot, template| {
+        place_and_reserve(
+            &mut tracker,
+            &request,
+            snapshot,
+            template,
+            |_, placed, _| {
+                let mut nominated = Box::new(placed.unwrap().binding.clone());
+                nominated.spec.clusters[0].name = "b".to_owned();
+                Reserve::Nominated(nominated)
+            },
+        );
+        Err(())
+    });
     assert!(planned.is_err());
     let taken = tracker
         .others(&WorkloadReservations::default(), "other", None)
@@ -140,15 +135,10 @@ fn pods_that_a_summary_may_have_before_their_status_cost_no_victim() {
             fleet: vec![with_cpus("a", free)],
             ..World::default()
         };
-        let inputs = MoveInputs {
-            preemption: PreemptionInputs {
-                is_enabled: true,
-                may_preempt: true,
-                ..PreemptionInputs::default()
-            },
-            ..MoveInputs::default()
-        };
-        let found = plan_with(world.snapshot(), inputs, now(), |snapshot, template| {
+        let mut snapshot = world.snapshot();
+        snapshot.preemption.is_enabled = true;
+        snapshot.preemption.may_preempt = true;
+        let found = plan(snapshot, now(), |snapshot, template| {
             Err(is_shortage_doubtful(&tracker, moment, snapshot, template))
         });
         assert_eq!(

@@ -12,10 +12,10 @@ use sha2::{Digest as _, Sha256};
 const CLUSTER_ANNOTATION: &str = "resource.karmada.io/cached-from-cluster";
 
 /// For each cluster, its resourceVersion and the [`digest`] of the pods that the client knows, unless that is uncertain.
-pub type Versions = BTreeMap<String, (String, Option<u64>)>;
+pub(super) type Versions = BTreeMap<String, (String, Option<u64>)>;
 
 /// Returns a digest of a set of UIDs. That of a union is the exclusive or of those of its parts.
-pub fn digest<'a>(uids: impl IntoIterator<Item = &'a String>) -> u64 {
+pub(super) fn digest<'a>(uids: impl IntoIterator<Item = &'a String>) -> u64 {
     let hash = |uid: &String| {
         Sha256::digest(uid)
             .iter()
@@ -25,24 +25,24 @@ pub fn digest<'a>(uids: impl IntoIterator<Item = &'a String>) -> u64 {
     uids.into_iter().fold(0, |all, uid| all ^ hash(uid))
 }
 
-pub fn encode_versions(versions: &Versions) -> String {
+pub(crate) fn encode_versions(versions: &Versions) -> String {
     BASE64_URL_SAFE_NO_PAD.encode(json!(versions).to_string())
 }
 
-pub fn decode_versions(text: &str) -> Option<Versions> {
+pub(crate) fn decode_versions(text: &str) -> Option<Versions> {
     serde_json::from_slice(&BASE64_URL_SAFE_NO_PAD.decode(text).ok()?).ok()
 }
 
 /// What the items of a response are. All are JSON, which clients that prefer protobuf accept too.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Format {
+pub(super) enum Format {
     Pods,
     Metadata,
     Rows { with_pods: bool },
 }
 
 impl Format {
-    pub fn of(headers: &HeaderMap, query: &Query) -> Self {
+    pub(super) fn of(headers: &HeaderMap, query: &Query) -> Self {
         let accept = headers
             .get(header::ACCEPT)
             .and_then(|accept| accept.to_str().ok())
@@ -59,7 +59,7 @@ impl Format {
     }
 
     /// Returns the `Accept` header for a member.
-    pub fn accept(self, is_list: bool) -> &'static str {
+    pub(super) fn accept(self, is_list: bool) -> &'static str {
         match self {
             Self::Pods => "application/json",
             Self::Metadata if is_list => {
@@ -71,23 +71,23 @@ impl Format {
     }
 
     /// Returns the start of the query for a member.
-    pub fn query(self) -> &'static str {
+    pub(super) fn query(self) -> &'static str {
         match self {
             Self::Rows { with_pods: true } => "includeObject=Object",
             _ => "includeObject=Metadata",
         }
     }
 
-    pub fn is_table(self) -> bool {
+    pub(crate) fn is_table(self) -> bool {
         matches!(self, Self::Rows { .. })
     }
 
     /// Returns the field of a list that has its items.
-    pub fn items_field(self) -> &'static str {
+    pub(crate) fn items_field(self) -> &'static str {
         if self.is_table() { "rows" } else { "items" }
     }
 
-    pub fn metadata(self, item: &Value) -> &Value {
+    pub(super) fn metadata(self, item: &Value) -> &Value {
         if self.is_table() {
             &item["object"]["metadata"]
         } else {
@@ -105,14 +105,14 @@ impl Format {
     }
 
     /// Sets a field of an item's metadata.
-    pub fn set(self, item: &mut Value, field: &str, value: &str) {
+    pub(super) fn set(self, item: &mut Value, field: &str, value: &str) {
         if let Some(metadata) = self.metadata_mut(item) {
             metadata.insert(field.to_owned(), value.into());
         }
     }
 
     /// Names the cluster in an item's annotations.
-    pub fn annotate(self, item: &mut Value, cluster: &str) {
+    pub(super) fn annotate(self, item: &mut Value, cluster: &str) {
         let annotations = self
             .metadata_mut(item)
             .map(|metadata| metadata.entry("annotations").or_insert_with(|| json!({})));
@@ -122,7 +122,7 @@ impl Format {
     }
 
     /// Gives a pod its cluster, and the name under which it is shown.
-    pub fn mark(self, item: &mut Value, cluster: &str, name: &str) {
+    pub(super) fn mark(self, item: &mut Value, cluster: &str, name: &str) {
         self.annotate(item, cluster);
         self.set(item, "name", name);
         if let Some(Value::Array(cells)) = item.get_mut("cells") {
@@ -131,7 +131,7 @@ impl Format {
     }
 
     /// Returns a list without its items. `columns` are those of a member's Table.
-    pub fn envelope(self, columns: &Value, version: &str) -> Value {
+    pub(crate) fn envelope(self, columns: &Value, version: &str) -> Value {
         let metadata = json!({"resourceVersion": version});
         match self {
             Self::Pods => json!({"apiVersion": "v1", "kind": "PodList", "metadata": metadata}),
@@ -148,7 +148,7 @@ impl Format {
     }
 
     /// Returns the item in a member's response for one pod, or in its watch event.
-    pub fn unwrap(self, mut object: Value) -> Value {
+    pub(super) fn unwrap(self, mut object: Value) -> Value {
         if self.is_table() {
             object
                 .pointer_mut("/rows/0")
@@ -160,7 +160,7 @@ impl Format {
     }
 
     /// Returns an item as an object of its own.
-    pub fn wrap(self, mut item: Value, columns: &Value) -> Value {
+    pub(crate) fn wrap(self, mut item: Value, columns: &Value) -> Value {
         if self.is_table() {
             let mut table = self.envelope(
                 columns,

@@ -12,7 +12,7 @@ use super::placed::{PlacedObject, Placements};
 /// How long a namespace stays in the index after its last request.
 const LIFETIME: Duration = Duration::from_mins(10);
 
-pub struct PlacementIndex {
+pub(crate) struct PlacementIndex {
     store: Store,
     /// The namespaces, each with the time of its last request. The empty name stands for all.
     namespaces: Mutex<HashMap<String, (Instant, Slot)>>,
@@ -29,7 +29,7 @@ struct Decoded {
 }
 
 impl PlacementIndex {
-    pub fn new(store: Store) -> Self {
+    pub(crate) fn new(store: Store) -> Self {
         Self {
             store,
             namespaces: Mutex::default(),
@@ -37,7 +37,7 @@ impl PlacementIndex {
     }
 
     /// Returns the placements of a namespace, or of all if it is empty.
-    pub fn read(&self, namespace: &str) -> Arc<Placements> {
+    pub(crate) fn read(&self, namespace: &str) -> Arc<Placements> {
         let resource = Resource::new("work.karmada.io", "resourcebindings");
         let scope = if namespace.is_empty() {
             Scope::all(resource)

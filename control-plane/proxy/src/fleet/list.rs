@@ -24,9 +24,9 @@ const PAGE_SIZE: usize = 250;
 /// The owners that are looked up at a time in one cluster.
 const OWNER_CONCURRENCY: usize = 8;
 /// The most that one request may hold, over all clusters.
-pub const MAX_LIST_BYTES: usize = 128 << 20;
+pub(crate) const MAX_LIST_BYTES: usize = 128 << 20;
 
-pub fn too_large() -> StatusError {
+pub(crate) fn too_large() -> StatusError {
     StatusError::bad_request(format!(
         "the pods take more than {} MiB; name a namespace or a selector",
         MAX_LIST_BYTES >> 20
@@ -35,7 +35,7 @@ pub fn too_large() -> StatusError {
 
 /// The visible pods of one cluster.
 #[derive(Default)]
-pub struct Listing {
+pub(crate) struct Listing {
     /// The JSON of each.
     pub items: Vec<String>,
     /// The names under which they are shown, by UID.
@@ -45,7 +45,7 @@ pub struct Listing {
 }
 
 /// Returns the error of a request that no cluster has answered, or that one found invalid or too large.
-pub fn check(failures: &[(String, StatusError)], asked: usize) -> Result<(), StatusError> {
+pub(super) fn check(failures: &[(String, StatusError)], asked: usize) -> Result<(), StatusError> {
     if let Some((_, error)) = failures
         .iter()
         .find(|(_, error)| error.code == StatusCode::BAD_REQUEST)

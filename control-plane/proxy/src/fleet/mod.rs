@@ -31,8 +31,9 @@ use http_body_util::{BodyExt as _, Limited};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 
+pub(crate) use self::index::PlacementIndex;
 use self::{format::Format, selection::Selection};
-pub use self::{index::PlacementIndex, placed::OwnerCache, related::claims_events};
+pub(crate) use self::{placed::OwnerCache, related::claims_events};
 use super::{Outcome, members::Members, unavailable};
 
 /// How long one request to a member may take.
@@ -44,7 +45,7 @@ const MAX_WARNINGS: usize = 10;
 const METADATA_ONLY: &str = "application/json;as=PartialObjectMetadata;v=v1;g=meta.k8s.io";
 
 /// Returns whether the members answer a request for pods in the `fleet` context.
-pub fn claims(store: &Store, request: &Attributes) -> bool {
+pub(crate) fn claims(store: &Store, request: &Attributes) -> bool {
     let is_template = || {
         store
             .get(&Key::new(
@@ -65,7 +66,7 @@ pub fn claims(store: &Store, request: &Attributes) -> bool {
 }
 
 /// Returns the error for a kubectl that looks for a pod to connect to in the plain API, in a namespace whose pods run in members.
-pub fn misdirected(
+pub(crate) fn misdirected(
     index: &PlacementIndex,
     request: &Attributes,
     headers: &HeaderMap,
@@ -138,7 +139,7 @@ fn describe(failures: &[(String, StatusError)]) -> Vec<String> {
 
 /// Answers the requests for pods.
 #[derive(Clone)]
-pub struct FleetPods {
+pub(crate) struct FleetPods {
     pub server: Arc<Server>,
     pub members: Arc<Members>,
     pub owners: Arc<OwnerCache>,
@@ -146,7 +147,7 @@ pub struct FleetPods {
 }
 
 impl FleetPods {
-    pub async fn answer(self, call: RelayRequest) -> Outcome {
+    pub(crate) async fn answer(self, call: RelayRequest) -> Outcome {
         // An upgrade is authorized as `create`, which must not grant a read.
         let is_stream = matches!(
             call.attributes.subresource.as_str(),

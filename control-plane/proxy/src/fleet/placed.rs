@@ -28,7 +28,7 @@ type Name = (String, String, String);
 
 /// The placed objects that may have pods.
 #[derive(Default)]
-pub struct Placements {
+pub(crate) struct Placements {
     /// The objects by cluster and namespace.
     objects: BTreeMap<String, HashMap<String, HashSet<Name>>>,
     /// The UID and the name of each Job's template.
@@ -44,7 +44,7 @@ fn may_have_pods(group: &str, kind: &str) -> bool {
 }
 
 /// The object of one binding, which may have pods.
-pub struct PlacedObject {
+pub(crate) struct PlacedObject {
     namespace: String,
     name: Name,
     uid: String,
@@ -54,7 +54,7 @@ pub struct PlacedObject {
 
 impl PlacedObject {
     /// Decodes a binding. Returns `None` if its object has no pods.
-    pub fn of(binding: &Object) -> Option<Self> {
+    pub(crate) fn of(binding: &Object) -> Option<Self> {
         #[derive(Deserialize)]
         struct Binding {
             spec: ResourceBindingSpec,
@@ -74,7 +74,7 @@ impl PlacedObject {
 }
 
 impl Placements {
-    pub fn of<'a>(objects: impl Iterator<Item = &'a PlacedObject>) -> Self {
+    pub(crate) fn of<'a>(objects: impl Iterator<Item = &'a PlacedObject>) -> Self {
         let mut placements = Self::default();
         for object in objects {
             let (group, kind, name) = &object.name;
@@ -90,21 +90,21 @@ impl Placements {
         placements
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.objects.is_empty()
     }
 
-    pub fn clusters(&self) -> Vec<String> {
+    pub(crate) fn clusters(&self) -> Vec<String> {
         self.objects.keys().cloned().collect()
     }
 
-    pub fn jobs(&self) -> &[(String, String)] {
+    pub(crate) fn jobs(&self) -> &[(String, String)] {
         &self.jobs
     }
 
     /// Returns whether a pod's name has no random part, and its workload is in several clusters. The workload of an operator's pod is
     /// taken to be any custom resource of its namespace.
-    pub fn may_have_namesake(&self, metadata: &Value) -> bool {
+    pub(crate) fn may_have_namesake(&self, metadata: &Value) -> bool {
         if metadata["generateName"].is_string()
             && metadata["labels"]["statefulset.kubernetes.io/pod-name"].is_null()
         {
@@ -170,7 +170,7 @@ impl Origin {
 }
 
 /// Returns a text that is equal for the pods of one cluster that [`FleetPods::is_placed`] treats alike.
-pub fn family(metadata: &Value) -> String {
+pub(super) fn family(metadata: &Value) -> String {
     match Origin::of(metadata) {
         Origin {
             is_managed: false,
@@ -185,7 +185,7 @@ pub fn family(metadata: &Value) -> String {
 
 /// The owners that were read lately, by cluster, path and UID.
 #[derive(Default)]
-pub struct OwnerCache(Mutex<HashMap<[String; 3], (Instant, Origin)>>);
+pub(crate) struct OwnerCache(Mutex<HashMap<[String; 3], (Instant, Origin)>>);
 
 impl FleetPods {
     /// Returns whether a pod is a placed object, or descends from one.

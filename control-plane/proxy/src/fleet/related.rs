@@ -39,7 +39,7 @@ fn required<'a>(request: &'a Attributes, field: &str) -> Option<&'a str> {
 }
 
 /// Returns whether a request for events may concern pods.
-pub fn claims_events(request: &Attributes) -> bool {
+pub(crate) fn claims_events(request: &Attributes) -> bool {
     request.verb == "list"
         && required(request, "involvedObject.kind").is_none_or(|kind| kind == "Pod")
 }

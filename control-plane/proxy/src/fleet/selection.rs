@@ -6,7 +6,7 @@ use serde_json::Value;
 use super::{escaped, format::Format, index::PlacementIndex, placed::Placements};
 
 /// The pods that a client asks for.
-pub struct Selection {
+pub(super) struct Selection {
     /// The namespace, which is empty for all.
     pub namespace: String,
     /// The path and the query in a member.
@@ -17,7 +17,7 @@ pub struct Selection {
 }
 
 /// Returns the part of a path that names a namespace, or nothing for all.
-pub fn scope(namespace: &str) -> String {
+pub(super) fn scope(namespace: &str) -> String {
     if namespace.is_empty() {
         String::new()
     } else {
@@ -26,12 +26,12 @@ pub fn scope(namespace: &str) -> String {
 }
 
 /// Returns the name of a pod in its member.
-pub fn unqualified(name: &str) -> &str {
+pub(crate) fn unqualified(name: &str) -> &str {
     name.split_once('@').map_or(name, |(name, _)| name)
 }
 
 impl Selection {
-    pub fn new(index: &PlacementIndex, request: &Attributes, format: Format) -> Self {
+    pub(super) fn new(index: &PlacementIndex, request: &Attributes, format: Format) -> Self {
         // A name in the path is all that the client is authorized for.
         let named = (!request.name.is_empty()).then(|| format!("metadata.name={}", request.name));
         let fields: Vec<_> = named
@@ -66,7 +66,7 @@ impl Selection {
     }
 
     /// Returns the clusters to ask.
-    pub fn clusters(&self, placements: &Placements) -> Vec<String> {
+    pub(super) fn clusters(&self, placements: &Placements) -> Vec<String> {
         let mut clusters = placements.clusters();
         clusters.retain(|cluster| {
             self.requested
@@ -77,7 +77,12 @@ impl Selection {
     }
 
     /// Returns the name under which a pod is shown. kubectl makes its further requests with it.
-    pub fn name_of(&self, placements: &Placements, cluster: &str, metadata: &Value) -> String {
+    pub(super) fn name_of(
+        &self,
+        placements: &Placements,
+        cluster: &str,
+        metadata: &Value,
+    ) -> String {
         let name = metadata["name"].as_str().unwrap_or_default();
         if self.requested.contains('@')
             || (self.requested.is_empty() && placements.may_have_namesake(metadata))

@@ -36,7 +36,7 @@ const IDENTITY_PATHS: [&str; 6] = [
 ];
 
 /// Checks the author of a propagation policy, an override policy, a FederatedResourceQuota or a customization.
-pub struct PolicyAuthorship {
+pub(crate) struct PolicyAuthorship {
     pub authorizers: Authorizers,
     pub registry: Arc<Registry>,
 }

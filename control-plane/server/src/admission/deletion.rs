@@ -18,7 +18,7 @@ const ALWAYS: &str = "Always";
 
 /// Rejects the deletion of an object with the label `deletion-protected: Always`, of the namespace, CRD, binding or Work that
 /// holds such an object, of a system namespace, and of the namespace of a live Cluster's Works. Warns of what a Cluster's deletion does.
-pub struct DeletionProtection {
+pub(crate) struct DeletionProtection {
     pub store: Store,
     pub registry: Arc<Registry>,
     pub fleet: Arc<fleet::Fleet>,

@@ -15,7 +15,7 @@ use super::json::{items, text};
 
 const POLICY_GROUP: &str = "policy.karmada.io";
 
-pub struct GateChecks(pub Store);
+pub(crate) struct GateChecks(pub Store);
 
 fn is_policy(attributes: &Attributes) -> bool {
     attributes.group == POLICY_GROUP && attributes.resource.ends_with("propagationpolicies")

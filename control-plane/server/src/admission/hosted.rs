@@ -51,7 +51,7 @@ fn late_retention(object: &Value) -> Option<String> {
 }
 
 /// Answers a dry run of a HostedCluster with its plan.
-pub struct HostedPreview {
+pub(crate) struct HostedPreview {
     pub store: Store,
     pub authorizers: Authorizers,
     /// Whether the deletion of a cloud's cluster waits for a confirmation.

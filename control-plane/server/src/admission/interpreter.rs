@@ -21,7 +21,7 @@ use serde::Deserialize as _;
 use serde_json::{Value, json};
 
 /// Rejects a second script for one operation, and warns of scripts, webhooks and policies that will not take effect.
-pub struct InterpreterChecks {
+pub(crate) struct InterpreterChecks {
     pub store: Store,
     pub registry: Arc<Registry>,
     pub interpreters: Interpreters,

@@ -23,7 +23,7 @@ const MAX_WARNINGS: usize = 20;
 
 /// Warns of cluster names that do not exist, of selectors that can match nothing, and of skipped namespaces. These are not
 /// errors, because a cluster may join and a CRD may be installed later.
-pub struct PolicyChecks {
+pub(crate) struct PolicyChecks {
     pub store: Store,
     pub registry: Arc<Registry>,
     pub skipped: SkippedNamespaces,

@@ -6,10 +6,7 @@ use evenkeel_api::{
     auth::{Admission, Attributes, UserInfo},
     status::StatusError,
 };
-use evenkeel_control_plane_common::cache::{
-    fleet::Fleet,
-    restrictions::{RestrictionCache, allowed_priority_classes},
-};
+use evenkeel_control_plane_common::cache::{fleet::Fleet, restrictions::RestrictionCache};
 use evenkeel_propagation::{namespaces::is_placed_in, restriction::Restriction};
 use evenkeel_shared::policy::{ConflictResolution, PropagationSpec};
 use evenkeel_store::Store;
@@ -20,7 +17,7 @@ use serde_json::Value;
 const MAX_NAMED_CLUSTERS: usize = 5;
 
 /// Compares propagation policies with PlacementRestrictions.
-pub struct RestrictionWarnings {
+pub(crate) struct RestrictionWarnings {
     pub store: Store,
     pub fleet: Arc<Fleet>,
     pub restrictions: RestrictionCache,
@@ -67,8 +64,7 @@ impl RestrictionWarnings {
             .schedule_priority
             .as_ref()
             .map(|priority| &priority.priority_class_name);
-        if let Some((class, allowed)) =
-            class.zip(allowed_priority_classes(&self.store, &restriction.name))
+        if let Some((class, allowed)) = class.zip(restriction.allowed_priority_classes())
             && !allowed.contains(class)
         {
             warnings.push(format!(

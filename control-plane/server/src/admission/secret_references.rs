@@ -22,7 +22,7 @@ const CONNECTION_FIELDS: [&str; 5] = [
 ];
 
 /// Checks the references to Secrets in Clusters, HostedClusters, MetricProviders and DNSZones.
-pub struct SecretReferences {
+pub(crate) struct SecretReferences {
     pub authorizers: Authorizers,
 }
 

@@ -19,7 +19,7 @@ use serde_json::Value;
 use super::json::text;
 
 /// Marks the token Secrets that may be filled.
-pub struct TokenSecrets {
+pub(crate) struct TokenSecrets {
     pub authorizers: Authorizers,
 }
 

@@ -24,7 +24,7 @@ const IMMUTABLE: [&str; 3] = [
     "spec.externalDNS.namespace",
 ];
 
-pub struct TrafficChecks(pub Store);
+pub(crate) struct TrafficChecks(pub Store);
 
 impl TrafficChecks {
     /// Returns the objects of a resource whose JSON has some text.

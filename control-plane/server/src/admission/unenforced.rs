@@ -7,7 +7,7 @@ use evenkeel_api::{
 use serde_json::Value;
 
 /// Warns when a ResourceQuota, a LimitRange, an admission policy or a webhook configuration is written.
-pub struct UnenforcedWarnings;
+pub(crate) struct UnenforcedWarnings;
 
 impl Admission for UnenforcedWarnings {
     fn admit(

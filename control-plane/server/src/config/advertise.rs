@@ -15,7 +15,7 @@ pub struct Advertised {
 
 impl Advertised {
     /// Parses the entries of `--advertise`.
-    pub fn parse_all(entries: &[String]) -> Result<Vec<Self>, String> {
+    pub(crate) fn parse_all(entries: &[String]) -> Result<Vec<Self>, String> {
         let all = evenkeel_program::list::normalize(entries);
         if all.is_empty() && !entries.is_empty() {
             return Err("the name is empty".to_owned());
@@ -46,7 +46,7 @@ impl Advertised {
     }
 
     /// Returns the URL, with `bound` as the default port.
-    pub fn url(&self, bound: u16) -> String {
+    pub(crate) fn url(&self, bound: u16) -> String {
         let (host, port) = (&self.host, self.port.unwrap_or(bound));
         if host.contains(':') {
             format!("https://[{host}]:{port}")

@@ -695,7 +695,7 @@ macro_rules! first_of {
 impl ServeFlags {
     /// Returns these flags, with the values from `file` for those that are not set.
     #[must_use]
-    pub fn or(self, file: Self) -> Self {
+    pub(crate) fn or(self, file: Self) -> Self {
         let mut this = self;
         if this.advertise.is_empty() {
             this.advertise = file.advertise;

@@ -4,8 +4,8 @@ use std::{path::Path, time::Duration};
 
 use evenkeel_placement::topology_spread::{config::DefaultConstraints, defaults::Defaults};
 use evenkeel_program::{text, yaml};
-use evenkeel_propagation::{failover::limiter::MIN_READY_PERCENT, skipped::SkippedNamespaces};
-use evenkeel_shared::{decode, moves::STATUS_AGGREGATIONS, policy::StatusAggregation};
+use evenkeel_propagation::{eviction_limiter::MIN_READY_PERCENT, skipped::SkippedNamespaces};
+use evenkeel_shared::{decode, policy::StatusAggregation};
 use serde_json::{Map, Value};
 
 use super::{
@@ -18,7 +18,7 @@ const REBALANCE_AFTER: Duration = Duration::from_mins(5);
 const DEFAULTS_FLAG: &str = "topology-spread-defaults";
 
 /// Returns the default topology spread constraints, for workloads that have none.
-pub fn defaults(flags: &ServeFlags) -> Result<Defaults, SettingsError> {
+pub(super) fn defaults(flags: &ServeFlags) -> Result<Defaults, SettingsError> {
     let Some(path) = &flags.topology_spread_defaults else {
         return Ok(Defaults::fleet());
     };
@@ -37,7 +37,7 @@ pub fn defaults(flags: &ServeFlags) -> Result<Defaults, SettingsError> {
 }
 
 /// Returns the namespaces whose objects are not propagated.
-pub fn skipped_namespaces(flags: &ServeFlags) -> Result<SkippedNamespaces, SettingsError> {
+pub(crate) fn skipped_namespaces(flags: &ServeFlags) -> Result<SkippedNamespaces, SettingsError> {
     match &flags.skipped_propagating_namespaces {
         None => Ok(SkippedNamespaces::default()),
         Some(patterns) => SkippedNamespaces::parse(patterns)
@@ -46,7 +46,7 @@ pub fn skipped_namespaces(flags: &ServeFlags) -> Result<SkippedNamespaces, Setti
 }
 
 /// Returns the percentage of Ready clusters below which evictions are held.
-pub fn min_ready_percent(flags: &ServeFlags) -> Result<usize, SettingsError> {
+pub(crate) fn min_ready_percent(flags: &ServeFlags) -> Result<usize, SettingsError> {
     const FLAG: &str = "failover-min-ready-percent";
     match flags.failover_min_ready_percent {
         None => Ok(MIN_READY_PERCENT),
@@ -57,9 +57,9 @@ pub fn min_ready_percent(flags: &ServeFlags) -> Result<usize, SettingsError> {
 }
 
 /// Returns the `statusAggregation` of policies that set none.
-pub fn status_aggregation(flags: &ServeFlags) -> Result<StatusAggregation, SettingsError> {
+pub(crate) fn status_aggregation(flags: &ServeFlags) -> Result<StatusAggregation, SettingsError> {
     let given = flags.status_aggregation.as_deref().unwrap_or("Sum");
-    match STATUS_AGGREGATIONS
+    match StatusAggregation::KNOWN
         .iter()
         .find(|known| known.eq_ignore_ascii_case(given))
     {
@@ -107,7 +107,7 @@ fn read(path: &Path) -> Result<DefaultConstraints, String> {
 }
 
 /// Returns how many seconds constraints must be violated before replicas move, or `None` if rebalancing is off.
-pub fn rebalance(flags: &ServeFlags) -> Result<Option<i64>, SettingsError> {
+pub(super) fn rebalance(flags: &ServeFlags) -> Result<Option<i64>, SettingsError> {
     const FLAG: &str = "rebalance-after";
     let enabled = flags.rebalance.unwrap_or(true);
     let after = flags.rebalance_after;

@@ -20,7 +20,7 @@ use evenkeel_control_plane_identity::{
 };
 use evenkeel_placement::topology_spread::defaults::Defaults;
 use evenkeel_program::{duration, log_filter, text, yaml};
-use evenkeel_propagation::failover;
+use evenkeel_propagation::planner::input::failover::{FailoverConfig, FailoverRules};
 
 use super::{
     advertise::Advertised,
@@ -91,7 +91,7 @@ pub struct Settings {
     pub cluster_health: MonitorConfig,
     pub cluster_removal_timeout: Duration,
     pub push: push::ProbeConfig,
-    pub failover: failover::FailoverConfig,
+    pub failover: FailoverConfig,
     pub failover_min_ready_percent: usize,
     /// Whether `--failover-interval` is unset, so that the interval shrinks as the fleet grows.
     pub failover_scales_with_fleet: bool,
@@ -404,9 +404,9 @@ fn push_mode(flags: &ServeFlags) -> Result<push::ProbeConfig, SettingsError> {
 fn failover(
     flags: &ServeFlags,
     cluster_health: MonitorConfig,
-) -> Result<failover::FailoverConfig, SettingsError> {
+) -> Result<FailoverConfig, SettingsError> {
     let enabled = flags.failover.unwrap_or(false);
-    let defaults = failover::FailoverRules::default();
+    let defaults = FailoverRules::default();
     let seconds = |flag, given: Option<super::value::Span>, default: i64| match given {
         None => Ok(default),
         Some(_) if !enabled => invalid_flag(flag, "needs --failover"),
@@ -431,8 +431,8 @@ fn failover(
             return invalid_flag("failover-interval", format!("{spacing} is more than 10m"));
         }
     }
-    Ok(failover::FailoverConfig {
-        rules: failover::FailoverRules {
+    Ok(FailoverConfig {
+        rules: FailoverRules {
             enabled,
             toleration: seconds(
                 "failover-toleration",

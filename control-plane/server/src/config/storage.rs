@@ -90,7 +90,7 @@ pub struct EtcdTlsFiles {
 }
 
 impl EtcdTlsFiles {
-    pub fn of(flags: &ServeFlags) -> Self {
+    pub(crate) fn of(flags: &ServeFlags) -> Self {
         Self {
             ca: flags.etcd_ca.clone(),
             certificate: flags.etcd_cert.clone(),
@@ -99,7 +99,7 @@ impl EtcdTlsFiles {
     }
 
     /// Sets the options to what the files have now.
-    pub fn read_into(&self, options: &mut EtcdOptions) -> Result<(), SettingsError> {
+    pub(crate) fn read_into(&self, options: &mut EtcdOptions) -> Result<(), SettingsError> {
         options.ca = self
             .ca
             .as_ref()

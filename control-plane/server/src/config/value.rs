@@ -77,7 +77,7 @@ impl FromStr for Image {
 }
 
 /// Deserializes a list, or its entries separated by commas, to the latter.
-pub fn comma_separated<'de, D: Deserializer<'de>>(
+pub(crate) fn comma_separated<'de, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<Option<String>, D::Error> {
     let entries: Option<Vec<String>> = evenkeel_program::list::one_or_many(deserializer)?;

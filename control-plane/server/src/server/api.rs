@@ -29,7 +29,7 @@ use evenkeel_store::{Resource, Store};
 
 use super::{
     Operations, Readiness, audit,
-    backup::{self, Backup, BackupDownload},
+    backup::{self, BackupDownload},
     ca_rotation::{CaBundleRoute, CaRotation},
     encryption::Encryption,
     metrics,
@@ -211,7 +211,6 @@ pub(super) fn build(
                 data_dir: settings.data_dir.clone(),
             }),
         )
-        .route(Backup::PATH, Arc::new(AdminRoute(Backup(store.clone()))))
         .route(
             Revoker::PATH,
             Arc::new(AdminRoute(operations.revoker.clone())),

@@ -56,7 +56,7 @@ struct Metrics {
 }
 
 /// An open audit log.
-pub struct AuditLog {
+pub(crate) struct AuditLog {
     queue: Arc<Queue>,
     thread: Option<JoinHandle<()>>,
     metrics: Metrics,
@@ -95,7 +95,7 @@ impl AuditLog {
     ///
     /// # Errors
     /// Fails if the file cannot be opened.
-    pub fn open(options: &Options) -> io::Result<Self> {
+    pub(crate) fn open(options: &Options) -> io::Result<Self> {
         let out: Box<dyn Output> = match &options.target {
             Target::Stdout => Box::new(Stdout),
             Target::File(path) => Box::new(RotatingFile::open(
@@ -135,7 +135,7 @@ impl AuditLog {
     }
 
     /// Returns the audit policy and sink for the API server.
-    pub fn audit(&self) -> Audit {
+    pub(crate) fn audit(&self) -> Audit {
         Audit {
             level: self.level,
             confidential: CONFIDENTIAL,
@@ -146,7 +146,7 @@ impl AuditLog {
     }
 
     /// Registers the audit log's metrics.
-    pub fn register(&self, registry: &mut Registry) {
+    pub(crate) fn register(&self, registry: &mut Registry) {
         for (name, help, counter) in [
             (
                 "evenkeel_audit_lines",
@@ -169,7 +169,7 @@ impl AuditLog {
     }
 
     /// Flushes the queue and closes the log. This call blocks.
-    pub fn close(&mut self) {
+    pub(crate) fn close(&mut self) {
         drop(self.queue.sender.lock().take());
         if let Some(thread) = self.thread.take()
             && thread.join().is_err()

@@ -1,4 +1,4 @@
-//! The endpoints that back up the running server.
+//! The endpoint that backs up the running server.
 
 use std::{
     fs::File,
@@ -12,15 +12,13 @@ use evenkeel_api::{
     server::{Download, relay::RelayBody},
     status::StatusError,
 };
-use evenkeel_control_plane_common::admin_route::{Operation, internal, require_masters};
+use evenkeel_control_plane_common::admin_route::{internal, require_masters};
 use evenkeel_member::proxy::stream;
 use evenkeel_store::Store;
 use futures::{TryStreamExt as _, future::BoxFuture};
 use http::{Response, header};
 use http_body_util::StreamBody;
 use hyper::body::Frame;
-use serde::Deserialize;
-use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 use tokio_util::io::ReaderStream;
 
@@ -35,21 +33,14 @@ pub fn checksum(mut file: impl Read) -> io::Result<String> {
     let (mut hash, mut buffer) = (Sha256::new(), vec![0; 1 << 16]);
     loop {
         match file.read(&mut buffer)? {
-            0 => {
-                return Ok(hash
-                    .finalize()
-                    .iter()
-                    .map(|byte| format!("{byte:02x}"))
-                    .collect::<Vec<_>>()
-                    .concat());
-            }
+            0 => return Ok(hex::encode(hash.finalize())),
             length => hash.update(&buffer[..length]),
         }
     }
 }
 
 /// Removes the copies of the store that a crash has left in a data directory.
-pub fn remove_leftovers(data_dir: &std::path::Path) {
+pub(crate) fn remove_leftovers(data_dir: &std::path::Path) {
     for entry in std::fs::read_dir(data_dir).into_iter().flatten().flatten() {
         if entry
             .file_name()
@@ -63,7 +54,7 @@ pub fn remove_leftovers(data_dir: &std::path::Path) {
 }
 
 /// Streams a backup to the client.
-pub struct BackupDownload {
+pub(crate) struct BackupDownload {
     pub store: Store,
     pub data_dir: PathBuf,
 }
@@ -87,7 +78,7 @@ async fn copy(store: Store, data_dir: PathBuf) -> io::Result<(File, String)> {
 impl Download for BackupDownload {
     fn open(&self, user: Arc<UserInfo>) -> BoxFuture<'_, Result<Response<RelayBody>, StatusError>> {
         Box::pin(async move {
-            require_masters(&user, Backup::ACTION)?;
+            require_masters(&user, "create a backup, because it holds every Secret")?;
             if self.store.is_shared() {
                 return Err(StatusError::bad_request(
                     "this control plane stores its objects in etcd: back that up with `etcdctl snapshot save`",
@@ -111,44 +102,5 @@ impl Download for BackupDownload {
                 .body(stream::boxed(StreamBody::new(chunks.map_ok(Frame::data))))
                 .map_err(internal)
         })
-    }
-}
-
-/// Writes a backup to a file on the server's machine, as the command of 0.1.0 requests it.
-pub struct Backup(pub Store);
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct BackupRequest {
-    to: PathBuf,
-}
-
-impl Operation for Backup {
-    type Request = BackupRequest;
-    const PATH: &'static str = "/evenkeel/backup";
-    const ACTION: &'static str = "create a backup, because it holds every Secret";
-
-    async fn run(
-        &self,
-        user: &UserInfo,
-        BackupRequest { to }: BackupRequest,
-    ) -> Result<Value, StatusError> {
-        if !to.is_absolute() {
-            return Err(StatusError::bad_request("\"to\" is not an absolute path"));
-        }
-        if to.exists() {
-            return Err(StatusError::bad_request(format!(
-                "{} already exists",
-                to.display()
-            )));
-        }
-        let revision = self.0.backup(&to).await.map_err(|error| {
-            StatusError::internal(format!(
-                "failed to copy the store to {}: {error}",
-                to.display()
-            ))
-        })?;
-        tracing::info!(to = %to.display(), %revision, user = user.name, "backup written");
-        Ok(json!({"to": to, "revision": revision.0}))
     }
 }

@@ -60,7 +60,7 @@ fn conflict(message: impl Into<String>) -> StatusError {
 }
 
 impl CaRotation {
-    pub fn new(store: Store, pki: Arc<Pki>) -> Self {
+    pub(crate) fn new(store: Store, pki: Arc<Pki>) -> Self {
         Self {
             store,
             pki,
@@ -69,7 +69,7 @@ impl CaRotation {
     }
 
     /// Follows the CA in a shared store until the runtime stops.
-    pub fn start(&self, runtime: &Runtime) {
+    pub(crate) fn start(&self, runtime: &Runtime) {
         if self.store.is_shared() {
             let this = self.clone();
             runtime.spawn_task(super::periodic::repeat(
@@ -200,7 +200,7 @@ impl Operation for CaRotation {
 }
 
 /// Serves the trusted CAs to agents. They do not use cluster-info for this, because a cluster-wide `edit` may write that.
-pub struct CaBundleRoute(pub Arc<Pki>);
+pub(crate) struct CaBundleRoute(pub Arc<Pki>);
 
 impl NonResourceHandler for CaBundleRoute {
     fn answer(&self, _: Arc<UserInfo>, _: Parts, _: Bytes) -> BoxFuture<'_, Response<Bytes>> {

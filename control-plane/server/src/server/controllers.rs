@@ -121,7 +121,7 @@ pub(super) struct ControllerMetrics {
 }
 
 impl ControllerMetrics {
-    pub fn register(
+    pub(super) fn register(
         registry: &mut MetricsRegistry,
         store: Store,
         stopwatch: Stopwatch,
@@ -160,7 +160,7 @@ impl ControllerMetrics {
 
 impl ControllerContext {
     /// Starts the caches, the inventory API and the upkeep of certificates and keys, which every replica runs.
-    pub async fn start_replica_tasks(
+    pub(crate) async fn start_replica_tasks(
         &self,
         controllers: &TaskTracker,
         stop: &CancellationToken,
@@ -192,7 +192,7 @@ impl ControllerContext {
     }
 
     /// Runs leader election until `stop` is cancelled, and runs the controllers while this replica is the leader.
-    pub async fn run_leader_election(
+    pub(crate) async fn run_leader_election(
         self,
         ready: Arc<Readiness>,
         address: SocketAddr,
@@ -253,7 +253,7 @@ impl ControllerContext {
     }
 
     /// Starts the controllers that only the leader runs.
-    pub async fn start_controllers(
+    pub(crate) async fn start_controllers(
         mut self,
         leader: Option<Fence>,
         ready: &Readiness,

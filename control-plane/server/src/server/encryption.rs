@@ -45,7 +45,7 @@ pub fn load_keys(path: &Path, keyring: &Keyring) -> Result<bool, KeyFileError> {
 }
 
 /// Creates a key file with a new key, unless another process has just done so. The file appears complete and is durable.
-pub fn create_key_file(path: &Path) -> Result<(), KeyFileError> {
+pub(crate) fn create_key_file(path: &Path) -> Result<(), KeyFileError> {
     let absolute = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
     let directory = absolute.parent().unwrap_or(Path::new("/"));
     files::create_private_directory(directory)?;
@@ -107,7 +107,7 @@ pub struct Encryption {
 
 impl Encryption {
     /// Reloads the key file and announces its first key until the runtime stops. Every replica does this.
-    pub fn start_reloading(&self, runtime: &Runtime) {
+    pub(crate) fn start_reloading(&self, runtime: &Runtime) {
         let Some(path) = self.key_file.clone() else {
             return;
         };
@@ -146,7 +146,7 @@ impl Encryption {
         })
     }
 
-    /// Counts the other replicas that do not announce this one's first key. Those of 0.1.0 show only by their heartbeat relay.
+    /// Counts the other replicas that do not announce this one's first key. Those without a key file show only by their heartbeat relay.
     fn differing_replicas(&self) -> usize {
         let Some(first) = self.store.keyring().preferred() else {
             return 0;
@@ -162,7 +162,7 @@ impl Encryption {
     }
 
     /// Switches to the first key and re-encrypts until the runtime stops. Only the leader does this.
-    pub fn start_reencrypting(&self, runtime: &Runtime, leader: Option<Fence>) {
+    pub(crate) fn start_reencrypting(&self, runtime: &Runtime, leader: Option<Fence>) {
         if self.key_file.is_some() {
             let this = self.clone();
             runtime.spawn_task(repeat(

@@ -12,7 +12,7 @@ use tracing_subscriber::{
 use crate::config::{Settings, SettingsError, flags::LogFormat};
 
 /// Installs the global subscriber, which logs to standard error.
-pub fn init(settings: &Settings) -> Result<(), SettingsError> {
+pub(crate) fn init(settings: &Settings) -> Result<(), SettingsError> {
     let filter =
         EnvFilter::try_new(&settings.log_level).map_err(|error| SettingsError::InvalidFlag {
             flag: "log-level",
@@ -30,7 +30,7 @@ pub fn init(settings: &Settings) -> Result<(), SettingsError> {
     Ok(())
 }
 
-/// Adds the key `message` to each JSON line, which is where the agent and log collectors have it. `fields.message` is released, and stays.
+/// Adds the key `message` to each JSON line, which is where the agent and log collectors have it. `fields.message` is documented too.
 struct WithMessage<F>(F);
 
 impl<S, N, F> FormatEvent<S, N> for WithMessage<F>

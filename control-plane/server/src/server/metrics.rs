@@ -15,7 +15,7 @@ use prometheus_client::{
 use super::open_files;
 
 /// Registers the build, store and process metrics.
-pub fn register(registry: &mut Registry, store: Store, stopwatch: Stopwatch) {
+pub(crate) fn register(registry: &mut Registry, store: Store, stopwatch: Stopwatch) {
     registry.register(
         "evenkeel_build",
         "The version of the running control plane",
@@ -26,7 +26,7 @@ pub fn register(registry: &mut Registry, store: Store, stopwatch: Stopwatch) {
 }
 
 /// Registers the expiry dates of the certificates.
-pub fn register_certificates(registry: &mut Registry, pki: Arc<Pki>) {
+pub(crate) fn register_certificates(registry: &mut Registry, pki: Arc<Pki>) {
     registry.register_collector(Box::new(CertificateCollector(pki)));
 }
 

@@ -14,6 +14,7 @@ pub mod notify;
 pub mod open_files;
 mod open_store;
 mod periodic;
+pub mod process;
 pub mod revoke;
 pub mod user_certificate;
 
@@ -33,7 +34,7 @@ use evenkeel_api::{
 };
 use evenkeel_cloud::{
     clouds::Providers,
-    transport::{Proxy, ProxyError, TrustError, TrustStore},
+    transport::{TrustError, TrustStore},
 };
 use evenkeel_control_plane_clusters::{
     cluster_health::{heartbeats::Heartbeats, isolation::Isolation, relay},
@@ -59,7 +60,10 @@ use evenkeel_control_plane_workloads::{
     propagation::{Scheduler, simulation::Simulations},
 };
 use evenkeel_hosted::provider::Clouds;
-use evenkeel_program::listen::listen;
+use evenkeel_program::{
+    dial::{Proxy, ProxyError},
+    listen::listen,
+};
 use evenkeel_shared::well_known;
 use evenkeel_store::{CommitError, OpenError, Store, engine::EngineError};
 use futures::FutureExt as _;
@@ -118,6 +122,8 @@ pub enum ServeError {
         "--store: a migration into this store has failed or is still running: run `migrate` again until it succeeds"
     )]
     UnfinishedMigration,
+    #[error(transparent)]
+    Conversion(#[from] evenkeel_control_plane_migrate::MigrationError),
     #[error(
         "the store's record of revoked credentials cannot be decoded, so restore a backup: {0}"
     )]
@@ -162,7 +168,7 @@ pub struct ControlPlane {
 
 impl ControlPlane {
     /// Opens the store and the key material, starts the controllers, and begins to serve.
-    pub async fn start(settings: Settings) -> Result<Self, ServeError> {
+    pub(crate) async fn start(settings: Settings) -> Result<Self, ServeError> {
         evenkeel_interpreter::script::run_all_through(|script| {
             evenkeel_runtime::off_worker_thread(script);
         });
@@ -191,9 +197,8 @@ impl ControlPlane {
         .await
     }
 
-    /// Starts on an open store, with other clouds and without a listener, so that only [`server`](Self::server) reaches it. It is internal: the
+    /// Starts on an open store, with other clouds and without a listener, so that only [`server`](Self::server) reaches it. The
     /// simulation uses it.
-    #[doc(hidden)]
     pub async fn start_in_process(
         settings: Settings,
         store: Store,
@@ -460,17 +465,17 @@ impl ControlPlane {
     }
 
     /// Returns the address that the server listens on.
-    pub fn address(&self) -> SocketAddr {
+    pub(crate) fn address(&self) -> SocketAddr {
         self.address
     }
 
     /// Returns the server's URL as seen from this machine.
-    pub fn url(&self) -> &str {
+    pub(crate) fn url(&self) -> &str {
         self.pki.local_server()
     }
 
     /// Returns the path of the admin kubeconfig.
-    pub fn kubeconfig(&self) -> PathBuf {
+    pub(crate) fn kubeconfig(&self) -> PathBuf {
         self.pki.admin_kubeconfig().to_owned()
     }
 

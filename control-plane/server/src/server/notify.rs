@@ -12,7 +12,7 @@ use std::{
 };
 
 /// Sends `READY=1` to the socket in `NOTIFY_SOCKET`, if that is set.
-pub fn ready() -> io::Result<()> {
+pub(crate) fn ready() -> io::Result<()> {
     let Some(socket) = std::env::var_os("NOTIFY_SOCKET") else {
         return Ok(());
     };

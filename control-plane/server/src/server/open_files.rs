@@ -7,7 +7,7 @@ const RESERVED_FILES: u64 = 200;
 
 /// Raises the soft limit to the hard limit, and returns how many of the `requested` connections it allows. Shells and service
 /// managers default to 1,024 for the sake of old programs that use `select`, which is too few for a fleet.
-pub fn raise_limit_for_connections(requested: usize) -> usize {
+pub(crate) fn raise_limit_for_connections(requested: usize) -> usize {
     let mut limit = getrlimit(Resource::Nofile);
     limit.current = limit.maximum;
     if let Err(error) = setrlimit(Resource::Nofile, limit) {
@@ -29,12 +29,12 @@ pub fn raise_limit_for_connections(requested: usize) -> usize {
 }
 
 /// Returns the current soft limit, or `None` if there is no limit.
-pub fn soft_limit() -> Option<u64> {
+pub(crate) fn soft_limit() -> Option<u64> {
     getrlimit(Resource::Nofile).current
 }
 
 /// Returns the number of open file descriptors.
-pub fn count() -> Option<u64> {
+pub(crate) fn count() -> Option<u64> {
     // The directory itself is open while it is read.
     let open = std::fs::read_dir("/proc/self/fd").ok()?.count();
     Some(open as u64 - 1)

@@ -138,6 +138,8 @@ pub(super) async fn open(settings: &Settings) -> Result<Store, ServeError> {
             "the store has data but pki/ has no CA; a new one is generated, so every agent must join again"
         );
     }
+    // This stops the replicas of an earlier release, so it comes after the checks that could keep this one from starting.
+    evenkeel_control_plane_migrate::run(&store).await?;
     if let Some(path) = key_file {
         if has_keys == Some(false) {
             encryption::create_key_file(path)?;

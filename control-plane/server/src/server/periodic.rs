@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 /// Runs `step` every `period` until the future is dropped. An error is logged once, until it changes or the step succeeds.
-pub async fn repeat<F>(action: &'static str, period: Duration, mut step: impl FnMut() -> F)
+pub(super) async fn repeat<F>(action: &'static str, period: Duration, mut step: impl FnMut() -> F)
 where
     F: Future<Output = Result<(), String>>,
 {

@@ -43,7 +43,7 @@ pub struct Revoker {
 
 impl Revoker {
     /// Revokes the certificates of a deleted admin kubeconfig, and writes a new one if it is deleted or revoked.
-    pub async fn reconcile_admin_kubeconfig(&self) -> Result<(), StatusError> {
+    pub(crate) async fn reconcile_admin_kubeconfig(&self) -> Result<(), StatusError> {
         let (revocations, now) = (self.index.removals().revocations(), clock::now());
         let (list, certificate) = (revocations.current(), self.pki.admin().certificate);
         let identity = CertificateAuthenticator::identity(&certificate).ok();
@@ -102,7 +102,7 @@ impl Revoker {
     }
 
     /// Keeps the admin kubeconfig valid until the runtime stops.
-    pub fn start(&self, runtime: &Runtime) {
+    pub(crate) fn start(&self, runtime: &Runtime) {
         let this = self.clone();
         runtime.spawn_task(super::periodic::repeat(
             "replace the admin kubeconfig",

@@ -19,7 +19,7 @@ const FILES: &[(&str, &str)] = files! {
 };
 
 /// Returns the file at a path below `/ui/`.
-pub fn serve(path: &str) -> Option<Response<Bytes>> {
+pub(super) fn serve(path: &str) -> Option<Response<Bytes>> {
     let name = if path.is_empty() { "index.html" } else { path };
     let (_, text) = FILES.iter().find(|(known, _)| *known == name)?;
     let media_type = match name.rsplit('.').next() {
@@ -36,7 +36,7 @@ pub fn serve(path: &str) -> Option<Response<Bytes>> {
 }
 
 /// Returns the redirect from `/ui` to `/ui/`.
-pub fn redirect() -> Response<Bytes> {
+pub(super) fn redirect() -> Response<Bytes> {
     let mut response = Response::default();
     *response.status_mut() = StatusCode::FOUND;
     response

@@ -15,14 +15,14 @@ use crate::config::advertise::is_loopback;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct JoinOrder {
+pub(super) struct JoinOrder {
     name: String,
     /// The ConfigMap of [`Narrowing::record_name`], if there is one. The browser reads it as the user.
     #[serde(default)]
     record: Value,
 }
 
-pub fn render(store: &Store, image: &str, order: &JoinOrder) -> Result<Value, StatusError> {
+pub(super) fn render(store: &Store, image: &str, order: &JoinOrder) -> Result<Value, StatusError> {
     let token = NewToken {
         description: "Created in the web UI".to_owned(),
         ttl: Some(DEFAULT_TTL),

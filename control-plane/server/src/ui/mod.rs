@@ -4,7 +4,7 @@
 mod assets;
 mod join;
 pub mod links;
-pub mod views;
+pub(crate) mod views;
 
 use std::sync::Arc;
 
@@ -23,7 +23,7 @@ use http::{HeaderName, HeaderValue, Method, Response, StatusCode, header, reques
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 
-pub const PATH: &str = "/ui";
+pub(crate) const PATH: &str = "/ui";
 
 const HEADERS: [(&str, &str); 6] = [
     (

@@ -157,7 +157,7 @@ impl Conversion for View {
 }
 
 /// Returns the views. `unstored` adds the last heartbeat to Clusters.
-pub fn of(unstored: TableSourceFn) -> ViewFn {
+pub(crate) fn of(unstored: TableSourceFn) -> ViewFn {
     Arc::new(move |kind, query| {
         let view = query
             .get("view")

@@ -8,12 +8,12 @@ use super::Cache;
 use crate::engine::Blob;
 
 impl Cache {
-    pub fn blob(&self, name: &Blob) -> Option<Bytes> {
+    pub(crate) fn blob(&self, name: &Blob) -> Option<Bytes> {
         self.blobs.read().get(name).cloned()
     }
 
     /// Returns all persistent state blobs.
-    pub fn states(&self) -> Vec<(Arc<str>, Bytes)> {
+    pub(crate) fn states(&self) -> Vec<(Arc<str>, Bytes)> {
         let blobs = self.blobs.read();
         let states = blobs.iter().filter_map(|(name, value)| match name {
             Blob::State(name) => Some((Arc::clone(name), value.clone())),
@@ -23,7 +23,7 @@ impl Cache {
     }
 
     /// Returns all replica broadcasts.
-    pub fn notices(&self) -> Vec<(Arc<str>, Bytes)> {
+    pub(crate) fn notices(&self) -> Vec<(Arc<str>, Bytes)> {
         let blobs = self.blobs.read();
         let notices = blobs.range(Blob::Notice("".into())..);
         notices

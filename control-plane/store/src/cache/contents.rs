@@ -175,7 +175,7 @@ pub(crate) enum Missed {
 }
 
 impl Missed {
-    pub fn into_event(self) -> Event {
+    pub(crate) fn into_event(self) -> Event {
         match self {
             Self::Event(event) => Arc::unwrap_or_clone(event),
             Self::LastChange(kind, handle) => Event {

@@ -97,7 +97,7 @@ pub(crate) struct CacheStats {
 }
 
 impl Cache {
-    pub fn new(options: &StoreOptions) -> Self {
+    pub(crate) fn new(options: &StoreOptions) -> Self {
         Self {
             contents: RwLock::new(Contents {
                 objects: HashMap::new(),
@@ -121,7 +121,7 @@ impl Cache {
     }
 
     /// Inserts one page of the initial load. Must be called before any change is applied.
-    pub fn load(&self, objects: Vec<Arc<Object>>) {
+    pub(crate) fn load(&self, objects: Vec<Arc<Object>>) {
         let mut contents = self.contents.write();
         for object in objects {
             contents.pack_and_put(object);
@@ -129,7 +129,7 @@ impl Cache {
     }
 
     /// Completes the initial load by setting the revision, the retained deletions and the blobs.
-    pub fn finish_load(&self, revision: Revision, history: History) {
+    pub(crate) fn finish_load(&self, revision: Revision, history: History) {
         *self.blobs.write() = history.blobs.into_iter().collect();
         let mut contents = self.contents.write();
         contents.revision = revision;
@@ -139,22 +139,22 @@ impl Cache {
         self.reached.send_replace(revision);
     }
 
-    pub fn revision(&self) -> Revision {
+    pub(crate) fn revision(&self) -> Revision {
         Revision(self.published.load(Ordering::Acquire))
     }
 
-    pub async fn reached(&self, revision: Revision) {
+    pub(crate) async fn reached(&self, revision: Revision) {
         let mut receiver = self.reached.subscribe();
         // `self` owns the sender, so the wait cannot fail.
         let _ = receiver.wait_for(|at| *at >= revision).await;
     }
 
-    pub fn get(&self, key: &Key) -> Option<Handle> {
+    pub(crate) fn get(&self, key: &Key) -> Option<Handle> {
         self.contents.read().find(key).cloned()
     }
 
     /// Returns the cache's handle if it holds this state of the object packed, and otherwise one to the object itself.
-    pub fn handle(&self, object: &Arc<Object>) -> Handle {
+    pub(crate) fn handle(&self, object: &Arc<Object>) -> Handle {
         let whole = Handle::from(Arc::clone(object));
         let cached = packed::is_packable(object).then(|| self.get(&object.key));
         cached
@@ -165,7 +165,7 @@ impl Cache {
             .unwrap_or(whole)
     }
 
-    pub fn list(
+    pub(crate) fn list(
         &self,
         scope: &Scope,
         query: &ListQuery,
@@ -226,7 +226,7 @@ impl Cache {
     }
 
     /// Replaces the body of a cached object and keeps its revision. If `from` is given, it must be the current object.
-    pub fn renew(
+    pub(crate) fn renew(
         &self,
         key: &Key,
         from: Option<&Arc<Object>>,
@@ -282,7 +282,7 @@ impl Cache {
     }
 
     /// Returns the objects that were renewed since the last call, and clears that set.
-    pub fn take_renewed(&self) -> Vec<Arc<Object>> {
+    pub(crate) fn take_renewed(&self) -> Vec<Arc<Object>> {
         let mut contents = self.contents.write();
         let keys = std::mem::take(&mut contents.renewed);
         keys.iter()
@@ -291,17 +291,17 @@ impl Cache {
     }
 
     /// Marks objects as renewed again after a failed checkpoint.
-    pub fn requeue_renewed(&self, keys: Vec<Key>) {
+    pub(crate) fn requeue_renewed(&self, keys: Vec<Key>) {
         self.contents.write().renewed.extend(keys);
     }
 
     /// Returns the revision up to which deletions have been discarded.
-    pub fn floor(&self) -> Revision {
+    pub(crate) fn floor(&self) -> Revision {
         self.contents.read().deletions.floor()
     }
 
     /// Registers a watcher. Returns its queue and the events that already happened after `after`.
-    pub fn subscribe(
+    pub(crate) fn subscribe(
         &self,
         scope: &Scope,
         after: Revision,
@@ -312,7 +312,7 @@ impl Cache {
     }
 
     /// Lists a scope and registers a watcher at the same revision.
-    pub fn list_and_subscribe(&self, scope: &Scope) -> (HandleListing, Arc<Queue>) {
+    pub(crate) fn list_and_subscribe(&self, scope: &Scope) -> (HandleListing, Arc<Queue>) {
         let contents = self.contents.read();
         let objects = contents.current_objects(scope, None).cloned().collect();
         let revision = contents.revision;
@@ -332,12 +332,12 @@ impl Cache {
         queue
     }
 
-    pub fn unsubscribe(&self, scope: &Scope, queue: &Arc<Queue>) {
+    pub(crate) fn unsubscribe(&self, scope: &Scope, queue: &Arc<Queue>) {
         self.subscribers.lock().remove(scope, queue);
     }
 
     /// Ends all watches and rejects further renewals.
-    pub fn close(&self) {
+    pub(crate) fn close(&self) {
         let mut contents = self.contents.write();
         contents.closed = true;
         let wakers = self.subscribers.lock().close();
@@ -345,7 +345,7 @@ impl Cache {
         wakers.into_iter().for_each(Waker::wake);
     }
 
-    pub fn stats(&self) -> CacheStats {
+    pub(crate) fn stats(&self) -> CacheStats {
         let contents = self.contents.read();
         CacheStats {
             objects: contents.count,

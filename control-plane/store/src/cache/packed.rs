@@ -63,7 +63,7 @@ impl Packed {
         })
     }
 
-    pub fn unpack(&self) -> Object {
+    pub(crate) fn unpack(&self) -> Object {
         let mut bytes = &*self.bytes;
         let version_at = take_number(&mut bytes);
         let ranges = [(); 2].map(|()| {
@@ -101,7 +101,7 @@ pub(super) struct Bases {
 
 impl Bases {
     /// Returns the form in which to hold an object. `path` equals the object's, and is the copy that the cache already has.
-    pub fn pack(&mut self, object: Arc<Object>, path: &Arc<str>) -> Handle {
+    pub(super) fn pack(&mut self, object: Arc<Object>, path: &Arc<str>) -> Handle {
         let key = &object.key;
         if !is_packable(&object) {
             return object.into();

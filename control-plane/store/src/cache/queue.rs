@@ -69,7 +69,7 @@ enum Phase {
 }
 
 impl Queue {
-    pub fn new(after: Revision, capacity: usize) -> Self {
+    pub(crate) fn new(after: Revision, capacity: usize) -> Self {
         Self {
             state: Mutex::new(State {
                 events: VecDeque::new(),
@@ -83,7 +83,12 @@ impl Queue {
     }
 
     /// Appends an event unless `revision` is at or before the start revision. Returns `false` if the queue overflowed or ended.
-    pub fn push(&self, event: &Arc<Event>, revision: Revision, wakers: &mut Vec<Waker>) -> bool {
+    pub(crate) fn push(
+        &self,
+        event: &Arc<Event>,
+        revision: Revision,
+        wakers: &mut Vec<Waker>,
+    ) -> bool {
         if revision <= self.after {
             return true;
         }
@@ -110,7 +115,7 @@ impl Queue {
         has_capacity
     }
 
-    pub fn poll(&self, cx: &Context<'_>) -> Poll<Option<Result<Arc<Event>, Lagged>>> {
+    pub(crate) fn poll(&self, cx: &Context<'_>) -> Poll<Option<Result<Arc<Event>, Lagged>>> {
         let mut state = self.state.lock();
         if let Some(event) = state.events.pop_front() {
             let bytes = state.bytes - size(&event);
@@ -137,13 +142,13 @@ impl Queue {
     }
 
     /// Returns whether the queue is empty and still open.
-    pub fn is_drained(&self) -> bool {
+    pub(crate) fn is_drained(&self) -> bool {
         let state = self.state.lock();
         state.events.is_empty() && state.phase == Phase::Open
     }
 
     /// Stops accepting events. Queued events are still delivered.
-    pub fn close(&self) -> Option<Waker> {
+    pub(crate) fn close(&self) -> Option<Waker> {
         let mut state = self.state.lock();
         if state.phase == Phase::Open {
             state.phase = Phase::Ended;

@@ -21,7 +21,7 @@ pub(crate) struct EventRing {
 }
 
 impl EventRing {
-    pub fn new(max_events: usize, max_bytes: usize) -> Self {
+    pub(crate) fn new(max_events: usize, max_bytes: usize) -> Self {
         Self {
             events: VecDeque::new(),
             floor: Revision::default(),
@@ -31,30 +31,30 @@ impl EventRing {
         }
     }
 
-    pub fn start(&mut self, floor: Revision) {
+    pub(crate) fn start(&mut self, floor: Revision) {
         self.floor = floor;
     }
 
     /// Discards all events and sets the floor, which must be at least the revision of the latest event.
-    pub fn clear(&mut self, floor: Revision) {
+    pub(crate) fn clear(&mut self, floor: Revision) {
         self.events = VecDeque::new();
         self.bytes = 0;
         self.floor = floor;
     }
 
-    pub fn floor(&self) -> Revision {
+    pub(crate) fn floor(&self) -> Revision {
         self.floor
     }
 
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.events.len()
     }
 
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
 
-    pub fn push(&mut self, event: Arc<Event>) {
+    pub(crate) fn push(&mut self, event: Arc<Event>) {
         self.bytes += event_size(&event);
         self.events.push_back(event);
         while self.events.len() > self.max_events || self.bytes > self.max_bytes {
@@ -67,7 +67,7 @@ impl EventRing {
     }
 
     /// Returns the events in `scope` after a revision, which must not be below the floor.
-    pub fn after(&self, scope: &Scope, after: Revision) -> Vec<Arc<Event>> {
+    pub(crate) fn after(&self, scope: &Scope, after: Revision) -> Vec<Arc<Event>> {
         let start = self.events.partition_point(|event| event.revision <= after);
         self.events
             .range(start..)
@@ -78,7 +78,7 @@ impl EventRing {
 
     /// Returns, by path, the state at revision `at` of each object in `scope` that changed since. `None` means that the object
     /// did not exist then.
-    pub fn states_at(
+    pub(crate) fn states_at(
         &self,
         scope: &Scope,
         after: Option<&str>,
@@ -146,7 +146,7 @@ pub(crate) struct Deletions {
 }
 
 impl Deletions {
-    pub fn new(max_objects: usize, max_bytes: usize) -> Self {
+    pub(crate) fn new(max_objects: usize, max_bytes: usize) -> Self {
         Self {
             objects: VecDeque::new(),
             floor: Revision::default(),
@@ -156,7 +156,7 @@ impl Deletions {
         }
     }
 
-    pub fn start(&mut self, floor: Revision, objects: Vec<Arc<Object>>) {
+    pub(crate) fn start(&mut self, floor: Revision, objects: Vec<Arc<Object>>) {
         self.floor = floor;
         for object in objects {
             self.push(object);
@@ -164,17 +164,17 @@ impl Deletions {
     }
 
     /// Discards all deletions and sets the floor, which must be at least the revision of the latest deletion.
-    pub fn clear(&mut self, floor: Revision) {
+    pub(crate) fn clear(&mut self, floor: Revision) {
         self.objects = VecDeque::new();
         self.bytes = 0;
         self.floor = floor;
     }
 
-    pub fn floor(&self) -> Revision {
+    pub(crate) fn floor(&self) -> Revision {
         self.floor
     }
 
-    pub fn push(&mut self, object: Arc<Object>) {
+    pub(crate) fn push(&mut self, object: Arc<Object>) {
         self.bytes += object.json.len() + EVENT_OVERHEAD;
         self.objects.push_back(object);
         while self.objects.len() > self.max_objects || self.bytes > self.max_bytes {
@@ -187,7 +187,7 @@ impl Deletions {
     }
 
     /// Returns the objects in `scope` that existed at revision `after` and were deleted later.
-    pub fn after<'a>(
+    pub(crate) fn after<'a>(
         &'a self,
         scope: &'a Scope,
         after: Revision,

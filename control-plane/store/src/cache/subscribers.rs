@@ -47,11 +47,11 @@ impl ResourceSubscribers {
 }
 
 impl Subscribers {
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.count
     }
 
-    pub fn insert(&mut self, scope: &Scope, queue: Arc<Queue>) {
+    pub(crate) fn insert(&mut self, scope: &Scope, queue: Arc<Queue>) {
         let subscribers = self.resources.entry(scope.resource.clone()).or_default();
         match subscribers.index_entry(scope) {
             None => subscribers.all.push(queue),
@@ -65,7 +65,7 @@ impl Subscribers {
     }
 
     /// Unregisters a queue. Does nothing if the queue was already removed because it overflowed.
-    pub fn remove(&mut self, scope: &Scope, queue: &Arc<Queue>) {
+    pub(crate) fn remove(&mut self, scope: &Scope, queue: &Arc<Queue>) {
         let Some(subscribers) = self.resources.get_mut(&scope.resource) else {
             return;
         };
@@ -88,7 +88,12 @@ impl Subscribers {
     }
 
     /// Pushes an event to all matching queues. Each queue compares `revision` with its start revision.
-    pub fn publish(&mut self, event: &Arc<Event>, revision: Revision, wakers: &mut Vec<Waker>) {
+    pub(crate) fn publish(
+        &mut self,
+        event: &Arc<Event>,
+        revision: Revision,
+        wakers: &mut Vec<Waker>,
+    ) {
         let key = &event.object.key;
         let Some(subscribers) = self.resources.get_mut(&key.resource) else {
             return;
@@ -115,7 +120,7 @@ impl Subscribers {
         }
     }
 
-    pub fn close(&mut self) -> Vec<Waker> {
+    pub(crate) fn close(&mut self) -> Vec<Waker> {
         self.count = 0;
         let resources = std::mem::take(&mut self.resources);
         resources

@@ -23,7 +23,7 @@ use crate::{
 };
 
 /// The resources that can hold confidential objects.
-pub fn confidential_resources() -> [Resource; 3] {
+pub(crate) fn confidential_resources() -> [Resource; 3] {
     [
         Resource::new("", "secrets"),
         Resource::new("work.karmada.io", "works"),
@@ -32,7 +32,7 @@ pub fn confidential_resources() -> [Resource; 3] {
 }
 
 /// Returns whether an object is a Secret, or a Work or a RolloutSnapshot that carries one.
-pub fn is_confidential(resource: &str, json: &[u8]) -> bool {
+pub(crate) fn is_confidential(resource: &str, json: &[u8]) -> bool {
     match resource {
         "/secrets" => true,
         "work.karmada.io/works" | "rollout.evenkeel.io/rolloutsnapshots" => {
@@ -45,13 +45,13 @@ pub fn is_confidential(resource: &str, json: &[u8]) -> bool {
 }
 
 /// Returns the key under which a state blob is encrypted and tracked, if it holds private keys.
-pub fn confidential_blob(name: &str) -> Option<Key> {
+pub(crate) fn confidential_blob(name: &str) -> Option<Key> {
     name.starts_with("pki/")
         .then(|| Key::new(Resource::new("", "state"), None, name))
 }
 
 /// The encryption state of one store.
-pub struct Cipher {
+pub(crate) struct Cipher {
     pub keyring: Keyring,
     attributes: AttributeExtractor,
     active: RwLock<Option<Arc<EncryptionKey>>>,
@@ -65,7 +65,7 @@ pub struct Cipher {
 }
 
 impl Cipher {
-    pub fn new(keyring: Keyring, attributes: AttributeExtractor) -> Self {
+    pub(crate) fn new(keyring: Keyring, attributes: AttributeExtractor) -> Self {
         Self {
             keyring,
             attributes,
@@ -78,14 +78,18 @@ impl Cipher {
     }
 
     /// Records a permanent failure, and returns it.
-    pub fn fail(&self, error: EngineError) -> EngineError {
+    pub(crate) fn fail(&self, error: EngineError) -> EngineError {
         let first = self.failure.get_or_init(|| error).clone();
         self.failed.cancel();
         first
     }
 
     /// Returns the key with this ID. `what` names the data that needs it.
-    pub fn require_key(&self, id: &[u8], what: &str) -> Result<Arc<EncryptionKey>, EngineError> {
+    pub(crate) fn require_key(
+        &self,
+        id: &[u8],
+        what: &str,
+    ) -> Result<Arc<EncryptionKey>, EngineError> {
         self.keyring.find(id).ok_or_else(|| {
             let remedy = match self.keyring.preferred() {
                 None => "set --encryption-key-file to the file that holds this key",
@@ -96,18 +100,18 @@ impl Cipher {
         })
     }
 
-    pub fn active_id(&self) -> Option<Arc<str>> {
+    pub(crate) fn active_id(&self) -> Option<Arc<str>> {
         self.active.read().as_ref().map(|key| Arc::clone(&key.id))
     }
 
     /// Returns whether the stored value of `key` is encrypted with the active key, or there is no active key.
-    pub fn is_current(&self, key: &Key) -> bool {
+    pub(crate) fn is_current(&self, key: &Key) -> bool {
         self.active_id()
             .is_none_or(|active| self.key_ids.lock().get(key) == Some(&active))
     }
 
     /// Records the key with which a value is stored now, or `None` if it is plain text or deleted.
-    pub fn track(&self, key: &Key, id: Option<Arc<str>>) {
+    pub(crate) fn track(&self, key: &Key, id: Option<Arc<str>>) {
         let mut key_ids = self.key_ids.lock();
         match id {
             Some(id) => key_ids.insert(key.clone(), id),
@@ -116,7 +120,7 @@ impl Cipher {
     }
 
     /// Returns the stored form of an object's body. The plain text starts with the offset of the resourceVersion.
-    pub fn seal_body(&self, key: &Key, body: Body) -> Result<Body, EngineError> {
+    pub(crate) fn seal_body(&self, key: &Key, body: Body) -> Result<Body, EngineError> {
         let active = self.active.read().clone();
         let Some(active) = active.filter(|_| is_confidential(key.resource.as_str(), &body.json))
         else {
@@ -132,7 +136,7 @@ impl Cipher {
     }
 
     /// Returns the stored form of a blob.
-    pub fn seal_blob(&self, name: &str, value: Bytes) -> Result<Bytes, EngineError> {
+    pub(crate) fn seal_blob(&self, name: &str, value: Bytes) -> Result<Bytes, EngineError> {
         let active = self.active.read().clone();
         match active.zip(confidential_blob(name)) {
             Some((active, key)) => Ok(envelope::seal(&active, &key, value.into())?.into()),
@@ -148,7 +152,7 @@ impl Cipher {
     }
 
     /// Returns an object in plain text, and the ID of its key if it was encrypted.
-    pub fn open_object(
+    pub(crate) fn open_object(
         &self,
         stored: Arc<Object>,
     ) -> Result<(Arc<Object>, Option<Arc<str>>), EngineError> {
@@ -168,7 +172,7 @@ impl Cipher {
     }
 
     /// Decrypts and tracks the current state of an object that the engine has read or written.
-    pub fn observe_object(&self, stored: Arc<Object>) -> Result<Arc<Object>, EngineError> {
+    pub(crate) fn observe_object(&self, stored: Arc<Object>) -> Result<Arc<Object>, EngineError> {
         let (object, id) = self.open_object(stored).map_err(|error| self.fail(error))?;
         let active = self.active_id();
         if id.is_some() || active.is_some() {
@@ -181,7 +185,7 @@ impl Cipher {
     }
 
     /// Decrypts and tracks a blob that the engine has read or written. The blob that names the active key activates it.
-    pub fn observe_blob(&self, name: &Blob, stored: Bytes) -> Result<Bytes, EngineError> {
+    pub(crate) fn observe_blob(&self, name: &Blob, stored: Bytes) -> Result<Bytes, EngineError> {
         let Blob::State(name) = name else {
             return Ok(stored);
         };

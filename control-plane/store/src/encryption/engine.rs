@@ -18,7 +18,7 @@ use crate::{
     },
 };
 
-pub struct EncryptingEngine {
+pub(crate) struct EncryptingEngine {
     pub inner: Box<dyn Engine>,
     pub cipher: Arc<Cipher>,
 }
@@ -160,6 +160,10 @@ impl Engine for EncryptingEngine {
             let stored = self.inner.settle(Arc::clone(&name), offered).await?;
             self.cipher.observe_blob(&Blob::State(name), stored)
         })
+    }
+
+    fn raise_format(&self) -> BoxFuture<'_, Result<(), EngineError>> {
+        self.inner.raise_format()
     }
 
     fn is_shared(&self) -> bool {

@@ -11,14 +11,18 @@ const BEFORE_ID: &[u8] = br#"{"metadata":{"encryptedWith":""#;
 const AFTER_ID: &[u8] = br#""}}"#;
 const ID_BYTES: usize = 16;
 /// The offset at which an engine inserts the resourceVersion.
-pub const VERSION_AT: usize = br#"{"metadata":{"#.len();
+pub(crate) const VERSION_AT: usize = br#"{"metadata":{"#.len();
 
 fn associated_data(key: &Key) -> Aad<String> {
     Aad::from(format!("{}\0{}", key.resource.as_str(), key.path))
 }
 
 /// Encrypts the value of `key`.
-pub fn seal(with: &EncryptionKey, key: &Key, mut value: Vec<u8>) -> Result<Vec<u8>, EngineError> {
+pub(crate) fn seal(
+    with: &EncryptionKey,
+    key: &Key,
+    mut value: Vec<u8>,
+) -> Result<Vec<u8>, EngineError> {
     let failed = |_| EngineError::failed(format!("failed to encrypt {key:?}"));
     let mut nonce = [0; NONCE_LEN];
     aws_lc_rs::rand::fill(&mut nonce).map_err(failed)?;
@@ -33,17 +37,17 @@ pub fn seal(with: &EncryptionKey, key: &Key, mut value: Vec<u8>) -> Result<Vec<u
 }
 
 /// Returns whether a stored value is encrypted, given its parts before and after the resourceVersion.
-pub fn is_sealed([before, after]: [&[u8]; 2]) -> bool {
+pub(crate) fn is_sealed([before, after]: [&[u8]; 2]) -> bool {
     before == &BEFORE_ID[..VERSION_AT] && after.starts_with(&BEFORE_ID[VERSION_AT..])
 }
 
 /// Returns the ID of the key that a stored value is encrypted with, or `None` if it is plain text.
-pub fn key_id(stored: &[u8]) -> Option<&[u8]> {
+pub(crate) fn key_id(stored: &[u8]) -> Option<&[u8]> {
     stored.strip_prefix(BEFORE_ID)?.get(..ID_BYTES)
 }
 
 /// Decrypts the value of `key`. Returns `None` if it was changed or belongs to another key.
-pub fn open(with: &EncryptionKey, key: &Key, stored: &[u8]) -> Option<Vec<u8>> {
+pub(crate) fn open(with: &EncryptionKey, key: &Key, stored: &[u8]) -> Option<Vec<u8>> {
     let header = BEFORE_ID.len() + ID_BYTES + AFTER_ID.len();
     let (nonce, ciphertext) = stored.get(header..)?.split_first_chunk()?;
     let mut value = ciphertext.to_vec();

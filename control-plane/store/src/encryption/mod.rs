@@ -1,6 +1,6 @@
 //! Encryption at rest of Secrets, of the Works that carry them, and of the CA that replicas share.
 //!
-//! A state blob names the active key, and all writes use it. Its presence makes a store in etcd format 2, which 0.1.0 refuses to open.
+//! A state blob names the active key, and all writes use it.
 //! Every ciphertext names its own key, so re-encryption is a series of ordinary writes that can stop and resume anywhere.
 //!
 //! `keyring` holds the keys, `envelope` defines the stored form, `cipher` converts values, and `engine` wraps a storage engine.

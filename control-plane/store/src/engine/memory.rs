@@ -46,8 +46,7 @@ impl Default for Inner {
 }
 
 impl MemoryEngine {
-    /// Returns an engine with the present objects, as the restore of a backup would have them. It is internal.
-    #[doc(hidden)]
+    /// Returns an engine with the present objects, as the restore of a backup would have them.
     #[must_use]
     pub fn restored(&self) -> Self {
         let (inner, mut engine) = (self.inner.lock(), Self::default());
@@ -60,7 +59,7 @@ impl MemoryEngine {
     }
 
     /// Creates an empty engine that sends its changes to `sink`.
-    pub fn following(sink: Arc<dyn Sink>) -> Self {
+    pub(crate) fn following(sink: Arc<dyn Sink>) -> Self {
         let engine = Self::default();
         engine.inner.lock().sink = Some(sink);
         engine

@@ -147,8 +147,7 @@ pub trait Engine: Send + Sync + 'static {
     /// Reads a page of objects in key order. A get is a range with a limit of one.
     fn range(&self, query: RangeQuery) -> BoxFuture<'_, Result<Page, EngineError>>;
 
-    /// Reads all objects of one revision, in any order and in at least one page. It is internal.
-    #[doc(hidden)]
+    /// Reads all objects of one revision, in any order and in at least one page.
     fn load(&self) -> BoxStream<'_, Result<Page, EngineError>> {
         let first = RangeQuery {
             limit: LOAD_PAGE_SIZE,
@@ -208,6 +207,11 @@ pub trait Engine: Send + Sync + 'static {
                 .await?;
             Ok(value)
         })
+    }
+
+    /// Raises a shared store to [`FORMAT`](crate::FORMAT), which stops the replicas of a lower one. A file is raised when it is opened.
+    fn raise_format(&self) -> BoxFuture<'_, Result<(), EngineError>> {
+        Box::pin(std::future::ready(Ok(())))
     }
 
     /// Returns whether other processes can use this store concurrently.

@@ -13,7 +13,7 @@ use std::{
 };
 
 use evenkeel_store::{
-    Store, StoreOptions,
+    Keyring, Store, StoreOptions,
     engine::etcd::{EtcdOptions, Retention},
 };
 use parking_lot::{Condvar, Mutex};
@@ -37,16 +37,6 @@ impl Etcd {
 
     /// Starts an etcd that serves `http` or `https`, with extra flags.
     pub fn start_with(scheme: &str, flags: &[&str]) -> Self {
-        if Command::new("etcd")
-            .arg("--version")
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .status()
-            .is_err()
-        {
-            // tests/run.sh counts a test that panics with this message as skipped.
-            panic!("SKIPPED: missing program: etcd");
-        }
         // The data need not be durable, so prefer tmpfs, which is faster than a disk.
         let shm = std::path::Path::new("/dev/shm");
         let dir = if shm.is_dir() {
@@ -143,7 +133,7 @@ pub fn options_for(address: SocketAddr) -> EtcdOptions {
 pub async fn open(etcd: &EtcdOptions, options: &StoreOptions) -> Store {
     let deadline = tokio::time::Instant::now() + Duration::from_secs(30);
     loop {
-        match Store::open_etcd(etcd, options.clone()).await {
+        match Store::open_etcd(etcd, options.clone(), Keyring::default()).await {
             Ok(store) => return store,
             Err(error) => assert!(tokio::time::Instant::now() < deadline, "{error}"),
         }

@@ -82,8 +82,10 @@ impl World {
         });
         Self {
             upgrade,
-            strategy: Strategy::decode(&json!({"stages": [stage], "progressDeadline": "60s"}))
-                .unwrap(),
+            strategy: Strategy::new(
+                &serde_json::from_value(json!({"stages": [stage], "progressDeadline": "60s"}))
+                    .unwrap(),
+            ),
             members: CLUSTERS.map(member).into(),
             workload: None,
             blocks: Vec::new(),
@@ -166,8 +168,9 @@ impl World {
     /// Makes `a` the canary, and upgrades it. The stage after it is not approved.
     fn after_canary(mut self) -> Self {
         let stages = json!([{"name": "all", "labelSelector": {"matchLabels": {"ring": "canary"}}}, {"name": "rest", "labelSelector": {}, "requireApproval": true}]);
-        self.strategy =
-            Strategy::decode(&json!({"stages": stages, "progressDeadline": "60s"})).unwrap();
+        self.strategy = Strategy::new(
+            &serde_json::from_value(json!({"stages": stages, "progressDeadline": "60s"})).unwrap(),
+        );
         let view = Arc::make_mut(&mut self.members.get_mut("a").unwrap().view);
         view.labels.insert("ring".into(), "canary".into());
         self.run(10);
@@ -249,10 +252,7 @@ fn a_workload_that_stays_unhealthy_pauses_the_upgrade() {
 #[test]
 fn a_stage_does_not_pass_because_its_only_cluster_is_deleted() {
     let mut world = World::new(json!({}));
-    world.strategy = Strategy::decode(
-        &json!({"stages": [{"name": "all", "labelSelector": {"matchLabels": {"ring": "canary"}}}]}),
-    )
-    .unwrap();
+    world.strategy = Strategy::new(&serde_json::from_value(json!({"stages": [{"name": "all", "labelSelector": {"matchLabels": {"ring": "canary"}}}]})).unwrap());
     let label = |world: &mut World, name: &str| {
         let view = Arc::make_mut(&mut world.members.get_mut(name).unwrap().view);
         view.labels.insert("ring".into(), "canary".into());

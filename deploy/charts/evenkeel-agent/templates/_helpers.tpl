@@ -15,10 +15,3 @@
 true
 {{- end -}}
 {{- end -}}
-
-{{/* Is "true" if the installed agent takes no part in an election. Kubernetes would scale that one up before it replaces it. */}}
-{{- define "evenkeel.isUnelected" -}}
-{{- with lookup "apps/v1" "Deployment" .Release.Namespace "evenkeel-agent" -}}
-{{ not (hasKey .spec.template.metadata.labels "agent.evenkeel.io/leader-elect") }}
-{{- end -}}
-{{- end -}}

@@ -7,7 +7,7 @@ metadata:
     app.kubernetes.io/name: evenkeel-agent
     app.kubernetes.io/part-of: evenkeel
 spec:
-  replicas: {{ min (dig "replicas" 2 .Values.AsMap) (ternary 1 100 (eq (include "evenkeel.isUnelected" .) "true")) }}
+  replicas: {{ dig "replicas" 2 .Values.AsMap }}
   strategy:
     type: RollingUpdate
     rollingUpdate:

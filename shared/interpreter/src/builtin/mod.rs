@@ -6,7 +6,6 @@ pub mod health;
 pub mod prune;
 pub mod reflect;
 pub mod replicas;
-#[doc(hidden)]
 pub mod resources;
 pub mod retention;
 

@@ -6,9 +6,8 @@ use serde_json::Value;
 
 use super::resources::pod_resources;
 
-/// Reads a count as a member does, which takes `3.0` for 3. It is internal.
-#[doc(hidden)]
-pub fn count(value: &Value) -> Option<i32> {
+/// Reads a count as a member does, which takes `3.0` for 3.
+pub(crate) fn count(value: &Value) -> Option<i32> {
     let number = value.as_f64().filter(|number| number.fract() == 0.0)?;
     #[expect(clippy::cast_possible_truncation, reason = "the cast saturates")]
     Some(number as i32)

@@ -1,4 +1,4 @@
-//! Reads the requests and limits of a pod template, as the member defaults and counts them. The module is internal.
+//! Reads the requests and limits of a pod template, as the member defaults and counts them.
 
 use evenkeel_shared::{cluster::ResourceList, quantity::Quantity, requests};
 use serde::Deserialize as _;

@@ -36,8 +36,7 @@ pub fn was_autoscaled(manifest: &Value, live: &Value) -> bool {
     !has_retain_label(manifest) && replica_managers(live).any(scales)
 }
 
-/// Returns whether only the agent has set the replicas, and the manifest does not leave them to the member. It is internal.
-#[doc(hidden)]
+/// Returns whether only the agent has set the replicas, and the manifest does not leave them to the member.
 pub fn has_own_replicas(manifest: &Value, live: &Value) -> bool {
     !has_retain_label(manifest) && replica_managers(live).next().is_none()
 }

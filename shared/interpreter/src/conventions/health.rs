@@ -6,9 +6,9 @@ use serde_json::Value;
 use crate::{Scale, builtin::health::condition_status};
 
 /// The conditions that say that an object works. The first one that an object has decides.
-pub const READY_CONDITIONS: [&str; 3] = ["Ready", "Available", "Programmed"];
+pub(crate) const READY_CONDITIONS: [&str; 3] = ["Ready", "Available", "Programmed"];
 /// The conditions by which a controller says, while they are False, that it does not carry an object out.
-pub const ACCEPTING_CONDITIONS: [&str; 9] = [
+pub(crate) const ACCEPTING_CONDITIONS: [&str; 9] = [
     "Accepted",
     "Admitted",
     "ResolvedRefs",
@@ -40,12 +40,12 @@ const PENDING_PHASES: [&str; 6] = [
 ];
 
 /// Reads a generation. Argo Rollouts writes it as text.
-pub fn generation(value: &Value) -> Option<i64> {
+pub(crate) fn generation(value: &Value) -> Option<i64> {
     value.as_i64().or_else(|| value.as_str()?.parse().ok())
 }
 
 /// Returns whether a controller has written the status. Flux's CRDs default it to an `observedGeneration` of -1.
-pub fn is_reported(object: &Value) -> bool {
+pub(crate) fn is_reported(object: &Value) -> bool {
     let is_default = |(field, value): (&String, &Value)| {
         field == "observedGeneration" && generation(value).is_some_and(|observed| observed <= 0)
     };
@@ -71,7 +71,7 @@ fn is_one_of(condition: &Value, types: &[&str], status: &str) -> bool {
 }
 
 /// Returns how a controller says no in a status, as in `Accepted=False: NotAllowedByListeners`. A parent that has not seen the newest
-/// generation is left out, because its controller may be gone. It is internal.
+/// generation is left out, because its controller may be gone.
 pub fn rejection(status: &Value) -> Option<String> {
     let observed = |condition: &Value| generation(&condition["observedGeneration"]);
     let newest = nested_conditions(status).filter_map(observed).max();
@@ -105,7 +105,7 @@ fn phase(status: &Value, words: &[&str]) -> Option<String> {
 }
 
 /// Returns whether the status, or its deciding condition, describes an earlier generation of the object.
-pub fn is_outdated(object: &Value) -> bool {
+pub(crate) fn is_outdated(object: &Value) -> bool {
     let status = &object["status"];
     let deciding = conditions(status).filter(|condition| {
         (READY_CONDITIONS.iter().chain(&ACCEPTING_CONDITIONS))
@@ -147,7 +147,7 @@ fn lacks_replicas(object: &Value, scale: &Scale) -> bool {
 /// 1. It is Unhealthy while its status is outdated, while `Reconciling` is True, and after a [`rejection`].
 /// 2. Otherwise the first of [`READY_CONDITIONS`] decides, or else `Accepted`.
 /// 3. Without such a condition it is Healthy, unless its phase is pending or its status counts too few replicas.
-pub fn health(object: &Value, scale: Option<&Scale>) -> Health {
+pub(crate) fn health(object: &Value, scale: Option<&Scale>) -> Health {
     let is_pending = condition_status(object, "Reconciling") == Some("True");
     if is_pending || is_outdated(object) || rejection(&object["status"]).is_some() {
         return Health::Unhealthy;

@@ -1,7 +1,7 @@
 //! The conventions that most custom resources follow, and that make a script unnecessary.
 
-pub mod health;
-pub mod status;
+pub(crate) mod health;
+pub(crate) mod status;
 
 use serde_json::Value;
 
@@ -14,7 +14,7 @@ use crate::builtin::{
 const MAX_TEMPLATE_DEPTH: usize = 6;
 
 /// Returns the pod templates in the spec of a custom resource. Each is an object whose `spec` has a list of `containers`.
-pub fn pod_templates(object: &Value) -> Vec<&Value> {
+pub(crate) fn pod_templates(object: &Value) -> Vec<&Value> {
     if builtin::follows_conventions(object) {
         templates_in_spec(object)
     } else {
@@ -23,7 +23,7 @@ pub fn pod_templates(object: &Value) -> Vec<&Value> {
 }
 
 /// Like [`pod_templates`], for any kind.
-pub fn templates_in_spec(object: &Value) -> Vec<&Value> {
+pub(crate) fn templates_in_spec(object: &Value) -> Vec<&Value> {
     fn collect<'a>(value: &'a Value, depth: usize, found: &mut Vec<&'a Value>) {
         if value["spec"]["containers"].is_array() {
             found.push(value);
@@ -43,7 +43,7 @@ pub fn templates_in_spec(object: &Value) -> Vec<&Value> {
 }
 
 /// Returns the dependencies of all pod templates of a namespaced custom resource.
-pub fn dependencies(object: &Value) -> Vec<Dependency> {
+pub(crate) fn dependencies(object: &Value) -> Vec<Dependency> {
     let Some(namespace) = object["metadata"]["namespace"].as_str() else {
         return Vec::new();
     };

@@ -13,7 +13,7 @@ use super::health::{
 use crate::builtin::aggregate::is_true;
 
 /// Returns the aggregated status, or `None` while nothing was ever reported. `counters` point to the numbers to add up.
-pub fn aggregate(
+pub(crate) fn aggregate(
     template: &Value,
     items: &[AggregatedStatusItem],
     counters: &BTreeSet<String>,

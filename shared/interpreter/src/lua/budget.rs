@@ -22,7 +22,7 @@ const BASE_MEMORY_BYTES: usize = 8 << 20;
 const CHECK_INTERVAL: u32 = 200;
 
 /// What is left of the limits of one call.
-pub struct Budget {
+pub(super) struct Budget {
     instructions: Cell<u64>,
     /// The instructions that have been charged since the CPU time was read.
     unchecked: Cell<u64>,
@@ -36,7 +36,7 @@ fn thread_time() -> Duration {
 }
 
 impl Budget {
-    pub fn for_arguments(arguments: &[&Value]) -> Self {
+    pub(crate) fn for_arguments(arguments: &[&Value]) -> Self {
         let extents = arguments.iter().map(|argument| Extent::of(argument));
         let values: usize = extents
             .map(|extent| (extent.weight() - extent.bytes) / VALUE_WEIGHT)
@@ -50,7 +50,7 @@ impl Budget {
     }
 
     /// Starts to enforce the limits on a state that holds its arguments.
-    pub fn enforce(self: &Rc<Self>, lua: &Lua) -> mlua::Result<()> {
+    pub(super) fn enforce(self: &Rc<Self>, lua: &Lua) -> mlua::Result<()> {
         let instructions = u32::try_from(self.instructions.get()).unwrap_or(u32::MAX);
         self.deadline
             .set(thread_time() + TIME_PER_INSTRUCTION * instructions);
@@ -67,7 +67,7 @@ impl Budget {
     }
 
     /// Charges the work of some instructions. Once a limit is exceeded, every charge fails.
-    pub fn charge(&self, instructions: u64) -> mlua::Result<()> {
+    pub(crate) fn charge(&self, instructions: u64) -> mlua::Result<()> {
         match self.instructions.get().checked_sub(instructions) {
             Some(left) => self.instructions.set(left),
             None => self
@@ -87,13 +87,13 @@ impl Budget {
     }
 
     /// Returns the message about the limit that was exceeded, if one was.
-    pub fn exceeded(&self) -> Option<&'static str> {
+    pub(super) fn exceeded(&self) -> Option<&'static str> {
         self.exceeded.get()
     }
 }
 
 /// Gives the prelude the function `charge(instructions)`.
-pub fn register(lua: &Lua, host: &Table, budget: &Rc<Budget>) -> mlua::Result<()> {
+pub(super) fn register(lua: &Lua, host: &Table, budget: &Rc<Budget>) -> mlua::Result<()> {
     let budget = Rc::clone(budget);
     // Lua truncates a position to 32 bits, so a huge one can turn negative. It is charged by its magnitude.
     #[expect(

@@ -62,7 +62,7 @@ fn date(lua: &Lua, format: &str, time: Timestamp) -> mlua::Result<mlua::Value> {
 }
 
 /// Returns the table `os`.
-pub fn library(lua: &Lua, now: Timestamp) -> mlua::Result<Table> {
+pub(super) fn library(lua: &Lua, now: Timestamp) -> mlua::Result<Table> {
     let time = lua.create_function(move |_, fields: Option<Table>| {
         fields.as_ref().map_or(Ok(now.as_second()), from_fields)
     })?;

@@ -16,7 +16,7 @@ use serde_json::{Map, Number, Value};
 const MAX_EXACT: u64 = 1 << 53;
 
 /// The conversions of one Lua state.
-pub struct Converter {
+pub(super) struct Converter {
     list_mark: Table,
     map_mark: Table,
     /// The large integers of the arguments, by the name of their field and the bits of their double.
@@ -24,7 +24,7 @@ pub struct Converter {
 }
 
 impl Converter {
-    pub fn new(lua: &Lua) -> mlua::Result<Self> {
+    pub(super) fn new(lua: &Lua) -> mlua::Result<Self> {
         Ok(Self {
             list_mark: lua.create_table()?,
             map_mark: lua.create_table()?,
@@ -33,7 +33,7 @@ impl Converter {
     }
 
     /// Converts JSON. Null becomes nil, and is left out of a list.
-    pub fn to_lua(&self, lua: &Lua, value: &Value) -> mlua::Result<mlua::Value> {
+    pub(crate) fn to_lua(&self, lua: &Lua, value: &Value) -> mlua::Result<mlua::Value> {
         self.field_to_lua(lua, "", value)
     }
 
@@ -71,7 +71,7 @@ impl Converter {
     }
 
     /// Converts a Lua value. An empty table that the script created is dropped, as in Karmada, unless it is the value itself.
-    pub fn to_json(&self, value: &mlua::Value) -> mlua::Result<Value> {
+    pub(crate) fn to_json(&self, value: &mlua::Value) -> mlua::Result<Value> {
         let mut allowed = MAX_WEIGHT;
         Ok(self
             .field_to_json("", value, 0, &mut allowed)?

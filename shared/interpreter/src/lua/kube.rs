@@ -25,7 +25,11 @@ fn quantity(text: Option<&LuaString>) -> mlua::Result<Quantity> {
 }
 
 /// Returns the module.
-pub fn library(lua: &Lua, converter: &Rc<Converter>, budget: &Rc<Budget>) -> mlua::Result<Table> {
+pub(super) fn library(
+    lua: &Lua,
+    converter: &Rc<Converter>,
+    budget: &Rc<Budget>,
+) -> mlua::Result<Table> {
     let resource_add = lua.create_function(|_, texts: Variadic<Option<LuaString>>| {
         let mut sum = Quantity::ZERO;
         for text in texts {

@@ -21,20 +21,20 @@ use self::{budget::Budget, convert::Converter};
 const CHUNK_NAME: &str = "=script";
 
 /// The reason why a script gave no result.
-pub struct Failure {
+pub(crate) struct Failure {
     pub message: String,
     pub exceeded_limit: bool,
 }
 
 /// Checks that a script compiles and defines a function.
-pub fn check(source: &str, function: &str) -> Result<(), Failure> {
+pub(crate) fn check(source: &str, function: &str) -> Result<(), Failure> {
     in_sandbox(&[], Timestamp::UNIX_EPOCH, |lua, _, _| {
         define(lua, source, function).map(drop)
     })
 }
 
 /// Calls a function of a script, and returns its first two results.
-pub fn call(
+pub(crate) fn call(
     source: &str,
     function: &str,
     arguments: &[&Value],

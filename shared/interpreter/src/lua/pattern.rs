@@ -330,7 +330,7 @@ fn find(
 }
 
 /// Gives the prelude the function `search`, from which it builds `string.find`, `string.match` and `string.gmatch`.
-pub fn register(lua: &Lua, host: &Table, budget: &Rc<Budget>) -> mlua::Result<()> {
+pub(super) fn register(lua: &Lua, host: &Table, budget: &Rc<Budget>) -> mlua::Result<()> {
     let budget = Rc::clone(budget);
     host.set(
         "search",

@@ -90,7 +90,7 @@ pub(super) fn check(
     let has_required_headers = ["host", "x-amz-date"]
         .iter()
         .all(|name| headers.split(';').any(|signed| signed == *name));
-    if !has_required_headers || hex(&sign(&key, text.as_bytes())) != signature {
+    if !has_required_headers || hex::encode(sign(&key, text.as_bytes())) != signature {
         // Like AWS, return the canonical request in the error, including the session token.
         return Err(wrong(&format!(
             "The Canonical String for this request should have been\n{canonical}"
@@ -135,14 +135,7 @@ fn sign(key: &[u8], text: &[u8]) -> Vec<u8> {
 }
 
 fn hash(bytes: &[u8]) -> String {
-    hex(digest::digest(&digest::SHA256, bytes).as_ref())
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().fold(String::new(), |mut text, byte| {
-        let _ = write!(text, "{byte:02x}");
-        text
-    })
+    hex::encode(digest::digest(&digest::SHA256, bytes).as_ref())
 }
 
 #[cfg(test)]

@@ -11,8 +11,8 @@ use crate::{
     kubeconfig::client_of,
     member::population::Population,
     process::Process,
+    programs,
     scratch::{Folder, free_port},
-    skip,
     wait::eventually,
 };
 
@@ -57,7 +57,7 @@ impl Kubernetes {
     /// Does the same as [`start`](Self::start) with other servers.
     pub async fn start_release(name: &str, population: &Population, release: Release) -> Self {
         for program in PROGRAMS {
-            skip::require_program(program);
+            programs::require(program);
         }
         let (folder, ports) = (Folder::new(), [free_port(), free_port(), free_port()]);
         let ca = TestCa::new(&format!("{name} ca")).expect("a CA");

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use evenkeel_tests::harness::{Folder, free_port, process::Process, skip};
+use evenkeel_tests::harness::{Folder, free_port, process::Process, programs};
 use serde_json::{Value, json};
 
 use crate::e2e::{
@@ -29,7 +29,7 @@ impl ArgoCd {
         let (repository, files) = (Folder::new(), Folder::new());
         let [redis, repo_server, repo_metrics, metrics] = [(); 4].map(|()| free_port());
         let start = |name: &str, program: &str, flags: &str| {
-            skip::require_program(program);
+            programs::require(program);
             let mut command = Command::new(program);
             let folders = [
                 "TMPDIR",

@@ -31,9 +31,7 @@ pub fn installed_path(path: &str) -> PathBuf {
         .ancestors()
         .map(|folder| folder.join("clients").join(path));
     let found = candidates.find(|found| found.exists());
-    found.unwrap_or_else(|| {
-        evenkeel_tests::harness::skip::missing(&format!("{path} (./tests/run.sh tools)"))
-    })
+    found.unwrap_or_else(|| evenkeel_tests::harness::programs::missing(path))
 }
 
 /// Runs a client's check program against a server. When the program prints `restart`, the control plane is killed and

@@ -13,7 +13,7 @@ use evenkeel_store::{Change, Key, Precondition, Write};
 use evenkeel_tests::{
     ca::{Identity, client_config},
     clock::now,
-    harness::{Agent, ControlPlane, FakeTime, Folder, Target, etcd::Etcd, eventually},
+    harness::{Agent, ControlPlane, FakeTime, Folder, Target, Timings, etcd::Etcd, eventually},
     kubeconfig::read_with_certificate,
     wire::Endpoint,
 };
@@ -33,6 +33,34 @@ const UNPACKED: &str = "EVENKEEL_TEST_UNPACKED_RELEASE";
 /// API objects by their URL paths.
 pub type Objects = BTreeMap<String, Value>;
 
+/// The folders of an archive that hold the same state.
+pub const PLAIN: &str = ".";
+pub const ENCRYPTED: &str = "encrypted";
+
+#[derive(Clone, Copy)]
+pub enum Form {
+    Directory,
+    Backup,
+    Etcd,
+}
+
+/// One of the stores in an archive.
+pub type Stored = (&'static str, Form);
+
+/// Declares tests that each give one store of the module's `ARCHIVE` to its function `finish`.
+macro_rules! finishes {
+    ($($test:ident: $release:ident, $folder:ident, $form:ident;)*) => {$(
+        #[tokio::test(flavor = "multi_thread")]
+        async fn $test() {
+            use crate::e2e::compatibility::{Release, fixture};
+            if let Some(fixture) = fixture::Fixture::at_recorded_time(Release::$release, ARCHIVE, module_path!(), stringify!($test)) {
+                finish(&fixture, (fixture::$folder, fixture::Form::$form)).await;
+            }
+        }
+    )*};
+}
+pub(super) use finishes;
+
 /// An unpacked archive, with the contents of its `expected.json`.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -43,6 +71,9 @@ pub struct Fixture {
     pub release: Release,
     /// When the released control plane stopped, in seconds since the Unix epoch.
     stopped_at: i64,
+    /// The last revision that an agent may have recorded in a member, if `objects` is empty.
+    #[serde(default)]
+    revision: u64,
     /// The objects as the released control plane served them.
     pub objects: Objects,
     /// The objects in each member cluster.
@@ -117,13 +148,13 @@ impl Fixture {
     }
 
     /// Starts an etcd that holds the recorded keys.
-    pub async fn start_etcd(&self) -> Etcd {
+    pub async fn start_etcd(&self, dump: &str) -> Etcd {
         let versions = self.objects.values().filter_map(|object| {
             let version = object["metadata"]["resourceVersion"].as_str()?;
             version.parse::<u64>().ok()
         });
-        let etcd = start_etcd_after(versions.max().unwrap()).await;
-        let json = fs::read(self.path("etcd.json")).unwrap();
+        let etcd = start_etcd_after(versions.max().unwrap_or(self.revision)).await;
+        let json = fs::read(self.path(dump)).unwrap();
         let pairs: Vec<Value> = serde_json::from_slice(&json).unwrap();
         // etcd accepts at most 128 operations in a transaction.
         for chunk in pairs.chunks(100) {
@@ -136,6 +167,42 @@ impl Fixture {
             .await;
         }
         etcd
+    }
+
+    /// Starts this build on one of the recorded stores.
+    pub async fn open(
+        &self,
+        (folder, form): Stored,
+        timings: Timings,
+        flags: &[&str],
+    ) -> (ControlPlane, Option<Etcd>) {
+        let key_file = format!(
+            "--encryption-key-file={}",
+            self.path("encryption.key").display()
+        );
+        let mut flags = flags.to_vec();
+        if folder == ENCRYPTED {
+            flags.push(&key_file);
+        }
+        let mut control_plane = ControlPlane::start_with(timings, &flags).await;
+        control_plane.kill();
+        let data_dir = control_plane.data_dir();
+        fs::remove_dir_all(&data_dir).unwrap();
+        match form {
+            Form::Directory => copy_folder(&self.path(&format!("{folder}/data")), &data_dir),
+            Form::Backup => {
+                let backup = self.path(&format!("{folder}/backup"));
+                control_plane.command(&["restore", "--from", backup.to_str().unwrap()]);
+                copy_folder(&self.path("data/pki"), &data_dir.join("pki"));
+            }
+            Form::Etcd => {
+                let etcd = self.start_etcd(&format!("{folder}/etcd.json")).await;
+                control_plane.restart_with(&etcd.flag()).await;
+                return (control_plane, Some(etcd));
+            }
+        }
+        control_plane.restart().await;
+        (control_plane, None)
     }
 
     /// Starts a simulated member with the recorded objects. They are written to its store directly to keep their UIDs,
@@ -220,7 +287,7 @@ pub fn copy_folder(from: &Path, to: &Path) {
 
 /// Starts an empty etcd. An upgrade does not set etcd's revision back, so it is advanced past the recorded ones. An agent deletes no
 /// object on behalf of a Work whose revision is lower than the one at which it applied the object.
-pub async fn start_etcd_after(revision: u64) -> Etcd {
+async fn start_etcd_after(revision: u64) -> Etcd {
     let etcd = Etcd::start_with(&["--unsafe-no-fsync"]);
     for _ in 0..revision {
         post(

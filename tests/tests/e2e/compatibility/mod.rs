@@ -8,8 +8,12 @@ mod fixture;
 mod in_progress;
 mod moves;
 mod public_names;
+mod recording;
+mod replicas;
+mod scenario;
 mod stored_json;
 mod upgrade;
+mod waits;
 
 use std::path::PathBuf;
 
@@ -24,16 +28,17 @@ pub enum Release {
     V0_2,
     /// Commit 07b36f8, which added no format.
     V0_3,
+    /// Commit f8365834, with an embedded store of format 3.
+    V0_4,
 }
 
 impl Release {
-    const ALL: [Self; 3] = [Self::V0_1, Self::V0_2, Self::V0_3];
-
     fn fixture_path(self, name: &str) -> PathBuf {
         let folder = match self {
             Self::V0_1 => "tests/data/release-0.1.0",
             Self::V0_2 => "tests/data/release-0.2.0",
             Self::V0_3 => "tests/data/release-0.3.0",
+            Self::V0_4 => "tests/data/release-0.4.0",
         };
         repository().join(folder).join(name)
     }

@@ -1,4 +1,4 @@
-//! Every flag, variable, config key, route, kind, field, metric and reason of a release is still there.
+//! Every flag, variable, config key, route, kind, field, metric and reason that the manual shows is still there.
 //!
 //! A fixture has lines of the form `name: property property`. Each recorded name must still have all its recorded
 //! properties. New names and new properties are compatible.
@@ -14,10 +14,9 @@ use evenkeel_tests::harness::{Agent, ControlPlane, Folder, Target, Timings};
 use http::Method;
 use serde_json::Value;
 
-use super::Release;
 use crate::e2e::{
     JOINS,
-    introspection::{api, flags, metrics, product_source},
+    introspection::{api, flags, metrics, product_source, repository},
 };
 
 /// With this variable, the tests write what they find into the folder that it names, and compare nothing.
@@ -25,13 +24,9 @@ const RECORD: &str = "EVENKEEL_RECORD_NAMES";
 
 type Names = BTreeMap<String, BTreeSet<String>>;
 
-/// Returns the lines of a fixture in all releases that have it, without comments.
+/// Returns the lines of a list, without comments.
 fn recorded_lines(file: &str) -> Vec<String> {
-    let paths = Release::ALL.map(|release| release.fixture_path(file));
-    let existing = paths.iter().filter(|path| path.exists());
-    let text: String = existing
-        .map(|path| fs::read_to_string(path).unwrap())
-        .collect();
+    let text = fs::read_to_string(repository().join("tests/data/names").join(file)).unwrap();
     let lines = text
         .lines()
         .filter(|line| !line.is_empty() && !line.starts_with('#'));

@@ -23,6 +23,7 @@ const CLUSTERS: &str = "/apis/cluster.karmada.io/v1alpha1/clusters";
 const BINDINGS: &str = "/apis/work.karmada.io/v1alpha2/namespaces/shop/resourcebindings";
 const HOSTED_CLUSTER: &str = "/apis/hosted.evenkeel.io/v1alpha1/hostedclusters/azure";
 const TIMERS: &str = "failover.evenkeel.io/unhealthy";
+const MEMORY: &str = "placement.evenkeel.io/memory";
 
 /// The long grace period keeps the clusters Ready until their agents start.
 const TIMINGS: Timings = Timings {
@@ -52,6 +53,9 @@ upgrades! {
     from_a_data_directory_of_0_3: V0_3, open_data_directory;
     from_a_backup_of_0_3: V0_3, open_backup;
     from_an_etcd_prefix_of_0_3: V0_3, open_etcd_prefix;
+    from_a_data_directory_of_0_4: V0_4, open_data_directory;
+    from_a_backup_of_0_4: V0_4, open_backup;
+    from_an_etcd_prefix_of_0_4: V0_4, open_etcd_prefix;
 }
 
 async fn open_data_directory(fixture: &Fixture) {
@@ -73,7 +77,7 @@ async fn open_backup(fixture: &Fixture) {
 }
 
 async fn open_etcd_prefix(fixture: &Fixture) {
-    let etcd = fixture.start_etcd().await;
+    let etcd = fixture.start_etcd("etcd.json").await;
     // The data directory stays empty, so the CA has to come from etcd.
     let (mut control_plane, cloud) = prepare(fixture).await;
     let store = format!("{}/fleet", etcd.flag());
@@ -107,8 +111,17 @@ async fn verify(fixture: &Fixture, control_plane: &mut ControlPlane, cloud: &Clo
     assert_hosted_operation_completes(fixture, control_plane, cloud).await;
     // The controllers have now reconciled the objects. Without agents, no binding or Work may have changed.
     assert_unchanged(fixture, control_plane, "/apis/work.karmada.io/").await;
+    assert_view_reads_no_works(control_plane).await;
     assert_failover_timer_continues(fixture, control_plane).await;
     assert_eviction_and_removal_complete(fixture, control_plane).await;
+}
+
+/// In 0.1.0 it did, and a Work can hold a Secret.
+async fn assert_view_reads_no_works(control_plane: &ControlPlane) {
+    let path = "/apis/rbac.authorization.k8s.io/v1/clusterroles/view";
+    let rules = control_plane.object(path).await.unwrap()["rules"].to_string();
+    assert!(rules.contains("\"resourcebindings\""), "{rules}");
+    assert!(!rules.contains("\"works"), "{rules}");
 }
 
 /// Reads the recorded objects below a path with the released `admin.kubeconfig`, and compares them with the recording.
@@ -122,9 +135,48 @@ async fn assert_unchanged(fixture: &Fixture, control_plane: &ControlPlane, prefi
         }
         let response = connection.get(path).await.unwrap();
         assert_eq!(response.code, StatusCode::OK, "{path}: {}", response.text());
-        compare(path, recorded, &response.json().unwrap(), &mut differences);
+        let current = response.json().unwrap();
+        compare(
+            path,
+            &without_moved_fields(recorded, &current),
+            &current,
+            &mut differences,
+        );
     }
     assert!(differences.is_empty(), "{}", differences.join("\n"));
+}
+
+/// Returns the JSON in an annotation.
+fn record_in(object: &Value, annotation: &str) -> Value {
+    serde_json::from_str(
+        object["metadata"]["annotations"][annotation]
+            .as_str()
+            .unwrap_or_default(),
+    )
+    .unwrap_or_default()
+}
+
+/// Returns a recorded object without the values that the migration has moved, if they are at their new place.
+fn without_moved_fields(recorded: &Value, current: &Value) -> Value {
+    let mut rest = recorded.clone();
+    if let Value::Object(memory) = record_in(current, MEMORY)
+        && let Some(Value::Object(annotations)) = rest.pointer_mut("/metadata/annotations")
+    {
+        annotations.retain(|key, _| {
+            !memory
+                .values()
+                .any(|part| *part == record_in(recorded, key))
+        });
+    }
+    if let Some(Value::Object(metadata)) = rest.pointer_mut("/spec/object/metadata")
+        && let Some(inputs) = metadata.remove("renderInputs")
+    {
+        assert_eq!(
+            current["spec"]["renderInputs"]["authorship"],
+            inputs["authorship"]
+        );
+    }
+    rest
 }
 
 /// Lists the recorded values that `current` lacks. New fields and conditions are compatible, and so is a change of wording.
@@ -204,7 +256,7 @@ async fn assert_credentials_keep_their_access(fixture: &Fixture, control_plane: 
         let works = format!("/apis/work.karmada.io/v1alpha1/namespaces/karmada-es-{cluster}/works");
         let response = get(&agent, &works).await;
         assert_eq!(response.code, code, "{cluster}: {}", response.text());
-        // These words are protocol: a 0.1.0 agent recognizes its removal by them.
+        // These words are protocol: an agent recognizes its removal by them.
         let reports_removal = response.text().contains("was removed from the fleet");
         assert_eq!(reports_removal, code == 403, "{}", response.text());
     }
@@ -269,15 +321,12 @@ async fn assert_hosted_operation_completes(
 /// The timer pauses until the agent reports again, and keeps the time that it counted before the upgrade.
 async fn assert_failover_timer_continues(fixture: &Fixture, control_plane: &ControlPlane) {
     let path = format!("{BINDINGS}/unhealthy-deployment");
-    let timer_of = |binding: &Value| {
-        let timers = binding["metadata"]["annotations"][TIMERS].as_str();
-        serde_json::from_str::<Value>(timers.unwrap_or("{}")).unwrap()["alpha"].take()
-    };
-    let recorded = timer_of(&fixture.objects[&path])["unhealthySeconds"]
+    let recorded = record_in(&fixture.objects[&path], TIMERS)["alpha"]["unhealthySeconds"]
         .as_i64()
         .unwrap();
     eventually("the failover timer pauses", ARRIVES, async || {
-        let timer = timer_of(&control_plane.object(&path).await?);
+        let timer =
+            record_in(&control_plane.object(&path).await?, MEMORY)["timers"]["alpha"].take();
         let continued = timer["unhealthySeconds"].as_i64() > Some(recorded);
         let paused = timer["health"] == "Unknown";
         (continued && paused).then_some(()).ok_or(timer.to_string())
@@ -304,7 +353,13 @@ async fn assert_eviction_and_removal_complete(fixture: &Fixture, control_plane: 
         gamma = Some((fixture.start_agent(control_plane, &member), member));
     }
     wait_for_deployments(fixture, &alpha, &on_alpha).await;
-    wait_for_deployments(fixture, &leaving, &[]).await;
+    // 0.4.0 has stored the deletion of that Work with `preserveResourcesOnDeletion`, because no other cluster runs it.
+    let left_behind: &[_] = if fixture.release == Release::V0_4 {
+        &[("retired", 1)]
+    } else {
+        &[]
+    };
+    wait_for_deployments(fixture, &leaving, left_behind).await;
     wait_for(control_plane, CLUSTERS, "the removal ends", |list| {
         let clusters = list["items"].as_array().into_iter().flatten();
         let names = clusters.map(|cluster| &cluster["metadata"]["name"]);

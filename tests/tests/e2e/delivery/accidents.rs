@@ -311,7 +311,6 @@ async fn a_full_namespace_refuses_growth_and_names_its_limit() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_proxy_goes_on_while_the_disk_is_full() {
-    Disk::require_mount();
     let mut fleet = Fleet::start(1).await;
     fleet
         .control_plane

@@ -14,7 +14,7 @@ use evenkeel_tests::harness::{Case, Server};
 
 /// Runs a table of cases against its own server.
 async fn run_cases(cases: &[Case]) {
-    evenkeel_tests::harness::skip::require_program("kubectl");
+    evenkeel_tests::harness::programs::require("kubectl");
     Server::start().await.run_cases(cases).await;
 }
 

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, path::Path};
 
 use clap::Parser as _;
 use evenkeel_control_plane_cli::Cli;
-use evenkeel_tests::harness::{ControlPlane, Folder, Target, Timings, process::program, skip};
+use evenkeel_tests::harness::{ControlPlane, Folder, Target, Timings, process::program, programs};
 use serde_json::{Value, json};
 use tokio::process::Command;
 
@@ -17,7 +17,7 @@ const ON_ETCD: &str = "--set=advertise={fleet.example.com},replicas=3,etcd.endpo
 async fn helm(version: &str, kubeconfig: &Path, arguments: &str) -> Result<String, String> {
     let helm = program("simulate").with_file_name(format!("../clients/{version}/helm"));
     if !helm.exists() {
-        skip::missing(version);
+        programs::missing(version);
     }
     let (mut command, home) = (Command::new(helm), Folder::new());
     command

@@ -3,7 +3,7 @@
 use std::{fs, process::Command};
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
-use evenkeel_tests::harness::{Folder, eventually, free_port, process::Process, skip};
+use evenkeel_tests::harness::{Folder, eventually, free_port, process::Process, programs};
 use serde_json::Value;
 
 use super::{assert_has, printed};
@@ -38,7 +38,7 @@ async fn query(port: u16, expression: &str) -> String {
 
 #[test]
 fn the_rules_pass_their_tests_and_name_metrics_that_exist() {
-    skip::require_program("promtool");
+    programs::require("promtool");
     let tested = Command::new("promtool")
         .args(["test", "rules", "alerts.test.yml"])
         .current_dir(repository().join("deploy/monitoring"))
@@ -67,7 +67,7 @@ fn the_rules_pass_their_tests_and_name_metrics_that_exist() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn prometheus_scrapes_alerts_and_answers_the_dashboard() {
-    skip::require_program("prometheus");
+    programs::require("prometheus");
     let (mut fleet, folder, port) = (Fleet::start(1).await, Folder::new(), free_port());
     let system = ApiServer::for_control_plane(&fleet.control_plane, "kube-system").await;
     system.apply(&shipped("rbac.yaml")).await;

@@ -103,13 +103,7 @@ async fn a_running_fleet_is_upgraded_without_a_trace() {
         before,
         "the new control plane"
     );
-    let first = hub.get(&format!("{CLUSTERS}/m1")).await;
-    if first["metadata"]["annotations"]["agent.evenkeel.io/version"].is_null() {
-        assert_has(
-            &control_plane.command(&["doctor"]),
-            &["the agent reports no version"],
-        );
-    }
+    assert_has(&control_plane.command(&["doctor"]), &["upgrade it to"]);
     hub.run("scale deployment web --replicas=6").await;
     hub.wait_for_value(WEB, "/status/readyReplicas", 6).await;
 

@@ -10,7 +10,7 @@ use evenkeel_tests::{
     harness::{
         Folder, eventually, free_port,
         process::{Process, program},
-        skip,
+        programs,
     },
 };
 use serde_json::json;
@@ -27,7 +27,7 @@ pub struct Provider {
 
 fn script(name: &str) -> Command {
     let python = program("evenkeel-agent").with_file_name("../clients/oidc/bin/python");
-    skip::require_program(python.to_str().unwrap());
+    programs::require(python.to_str().unwrap());
     let mut command = Command::new(python);
     command.arg("-B").arg(
         Path::new(env!("CARGO_MANIFEST_DIR"))

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, fmt::Write as _, process::Command};
 
 use evenkeel_tests::{
     ca::TestCa,
-    harness::{Folder, free_port, process::Process, skip},
+    harness::{Folder, free_port, process::Process, programs},
     real::objects::Objects,
 };
 use serde_json::json;
@@ -85,7 +85,7 @@ fn checked(provider: &str, soak: &str) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn ready_pods_that_err_are_rolled_back_by_both_kinds_of_provider() {
-    skip::require_program("prometheus");
+    programs::require("prometheus");
     let fleet = start(&[], &checked("central", "1s")).await;
     let (hub, canary, production) = (&fleet.hub, &fleet.m[0], &fleet.m[1]);
     let exporter = free_port();

@@ -258,9 +258,8 @@ async fn built_in_roles_are_updated_in_an_existing_store() {
     let (mut control_plane, hub) = start_alone(&[]).await;
     hub.run("create clusterrolebinding view --clusterrole=view --user=viewer")
         .await;
-    // These are the rules of 0.1.0 for Works, and one that an administrator has added.
+    // An administrator's rule takes the place of the default ones.
     let rules = json!({"rules": [
-        {"apiGroups": ["work.karmada.io"], "resources": ["resourcebindings", "works", "works/status"], "verbs": ["get", "list", "watch"]},
         {"apiGroups": ["certificates.k8s.io"], "resources": ["certificatesigningrequests"], "verbs": ["list"]},
     ]});
     hub.patch(
@@ -268,22 +267,19 @@ async fn built_in_roles_are_updated_in_an_existing_store() {
         rules,
     )
     .await;
-    eventually("view reads Works", ARRIVES, async || {
-        hub.try_with("--as=viewer get works -A", "")
-            .await
-            .code
-            .filter(|code| *code == 0)
-            .ok_or("it does not")
+    let may_read = async |resource: &str| {
+        let command = format!("--as=viewer get {resource} -A");
+        let result = hub.try_with(&command, "").await;
+        (result.code == Some(0)).then_some(()).ok_or(result.stderr)
+    };
+    eventually("view has the added rule", ARRIVES, async || {
+        may_read("certificatesigningrequests").await
     })
     .await;
+    may_read("deployments").await.unwrap_err();
     control_plane.restart().await;
-    eventually("view reads no Works", ARRIVES, async || {
-        hub.try_with("--as=viewer get works -A", "")
-            .await
-            .stderr
-            .contains("Forbidden")
-            .then_some(())
-            .ok_or("it does")
+    eventually("view has its default rules", ARRIVES, async || {
+        may_read("deployments").await
     })
     .await;
     hub.run("--as=viewer get certificatesigningrequests,federatedresourcequotas,deployments")

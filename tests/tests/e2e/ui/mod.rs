@@ -5,7 +5,7 @@ mod scenarios;
 
 use std::{path::Path, process::Stdio, time::Duration};
 
-use evenkeel_tests::harness::{ControlPlane, process::program, skip};
+use evenkeel_tests::harness::{ControlPlane, process::program, programs};
 use tokio::{
     io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader},
     process::Command,
@@ -17,7 +17,7 @@ const SCRIPT_TIMEOUT: Duration = Duration::from_secs(280);
 
 /// Returns the command that runs a script of `tests/ui` against a control plane.
 fn script(name: &str, control_plane: &ControlPlane) -> Command {
-    skip::require_program("chromium");
+    programs::require("chromium");
     let mut command = Command::new("node");
     command
         .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("ui").join(name))

@@ -1,6 +1,6 @@
 //! A real member goes from Kubernetes 1.33 to the version on `PATH`, which no longer serves an API that it uses.
 
-use evenkeel_simulate::skip;
+use evenkeel_simulate::programs;
 use evenkeel_tests::{harness::Target, real::Release};
 use serde_json::{Value, json};
 
@@ -32,7 +32,7 @@ const REQUESTED: &str =
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_is_checked_drained_upgraded_by_its_owner_and_gets_its_workload_back() {
     let programs = std::env::var_os("EVENKEEL_OLDER_KUBERNETES")
-        .unwrap_or_else(|| skip::missing("Kubernetes 1.33 in EVENKEEL_OLDER_KUBERNETES"));
+        .unwrap_or_else(|| programs::missing("Kubernetes 1.33 in EVENKEEL_OLDER_KUBERNETES"));
     let older = Release {
         programs: Some(programs.into()),
         flags: "--runtime-config=admissionregistration.k8s.io/v1beta1=true",

@@ -21,7 +21,7 @@ use std::{
 use evenkeel_shared::{
     capacity::{
         CapacityReport, FIRST_RESOURCES, MAX_OCCUPANCIES, MAX_OCCUPIED_NODES, MAX_RESOURCES,
-        Occupant, cells_digest, steps_in,
+        Occupant, steps_in,
     },
     quantity::Quantity,
     topology::ClusterTopologySpec,
@@ -81,7 +81,7 @@ pub(super) struct Estimates {
 impl Estimates {
     /// Returns the report without its quotas. `cells` has the index of the cell for each node profile, and `preemptible` the Work of
     /// each workload whose nodes are reported.
-    pub fn report(
+    pub(super) fn report(
         &mut self,
         cache: &NodePodCache,
         (topology, cells): (&ClusterTopologySpec, &HashMap<u32, usize>),
@@ -143,7 +143,6 @@ impl Estimates {
         for ((requests, occupant), count) in pending {
             assume(&mut nodes, &requests, occupant, count);
         }
-        report.cells_digest = cells_digest(&topology.cells);
         report.resources = resources;
         add_rows(&mut report, &nodes);
         report

@@ -20,7 +20,7 @@ pub(in crate::status) struct PreemptibleWorks {
 }
 
 impl PreemptibleWorks {
-    pub fn see(&mut self, event: &Event<Work>) {
+    pub(crate) fn see(&mut self, event: &Event<Work>) {
         match event {
             Event::Restart => {
                 for (_, subject) in self.works.drain() {
@@ -49,7 +49,7 @@ impl PreemptibleWorks {
     }
 
     /// Returns the Work of each workload. It is `None` for one whose Work has just been deleted.
-    pub fn by_workload(&mut self) -> HashMap<WorkloadId, Option<String>> {
+    pub(crate) fn by_workload(&mut self) -> HashMap<WorkloadId, Option<String>> {
         self.deleted.retain(|_, at| at.elapsed() < COLLECTION_TIME);
         let deleted = self.deleted.keys().map(|subject| (*subject, None));
         let works = (self.works.iter()).map(|(work, subject)| (*subject, Some(work.clone())));

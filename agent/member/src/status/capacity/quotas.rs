@@ -29,7 +29,7 @@ pub(crate) struct CapacityInputs {
 }
 
 impl CapacityInputs {
-    pub fn quotas(&self) -> Vec<QuotaReport> {
+    pub(crate) fn quotas(&self) -> Vec<QuotaReport> {
         self.quotas
             .lock()
             .values()
@@ -117,7 +117,7 @@ pub(crate) struct QuotaSink {
 }
 
 impl QuotaSink {
-    pub fn new(inputs: Arc<CapacityInputs>) -> Self {
+    pub(crate) fn new(inputs: Arc<CapacityInputs>) -> Self {
         Self {
             inputs,
             listed: Quotas::new(),

@@ -3,7 +3,7 @@ use proptest::prelude::*;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::status::{cells::compute_with_cells, summary::resource_summary};
+use crate::status::{cells::compute_topology, summary::resource_summary};
 
 fn node(cache: &mut NodePodCache, index: usize, mut labels: Value) {
     labels["topology.kubernetes.io/zone"] =
@@ -38,7 +38,7 @@ fn report_at(
     preemptible: &HashMap<WorkloadId, Option<String>>,
     now: Instant,
 ) -> CapacityReport {
-    let (snapshot, cells) = compute_with_cells(cache, |_| false);
+    let (snapshot, cells) = compute_topology(cache, |_| false);
     let report = estimates.report(cache, (&snapshot.topology, &cells), preemptible, now);
     assert_eq!(validate(&report), []);
     report
@@ -74,7 +74,7 @@ fn the_report_of_an_ordinary_cluster_is_no_larger_than_its_totals() {
         );
     }
     let totals = json!([
-        compute_with_cells(&cache, |_| false).0.topology,
+        compute_topology(&cache, |_| false).0.topology,
         resource_summary(&cache, &[])
     ])
     .to_string();

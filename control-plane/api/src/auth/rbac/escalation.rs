@@ -9,7 +9,11 @@ use crate::auth::UserInfo;
 const MAX_RIGHTS: usize = 100_000;
 
 /// Checks that `held` covers all of `requested`. The error lists the missing permissions in kube-apiserver's words.
-pub fn check(user: &UserInfo, held: &[PolicyRule], requested: &[PolicyRule]) -> Result<(), String> {
+pub(crate) fn check(
+    user: &UserInfo,
+    held: &[PolicyRule],
+    requested: &[PolicyRule],
+) -> Result<(), String> {
     let total: usize = requested
         .iter()
         .map(count_permissions)

@@ -14,7 +14,7 @@ use super::rule::PolicyRule;
 use crate::auth::{Attributes, UserInfo};
 
 /// The group of all RBAC kinds.
-pub const GROUP: &str = "rbac.authorization.k8s.io";
+pub(crate) const GROUP: &str = "rbac.authorization.k8s.io";
 
 fn null_is_default<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(
     from: D,
@@ -129,7 +129,7 @@ pub struct Index {
 }
 
 /// Returns the user name of a service account.
-pub fn service_account_user(namespace: &str, name: &str) -> String {
+pub(crate) fn service_account_user(namespace: &str, name: &str) -> String {
     format!("system:serviceaccount:{namespace}:{name}")
 }
 
@@ -192,7 +192,7 @@ impl Index {
     }
 
     /// Returns the rules of the role that a binding in `namespace` refers to, or `None` if the role does not exist.
-    pub fn role(&self, role: &RoleRef, namespace: &str) -> Option<Arc<[PolicyRule]>> {
+    pub(crate) fn role(&self, role: &RoleRef, namespace: &str) -> Option<Arc<[PolicyRule]>> {
         match role.kind.as_str() {
             "ClusterRole" => self.cluster_roles.get(&role.name).cloned(),
             "Role" => self
@@ -244,7 +244,7 @@ impl Index {
     }
 
     /// Returns a user's rules in a namespace, or at the cluster scope if `namespace` is empty.
-    pub fn rules_for(&self, user: &UserInfo, namespace: &str) -> Vec<PolicyRule> {
+    pub(crate) fn rules_for(&self, user: &UserInfo, namespace: &str) -> Vec<PolicyRule> {
         self.grants(user, namespace)
             .flat_map(|grant| grant.rules.iter().cloned())
             .collect()
@@ -258,7 +258,7 @@ impl Index {
 
 impl Grant {
     /// Returns the reason `RBAC: allowed by …`, worded as in kube-apiserver.
-    pub fn describe(&self) -> String {
+    pub(super) fn describe(&self) -> String {
         let Binding {
             metadata,
             subjects,

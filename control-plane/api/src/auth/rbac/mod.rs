@@ -7,7 +7,7 @@
 //! - `sync`: keeps the index in sync with the store
 
 pub mod admission;
-pub mod escalation;
+pub(crate) mod escalation;
 pub mod index;
 pub mod rule;
 mod sync;
@@ -18,7 +18,8 @@ mod property;
 use std::sync::Arc;
 
 pub use admission::RbacAdmission;
-pub use index::{Index, Policy, service_account_user};
+pub(crate) use index::service_account_user;
+pub use index::{Index, Policy};
 use parking_lot::RwLock;
 pub use rule::PolicyRule;
 
@@ -45,7 +46,7 @@ impl Rbac {
     }
 
     /// Returns the index of the currently enforced policy.
-    pub fn index(&self) -> Arc<Index> {
+    pub(crate) fn index(&self) -> Arc<Index> {
         Arc::clone(&self.index.read())
     }
 }

@@ -5,7 +5,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 use crate::auth::Attributes;
 
 /// Matches every verb, group, resource or path.
-pub const ALL: &str = "*";
+pub(crate) const ALL: &str = "*";
 
 /// A set of verbs, and the resources or non-resource URLs that they are allowed on.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -55,7 +55,7 @@ fn has_or_all(list: &[String], item: &str) -> bool {
 
 impl PolicyRule {
     /// Returns whether this rule allows a request.
-    pub fn allows(&self, request: &Attributes) -> bool {
+    pub(crate) fn allows(&self, request: &Attributes) -> bool {
         if !has_or_all(&self.verbs, &request.verb) {
             return false;
         }

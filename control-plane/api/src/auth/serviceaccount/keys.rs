@@ -11,15 +11,13 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use aws_lc_rs::{
     rand::SystemRandom,
-    signature::{
-        ECDSA_P256_SHA256_FIXED, ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair as _,
-        UnparsedPublicKey,
-    },
+    signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair as _},
 };
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use bytes::Bytes;
 use evenkeel_store::{Key, Resource, Store};
 use jiff::{SignedDuration, Timestamp};
+use jsonwebtoken::{DecodingKey, EncodingKey};
 use parking_lot::Mutex;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -29,11 +27,11 @@ pub const NAMESPACE: &str = "kube-system";
 /// The name of the key Secret.
 pub const NAME: &str = "service-account-keys";
 /// The type of the key Secret.
-pub const TYPE: &str = "evenkeel.io/service-account-keys";
+pub(crate) const TYPE: &str = "evenkeel.io/service-account-keys";
 /// How long a key is used for signing.
-pub const ROTATION: SignedDuration = SignedDuration::from_hours(90 * 24);
+pub(crate) const ROTATION: SignedDuration = SignedDuration::from_hours(90 * 24);
 /// The maximum lifetime of a token.
-pub const MAX_LIFETIME: SignedDuration = SignedDuration::from_hours(365 * 24);
+pub(crate) const MAX_LIFETIME: SignedDuration = SignedDuration::from_hours(365 * 24);
 
 /// The name of the key that signs the tokens in Secrets. It is added when the first one is needed.
 pub const SECRET_TOKEN_KEY: &str = "secret-tokens";
@@ -52,7 +50,12 @@ pub enum KeyError {
 }
 
 /// The parsed keys of one revision of the Secret, by name.
-pub(super) struct KeyRing(BTreeMap<String, EcdsaKeyPair>);
+pub(super) struct KeyRing(BTreeMap<String, KeyPair>);
+
+pub(super) struct KeyPair {
+    pub private: EncodingKey,
+    pub public: DecodingKey,
+}
 
 impl KeyRing {
     fn parse(secret: &[u8]) -> Self {
@@ -70,13 +73,15 @@ impl KeyRing {
             if pair.is_err() {
                 tracing::error!(key = name, "failed to parse service account key");
             }
-            Some((name, pair.ok()?))
+            let public = DecodingKey::from_ec_der(pair.ok()?.public_key().as_ref());
+            let private = EncodingKey::from_ec_der(&bytes);
+            Some((name, KeyPair { private, public }))
         });
         Self(keys.collect())
     }
 
     /// Returns the name of the current signing key.
-    pub fn signer(&self) -> Result<&str, KeyError> {
+    pub(super) fn signer(&self) -> Result<&str, KeyError> {
         let newest = self
             .0
             .keys()
@@ -85,22 +90,8 @@ impl KeyRing {
         newest.map(String::as_str).ok_or(KeyError::None)
     }
 
-    /// Signs a message with the named key.
-    pub fn sign(&self, name: &str, message: &[u8]) -> Result<Vec<u8>, KeyError> {
-        let pair = self.0.get(name).ok_or(KeyError::None)?;
-        let signature = pair
-            .sign(&SystemRandom::new(), message)
-            .map_err(|_| KeyError::Unusable)?;
-        Ok(signature.as_ref().to_vec())
-    }
-
-    /// Returns whether the named key signed the message.
-    pub fn verifies(&self, name: &str, message: &[u8], signature: &[u8]) -> bool {
-        self.0.get(name).is_some_and(|pair| {
-            UnparsedPublicKey::new(&ECDSA_P256_SHA256_FIXED, pair.public_key().as_ref())
-                .verify(message, signature)
-                .is_ok()
-        })
+    pub(super) fn get(&self, name: &str) -> Option<&KeyPair> {
+        self.0.get(name)
     }
 }
 

@@ -1,8 +1,11 @@
 //! The service account token format: JSON Web Tokens (RFC 7519) with Kubernetes' claims, signed with ES256.
 
-use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD as BASE64};
 use jiff::Timestamp;
-use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use jsonwebtoken::{Algorithm, Header, Validation};
+use serde::{
+    Deserialize, Serialize,
+    de::{DeserializeOwned, IgnoredAny},
+};
 
 use super::{
     ISSUER,
@@ -11,12 +14,6 @@ use super::{
 
 /// A longer bearer token is not parsed as a service account token.
 const MAX_TOKEN_BYTES: usize = 16 << 10;
-
-#[derive(Serialize, Deserialize)]
-struct JwtHeader {
-    alg: String,
-    kid: String,
-}
 
 /// The claims of a token.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -85,20 +82,18 @@ pub(super) fn unverified_claims(text: &str) -> Option<Claims> {
     payload::<Claims>(text).filter(|claims| claims.iss == ISSUER)
 }
 
-/// Decodes the part of a token at `index`, without verifying it.
-fn part<T: DeserializeOwned>(text: &str, index: usize) -> Option<T> {
-    let mut parts = text.split('.');
-    let is_token = text.len() <= MAX_TOKEN_BYTES && parts.clone().count() >= 3;
-    serde_json::from_slice(&BASE64.decode(parts.nth(index).filter(|_| is_token)?).ok()?).ok()
-}
-
+/// Returns the claims of a token, without verifying it.
 pub(super) fn payload<T: DeserializeOwned>(text: &str) -> Option<T> {
-    part(text, 1)
+    if text.len() > MAX_TOKEN_BYTES {
+        return None;
+    }
+    let token = jsonwebtoken::dangerous::insecure_decode(text).ok()?;
+    Some(token.claims)
 }
 
 /// Returns the name of the key that a token claims to be signed with.
 pub(super) fn key_id(text: &str) -> Option<String> {
-    part::<JwtHeader>(text, 0).map(|header| header.kid)
+    jsonwebtoken::decode_header(text).ok()?.kid
 }
 
 pub(super) fn sign(ring: &KeyRing, claims: &Claims) -> Result<String, KeyError> {
@@ -110,32 +105,27 @@ pub(super) fn sign_with(
     kid: &str,
     claims: &impl Serialize,
 ) -> Result<String, KeyError> {
-    let header = JwtHeader {
-        alg: "ES256".into(),
-        kid: kid.into(),
+    let header = Header {
+        kid: Some(kid.into()),
+        typ: None,
+        ..Header::new(Algorithm::ES256)
     };
-    let part = |json: serde_json::Result<Vec<u8>>| {
-        Ok(BASE64.encode(json.map_err(|_| KeyError::Unusable)?))
-    };
-    let message = format!(
-        "{}.{}",
-        part(serde_json::to_vec(&header))?,
-        part(serde_json::to_vec(claims))?
-    );
-    let signature = ring.sign(kid, message.as_bytes())?;
-    Ok(format!("{message}.{}", BASE64.encode(signature)))
+    let key = ring.get(kid).ok_or(KeyError::None)?;
+    jsonwebtoken::encode(&header, claims, &key.private).map_err(|_| KeyError::Unusable)
 }
 
 pub(super) fn verify_signature(ring: &KeyRing, text: &str) -> Result<(), TokenError> {
-    let (message, signature) = text.rsplit_once('.').ok_or(TokenError::Malformed)?;
-    let header: JwtHeader = part(text, 0).ok_or(TokenError::Malformed)?;
-    let signature = BASE64
-        .decode(signature)
-        .map_err(|_| TokenError::Malformed)?;
-    if header.alg != "ES256" || !ring.verifies(&header.kid, message.as_bytes(), &signature) {
-        return Err(TokenError::Signature);
+    let kid = key_id(text).ok_or(TokenError::Malformed)?;
+    let key = ring.get(&kid).ok_or(TokenError::Signature)?;
+    // The callers check the claims, by the control plane's own clock.
+    let mut validation = Validation::new(Algorithm::ES256);
+    validation.required_spec_claims.clear();
+    validation.validate_exp = false;
+    validation.validate_aud = false;
+    match jsonwebtoken::decode::<IgnoredAny>(text, &key.public, &validation) {
+        Ok(_) => Ok(()),
+        Err(_) => Err(TokenError::Signature),
     }
-    Ok(())
 }
 
 /// Verifies a token's signature and validity period, and returns its claims.

@@ -285,7 +285,7 @@ fn errors_include_the_field_path() {
     let table = [
         (
             "core.v1.Secret",
-            vec![0x0a],
+            vec![0x0a, 1],
             "malformed protobuf body: a message ends in the middle of a field",
         ),
         (

@@ -79,20 +79,8 @@ pub(crate) async fn insert(
     server: &Server,
     request: &ResourceRequest,
     options: &WriteOptions,
-    object: Value,
-    applied: Option<Sent>,
-) -> Result<ObjectResponse, StatusError> {
-    insert_with_unchecked(server, request, options, object, applied, None).await
-}
-
-/// Creates an object like [`insert`]. Once it has passed all checks, `unchecked` replaces the value at its path.
-pub(crate) async fn insert_with_unchecked(
-    server: &Server,
-    request: &ResourceRequest,
-    options: &WriteOptions,
     mut object: Value,
     applied: Option<Sent>,
-    unchecked: Option<(Path, Box<RawValue>)>,
 ) -> Result<ObjectResponse, StatusError> {
     let kind = &request.kind;
     let name = meta::name(&object).to_owned();
@@ -116,7 +104,7 @@ pub(crate) async fn insert_with_unchecked(
             ..ObjectResponse::value(object)
         });
     }
-    let change = Change::Put(encode_with_unchecked(&mut object, kind, unchecked));
+    let change = Change::Put(encode::encode_sparse(&object, kind, &[]));
     let is_recorded = request.is_external && sent.object.is_some();
     let record = is_recorded
         .then(|| {

@@ -53,7 +53,7 @@ pub(crate) struct DeleteOptions {
 
 impl DeleteOptions {
     /// Parses the options from the body, or from the query if there is no body.
-    pub fn parse(query: &Query, media: MediaType, text: &[u8]) -> Result<Self, StatusError> {
+    pub(crate) fn parse(query: &Query, media: MediaType, text: &[u8]) -> Result<Self, StatusError> {
         if text.is_empty() {
             return Self::from_query(query);
         }
@@ -85,7 +85,7 @@ impl DeleteOptions {
         )
     }
 
-    pub fn from_value(value: &mut Value) -> Result<Self, StatusError> {
+    pub(crate) fn from_value(value: &mut Value) -> Result<Self, StatusError> {
         if !value.is_object() {
             return Err(StatusError::bad_request(body::not_an_object_message(value)));
         }

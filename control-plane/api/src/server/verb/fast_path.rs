@@ -39,7 +39,7 @@ pub(super) struct SkippedFields {
 
 impl SkippedFields {
     /// Returns the fields that a replacement of the whole status leaves as they are.
-    pub fn beside_status(kind: &Kind) -> Self {
+    pub(crate) fn beside_status(kind: &Kind) -> Self {
         let all = kind.strategy.independent_fields();
         let count = all.iter().take_while(|path| path[0] != "status").count();
         Self {

@@ -58,15 +58,15 @@ pub(crate) struct ResourceRequest {
 }
 
 impl ResourceRequest {
-    pub fn resource(&self) -> Resource {
+    pub(crate) fn resource(&self) -> Resource {
         self.kind.resource()
     }
 
-    pub fn key(&self, name: &str) -> Key {
+    pub(crate) fn key(&self, name: &str) -> Key {
         Key::new(self.resource(), self.namespace.as_deref(), name)
     }
 
-    pub fn context(&self, dry_run: bool) -> RequestContext {
+    pub(crate) fn context(&self, dry_run: bool) -> RequestContext {
         RequestContext {
             user: Arc::clone(&self.user),
             namespace: self.namespace.clone(),
@@ -78,15 +78,15 @@ impl ResourceRequest {
         }
     }
 
-    pub fn is_namespaced(&self) -> bool {
+    pub(crate) fn is_namespaced(&self) -> bool {
         self.kind.scope == KindScope::Namespaced
     }
 
-    pub fn not_found(&self, name: &str) -> StatusError {
+    pub(crate) fn not_found(&self, name: &str) -> StatusError {
         StatusError::not_found(self.kind.group, self.kind.plural, name)
     }
 
-    pub fn conflict_error(&self, name: &str) -> StatusError {
+    pub(crate) fn conflict_error(&self, name: &str) -> StatusError {
         StatusError::conflict(
             self.kind.group,
             self.kind.plural,

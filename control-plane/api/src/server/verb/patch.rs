@@ -15,12 +15,12 @@ use super::{
 };
 use crate::{
     builtin::TypeMismatch,
+    json_type::type_name,
     kind::{Kind, SubresourceKind},
-    object::{meta, typed::type_name},
+    object::meta,
     patch,
     request::{
-        body,
-        body::MediaType,
+        body::{self, MediaType},
         query::{FieldValidation, WriteOptions},
     },
     schema::TypeRef,

@@ -19,7 +19,7 @@ pub(crate) struct Selectors {
 }
 
 impl Selectors {
-    pub fn parse(options: &ListOptions, kind: &Kind) -> Result<Self, StatusError> {
+    pub(crate) fn parse(options: &ListOptions, kind: &Kind) -> Result<Self, StatusError> {
         let invalid = |parameter: &str, selector: &str, why: &str| {
             StatusError::bad_request(format!("invalid {parameter} {selector:?}: {why}"))
         };
@@ -59,18 +59,18 @@ impl Selectors {
     }
 
     /// Returns whether there are no selectors.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.labels.is_empty() && self.fields.is_empty()
     }
 
     /// Returns whether no edit can change whether an object matches.
-    pub fn is_by_name(&self) -> bool {
+    pub(crate) fn is_by_name(&self) -> bool {
         let mut paths = self.fields.terms.iter().map(|term| term.path.as_str());
         self.labels.is_empty()
             && paths.all(|path| matches!(path, "metadata.name" | "metadata.namespace"))
     }
 
-    pub fn matches(&self, object: &Object) -> bool {
+    pub(crate) fn matches(&self, object: &Object) -> bool {
         if self.is_empty() {
             return true;
         }
@@ -104,7 +104,7 @@ impl Selectors {
     }
 
     /// Returns the narrowest scope that contains all selected objects: a single object if a field selector names it.
-    pub fn scope(&self, request: &ResourceRequest) -> Scope {
+    pub(crate) fn scope(&self, request: &ResourceRequest) -> Scope {
         let resource = request.resource();
         let namespace = request
             .namespace

@@ -50,7 +50,7 @@ pub(crate) struct Candidate {
 }
 
 impl Candidate {
-    pub fn new(object: Value) -> Self {
+    pub(crate) fn new(object: Value) -> Self {
         Self {
             object,
             tracked: false,

@@ -51,7 +51,7 @@ pub(super) struct VirtualWatch {
 
 impl VirtualWatch {
     /// Creates the state for the sources in `scope`. With `since`, the client already has the state at that revision.
-    pub fn new(
+    pub(super) fn new(
         virtual_resource: &dyn VirtualResource,
         scope: Scope,
         since: Option<Revision>,
@@ -70,14 +70,14 @@ impl VirtualWatch {
     }
 
     /// Returns whether no source is waiting to be recomputed.
-    pub fn is_idle(&self) -> bool {
+    pub(super) fn is_idle(&self) -> bool {
         !self.all_dirty
             && self.dirty.is_empty()
             && self.changes.as_ref().is_none_or(Receiver::is_empty)
     }
 
     /// Waits until a source is dirty and the cooldown has passed. This method is cancel safe.
-    pub async fn wait(&mut self) {
+    pub(super) async fn wait(&mut self) {
         while !self.all_dirty && self.dirty.is_empty() {
             let Some(changes) = &mut self.changes else {
                 return std::future::pending().await;
@@ -103,7 +103,7 @@ impl VirtualWatch {
     }
 
     /// Handles a store event of a source. If the source was deleted, returns the DELETED events of its virtual objects.
-    pub fn handle_source_event(
+    pub(crate) fn handle_source_event(
         &mut self,
         virtual_resource: &dyn VirtualResource,
         kind: &Kind,
@@ -150,13 +150,13 @@ impl VirtualWatch {
     }
 
     /// Records the objects that are sent as initial events.
-    pub fn record_initial(&mut self, source: &Key, objects: &[Arc<Object>], kind: &Kind) {
+    pub(crate) fn record_initial(&mut self, source: &Key, objects: &[Arc<Object>], kind: &Kind) {
         let known = objects.iter().map(|object| sent(object, kind)).collect();
         self.sent.insert(source.clone(), known);
     }
 
     /// Recomputes a batch of dirty sources, and returns events for the objects that differ from what was sent.
-    pub fn recompute(
+    pub(crate) fn recompute(
         &mut self,
         store: &Store,
         virtual_resource: &dyn VirtualResource,

@@ -12,8 +12,7 @@ const BUDGET: u64 = 1_000_000;
 
 static FUNCTIONS: LazyLock<Context<'static>> = LazyLock::new(value::context);
 
-/// A compiled CEL expression. It is internal.
-#[doc(hidden)]
+/// A compiled CEL expression.
 pub struct Expression {
     compiled: IdedExpr,
     may_be_boolean: bool,

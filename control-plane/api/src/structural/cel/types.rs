@@ -39,7 +39,7 @@ pub(super) enum Root {
 
 impl<'p> Type<'p> {
     /// Returns the CEL type of a schema's values.
-    pub fn of(props: &'p Props, root: Root) -> Self {
+    pub(super) fn of(props: &'p Props, root: Root) -> Self {
         if props.int_or_string {
             return Self::Dyn;
         }
@@ -74,7 +74,7 @@ impl<'p> Type<'p> {
     }
 
     /// Returns the type of a field, or `None` if the object has no such field.
-    pub fn field(&self, name: &str) -> Option<Self> {
+    pub(super) fn field(&self, name: &str) -> Option<Self> {
         match self {
             Self::Map(values) => Some((**values).clone()),
             Self::Object(props, root) => {
@@ -97,7 +97,7 @@ impl<'p> Type<'p> {
     }
 
     /// Returns whether one value can have both types.
-    pub fn is_compatible(&self, other: &Self) -> bool {
+    pub(crate) fn is_compatible(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Dyn, _)
             | (_, Self::Dyn)
@@ -111,7 +111,7 @@ impl<'p> Type<'p> {
         }
     }
 
-    pub fn is_number(&self) -> bool {
+    pub(super) fn is_number(&self) -> bool {
         matches!(self, Self::Int | Self::Uint | Self::Double)
     }
 }

@@ -183,13 +183,13 @@ impl Fleet {
         });
     }
 
-    /// Sets the node topology of a cluster. `None` means that no agent reports one.
-    pub fn set_topology(&self, name: &str, topology: Option<Topology>) {
-        self.set_nodes(name, topology, None);
-    }
-
-    /// Like [`Self::set_topology`], with the free resources of the nodes.
-    pub fn set_nodes(&self, name: &str, topology: Option<Topology>, nodes: Option<NodeCapacity>) {
+    /// Sets the node topology of a cluster, and the free resources of its nodes. `None` means that no agent reports one.
+    pub(crate) fn set_nodes(
+        &self,
+        name: &str,
+        topology: Option<Topology>,
+        nodes: Option<NodeCapacity>,
+    ) {
         let (mut topologies, new) = (
             self.topologies.write(),
             topology.map(|topology| (Arc::new(topology), nodes.map(Arc::new))),

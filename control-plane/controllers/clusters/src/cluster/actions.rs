@@ -85,21 +85,6 @@ impl Controller {
                     Leftover::Lease => (&self.kinds.leases, name),
                     Leftover::Secret(secret) => (&self.kinds.secrets, secret.as_str()),
                 };
-                // 0.1.0 let an agent put finalizers on these objects.
-                let (patch, manager) = (
-                    json!({"metadata": {"finalizers": null}}),
-                    well_known::CONTROL_PLANE_MANAGER,
-                );
-                self.client
-                    .patch_merge(
-                        kind,
-                        Some(names::CLUSTER_NAMESPACE),
-                        object,
-                        None,
-                        &patch,
-                        manager,
-                    )
-                    .await?;
                 self.client
                     .delete(
                         kind,

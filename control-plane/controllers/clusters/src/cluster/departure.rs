@@ -104,7 +104,7 @@ fn by_availability(
 }
 
 /// Decides about the Works of a cluster.
-pub fn decide(
+pub(crate) fn decide(
     store: &Store,
     fleet: &Fleet,
     (name, cluster): (&str, &ClusterSummary),

@@ -14,7 +14,7 @@ use http::StatusCode;
 use serde_json::{Value, json};
 
 /// Writes the record of a Cluster that is about to go, or deletes an earlier one if its agent is not narrowed.
-pub async fn remember(
+pub(crate) async fn remember(
     client: &Client,
     config_maps: &Arc<Kind>,
     cluster: &Object,

@@ -85,7 +85,7 @@ pub enum Action {
 
 /// An action and the reason for it.
 #[derive(Clone, Debug, PartialEq)]
-pub struct PlannedAction {
+pub(crate) struct PlannedAction {
     pub action: Action,
     pub reason: &'static str,
 }
@@ -99,7 +99,7 @@ pub struct PlannedAction {
 /// 2. If the cluster is not Ready, this controller removes those finalizers and the member objects are orphaned. So it does once
 ///    the deletion is overdue, and then it first revokes the agent's credentials.
 /// 3. Once the namespace is gone and no binding lists the cluster, its Lease and Secrets are deleted, and then its finalizer.
-pub fn plan_cluster(state: &State, now: Timestamp) -> Vec<PlannedAction> {
+pub(crate) fn plan_cluster(state: &State, now: Timestamp) -> Vec<PlannedAction> {
     if state.terminating {
         return plan_deletion(state);
     }

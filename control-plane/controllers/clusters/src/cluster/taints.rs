@@ -14,7 +14,7 @@ use jiff::Timestamp;
 use k8s_openapi::{api::core::v1::Taint, apimachinery::pkg::apis::meta::v1::Time};
 
 /// How long a condition must keep its status before policies match it, so that a flapping condition evicts nothing.
-pub const STABLE_AFTER: Duration = Duration::from_secs(5);
+pub(crate) const STABLE_AFTER: Duration = Duration::from_secs(5);
 
 /// The status of each condition of a cluster, by condition type.
 pub type Conditions = BTreeMap<String, String>;
@@ -27,7 +27,7 @@ pub struct ConditionHistory {
 
 impl ConditionHistory {
     /// Records a cluster's conditions. Returns the stable ones, and the time until the next one becomes stable.
-    pub fn observe(
+    pub(crate) fn observe(
         &mut self,
         cluster: &str,
         conditions: &Conditions,
@@ -55,7 +55,7 @@ impl ConditionHistory {
     }
 
     /// Drops the history of a deleted cluster.
-    pub fn forget(&mut self, cluster: &str) {
+    pub(crate) fn forget(&mut self, cluster: &str) {
         self.clusters.remove(cluster);
     }
 }

@@ -9,7 +9,7 @@ use jiff::Timestamp;
 pub const NAME: &str = "liveness/last-heard";
 
 /// Encodes one line per cluster: the Unix time in seconds, a space, and the cluster's name.
-pub fn encode(times: &[(Arc<str>, Timestamp)]) -> Bytes {
+pub(crate) fn encode(times: &[(Arc<str>, Timestamp)]) -> Bytes {
     let mut text = String::new();
     for (cluster, last_heartbeat) in times {
         text.push_str(&last_heartbeat.as_second().to_string());

@@ -14,7 +14,7 @@ use super::evaluate::UnknownCause;
 
 /// Returns the `Ready=Unknown` condition. Its `lastTransitionTime` is `now`, because the monitor writes it only when the status
 /// is not already Unknown.
-pub fn unknown(
+pub(crate) fn unknown(
     cause: UnknownCause,
     heartbeat_age: Duration,
     last_heartbeat: Option<Timestamp>,
@@ -97,7 +97,7 @@ pub fn taints(
 
 /// An event about a change of a cluster's Ready condition.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ReadyEvent {
+pub(crate) struct ReadyEvent {
     pub cluster: String,
     pub uid: String,
     /// The reason of the condition, in CamelCase.
@@ -109,7 +109,7 @@ pub struct ReadyEvent {
 
 impl ReadyEvent {
     /// Builds the event for a transition of the Ready condition.
-    pub fn readiness(
+    pub(crate) fn readiness(
         cluster: &str,
         uid: &str,
         from: Ready,
@@ -136,7 +136,7 @@ impl ReadyEvent {
     }
 
     /// Returns the Event to record. There is one per cluster and reason, so a repetition increments its count.
-    pub fn record(&self) -> EventRecord<'_> {
+    pub(crate) fn record(&self) -> EventRecord<'_> {
         EventRecord {
             api_version: "cluster.karmada.io/v1alpha1",
             kind: "Cluster",

@@ -36,7 +36,7 @@ pub enum UnknownCause {
 
 impl UnknownCause {
     /// Returns the reason for the Ready condition.
-    pub fn reason(self) -> &'static str {
+    pub(crate) fn reason(self) -> &'static str {
         match self {
             Self::Stopped => "ClusterStatusUnknown",
             Self::NeverUpdated => "ClusterStatusNeverUpdated",
@@ -52,7 +52,7 @@ impl UnknownCause {
 /// 3. A cluster that has never posted a status gets the startup grace period from when it became known, even if its Lease is
 ///    renewed: without a status, the scheduler knows nothing about the member.
 /// 4. A heartbeat age of exactly the grace period is still within it.
-pub fn evaluate_health(
+pub(crate) fn evaluate_health(
     mode: Mode,
     ready: Ready,
     heartbeat_age: Duration,

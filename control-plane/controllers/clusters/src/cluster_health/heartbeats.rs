@@ -31,7 +31,7 @@ impl Heartbeats {
     }
 
     /// Returns the latest heartbeat of each cluster since the previous call.
-    pub fn take(&self) -> HashMap<Arc<str>, Duration> {
+    pub(crate) fn take(&self) -> HashMap<Arc<str>, Duration> {
         let mut taken = self.taken.lock();
         let (received, now) = (
             std::mem::take(&mut *self.received.lock()),
@@ -47,14 +47,14 @@ impl Heartbeats {
     }
 
     /// Returns the age of a cluster's last heartbeat to this replica, if that was recent.
-    pub fn age(&self, cluster: &str) -> Option<Duration> {
+    pub(crate) fn age(&self, cluster: &str) -> Option<Duration> {
         let received = self.received.lock().get(cluster).copied();
         let at = received.or_else(|| self.taken.lock().get(cluster).copied())?;
         Some(self.stopwatch.read().saturating_sub(at))
     }
 
     /// Returns whether a cluster has sent a heartbeat since the last [`take`](Self::take).
-    pub fn has(&self, cluster: &str) -> bool {
+    pub(crate) fn has(&self, cluster: &str) -> bool {
         self.received.lock().contains_key(cluster)
     }
 

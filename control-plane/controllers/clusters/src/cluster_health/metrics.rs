@@ -59,7 +59,7 @@ struct ByResult {
 
 /// The result of an attempt to set a cluster to Unknown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, EncodeLabelValue)]
-pub enum WriteResult {
+pub(crate) enum WriteResult {
     /// The condition was written.
     Written,
     /// The write was dropped because the cluster sent a heartbeat or changed in the meantime.

@@ -26,4 +26,4 @@ pub mod per_cluster_metrics;
 pub mod relay;
 #[cfg(test)]
 mod simulation;
-pub mod tracker;
+pub(crate) mod tracker;

@@ -13,7 +13,7 @@ use super::{
 
 /// Overdue clusters whose Ready condition has not been written yet.
 #[derive(Debug, Default)]
-pub struct PendingUpdates {
+pub(crate) struct PendingUpdates {
     waiting: VecDeque<Arc<str>>,
     /// The clusters that are queued or being written.
     unfinished: HashSet<Arc<str>>,
@@ -21,7 +21,7 @@ pub struct PendingUpdates {
 
 impl PendingUpdates {
     /// Enqueues every overdue cluster that is not already queued or being written.
-    pub fn enqueue_overdue(&mut self, tracker: &HeartbeatTracker, config: &MonitorConfig) {
+    pub(crate) fn enqueue_overdue(&mut self, tracker: &HeartbeatTracker, config: &MonitorConfig) {
         for Overdue { cluster, .. } in tracker.overdue(config) {
             if self.unfinished.insert(Arc::clone(&cluster)) {
                 self.waiting.push_back(cluster);
@@ -30,7 +30,11 @@ impl PendingUpdates {
     }
 
     /// Dequeues the next cluster that is still overdue. It is not enqueued again until [`finish`](Self::finish) is called.
-    pub fn next(&mut self, tracker: &HeartbeatTracker, config: &MonitorConfig) -> Option<Overdue> {
+    pub(super) fn next(
+        &mut self,
+        tracker: &HeartbeatTracker,
+        config: &MonitorConfig,
+    ) -> Option<Overdue> {
         loop {
             let cluster = self.waiting.pop_front()?;
             match tracker.evaluate(&cluster, config) {
@@ -40,7 +44,7 @@ impl PendingUpdates {
         }
     }
 
-    pub fn finish(&mut self, cluster: &str) {
+    pub(super) fn finish(&mut self, cluster: &str) {
         self.unfinished.remove(cluster);
     }
 }

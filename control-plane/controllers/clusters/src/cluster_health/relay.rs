@@ -137,7 +137,7 @@ pub async fn relay_heartbeats(
 
 /// The leader's record of the notices that it has read from the other replicas.
 #[derive(Debug, Default)]
-pub struct RelayedHeartbeats(HashMap<Arc<str>, Replica>);
+pub(crate) struct RelayedHeartbeats(HashMap<Arc<str>, Replica>);
 
 #[derive(Debug, Default)]
 struct Replica {
@@ -151,7 +151,7 @@ impl RelayedHeartbeats {
     /// Returns the heartbeats that other replicas have relayed since the last call. The clusters of a replica that is gone get a
     /// heartbeat at `now`, so their agents have time to reconnect. So do those of a replica whose notices stall because etcd
     /// renews its lease but rejects its writes. Notices that `own` published before it became leader are ignored.
-    pub fn take(
+    pub(crate) fn take(
         &mut self,
         own: &str,
         notices: &[(Arc<str>, Bytes)],

@@ -8,13 +8,13 @@ use jiff::Timestamp;
 use super::evaluate::{MonitorConfig, UnknownCause, evaluate_health};
 
 /// A reading of the monotonic clock, relative to an origin that is fixed for the life of the process.
-pub type Monotonic = Duration;
+pub(crate) type Monotonic = Duration;
 
 /// How late a tick may be without counting as a pause. A busy machine often causes such delays.
-pub const TOLERANCE: Duration = Duration::from_secs(1);
+pub(crate) const TOLERANCE: Duration = Duration::from_secs(1);
 /// The number of consecutive late ticks that count as pauses. A process whose ticks are all late is slow, not paused, and must
 /// not postpone failure detection forever.
-pub const MAX_CONSECUTIVE_PAUSES: u32 = 3;
+pub(crate) const MAX_CONSECUTIVE_PAUSES: u32 = 3;
 
 #[derive(Debug)]
 struct Entry {
@@ -29,7 +29,7 @@ struct Entry {
 
 /// A cluster that must be set to Unknown.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Overdue {
+pub(crate) struct Overdue {
     pub cluster: Arc<str>,
     pub cause: UnknownCause,
     /// The run time since the last heartbeat, which excludes pauses of the control plane.
@@ -46,7 +46,7 @@ pub struct Overdue {
 /// counts the tolerance, so an overloaded control plane detects failures late but does detect them. Neither the agents' clocks
 /// nor the wall clock affect the result.
 #[derive(Debug)]
-pub struct HeartbeatTracker {
+pub(crate) struct HeartbeatTracker {
     /// The expected interval between two ticks.
     tick_interval: Duration,
     /// The run time at the last tick.
@@ -62,7 +62,7 @@ pub struct HeartbeatTracker {
 
 impl HeartbeatTracker {
     /// Creates an empty tracker that expects to be advanced every `tick_interval`.
-    pub fn new(tick_interval: Duration) -> Self {
+    pub(crate) fn new(tick_interval: Duration) -> Self {
         Self {
             tick_interval,
             run_time: Duration::ZERO,
@@ -74,7 +74,7 @@ impl HeartbeatTracker {
     }
 
     /// Advances the run time. Returns how late this tick is.
-    pub fn advance(&mut self, now: Monotonic) -> Duration {
+    pub(crate) fn advance(&mut self, now: Monotonic) -> Duration {
         let gap = self
             .last_tick
             .map_or(Duration::ZERO, |last_tick| now.saturating_sub(last_tick));
@@ -92,13 +92,13 @@ impl HeartbeatTracker {
     }
 
     /// Returns the pause that the last tick detected, or zero if that tick was on time.
-    pub fn pause(&self) -> Duration {
+    pub(crate) fn pause(&self) -> Duration {
         self.pause
     }
 
     /// Records a cluster's stored state. A new cluster, or a new UID under the same name, starts a grace period.
     /// `last_heartbeat` comes from the checkpoint.
-    pub fn observe(
+    pub(crate) fn observe(
         &mut self,
         cluster: &Arc<str>,
         state: HealthState,
@@ -120,12 +120,12 @@ impl HeartbeatTracker {
         }
     }
 
-    pub fn forget(&mut self, cluster: &str) {
+    pub(crate) fn forget(&mut self, cluster: &str) {
         self.entries.remove(cluster);
     }
 
     /// Records a heartbeat that arrived at `at`. Unknown cluster names are ignored.
-    pub fn record_heartbeat(&mut self, cluster: &str, at: Monotonic, wall: Timestamp) {
+    pub(crate) fn record_heartbeat(&mut self, cluster: &str, at: Monotonic, wall: Timestamp) {
         let run_time = self.run_time_at(at);
         if let Some(entry) = self.entries.get_mut(cluster) {
             entry.heartbeat_at = entry.heartbeat_at.max(run_time);
@@ -149,7 +149,7 @@ impl HeartbeatTracker {
     }
 
     /// Returns the details if the cluster is overdue as of the last tick.
-    pub fn evaluate(&self, cluster: &Arc<str>, config: &MonitorConfig) -> Option<Overdue> {
+    pub(crate) fn evaluate(&self, cluster: &Arc<str>, config: &MonitorConfig) -> Option<Overdue> {
         let entry = self.entries.get(cluster)?;
         let heartbeat_age = self.run_time.saturating_sub(entry.heartbeat_at);
         let age = self.run_time.saturating_sub(entry.known_since);
@@ -163,7 +163,7 @@ impl HeartbeatTracker {
     }
 
     /// Returns all clusters that are overdue as of the last tick, sorted by name.
-    pub fn overdue(&self, config: &MonitorConfig) -> Vec<Overdue> {
+    pub(crate) fn overdue(&self, config: &MonitorConfig) -> Vec<Overdue> {
         let mut overdue = self
             .entries
             .keys()
@@ -174,12 +174,12 @@ impl HeartbeatTracker {
     }
 
     /// Returns the wall-clock time of a cluster's last heartbeat.
-    pub fn last_heartbeat(&self, cluster: &str) -> Option<Timestamp> {
+    pub(crate) fn last_heartbeat(&self, cluster: &str) -> Option<Timestamp> {
         self.entries.get(cluster)?.last_heartbeat
     }
 
     /// Counts the clusters by Ready status and finds the highest heartbeat age of a pull-mode cluster.
-    pub fn counts(&self) -> HealthCounts {
+    pub(crate) fn counts(&self) -> HealthCounts {
         let mut counts = HealthCounts::default();
         for entry in self.entries.values() {
             match entry.state.ready {
@@ -197,7 +197,7 @@ impl HeartbeatTracker {
     }
 
     /// Returns the last heartbeat times for the checkpoint, sorted by cluster name.
-    pub fn last_heartbeats(&self) -> Vec<(Arc<str>, Timestamp)> {
+    pub(crate) fn last_heartbeats(&self) -> Vec<(Arc<str>, Timestamp)> {
         let mut times = self
             .entries
             .iter()
@@ -210,7 +210,7 @@ impl HeartbeatTracker {
 
 /// The number of clusters with each Ready status, and the highest heartbeat age.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct HealthCounts {
+pub(crate) struct HealthCounts {
     pub never: u64,
     pub ready: u64,
     pub not_ready: u64,

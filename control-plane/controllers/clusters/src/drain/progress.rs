@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use evenkeel_propagation::{binding::full_name, failover::is_leader};
+use evenkeel_propagation::{binding::full_name, planner::observe::policy::is_leader};
 use evenkeel_shared::{
     binding::{BindingSnapshot, ResourceBinding},
     condition,

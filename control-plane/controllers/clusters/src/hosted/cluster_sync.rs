@@ -28,7 +28,7 @@ pub(crate) const DRAINER: Drainer = Drainer {
 const CONCURRENCY: usize = 8;
 
 /// The controller that annotates each Cluster with the state of its HostedCluster.
-pub struct ClusterSync {
+pub(crate) struct ClusterSync {
     pub store: Store,
     pub client: Client,
     pub clusters: Arc<Kind>,

@@ -8,7 +8,7 @@ use evenkeel_control_plane_common::event::EventRecord;
 use evenkeel_hosted::{
     provider::{Class, Cloud, CloudError, Clouds, Target},
     reconcile,
-    reconcile::{Context, HostedEvent, WriteError, last_revision, reconcile_with},
+    reconcile::{Context, HostedEvent, WriteError, last_revision, reconcile},
 };
 use evenkeel_runtime::{ReconcileResult, Runtime, WorkQueue};
 use evenkeel_shared::hosted::{GROUP, HostedCluster, VERSION};
@@ -265,11 +265,13 @@ impl Controller {
             tracing::warn!(hosted = name, %error, "failed to reconcile HostedCluster");
         }
         let account = &snapshot.cloud_ref.account;
-        if let Some(retry_after) = attempt.feedback.throttled {
+        if attempt.feedback.throttled {
             self.metrics.record_throttle(snapshot.cloud_ref.provider);
-            let backoff = self
-                .limiter
-                .back_off(account, retry_after, rand::random::<f64>());
+            let backoff = self.limiter.back_off(
+                account,
+                attempt.feedback.throttled_for,
+                rand::random::<f64>(),
+            );
             tracing::info!(
                 hosted = name,
                 provider = snapshot.cloud_ref.provider.name(),
@@ -328,7 +330,7 @@ impl Controller {
             drain_timeout: self.deletion.drain_timeout,
             fleet: &fleet,
         };
-        let pass = reconcile_with(snapshot.object.clone(), cloud, &mut writer, context);
+        let pass = reconcile(snapshot.object.clone(), cloud, &mut writer, context);
         let (outcome, result) = tokio::time::timeout(RECONCILE_TIMEOUT, pass)
             .await
             .unwrap_or_else(|_| {

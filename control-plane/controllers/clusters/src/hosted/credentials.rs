@@ -28,7 +28,7 @@ impl SecretName {
     }
 
     /// Returns the Secret's key in the store.
-    pub fn key(&self) -> Key {
+    pub(crate) fn key(&self) -> Key {
         Key::new(
             Resource::new("", "secrets"),
             Some(&self.namespace),
@@ -38,7 +38,7 @@ impl SecretName {
 }
 
 /// Returns the decoded data of a Secret. An error names the config field and never includes any of the data.
-pub fn data(
+pub(crate) fn data(
     provider: Provider,
     name: &SecretName,
     secret: Option<&Object>,

@@ -18,17 +18,19 @@ use tokio::time::Instant;
 use super::metrics::Metrics;
 
 /// The timeout of one call. A call may make many requests, because it reads every page of a list.
-pub const CALL_TIMEOUT: Duration = Duration::from_mins(1);
+pub(crate) const CALL_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// How the cloud responded during one reconcile.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct CloudFeedback {
+pub(crate) struct CloudFeedback {
     /// Whether any call finished before its timeout, successfully or not.
     pub responded: bool,
     /// Whether any call timed out.
     pub timed_out: bool,
-    /// Set if the cloud throttled a call. The inner value is its `Retry-After`, if it sent one.
-    pub throttled: Option<Option<Duration>>,
+    /// Whether the cloud throttled a call.
+    pub throttled: bool,
+    /// The `Retry-After` of that call, if it had one.
+    pub throttled_for: Option<Duration>,
     /// Whether the cloud rejected the credential.
     pub credential_rejected: bool,
     /// The longest `Retry-After` of any response.
@@ -38,7 +40,7 @@ pub struct CloudFeedback {
 }
 
 /// The cloud client for one reconcile.
-pub struct InstrumentedCloud {
+pub(crate) struct InstrumentedCloud {
     pub inner: Box<dyn Cloud>,
     pub provider: Provider,
     pub metrics: Metrics,
@@ -81,7 +83,10 @@ impl InstrumentedCloud {
         if let Some(error) = error {
             feedback.retry_after = feedback.retry_after.max(error.retry_after);
             match error.class {
-                Class::Throttled => feedback.throttled = Some(error.retry_after),
+                Class::Throttled => {
+                    feedback.throttled = true;
+                    feedback.throttled_for = error.retry_after;
+                }
                 Class::Credentials => feedback.credential_rejected = true,
                 _ => {}
             }

@@ -12,17 +12,17 @@
 //! - [`cluster_sync`] copies a HostedCluster's state to the Cluster of the same name, and drains that before a deletion.
 //! - [`install`] installs the agent.
 
-pub mod cluster_sync;
+pub(crate) mod cluster_sync;
 pub mod controller;
 pub mod credentials;
 mod fleet;
 pub mod install;
-pub mod instrumented;
+pub(crate) mod instrumented;
 pub mod metrics;
 pub mod rate_limit;
 pub mod schedule;
 pub mod setup;
-pub mod stagger;
+pub(crate) mod stagger;
 pub mod state;
 pub mod workloads;
 pub mod writer;

@@ -4,6 +4,7 @@
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
+use evenkeel_cloud::transport::RateLimiter;
 use evenkeel_shared::{backoff, hosted::Provider};
 use parking_lot::Mutex;
 use serde_json::Value;
@@ -18,8 +19,8 @@ use super::credentials::SecretName;
 const MAX_CONCURRENT: usize = 16;
 /// The separate limit for clusters whose last reconcile timed out.
 const MAX_CONCURRENT_SLOW: usize = 4;
-/// The minimum time between the starts of two reconciles, which allows 20 per second.
-const SPACING: Duration = Duration::from_millis(50);
+/// The most reconciles that start in a second.
+const STARTS_PER_SECOND: u32 = 20;
 /// The upper bound of the first backoff. It doubles each time the cloud throttles again.
 const INITIAL_BACKOFF: Duration = Duration::from_secs(2);
 /// The cap on the exponential backoff.
@@ -39,7 +40,7 @@ pub struct Account {
 
 impl Account {
     /// Returns the account that a provider config uses.
-    pub fn of(provider: Provider, config: &Value) -> Self {
+    pub(crate) fn of(provider: Provider, config: &Value) -> Self {
         Self {
             provider,
             secret: SecretName::of(provider, config),
@@ -59,13 +60,12 @@ pub struct AccountLimiter {
 struct Limits {
     slots: Arc<Semaphore>,
     slow_slots: Arc<Semaphore>,
+    starts: RateLimiter,
     rate: Mutex<RateState>,
 }
 
 #[derive(Debug, Default)]
 struct RateState {
-    /// The earliest time at which the next reconcile may start.
-    next: Option<Instant>,
     /// The end of the current backoff, before which no reconcile starts.
     backoff_until: Option<Instant>,
     /// The number of consecutive times that the cloud has throttled.
@@ -98,6 +98,7 @@ impl AccountLimiter {
         let new = Arc::new(Limits {
             slots: Arc::new(Semaphore::new(MAX_CONCURRENT)),
             slow_slots: Arc::new(Semaphore::new(MAX_CONCURRENT_SLOW)),
+            starts: RateLimiter::new(STARTS_PER_SECOND, 1),
             rate: Mutex::default(),
         });
         limits.insert(account.clone(), Arc::clone(&new));
@@ -105,7 +106,7 @@ impl AccountLimiter {
     }
 
     /// Returns the remaining backoff of an account.
-    pub fn remaining_backoff(&self, account: &Account) -> Duration {
+    pub(crate) fn remaining_backoff(&self, account: &Account) -> Duration {
         let limits = self.limits.lock().get(account).cloned();
         let backoff_until = limits.and_then(|limits| limits.rate.lock().backoff_until);
         backoff_until.map_or(Duration::ZERO, |until| {
@@ -114,7 +115,7 @@ impl AccountLimiter {
     }
 
     /// Waits for a concurrency slot and for the rate limit. `slow` means that the cluster's last reconcile timed out.
-    pub async fn acquire(&self, account: &Account, slow: bool) -> Option<Permit> {
+    pub(crate) async fn acquire(&self, account: &Account, slow: bool) -> Option<Permit> {
         let limits = self.limits(account);
         let slots = if slow {
             &limits.slow_slots
@@ -123,14 +124,7 @@ impl AccountLimiter {
         };
         // The semaphore is never closed, so this does not fail.
         let slot = Arc::clone(slots).acquire_owned().await.ok()?;
-        let begin = {
-            let mut rate = limits.rate.lock();
-            let now = Instant::now();
-            let begin = rate.next.map_or(now, |next| next.max(now));
-            rate.next = Some(begin + SPACING);
-            begin
-        };
-        tokio::time::sleep_until(begin).await;
+        limits.starts.wait().await;
         Some(Permit {
             _slot: slot,
             _limits: limits,
@@ -139,7 +133,7 @@ impl AccountLimiter {
 
     /// Starts or extends the account's backoff after the cloud throttled, and returns its length. That is `retry_after` plus an
     /// exponential delay scaled by `jitter`, a random number from 0 to 1.
-    pub fn back_off(
+    pub(crate) fn back_off(
         &self,
         account: &Account,
         retry_after: Option<Duration>,
@@ -167,7 +161,7 @@ impl AccountLimiter {
     }
 
     /// Resets the exponential backoff after a response without throttling, unless a backoff is still in progress.
-    pub fn reset_backoff(&self, account: &Account) {
+    pub(crate) fn reset_backoff(&self, account: &Account) {
         let limits = self.limits.lock().get(account).cloned();
         if let Some(limits) = limits {
             let mut rate = limits.rate.lock();

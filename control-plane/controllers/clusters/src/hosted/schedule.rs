@@ -35,7 +35,7 @@ pub struct Triggers {
 
 impl Triggers {
     /// Reads the triggers from a HostedCluster and the revision of its Secret.
-    pub fn of(object: &Value, secret: Option<Revision>) -> Self {
+    pub(crate) fn of(object: &Value, secret: Option<Revision>) -> Self {
         let metadata = &object["metadata"];
         let annotation = |name: &str| metadata["annotations"][name].as_str().map(str::to_owned);
         Self {
@@ -52,7 +52,7 @@ impl Triggers {
 
     /// Returns whether a newly started controller must reconcile the cluster at once. It must if the cluster was edited, deleted
     /// or annotated for a refresh since its last reconcile, or if an operation is unfinished or its effect is not yet visible.
-    pub fn is_pending(&self, object: &Value) -> bool {
+    pub(crate) fn is_pending(&self, object: &Value) -> bool {
         let status = &object["status"];
         let operation = &status["operation"];
         let open = match operation["outcome"].as_str() {
@@ -81,7 +81,7 @@ pub struct CloudRef {
 
 impl CloudRef {
     /// Returns `None` unless the spec has exactly one provider config, which validation ensures.
-    pub fn of(object: &Value) -> Option<Self> {
+    pub(crate) fn of(object: &Value) -> Option<Self> {
         let (provider, config) = Provider::of(&object["spec"])?;
         Some(Self {
             provider,
@@ -102,7 +102,7 @@ pub enum NextSync {
 }
 
 /// Returns the delay until the next reconcile, or `None` to wait for a change. `attempted` holds the last reconcile's triggers.
-pub fn wait(
+pub(crate) fn wait(
     triggers: &Triggers,
     attempted: Option<&Triggers>,
     next: NextSync,

@@ -3,10 +3,10 @@
 use std::{sync::Arc, time::Duration};
 
 use evenkeel_api::{kind::Kind, loopback::Client};
-use evenkeel_cloud::transport::Proxy;
 use evenkeel_control_plane_common::{cache::fleet::Fleet, clock};
 use evenkeel_control_plane_identity::registration::ClusterIndex;
 use evenkeel_hosted::provider::Clouds;
+use evenkeel_program::dial::Proxy;
 use evenkeel_runtime::Runtime;
 use evenkeel_shared::hosted::{GROUP, HostedCluster};
 use evenkeel_store::Store;

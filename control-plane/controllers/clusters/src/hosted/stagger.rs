@@ -10,7 +10,7 @@ use sha2::{Digest, Sha256};
 
 /// The UIDs of all clusters, in hash order.
 #[derive(Debug, Default)]
-pub struct Slots {
+pub(crate) struct Slots {
     order: Vec<(u64, Arc<str>)>,
 }
 
@@ -27,7 +27,7 @@ fn hash_uid(uid: &str) -> (u64, u64) {
 
 impl Slots {
     /// Adds a cluster, unless it is already present.
-    pub fn put(&mut self, uid: &Arc<str>) {
+    pub(crate) fn put(&mut self, uid: &Arc<str>) {
         let entry = (hash_uid(uid).0, Arc::clone(uid));
         if let Err(index) = self.order.binary_search(&entry) {
             self.order.insert(index, entry);
@@ -35,7 +35,7 @@ impl Slots {
     }
 
     /// Removes a cluster.
-    pub fn remove(&mut self, uid: &Arc<str>) {
+    pub(crate) fn remove(&mut self, uid: &Arc<str>) {
         let entry = (hash_uid(uid).0, Arc::clone(uid));
         if let Ok(index) = self.order.binary_search(&entry) {
             self.order.remove(index);
@@ -43,7 +43,7 @@ impl Slots {
     }
 
     /// Returns the time of a cluster's refresh, relative to the start of each interval.
-    pub fn offset(&self, uid: &Arc<str>, interval: Duration) -> Duration {
+    pub(crate) fn offset(&self, uid: &Arc<str>, interval: Duration) -> Duration {
         let (key, jitter) = hash_uid(uid);
         let entry = (key, Arc::clone(uid));
         let (Ok(rank) | Err(rank)) = self.order.binary_search(&entry);
@@ -54,7 +54,7 @@ impl Slots {
     /// Returns the time until a cluster's next refresh. Intervals are aligned to the wall clock, so a restart shifts nothing. A
     /// refresh that is due within a sixteenth of the interval is skipped: slots shift slightly as clusters are added and removed,
     /// and that must not cause a second refresh.
-    pub fn until(&self, uid: &Arc<str>, interval: Duration, now: Timestamp) -> Duration {
+    pub(crate) fn until(&self, uid: &Arc<str>, interval: Duration, now: Timestamp) -> Duration {
         let offset = self.offset(uid, interval).as_nanos();
         let length = interval.as_nanos().max(1);
         let since = u128::try_from(now.as_nanosecond()).unwrap_or_default() % length;

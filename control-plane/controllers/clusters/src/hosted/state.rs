@@ -44,7 +44,7 @@ struct ClusterEntry {
 
 /// The totals for the clusters of one provider.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct ProviderTotals {
+pub(crate) struct ProviderTotals {
     pub clusters: usize,
     pub conflicting_fields: usize,
     /// The longest time since any of the clusters was refreshed.
@@ -81,12 +81,12 @@ impl Inner {
 
 impl SyncStates {
     /// Drops all state, which is stale if another replica has been the leader in the meantime.
-    pub fn clear(&self) {
+    pub(crate) fn clear(&self) {
         *self.0.lock() = Inner::default();
     }
 
     /// Records a cluster as it is stored now. `refreshed` is its `status.lastRefreshTime`.
-    pub fn put(
+    pub(crate) fn put(
         &self,
         name: &Arc<str>,
         uid: &Arc<str>,
@@ -124,17 +124,12 @@ impl SyncStates {
     }
 
     /// Drops the state of a deleted cluster.
-    pub fn remove(&self, name: &str) {
+    pub(crate) fn remove(&self, name: &str) {
         self.0.lock().remove(name);
     }
 
-    /// Returns the names of all clusters.
-    pub fn names(&self) -> Vec<Arc<str>> {
-        self.0.lock().entries.keys().cloned().collect()
-    }
-
     /// Returns the clusters whose config names this Secret.
-    pub fn clusters_by_secret(&self, secret: &SecretName) -> Vec<Arc<str>> {
+    pub(crate) fn clusters_by_secret(&self, secret: &SecretName) -> Vec<Arc<str>> {
         let inner = self.0.lock();
         let clusters = inner.clusters_by_secret.get(secret);
         clusters.map_or_else(Vec::new, |clusters| clusters.iter().cloned().collect())
@@ -142,7 +137,7 @@ impl SyncStates {
 
     /// Returns the state of a cluster. A cluster that is seen for the first time is scheduled for its slot, or for now if it is
     /// `pending`.
-    pub fn state(
+    pub(crate) fn state(
         &self,
         name: &str,
         pending: bool,
@@ -174,7 +169,7 @@ impl SyncStates {
 
     /// Returns another HostedCluster that names the same cloud cluster, and `outranks` this one or is about to manage it. If there is
     /// none and this one `claims` the cluster, it has it until its reconcile ends. `is_manager` says that its status shows that already.
-    pub fn claim(
+    pub(crate) fn claim(
         &self,
         (name, is_manager): (&str, bool),
         account: &str,
@@ -207,12 +202,17 @@ impl SyncStates {
     }
 
     /// Returns the time until a cluster's next slot.
-    pub fn until_slot(&self, uid: &Arc<str>, interval: Duration, now: Timestamp) -> Duration {
+    pub(crate) fn until_slot(
+        &self,
+        uid: &Arc<str>,
+        interval: Duration,
+        now: Timestamp,
+    ) -> Duration {
         self.0.lock().slots.until(uid, interval, now)
     }
 
     /// Returns the totals for each provider.
-    pub fn totals(&self, now: Timestamp) -> BTreeMap<Provider, ProviderTotals> {
+    pub(crate) fn totals(&self, now: Timestamp) -> BTreeMap<Provider, ProviderTotals> {
         let mut totals = BTreeMap::<Provider, ProviderTotals>::new();
         for known in self.0.lock().entries.values() {
             let sum = totals.entry(known.cloud_ref.provider).or_default();

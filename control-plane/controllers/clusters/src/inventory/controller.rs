@@ -37,7 +37,7 @@ pub struct Controller {
 }
 
 /// Returns whether a namespace is an inventory after this event.
-pub fn is_inventory(event: &Event) -> bool {
+pub(crate) fn is_inventory(event: &Event) -> bool {
     let mut labels = event.object.attributes.labels.iter();
     event.kind != EventKind::Deleted
         && !is_terminating(&event.object)

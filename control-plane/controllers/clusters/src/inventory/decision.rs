@@ -17,7 +17,7 @@ const MAX_LABEL_LEN: usize = 63;
 
 /// The API in which a PlacementDecision is served.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum DecisionApi {
+pub(crate) enum DecisionApi {
     /// `multicluster.x-k8s.io`, which lists references to ClusterProfiles.
     ClusterInventory,
     /// `cluster.open-cluster-management.io`, which lists cluster names in the status.
@@ -25,7 +25,7 @@ pub enum DecisionApi {
 }
 
 /// Derives PlacementDecisions from bindings.
-pub struct Decisions {
+pub(crate) struct Decisions {
     pub bindings: Resource,
     pub inventories: Arc<Inventories>,
     pub api: DecisionApi,
@@ -37,9 +37,7 @@ fn label_value(name: &str) -> String {
         return name.to_owned();
     }
     let hash = Sha256::digest(name);
-    let hash = hash[..5]
-        .iter()
-        .fold(String::new(), |text, byte| format!("{text}{byte:02x}"));
+    let hash = hex::encode(&hash[..5]);
     let prefix: String = name.chars().take(MAX_LABEL_LEN - 1 - hash.len()).collect();
     format!("{prefix}-{hash}")
 }

@@ -17,9 +17,9 @@ use evenkeel_api::kind::ChangeTracker;
 use parking_lot::RwLock;
 
 /// The label that makes a namespace a cluster inventory.
-pub const CLUSTER_SET: &str = "multicluster.x-k8s.io/clusterset";
+pub(crate) const CLUSTER_SET: &str = "multicluster.x-k8s.io/clusterset";
 /// The cluster manager's name in ClusterProfiles and the scheduler's name in PlacementDecisions.
-pub const MANAGER: &str = "evenkeel";
+pub(crate) const MANAGER: &str = "evenkeel";
 
 /// The namespaces that are inventories.
 #[derive(Default)]
@@ -30,24 +30,24 @@ pub struct Inventories {
 }
 
 impl Inventories {
-    pub fn contains(&self, namespace: &str) -> bool {
+    pub(crate) fn contains(&self, namespace: &str) -> bool {
         self.all.read().contains(namespace)
     }
 
     /// Returns all inventory namespaces, sorted.
-    pub fn all(&self) -> Vec<Arc<str>> {
+    pub(crate) fn all(&self) -> Vec<Arc<str>> {
         self.all.read().iter().cloned().collect()
     }
 
     /// Returns the namespace of the ClusterProfiles that an object in `namespace` refers to. That is `namespace` itself if it is
     /// an inventory, and otherwise the first inventory.
-    pub fn nearest(&self, namespace: &str) -> Option<Arc<str>> {
+    pub(crate) fn nearest(&self, namespace: &str) -> Option<Arc<str>> {
         let all = self.all.read();
         all.get(namespace).or_else(|| all.first()).cloned()
     }
 
     /// Adds or removes a namespace. Returns whether the set changed.
-    pub fn set(&self, namespace: &str, is_inventory: bool) -> bool {
+    pub(crate) fn set(&self, namespace: &str, is_inventory: bool) -> bool {
         let mut all = self.all.write();
         let changes = if is_inventory {
             all.insert(namespace.into())

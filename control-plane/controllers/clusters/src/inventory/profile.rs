@@ -24,7 +24,7 @@ const PLUGIN_CONFIG: &str = "client.authentication.k8s.io/exec";
 
 /// Returns the CA certificates in a cluster's Secret, as PEM. Any other content of `caBundle`, such as a private key, is
 /// dropped.
-pub fn ca_bundle(secret: &Value) -> Option<String> {
+pub(crate) fn ca_bundle(secret: &Value) -> Option<String> {
     let bundle = STANDARD.decode(secret["data"]["caBundle"].as_str()?).ok()?;
     let certificates: Vec<pem::Pem> = CertificateDer::pem_slice_iter(&bundle)
         .map_while(Result::ok)
@@ -34,7 +34,7 @@ pub fn ca_bundle(secret: &Value) -> Option<String> {
 }
 
 /// Returns a cluster's ClusterProfile, without a namespace. `ca_bundle` holds its API server's CAs as PEM, if they are known.
-pub fn profile(cluster: &Cluster, ca_bundle: Option<&str>) -> Value {
+pub(crate) fn profile(cluster: &Cluster, ca_bundle: Option<&str>) -> Value {
     let mut labels: Map<String, Value> = cluster
         .metadata
         .labels
@@ -121,7 +121,7 @@ fn conditions(cluster: &Cluster) -> Vec<Condition> {
 
 /// The next write for a ClusterProfile.
 #[derive(Clone, Debug, PartialEq)]
-pub enum ProfileAction {
+pub(crate) enum ProfileAction {
     Create(Value),
     Update(Value),
     UpdateStatus(Value),
@@ -129,7 +129,7 @@ pub enum ProfileAction {
 }
 
 /// Returns the next write that moves the current profile towards the desired one. Profiles of other managers are not touched.
-pub fn next_action(desired: Option<Value>, current: Option<Value>) -> Option<ProfileAction> {
+pub(crate) fn next_action(desired: Option<Value>, current: Option<Value>) -> Option<ProfileAction> {
     let Some(mut current) = current else {
         return desired.map(ProfileAction::Create);
     };

@@ -161,7 +161,7 @@ impl ConnectionConfig {
     ///
     /// # Errors
     /// Fails if the client library rejects the credentials or the proxy.
-    pub fn client(
+    pub(crate) fn client(
         &self,
         credentials: &Credentials,
         deadline: Duration,

@@ -22,7 +22,7 @@ const MEMBER_DEADLINE: Duration = Duration::from_secs(30);
 const WARM_UP: Duration = Duration::from_secs(30);
 
 /// An in-process agent for one cluster. It runs until it is dropped.
-pub struct EmbeddedAgent {
+pub(crate) struct EmbeddedAgent {
     pub status_source: StatusSource,
     cluster_state: watch::Sender<ClusterState>,
     ready: watch::Sender<bool>,
@@ -32,7 +32,7 @@ pub struct EmbeddedAgent {
 
 impl EmbeddedAgent {
     /// Starts the agent's tasks. `member` is a client of the cluster's API server.
-    pub fn start(
+    pub(super) fn start(
         server: &Arc<Server>,
         cluster: &Cluster,
         member: kube::Client,
@@ -66,12 +66,12 @@ impl EmbeddedAgent {
     }
 
     /// Returns whether the agent started recently and has not yet collected the member's full status.
-    pub fn is_warming_up(&self) -> bool {
+    pub(crate) fn is_warming_up(&self) -> bool {
         !self.status_source.is_complete() && self.since.elapsed() < WARM_UP
     }
 
     /// Passes the latest Cluster object to the agent's tasks.
-    pub fn set_cluster(&self, cluster: Cluster) {
+    pub(super) fn set_cluster(&self, cluster: Cluster) {
         let is_ready = cluster.is_ready();
         self.cluster_state
             .send_if_modified(|cluster_state| update_if_newer(cluster_state, cluster));

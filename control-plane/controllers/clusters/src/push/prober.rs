@@ -257,7 +257,7 @@ impl Prober {
         let client = settings.and_then(|settings| self.connect(settings, state));
         let observation = match client {
             Ok(client) => self.observe(cluster, client, state).await,
-            Err(error) => Observation::without_credentials(&error.to_string()),
+            Err(error) => Observation::CredentialsInvalid(error.to_string()),
         };
         let outcome = if observation.is_healthy() {
             "ok"

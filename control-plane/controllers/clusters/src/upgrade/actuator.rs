@@ -9,7 +9,7 @@ use evenkeel_control_plane_common::{
     clock,
     maintenance::Drainer,
 };
-use evenkeel_propagation::failover::DRAIN_FOR_UPGRADE;
+use evenkeel_propagation::planner::input::failover::DRAIN_FOR_UPGRADE;
 use evenkeel_shared::{
     upgrade::{
         ClusterUpgrade, EDIT_ANNOTATION, FleetUpgrade, TAINTS_ANNOTATION, UpgradeState as State,
@@ -41,7 +41,7 @@ type Holder<'a> = Option<(&'a FleetUpgrade, &'a ClusterUpgrade)>;
 
 impl Controller {
     /// Returns whether any cluster is held, or still has a taint or an edit of an upgrade.
-    pub async fn actuate(&self, all: &[FleetUpgrade]) -> bool {
+    pub(crate) async fn actuate(&self, all: &[FleetUpgrade]) -> bool {
         let mut holders = BTreeMap::new();
         for upgrade in all {
             let entries = upgrade.status.iter().flat_map(|status| &status.clusters);

@@ -46,14 +46,14 @@ fn uid(upgrade: &FleetUpgrade) -> String {
 }
 
 impl Checks {
-    pub fn results(&self, upgrade: &FleetUpgrade) -> HashMap<String, Check> {
+    pub(super) fn results(&self, upgrade: &FleetUpgrade) -> HashMap<String, Check> {
         (self.upgrades.lock().get(&uid(upgrade)))
             .map(|checks| checks.results.clone())
             .unwrap_or_default()
     }
 
     /// Replaces the checks that are due for an upgrade.
-    pub fn request(&self, upgrade: &FleetUpgrade, requests: BTreeMap<String, CheckRequest>) {
+    pub(super) fn request(&self, upgrade: &FleetUpgrade, requests: BTreeMap<String, CheckRequest>) {
         let keys: Vec<_> = requests
             .keys()
             .map(|cluster| (uid(upgrade), cluster.clone()))
@@ -66,7 +66,7 @@ impl Checks {
     }
 
     /// Forgets the checks of all other upgrades.
-    pub fn retain<'a>(&self, upgrades: impl Iterator<Item = &'a FleetUpgrade>) {
+    pub(super) fn retain<'a>(&self, upgrades: impl Iterator<Item = &'a FleetUpgrade>) {
         let kept: Vec<_> = upgrades.map(uid).collect();
         self.upgrades.lock().retain(|uid, _| kept.contains(uid));
     }

@@ -42,7 +42,7 @@ pub(super) struct Task {
 }
 
 impl Task {
-    pub fn all(
+    pub(super) fn all(
         upgrade: &FleetUpgrade,
         requests: impl IntoIterator<Item = (String, CheckRequest)>,
     ) -> Vec<Self> {

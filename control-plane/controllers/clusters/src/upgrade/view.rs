@@ -88,7 +88,7 @@ pub(super) struct View<'a> {
 }
 
 impl<'a> View<'a> {
-    pub fn new(inspector: &'a Inspector, checks: HashMap<String, Check>) -> Self {
+    pub(super) fn new(inspector: &'a Inspector, checks: HashMap<String, Check>) -> Self {
         Self {
             inspector,
             checks,

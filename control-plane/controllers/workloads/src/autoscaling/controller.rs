@@ -121,7 +121,7 @@ impl evenkeel_runtime::Controller for Controller {
 }
 
 impl Controller {
-    pub fn new(scaler: Arc<Scaler>, fleet: Arc<Fleet>, exchange: Arc<Exchange>) -> Self {
+    pub(super) fn new(scaler: Arc<Scaler>, fleet: Arc<Fleet>, exchange: Arc<Exchange>) -> Self {
         Self {
             scaler,
             fleet,

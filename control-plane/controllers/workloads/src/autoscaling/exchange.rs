@@ -56,7 +56,7 @@ pub(super) struct Exchange {
 }
 
 impl Exchange {
-    pub fn new(period: Duration) -> Self {
+    pub(super) fn new(period: Duration) -> Self {
         Self {
             period,
             started: Instant::now(),
@@ -72,17 +72,22 @@ impl Exchange {
     }
 
     /// Returns the time until every autoscaler can be expected to have made its query, after a start.
-    pub fn warm_up_left(&self) -> Option<Duration> {
+    pub(crate) fn warm_up_left(&self) -> Option<Duration> {
         let left = (2 * self.lifetime()).saturating_sub(self.started.elapsed());
         (!left.is_zero()).then_some(left)
     }
 
-    pub fn has_queries(&self, cluster: &str) -> bool {
+    pub(crate) fn has_queries(&self, cluster: &str) -> bool {
         self.state.lock().clusters.contains_key(cluster)
     }
 
     /// Makes `query` the autoscaler's query in these clusters and in no others. Returns what is known of each.
-    pub fn ask(&self, autoscaler: &Key, query: WorkloadQuery, clusters: &[&str]) -> Vec<Sight> {
+    pub(super) fn ask(
+        &self,
+        autoscaler: &Key,
+        query: WorkloadQuery,
+        clusters: &[&str],
+    ) -> Vec<Sight> {
         let (mut state, query) = (self.state.lock(), Arc::new(query));
         let names = clusters.iter().map(|name| (*name).to_owned()).collect();
         let before = (state.autoscalers).insert(autoscaler.clone(), (query.id.clone(), names));
@@ -113,7 +118,7 @@ impl Exchange {
     }
 
     /// Withdraws an autoscaler's query.
-    pub fn forget(&self, autoscaler: &Key) {
+    pub(super) fn forget(&self, autoscaler: &Key) {
         let mut state = self.state.lock();
         if let Some((id, clusters)) = state.autoscalers.remove(autoscaler) {
             self.withdraw(&mut state, &id, clusters);
@@ -134,7 +139,7 @@ impl Exchange {
     }
 
     /// Keeps the samples that a cluster was asked for, and returns its queries.
-    pub fn report(&self, cluster: &str, samples: Vec<WorkloadSample>) -> Queries {
+    pub(super) fn report(&self, cluster: &str, samples: Vec<WorkloadSample>) -> Queries {
         let mut queries = Vec::new();
         if let Some(slots) = self.state.lock().clusters.get_mut(cluster) {
             for mut sample in samples {

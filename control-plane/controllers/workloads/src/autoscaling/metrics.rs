@@ -22,7 +22,7 @@ pub(super) struct Metrics {
 }
 
 impl Metrics {
-    pub fn register(&self, registry: &mut Registry, store: Store, is_leader: IsLeader) {
+    pub(super) fn register(&self, registry: &mut Registry, store: Store, is_leader: IsLeader) {
         // A counter that starts at zero shows its first step in a rate.
         for direction in ["up", "down"] {
             self.scalings
@@ -41,7 +41,7 @@ impl Metrics {
         }));
     }
 
-    pub fn count_scaling(&self, is_up: bool) {
+    pub(crate) fn count_scaling(&self, is_up: bool) {
         let direction = if is_up { "up" } else { "down" };
         self.scalings
             .get_or_create(&[("direction", direction)])

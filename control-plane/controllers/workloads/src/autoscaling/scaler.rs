@@ -64,7 +64,7 @@ pub(super) fn after_error(error: &StatusError) -> ReconcileResult {
 
 impl Scaler {
     /// Returns an object that exists and is not being deleted.
-    pub fn read<T: DeserializeOwned>(
+    pub(super) fn read<T: DeserializeOwned>(
         &self,
         key: &Key,
         metadata: fn(&T) -> &ObjectMeta,
@@ -79,7 +79,7 @@ impl Scaler {
     }
 
     /// Sets the replicas of a template. With `from`, it fails with a conflict unless the template still has those.
-    pub async fn scale(
+    pub(super) async fn scale(
         &self,
         (namespace, reference): (&str, &ObjectReference),
         from: Option<i32>,
@@ -126,7 +126,7 @@ impl Scaler {
     }
 
     /// Sets the bounds of a FederatedHPA.
-    pub async fn set_bounds(
+    pub(crate) async fn set_bounds(
         &self,
         (namespace, name): (&str, &str),
         bounds: [Option<i32>; 2],
@@ -148,7 +148,7 @@ impl Scaler {
     }
 
     /// Records an event on an autoscaler. Each message has an Event of its own.
-    pub async fn record(
+    pub(super) async fn record(
         &self,
         (kind, metadata): (&str, &ObjectMeta),
         warning: bool,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use evenkeel_control_plane_common::cache::{rollouts, upgrades};
 use evenkeel_shared::{
     binding::ObjectReference,
-    gates::GateStatus,
+    gates::{checks::CheckStatus, preflight::PreflightStatus},
     rollout::{ClusterRolloutState, StagedRollout},
     upgrade::{FleetUpgrade, UpgradePhase, UpgradeState},
 };
@@ -43,12 +43,13 @@ pub(super) struct Change {
     pub strategy: Arc<Strategy>,
     pub has_opened_stage: bool,
     pub clusters: Vec<Participant>,
-    pub gates: GateStatus,
+    pub checks: Vec<CheckStatus>,
+    pub preflight: Vec<PreflightStatus>,
 }
 
 impl Change {
     /// Reads a rollout or an upgrade, if it runs and its strategy has gates.
-    pub fn read(store: &Store, key: &Key) -> Option<Self> {
+    pub(super) fn read(store: &Store, key: &Key) -> Option<Self> {
         let object: Value = serde_json::from_slice(&store.get(key)?.json).ok()?;
         let change = if key.resource == upgrades::resource() {
             Self::of_upgrade
@@ -82,7 +83,8 @@ impl Change {
             revision: status.revision,
             has_opened_stage: !status.stages.is_empty(),
             clusters: clusters.collect(),
-            gates: GateStatus::deserialize(&object["status"]).ok()?,
+            checks: status.checks,
+            preflight: status.preflight,
             object,
         })
     }
@@ -110,15 +112,13 @@ impl Change {
             strategy,
             has_opened_stage: true,
             clusters: clusters.collect(),
-            gates: GateStatus {
-                checks: status.checks,
-                preflight: Vec::new(),
-            },
+            checks: status.checks,
+            preflight: Vec::new(),
         })
     }
 
     /// Returns the names of some of the clusters.
-    pub fn names(&self, select: impl Fn(&Participant) -> bool) -> Vec<&str> {
+    pub(super) fn names(&self, select: impl Fn(&Participant) -> bool) -> Vec<&str> {
         (self.clusters.iter().filter(|one| select(one)))
             .map(|one| one.name.as_str())
             .collect()

@@ -107,10 +107,8 @@ impl evenkeel_runtime::Controller for Controller {
         } else {
             ((Vec::new(), None), Box::pin(self.preflight(&change)).await)
         };
-        let is_news = !measured.is_empty()
-            || tried
-                .iter()
-                .any(|one| !change.gates.preflight.contains(one));
+        let is_news =
+            !measured.is_empty() || tried.iter().any(|one| !change.preflight.contains(one));
         if is_news
             && let Err(failure) = Box::pin(self.record(&key, &change, &measured, &tried)).await
         {
@@ -139,12 +137,7 @@ impl Controller {
                 .into_iter()
                 .flat_map(evenkeel_stages::strategy::Stage::checks)
             {
-                match check.due_in(
-                    &change.gates.checks,
-                    (&cluster.name, change.revision),
-                    since,
-                    now,
-                ) {
+                match check.due_in(&change.checks, (&cluster.name, change.revision), since, now) {
                     // The metrics of a dead cluster say nothing about the change.
                     Some(0)
                         if (self.exchange.fleet.get(&cluster.name))
@@ -221,7 +214,7 @@ impl Controller {
 
     /// Makes the dry runs that have not been accepted yet. Also returns when to make them again.
     async fn preflight(&self, change: &Change) -> (Vec<PreflightStatus>, Option<Duration>) {
-        let known: BTreeMap<_, _> = (change.gates.preflight.iter())
+        let known: BTreeMap<_, _> = (change.preflight.iter())
             .filter(|one| one.revision == change.revision)
             .map(|one| (one.cluster.as_str(), one))
             .collect();
@@ -235,7 +228,7 @@ impl Controller {
                 && !has_said(&one.name, PreflightResult::Accepted)
         });
         let Some(template) = (change.template.as_ref())
-            .filter(|_| change.strategy.has_preflight() && !open.is_empty())
+            .filter(|_| change.strategy.has_preflight && !open.is_empty())
         else {
             return (Vec::new(), None);
         };
@@ -304,25 +297,24 @@ impl Controller {
         };
         let mut attempts = 1;
         while let Some(mut change) = Change::read(&self.store, key).filter(is_same) {
-            let mut gates = std::mem::take(&mut change.gates);
+            let mut records = std::mem::take(&mut change.checks);
+            let mut answers = std::mem::take(&mut change.preflight);
             for (check, cluster, answer) in measured {
                 check.record(
-                    &mut gates.checks,
+                    &mut records,
                     (cluster, change.revision),
                     answer.as_deref().map_err(String::as_str),
                     clock::now(),
                 );
             }
             let unfinished = change.names(|one| one.progress != Progress::Passed);
-            checks::trim(&mut gates.checks, |cluster| !unfinished.contains(&cluster));
-            gates
-                .preflight
-                .retain(|known| tried.iter().all(|one| one.cluster != known.cluster));
-            gates.preflight.extend_from_slice(tried);
-            gates.preflight.sort_by(|a, b| a.cluster.cmp(&b.cluster));
-            change.object["status"]["checks"] = json!(gates.checks);
+            checks::trim(&mut records, |cluster| !unfinished.contains(&cluster));
+            answers.retain(|known| tried.iter().all(|one| one.cluster != known.cluster));
+            answers.extend_from_slice(tried);
+            answers.sort_by(|a, b| a.cluster.cmp(&b.cluster));
+            change.object["status"]["checks"] = json!(records);
             let written = if change.template.is_some() {
-                change.object["status"]["preflight"] = json!(gates.preflight);
+                change.object["status"]["preflight"] = json!(answers);
                 self.client
                     .replace(kind, key.namespace(), change.object)
                     .await

@@ -37,7 +37,7 @@ pub(super) struct Exchange {
 }
 
 impl Exchange {
-    pub fn new(fleet: Arc<Fleet>) -> Self {
+    pub(super) fn new(fleet: Arc<Fleet>) -> Self {
         Self {
             fleet,
             mailboxes: Mutex::default(),
@@ -59,12 +59,12 @@ impl Exchange {
     }
 
     /// Lets an agent go on fetching questions, as it did for an earlier leader.
-    pub fn keep_open(&self, cluster: &str) {
+    pub(crate) fn keep_open(&self, cluster: &str) {
         self.with_mailbox(cluster, |_| {});
     }
 
     /// Returns for how much longer an agent is to fetch questions, and forgets its cluster after that.
-    pub fn open_for(&self, cluster: &str) -> Option<Duration> {
+    pub(crate) fn open_for(&self, cluster: &str) -> Option<Duration> {
         let mut mailboxes = self.mailboxes.lock();
         let left = LINGER.saturating_sub(mailboxes.get(cluster)?.last_asked.elapsed());
         if left.is_zero() {
@@ -74,14 +74,16 @@ impl Exchange {
     }
 
     /// Asks the agent of a cluster, and waits for its answer.
-    pub async fn ask(&self, cluster: &str, mut question: Question) -> Answer {
+    pub(super) async fn ask(&self, cluster: &str, mut question: Question) -> Answer {
         match self.fleet.get(cluster) {
             Some(one)
                 if one.view.ready
                     && one.is_pulled()
                     && !one.annotations.contains_key(SUPPORT_ANNOTATION) =>
             {
-                return Answer::failed("the agent is too old to be asked; upgrade it");
+                return Answer::failed(
+                    "the agent answers no questions; install Evenkeel's current agent",
+                );
             }
             Some(one) if one.view.ready => {}
             _ => return Answer::failed("the cluster is not Ready"),

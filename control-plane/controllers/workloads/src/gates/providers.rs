@@ -73,7 +73,7 @@ fn connect(spec: &MetricProviderSpec, secret: Option<&Value>) -> Result<kube::Cl
 
 impl Providers {
     /// Returns the value of a query about a cluster, or why there is none.
-    pub async fn query(
+    pub(super) async fn query(
         &self,
         (store, exchange): (&Store, &Exchange),
         name: &str,

@@ -2,10 +2,15 @@
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
-use evenkeel_propagation::plan::{
-    Action, Plan, Snapshot,
-    pending::{self, Change},
-    withhold::{self, Brakes},
+use evenkeel_propagation::{
+    brakes::{
+        pending::{self, Change},
+        withhold::{self, Brakes},
+    },
+    planner::{
+        input::Snapshot,
+        output::{Action, Plan},
+    },
 };
 use evenkeel_shared::{
     binding::ResourceBinding,
@@ -31,7 +36,7 @@ pub(super) struct BrakeInputs {
 }
 
 impl BrakeInputs {
-    pub fn new(started_at: Revision) -> Self {
+    pub(super) fn new(started_at: Revision) -> Self {
         Self {
             started_at,
             start_time: evenkeel_control_plane_common::clock::now(),
@@ -41,7 +46,7 @@ impl BrakeInputs {
     }
 
     /// Takes an event of a template's kind that is no status update.
-    pub fn see(&self, event: &Event) {
+    pub(super) fn see(&self, event: &Event) {
         let (object, key) = (&event.object, &event.object.key);
         let cluster = key.namespace().and_then(names::cluster_of_namespace);
         if let Some(cluster) = cluster.filter(|_| key.name() == holdings::CONFIG_MAP) {
@@ -188,13 +193,13 @@ impl Scheduler {
     ) -> Vec<Change> {
         let of_template = |key: &TemplateKey| {
             let subject = self.inputs.subject(&self.inputs.kind_of(key)?, key).ok()?;
-            let (mut snapshot, context) = self.inputs.snapshot(&subject).ok()?;
+            let (mut snapshot, _) = self.inputs.snapshot(&subject).ok()?;
             let is_awaited = snapshot
                 .works
                 .values()
                 .any(|work| Confirmation::of(work).is_some());
             snapshot.recently_ready.clusters.clear();
-            let mut changes = pending::of_template(&snapshot, &context.moves, now);
+            let mut changes = pending::of_template(&snapshot, now);
             changes.retain(|change| {
                 if is_awaited {
                     confirmed

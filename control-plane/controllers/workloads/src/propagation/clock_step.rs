@@ -7,7 +7,13 @@ use std::{
 
 use evenkeel_api::status::StatusError;
 use evenkeel_control_plane_common::clock::{self, Stopwatch};
-use evenkeel_propagation::plan::{Action, Plan, PlannedAction, Snapshot, clock_step::shift_waits};
+use evenkeel_propagation::{
+    brakes::clock_step::shift_waits,
+    planner::{
+        input::Snapshot,
+        output::{Action, Plan, PlannedAction},
+    },
+};
 use evenkeel_shared::well_known::CONTROL_PLANE_MANAGER;
 use jiff::{SignedDuration, Timestamp};
 use parking_lot::Mutex;
@@ -30,7 +36,7 @@ pub(super) struct ClockSteps {
 }
 
 impl ClockSteps {
-    pub fn new() -> Self {
+    pub(super) fn new() -> Self {
         Self {
             stopwatch: Stopwatch::start(),
             last: Mutex::new((Duration::ZERO, clock::now())),

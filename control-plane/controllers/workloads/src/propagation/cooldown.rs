@@ -18,7 +18,7 @@ const MAX_COOLDOWN: Duration = Duration::from_millis(500);
 
 /// The end of each template's cooldown.
 #[derive(Default)]
-pub struct Cooldowns(Mutex<HashMap<TemplateKey, Instant>>);
+pub(crate) struct Cooldowns(Mutex<HashMap<TemplateKey, Instant>>);
 
 /// Returns the key that stands for a template's kind. No template has an empty name.
 fn kind_key(key: &TemplateKey) -> TemplateKey {
@@ -27,7 +27,7 @@ fn kind_key(key: &TemplateKey) -> TemplateKey {
 
 impl Cooldowns {
     /// Starts a template's cooldown after planning that took `took`.
-    pub fn start(&self, key: &TemplateKey, took: Duration) {
+    pub(super) fn start(&self, key: &TemplateKey, took: Duration) {
         let cooldown = took.saturating_mul(COOLDOWN_FACTOR).min(MAX_COOLDOWN);
         if cooldown >= MIN_COOLDOWN {
             let now = Instant::now();
@@ -39,13 +39,13 @@ impl Cooldowns {
     }
 
     /// Returns the remaining cooldown of a template.
-    pub fn remaining(&self, key: &TemplateKey) -> Option<Duration> {
+    pub(super) fn remaining(&self, key: &TemplateKey) -> Option<Duration> {
         self.remaining_of(key)
             .or_else(|| self.remaining_of(&kind_key(key)))
     }
 
     /// Starts the cooldown of all templates of a template's kind.
-    pub fn start_for_kind(&self, key: &TemplateKey, took: Duration) {
+    pub(crate) fn start_for_kind(&self, key: &TemplateKey, took: Duration) {
         self.start(&kind_key(key), took);
     }
 

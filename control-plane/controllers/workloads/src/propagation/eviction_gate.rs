@@ -12,14 +12,14 @@ use evenkeel_control_plane_common::{
     event::EventRecord,
 };
 use evenkeel_propagation::{
-    failover::{
-        FailoverConfig, FailoverState, GateState,
-        eviction::{EvictionEvent, RebalanceStage, Transition},
-        graceful_eviction::EndReason,
-        limiter::{EvictionLimiter, is_below_threshold},
-        observed::RecentlyReady,
+    eviction_limiter::{EvictionLimiter, is_below_threshold},
+    planner::{
+        input::{
+            failover::{FailoverConfig, FailoverState, GateState, RecentlyReady},
+            preemption::PREEMPTED,
+        },
+        output::{EndReason, EvictionEvent, RebalanceStage, Transition},
     },
-    plan::preemption::PREEMPTED,
 };
 use evenkeel_store::Key;
 use jiff::SignedDuration;
@@ -98,7 +98,7 @@ impl EvictionGate {
     }
 
     /// Returns the failover rules and the gate's state, and the remaining warm-up time if there is any.
-    pub fn state(&self) -> (FailoverState, Option<Duration>) {
+    pub(crate) fn state(&self) -> (FailoverState, Option<Duration>) {
         let rules = self.config.rules;
         let mut gate = GateState::Open;
         let mut retry_after = None;
@@ -128,7 +128,7 @@ impl EvictionGate {
     }
 
     /// Begins a new warm-up after a step of the wall clock, in which the times of taints follow it.
-    pub fn follow_clock(&self, step: SignedDuration) {
+    pub(crate) fn follow_clock(&self, step: SignedDuration) {
         let (earlier, mut hold) = (
             self.earlier_hold_end.get().copied().flatten(),
             self.hold.lock(),
@@ -141,12 +141,12 @@ impl EvictionGate {
     }
 
     /// Returns whether so few clusters are Ready that evictions are held.
-    pub fn is_unhealthy(&self, ready: usize, all: usize) -> bool {
+    pub(crate) fn is_unhealthy(&self, ready: usize, all: usize) -> bool {
         is_below_threshold(ready, all, self.min_ready_percent)
     }
 
     /// Returns when the last hold ended. Tolerations start anew then.
-    pub fn hold_ended(&self) -> Option<Timestamp> {
+    pub(crate) fn hold_ended(&self) -> Option<Timestamp> {
         let earlier = (self.earlier_hold_end)
             .get_or_init(|| last_hold_end(&self.fleet, self.min_ready_percent));
         let ended = self.hold.lock().1.or(*earlier);
@@ -154,7 +154,10 @@ impl EvictionGate {
     }
 
     /// Returns those of the clusters whose health reports do not count yet.
-    pub fn recently_ready<'a>(&self, clusters: impl Iterator<Item = &'a String>) -> RecentlyReady {
+    pub(crate) fn recently_ready<'a>(
+        &self,
+        clusters: impl Iterator<Item = &'a String>,
+    ) -> RecentlyReady {
         let remaining = |elapsed: Duration| {
             let remaining = self.config.warm_up.saturating_sub(elapsed);
             (!remaining.is_zero()).then(|| {
@@ -182,7 +185,7 @@ impl EvictionGate {
     }
 
     /// Admits a template's eviction, or returns how long to wait before the next try.
-    pub fn try_acquire(&self, template: &Key, priority: i32) -> Result<(), Duration> {
+    pub(crate) fn try_acquire(&self, template: &Key, priority: i32) -> Result<(), Duration> {
         let ready = self.scales_with_fleet.then(|| self.fleet.ready_counts().0);
         let mut limiter = self.limiter.lock();
         limiter.set_interval(interval_for(self.config.interval, ready.unwrap_or(0)));
@@ -193,7 +196,7 @@ impl EvictionGate {
     }
 
     /// Removes a template that has nothing to evict from the rate limiter's queue.
-    pub fn withdraw(&self, template: &Key) {
+    pub(crate) fn withdraw(&self, template: &Key) {
         let mut limiter = self.limiter.lock();
         if limiter.waiting() > 0 {
             limiter.withdraw(template);
@@ -203,7 +206,7 @@ impl EvictionGate {
     }
 
     /// Counts and logs each eviction event, and records it on the given objects.
-    pub async fn record_events(
+    pub(crate) async fn record_events(
         &self,
         client: &Client,
         events: &Arc<Kind>,

@@ -1,7 +1,8 @@
 //! Prometheus metrics of failover and rebalancing.
 
-use evenkeel_propagation::failover::{
-    APPLICATION_REASON, PLACEMENT_REASON, SPREAD_REASON, TAINT_REASON, eviction::EvictionEvent,
+use evenkeel_propagation::planner::{
+    input::failover::{APPLICATION_REASON, PLACEMENT_REASON, SPREAD_REASON, TAINT_REASON},
+    output::EvictionEvent,
 };
 use prometheus_client::{
     encoding::EncodeLabelSet,

@@ -9,7 +9,7 @@ use evenkeel_api::{
 use evenkeel_control_plane_common::{cache::quotas, clock};
 use evenkeel_propagation::{
     binding, explain,
-    plan::{Snapshot, dry_run_with},
+    planner::{dry_run, input::Snapshot},
     quota, report,
     status::{Delivery, Problems},
     template::TemplateInfo,
@@ -23,10 +23,7 @@ use serde_json::{Value, json};
 
 use super::{
     Scheduler, decode,
-    inputs::{
-        index::TemplateKey,
-        snapshot::{Context, Subject},
-    },
+    inputs::{index::TemplateKey, snapshot::Subject},
 };
 
 impl Scheduler {
@@ -59,7 +56,7 @@ impl Scheduler {
     pub(super) fn snapshot_with_others<'a>(
         &self,
         subject: &'a Subject<'_>,
-    ) -> Result<(Snapshot<'a>, Context), StatusError> {
+    ) -> Result<Snapshot<'a>, StatusError> {
         let (mut snapshot, context) = self.inputs.snapshot(subject)?;
         let groups = snapshot.claim.as_ref().and_then(|claim| {
             let info = TemplateInfo::of(snapshot.template?);
@@ -75,7 +72,7 @@ impl Scheduler {
                 quota::add(&mut snapshot.quotas.used_by_others, &usage);
             }
         }
-        Ok((snapshot, context))
+        Ok(snapshot)
     }
 
     pub fn explain(&self, object: &Object) -> Result<Option<Value>, StatusError> {
@@ -96,10 +93,10 @@ impl Scheduler {
             return Ok(None);
         };
         let subject = self.inputs.subject(kind, &key)?;
-        let (mut snapshot, context) = self.snapshot_with_others(&subject)?;
+        let mut snapshot = self.snapshot_with_others(&subject)?;
         snapshot.explain = true;
         let owner = |cluster: &str, work: &str| self.inputs.owner_of_pods(cluster, work);
-        let status = match dry_run_with(&snapshot, context.moves, clock::now(), owner) {
+        let mut status = match dry_run(&snapshot, clock::now(), owner) {
             Some((desired, decision)) => {
                 let mut status =
                     explain::status(&current, &desired, &decision, snapshot.fleet.len());
@@ -119,21 +116,13 @@ impl Scheduler {
             }
             None => unscheduled("no policy claims the template, and no workload depends on it"),
         };
-        let mut explanation = explanation_object(&current, &status);
         let copies = report::clusters(&snapshot);
-        let clusters = explanation
-            .pointer_mut("/status/clusters")
-            .and_then(Value::as_array_mut);
-        for cluster in clusters.into_iter().flatten() {
-            let name = cluster["name"].as_str().unwrap_or_default();
-            let copy = copies
-                .binary_search_by(|copy| copy.name.as_str().cmp(name))
-                .ok();
-            if let Some(ready) = copy.and_then(|at| copies[at].ready) {
-                cluster["ready"] = ready.into();
+        for cluster in &mut status.clusters {
+            if let Ok(at) = copies.binary_search_by(|copy| copy.name.cmp(&cluster.name)) {
+                cluster.ready = copies[at].ready;
             }
         }
-        Ok(Some(explanation))
+        Ok(Some(explanation_object(&current, &status)))
     }
 }
 

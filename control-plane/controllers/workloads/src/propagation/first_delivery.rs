@@ -5,7 +5,11 @@
 
 use evenkeel_api::status::StatusError;
 use evenkeel_propagation::{
-    plan::{Action, Plan, Snapshot, steady},
+    planner::{
+        input::Snapshot,
+        output::{Action, Plan},
+        steady,
+    },
     work::targets,
 };
 use evenkeel_shared::binding::ResourceBinding;

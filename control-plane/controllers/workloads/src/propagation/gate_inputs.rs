@@ -46,6 +46,8 @@ impl Scheduler {
             self.inputs
                 .follow_dependencies(&key, &mut snapshot, &self.queue)
                 .ok()?;
+            // The dry run is of the selector that a Service gets in the end.
+            snapshot.pod_labels = None;
             Some(gates::manifests_of_revision(
                 &snapshot,
                 revision,

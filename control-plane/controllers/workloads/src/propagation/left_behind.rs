@@ -28,7 +28,7 @@ pub(super) struct LeftBehindTracker(Mutex<HashMap<TemplateKey, Vec<LeftBehind>>>
 
 impl LeftBehindTracker {
     /// Remembers a deleted Work if its object stays in the member.
-    pub fn track(&self, template: &TemplateKey, work: &Object) {
+    pub(crate) fn track(&self, template: &TemplateKey, work: &Object) {
         let has_claims =
             || std::str::from_utf8(&work.json).is_ok_and(|json| json.contains(CLAIMS_DETACHED));
         if template.resource != crds()
@@ -46,7 +46,7 @@ impl LeftBehindTracker {
         }
     }
 
-    pub fn take(&self, template: &TemplateKey) -> Vec<LeftBehind> {
+    pub(super) fn take(&self, template: &TemplateKey) -> Vec<LeftBehind> {
         self.0.lock().remove(template).unwrap_or_default()
     }
 }

@@ -42,9 +42,10 @@ use evenkeel_api::{
     status::StatusError,
 };
 use evenkeel_control_plane_common::clock::{self, Stopwatch};
-use evenkeel_propagation::{
-    failover::GateState,
-    plan::{Plan, Snapshot, interpret::MoveInputs, plan_with, steady},
+use evenkeel_propagation::planner::{
+    input::{Snapshot, failover::GateState},
+    output::Plan,
+    plan, steady,
 };
 use evenkeel_runtime::{ReconcileResult, Runtime, WorkQueue};
 use evenkeel_shared::binding::ResourceBinding;
@@ -52,7 +53,8 @@ use jiff::Timestamp;
 use serde_json::Value;
 use tokio::time::Instant;
 
-pub use self::inputs::traffic::{template_entry, templates_behind};
+pub(crate) use self::inputs::traffic::template_entry;
+pub use self::inputs::traffic::templates_behind;
 pub use self::inputs::{Inputs, PlanningSettings};
 use self::{
     cooldown::Cooldowns,
@@ -144,11 +146,8 @@ impl Scheduler {
             (subject.key, self.inputs.snapshot_with(subject, draft)?);
         self.inputs
             .follow_dependencies(key, &mut snapshot, &self.queue)?;
-        context.moves.order.prerequisites = (self.inputs).prerequisites(
-            key,
-            (&snapshot, &context.moves),
-            &mut context.former_dependents,
-        )?;
+        snapshot.order.prerequisites =
+            (self.inputs).prerequisites(key, &snapshot, &mut context.former_dependents)?;
         for (index, watched) in [
             (&self.inputs.rollouts, &context.former_dependents),
             (&self.inputs.selections, &context.selected),
@@ -187,22 +186,14 @@ impl Scheduler {
         now: Timestamp,
     ) -> (Option<Plan>, Option<Duration>) {
         let (gate, priority) = (&self.inputs.eviction_gate, snapshot.priority.value());
-        let plan = |snapshot: &mut Snapshot<'_>| {
-            plan_with(
-                snapshot,
-                MoveInputs {
-                    has_own_writer: true,
-                    ..context.moves.clone()
-                },
-                now,
-                |snapshot, template| {
-                    self.reservations.place(subject, snapshot, template, || {
-                        gate.try_acquire(subject.key, priority)
-                    })
-                },
-            )
+        let try_plan = |snapshot: &mut Snapshot<'_>| {
+            plan(snapshot, now, |snapshot, template| {
+                self.reservations.place(subject, snapshot, template, || {
+                    gate.try_acquire(subject.key, priority)
+                })
+            })
         };
-        match plan(snapshot) {
+        match try_plan(snapshot) {
             Ok(plan) => {
                 if plan.started == 0 {
                     gate.withdraw(subject.key);
@@ -213,7 +204,7 @@ impl Scheduler {
             Err(Declined::Yielded) => (None, None),
             Err(Declined::RateLimited(wait)) => {
                 snapshot.failover.gate = GateState::RateLimited;
-                (plan(snapshot).ok(), Some(wait))
+                (try_plan(snapshot).ok(), Some(wait))
             }
         }
     }

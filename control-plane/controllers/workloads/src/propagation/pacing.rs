@@ -21,7 +21,7 @@ pub(super) struct Admission<'a>(Option<SemaphorePermit<'a>>);
 
 impl Admission<'_> {
     /// Reads or plans. A wide template does so beside the runtime's workers, or heartbeats would wait behind all that a restart reconciles.
-    pub fn run<T>(&self, compute: impl FnOnce() -> T) -> T {
+    pub(super) fn run<T>(&self, compute: impl FnOnce() -> T) -> T {
         match self.0 {
             Some(_) => off_worker_thread(compute),
             None => compute(),
@@ -44,7 +44,7 @@ pub(super) struct DecodedWorks<'a>(&'a Pacing, usize);
 
 impl Pacing {
     /// Waits until a reconcile may start. It must not await anything else before it calls [`hold`](Self::hold).
-    pub async fn admit(&self) -> Admission<'_> {
+    pub(super) async fn admit(&self) -> Admission<'_> {
         let _first = self.admission.lock().await;
         let thread = self.threads.acquire().await.ok();
         let mut decoded = self.decoded_works.subscribe();
@@ -54,7 +54,7 @@ impl Pacing {
     }
 
     /// Ends the planning of a reconcile, and counts its Works.
-    pub fn hold(&self, admission: &mut Admission<'_>, works: usize) -> DecodedWorks<'_> {
+    pub(super) fn hold(&self, admission: &mut Admission<'_>, works: usize) -> DecodedWorks<'_> {
         self.decoded_works.send_modify(|all| *all += works);
         admission.0 = None;
         DecodedWorks(self, works)

@@ -27,7 +27,7 @@ fn last_repair(work: &Object) -> Option<(Condition, Work)> {
 
 impl RepairTracker {
     /// Remembers the repair that a change of a Work reports.
-    pub fn track(&self, template: &TemplateKey, event: &Event) -> Option<()> {
+    pub(crate) fn track(&self, template: &TemplateKey, event: &Event) -> Option<()> {
         let previous = event
             .previous
             .as_ref()
@@ -49,7 +49,7 @@ impl RepairTracker {
         Some(())
     }
 
-    pub fn take(&self, template: &TemplateKey) -> Vec<Repair> {
+    pub(super) fn take(&self, template: &TemplateKey) -> Vec<Repair> {
         self.0.lock().remove(template).unwrap_or_default()
     }
 }

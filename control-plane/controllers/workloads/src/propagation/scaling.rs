@@ -11,7 +11,10 @@ use evenkeel_control_plane_common::clock;
 use evenkeel_interpreter::{Interpreter, builtin};
 use evenkeel_placement::decision::{Decision, reason};
 use evenkeel_propagation::{
-    binding, failover::handover, overrides::APPLIED_ANNOTATIONS, plan::dry_run_with, quota,
+    binding,
+    overrides::APPLIED_ANNOTATIONS,
+    planner::{dry_run, observe::memory::HANDOVER_ANNOTATION},
+    quota,
     template::is_template_kind,
 };
 use evenkeel_shared::{
@@ -38,7 +41,7 @@ pub(crate) struct ScaleTarget {
 
 impl ScaleTarget {
     /// Returns the template with other replicas.
-    pub fn with_replicas(&self, replicas: i32) -> Result<Value, String> {
+    pub(crate) fn with_replicas(&self, replicas: i32) -> Result<Value, String> {
         let mut scaled = self.template.clone();
         let revised = self.interpreter.revise_replicas(&mut scaled, replicas);
         revised.map_err(|error| error.to_string())?;
@@ -148,7 +151,7 @@ impl Scheduler {
         let overridden = |work: &Work| {
             let notes = work.metadata.annotations.as_ref()?;
             let has = |key: &str| notes.contains_key(key);
-            if !APPLIED_ANNOTATIONS.into_iter().any(has) || has(handover::ANNOTATION) {
+            if !APPLIED_ANNOTATIONS.into_iter().any(has) || has(HANDOVER_ANNOTATION) {
                 return None;
             }
             let manifest = work.spec.workload.manifests.first()?;
@@ -209,11 +212,11 @@ impl Scheduler {
             .with_replicas(replicas)
             .map_err(StatusError::internal)?;
         let subject = self.inputs.subject(&target.kind, &target.key)?;
-        let (mut snapshot, context) = self.snapshot_with_others(&subject)?;
+        let mut snapshot = self.snapshot_with_others(&subject)?;
         snapshot.template = Some(&scaled);
-        let may_preempt = context.moves.preemption.may_preempt;
+        let may_preempt = snapshot.preemption.may_preempt;
         let owner = |cluster: &str, work: &str| self.inputs.owner_of_pods(cluster, work);
-        let planned = dry_run_with(&snapshot, context.moves, clock::now(), owner);
+        let planned = dry_run(&snapshot, clock::now(), owner);
         Ok(planned.map(|(binding, decision)| (binding, decision, may_preempt)))
     }
 

@@ -15,7 +15,10 @@ use evenkeel_control_plane_common::{
     cache::{interpreters, quotas, restrictions, rollouts},
     status_update::is_status_update,
 };
-use evenkeel_propagation::{failover::GateState, policies::Policy, template::is_template_kind};
+use evenkeel_propagation::{
+    overrides::Policy as OverridePolicy, planner::input::failover::GateState, policies::Policy,
+    template::is_template_kind,
+};
 use evenkeel_runtime::{Runtime, WorkQueue};
 use evenkeel_shared::{
     binding::{ResourceBinding, ResourceBindingSpec},
@@ -32,8 +35,8 @@ use serde::Deserialize;
 use super::{
     Scheduler, decode,
     inputs::{
-        dependents::crds, index::TemplateKey, overridden::OverridePolicy,
-        policy_cache::CachedPolicy, priority::priority_classes, reports::news,
+        dependents::crds, index::TemplateKey, policy_cache::CachedPolicy,
+        priority::priority_classes, reports::news,
     },
     queue::Cause,
 };
@@ -314,7 +317,7 @@ impl Scheduler {
                 // The policy may select a dependency.
                 self.enqueue_staged(namespace);
                 for policy in before.into_iter().chain(after) {
-                    let selectors = &policy.rules.spec.resource_selectors;
+                    let selectors = &policy.spec.resource_selectors;
                     if selectors.is_empty() {
                         self.enqueue_bound(namespace);
                         if namespace.is_empty() {
@@ -497,10 +500,7 @@ impl Scheduler {
             let before = std::mem::replace(&mut fleet_unhealthy, self.is_fleet_unhealthy());
             // The views do not show the annotations that a policy may substitute.
             let mut affects_all = before != fleet_unhealthy
-                || self
-                    .inputs
-                    .overrides
-                    .any(|policy| policy.options.substitute);
+                || self.inputs.overrides.any(|policy| policy.spec.substitute);
             self.queue.add_unindexed();
             let names = BTreeSet::from_iter(names);
             for name in &names {
@@ -518,10 +518,7 @@ impl Scheduler {
             }
             if affects_all {
                 self.queue.add_background(self.inputs.index.bound());
-                if self
-                    .inputs
-                    .overrides
-                    .any(|policy| policy.rules.is_for_namespaces())
+                if self.inputs.overrides.any(OverridePolicy::is_for_namespaces)
                     || self.inputs.policies.any(Policy::is_for_namespaces)
                 {
                     self.enqueue_namespaces();

@@ -55,7 +55,7 @@ fn refused(failure: StatusError) -> Failure {
 }
 
 impl<'a> Objects<'a> {
-    pub fn new(
+    pub(super) fn new(
         (store, client): (&'a Store, &'a Client),
         scheduler: &'a Scheduler,
         zone: &'a DNSZone,

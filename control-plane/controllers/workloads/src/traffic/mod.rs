@@ -42,7 +42,7 @@ pub fn zones() -> Resource {
 }
 
 /// Returns a stored object, unless it is not valid.
-pub fn read<T: DeserializeOwned>(store: &Store, key: &Key) -> Option<T> {
+pub(crate) fn read<T: DeserializeOwned>(store: &Store, key: &Key) -> Option<T> {
     serde_json::from_slice(&without_managed_fields(&store.get(key)?.json)).ok()
 }
 

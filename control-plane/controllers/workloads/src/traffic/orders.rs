@@ -58,7 +58,7 @@ pub(super) struct Orders {
 }
 
 impl Orders {
-    pub fn submit(&self, zone: &str, mut job: Job) {
+    pub(crate) fn submit(&self, zone: &str, mut job: Job) {
         let mut zones = self.zones.lock();
         let entries = zones.entry(zone.to_owned()).or_default();
         let (mut version, mut result) = (0, None);
@@ -89,7 +89,7 @@ impl Orders {
     }
 
     /// Drops a GlobalEndpoint's orders, except that for one zone.
-    pub fn cancel(&self, endpoint: &Key, except: Option<&str>) {
+    pub(super) fn cancel(&self, endpoint: &Key, except: Option<&str>) {
         self.zones.lock().retain(|zone, entries| {
             if except != Some(zone) {
                 entries.remove(endpoint);
@@ -99,7 +99,12 @@ impl Orders {
     }
 
     /// Returns the answer about a name, and whether its records have been repaired since the last call.
-    pub fn answer(&self, zone: &str, hostname: &str, endpoint: &Key) -> Option<(Answer, bool)> {
+    pub(super) fn answer(
+        &self,
+        zone: &str,
+        hostname: &str,
+        endpoint: &Key,
+    ) -> Option<(Answer, bool)> {
         let mut zones = self.zones.lock();
         let entry = zones
             .get_mut(zone)?
@@ -113,7 +118,7 @@ impl Orders {
     }
 
     /// Returns the orders of a zone that are due, with their versions. Comparisons that are due soon join them, so that they stay in batches.
-    pub fn due(&self, zone: &str, is_all_due: bool) -> (Vec<Job>, Vec<u64>) {
+    pub(super) fn due(&self, zone: &str, is_all_due: bool) -> (Vec<Job>, Vec<u64>) {
         let (now, zones) = (Instant::now(), self.zones.lock());
         let entries = || zones.get(zone).into_iter().flat_map(BTreeMap::values);
         let is_confirmed = |one: &Entry| one.result == Some(Ok(()));
@@ -124,7 +129,7 @@ impl Orders {
     }
 
     /// Records the outcomes of orders, unless those have been replaced. Returns the time until the zone's next one is due.
-    pub fn record<'a>(
+    pub(super) fn record<'a>(
         &self,
         zone: &str,
         outcomes: impl Iterator<Item = ((&'a Job, u64), Outcome)>,
@@ -165,7 +170,7 @@ impl Orders {
     }
 
     /// Returns why a zone's provider fails for all of its names, if it does.
-    pub fn common_failure(&self, zone: &str) -> Option<String> {
+    pub(crate) fn common_failure(&self, zone: &str) -> Option<String> {
         let zones = self.zones.lock();
         let mut failures =
             (zones.get(zone)?.values()).filter_map(|one| match one.result.as_ref()? {

@@ -8,7 +8,7 @@ use std::{
 
 use evenkeel_control_plane_common::cache::readiness::Ready;
 use evenkeel_propagation::{
-    rollout::selects,
+    planner::revise::selectors::selects,
     traffic::{available_pods, reported_status},
     work,
 };

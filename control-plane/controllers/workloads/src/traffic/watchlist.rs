@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use evenkeel_interpreter::Interpreter;
-use evenkeel_propagation::rollout::selects;
+use evenkeel_propagation::planner::revise::selectors::selects;
 use evenkeel_shared::work::Work;
 use evenkeel_store::{Event, EventKind, Key};
 use parking_lot::Mutex;
@@ -61,7 +61,12 @@ pub(super) struct Watchlist {
 
 impl Watchlist {
     /// Returns the workloads that a GlobalEndpoint's selectors select in some cluster, and watches for further ones.
-    pub fn select(&self, scheduler: &Scheduler, endpoint: &Key, selectors: Vec<Value>) -> Vec<Key> {
+    pub(super) fn select(
+        &self,
+        scheduler: &Scheduler,
+        endpoint: &Key,
+        selectors: Vec<Value>,
+    ) -> Vec<Key> {
         let (name, mut all) = (
             endpoint.namespace().unwrap_or_default(),
             self.namespaces.lock(),
@@ -91,7 +96,7 @@ impl Watchlist {
         selected
     }
 
-    pub fn forget(&self, endpoint: &Key) {
+    pub(super) fn forget(&self, endpoint: &Key) {
         self.templates.set(endpoint, &BTreeSet::new());
         let (name, mut all) = (
             endpoint.namespace().unwrap_or_default(),
@@ -106,7 +111,7 @@ impl Watchlist {
     }
 
     /// Takes the creation, the edit or the deletion of a Work. Returns the GlobalEndpoints that select its pods.
-    pub fn see_work(&self, template: &Key, event: &Event) -> Vec<Key> {
+    pub(crate) fn see_work(&self, template: &Key, event: &Event) -> Vec<Key> {
         let mut all = self.namespaces.lock();
         let Some(namespace) = template.namespace().and_then(|name| all.get_mut(name)) else {
             return Vec::new();

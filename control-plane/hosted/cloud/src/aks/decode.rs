@@ -180,7 +180,7 @@ fn version(desired: &Value, requested: &Value, running: &Value) -> Value {
 }
 
 /// Converts an agent pool to the config's shape. `pool` is its profile in the cluster object, or its own `properties`.
-pub fn pool(desired: &Value, pool: &Value) -> Value {
+pub(crate) fn pool(desired: &Value, pool: &Value) -> Value {
     let mut out = Map::new();
     let settings = &pool["upgradeSettings"];
     let version = version(

@@ -43,7 +43,7 @@ pub struct Aks {
 
 impl Aks {
     /// Creates a client for the cluster in `config`. Validates the resource group and cluster names, which go into URL paths.
-    pub fn new(azure: Azure, config: Value) -> Result<Self, CloudError> {
+    pub(crate) fn new(azure: Azure, config: Value) -> Result<Self, CloudError> {
         let name = |field: &str| match config[field].as_str().unwrap_or_default() {
             name if create::is_valid_name(name) => Ok(name.to_owned()),
             _ => Err(invalid_config(field, "is not a valid Azure resource name")),

@@ -10,7 +10,6 @@ use super::{
     create,
     decode::{MONITORING_ADDON, ROUTING_ADDON, addon, to_string_value},
 };
-pub use crate::compat::aks_request::*;
 use crate::{
     azure::{AKS_API_VERSION as API_VERSION, Precondition},
     document::{value_or, with_creator_tag, without_nulls},

@@ -146,7 +146,7 @@ impl Aws {
     }
 
     /// Returns the service endpoints of the client's region.
-    pub fn endpoints(&self) -> &Endpoints {
+    pub(crate) fn endpoints(&self) -> &Endpoints {
         &self.shared.endpoints
     }
 
@@ -200,7 +200,10 @@ impl Aws {
     }
 
     /// Returns the subnet id and availability zone of each of `subnets`.
-    pub async fn zones(&self, subnets: &[String]) -> Result<Vec<(String, String)>, CloudError> {
+    pub(crate) async fn zones(
+        &self,
+        subnets: &[String],
+    ) -> Result<Vec<(String, String)>, CloudError> {
         let numbered = subnets.iter().enumerate();
         let parameters = numbered.map(|(i, id)| (format!("SubnetId.{}", i + 1), id.clone()));
         let parameters = parameters.collect::<Vec<_>>();
@@ -214,7 +217,7 @@ impl Aws {
     }
 
     /// Returns the id of the AWS account that the credential belongs to.
-    pub async fn account(&self) -> Result<String, CloudError> {
+    pub(crate) async fn account(&self) -> Result<String, CloudError> {
         let keys = self.keys().await?;
         let response = self
             .shared
@@ -228,7 +231,7 @@ impl Aws {
     }
 
     /// Returns a presigned STS `GetCallerIdentity` URL. The signature covers `header` and expires after the given duration.
-    pub async fn identity_url(
+    pub(crate) async fn identity_url(
         &self,
         header: (&'static str, &str),
         ttl: Duration,

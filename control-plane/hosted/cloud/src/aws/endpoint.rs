@@ -53,7 +53,7 @@ pub enum Service {
 
 impl Service {
     /// Returns the name that is used in host names, signatures and IAM actions.
-    pub const fn name(self) -> &'static str {
+    pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Eks => "eks",
             Self::Sts => "sts",
@@ -62,7 +62,7 @@ impl Service {
     }
 
     /// Returns the version of the service's Query API, or an empty string for a REST API.
-    pub const fn version(self) -> &'static str {
+    pub(crate) const fn version(self) -> &'static str {
         match self {
             Self::Eks => "",
             Self::Sts => "2011-06-15",
@@ -101,7 +101,7 @@ impl Endpoints {
     }
 
     /// Returns the region name.
-    pub fn region(&self) -> &str {
+    pub(crate) fn region(&self) -> &str {
         &self.region
     }
 

@@ -10,9 +10,8 @@ mod xml;
 
 pub use client::{Aws, AwsTransport, encode};
 
+pub(crate) use self::sign::AccessKeys;
 pub use self::{
     credential::Credential,
     endpoint::{Endpoints, Service},
-    sign::AccessKeys,
 };
-pub use crate::compat::aws::*;

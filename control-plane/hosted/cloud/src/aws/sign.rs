@@ -20,7 +20,7 @@ use crate::{invalid_credential, transport::Secret};
 
 /// The AWS access keys that sign a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct AccessKeys {
+pub(crate) struct AccessKeys {
     /// The access key id (`AKIA…`).
     pub id: String,
     /// The secret access key.

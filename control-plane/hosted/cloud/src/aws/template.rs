@@ -38,7 +38,7 @@ impl Version {
 
 impl Aws {
     /// Lists all versions of a launch template.
-    pub async fn template_versions(&self, id: &str) -> Result<Vec<Version>, CloudError> {
+    pub(crate) async fn template_versions(&self, id: &str) -> Result<Vec<Version>, CloudError> {
         let mut versions = Vec::new();
         let mut next = None::<String>;
         for _ in 0..MAX_PAGES {
@@ -63,7 +63,7 @@ impl Aws {
     }
 
     /// Creates a launch template with its first version.
-    pub async fn create_template(
+    pub(crate) async fn create_template(
         &self,
         name: &str,
         tag: (&str, &str),
@@ -84,7 +84,7 @@ impl Aws {
 
     /// Creates a version of the launch template that has the id or name `template`. Returns the template's id and the new
     /// version number.
-    pub async fn create_template_version(
+    pub(crate) async fn create_template_version(
         &self,
         template: &str,
         description: &str,
@@ -111,7 +111,7 @@ impl Aws {
     }
 
     /// Deletes versions of a launch template.
-    pub async fn delete_template_versions(
+    pub(crate) async fn delete_template_versions(
         &self,
         id: &str,
         numbers: &[String],
@@ -129,14 +129,14 @@ impl Aws {
     }
 
     /// Deletes a launch template with all its versions.
-    pub async fn delete_template(&self, name: &str) -> Result<(), CloudError> {
+    pub(crate) async fn delete_template(&self, name: &str) -> Result<(), CloudError> {
         let parameters = [pair("LaunchTemplateName", name)];
         self.ec2("DeleteLaunchTemplate", &parameters).await?;
         Ok(())
     }
 
     /// Returns the root device name of an AMI.
-    pub async fn root_device(&self, image: &str) -> Result<String, CloudError> {
+    pub(crate) async fn root_device(&self, image: &str) -> Result<String, CloudError> {
         let response = self
             .ec2("DescribeImages", &[pair("ImageId.1", image)])
             .await?;

@@ -64,7 +64,7 @@ pub struct Azure {
 
 impl Azure {
     /// Creates a client for one credential in one Azure environment.
-    pub fn new(
+    pub(crate) fn new(
         http: HttpClient,
         environment: AzureEnvironment,
         identity: Identity,
@@ -94,12 +94,12 @@ impl Azure {
     }
 
     /// Returns the subscription id.
-    pub fn subscription(&self) -> &str {
+    pub(crate) fn subscription(&self) -> &str {
         self.credential.subscription()
     }
 
     /// Returns the client id and secret, for use as a cluster's service principal. Returns `None` if there is no client secret.
-    pub fn application(&self) -> Option<(&str, &Secret)> {
+    pub(crate) fn application(&self) -> Option<(&str, &Secret)> {
         self.credential.application()
     }
 
@@ -115,17 +115,17 @@ impl Azure {
     }
 
     /// Redacts known secrets from a text that Azure returned, so that it is safe to display.
-    pub fn clean(&self, text: &str) -> String {
+    pub(crate) fn clean(&self, text: &str) -> String {
         self.redactor.clean(text)
     }
 
     /// Registers a secret to be redacted from all later errors.
-    pub fn learn(&self, secret: &str) {
+    pub(crate) fn learn(&self, secret: &str) {
         self.redactor.learn(secret);
     }
 
     /// Sends a request. If Azure rejects a cached token, retries once with a fresh one before it reports a credential error.
-    pub async fn send(
+    pub(crate) async fn send(
         &self,
         call: &ApiCall,
         condition: &Precondition,

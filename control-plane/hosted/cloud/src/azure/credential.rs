@@ -229,7 +229,7 @@ pub(super) struct TokenContext<'a> {
 
 impl Credential {
     /// Creates a credential. Tokens are not fetched until the first request.
-    pub fn new(identity: Identity, clock: Clock) -> Self {
+    pub(crate) fn new(identity: Identity, clock: Clock) -> Self {
         Self {
             identity,
             clock,
@@ -239,12 +239,12 @@ impl Credential {
     }
 
     /// Returns the subscription id.
-    pub fn subscription(&self) -> &str {
+    pub(crate) fn subscription(&self) -> &str {
         &self.identity.subscription
     }
 
     /// Returns the client id and secret, for use as a cluster's service principal. Returns `None` if there is no client secret.
-    pub fn application(&self) -> Option<(&str, &Secret)> {
+    pub(crate) fn application(&self) -> Option<(&str, &Secret)> {
         match &self.identity.source {
             Source::Client { client, secret, .. } => Some((client, secret)),
             Source::Federated { .. } | Source::Machine { .. } => None,

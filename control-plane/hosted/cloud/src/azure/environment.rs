@@ -48,7 +48,11 @@ pub struct AzureEnvironment {
 impl AzureEnvironment {
     /// Resolves the URLs from the config (`baseUrl`, `authBaseUrl`), the credential's environment name (empty if it has none)
     /// and the environment variables.
-    pub fn new(config: &Value, environment: &str, env: &EnvVars) -> Result<Self, CloudError> {
+    pub(crate) fn new(
+        config: &Value,
+        environment: &str,
+        env: &EnvVars,
+    ) -> Result<Self, CloudError> {
         let given = |name: &str| {
             let url = env.get(name).map(normalize_url);
             match url {

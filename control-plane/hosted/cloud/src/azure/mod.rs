@@ -11,4 +11,3 @@ pub use environment::AzureEnvironment;
 
 pub use self::credential::{Credential, Identity};
 pub(crate) use self::error::error_message;
-pub use crate::compat::azure::*;

@@ -257,7 +257,7 @@ pub(super) fn has_failed(group: &Value) -> bool {
 }
 
 /// Returns a node group's failed status and health issues as messages.
-pub fn problems(group: &Value) -> Vec<String> {
+pub(crate) fn problems(group: &Value) -> Vec<String> {
     let name = group["nodegroupName"].as_str().unwrap_or_default();
     let mut out = Vec::new();
     let status = group["status"].as_str().unwrap_or_default();

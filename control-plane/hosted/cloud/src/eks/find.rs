@@ -103,7 +103,7 @@ fn matches_operation(update: &Value, operation: &Operation) -> bool {
     let is_of_kind = match operation {
         Operation::Upgrade { .. } => kind == "VersionUpdate",
         Operation::UpdateCluster { call, .. } => match call.as_str() {
-            "endpointAccess" | "publicAccessSources" => {
+            "endpointAccess" => {
                 matches!(kind, "EndpointAccessUpdate" | "VpcConfigUpdate")
             }
             "accessConfig" => kind == "AccessConfigUpdate",

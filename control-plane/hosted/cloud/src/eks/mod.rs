@@ -32,7 +32,6 @@ use parking_lot::Mutex;
 use serde_json::Value;
 
 pub(crate) use self::observe::list;
-pub use crate::compat::eks::*;
 use crate::{aws::Aws, invalid_config, transport::ApiCall};
 
 /// The maximum length of a cluster name.
@@ -62,7 +61,7 @@ pub struct Eks {
 
 impl Eks {
     /// Creates a client for the cluster in `config`.
-    pub fn new(aws: Aws, cache: Arc<EksCache>, config: Value) -> Result<Self, CloudError> {
+    pub(crate) fn new(aws: Aws, cache: Arc<EksCache>, config: Value) -> Result<Self, CloudError> {
         let name = config["displayName"]
             .as_str()
             .unwrap_or_default()

@@ -11,7 +11,6 @@ use http::Method;
 use serde_json::{Map, Value, json};
 
 use super::{EBS_ADDON, group};
-pub use crate::compat::eks_request::*;
 use crate::{aws::encode, document::CREATOR_TAG, invalid_config, transport::ApiCall};
 
 /// The cluster's identity and observed state, from which requests are built.
@@ -180,10 +179,6 @@ fn cluster(
         "endpointAccess" => {
             update(json!({"resourcesVpcConfig": endpoint_access(from.upstream, changes)?}))
         }
-        // 0.1.0 stored operations with this call.
-        "publicAccessSources" => update(
-            json!({"resourcesVpcConfig": {"publicAccessCidrs": sources(from.upstream, changes)}}),
-        ),
         "accessConfig" => update(
             json!({"accessConfig": {"authenticationMode": new_value(changes, "authenticationMode")}}),
         ),

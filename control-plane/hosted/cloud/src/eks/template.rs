@@ -12,11 +12,10 @@ use evenkeel_hosted::change::{Change, PathSegment};
 use serde_json::{Map, Value, json};
 
 use super::request::{non_empty, split_map_changes};
-pub use crate::compat::eks_template::*;
 use crate::{aws::template::Version, document::put};
 
 /// The tag that warns users not to edit a managed template.
-pub const TAG: (&str, &str) = ("evenkeel.io/managed", "do-not-modify-or-delete");
+pub(crate) const TAG: (&str, &str) = ("evenkeel.io/managed", "do-not-modify-or-delete");
 /// The description prefix of the versions that Evenkeel creates.
 const DESCRIPTION_PREFIX: &str = "evenkeel: ";
 /// The default instance type of EKS. It is set explicitly, because the type can be changed later only if the template has it.
@@ -26,18 +25,18 @@ const ROOT_DEVICES: [&str; 2] = ["/dev/xvda", "/dev/sda1"];
 /// The resource types that `resourceTags` applies to.
 const TAGGED_RESOURCES: [&str; 2] = ["instance", "volume"];
 /// Returns the name of a cluster's managed template.
-pub fn name(cluster: &str) -> String {
+pub(crate) fn name(cluster: &str) -> String {
     format!("evenkeel-managed-lt-{cluster}")
 }
 
 /// Returns whether a node group uses the managed launch template of Evenkeel or Rancher for this cluster.
-pub fn is_managed(cluster: &str, group: &Value) -> bool {
+pub(crate) fn is_managed(cluster: &str, group: &Value) -> bool {
     let its = &group["launchTemplate"]["name"];
     *its == name(cluster) || *its == format!("rancher-managed-lt-{cluster}")
 }
 
 /// Returns whether a new node group needs a version: it has instance settings and names no launch template of its own.
-pub fn is_needed(config: &Value) -> bool {
+pub(crate) fn is_needed(config: &Value) -> bool {
     let is_spot = config["requestSpotInstances"] == true;
     let fields = [
         "diskSize",
@@ -54,12 +53,12 @@ pub fn is_needed(config: &Value) -> bool {
 }
 
 /// Returns the data of the placeholder first version. EC2 rejects a version with empty data.
-pub fn placeholder_data() -> Value {
+pub(crate) fn placeholder_data() -> Value {
     json!({"userData": BASE64_STANDARD.encode("nobody's")})
 }
 
 /// Builds the launch template data for a new node group.
-pub fn data_for_group(config: &Value) -> Value {
+pub(crate) fn data_for_group(config: &Value) -> Value {
     let mut data = json!({});
     for field in ["imageId", "ec2SshKey", "userData", "diskSize"] {
         if let Some(value) = non_empty(config, field) {
@@ -80,13 +79,9 @@ pub fn data_for_group(config: &Value) -> Value {
     data
 }
 
-/// Applies changes to the data of a version. All other settings are preserved, including those that the config does not model.
-pub fn apply_changes(before: &Value, changes: &[Change]) -> Value {
-    apply_changes_for(&Value::Null, before, changes)
-}
-
-/// Like [`apply_changes`], for a node group of an AMI type.
-pub(super) fn apply_changes_for(ami_type: &Value, before: &Value, changes: &[Change]) -> Value {
+/// Applies changes to the data of a version, for a node group of an AMI type. All other settings are preserved, including those that
+/// the config does not model.
+pub(super) fn apply_changes(ami_type: &Value, before: &Value, changes: &[Change]) -> Value {
     let mut data = before.clone();
     for change in changes {
         if let (Some(PathSegment::Field(field)), Some(value)) = (change.path.0.last(), &change.to) {
@@ -153,7 +148,7 @@ pub(super) fn unused_disk<'a>(ami_type: &Value, data: &'a Value) -> Option<&'a s
 }
 
 /// Returns the block device mapping of the root volume.
-pub fn root(data: &mut Value) -> Option<&mut Value> {
+pub(crate) fn root(data: &mut Value) -> Option<&mut Value> {
     let disks = data.get_mut("blockDeviceMappingSet")?.as_array_mut()?;
     disks.iter_mut().find(|disk| is_root(disk))
 }
@@ -201,7 +196,7 @@ fn tag(data: &mut Value, tags: &Map<String, Value>, removed: &[Value]) {
 }
 
 /// Writes the settings of a version into a node group's config.
-pub fn write_to_config(out: &mut Map<String, Value>, data: &Value) {
+pub(crate) fn write_to_config(out: &mut Map<String, Value>, data: &Value) {
     let text = |member: &str| Value::from(data[member].as_str().unwrap_or_default());
     put(out, "imageId", text("imageId"));
     put(out, "ec2SshKey", text("keyName"));
@@ -229,12 +224,12 @@ pub fn write_to_config(out: &mut Map<String, Value>, data: &Value) {
 }
 
 /// Returns the description of a new version, which records the node group and the operation's token.
-pub fn description(group: &str, token: &str) -> String {
+pub(crate) fn description(group: &str, token: &str) -> String {
     format!("{DESCRIPTION_PREFIX}node group {group}, {token}")
 }
 
 /// Returns the number of the version that the operation with this token created.
-pub fn version_for_token<'a>(versions: &'a [Version], token: &str) -> Option<&'a str> {
+pub(crate) fn version_for_token<'a>(versions: &'a [Version], token: &str) -> Option<&'a str> {
     let marked = prefixed_versions(versions).filter(|version| version.description.ends_with(token));
     // Later versions with the same description are copies.
     let first = marked.min_by_key(|version| version.number.parse::<u64>().ok());
@@ -242,7 +237,7 @@ pub fn version_for_token<'a>(versions: &'a [Version], token: &str) -> Option<&'a
 }
 
 /// Returns the numbers of the versions that Evenkeel created. Skips those that share a description, as a user has copied them.
-pub fn owned_versions(versions: &[Version]) -> Vec<String> {
+pub(crate) fn owned_versions(versions: &[Version]) -> Vec<String> {
     let is_copied = |version: &Version| {
         let same = versions
             .iter()
@@ -373,7 +368,7 @@ mod tests {
                 to: Some(50.into()),
             };
             assert_eq!(
-                apply_changes_for(&ami_type, &released, &[change])["blockDeviceMappingSet"],
+                apply_changes(&ami_type, &released, &[change])["blockDeviceMappingSet"],
                 disks
             );
         }
@@ -459,7 +454,11 @@ mod tests {
                     _ => *expected.pointer_mut(at).unwrap() = value,
                 }
             }
-            assert_eq!(apply_changes(&before, &changes), expected, "{changes:?}");
+            assert_eq!(
+                apply_changes(&Value::Null, &before, &changes),
+                expected,
+                "{changes:?}"
+            );
         }
     }
 

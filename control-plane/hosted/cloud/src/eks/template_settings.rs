@@ -20,7 +20,7 @@ pub(super) struct CreatedVersion {
 
 impl CreatedVersion {
     /// Returns the `launchTemplate` reference for an EKS request.
-    pub fn to_reference(&self) -> Value {
+    pub(crate) fn to_reference(&self) -> Value {
         json!({"id": self.template, "version": self.version})
     }
 }
@@ -119,7 +119,7 @@ impl Eks {
                 (
                     name,
                     id.to_owned(),
-                    template::apply_changes_for(ami_type, &before, changes),
+                    template::apply_changes(ami_type, &before, changes),
                 )
             }
             _ => return Ok(None),

@@ -40,7 +40,7 @@ pub struct Gke {
 
 impl Gke {
     /// Creates a client for the cluster in `config`. Validates the project, location and cluster names, which go into URL paths.
-    pub fn new(google: Google, config: Value) -> Result<Self, CloudError> {
+    pub(crate) fn new(google: Google, config: Value) -> Result<Self, CloudError> {
         let name = |fields: &[&str], colon: bool| {
             let field = fields.iter().find(|field| {
                 config[**field]

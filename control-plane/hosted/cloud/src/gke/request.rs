@@ -6,7 +6,6 @@ use http::Method;
 use serde_json::{Map, Value, json};
 
 use super::create;
-pub use crate::compat::gke_request::*;
 use crate::{
     aws::encode,
     document::{value_or, with_creator_tag},

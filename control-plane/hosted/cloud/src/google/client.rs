@@ -40,7 +40,7 @@ pub struct Google {
 
 impl Google {
     /// Creates a client for one credential.
-    pub fn new(
+    pub(crate) fn new(
         http: HttpClient,
         env: &EnvVars,
         source: super::Source,
@@ -79,7 +79,7 @@ impl Google {
     }
 
     /// Sends a request and returns the JSON response. If Google rejects a cached token, retries once with a fresh one.
-    pub async fn send(&self, call: &ApiCall) -> Result<Value, CloudError> {
+    pub(crate) async fn send(&self, call: &ApiCall) -> Result<Value, CloudError> {
         let was_cached = self.credential.has_token();
         match self.send_with_token(call).await {
             Err(error) if was_cached && error.class == Class::Credentials => {

@@ -52,7 +52,7 @@ impl std::fmt::Debug for Credential {
 
 impl Credential {
     /// Creates a credential. A token is not fetched until the first request.
-    pub fn new(source: Source, clock: Clock) -> Self {
+    pub(crate) fn new(source: Source, clock: Clock) -> Self {
         Self {
             source,
             clock,

@@ -11,7 +11,6 @@ use std::{
 use evenkeel_hosted::provider::CloudError;
 use serde_json::Value;
 
-pub use crate::compat::google_source::*;
 use crate::{env::EnvVars, invalid_credential, transport::Secret};
 
 /// The key in the Secret's data, which is the same as Rancher's.
@@ -118,7 +117,7 @@ pub enum SubjectLocation {
 
 impl Source {
     /// Reads the source from a Secret. Without a Secret, uses `GOOGLE_APPLICATION_CREDENTIALS` or else the metadata server.
-    pub fn new(
+    pub(crate) fn new(
         secret: Option<&BTreeMap<String, Vec<u8>>>,
         env: &EnvVars,
     ) -> Result<Self, CloudError> {

@@ -33,7 +33,7 @@ impl ApiCall {
     }
 
     /// Returns whether the call is a read or a write.
-    pub fn kind(&self) -> RequestKind {
+    pub(crate) fn kind(&self) -> RequestKind {
         if self.method == Method::GET {
             RequestKind::Read
         } else {
@@ -42,7 +42,7 @@ impl ApiCall {
     }
 
     /// Parses the JSON response, which is null if empty. If the response to a write is malformed, the write's outcome is unknown.
-    pub fn document(&self, response: &HttpResponse) -> Result<Value, CloudError> {
+    pub(crate) fn document(&self, response: &HttpResponse) -> Result<Value, CloudError> {
         if response.body.is_empty() {
             return Ok(Value::Null);
         }

@@ -5,17 +5,15 @@ use std::{
     time::Duration,
 };
 
+use evenkeel_program::dial::{Proxy, dial};
 use futures::future::BoxFuture;
 use http::Uri;
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
-use hyper_util::{
-    client::legacy::connect::{HttpConnector, proxy::Tunnel},
-    rt::TokioIo,
-};
+use hyper_util::rt::TokioIo;
 use tokio::net::TcpStream;
 use tower::Service;
 
-use super::{Proxy, TrustStore};
+use super::TrustStore;
 
 /// The connector of the HTTP client, which adds TLS to the TCP connection.
 pub(super) type Connector = HttpsConnector<TcpDialer>;
@@ -27,11 +25,7 @@ pub(super) fn connector(
     proxy: Option<&Proxy>,
     connect_timeout: Duration,
 ) -> Connector {
-    let mut direct = HttpConnector::new();
-    direct.enforce_http(false);
-    direct.set_nodelay(true);
-    let dial = TcpDialer {
-        direct,
+    let dialer = TcpDialer {
         proxy: proxy.cloned(),
         connect_timeout,
     };
@@ -39,13 +33,12 @@ pub(super) fn connector(
         .with_tls_config(trust.config())
         .https_or_http()
         .enable_http1()
-        .wrap_connector(dial)
+        .wrap_connector(dialer)
 }
 
 /// Opens a TCP connection, directly or through a CONNECT tunnel.
 #[derive(Clone, Debug)]
 pub(super) struct TcpDialer {
-    direct: HttpConnector,
     proxy: Option<Proxy>,
     connect_timeout: Duration,
 }
@@ -55,32 +48,18 @@ impl Service<Uri> for TcpDialer {
     type Error = BoxError;
     type Future = BoxFuture<'static, Result<Self::Response, BoxError>>;
 
-    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), BoxError>> {
-        self.direct.poll_ready(context).map_err(Into::into)
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), BoxError>> {
+        Poll::Ready(Ok(()))
     }
 
     fn call(&mut self, to: Uri) -> Self::Future {
-        let host = to.host().unwrap_or_default();
-        let proxy = self.proxy.as_ref().filter(|proxy| proxy.serves(host));
-        let mut direct = self.direct.clone();
-        let tunnel = proxy.map(|proxy| {
-            let tunnel = Tunnel::new(proxy.uri.clone(), direct.clone());
-            match &proxy.authorization {
-                Some(value) => tunnel.with_auth(value.clone()),
-                None => tunnel,
-            }
-        });
+        let proxy = self.proxy.clone();
         let connect_timeout = self.connect_timeout;
         Box::pin(async move {
-            let connect = async {
-                match tunnel {
-                    Some(mut tunnel) => tunnel.call(to).await.map_err(BoxError::from),
-                    None => direct.call(to).await.map_err(BoxError::from),
-                }
-            };
-            tokio::time::timeout(connect_timeout, connect)
-                .await
-                .unwrap_or_else(|_| Err(format!("timed out after {connect_timeout:?}").into()))
+            match tokio::time::timeout(connect_timeout, dial(to, proxy.as_ref())).await {
+                Ok(connected) => Ok(TokioIo::new(connected?)),
+                Err(_) => Err(format!("timed out after {connect_timeout:?}").into()),
+            }
         })
     }
 }

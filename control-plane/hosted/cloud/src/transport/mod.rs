@@ -3,7 +3,6 @@
 
 pub(crate) mod call;
 mod dial;
-mod proxy;
 mod rate_limit;
 mod redact;
 mod retry;
@@ -13,6 +12,7 @@ use std::{fmt, time::Duration};
 
 use bytes::Bytes;
 use evenkeel_hosted::provider::{Class, CloudError};
+use evenkeel_program::dial::Proxy;
 use http::{HeaderMap, Request, StatusCode};
 use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use hyper_util::{
@@ -22,14 +22,13 @@ use hyper_util::{
 pub use rate_limit::RateLimiter;
 
 use self::dial::{Connector, connector};
+pub(crate) use self::retry::with_retries;
 pub use self::{
     call::ApiCall,
-    proxy::{Proxy, ProxyError},
     redact::{Redactor, Secret},
-    retry::{RequestKind, RetryBudget, with_retries},
+    retry::{RequestKind, RetryBudget},
     trust::{TrustError, TrustStore},
 };
-pub use crate::compat::transport::*;
 
 /// The timeout for opening a TCP connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -90,7 +89,7 @@ impl HttpResponse {
     }
 
     /// Returns the `Retry-After` delay, capped at one day. Ignores the date format, which none of the clouds sends.
-    pub fn retry_after(&self) -> Option<Duration> {
+    pub(crate) fn retry_after(&self) -> Option<Duration> {
         let seconds = self.header("retry-after").trim().parse::<u64>().ok()?;
         Some(Duration::from_secs(seconds.min(24 * 60 * 60)))
     }
@@ -115,7 +114,7 @@ pub enum TransportError {
 
 impl TransportError {
     /// Converts this error to a [`CloudError`]. A write that was sent may have been applied, so its outcome is unknown.
-    pub fn told(&self, kind: RequestKind) -> CloudError {
+    pub(crate) fn told(&self, kind: RequestKind) -> CloudError {
         let code = match self {
             Self::Unreached(_) => "connect",
             Self::Late(_) => "timeout",

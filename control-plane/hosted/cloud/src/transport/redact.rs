@@ -19,18 +19,13 @@ pub struct Secret(String);
 
 impl Secret {
     /// Wraps a secret string.
-    pub fn new(text: impl Into<String>) -> Self {
+    pub(crate) fn new(text: impl Into<String>) -> Self {
         Self(text.into())
     }
 
     /// Returns the secret, for use in a request.
-    pub fn expose(&self) -> &str {
+    pub(crate) fn expose(&self) -> &str {
         &self.0
-    }
-
-    /// Returns whether the secret is empty.
-    pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
     }
 }
 
@@ -53,7 +48,7 @@ impl fmt::Debug for Redactor {
 
 impl Redactor {
     /// Registers a secret to be redacted from all later messages.
-    pub fn learn(&self, secret: &str) {
+    pub(crate) fn learn(&self, secret: &str) {
         if secret.len() < MIN_SECRET_LEN {
             return;
         }
@@ -66,7 +61,7 @@ impl Redactor {
     }
 
     /// Redacts the registered secrets, replaces control characters with spaces, and truncates a long text.
-    pub fn clean(&self, text: &str) -> String {
+    pub(crate) fn clean(&self, text: &str) -> String {
         let mut text = text.to_owned();
         let mut secrets = Vec::from(self.0.lock().clone());
         // Replace the longest first, because one secret may contain another.

@@ -2,18 +2,16 @@
 
 use std::{sync::Arc, time::Duration};
 
+use backon::{ExponentialBuilder, Retryable as _};
 use evenkeel_hosted::provider::{Class, CloudError};
-use evenkeel_shared::backoff;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// The upper bound of the first backoff. It doubles with each retry.
-const INITIAL_BACKOFF: Duration = Duration::from_millis(500);
-/// The upper bound of any backoff.
-const MAX_BACKOFF: Duration = Duration::from_secs(10);
-/// The maximum number of attempts for one request.
-const MAX_ATTEMPTS: u32 = 4;
+/// The first backoff, to which jitter adds up to as much again. It doubles with each retry.
+const INITIAL_BACKOFF: Duration = Duration::from_millis(250);
+/// The maximum number of retries of one request.
+const MAX_RETRIES: usize = 3;
 /// A write that has to wait for longer is left to the reconciler, which shows the error and keeps to the windows.
 const MAX_WRITE_WAIT: Duration = Duration::from_secs(5);
 /// The capacity of a retry budget, in tenths of a retry.
@@ -59,38 +57,43 @@ impl RetryBudget {
 }
 
 /// Calls `attempt` until it succeeds, the error is not retryable, the attempts or budget run out, or the deadline would pass.
-/// Waits for the cloud's `Retry-After` between attempts, or else backs off exponentially with full jitter. If `Retry-After`
+/// Waits for the cloud's `Retry-After` between attempts, or else backs off exponentially with jitter. If `Retry-After`
 /// reaches past the deadline, returns the error at once, and the error carries the delay to the controller.
-pub async fn with_retries<'a, T>(
+pub(crate) async fn with_retries<'a, T>(
     budget: &RetryBudget,
     kind: RequestKind,
     deadline: Duration,
     mut attempt: impl FnMut() -> BoxFuture<'a, Result<T, CloudError>>,
 ) -> Result<T, CloudError> {
     let end = Instant::now() + deadline;
-    let mut attempts = 0;
-    loop {
-        let result = tokio::time::timeout_at(end, attempt()).await;
-        let error = match result {
-            Ok(Ok(value)) => {
-                budget.refund();
-                return Ok(value);
-            }
-            Ok(Err(error)) => error,
-            Err(_) => return Err(super::TransportError::Late(deadline).told(kind)),
-        };
-        attempts += 1;
-        let delay = error
-            .retry_after
-            .unwrap_or_else(|| jittered_backoff(attempts, rand::random()));
-        let late = Instant::now() + delay >= end
-            || (kind == RequestKind::Write && error.retry_after > Some(MAX_WRITE_WAIT));
-        if attempts == MAX_ATTEMPTS || late || !is_retryable(&error.class, kind) || !budget.spend()
-        {
-            return Err(error);
+    let timed_attempt = || {
+        let result = tokio::time::timeout_at(end, attempt());
+        async move {
+            result
+                .await
+                .unwrap_or_else(|_| Err(super::TransportError::Late(deadline).told(kind)))
         }
-        tokio::time::sleep(delay).await;
-    }
+    };
+    let next_delay = |error: &CloudError, backoff: Option<Duration>| {
+        let delay = error.retry_after.unwrap_or(backoff?);
+        let is_late = Instant::now() + delay >= end
+            || (kind == RequestKind::Write && error.retry_after > Some(MAX_WRITE_WAIT));
+        if is_late || !budget.spend() {
+            return None;
+        }
+        Some(delay)
+    };
+    let backoff = ExponentialBuilder::new()
+        .with_min_delay(INITIAL_BACKOFF)
+        .with_max_times(MAX_RETRIES)
+        .with_jitter();
+    let value = timed_attempt
+        .retry(backoff)
+        .when(|error| is_retryable(&error.class, kind))
+        .adjust(next_delay)
+        .await?;
+    budget.refund();
+    Ok(value)
 }
 
 /// Returns whether another attempt is safe and may succeed.
@@ -100,12 +103,6 @@ fn is_retryable(class: &Class, kind: RequestKind) -> bool {
         Class::Unanswered => kind == RequestKind::Read,
         _ => false,
     }
-}
-
-/// Returns a backoff between zero and a bound that doubles with each attempt. `random` is between 0 and 1.
-fn jittered_backoff(attempts: u32, random: f64) -> Duration {
-    let bound = backoff::exponential(INITIAL_BACKOFF, MAX_BACKOFF, attempts - 1);
-    bound.mul_f64(random.clamp(0.0, 1.0))
 }
 
 #[cfg(test)]
@@ -248,29 +245,12 @@ mod tests {
         for (kind, want) in table {
             let start = Instant::now();
             let budget = RetryBudget::default();
-            let hang = with_retries(&budget, kind, MAX_BACKOFF, || {
+            let hang = with_retries(&budget, kind, MAX_WRITE_WAIT, || {
                 Box::pin(std::future::pending::<Result<(), CloudError>>())
             });
             let error = hang.await.expect_err("it hangs");
             assert_eq!((error.class, error.code.as_str()), (want, "timeout"));
-            assert_eq!(start.elapsed(), MAX_BACKOFF);
-        }
-    }
-
-    #[test]
-    fn backoff_doubles_up_to_the_maximum() {
-        let table = [(1, 500), (2, 1000), (3, 2000), (6, 10_000), (60, 10_000)];
-        for (attempts, bound) in table {
-            assert_eq!(
-                jittered_backoff(attempts, 1.0),
-                Duration::from_millis(bound),
-                "{attempts}"
-            );
-            assert_eq!(
-                jittered_backoff(attempts, 0.0),
-                Duration::ZERO,
-                "{attempts}"
-            );
+            assert_eq!(start.elapsed(), MAX_WRITE_WAIT);
         }
     }
 }

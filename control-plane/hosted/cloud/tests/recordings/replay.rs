@@ -15,7 +15,7 @@ fn folder(cloud: &str) -> PathBuf {
         return PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../../tests/data/moto");
     }
     let data = std::env::var_os("EVENKEEL_TEST_DATA")
-        .expect("SKIPPED: EVENKEEL_TEST_DATA names no folder of other projects' test data");
+        .expect("EVENKEEL_TEST_DATA names no folder of other projects' test data");
     PathBuf::from(data).join("hosted").join(cloud)
 }
 

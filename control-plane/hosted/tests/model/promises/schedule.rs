@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use evenkeel_hosted::{
     provider::{Class, Cloud, Progress},
-    reconcile::{Context, last_revision, reconcile_with},
+    reconcile::{Context, last_revision, reconcile},
 };
 use evenkeel_shared::hosted::{Provider, intent::CONFIRM, safety};
 use futures::FutureExt as _;
@@ -355,7 +355,7 @@ impl Schedule {
             ..Context::new(&token, self.now)
         };
         let (cloud, mut writer) = (cloud.ok_or(error(Class::Credentials)), handle.clone());
-        let has_ended = reconcile_with(object, cloud, &mut writer, context)
+        let has_ended = reconcile(object, cloud, &mut writer, context)
             .now_or_never()
             .is_some();
         let mut world = self.world.lock();

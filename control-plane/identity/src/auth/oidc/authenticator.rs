@@ -7,7 +7,7 @@ use evenkeel_api::auth::{AUTHENTICATED, Authenticator, BadCredential, Credential
 use super::{Expiry, Issuer, Oidc};
 use crate::{auth::own_bearer, registration::ClusterIndex};
 
-pub struct IdTokens {
+pub(crate) struct IdTokens {
     pub oidc: Arc<Oidc>,
     pub index: Arc<ClusterIndex>,
 }

@@ -72,7 +72,7 @@ impl Rule {
 }
 
 /// Returns the user, or why the claims are rejected.
-pub fn user(config: &Jwt, claims: &Value) -> Result<UserInfo, String> {
+pub(super) fn user(config: &Jwt, claims: &Value) -> Result<UserInfo, String> {
     let mappings = &config.claim_mappings;
     config
         .claim_validation_rules

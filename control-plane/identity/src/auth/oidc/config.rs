@@ -17,7 +17,7 @@ struct File {
 /// One issuer with its rules.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub struct Jwt {
+pub(super) struct Jwt {
     pub issuer: Issuer,
     #[serde(default)]
     pub claim_validation_rules: Vec<Rule>,
@@ -28,7 +28,7 @@ pub struct Jwt {
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub struct Issuer {
+pub(super) struct Issuer {
     pub url: String,
     #[serde(rename = "discoveryURL")]
     pub discovery_url: Option<String>,
@@ -38,7 +38,7 @@ pub struct Issuer {
 }
 
 impl Issuer {
-    pub fn has_keys_of(&self, other: &Self) -> bool {
+    pub(crate) fn has_keys_of(&self, other: &Self) -> bool {
         (&self.url, &self.discovery_url, &self.certificate_authority)
             == (
                 &other.url,
@@ -50,7 +50,7 @@ impl Issuer {
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub struct Rule {
+pub(super) struct Rule {
     pub claim: Option<String>,
     pub required_value: Option<String>,
     pub expression: Option<Expression>,
@@ -59,7 +59,7 @@ pub struct Rule {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Mappings {
+pub(super) struct Mappings {
     pub username: Mapping,
     #[serde(default)]
     pub groups: Mapping,
@@ -71,7 +71,7 @@ pub struct Mappings {
 
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Mapping {
+pub(super) struct Mapping {
     pub claim: Option<String>,
     pub prefix: Option<String>,
     pub expression: Option<Expression>,
@@ -79,7 +79,7 @@ pub struct Mapping {
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub struct Extra {
+pub(super) struct Extra {
     pub key: String,
     pub value_expression: Expression,
 }
@@ -88,13 +88,13 @@ fn require(holds: bool, field: &str, why: &str) -> Result<(), String> {
     holds.then_some(()).ok_or_else(|| format!("{field}: {why}"))
 }
 
-pub fn is_https(url: &str) -> bool {
+pub(crate) fn is_https(url: &str) -> bool {
     url.parse::<http::Uri>()
         .is_ok_and(|url| url.scheme_str() == Some("https"))
 }
 
 /// Parses and validates the file.
-pub fn parse(text: &str) -> Result<Vec<Jwt>, String> {
+pub(super) fn parse(text: &str) -> Result<Vec<Jwt>, String> {
     let file: File = evenkeel_program::yaml::parse(text)?.ok_or("the file is empty")?;
     let version = file.api_version.strip_prefix("apiserver.config.k8s.io/");
     require(
@@ -126,7 +126,7 @@ pub fn parse(text: &str) -> Result<Vec<Jwt>, String> {
 
 impl Jwt {
     /// Returns whether the user name is an address that the issuer lets people choose, and marks as neither verified nor unverified.
-    pub fn trusts_unverified_email(&self) -> bool {
+    pub(crate) fn trusts_unverified_email(&self) -> bool {
         let is_entra = (["https://login.microsoftonline.", "https://sts.windows.net/"].iter())
             .any(|start| self.issuer.url.starts_with(start));
         is_entra && self.claim_mappings.username.claim.as_deref() == Some("email")

@@ -6,7 +6,7 @@ use serde_json::Value;
 /// A compiled expression.
 #[derive(Deserialize)]
 #[serde(try_from = "String")]
-pub struct Expression {
+pub(super) struct Expression {
     pub text: String,
     compiled: evenkeel_api::Expression,
 }
@@ -27,7 +27,7 @@ impl TryFrom<String> for Expression {
 
 impl Expression {
     /// Checks that the expression uses no other variable than the one of its place in the file, and can give what that place needs.
-    pub fn check(&self, variable: &str, is_rule: bool) -> Result<(), String> {
+    pub(super) fn check(&self, variable: &str, is_rule: bool) -> Result<(), String> {
         if is_rule && !self.compiled.may_be_boolean() {
             return Err("must give a boolean".to_owned());
         }
@@ -53,7 +53,7 @@ impl Expression {
     }
 
     /// Evaluates the expression with one variable.
-    pub fn evaluate(&self, name: &str, value: &Value) -> Result<Value, String> {
+    pub(super) fn evaluate(&self, name: &str, value: &Value) -> Result<Value, String> {
         (self.compiled.evaluate(name, value)).map_err(|error| format!("{}: {error}", self.text))
     }
 }

@@ -5,8 +5,9 @@ use std::{sync::Arc, time::Duration};
 use bytes::Bytes;
 use evenkeel_cloud::{
     env::EnvVars,
-    transport::{HttpClient, Limits, Proxy, TrustStore},
+    transport::{HttpClient, Limits, TrustStore},
 };
+use evenkeel_program::dial::Proxy;
 use http::{Request, Uri, header};
 use jsonwebtoken::{DecodingKey, Validation, errors::ErrorKind, jwk::Jwk};
 use parking_lot::RwLock;
@@ -22,9 +23,9 @@ const REFRESH_PERIOD: Duration = Duration::from_mins(5);
 const MIN_REFRESH_PERIOD: Duration = Duration::from_secs(5);
 const MAX_REDIRECTS: usize = 5;
 /// Firewall products reject requests without one.
-pub const USER_AGENT: &str = concat!("evenkeel-control-plane/", env!("CARGO_PKG_VERSION"));
+pub(super) const USER_AGENT: &str = concat!("evenkeel-control-plane/", env!("CARGO_PKG_VERSION"));
 /// The error after which the keys are fetched again.
-pub const UNKNOWN_KEY: &str = "no known key of the issuer has signed the token";
+pub(crate) const UNKNOWN_KEY: &str = "no known key of the issuer has signed the token";
 
 /// A key with its ID.
 type Key = (Option<String>, DecodingKey);
@@ -37,14 +38,14 @@ struct Shared {
     wanted: Notify,
 }
 
-pub struct KeySet {
+pub(crate) struct KeySet {
     shared: Arc<Shared>,
     _refreshing: AbortOnDropHandle<()>,
 }
 
 impl KeySet {
     /// Starts to fetch the keys.
-    pub fn start(issuer: &Issuer, environment: &EnvVars) -> Result<Self, String> {
+    pub(super) fn start(issuer: &Issuer, environment: &EnvVars) -> Result<Self, String> {
         let trust = TrustStore::new(issuer.certificate_authority.as_deref().map(str::as_bytes))
             .map_err(|error| format!("certificateAuthority: {error}"))?;
         let variable = |name: &str| {
@@ -85,19 +86,19 @@ impl KeySet {
     }
 
     /// Returns the client that trusts the issuer.
-    pub fn client(&self) -> &HttpClient {
+    pub(super) fn client(&self) -> &HttpClient {
         &self.shared.client
     }
 
     /// Returns an `https` URL of the discovery document.
-    pub fn endpoint(&self, name: &str) -> Option<String> {
+    pub(super) fn endpoint(&self, name: &str) -> Option<String> {
         let discovery = self.shared.discovery.read();
         let url = discovery[name].as_str().filter(|url| is_https(url));
         url.map(str::to_owned)
     }
 
     /// Returns the claims of a valid token.
-    pub fn verify(
+    pub(super) fn verify(
         &self,
         token: &str,
         key_id: Option<&str>,

@@ -10,7 +10,7 @@ use crate::{
 const FORM: &str = "; desired format: https://host[/path]";
 
 /// Validates a `clientConfig`, which needs exactly one of `url` and `service`.
-pub fn client(config: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+pub(super) fn client(config: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     match (config["url"].as_str(), &config["service"]) {
         (Some(url), Value::Null) => self::url(url, at.field("url"), errors),
         (None, service) if !service.is_null() => {

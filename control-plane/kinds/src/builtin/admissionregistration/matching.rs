@@ -16,7 +16,7 @@ const OPERATIONS: [&str; 5] = ["*", "CONNECT", "CREATE", "DELETE", "UPDATE"];
 const MUTATING_OPERATIONS: [&str; 4] = ["*", "CONNECT", "CREATE", "UPDATE"];
 
 /// Validates `matchPolicy`, `namespaceSelector` and `objectSelector`.
-pub fn policy_and_selectors(holder: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+pub(crate) fn policy_and_selectors(holder: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     errors.one_of(
         at.field("matchPolicy"),
         &holder["matchPolicy"],
@@ -28,7 +28,7 @@ pub fn policy_and_selectors(holder: &Value, at: FieldPath<'_>, errors: &mut Fiel
 }
 
 /// Validates a rule's operations, groups, versions, resources and scope.
-pub fn rule(rule: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+pub(super) fn rule(rule: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     let (operations, field_path) = (&rule["operations"], at.field("operations"));
     if list(operations).is_empty() {
         errors.required(field_path, "");
@@ -108,7 +108,7 @@ fn resources(resources: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
 }
 
 /// Validates a policy's `matchConstraints` or a binding's `matchResources`.
-pub fn constraints(
+pub(super) fn constraints(
     matched: &Value,
     is_mutating: bool,
     at: FieldPath<'_>,
@@ -141,7 +141,7 @@ pub fn constraints(
 }
 
 /// Validates `matchConditions`. Their CEL expressions are left for the member clusters to compile.
-pub fn conditions(conditions: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+pub(super) fn conditions(conditions: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     const MAX_CONDITIONS: usize = 64;
     let count = list(conditions).len();
     if count > MAX_CONDITIONS {

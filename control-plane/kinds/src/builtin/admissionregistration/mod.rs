@@ -22,7 +22,7 @@ use crate::{
 };
 
 /// Returns the mutating and validating webhook configurations, policies and policy bindings.
-pub fn kinds() -> Vec<Kind> {
+pub(crate) fn kinds() -> Vec<Kind> {
     let of = |kind, plural, singular, strategy: Arc<dyn Strategy>, columns: Vec<Column>| Kind {
         categories: &["api-extensions"],
         scope: KindScope::Cluster,

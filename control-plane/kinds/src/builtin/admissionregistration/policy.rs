@@ -37,7 +37,7 @@ const RESERVED: [&str; 21] = [
 ];
 
 /// Validates the fields that mutating and validating policies share.
-pub fn common(spec: &Value, is_mutating: bool, at: FieldPath<'_>, errors: &mut FieldErrors) {
+pub(super) fn common(spec: &Value, is_mutating: bool, at: FieldPath<'_>, errors: &mut FieldErrors) {
     if !spec["paramKind"].is_null() {
         param_kind(&spec["paramKind"], at.field("paramKind"), errors);
     }
@@ -102,7 +102,7 @@ fn param_kind(kind: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
 }
 
 /// Validates `validations` and `auditAnnotations`.
-pub fn validations(policy: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+pub(super) fn validations(policy: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     const MAX_ANNOTATIONS: usize = 20;
     const MAX_EXPRESSION_LEN: usize = 5 << 10;
     let spec = &policy["spec"];
@@ -155,7 +155,7 @@ pub fn validations(policy: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) 
 }
 
 /// Validates `mutations` and `reinvocationPolicy`.
-pub fn mutations(spec: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+pub(crate) fn mutations(spec: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     let (mutations, field_path) = (&spec["mutations"], at.field("mutations"));
     if list(mutations).is_empty() {
         errors.required(field_path, "mutations must contain at least one item");
@@ -189,7 +189,7 @@ pub fn mutations(spec: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
 }
 
 /// Validates a binding's `paramRef`.
-pub fn reference(reference: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+pub(super) fn reference(reference: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     if reference.is_null() {
         return;
     }

@@ -23,7 +23,7 @@ use crate::{
     validation::immutable,
 };
 
-pub fn kinds() -> Vec<Kind> {
+pub(crate) fn kinds() -> Vec<Kind> {
     let workload = |kind, plural, singular, short: &'static [&'static str], columns| Kind {
         short_names: short,
         categories: &["all"],
@@ -108,7 +108,7 @@ pub fn kinds() -> Vec<Kind> {
 }
 
 /// Returns the scale subresource. `label_selector` is the JSON pointer of the selector that it reports as a string.
-pub fn scale(label_selector: Option<&'static str>) -> Subresource {
+pub(crate) fn scale(label_selector: Option<&'static str>) -> Subresource {
     Subresource {
         name: "scale",
         kind: SubresourceKind::Scale {
@@ -140,17 +140,17 @@ fn controller(object: &Value) -> String {
 }
 
 /// Prints the container names of the pod template.
-pub fn containers(object: &Value, _: Timestamp) -> Value {
+pub(crate) fn containers(object: &Value, _: Timestamp) -> Value {
     print::join_field(items(object, "/spec/template/spec/containers"), "/name").into()
 }
 
 /// Prints the container images of the pod template.
-pub fn images(object: &Value, _: Timestamp) -> Value {
+pub(crate) fn images(object: &Value, _: Timestamp) -> Value {
     print::join_field(items(object, "/spec/template/spec/containers"), "/image").into()
 }
 
 /// Prints the workload's selector.
-pub fn selector(object: &Value, _: Timestamp) -> Value {
+pub(crate) fn selector(object: &Value, _: Timestamp) -> Value {
     print::selector(object, "/spec/selector").into()
 }
 

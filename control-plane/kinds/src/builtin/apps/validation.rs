@@ -11,7 +11,7 @@ use crate::{
 
 /// Validates a workload's counts, selector and pod template. Selector errors name the workload `kind`; template errors name
 /// it `template_kind`.
-pub fn common(
+pub(crate) fn common(
     spec: &Value,
     object: &Value,
     kind: &str,
@@ -54,7 +54,7 @@ fn has_selector(
 }
 
 /// Requires `restartPolicy: Always` and no `activeDeadlineSeconds`. `at` is the path of the pod spec.
-pub fn long_running_pod(
+pub(crate) fn long_running_pod(
     spec: &Value,
     template_kind: &str,
     at: FieldPath<'_>,
@@ -71,7 +71,7 @@ pub fn long_running_pod(
 }
 
 /// Validates a Deployment's strategy and progress deadline.
-pub fn deployment(spec: &Value, errors: &mut FieldErrors) {
+pub(crate) fn deployment(spec: &Value, errors: &mut FieldErrors) {
     let spec_at = FieldPath::Root("spec");
     let (strategy, at) = (&spec["strategy"], spec_at.field("strategy"));
     let (rolling, rolling_at) = (&strategy["rollingUpdate"], at.field("rollingUpdate"));
@@ -108,7 +108,7 @@ pub fn deployment(spec: &Value, errors: &mut FieldErrors) {
 }
 
 /// Validates a StatefulSet's spec, including its pod template.
-pub fn stateful_set(object: &Value, errors: &mut FieldErrors) {
+pub(crate) fn stateful_set(object: &Value, errors: &mut FieldErrors) {
     let (spec, at) = (&object["spec"], FieldPath::Root("spec"));
     let management = as_str(&spec["podManagementPolicy"]);
     match management {
@@ -146,7 +146,7 @@ pub fn stateful_set(object: &Value, errors: &mut FieldErrors) {
 }
 
 /// Runs the StatefulSet checks that apply only on create.
-pub fn stateful_set_create(spec: &Value, errors: &mut FieldErrors) {
+pub(crate) fn stateful_set_create(spec: &Value, errors: &mut FieldErrors) {
     let at = FieldPath::Root("spec");
     let claims = at.field("volumeClaimTemplates");
     each(&spec["volumeClaimTemplates"], claims, |claim, at| {
@@ -219,7 +219,7 @@ fn stateful_set_strategy(strategy: &Value, at: FieldPath<'_>, errors: &mut Field
 }
 
 /// Validates a DaemonSet's spec, including its pod template.
-pub fn daemon_set(object: &Value, errors: &mut FieldErrors) {
+pub(crate) fn daemon_set(object: &Value, errors: &mut FieldErrors) {
     let (spec, spec_at) = (&object["spec"], FieldPath::Root("spec"));
     let counts = ["minReadySeconds", "revisionHistoryLimit"];
     errors.none_negative(spec, spec_at, &counts);
@@ -259,7 +259,7 @@ pub fn daemon_set(object: &Value, errors: &mut FieldErrors) {
 
 /// Validates status counts: none is negative, none of `parts` exceeds `replicas`, and available does not exceed ready.
 /// `ready_name` is the name of the ready count in the error message.
-pub fn counts(
+pub(crate) fn counts(
     object: &Value,
     parts: &[&str],
     others: &[&str],
@@ -289,7 +289,7 @@ pub fn counts(
 }
 
 /// Rejects a decrease of `status.collisionCount`.
-pub fn collision_count(new: &Value, old: &Value, errors: &mut FieldErrors) {
+pub(crate) fn collision_count(new: &Value, old: &Value, errors: &mut FieldErrors) {
     let count = |object: &Value| number(object, "/status/collisionCount");
     if !old["status"]["collisionCount"].is_null() && count(new) < count(old) {
         let at = FieldPath::Root("status.collisionCount");
@@ -298,7 +298,7 @@ pub fn collision_count(new: &Value, old: &Value, errors: &mut FieldErrors) {
 }
 
 /// Returns warnings about a new or changed pod template, and about a new object's name if pod names derive from it.
-pub fn warnings(
+pub(crate) fn warnings(
     new: &Value,
     old: Option<&Value>,
     template: &Value,

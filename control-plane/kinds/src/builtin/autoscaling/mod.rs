@@ -26,7 +26,7 @@ use crate::{
 };
 
 /// Returns both versions. The storage version comes first, so that a lookup by kind name finds it.
-pub fn kinds() -> Vec<Kind> {
+pub(crate) fn kinds() -> Vec<Kind> {
     vec![
         Kind {
             columns: columns(),

@@ -55,7 +55,7 @@ const DESCRIPTORS: [&str; 7] = [
 ];
 
 /// Validates a schedule.
-pub fn check(schedule: &str) -> Result<(), String> {
+pub(super) fn check(schedule: &str) -> Result<(), String> {
     if schedule.is_empty() {
         return Err("empty spec string".into());
     }
@@ -86,7 +86,7 @@ pub fn check(schedule: &str) -> Result<(), String> {
 }
 
 /// Validates a time zone name against the tz database.
-pub fn time_zone(zone: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+pub(crate) fn time_zone(zone: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     const MAX_SEGMENT_LEN: usize = 14;
     let Some(name) = zone.as_str() else {
         return;

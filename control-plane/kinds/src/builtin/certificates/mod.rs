@@ -20,7 +20,7 @@ use crate::{
     print, status,
 };
 
-pub fn kinds() -> Vec<Kind> {
+pub(crate) fn kinds() -> Vec<Kind> {
     vec![Kind {
         short_names: &["csr"],
         scope: KindScope::Cluster,

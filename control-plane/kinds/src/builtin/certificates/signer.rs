@@ -5,7 +5,7 @@ use serde_json::Value;
 
 use crate::field_errors::{FieldErrors, FieldPath};
 
-pub fn name(name: &str, at: FieldPath<'_>, errors: &mut FieldErrors) {
+pub(crate) fn name(name: &str, at: FieldPath<'_>, errors: &mut FieldErrors) {
     const MAX_DOMAIN_LEN: usize = 253;
     const MAX_LEN: usize = MAX_DOMAIN_LEN + 1 + 253 + 63 + 1;
     if name.is_empty() {

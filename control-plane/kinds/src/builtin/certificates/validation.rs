@@ -13,7 +13,7 @@ use crate::{
 };
 
 /// The condition types that record an approver's decision.
-pub const DECISIONS: [&str; 2] = ["Approved", "Denied"];
+pub(crate) const DECISIONS: [&str; 2] = ["Approved", "Denied"];
 
 const USAGES: [&str; 23] = [
     "any",
@@ -42,7 +42,7 @@ const USAGES: [&str; 23] = [
 ];
 
 /// Validates the spec and the conditions.
-pub fn request(object: &Value) -> Vec<FieldError> {
+pub(super) fn request(object: &Value) -> Vec<FieldError> {
     let (spec, at, mut errors) = (
         &object["spec"],
         FieldPath::Root("spec"),
@@ -114,7 +114,7 @@ fn conditions(conditions: &Value, errors: &mut FieldErrors) {
 
 /// Validates an update. Approved, Denied and Failed conditions cannot be removed. Adding a decision needs `may_approve`.
 /// Setting the certificate needs `may_issue`, and is allowed only once.
-pub fn validate_update(
+pub(crate) fn validate_update(
     new: &Value,
     old: &Value,
     may_approve: bool,

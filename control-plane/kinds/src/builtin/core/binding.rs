@@ -21,7 +21,7 @@ use crate::{
 };
 
 /// Returns the `bindings` resource.
-pub fn kind() -> Kind {
+pub(super) fn kind() -> Kind {
     Kind {
         columns: Vec::new(),
         storage: Storage::Deed(Arc::new(Bind)),
@@ -30,7 +30,7 @@ pub fn kind() -> Kind {
 }
 
 /// Returns the `pods/NAME/binding` subresource.
-pub fn subresource() -> Subresource {
+pub(super) fn subresource() -> Subresource {
     Subresource {
         name: "binding",
         kind: SubresourceKind::Action(Arc::new(with_schema(kind()))),

@@ -16,7 +16,7 @@ use crate::{
 /// The component names that clients expect. They stand for the controllers, the store and placement.
 const NAMES: [&str; 3] = ["controller-manager", "etcd-0", "scheduler"];
 
-pub fn kind() -> Kind {
+pub(super) fn kind() -> Kind {
     Kind {
         short_names: &["cs"],
         scope: KindScope::Cluster,

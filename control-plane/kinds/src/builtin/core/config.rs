@@ -10,7 +10,7 @@ use crate::{
     validation::immutable_when_marked,
 };
 
-pub fn columns() -> Vec<Column> {
+pub(super) fn columns() -> Vec<Column> {
     vec![
         shown(
             "Data",
@@ -30,14 +30,14 @@ pub fn columns() -> Vec<Column> {
 }
 
 /// The maximum size of the data in a ConfigMap or Secret, in bytes.
-pub const MAX_DATA: usize = 1 << 20;
+pub(crate) const MAX_DATA: usize = 1 << 20;
 
 /// Returns the number of bytes that a text in base64 stands for.
 pub(super) fn decoded_size(base64: &str) -> usize {
     base64.trim_end_matches('=').len() * 3 / 4
 }
 
-pub struct ConfigMap;
+pub(super) struct ConfigMap;
 
 impl Strategy for ConfigMap {
     fn validate(&self, object: &Value) -> Vec<FieldError> {

@@ -12,7 +12,7 @@ use crate::{
     json::{as_str, drop_empty, fill, items, list, number, text},
 };
 
-pub fn columns() -> Vec<Column> {
+pub(super) fn columns() -> Vec<Column> {
     vec![
         shown(
             "Endpoints",
@@ -40,7 +40,7 @@ pub fn columns() -> Vec<Column> {
     ]
 }
 
-pub struct Endpoints;
+pub(super) struct Endpoints;
 
 impl Strategy for Endpoints {
     fn default(&self, object: &mut Value) {

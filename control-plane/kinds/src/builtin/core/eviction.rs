@@ -28,7 +28,7 @@ const MANAGER: &str = "kube-apiserver";
 const MAX_DISRUPTED: usize = 2000;
 
 /// Returns the `pods/NAME/eviction` subresource.
-pub fn subresource() -> Subresource {
+pub(super) fn subresource() -> Subresource {
     let kind = Kind {
         columns: Vec::new(),
         storage: Storage::Deed(Arc::new(Evict)),

@@ -29,7 +29,7 @@ use crate::{
     status,
 };
 
-pub fn kinds() -> Vec<Kind> {
+pub(crate) fn kinds() -> Vec<Kind> {
     let plain = |kind, plural, singular| Kind {
         unconditional_update: true,
         ..builtin("", "v1", kind, plural, singular)
@@ -203,7 +203,7 @@ pub fn kinds() -> Vec<Kind> {
 }
 
 /// Returns the ServiceAccount kind without its `token` subresource.
-pub fn service_account() -> Kind {
+pub(crate) fn service_account() -> Kind {
     Kind {
         short_names: &["sa"],
         delete_answers_object: true,

@@ -21,7 +21,7 @@ const STANDARD: [&str; 3] = [FINALIZER, "orphan", "foregroundDeletion"];
 /// Namespaces that may not be deleted.
 const PROTECTED: [&str; 3] = ["default", "kube-system", "kube-public"];
 
-pub struct Namespace;
+pub(super) struct Namespace;
 
 impl Strategy for Namespace {
     fn default(&self, object: &mut Value) {
@@ -147,7 +147,7 @@ fn pod_security_labels(labels: &Value, errors: &mut FieldErrors) {
 }
 
 /// Returns the `finalize` subresource, which writes `spec.finalizers` and the metadata.
-pub fn finalize() -> Subresource {
+pub(super) fn finalize() -> Subresource {
     Subresource {
         name: "finalize",
         kind: SubresourceKind::PutPart(|_, body, stored| {

@@ -14,7 +14,7 @@ use crate::{
     print,
 };
 
-pub struct Node;
+pub(super) struct Node;
 
 impl Strategy for Node {
     fn warnings(&self, new: &Value, _: Option<&Value>) -> Vec<String> {
@@ -110,7 +110,7 @@ fn taints(taints: &Value, errors: &mut FieldErrors) {
     });
 }
 
-pub fn columns() -> Vec<Column> {
+pub(super) fn columns() -> Vec<Column> {
     vec![
         shown("Status", "string", "The status of the node", |object, _| {
             node_status(object).into()

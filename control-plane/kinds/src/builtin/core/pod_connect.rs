@@ -12,7 +12,7 @@ use serde_json::Value;
 use crate::json::{items, text};
 
 /// Returns the connect and log subresources of Pod.
-pub fn subresources() -> [Subresource; 5] {
+pub(super) fn subresources() -> [Subresource; 5] {
     let part = |name, part| Subresource {
         name,
         kind: SubresourceKind::Elsewhere(part),
@@ -27,7 +27,7 @@ pub fn subresources() -> [Subresource; 5] {
 }
 
 /// Returns the `proxy` subresource of Node.
-pub fn node_proxy() -> Subresource {
+pub(crate) fn node_proxy() -> Subresource {
     Subresource {
         name: "proxy",
         kind: SubresourceKind::Elsewhere(&NODE),
@@ -35,7 +35,7 @@ pub fn node_proxy() -> Subresource {
 }
 
 /// Returns the `proxy` subresource of Service.
-pub fn service_proxy() -> Subresource {
+pub(crate) fn service_proxy() -> Subresource {
     Subresource {
         name: "proxy",
         kind: SubresourceKind::Elsewhere(&SERVICE),

@@ -10,7 +10,7 @@ use crate::{
 };
 
 /// Carries over `qosClass` and the `observedGeneration` fields from the stored status if the update omits them.
-pub fn preserve_omitted(new: &mut Value, old: &Value) {
+pub(crate) fn preserve_omitted(new: &mut Value, old: &Value) {
     let (before, Some(status)) = (&old["status"], new.get_mut("status")) else {
         return;
     };
@@ -36,7 +36,7 @@ pub fn preserve_omitted(new: &mut Value, old: &Value) {
 }
 
 /// Validates an update of a pod's status.
-pub fn validate_update(new: &Value, old: &Value, errors: &mut FieldErrors) {
+pub(crate) fn validate_update(new: &Value, old: &Value, errors: &mut FieldErrors) {
     let (status, before, at) = (&new["status"], &old["status"], FieldPath::Root("status"));
     conditions(status, at, errors);
     let node = as_str(&status["nominatedNodeName"]);

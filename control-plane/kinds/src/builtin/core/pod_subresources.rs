@@ -19,15 +19,15 @@ use crate::{
 };
 
 /// The maximum number of attempts at a write that conflicts.
-pub const ATTEMPTS: usize = 16;
+pub(super) const ATTEMPTS: usize = 16;
 
 /// The subresource that adds debug containers.
-pub const EPHEMERAL: &str = "ephemeralcontainers";
+pub(crate) const EPHEMERAL: &str = "ephemeralcontainers";
 /// The subresource that resizes a pod in place.
-pub const RESIZE: &str = "resize";
+pub(crate) const RESIZE: &str = "resize";
 
 /// Returns both subresources.
-pub fn subresources() -> [Subresource; 2] {
+pub(super) fn subresources() -> [Subresource; 2] {
     [
         Subresource {
             name: EPHEMERAL,
@@ -41,14 +41,14 @@ pub fn subresources() -> [Subresource; 2] {
 }
 
 /// Looks up the Pod kind in the server's registry.
-pub fn pod_kind(client: &Client) -> Result<Arc<Kind>, StatusError> {
+pub(crate) fn pod_kind(client: &Client) -> Result<Arc<Kind>, StatusError> {
     let table = client.server().registry().table();
     let kind = table.find_kind("", "Pod").cloned();
     kind.ok_or_else(|| StatusError::internal("pods are not served"))
 }
 
 /// Returns the Conflict error for when all attempts to write a pod have conflicted.
-pub fn too_many_conflicts(name: &str) -> StatusError {
+pub(crate) fn too_many_conflicts(name: &str) -> StatusError {
     StatusError::new(
         StatusCode::CONFLICT,
         "Conflict",
@@ -57,7 +57,7 @@ pub fn too_many_conflicts(name: &str) -> StatusError {
 }
 
 /// Adds or replaces a status condition. `lastTransitionTime` changes only if the condition's status changes.
-pub fn set_condition(object: &mut Value, now: Timestamp, mut condition: Value) {
+pub(crate) fn set_condition(object: &mut Value, now: Timestamp, mut condition: Value) {
     let Some(status) = child(object, "status") else {
         return;
     };
@@ -123,7 +123,7 @@ fn same_container_names(new: &Value, old: &Value) -> bool {
 }
 
 /// Rejects changes to existing ephemeral containers, and their removal.
-pub fn check_ephemeral(new: &Value, old: &Value, errors: &mut FieldErrors) {
+pub(crate) fn check_ephemeral(new: &Value, old: &Value, errors: &mut FieldErrors) {
     let (field_path, added) = (
         FieldPath::Root("spec.ephemeralContainers"),
         items(new, "/spec/ephemeralContainers"),
@@ -151,7 +151,7 @@ pub fn check_ephemeral(new: &Value, old: &Value, errors: &mut FieldErrors) {
 }
 
 /// Validates a resize: only CPU and memory may change, and the QoS class must stay the same.
-pub fn check_resize(new: &Value, old: &Value, errors: &mut FieldErrors) {
+pub(crate) fn check_resize(new: &Value, old: &Value, errors: &mut FieldErrors) {
     let at = FieldPath::Root("spec");
     let class = text(old, "/status/qosClass");
     if !class.is_empty() && class != qos_class(new) {

@@ -21,7 +21,7 @@ use crate::{
 };
 
 /// The fields that a field selector on pods may use.
-pub const SELECTABLE: &[&str] = &[
+pub(crate) const SELECTABLE: &[&str] = &[
     "spec.hostNetwork",
     "spec.nodeName",
     "spec.restartPolicy",
@@ -33,7 +33,7 @@ pub const SELECTABLE: &[&str] = &[
     "status.podIPs",
 ];
 
-pub struct Pod;
+pub(super) struct Pod;
 
 impl Strategy for Pod {
     fn row_conditions(&self, object: &Value) -> Option<Value> {
@@ -168,7 +168,7 @@ fn add_default_tolerations(spec: &mut Value) {
 }
 
 /// Returns the pod's QoS class, from its CPU and memory requests and limits.
-pub fn qos_class(object: &Value) -> &'static str {
+pub(crate) fn qos_class(object: &Value) -> &'static str {
     let containers = items(object, "/spec/containers")
         .iter()
         .chain(items(object, "/spec/initContainers"));
@@ -188,7 +188,7 @@ pub fn qos_class(object: &Value) -> &'static str {
     }
 }
 
-pub fn columns() -> Vec<Column> {
+pub(super) fn columns() -> Vec<Column> {
     vec![
         shown(
             "Ready",
@@ -426,7 +426,7 @@ fn gates(object: &Value) -> String {
     format!("{}/{}", open.count(), gates.len())
 }
 
-pub struct PodTemplate;
+pub(super) struct PodTemplate;
 
 impl Strategy for PodTemplate {
     fn default(&self, object: &mut Value) {
@@ -445,7 +445,7 @@ impl Strategy for PodTemplate {
     }
 }
 
-pub fn template_columns() -> Vec<Column> {
+pub(crate) fn template_columns() -> Vec<Column> {
     vec![
         shown("Containers", "string", CONTAINERS, |object, _| {
             print::join_field(items(object, "/template/spec/containers"), "/name").into()
@@ -462,7 +462,7 @@ pub fn template_columns() -> Vec<Column> {
     ]
 }
 
-pub struct ReplicationController;
+pub(super) struct ReplicationController;
 
 impl Strategy for ReplicationController {
     fn warnings(&self, new: &Value, old: Option<&Value>) -> Vec<String> {
@@ -533,7 +533,7 @@ impl Strategy for ReplicationController {
     }
 }
 
-pub fn replication_columns() -> Vec<Column> {
+pub(crate) fn replication_columns() -> Vec<Column> {
     vec![
         shown(
             "Desired",

@@ -15,7 +15,7 @@ use crate::{
 };
 
 /// Returns the ResourceQuota columns, which show used/hard pairs: `pods: 2/10, cpu: 1/4`.
-pub fn columns() -> Vec<Column> {
+pub(super) fn columns() -> Vec<Column> {
     vec![
         shown(
             "Request",
@@ -46,7 +46,7 @@ fn used(object: &Value, limits: bool) -> String {
         .join(", ")
 }
 
-pub struct ResourceQuota;
+pub(super) struct ResourceQuota;
 
 /// The resources that a quota with a pod scope, or with a claim scope, may limit.
 const POD_RESOURCES: [&str; 7] = [
@@ -245,7 +245,7 @@ fn selector(spec: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     }
 }
 
-pub struct LimitRange;
+pub(super) struct LimitRange;
 
 /// The resource lists of a LimitRange item.
 const RESOURCE_LISTS: [&str; 5] = [

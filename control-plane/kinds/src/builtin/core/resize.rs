@@ -17,7 +17,7 @@ const RESIZE_STATUSES: [&str; 5] = [
     "NodeResizePending",
 ];
 
-pub fn status(status: &Value, errors: &mut FieldErrors) {
+pub(super) fn status(status: &Value, errors: &mut FieldErrors) {
     let at = FieldPath::Root("status");
     let field_path = at.field("capacity");
     for (name, amount) in status["capacity"].as_object().into_iter().flatten() {

@@ -16,7 +16,7 @@ use crate::{
     validation::{immutable, immutable_when_marked},
 };
 
-pub fn columns() -> Vec<Column> {
+pub(super) fn columns() -> Vec<Column> {
     vec![
         shown(
             "Type",
@@ -39,7 +39,7 @@ pub fn columns() -> Vec<Column> {
     ]
 }
 
-pub struct Secret;
+pub(super) struct Secret;
 
 impl Strategy for Secret {
     fn default(&self, object: &mut Value) {

@@ -5,7 +5,7 @@ use serde_json::Value;
 
 use crate::builtin::warnings;
 
-pub struct ServiceAccount;
+pub(crate) struct ServiceAccount;
 
 impl Strategy for ServiceAccount {
     fn warnings(&self, new: &Value, old: Option<&Value>) -> Vec<String> {

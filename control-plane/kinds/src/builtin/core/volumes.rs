@@ -22,7 +22,7 @@ use crate::{
     print,
 };
 
-pub fn claim_columns() -> Vec<Column> {
+pub(crate) fn claim_columns() -> Vec<Column> {
     vec![
         shown(
             "Status",
@@ -75,7 +75,7 @@ pub fn claim_columns() -> Vec<Column> {
     ]
 }
 
-pub fn volume_columns() -> Vec<Column> {
+pub(crate) fn volume_columns() -> Vec<Column> {
     vec![
         pointer_column(
             "Capacity",
@@ -161,7 +161,7 @@ fn if_bound(object: &Value, shown: &str) -> Value {
     }
 }
 
-pub struct Claim;
+pub(super) struct Claim;
 
 impl Strategy for Claim {
     fn default(&self, object: &mut Value) {
@@ -275,7 +275,7 @@ fn sync_data_sources(spec: &mut Value) {
     }
 }
 
-pub struct Volume;
+pub(crate) struct Volume;
 
 fn now_rfc3339(context: &RequestContext) -> String {
     context.now.strftime("%Y-%m-%dT%H:%M:%SZ").to_string()

@@ -17,7 +17,7 @@ use crate::{
     print, status,
 };
 
-pub fn kinds() -> Vec<Kind> {
+pub(crate) fn kinds() -> Vec<Kind> {
     let of = |kind, plural, singular| Kind {
         scope: KindScope::Cluster,
         subresources: vec![status()],

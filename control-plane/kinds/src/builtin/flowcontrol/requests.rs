@@ -20,7 +20,7 @@ const VERBS: [&str; 9] = [
     "watch",
 ];
 
-pub fn rule(rule: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+pub(super) fn rule(rule: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     if list(&rule["subjects"]).is_empty() {
         let why = "subjects must contain at least one value";
         errors.required(at.field("subjects"), why);

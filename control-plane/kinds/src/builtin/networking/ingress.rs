@@ -16,7 +16,7 @@ use crate::{
     validation::immutable,
 };
 
-pub struct Ingress;
+pub(super) struct Ingress;
 
 impl Strategy for Ingress {
     fn default(&self, object: &mut Value) {
@@ -191,7 +191,7 @@ fn host_name(name: &str, at: FieldPath<'_>, errors: &mut FieldErrors) {
     }
 }
 
-pub struct IngressClass;
+pub(super) struct IngressClass;
 
 impl Strategy for IngressClass {
     fn default(&self, object: &mut Value) {

@@ -18,7 +18,7 @@ use crate::{
     print, status,
 };
 
-pub fn kinds() -> Vec<Kind> {
+pub(crate) fn kinds() -> Vec<Kind> {
     let mut kinds = vec![
         Kind {
             scope: KindScope::Cluster,
@@ -156,7 +156,7 @@ fn hosts(object: &Value) -> String {
 }
 
 /// Joins the load balancer's addresses, sorted and deduplicated.
-pub fn load_balancer(object: &Value) -> String {
+pub(crate) fn load_balancer(object: &Value) -> String {
     let mut addresses = items(object, "/status/loadBalancer/ingress")
         .iter()
         .map(|ingress| print::or(text(ingress, "/ip"), text(ingress, "/hostname")))
@@ -168,7 +168,7 @@ pub fn load_balancer(object: &Value) -> String {
 }
 
 /// Formats a list as `a,b,c + 2 more...`.
-pub fn first_three(list: &[String], empty: &str) -> Value {
+pub(crate) fn first_three(list: &[String], empty: &str) -> Value {
     match list {
         [] => empty.into(),
         [a, b, c, rest @ ..] if !rest.is_empty() => {

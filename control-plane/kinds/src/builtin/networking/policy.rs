@@ -14,7 +14,7 @@ use crate::{
     json::{as_str, child, fill, list},
 };
 
-pub struct NetworkPolicy;
+pub(super) struct NetworkPolicy;
 
 impl Strategy for NetworkPolicy {
     fn default(&self, object: &mut Value) {

@@ -15,7 +15,7 @@ use crate::{
     validation::immutable,
 };
 
-pub fn kinds() -> Vec<Kind> {
+pub(super) fn kinds() -> Vec<Kind> {
     let of = |kind, plural, singular| Kind {
         scope: KindScope::Cluster,
         unconditional_update: true,

@@ -18,7 +18,7 @@ use crate::{
     validation::immutable,
 };
 
-pub fn kind() -> Kind {
+pub(super) fn kind() -> Kind {
     Kind {
         columns: columns(),
         strategy: Arc::new(EndpointSlice),

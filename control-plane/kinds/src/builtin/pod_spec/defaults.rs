@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use crate::json::{as_str, child, each_mut, fill, nested_mut, quantity, text};
 
 /// Defaults the pod template in the `template` field of a workload's spec.
-pub fn template(spec: &mut Value) {
+pub(crate) fn template(spec: &mut Value) {
     let Some(template) = child(spec, "template") else {
         return;
     };
@@ -16,7 +16,7 @@ pub fn template(spec: &mut Value) {
 }
 
 /// Defaults a Pod, which gets more defaults than a pod template.
-pub fn pod(object: &mut Value) {
+pub(crate) fn pod(object: &mut Value) {
     let Some(spec) = child(object, "spec") else {
         return;
     };
@@ -143,7 +143,7 @@ fn pull_policy(image: &str) -> &'static str {
 }
 
 /// Rewrites the quantities of a resource list in canonical form. Invalid values are left for validation to report.
-pub fn canonicalize(amounts: &mut Value) {
+pub(crate) fn canonicalize(amounts: &mut Value) {
     for amount in amounts
         .as_object_mut()
         .into_iter()

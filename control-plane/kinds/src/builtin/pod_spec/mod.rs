@@ -2,12 +2,15 @@
 
 mod defaults;
 mod paths;
-pub mod validation;
+pub(crate) mod validation;
 pub(crate) mod warnings;
 
-pub use defaults::{canonicalize, pod, template};
-pub use validation::{
+pub(crate) use defaults::{canonicalize, pod, template};
+pub(crate) use validation::{
     claim, matches, pod as pod_rules, resource, scheduling, template as template_rules,
+};
+pub(crate) use validation::{
     validate_annotation_update, validate_create, validate_selector, validate_update,
 };
-pub use warnings::{fractional_bytes, label_deprecation, name_warning, warnings};
+pub(crate) use warnings::warnings;
+pub(crate) use warnings::{fractional_bytes, label_deprecation, name_warning};

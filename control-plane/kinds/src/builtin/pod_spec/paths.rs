@@ -52,7 +52,7 @@ fn files<'v>(items: &'v Value, source: &str) -> Vec<File<'v>> {
 }
 
 /// Appends the warnings for one volume.
-pub fn overlaps(volume: &Value, texts: &mut Vec<String>) {
+pub(crate) fn overlaps(volume: &Value, texts: &mut Vec<String>) {
     let name = as_str(&volume["name"]);
     let (map, secret) = (&volume["configMap"], &volume["secret"]);
     let mut all = Vec::new();

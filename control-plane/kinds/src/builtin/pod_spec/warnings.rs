@@ -116,7 +116,7 @@ const SECCOMP_CONTAINER: &str = "container.seccomp.security.alpha.kubernetes.io/
 const APP_ARMOR: &str = "container.apparmor.security.beta.kubernetes.io/";
 
 /// Returns a warning if a name from which pod names or hostnames derive is not a DNS label.
-pub fn name_warning(object: &Value, used_in: &str) -> Option<String> {
+pub(crate) fn name_warning(object: &Value, used_in: &str) -> Option<String> {
     let wrong = names::dns_label(as_str(&object["metadata"]["name"]));
     (!wrong.is_empty()).then(|| {
         let wrong = wrong.join(" ");
@@ -125,7 +125,7 @@ pub fn name_warning(object: &Value, used_in: &str) -> Option<String> {
 }
 
 /// Returns the warnings for the pod or pod template at `at`.
-pub fn warnings(pod: &Value, at: FieldPath<'_>) -> Vec<String> {
+pub(crate) fn warnings(pod: &Value, at: FieldPath<'_>) -> Vec<String> {
     let mut texts = Vec::new();
     let (spec, field_path) = (&pod["spec"], at.field("spec"));
     let is_template = !matches!(at, FieldPath::Root(""));
@@ -253,7 +253,7 @@ fn every_container<'v>(
 }
 
 /// Returns the warning for a deprecated node label.
-pub fn label_deprecation(label: &str) -> Option<&'static str> {
+pub(crate) fn label_deprecation(label: &str) -> Option<&'static str> {
     let found = DEPRECATED_LABELS.iter().find(|(old, _)| *old == label);
     found.map(|(_, why)| *why)
 }
@@ -368,7 +368,7 @@ fn fractions(container: &Value, at: FieldPath<'_>, texts: &mut Vec<String>) {
 }
 
 /// Returns a warning if a quantity of bytes is not an integer.
-pub fn fractional_bytes(amount: &Value, at: FieldPath<'_>) -> Option<String> {
+pub(crate) fn fractional_bytes(amount: &Value, at: FieldPath<'_>) -> Option<String> {
     let amount = quantity(amount)?;
     (amount.milli_value() % 1000 != 0)
         .then(|| format!("{at}: fractional byte value \"{amount}\" is invalid, must be an integer"))

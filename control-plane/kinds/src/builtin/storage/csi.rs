@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// Returns CSIDriver, CSINode, CSIStorageCapacity, VolumeAttachment and VolumeAttributesClass.
-pub fn kinds() -> Vec<Kind> {
+pub(crate) fn kinds() -> Vec<Kind> {
     let of = |kind, plural, singular| Kind {
         scope: KindScope::Cluster,
         delete_answers_object: true,

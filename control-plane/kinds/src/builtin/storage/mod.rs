@@ -21,7 +21,7 @@ use crate::{
     validation::immutable,
 };
 
-pub fn kinds() -> Vec<Kind> {
+pub(crate) fn kinds() -> Vec<Kind> {
     vec![Kind {
         short_names: &["sc"],
         scope: KindScope::Cluster,

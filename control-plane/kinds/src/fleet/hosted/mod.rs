@@ -3,7 +3,7 @@
 mod applied;
 mod validation;
 
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
 use evenkeel_api::{
     kind::{Cell, Column, Kind, KindScope, RequestContext, Strategy},
@@ -12,18 +12,17 @@ use evenkeel_api::{
     status::StatusError,
 };
 use evenkeel_shared::{
-    decode::{self, PathSegment},
+    decode,
     field::FieldError,
     hosted::{
         FINALIZER, GROUP, HostedCluster, HostedClusterSpec, HostedClusterStatus, Provider, VERSION,
-        intent::{ConflictChoice, IntentStatus, RESOLVE},
-        safety::{ADOPTION, SafetyStatus},
-        table::{Field, Form},
+        intent::{ConflictChoice, RESOLVE},
+        safety::ADOPTION,
     },
     openapi::Shape,
 };
 use jiff::Timestamp;
-use serde_json::{Map, Value};
+use serde_json::Value;
 
 use super::type_errors;
 use crate::{
@@ -32,20 +31,9 @@ use crate::{
     print, status,
 };
 
-/// The schemas of the status fields that the released Rust struct lacks.
-static ADDED_STATUS: LazyLock<Map<String, Value>> = LazyLock::new(|| {
-    let shapes = [IntentStatus::shape(), SafetyStatus::shape()].into_iter();
-    (shapes.filter_map(|shape| shape["properties"].as_object().cloned()))
-        .flatten()
-        .collect()
-});
-
 /// Returns the HostedCluster kind.
-pub fn kinds() -> Vec<Kind> {
-    let mut shape = HostedCluster::shape();
-    for (name, field) in &*ADDED_STATUS {
-        shape["properties"]["status"]["properties"][name] = field.clone();
-    }
+pub(super) fn kinds() -> Vec<Kind> {
+    let shape = HostedCluster::shape();
     let kind = Kind {
         schema: Some(TypeRef::structural(&shape)),
         openapi: Some(Packed::of_value(&shape)),
@@ -137,30 +125,6 @@ fn hosted_version(object: &Value) -> &str {
     })
 }
 
-/// Returns whether the API has a field of the spec or the status that the Rust struct lacks.
-fn is_added_field(part: &str, steps: &[PathSegment]) -> bool {
-    let mut names = steps.iter().filter_map(|step| match step {
-        PathSegment::Field(name) => Some(name.as_str()),
-        PathSegment::Index(_) => None,
-    });
-    let first = names.next().unwrap_or_default();
-    if part == "status" {
-        return ADDED_STATUS.contains_key(first);
-    }
-    let provider = Provider::ALL
-        .into_iter()
-        .find(|provider| provider.config_field() == first);
-    let descend = |fields: &'static [Field], name: &str| match fields
-        .iter()
-        .find(|field| field.name == name)?
-        .form
-    {
-        Form::Struct(inner) | Form::Keyed(_, inner) => Some(inner),
-        _ => Some(&[][..]),
-    };
-    provider.is_some_and(|provider| names.try_fold(provider.fields(), descend).is_some())
-}
-
 struct HostedStrategy;
 
 impl HostedStrategy {
@@ -179,7 +143,6 @@ impl HostedStrategy {
             .dropped
             .into_iter()
             .filter(|steps| !decode::value_at(part, steps).is_none_or(Value::is_null))
-            .filter(|steps| !is_added_field(field, steps))
             .collect::<Vec<_>>();
         decode::prune(part, &unknown);
         unknown

@@ -20,7 +20,7 @@ const ITEMS_MAX: usize = 1000;
 const TEXT_MAX: usize = 32 * 1024;
 
 /// Validates a spec that has already been decoded without type errors.
-pub fn spec(spec: &Value) -> Vec<FieldError> {
+pub(super) fn spec(spec: &Value) -> Vec<FieldError> {
     let mut errors = Vec::new();
     for (field, known) in [
         ("conflictPolicy", ConflictPolicy::KNOWN),
@@ -234,7 +234,7 @@ fn validate_provider(provider: Provider, config: &Value, path: &str) -> Vec<Fiel
 
 /// Rejects changes to immutable fields. A create-only field may still be set to the value that the cloud reports, or
 /// to one that it had before it changed there.
-pub fn validate_update(new: &Value, old: &Value) -> Vec<FieldError> {
+pub(crate) fn validate_update(new: &Value, old: &Value) -> Vec<FieldError> {
     let mut errors = Vec::new();
     let (Some((provider, new_config)), Some((before, old_config))) = (
         Provider::of(at(new, "/spec")),

@@ -47,12 +47,12 @@ pub(super) struct Bucket {
 }
 
 impl Bucket {
-    pub fn is_scored(&self) -> bool {
+    pub(crate) fn is_scored(&self) -> bool {
         self.key[0] != 0
     }
 
     /// Returns the level in a fine dimension, given its index among the fine dimensions.
-    pub fn level(&self, fine: usize) -> i64 {
+    pub(super) fn level(&self, fine: usize) -> i64 {
         self.key[fine + 1]
     }
 }
@@ -82,7 +82,7 @@ pub(super) struct Buckets {
 
 impl Buckets {
     /// Builds the index. `by_distinct` lists the dimensions whose weight depends on the number of feasible domains.
-    pub fn new(dims: &[Dimension], classes: &Classes, by_distinct: &[usize]) -> Self {
+    pub(super) fn new(dims: &[Dimension], classes: &Classes, by_distinct: &[usize]) -> Self {
         let count = u32::try_from(classes.len()).unwrap_or(NO_INDEX);
         let mut buckets = Self {
             fine: Vec::new(),
@@ -153,12 +153,12 @@ impl Buckets {
         }
     }
 
-    pub fn bucket(&self, bucket: u32) -> &Bucket {
+    pub(super) fn bucket(&self, bucket: u32) -> &Bucket {
         &self.slab[bucket as usize]
     }
 
     /// Returns the lowest node rank in a bucket, and the class of that node.
-    pub fn first(&mut self, bucket: u32, classes: &Classes) -> Option<(u32, u32)> {
+    pub(super) fn first(&mut self, bucket: u32, classes: &Classes) -> Option<(u32, u32)> {
         let of = &self.bucket_of;
         let ranks = &mut self.slab[bucket as usize].ranks;
         while let Some(&Reverse(entry)) = ranks.peek() {

@@ -29,7 +29,7 @@ fn key(position: Position) -> u64 {
 
 impl Classes {
     /// Partitions the nodes with free capacity into classes. `order` is the tie-break order.
-    pub fn new(layout: &BatchLayout, order: &[u32], free_capacity: &[u64]) -> Self {
+    pub(super) fn new(layout: &BatchLayout, order: &[u32], free_capacity: &[u64]) -> Self {
         let dims = layout.dims.len();
         let ranks: Vec<u32> = (0..order.len())
             .filter(|&rank| {
@@ -97,34 +97,34 @@ impl Classes {
         classes
     }
 
-    pub fn len(&self) -> usize {
+    pub(super) fn len(&self) -> usize {
         self.next.len()
     }
 
     /// Returns the position of a class in one dimension.
-    pub fn position(&self, class: u32, dim: usize) -> Position {
+    pub(super) fn position(&self, class: u32, dim: usize) -> Position {
         self.positions[class as usize * self.dims + dim]
     }
 
     /// Returns the positions of a class in all dimensions.
-    pub fn positions(&self, class: u32) -> &[Position] {
+    pub(crate) fn positions(&self, class: u32) -> &[Position] {
         &self.positions[class as usize * self.dims..][..self.dims]
     }
 
     /// Returns the rank of the first node of a class that has free capacity.
-    pub fn next(&self, class: u32) -> Option<u32> {
+    pub(super) fn next(&self, class: u32) -> Option<u32> {
         let class = class as usize;
         (self.next[class] < self.end[class]).then(|| self.members[self.next[class] as usize])
     }
 
     /// Returns how many nodes of a class have free capacity.
-    pub fn left(&self, class: u32) -> usize {
+    pub(super) fn left(&self, class: u32) -> usize {
         let class = class as usize;
         (self.end[class] - self.next[class]) as usize
     }
 
     /// Moves on to the next node of a class, because the current one is full.
-    pub fn advance(&mut self, class: u32) {
+    pub(super) fn advance(&mut self, class: u32) {
         self.next[class as usize] += 1;
     }
 }

@@ -51,7 +51,7 @@ pub(super) struct Dimension {
 }
 
 impl Dimension {
-    pub fn new(role: Role, domains: usize) -> Self {
+    pub(super) fn new(role: Role, domains: usize) -> Self {
         Self {
             role,
             counts: vec![0; domains],
@@ -66,7 +66,7 @@ impl Dimension {
     }
 
     /// Initializes the live domains from the domain of every class that reads this dimension. Call it once.
-    pub fn start(&mut self, readers: impl Iterator<Item = u32>) {
+    pub(super) fn start(&mut self, readers: impl Iterator<Item = u32>) {
         for domain in readers {
             self.readers[domain as usize] += 1;
         }
@@ -87,37 +87,37 @@ impl Dimension {
         self.recurrence.restart();
     }
 
-    pub fn domains(&self) -> usize {
+    pub(super) fn domains(&self) -> usize {
         self.counts.len()
     }
 
     /// Returns the count of a live domain, relative to the base.
-    pub fn level(&self, domain: u32) -> i64 {
+    pub(super) fn level(&self, domain: u32) -> i64 {
         self.counts[domain as usize]
     }
 
     /// Returns the offset that converts a level to an absolute count.
-    pub fn base(&self) -> i64 {
+    pub(super) fn base(&self) -> i64 {
         self.base
     }
 
     /// Returns the lowest absolute count among the live eligible domains.
-    pub fn live_minimum(&self) -> Option<i64> {
+    pub(crate) fn live_minimum(&self) -> Option<i64> {
         self.live.keys().next().map(|least| least + self.base)
     }
 
     /// Returns the lowest count among the settled eligible domains.
-    pub fn settled_minimum(&self) -> Option<i64> {
+    pub(crate) fn settled_minimum(&self) -> Option<i64> {
         self.settled
     }
 
     /// Returns whether `minDomains` is met, so that the global minimum follows the counts.
-    pub fn has_minimum(&self) -> bool {
+    pub(super) fn has_minimum(&self) -> bool {
         self.meets_min_domains
     }
 
     /// Returns the global minimum, from which skew is measured.
-    pub fn minimum(&self) -> i64 {
+    pub(super) fn minimum(&self) -> i64 {
         if !self.meets_min_domains {
             return 0;
         }
@@ -128,7 +128,7 @@ impl Dimension {
     }
 
     /// Returns whether only this domain is at the global minimum, so that one more pod in it raises the minimum.
-    pub fn is_sole_minimum(&self, domain: u32) -> bool {
+    pub(crate) fn is_sole_minimum(&self, domain: u32) -> bool {
         let level = self.counts[domain as usize];
         self.meets_min_domains
             && self.eligible[domain as usize]
@@ -140,12 +140,12 @@ impl Dimension {
     }
 
     /// Returns whether the domain is included in the global minimum.
-    pub fn is_eligible(&self, domain: u32) -> bool {
+    pub(crate) fn is_eligible(&self, domain: u32) -> bool {
         self.eligible[domain as usize]
     }
 
     /// Returns the *ceiling*: the highest level at which a node passes a hard dimension. Returns `None` for a soft one.
-    pub fn ceiling(&self) -> Option<i64> {
+    pub(crate) fn ceiling(&self) -> Option<i64> {
         let Role::Hard { max_skew, own } = self.role else {
             return None;
         };
@@ -153,7 +153,7 @@ impl Dimension {
     }
 
     /// Adds replicas to a domain's count, or subtracts them.
-    pub fn count(&mut self, domain: u32, replicas: i64, direction: Direction) {
+    pub(super) fn count(&mut self, domain: u32, replicas: i64, direction: Direction) {
         let change = match direction {
             Direction::Add => replicas,
             Direction::Remove => -replicas,
@@ -181,7 +181,7 @@ impl Dimension {
     }
 
     /// Records that a class that read the domain is full.
-    pub fn remove_reader(&mut self, domain: u32) {
+    pub(crate) fn remove_reader(&mut self, domain: u32) {
         let at = domain as usize;
         self.readers[at] -= 1;
         if self.readers[at] > 0 {
@@ -198,12 +198,12 @@ impl Dimension {
     }
 
     /// Shifts the counts of all live domains by the same amount.
-    pub fn shift(&mut self, change: i64) {
+    pub(super) fn shift(&mut self, change: i64) {
         self.base += change;
     }
 
     /// Returns the live domains with their levels.
-    pub fn live_domains(&self) -> impl Iterator<Item = (u32, i64)> {
+    pub(crate) fn live_domains(&self) -> impl Iterator<Item = (u32, i64)> {
         (0..self.counts.len())
             .filter(|&domain| self.readers[domain] > 0)
             .map(|domain| {

@@ -29,7 +29,7 @@ enum GroupSet {
 
 impl DistinctDomains {
     /// Creates the counter. Each entry of `tracked` is a dimension, its index among the fine ones, and its number of domains.
-    pub fn new(tracked: Vec<(usize, usize, usize)>, groups: usize) -> Self {
+    pub(super) fn new(tracked: Vec<(usize, usize, usize)>, groups: usize) -> Self {
         let many_groups = groups > MAX_BITSET_GROUPS;
         let none = if many_groups {
             GroupSet::Many(Box::default())
@@ -51,12 +51,12 @@ impl DistinctDomains {
         }
     }
 
-    pub fn is_needed(&self) -> bool {
+    pub(super) fn is_needed(&self) -> bool {
         !self.tracked.is_empty()
     }
 
     /// Returns the tracked dimensions, each with its index among the fine ones.
-    pub fn dims(&self) -> Vec<(usize, usize)> {
+    pub(crate) fn dims(&self) -> Vec<(usize, usize)> {
         self.tracked
             .iter()
             .map(|each| (each.dim, each.fine))
@@ -64,7 +64,7 @@ impl DistinctDomains {
     }
 
     /// Sets the groups in which a domain passes.
-    pub fn set(&mut self, dim: usize, domain: u32, groups: impl Iterator<Item = u32>) {
+    pub(super) fn set(&mut self, dim: usize, domain: u32, groups: impl Iterator<Item = u32>) {
         let many = self.many_groups;
         let Some(tracked) = self.tracked.iter_mut().find(|each| each.dim == dim) else {
             return;
@@ -100,7 +100,7 @@ impl DistinctDomains {
     }
 
     /// Returns how many domains of a dimension are feasible if the `passing` groups pass, and the work spent on counting.
-    pub fn count(&self, dim: usize, passing: &[bool]) -> (usize, u64) {
+    pub(super) fn count(&self, dim: usize, passing: &[bool]) -> (usize, u64) {
         let Some(tracked) = self.tracked.iter().find(|each| each.dim == dim) else {
             return (0, 0);
         };

@@ -166,7 +166,7 @@ impl Batch {
     }
 
     /// Rebuilds the buckets after many counts were changed at once.
-    pub fn rebuild(&mut self) {
+    pub(crate) fn rebuild(&mut self) {
         let work = self.buckets.work + self.classes.len() as u64;
         self.buckets = Buckets::new(&self.dims, &self.classes, &self.by_distinct);
         self.buckets.work = work;

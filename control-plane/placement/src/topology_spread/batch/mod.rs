@@ -67,22 +67,12 @@ enum Direction {
     Remove,
 }
 
-/// Places replicas, each on the node that a single decision would pick.
+/// Places replicas, each on the node that a single decision would pick. `kept` holds the workload's own replicas on each node,
+/// which the axes do not include.
 ///
 /// # Errors
 /// Returns [`WorkLimitExceeded`] after a fixed amount of work (about ten seconds), far more than a real fleet needs.
-pub fn place(request: Request<'_>) -> Result<Placed, WorkLimitExceeded> {
-    place_with_existing(request, &vec![0; request.order.len()])
-}
-
-/// Like [`place`], but also counts `kept`: the workload's own replicas on each node, which the axes do not include.
-///
-/// # Errors
-/// Fails like [`place`].
-pub fn place_with_existing(
-    request: Request<'_>,
-    kept: &[u64],
-) -> Result<Placed, WorkLimitExceeded> {
+pub fn place(request: Request<'_>, kept: &[u64]) -> Result<Placed, WorkLimitExceeded> {
     engine::run(request, kept, Direction::Add)
 }
 
@@ -100,6 +90,6 @@ pub fn place_with_existing(
 ///
 /// # Errors
 /// Fails like [`place`].
-pub fn remove(request: Request<'_>, kept: &[u64]) -> Result<Placed, WorkLimitExceeded> {
+pub(crate) fn remove(request: Request<'_>, kept: &[u64]) -> Result<Placed, WorkLimitExceeded> {
     engine::run(request, kept, Direction::Remove)
 }

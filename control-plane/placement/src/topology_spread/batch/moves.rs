@@ -11,7 +11,13 @@ use super::{
 impl Buckets {
     /// Moves the classes whose levels changed when replicas of `class` were counted. `filled` means that the first node of
     /// that class is now full.
-    pub fn update(&mut self, class: u32, filled: bool, dims: &[Dimension], classes: &mut Classes) {
+    pub(super) fn update(
+        &mut self,
+        class: u32,
+        filled: bool,
+        dims: &[Dimension],
+        classes: &mut Classes,
+    ) {
         let mut moving = std::mem::take(&mut self.moving);
         moving.clear();
         for (fine, &dim) in self.fine_dims.iter().enumerate() {

@@ -47,7 +47,7 @@ pub(super) struct Choice {
 }
 
 impl Chooser {
-    pub fn new(direction: Direction, dims: &[Dimension]) -> Self {
+    pub(super) fn new(direction: Direction, dims: &[Dimension]) -> Self {
         let is_hard = |&dim: &usize| matches!(dims[dim].role, Role::Hard { .. });
         let (hard, soft) = (0..dims.len()).partition(|dim| is_hard(dim));
         Self {
@@ -63,7 +63,7 @@ impl Chooser {
         }
     }
 
-    pub fn choose(
+    pub(super) fn choose(
         &mut self,
         dims: &[Dimension],
         classes: &Classes,

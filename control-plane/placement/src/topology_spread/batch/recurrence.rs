@@ -14,7 +14,7 @@ pub(super) struct Recurrence {
 }
 
 impl Recurrence {
-    pub fn new(domains: usize) -> Self {
+    pub(super) fn new(domains: usize) -> Self {
         Self {
             since: vec![0; domains],
             moves: vec![0; domains],
@@ -23,24 +23,24 @@ impl Recurrence {
     }
 
     /// Adds a live domain.
-    pub fn add_domain(&mut self) {
+    pub(crate) fn add_domain(&mut self) {
         self.live += 1;
     }
 
     /// Removes a live domain. The caller must call [`Self::restart`] afterwards.
-    pub fn remove_domain(&mut self) {
+    pub(crate) fn remove_domain(&mut self) {
         self.live -= 1;
     }
 
     /// Sets a new checkpoint.
-    pub fn restart(&mut self) {
+    pub(super) fn restart(&mut self) {
         self.checkpoint += 1;
         self.max_change = 0;
         self.domains_at_max = self.live;
     }
 
     /// Records that a live domain gained or lost `replicas` replicas.
-    pub fn record_change(&mut self, domain: u32, replicas: i64) {
+    pub(crate) fn record_change(&mut self, domain: u32, replicas: i64) {
         let at = domain as usize;
         if self.since[at] != self.checkpoint {
             self.since[at] = self.checkpoint;
@@ -58,12 +58,12 @@ impl Recurrence {
     }
 
     /// Returns the change of the live domains if it is the same for all.
-    pub fn common_change(&self) -> Option<i64> {
+    pub(crate) fn common_change(&self) -> Option<i64> {
         (self.domains_at_max == self.live).then_some(self.max_change)
     }
 
     /// Returns the change of one domain.
-    pub fn change_of(&self, domain: u32) -> i64 {
+    pub(crate) fn change_of(&self, domain: u32) -> i64 {
         let at = domain as usize;
         if self.since[at] == self.checkpoint {
             self.moves[at]

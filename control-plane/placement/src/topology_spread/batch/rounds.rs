@@ -34,7 +34,7 @@ pub(super) struct Rounds {
 }
 
 impl Rounds {
-    pub fn new(dims: &[Dimension], classes: usize) -> Self {
+    pub(super) fn new(dims: &[Dimension], classes: usize) -> Self {
         let mut rounds = Self {
             decisions: Vec::new(),
             replicas: 0,
@@ -66,7 +66,7 @@ impl Rounds {
     }
 
     /// Records a decision.
-    pub fn record(
+    pub(super) fn record(
         &mut self,
         node: usize,
         replicas: u64,
@@ -89,7 +89,7 @@ impl Rounds {
     }
 
     /// Applies as many rounds as possible at once, if the state has recurred. Returns the replicas that remain of `left`.
-    pub fn skip(
+    pub(super) fn skip(
         &mut self,
         batch: &mut Batch,
         placed: &mut [u64],

@@ -47,7 +47,11 @@ impl Timer {
 }
 
 /// Returns the timers, updated with the health that each cluster reports.
-pub fn observe(timers: &Timers, spec: &ResourceBindingSpec, observed: ObservedState<'_>) -> Timers {
+pub(crate) fn observe(
+    timers: &Timers,
+    spec: &ResourceBindingSpec,
+    observed: ObservedState<'_>,
+) -> Timers {
     let Some(rules) = application_failover(spec) else {
         return Timers::new();
     };

@@ -1,9 +1,9 @@
 //! Causes: why should replicas leave, or return? This pass alone runs tolerations, timers and the eviction gate.
 
-pub(crate) mod application;
-pub(crate) mod returns;
+pub mod application;
+pub mod returns;
 mod stuck;
-pub(crate) mod taints;
+pub mod taints;
 
 use std::collections::BTreeMap;
 
@@ -95,7 +95,7 @@ pub(crate) struct Causes {
 }
 
 impl Due {
-    pub fn new(cluster: &str, cause: Cause) -> Self {
+    pub(crate) fn new(cluster: &str, cause: Cause) -> Self {
         Self {
             cluster: cluster.to_owned(),
             cause,
@@ -104,7 +104,7 @@ impl Due {
     }
 
     /// Returns the eviction that the cause begins, unless it only changes the placement.
-    pub fn eviction(&self, spec: &ResourceBindingSpec) -> Option<DueEviction> {
+    pub(crate) fn eviction(&self, spec: &ResourceBindingSpec) -> Option<DueEviction> {
         let (is_job, application) = (spec.resource.kind == "Job", application_failover(spec));
         // A Job must not run beside its replacement. Even its stuck pods could still get a node.
         let is_direct = is_job || purge_mode(spec) == PurgeMode::Directly;
@@ -165,7 +165,7 @@ pub(crate) fn find(facts: Facts<'_>, order: &Order) -> Causes {
     let mut tainted = taints::due(
         spec,
         observed,
-        (facts.rules, facts.inputs.hold_ended),
+        (facts.rules, facts.snapshot.hold_ended),
         &mut causes.requeue,
     );
     tainted.sort_by_key(|due| observed.is_ready(&due.cluster));
@@ -194,7 +194,7 @@ pub(crate) fn find(facts: Facts<'_>, order: &Order) -> Causes {
 
 /// Returns the evictions that preemptors ask for.
 fn preempted(facts: Facts<'_>, binding: &ResourceBinding) -> Vec<Due> {
-    let (spec, preemptors) = (&binding.spec, &facts.inputs.preemption.preemptors);
+    let (spec, preemptors) = (&binding.spec, &facts.snapshot.preemption.preemptors);
     if preemptors.is_empty() || binding::annotation(binding, PREEMPTIBLE_ANNOTATION).is_none() {
         return Vec::new();
     }

@@ -28,7 +28,7 @@ use crate::{
 };
 
 pub(super) fn due(facts: Facts<'_>, spec: &ResourceBindingSpec, memory: &Memory) -> Vec<Due> {
-    let (preemption, observed) = (&facts.inputs.preemption, facts.observed);
+    let (preemption, observed) = (&facts.snapshot.preemption, facts.observed);
     let is_over = |task: &&GracefulEvictionTask| {
         let (from, view) = (&task.from_cluster, observed.cluster(&task.from_cluster));
         let has_ended = match task.producer.as_str() {

@@ -35,7 +35,7 @@ pub(super) fn due(
     requeue: &mut Requeue,
 ) -> Vec<Due> {
     let binding = &order.binding;
-    let assumed = &facts.inputs.assumed_stuck;
+    let assumed = &facts.snapshot.assumed_stuck;
     let observed = facts.observed;
     let mut known = std::mem::take(&mut memory.stuck);
     if !has_choice(&binding.spec) || (!facts.rules.enabled && has_claims(facts.object)) {
@@ -88,7 +88,7 @@ pub(super) fn due(
         let since = record.since.map_or(facts.now, |since| since.min(facts.now));
         record.since = Some(since);
         // A workload that may preempt does not wait, because it would evict others instead.
-        if facts.remaining(since, delay) <= 0 || facts.inputs.preemption.may_preempt {
+        if facts.remaining(since, delay) <= 0 || facts.snapshot.preemption.may_preempt {
             due.push(Due::new(name, Cause::Stuck(count)));
         }
         requeue.within([facts.remaining(since, delay)]);
@@ -136,11 +136,7 @@ fn count(facts: Facts<'_>, binding: &ResourceBinding, target: &TargetCluster) ->
             });
             ordinals.min().filter(|ordinal| *ordinal >= ready)?
         }
-        "Job" => {
-            // An agent without a capacity report does not report the Ready pods of a Job either.
-            observed.cluster(&target.name)?.node_capacity()?;
-            (on_nodes + number("ready") + number("succeeded") == 0).then_some(0)?
-        }
+        "Job" => (on_nodes + number("ready") + number("succeeded") == 0).then_some(0)?,
         // The old pods serve, and no new one has been able to.
         _ if copy.is_updating && located <= number("replicas") - number("updatedReplicas") => 0,
         _ if copy.is_updating => located.min(i64::from(target.replicas) - 1),

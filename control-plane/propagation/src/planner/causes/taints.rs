@@ -77,3 +77,6 @@ pub(crate) fn due(
     }
     due
 }
+
+#[cfg(test)]
+mod tests;

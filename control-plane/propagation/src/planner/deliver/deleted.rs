@@ -143,9 +143,15 @@ pub(crate) fn deliver_deleted(
                 generation: Some(content.generation),
                 current: None,
             };
-            let mut work = Renderer::new(&object, &info, &snapshot.interpreter, &content.overrides)
-                .render(&binding, view, params)
-                .ok()?;
+            let mut work = Renderer::new(
+                &object,
+                &info,
+                &content.inputs,
+                &snapshot.interpreter,
+                &content.overrides,
+            )
+            .render(&binding, view, params)
+            .ok()?;
             snapshot.restrictions.limit_conflict_resolution(&mut work);
             work.metadata
                 .annotations

@@ -1,10 +1,10 @@
 //! Deliver: which writes follow? A changed binding or rollout is stored first, and Works derive only from stored ones, so a crash between
 //! two writes is harmless.
 
-pub(crate) mod deleted;
-pub(crate) mod removal;
+pub mod deleted;
+pub mod removal;
 pub mod twins;
-pub(crate) mod volumes;
+pub mod volumes;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,7 +24,6 @@ use self::{
 };
 use super::{
     input::{
-        content::Content,
         find_cluster,
         rollouts::{grant_name, strategy_name},
     },
@@ -73,8 +72,7 @@ pub(crate) fn works<'a>(
     pace: &'a Pace<'a>,
 ) -> Writes {
     let (binding, snapshot) = (revision.binding, facts.snapshot);
-    let has_twins = facts.inputs.has_own_writer
-        && revision.is_uniform()
+    let has_twins = revision.is_uniform()
         && binding.spec.graceful_eviction_tasks.is_empty()
         && pace.handover.clusters.is_empty();
     let mut writer = Writer {
@@ -147,7 +145,6 @@ impl<'a> Writer<'a> {
     /// Brings the Work of a cluster up to date.
     fn run(&mut self, view: &'a ClusterView) {
         let (snapshot, object) = (self.facts.snapshot, self.facts.object);
-        let inputs = self.facts.inputs;
         let revision = self.revision;
         let name = view.name.as_str();
         let current = snapshot.works.get(name);
@@ -183,14 +180,14 @@ impl<'a> Writer<'a> {
         let held_for = selectors::awaited(
             &object["spec"]["selector"],
             name,
-            inputs.pod_labels.as_deref().unwrap_or_default(),
+            snapshot.pod_labels.as_deref().unwrap_or_default(),
         );
         (self.writes.earlier_selectors)
             .extend(held_for.map(|one| (name.to_owned(), one.workload.clone())));
         let is_behind = matches!(selection, Selection::Earlier(_))
             || held_for.is_some()
-            || inputs.awaited_dependencies.contains_key(name)
-            || inputs.order.prerequisites.contains_key(name)
+            || snapshot.awaited_dependencies.contains_key(name)
+            || snapshot.order.prerequisites.contains_key(name)
             || selector.is_behind(name)
             || selector.is_withheld(view)
             || (matches!(next, Err(Keep::RolloutUndecided))
@@ -326,14 +323,11 @@ fn revive(cluster: &str, current: &Work) -> PlannedAction {
 /// Returns the write that keeps the content which a quota has admitted, so that the workload can move while a later one is held.
 pub(crate) fn record_grant(facts: Facts<'_>, placed: &Placed) -> Option<PlannedAction> {
     let (snapshot, object, info) = (facts.snapshot, facts.object, facts.info);
-    let inputs = facts.inputs;
     let is_admitted = binding::annotation(&placed.binding, quota::USAGE_ANNOTATION).is_some()
         && !placed.goal.quota.holds_content
         && info.error.is_none();
-    let is_needed =
-        inputs.has_own_writer && is_admitted && strategy_name(&placed.binding).is_none();
-    let content =
-        is_needed.then(|| Content::of(object, &snapshot.interpreter, &snapshot.overrides))?;
+    let is_needed = is_admitted && strategy_name(&placed.binding).is_none();
+    let content = is_needed.then(|| snapshot.content_of(object))?;
     (snapshot.rollout.own.granted(&info.uid))
         .is_none_or(|(_, granted)| granted.digest != content.digest)
         .then(|| {

@@ -19,7 +19,7 @@ use super::{deleted, update};
 use crate::{
     binding, imported, in_sync,
     planner::{
-        input::{MoveInputs, Snapshot, find_cluster},
+        input::{Snapshot, find_cluster},
         observe::{
             order::{UNNEEDED_ANNOTATION, preserved_in},
             policy::purge_mode,
@@ -28,7 +28,6 @@ use crate::{
         output::{Action, Plan, PlannedAction, step},
         pace::{Permit, permit_unbound},
     },
-    render_inputs::RenderInputs,
     state,
     template::{TemplateInfo, group_of, is_volume},
     work,
@@ -198,7 +197,7 @@ pub(crate) fn remove_work(
 }
 
 /// Returns the steps that remove all Works of a binding that is gone or being deleted.
-pub(crate) fn remove_works(snapshot: &Snapshot<'_>, inputs: &MoveInputs) -> Vec<PlannedAction> {
+pub(crate) fn remove_works(snapshot: &Snapshot<'_>) -> Vec<PlannedAction> {
     if snapshot.works.is_empty() || deleted::awaits_delivery(snapshot) {
         return Vec::new();
     }
@@ -223,18 +222,14 @@ pub(crate) fn remove_works(snapshot: &Snapshot<'_>, inputs: &MoveInputs) -> Vec<
         // A Work that stays is still told how it is to go, because it may outlive its binding.
         .filter(|step| {
             !matches!(&step.action, Action::DeleteWork { cluster }
-                if inputs.kept_in.contains_key(cluster) && !snapshot.works[cluster].spec.preserve_resources_on_deletion)
+                if snapshot.kept_in.contains_key(cluster) && !snapshot.works[cluster].spec.preserve_resources_on_deletion)
         })
         .collect()
 }
 
 /// Returns the plan for Works that have outlived their binding, because their cluster was away. Only an event can then say that a
 /// member blocks a deletion.
-pub(crate) fn without_binding(
-    snapshot: &Snapshot<'_>,
-    inputs: &MoveInputs,
-    now: Timestamp,
-) -> Plan {
+pub(crate) fn without_binding(snapshot: &Snapshot<'_>, now: Timestamp) -> Plan {
     let blocked = in_sync::update(
         &mut ResourceBindingStatus::default(),
         &snapshot.works,
@@ -243,7 +238,7 @@ pub(crate) fn without_binding(
     );
     Plan {
         problem_events: Vec::from_iter(blocked),
-        ..Plan::of(remove_works(snapshot, inputs))
+        ..Plan::of(remove_works(snapshot))
     }
 }
 
@@ -291,21 +286,16 @@ fn withdraw_finalizers(
 
 /// Returns the plan for a binding that is being deleted. It waits until the agents have removed its objects, but neither for
 /// an unreachable cluster nor while a new template needs its name. A Work that outlives it keeps its own finalizer.
-fn terminating(
-    snapshot: &Snapshot<'_>,
-    inputs: &MoveInputs,
-    existing: &ResourceBinding,
-    now: Timestamp,
-) -> Plan {
+fn terminating(snapshot: &Snapshot<'_>, existing: &ResourceBinding, now: Timestamp) -> Plan {
     let mut binding = existing.clone();
-    if inputs.has_orphaned_user && !binding::is_orphaned(existing) {
+    if snapshot.has_orphaned_user && !binding::is_orphaned(existing) {
         binding::annotate(&mut binding, ORPHANED_ANNOTATION, Some("true".to_owned()));
         return Plan::of([step(
             Action::UpdateBinding(binding),
             "a workload that uses it is orphaned",
         )]);
     }
-    let mut plan = Plan::of(remove_works(snapshot, inputs));
+    let mut plan = Plan::of(remove_works(snapshot));
     let is_ready =
         |cluster: &String| find_cluster(snapshot.fleet, cluster).is_some_and(|view| view.ready);
     let info = snapshot.template.map(TemplateInfo::of);
@@ -320,7 +310,7 @@ fn terminating(
         if let Some((status, event)) = binding.status.as_mut().zip(event.as_ref()) {
             state::set(status, WorkloadState::OutOfSync, &event.message, now);
         } else if let Some(status) = &mut binding.status {
-            state::set_kept(status, &inputs.kept_in, now);
+            state::set_kept(status, &snapshot.kept_in, now);
         }
         plan.problem_events.extend(event);
         if binding != *existing {
@@ -331,11 +321,7 @@ fn terminating(
         }
         return plan;
     }
-    if let Some(patch) = snapshot
-        .template
-        .filter(|_| !is_name_needed)
-        .and_then(without_delivered_finalizers)
-    {
+    if !is_name_needed && let Some(patch) = without_delivered_finalizers(snapshot) {
         return Plan::of([step(
             Action::MarkTemplate(patch),
             "the members have acted on its finalizers",
@@ -349,8 +335,9 @@ fn terminating(
 }
 
 /// Returns the merge patch that removes the finalizers of a template's manifest, if it has any.
-fn without_delivered_finalizers(template: &Value) -> Option<Value> {
-    let delivered = RenderInputs::of(template).authorship.finalizers;
+fn without_delivered_finalizers(snapshot: &Snapshot<'_>) -> Option<Value> {
+    let template = snapshot.template?;
+    let delivered = &snapshot.render_inputs.authorship.finalizers;
     let metadata = &template["metadata"];
     let all = metadata["finalizers"].as_array()?;
     let kept: Vec<_> = all
@@ -363,7 +350,6 @@ fn without_delivered_finalizers(template: &Value) -> Option<Value> {
 /// Returns the plan for a binding whose template has no placement. `info` is missing if that is gone.
 pub(crate) fn unplaced(
     snapshot: &Snapshot<'_>,
-    inputs: &MoveInputs,
     current: &ResourceBinding,
     info: Option<&TemplateInfo>,
     now: Timestamp,
@@ -372,9 +358,7 @@ pub(crate) fn unplaced(
     let finalizers = (snapshot.template).and_then(|one| one["metadata"]["finalizers"].as_array());
     let is_orphaning = finalizers.is_some_and(|all| all.iter().any(|name| name == "orphan"));
     match info {
-        _ if current.metadata.deletion_timestamp.is_some() => {
-            terminating(snapshot, inputs, current, now)
-        }
+        _ if current.metadata.deletion_timestamp.is_some() => terminating(snapshot, current, now),
         None if is_orphaning || imported::awaits_template(current) => Plan::default(),
         None => Plan::of([step(Action::DeleteBinding, "the template is gone")]),
         Some(info) if binding::has_former_owner(current, info) => {

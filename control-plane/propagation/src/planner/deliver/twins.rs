@@ -1,6 +1,6 @@
-//! Renders a manifest once for all the clusters that get the same one. The module is internal.
+//! Renders a manifest once for all the clusters that get the same one.
 //!
-//! Two new Works are twins if they differ only in their namespace and their ID. With `MoveInputs::has_own_writer`, a plan has the
+//! Two new Works are twins if they differ only in their namespace and their ID. A plan has the
 //! first of them whole. The others follow it directly, and have nothing but their name, their namespace and their ID.
 
 use std::collections::{BTreeMap, HashMap};
@@ -71,7 +71,7 @@ pub(super) struct Twins<'a> {
 }
 
 impl<'a> Twins<'a> {
-    pub fn new(binding: &'a ResourceBinding) -> Self {
+    pub(super) fn new(binding: &'a ResourceBinding) -> Self {
         let targets = binding.spec.clusters.iter().rev();
         Self {
             binding,
@@ -80,7 +80,7 @@ impl<'a> Twins<'a> {
         }
     }
 
-    pub fn variant(&self, cluster: &str, name: &'a str) -> Variant<'a> {
+    pub(super) fn variant(&self, cluster: &str, name: &'a str) -> Variant<'a> {
         Variant {
             name,
             replicas: self.shares.get(cluster).copied(),
@@ -90,7 +90,7 @@ impl<'a> Twins<'a> {
     }
 
     /// Returns a cluster's abbreviated Work, if a whole one of its variant has been added.
-    pub fn abbreviated(&self, variant: Variant<'_>, cluster: &str) -> Option<Work> {
+    pub(crate) fn abbreviated(&self, variant: Variant<'_>, cluster: &str) -> Option<Work> {
         self.groups.contains_key(&variant).then(|| {
             let id = work::derived_id(binding::permanent_id(self.binding), cluster);
             Work {
@@ -106,14 +106,14 @@ impl<'a> Twins<'a> {
     }
 
     /// Adds the creation of a Work, and returns the replicas in its manifest.
-    pub fn add(&mut self, variant: Variant<'a>, cluster: String, work: Work) -> Option<i64> {
+    pub(super) fn add(&mut self, variant: Variant<'a>, cluster: String, work: Work) -> Option<i64> {
         let group = self.groups.entry(variant);
         let (replicas, steps) = group.or_insert_with(|| (work::replicas(&work), Vec::new()));
         steps.push(creation(cluster, work));
         *replicas
     }
 
-    pub fn into_steps(self) -> impl Iterator<Item = PlannedAction> {
+    pub(crate) fn into_steps(self) -> impl Iterator<Item = PlannedAction> {
         self.groups.into_values().flat_map(|(_, steps)| steps)
     }
 }

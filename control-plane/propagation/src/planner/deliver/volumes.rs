@@ -47,8 +47,8 @@ fn mark(work: &mut Work, total: i32, is_moved: bool, scaled_from: Option<String>
     }
 }
 
-/// Marks the first Work of a divided StatefulSet, because it may adopt an object that has more replicas. For earlier agents, which
-/// ignore the mark, a takeover also gets `whenScaled: Retain`.
+/// Marks the first Work of a divided StatefulSet, because it may adopt an object that has more replicas. For Karmada's agent, which
+/// ignores the mark, a takeover also gets `whenScaled: Retain`.
 pub(super) fn retain_claims_of_takeover(first: &mut Work, total: i32) {
     let is_part = work::replicas(first) < Some(total.into());
     mark(first, total, is_part, None);

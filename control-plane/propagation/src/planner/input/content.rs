@@ -1,6 +1,6 @@
 //! The content of one object in a revision, from which its Works can be rendered at any later time.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use evenkeel_interpreter::Interpreter;
 use evenkeel_placement::fleet::ClusterView;
@@ -13,17 +13,14 @@ use evenkeel_shared::{
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
-use crate::{
-    overrides::Policy,
-    render_inputs::{self, RenderInputs},
-    work,
-};
+use crate::{binding::full_name, overrides::Policy, render_inputs::RenderInputs, work};
 
 /// A template and its override policies, as they were at one time.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Content {
     /// The template after [`work::prune`].
     pub object: Value,
+    pub inputs: RenderInputs,
     pub overrides: Vec<Arc<Policy>>,
     pub generation: i64,
     /// Equal digests give equal manifests, apart from the replicas. It is stored, so changing it starts a revision of every template.
@@ -34,34 +31,32 @@ pub struct Content {
 
 impl Content {
     /// Returns the present content of a template.
-    pub fn of(template: &Value, interpreter: &Interpreter, overrides: &[Arc<Policy>]) -> Self {
+    pub fn of(
+        template: &Value,
+        inputs: &RenderInputs,
+        interpreter: &Interpreter,
+        overrides: &[Arc<Policy>],
+    ) -> Self {
         let mut object = template.clone();
         work::prune(&mut object);
         let mut unscaled = object.clone();
+        let mut unscaled_inputs = inputs.clone();
         if interpreter
             .replicas(&object)
             .is_ok_and(|replicas| replicas.is_some())
         {
             // If the script fails, the template's error says so, and no revision starts.
             interpreter.revise_replicas(&mut unscaled, 1).ok();
-            let mut inputs = RenderInputs::detach(&mut unscaled);
-            inputs.scale_like(&RenderInputs::default());
-            inputs.attach(&mut unscaled);
+            unscaled_inputs.scale_like(&RenderInputs::default());
         }
-        // Pruning leaves an empty map or none, depending on whether the template has its claim marks yet.
-        if let Some(Value::Object(metadata)) = unscaled.get_mut("metadata") {
-            metadata.retain(|_, value| *value != json!({}));
-        }
-        let copies: Vec<_> = overrides.iter().map(|policy| copy_of(policy)).collect();
-        let mut first = [0; 16];
-        first.copy_from_slice(&Sha256::digest(json!([unscaled, copies]).to_string())[..16]);
         Self {
             object,
+            inputs: inputs.clone(),
             overrides: overrides.to_vec(),
             generation: template["metadata"]["generation"]
                 .as_i64()
                 .unwrap_or_default(),
-            digest: format!("{:032x}", u128::from_be_bytes(first)),
+            digest: digest(unscaled, &unscaled_inputs, overrides),
             stored_at: 0,
         }
     }
@@ -69,11 +64,9 @@ impl Content {
     /// Returns whether two contents differ at most in which values count as defaults. `kubectl rollout undo` writes former defaults.
     pub(crate) fn is_like(&self, other: &Self, interpreter: &Interpreter) -> bool {
         let digest = |content: &Self| {
-            let mut object = content.object.clone();
-            let mut inputs = RenderInputs::detach(&mut object);
+            let mut inputs = content.inputs.clone();
             inputs.authorship.defaults.clear();
-            inputs.attach(&mut object);
-            Self::of(&object, interpreter, &content.overrides).digest
+            Self::of(&content.object, &inputs, interpreter, &content.overrides).digest
         };
         digest(self) == digest(other)
     }
@@ -89,6 +82,10 @@ impl Content {
         };
         Self {
             object: spec.object,
+            inputs: spec
+                .render_inputs
+                .and_then(|inputs| serde_json::from_value(inputs).ok())
+                .unwrap_or_default(),
             overrides: spec
                 .overrides
                 .into_iter()
@@ -109,6 +106,7 @@ impl Content {
         let spec = RolloutSnapshotSpec {
             owner: owner.clone(),
             object: self.object.clone(),
+            render_inputs: Some(json!(self.inputs)),
             generation: self.generation,
             overrides: self
                 .overrides
@@ -122,17 +120,47 @@ impl Content {
 
     /// Returns the object after the overrides for a cluster, or `None` if they fail.
     pub(crate) fn overridden(&self, cluster: &ClusterView) -> Option<Value> {
-        render_inputs::overrider(&self.object, &self.overrides)(cluster)
+        self.inputs
+            .overridden(&self.object, &self.overrides, cluster)
     }
 
     /// Returns whether a Work was rendered from this content.
-    pub fn is_in(&self, work: &Work) -> bool {
+    pub(crate) fn is_in(&self, work: &Work) -> bool {
         digest_in(work) == Some(&self.digest)
     }
 }
 
+/// Hashes a content. Works carry the result, so another layout of the hashed JSON would start a revision of every template.
+fn digest(mut object: Value, inputs: &RenderInputs, overrides: &[Arc<Policy>]) -> String {
+    let mut copies = Vec::new();
+    let mut options = BTreeMap::new();
+    for policy in overrides {
+        let mut copy = copy_of(policy);
+        let mut switches = BTreeMap::new();
+        if std::mem::take(&mut copy.spec.substitute) {
+            switches.insert("substitute", true);
+        }
+        if std::mem::take(&mut copy.spec.all_images) {
+            switches.insert("allImages", true);
+        }
+        if !switches.is_empty() {
+            options.insert(full_name((&policy.namespace, &policy.name)), switches);
+        }
+        copies.push(copy);
+    }
+    if *inputs != RenderInputs::default() || !options.is_empty() {
+        object["metadata"]["renderInputs"] =
+            json!({"authorship": inputs.authorship, "options": options, "values": inputs.values});
+    }
+    // Pruning leaves an empty map or none, depending on whether the template has its claim marks yet.
+    if let Some(Value::Object(metadata)) = object.get_mut("metadata") {
+        metadata.retain(|_, value| *value != json!({}));
+    }
+    hex::encode(&Sha256::digest(json!([object, copies]).to_string())[..16])
+}
+
 /// Returns the digest of the content from which a rollout rendered a Work.
-pub fn digest_in(work: &Work) -> Option<&String> {
+pub(crate) fn digest_in(work: &Work) -> Option<&String> {
     work.metadata.annotations.as_ref()?.get(DIGEST_ANNOTATION)
 }
 

@@ -3,15 +3,15 @@
 use std::{collections::BTreeMap, time::Duration};
 
 /// The `producer` of eviction tasks for taints, as in Karmada.
-pub const TAINT_PRODUCER: &str = "TaintManager";
+pub(crate) const TAINT_PRODUCER: &str = "TaintManager";
 /// The task's `reason` when a taint is not tolerated or its toleration has expired.
 pub const TAINT_REASON: &str = "TaintUntolerated";
 /// The `producer` of eviction tasks for unhealthy applications.
-pub const APPLICATION_PRODUCER: &str = "ApplicationFailover";
+pub(crate) const APPLICATION_PRODUCER: &str = "ApplicationFailover";
 /// The task's `reason` when the application was unhealthy for longer than its policy tolerates.
 pub const APPLICATION_REASON: &str = "ApplicationFailure";
 /// The `producer` of eviction tasks for clusters that a new placement drops.
-pub const PLACEMENT_PRODUCER: &str = "Placement";
+pub(crate) const PLACEMENT_PRODUCER: &str = "Placement";
 /// The reason of the eviction task of a cluster that has lost a label which the placement selects, and that no other replaces.
 pub(crate) const RELABELLED_REASON: &str = "ClusterLabelsChanged";
 /// The seconds for which the workload stays in such a cluster.
@@ -100,6 +100,5 @@ impl RecentlyReady {
 
 /// The reason of a move whose pods find no node.
 pub(crate) const STUCK_REASON: &str = "ReplicasStuck";
-/// The value of the drain taint after which workloads return. It is internal.
-#[doc(hidden)]
+/// The value of the drain taint after which workloads return.
 pub const DRAIN_FOR_UPGRADE: &str = "upgrade";

@@ -1,11 +1,11 @@
 //! The input of the planner.
 
-pub(crate) mod content;
-pub(crate) mod failover;
-pub(crate) mod order;
-pub(crate) mod preemption;
-pub(crate) mod rollouts;
-pub(crate) mod traffic;
+pub mod content;
+pub mod failover;
+pub mod order;
+pub mod preemption;
+pub mod rollouts;
+pub mod traffic;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -18,7 +18,6 @@ use evenkeel_placement::{
 };
 use evenkeel_shared::{
     binding::{BindingSnapshot, ResourceBinding},
-    gates::GateStatus,
     policy::StatusAggregation,
     rollout::StagedRollout,
     work::Work,
@@ -27,6 +26,7 @@ use jiff::Timestamp;
 use serde_json::Value;
 
 use self::{
+    content::Content,
     failover::{FailoverState, RecentlyReady},
     order::OrderInputs,
     preemption::PreemptionInputs,
@@ -36,6 +36,7 @@ use crate::{
     binding::{Claim, InheritedSettings},
     overrides,
     quota::Quotas,
+    render_inputs::RenderInputs,
     restriction::Restrictions,
     skipped::SkippedNamespaces,
 };
@@ -45,6 +46,8 @@ use crate::{
 pub struct Snapshot<'a> {
     /// The template, or `None` if it was deleted.
     pub template: Option<&'a Value>,
+    /// What the template's manifests depend on besides itself and its overrides.
+    pub render_inputs: RenderInputs,
     /// The interpreter of the template's kind.
     pub interpreter: Interpreter,
     /// The dependencies of the template that are not propagated, each with the reason.
@@ -101,9 +104,45 @@ pub struct Snapshot<'a> {
     pub others: OtherWorkloads,
     /// Whether the scheduler records an explanation of its decision.
     pub explain: bool,
+    /// The workloads that any selector of a Service selects, while its selector changes.
+    pub pod_labels: Option<Vec<PodLabels>>,
+    /// The rollouts of other workloads that include a dependency which the template's latest revision changes.
+    pub neighbours: Vec<StagedRollout>,
+    /// By cluster, the kind and name of a dependency whose own rollout gives it no revision there yet.
+    pub awaited_dependencies: BTreeMap<String, String>,
+    /// A deleted template as a workload's revision has it, if it would be propagated and has no Work.
+    pub deleted_dependency: Option<Value>,
+    /// When the hold for a fleet-wide outage last ended.
+    pub hold_ended: Option<Timestamp>,
+    pub preemption: PreemptionInputs,
+    pub order: OrderInputs,
+    /// It is `None` if no GlobalEndpoint leads to the template.
+    pub traffic: Option<traffic::TrafficInputs>,
+    /// The replicas that a simulation predicts to be stuck, by cluster.
+    pub assumed_stuck: BTreeMap<String, i32>,
+    /// Whether a simulation has reached the time at which the pods that others have reserved capacity for have their nodes.
+    pub assumes_pods_have_nodes: bool,
+    /// The clusters in which dispatching of a workload that uses the template is suspended.
+    pub frozen_in: BTreeSet<String>,
+    /// The clusters that keep a template which is no longer propagated, each with a clause that says why.
+    pub kept_in: BTreeMap<String, String>,
+    /// Whether a workload for which the deleted template stays is being orphaned.
+    pub has_orphaned_user: bool,
+    /// A disruption budget for the template's pods whose `minAvailable` is a number: its name and that number.
+    pub counting_budget: Option<(String, i64)>,
 }
 
 impl Snapshot<'_> {
+    /// Returns the present content of the snapshot's `template`.
+    pub fn content_of(&self, template: &Value) -> Content {
+        Content::of(
+            template,
+            &self.render_inputs,
+            &self.interpreter,
+            &self.overrides,
+        )
+    }
+
     /// Returns whether `propagateDeps` is set in the template's policy or, without a policy, in its binding.
     pub fn propagates_dependencies(&self) -> bool {
         crate::binding::propagates_dependencies(self.claim.as_ref(), self.binding.as_ref())
@@ -141,46 +180,6 @@ pub(crate) fn find_cluster<'a>(
         .binary_search_by(|cluster| cluster.name.as_str().cmp(name))
         .ok()
         .map(|index| fleet[index].as_ref())
-}
-
-/// The inputs of a plan that the released [`Snapshot`] has no field for. It is internal.
-#[doc(hidden)]
-#[derive(Clone, Debug, Default)]
-pub struct MoveInputs {
-    /// Whether the claiming policy has `failover.cluster.fencing: Required`.
-    pub requires_fencing: bool,
-    /// Whether the template's rollout strategy has `stageFirstRevision`.
-    pub stages_first_revision: bool,
-    /// The workloads that any selector of a Service selects, while its selector changes.
-    pub pod_labels: Option<Vec<PodLabels>>,
-    /// The rollouts of other workloads that include a dependency which the template's latest revision changes.
-    pub neighbours: Vec<StagedRollout>,
-    /// By cluster, the kind and name of a dependency whose own rollout gives it no revision there yet.
-    pub awaited_dependencies: BTreeMap<String, String>,
-    /// A deleted template as a workload's revision has it, if it would be propagated and has no Work.
-    pub deleted_dependency: Option<Value>,
-    /// When the hold for a fleet-wide outage last ended.
-    pub hold_ended: Option<Timestamp>,
-    pub preemption: PreemptionInputs,
-    /// The measurements and the dry runs of the template's rollout.
-    pub gates: GateStatus,
-    pub order: OrderInputs,
-    /// It is `None` if no GlobalEndpoint leads to the template.
-    pub traffic: Option<traffic::TrafficInputs>,
-    /// The replicas that a simulation predicts to be stuck, by cluster.
-    pub assumed_stuck: BTreeMap<String, i32>,
-    /// Whether a simulation has reached the time at which the pods that others have reserved capacity for have their nodes.
-    pub assumes_pods_have_nodes: bool,
-    /// Whether the caller can write abbreviated Works, and a RolloutSnapshot without a rollout.
-    pub has_own_writer: bool,
-    /// The clusters in which dispatching of a workload that uses the template is suspended.
-    pub frozen_in: BTreeSet<String>,
-    /// The clusters that keep a template which is no longer propagated, each with a clause that says why.
-    pub kept_in: BTreeMap<String, String>,
-    /// Whether a workload for which the deleted template stays is being orphaned.
-    pub has_orphaned_user: bool,
-    /// A disruption budget for the template's pods whose `minAvailable` is a number: its name and that number.
-    pub counting_budget: Option<(String, i64)>,
 }
 
 /// The pod labels of a workload.

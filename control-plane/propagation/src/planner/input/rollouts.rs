@@ -67,7 +67,7 @@ pub struct RolloutInputs {
 impl RolloutInputs {
     /// Returns whether the Work of a deleted template stays in a cluster, because a workload may still run or return to a revision
     /// that needs it. Kustomize and Helm delete a ConfigMap together with the change that replaces it.
-    pub fn keeps_deleted(&self, cluster: &str) -> bool {
+    pub(crate) fn keeps_deleted(&self, cluster: &str) -> bool {
         self.dependents
             .iter()
             .any(|dependent| dependent.has_dropped && dependent.clusters.contains(cluster))
@@ -76,7 +76,7 @@ impl RolloutInputs {
 
 impl Rollout {
     /// Returns the stored status, unless it belongs to a deleted template of the same name.
-    pub fn status_of(&self, uid: &str) -> Option<&StagedRolloutStatus> {
+    pub(crate) fn status_of(&self, uid: &str) -> Option<&StagedRolloutStatus> {
         let stored = self
             .stored
             .as_ref()
@@ -92,7 +92,7 @@ impl Rollout {
     }
 
     /// Returns the template's content in each revision that is in use.
-    pub fn contents(&self, uid: &str) -> impl Iterator<Item = &Content> {
+    pub(crate) fn contents(&self, uid: &str) -> impl Iterator<Item = &Content> {
         let revisions = self
             .status_of(uid)
             .into_iter()
@@ -100,8 +100,7 @@ impl Rollout {
         revisions.filter_map(|revision| self.snapshots.get(&revision.objects.first()?.snapshot))
     }
 
-    /// Returns whether a content was rolled back, and the template has not been edited since. It is internal.
-    #[doc(hidden)]
+    /// Returns whether a content was rolled back, and the template has not been edited since.
     pub fn has_rejected(&self, content: &Content) -> bool {
         let is_stable = |name: &str| {
             let mut statuses = self.stored.iter().flat_map(|one| &one.status);
@@ -197,8 +196,7 @@ impl Rollout {
     }
 
     /// Returns a dependency as the revision of a cluster lists it, or else as the stable one does, whose pods the cluster may have or get
-    /// back. It is internal.
-    #[doc(hidden)]
+    /// back.
     pub fn object_for(
         &self,
         cluster: &ClusterView,
@@ -245,8 +243,7 @@ impl Rollout {
             .get(&self.object_for(cluster, dependency)?.snapshot)
     }
 
-    /// Returns whether the stored rollout gives a cluster no revision. It is internal.
-    #[doc(hidden)]
+    /// Returns whether the stored rollout gives a cluster no revision.
     pub fn withholds(&self, cluster: &ClusterView) -> bool {
         (self.stored.iter().flat_map(|stored| &stored.status))
             .any(|status| self.revision_for(status, cluster) == 0)
@@ -291,7 +288,7 @@ pub fn strategy_name(binding: &ResourceBinding) -> Option<&str> {
 }
 
 /// Returns the name of the RolloutSnapshot with the content that a quota has last admitted.
-pub(crate) fn grant_name(uid: &str) -> String {
+pub fn grant_name(uid: &str) -> String {
     format!("{}-granted", names::sanitized(uid))
 }
 
@@ -300,8 +297,7 @@ pub(crate) const ROLLED_BACK_ANNOTATION: &str = "rollout.evenkeel.io/rolled-back
 /// On a StagedRollout whose stable revision no pod has run: the last revision that pods have.
 pub(crate) const PROVEN_ANNOTATION: &str = "rollout.evenkeel.io/proven-revision";
 
-/// Returns whether objects of a kind select pods, and are part of the revisions of those pods' workload. It is internal.
-#[doc(hidden)]
+/// Returns whether objects of a kind select pods, and are part of the revisions of those pods' workload.
 pub fn selects_pods(group: &str, kind: &str) -> bool {
     [
         ("", "Service"),

@@ -109,7 +109,7 @@ pub(super) fn is_judged_by_counters(work: &Work) -> bool {
 }
 
 impl CopyView {
-    pub fn of(work: &Work, is_fresh: bool) -> Self {
+    pub(crate) fn of(work: &Work, is_fresh: bool) -> Self {
         let reported = work
             .status
             .as_ref()
@@ -184,7 +184,7 @@ impl CopyView {
         is_healthy: bool,
     ) -> (i64, Option<i64>) {
         let (replicas, assigned) = (status["replicas"].as_i64().unwrap_or(0), self.assigned);
-        // Earlier agents do not report the member's number, and neither do custom resources. A settled object runs that number.
+        // Karmada's agent does not report the member's number, and neither do custom resources. A settled object runs that number.
         let names_generation = (work.status.iter())
             .filter_map(|status| condition::find(&status.conditions, well_known::APPLIED))
             .any(|applied| applied.observed_generation.is_some());
@@ -215,7 +215,7 @@ impl CopyView {
     }
 
     /// Returns whether the copy has the availability that its member promises. A slow or stalled update does not lose it.
-    pub fn is_available(&self) -> bool {
+    pub(crate) fn is_available(&self) -> bool {
         self.health == Health::Healthy
             || self.awaits_pods
             || (self.is_builtin
@@ -225,7 +225,7 @@ impl CopyView {
 
     /// Returns the replicas that the copy is still to serve: those that its autoscaler wants, or else `due`. A cluster that is not
     /// Ready counts as last reported, so that it blocks no move that gives it nothing.
-    pub fn lacking(&self, due: i64) -> i64 {
+    pub(crate) fn lacking(&self, due: i64) -> i64 {
         let needed = if self.wanted == self.assigned {
             due
         } else {
@@ -237,7 +237,7 @@ impl CopyView {
     }
 
     /// Returns the serving replicas that an autoscaler has added to those of the manifest.
-    pub fn autoscaled_surplus(&self) -> i64 {
+    pub(crate) fn autoscaled_surplus(&self) -> i64 {
         (self.own_count.unwrap_or(self.wanted).min(self.serving) - self.assigned).max(0)
     }
 }

@@ -1,8 +1,9 @@
 //! What the planner remembers between reconciles, and how a binding stores it.
-//!
-//! Each part has an annotation of its own, in the form that earlier releases read and write, because one of those may lead during an upgrade.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::LazyLock,
+};
 
 use evenkeel_placement::decision::balance::Excess;
 use evenkeel_shared::{
@@ -12,8 +13,8 @@ use evenkeel_shared::{
     work::Health,
 };
 use jiff::Timestamp;
-use serde::{Deserialize, Serialize, de::DeserializeOwned};
-use serde_json::json;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 
 use super::{
     policy::{has, target},
@@ -23,28 +24,19 @@ use crate::binding;
 
 pub(crate) type ByCluster<T> = BTreeMap<String, T>;
 
-/// On a binding: the [`Timers`] as JSON.
-pub const TIMERS_ANNOTATION: &str = "failover.evenkeel.io/unhealthy";
+/// On a binding: its [`Memory`] as JSON, unless that is empty.
+pub const ANNOTATION: &str = "placement.evenkeel.io/memory";
+/// The version of that record. A change of its layout raises it, and brings a conversion in the crate `migrate`.
+const VERSION: u32 = 1;
 
-/// On a binding: the [`RebalanceState`] as JSON.
-pub const REBALANCE_ANNOTATION: &str = "placement.evenkeel.io/rebalance";
 /// On a binding: its policy has `fencing: Required`.
 pub(crate) const FENCING_ANNOTATION: &str = "failover.evenkeel.io/fencing";
 
 /// On a Work: the time since which it asks for more replicas than the binding assigns to its cluster.
 pub const HANDOVER_ANNOTATION: &str = "placement.evenkeel.io/gives-up-since";
-const MOST_SERVING: &str = "failover.evenkeel.io/most-serving";
-const BACKOFFS: &str = "failover.evenkeel.io/avoided";
-const STUCK: &str = "placement.evenkeel.io/stuck";
-const SHARES_BEFORE: &str = "failover.evenkeel.io/shares-before";
-const PLACED_BEFORE: &str = "failover.evenkeel.io/placed-before";
-const DEPARTURES: &str = "failover.evenkeel.io/departures";
-const SURPLUS: &str = "failover.evenkeel.io/autoscaled-surplus";
-const EVACUATION: &str = "placement.evenkeel.io/evacuated";
-const PREEMPTED_BY: &str = "placement.evenkeel.io/preempted";
-const IN_VAIN: &str = "placement.evenkeel.io/preempts-in-vain";
 
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
 pub(crate) struct Memory {
     pub timers: Timers,
     /// The most replicas that have served since each timer began.
@@ -64,6 +56,11 @@ pub(crate) struct Memory {
     /// The clusters in which a preemptor's pods stay pending although they fit.
     pub in_vain: ByCluster<bool>,
     pub rebalance: RebalanceState,
+}
+
+/// Returns whether the planner can read a record. It takes any other for an empty one.
+pub fn is_readable(record: &Value) -> bool {
+    Memory::deserialize(record).is_ok()
 }
 
 /// The timer of a workload that is, or recently was, unhealthy in one cluster.
@@ -95,13 +92,6 @@ pub(crate) struct Stuck {
     pub since: Option<Timestamp>,
     /// Whether no other cluster could take them.
     pub is_held: bool,
-    /// The backoff, which releases up to 0.3.0 kept here.
-    #[serde(skip_serializing)]
-    until: Option<Timestamp>,
-    #[serde(skip_serializing)]
-    moves: u32,
-    #[serde(skip_serializing)]
-    may_return: bool,
 }
 
 /// The state of a workload when one of its copies began to leave.
@@ -131,7 +121,7 @@ pub(crate) struct Evacuation {
 
 impl Evacuation {
     /// Returns whether the workload has yet to return to a cluster.
-    pub fn is_due_in(&self, cluster: &str) -> bool {
+    pub(crate) fn is_due_in(&self, cluster: &str) -> bool {
         self.left.contains_key(cluster) && !self.full.contains(cluster)
     }
 }
@@ -167,66 +157,47 @@ pub(crate) struct Attempt {
     pub generation: i64,
 }
 
-fn decode<T: DeserializeOwned + Default>(binding: &ResourceBinding, key: &str) -> T {
-    (binding::annotation(binding, key).and_then(|text| serde_json::from_str(text).ok()))
-        .unwrap_or_default()
-}
-
-fn encode<T: Serialize + Default + PartialEq>(binding: &mut ResourceBinding, key: &str, part: &T) {
-    binding::annotate(
-        binding,
-        key,
-        (*part != T::default()).then(|| json!(part).to_string()),
-    );
+/// Returns the stored memory if it has a part. The callers ask once for each cluster, and most bindings have no such part to decode.
+fn with_part(binding: &ResourceBinding, part: &str) -> Option<Memory> {
+    let text = binding::annotation(binding, ANNOTATION)?;
+    if !text.contains(part) {
+        return None;
+    }
+    serde_json::from_str(text).ok()
 }
 
 impl Memory {
-    /// Reads a binding. A part that is missing or malformed is empty.
-    pub fn read(binding: &ResourceBinding) -> Self {
-        let mut memory = Self {
-            timers: decode(binding, TIMERS_ANNOTATION),
-            most_serving: decode(binding, MOST_SERVING),
-            backoffs: decode(binding, BACKOFFS),
-            stuck: decode(binding, STUCK),
-            shares_before: decode(binding, SHARES_BEFORE),
-            placed_before: decode(binding, PLACED_BEFORE),
-            departures: decode(binding, DEPARTURES),
-            surplus: decode(binding, SURPLUS),
-            evacuation: decode(binding, EVACUATION),
-            preempted: decode(binding, PREEMPTED_BY),
-            in_vain: decode(binding, IN_VAIN),
-            rebalance: decode(binding, REBALANCE_ANNOTATION),
-        };
-        memory.stuck.retain(|cluster, stuck| {
-            if let Some(until) = stuck.until.filter(|_| !stuck.may_return) {
-                memory.backoffs.entry(cluster.clone()).or_insert(Backoff {
-                    until,
-                    failures: stuck.moves,
-                });
-            }
-            stuck.since.is_some()
-        });
+    /// Reads a binding. A record that is missing or malformed is empty.
+    pub(crate) fn read(binding: &ResourceBinding) -> Self {
+        let text = binding::annotation(binding, ANNOTATION);
+        let mut memory: Self = text
+            .and_then(|text| serde_json::from_str(text).ok())
+            .unwrap_or_default();
+        memory.stuck.retain(|_, stuck| stuck.since.is_some());
         memory
     }
 
-    pub fn write(&self, binding: &mut ResourceBinding) {
-        binding::write_json(binding, TIMERS_ANNOTATION, &self.timers);
-        binding::write_json(binding, MOST_SERVING, &self.most_serving);
-        binding::write_json(binding, BACKOFFS, &self.backoffs);
-        binding::write_json(binding, STUCK, &self.stuck);
-        binding::write_json(binding, SHARES_BEFORE, &self.shares_before);
-        encode(binding, PLACED_BEFORE, &self.placed_before);
-        binding::write_json(binding, DEPARTURES, &self.departures);
-        binding::write_json(binding, SURPLUS, &self.surplus);
-        encode(binding, EVACUATION, &self.evacuation);
-        binding::write_json(binding, PREEMPTED_BY, &self.preempted);
-        binding::write_json(binding, IN_VAIN, &self.in_vain);
-        encode(binding, REBALANCE_ANNOTATION, &self.rebalance);
+    /// Stores the parts that are not empty.
+    pub(crate) fn write(&self, binding: &mut ResourceBinding) {
+        static EMPTY: LazyLock<Value> = LazyLock::new(|| json!(Memory::default()));
+        let mut record = json!(self);
+        if record == *EMPTY {
+            return binding::annotate(binding, ANNOTATION, None);
+        }
+        if let Value::Object(parts) = &mut record {
+            parts.retain(|name, part| *part != EMPTY[name]);
+        }
+        record["version"] = VERSION.into();
+        binding::annotate(binding, ANNOTATION, Some(record.to_string()));
     }
 
-    /// Estimates the division before evictions that have no record, because an earlier release began them or the workload was not divided
+    /// Estimates the division before evictions that have no record, because Karmada began them or the workload was not divided
     /// then. What a cluster does not serve yet may be what it has gained.
-    pub fn estimate_shares(&mut self, spec: &ResourceBindingSpec, observed: ObservedState<'_>) {
+    pub(crate) fn estimate_shares(
+        &mut self,
+        spec: &ResourceBindingSpec,
+        observed: ObservedState<'_>,
+    ) {
         // A task that a user has just added has changed no share yet.
         let begun = (spec.graceful_eviction_tasks.iter())
             .filter(|task| !has(&spec.clusters, &task.from_cluster));
@@ -253,7 +224,7 @@ impl Memory {
     }
 
     /// Returns the clusters whose backoff runs, each with its end.
-    pub fn avoided(&self, now: Timestamp) -> impl Iterator<Item = (&String, Timestamp)> {
+    pub(crate) fn avoided(&self, now: Timestamp) -> impl Iterator<Item = (&String, Timestamp)> {
         (self
             .backoffs
             .iter()
@@ -262,7 +233,7 @@ impl Memory {
     }
 
     /// Returns the record of a task's copy, unless that is of an earlier task.
-    pub fn departure(&self, task: &GracefulEvictionTask) -> Option<Departure> {
+    pub(crate) fn departure(&self, task: &GracefulEvictionTask) -> Option<Departure> {
         let since = task.creation_timestamp.as_ref()?.0;
         self.departures
             .get(&task.from_cluster)
@@ -273,24 +244,26 @@ impl Memory {
 
 /// Returns whether replicas are stuck in a cluster. Its agent is then asked to count those that have a node.
 pub(crate) fn is_stuck_in(binding: &ResourceBinding, cluster: &str) -> bool {
-    decode::<ByCluster<Stuck>>(binding, STUCK)
-        .get(cluster)
-        .is_some_and(|one| one.since.is_some())
+    with_part(binding, "stuck").is_some_and(|memory| {
+        memory
+            .stuck
+            .get(cluster)
+            .is_some_and(|stuck| stuck.since.is_some())
+    })
 }
 
 /// Returns whether a workload has been preempted in a cluster, and is not yet placed as it would be otherwise.
 pub(crate) fn is_preempted_in(binding: &ResourceBinding, cluster: &str) -> bool {
-    decode::<ByCluster<String>>(binding, PREEMPTED_BY).contains_key(cluster)
+    with_part(binding, "preempted").is_some_and(|memory| memory.preempted.contains_key(cluster))
 }
 
 /// Returns whether a binding has to be reconciled when capacity changes, although its `Scheduled` condition may be True.
 pub fn waits_for_capacity(binding: &ResourceBinding) -> bool {
     let degraded = (binding.status.as_ref())
         .and_then(|status| condition::find(&status.conditions, well_known::DEGRADED));
-    binding::annotation(binding, PREEMPTED_BY).is_some()
-        || decode::<ByCluster<Stuck>>(binding, STUCK)
-            .values()
-            .any(|one| one.is_held)
+    with_part(binding, "preempted").is_some_and(|memory| !memory.preempted.is_empty())
+        || with_part(binding, "stuck")
+            .is_some_and(|memory| memory.stuck.values().any(|stuck| stuck.is_held))
         || (binding::annotation(binding, PREEMPTIBLE_ANNOTATION).is_some()
             && binding.spec.schedule_priority.is_some()
             && degraded.is_some_and(|degraded| degraded.status == "True"))

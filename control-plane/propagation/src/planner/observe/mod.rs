@@ -1,16 +1,16 @@
 //! Observe: what is true? This pass alone decodes the status of Works, the messages of members and the planner's [`memory`].
 
-pub(crate) mod capacity;
-pub(crate) mod copy;
+pub mod capacity;
+pub mod copy;
 mod inheritance;
-pub(crate) mod memory;
-pub(crate) mod order;
-pub(crate) mod overflow;
-pub(crate) mod policy;
-pub(crate) mod reports;
-pub(crate) mod state;
+pub mod memory;
+pub mod order;
+pub mod overflow;
+pub mod policy;
+pub mod reports;
+pub mod state;
 pub(crate) mod state_preservation;
-pub(crate) mod tasks;
+pub mod tasks;
 
 use std::collections::BTreeSet;
 
@@ -19,7 +19,7 @@ use jiff::Timestamp;
 use serde_json::Value;
 
 use self::state::ObservedState;
-use super::input::{MoveInputs, Snapshot, failover::FailoverRules};
+use super::input::{Snapshot, failover::FailoverRules};
 use crate::{binding, template::TemplateInfo, work::Renderer};
 
 /// A resource template at the time of a plan.
@@ -29,7 +29,6 @@ pub struct Interpreted<'a> {
     /// Whether the template is to be propagated, and no earlier binding has to be deleted first.
     pub(crate) is_schedulable: bool,
     pub(crate) now: Timestamp,
-    pub(crate) inputs: MoveInputs,
 }
 
 /// What every pass reads.
@@ -38,7 +37,6 @@ pub(crate) struct Facts<'a> {
     pub snapshot: &'a Snapshot<'a>,
     pub object: &'a Value,
     pub info: &'a TemplateInfo,
-    pub inputs: &'a MoveInputs,
     pub observed: ObservedState<'a>,
     pub rules: FailoverRules,
     /// The time in whole seconds, as it is stored.
@@ -46,10 +44,9 @@ pub(crate) struct Facts<'a> {
 }
 
 impl<'a> Facts<'a> {
-    pub fn new(
+    pub(crate) fn new(
         snapshot: &'a Snapshot<'a>,
         (object, info): (&'a Value, &'a TemplateInfo),
-        inputs: &'a MoveInputs,
         now: Timestamp,
     ) -> Self {
         static NONE: BTreeSet<String> = BTreeSet::new();
@@ -65,7 +62,6 @@ impl<'a> Facts<'a> {
             snapshot,
             object,
             info,
-            inputs,
             observed,
             rules: snapshot.failover.rules,
             now: condition::whole_second(now),
@@ -73,38 +69,31 @@ impl<'a> Facts<'a> {
     }
 
     /// Returns the clusters of the stored binding.
-    pub fn stored_clusters(&self) -> &'a [TargetCluster] {
+    pub(crate) fn stored_clusters(&self) -> &'a [TargetCluster] {
         self.snapshot
             .binding
             .as_ref()
             .map_or(&[], |stored| &stored.spec.clusters)
     }
 
-    pub fn renderer(&self) -> Renderer<'a> {
+    pub(crate) fn renderer(&self) -> Renderer<'a> {
         Renderer::new(
             self.object,
             self.info,
+            &self.snapshot.render_inputs,
             &self.snapshot.interpreter,
             &self.snapshot.overrides,
         )
     }
 
     /// Returns the seconds that remain of a `delay` which began at `since`.
-    pub fn remaining(&self, since: Timestamp, delay: i64) -> i64 {
+    pub(crate) fn remaining(&self, since: Timestamp, delay: i64) -> i64 {
         delay - (self.now.as_second() - since.as_second()).max(0)
     }
 }
 
 /// Interprets the template of a snapshot.
-pub fn interpret<'a>(snapshot: &Snapshot<'a>, now: Timestamp) -> Interpreted<'a> {
-    interpret_with(snapshot, MoveInputs::default(), now)
-}
-
-pub(crate) fn interpret_with<'a>(
-    snapshot: &Snapshot<'a>,
-    inputs: MoveInputs,
-    now: Timestamp,
-) -> Interpreted<'a> {
+pub(crate) fn interpret<'a>(snapshot: &Snapshot<'a>, now: Timestamp) -> Interpreted<'a> {
     let template = (snapshot.template.zip(snapshot.interpreted_template()))
         .filter(|(_, info)| !info.terminating && !snapshot.skipped.contains(&info.namespace));
     let is_schedulable = template.as_ref().is_some_and(|(_, info)| {
@@ -117,19 +106,18 @@ pub(crate) fn interpret_with<'a>(
         template,
         is_schedulable,
         now,
-        inputs,
     }
 }
 
 impl Interpreted<'_> {
     /// Returns the template's interpreted fields, if it is to be propagated.
-    pub fn info(&self) -> Option<&TemplateInfo> {
+    pub(crate) fn info(&self) -> Option<&TemplateInfo> {
         self.template.as_ref().map(|(_, info)| info)
     }
 
     pub(crate) fn facts<'a>(&'a self, snapshot: &'a Snapshot<'a>) -> Option<Facts<'a>> {
         let (object, info) = self.template.as_ref()?;
-        Some(Facts::new(snapshot, (object, info), &self.inputs, self.now))
+        Some(Facts::new(snapshot, (object, info), self.now))
     }
 }
 

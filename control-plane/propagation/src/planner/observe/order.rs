@@ -12,7 +12,7 @@ use evenkeel_shared::{
 
 use super::{
     Facts, inheritance,
-    memory::{Evacuation, FENCING_ANNOTATION, Memory, targets_of},
+    memory::{Evacuation, FENCING_ANNOTATION, Memory},
 };
 use crate::{
     binding::{self, Claim},
@@ -78,7 +78,7 @@ fn source(facts: Facts<'_>) -> Option<Source> {
 
 impl Order {
     /// Returns `None` if the template should have no binding.
-    pub fn of(facts: Facts<'_>) -> Option<Self> {
+    pub(crate) fn of(facts: Facts<'_>) -> Option<Self> {
         let (snapshot, source) = (facts.snapshot, source(facts)?);
         let current = snapshot.binding.as_ref();
         let mut binding = match (&source, &snapshot.claim) {
@@ -112,10 +112,6 @@ impl Order {
             memory.backoffs.clear();
         }
         memory.estimate_shares(&binding.spec, facts.observed);
-        if let Some(moving) = &memory.rebalance.moving {
-            // Releases up to 0.3.0 stored the surge.
-            binding.spec.clusters = targets_of(&moving.to);
-        }
         if source != Source::Policy {
             let Memory {
                 shares_before,
@@ -148,10 +144,9 @@ impl Order {
 
 fn claimed(facts: Facts<'_>, claim: &Claim) -> ResourceBinding {
     let (snapshot, object, info) = (facts.snapshot, facts.object, facts.info);
-    let inputs = facts.inputs;
     let mut binding = binding::desired(info, claim, snapshot.binding.as_ref());
     inheritance::inherit(&mut binding, snapshot);
-    let order = inputs.order.policy.as_ref();
+    let order = snapshot.order.policy.as_ref();
     binding::annotate(
         &mut binding,
         ORDER_ANNOTATION,
@@ -160,7 +155,7 @@ fn claimed(facts: Facts<'_>, claim: &Claim) -> ResourceBinding {
     binding::annotate(
         &mut binding,
         FENCING_ANNOTATION,
-        inputs
+        claim
             .requires_fencing
             .then(|| Fencing::Required.to_string()),
     );
@@ -176,11 +171,11 @@ fn claimed(facts: Facts<'_>, claim: &Claim) -> ResourceBinding {
         // The earlier class may no longer be given to the namespace.
         Priority::MissingClass(_) => drop(
             spec.schedule_priority
-                .take_if(|class| inputs.preemption.is_enabled && class.priority > 0),
+                .take_if(|class| snapshot.preemption.is_enabled && class.priority > 0),
         ),
     }
     // A victim that this scheduler does not place would get no replacement.
-    let is_preemptible = inputs.preemption.is_enabled
+    let is_preemptible = snapshot.preemption.is_enabled
         && !is_incomplete(snapshot)
         && (spec.replicas > 0 || !spec.components.is_empty())
         && spec

@@ -51,7 +51,7 @@ pub(crate) fn is_order(taint: &Taint) -> bool {
 }
 
 /// Returns the placement's tolerations, followed by the default tolerations of the not-ready and unreachable taints.
-pub fn tolerations(spec: &ResourceBindingSpec, rules: FailoverRules) -> Vec<Toleration> {
+pub(crate) fn tolerations(spec: &ResourceBindingSpec, rules: FailoverRules) -> Vec<Toleration> {
     let mut all = given_tolerations(spec).to_vec();
     for key in [well_known::TAINT_NOT_READY, well_known::TAINT_UNREACHABLE] {
         all.push(Toleration {
@@ -66,7 +66,7 @@ pub fn tolerations(spec: &ResourceBindingSpec, rules: FailoverRules) -> Vec<Tole
 }
 
 /// Returns whether a cluster is being drained or is out of service, and the binding does not tolerate that any longer.
-pub fn is_drained(view: &ClusterView, spec: &ResourceBindingSpec, now: Timestamp) -> bool {
+pub(crate) fn is_drained(view: &ClusterView, spec: &ResourceBindingSpec, now: Timestamp) -> bool {
     let tolerations = given_tolerations(spec);
     let mut drains = view.taints.iter().filter(|taint| is_order(taint));
     drains.any(|drain| {
@@ -76,7 +76,7 @@ pub fn is_drained(view: &ClusterView, spec: &ResourceBindingSpec, now: Timestamp
 
 /// Returns the fleet without the clusters from which a new Work would be evicted at once, although the scheduler's own filter
 /// admits them, because their taints are tolerated for a time.
-pub fn schedulable_fleet<'a>(
+pub(crate) fn schedulable_fleet<'a>(
     spec: &ResourceBindingSpec,
     fleet: &'a [Arc<ClusterView>],
     rules: FailoverRules,
@@ -166,8 +166,7 @@ pub(crate) fn rebalances(spec: &ResourceBindingSpec) -> bool {
 }
 
 /// Returns whether objects without pods follow a binding's object. With `Directly`, a custom resource has a move of its own, because
-/// it may have one writer. It is internal.
-#[doc(hidden)]
+/// it may have one writer.
 pub fn is_leader(spec: &ResourceBindingSpec) -> bool {
     let application = application_failover(spec).and_then(|rules| rules.purge_mode.clone());
     let modes = [Some(purge_mode(spec)), application];

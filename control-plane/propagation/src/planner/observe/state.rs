@@ -33,7 +33,7 @@ pub struct ObservedState<'a> {
 
 impl<'a> ObservedState<'a> {
     /// Looks up a cluster by name.
-    pub fn cluster(&self, name: &str) -> Option<&'a ClusterView> {
+    pub(crate) fn cluster(&self, name: &str) -> Option<&'a ClusterView> {
         let index = self
             .fleet
             .binary_search_by(|cluster| cluster.name.as_str().cmp(name));
@@ -51,7 +51,7 @@ impl<'a> ObservedState<'a> {
     }
 
     /// Returns whether a cluster has a Work, and neither of the two is terminating.
-    pub fn has_live_work(&self, cluster: &str) -> bool {
+    pub(crate) fn has_live_work(&self, cluster: &str) -> bool {
         let stays = self.cluster(cluster).is_some_and(|view| !view.terminating);
         stays && self.work(cluster).is_some()
     }
@@ -73,19 +73,19 @@ impl<'a> ObservedState<'a> {
     }
 
     /// Returns the replica count in the manifest of a cluster's Work, unless the Work is terminating.
-    pub fn desired_replicas(&self, cluster: &str) -> Option<i64> {
+    pub(crate) fn desired_replicas(&self, cluster: &str) -> Option<i64> {
         crate::work::replicas(self.work(cluster)?)
     }
 
     /// Returns the available replicas in a cluster, of any generation, or 0 without a report that counts.
-    pub fn available(&self, cluster: &str) -> i64 {
+    pub(crate) fn available(&self, cluster: &str) -> i64 {
         self.copy(cluster)
             .filter(|copy| copy.is_fresh)
             .map_or(0, |copy| copy.serving)
     }
 
     /// Returns the workload's health, or `None` without a Work. It is Unknown while the cluster is not Ready, and shortly after.
-    pub fn health(&self, cluster: &str) -> Option<Health> {
+    pub(crate) fn health(&self, cluster: &str) -> Option<Health> {
         self.work(cluster)?;
         let health = self.reported(cluster).and_then(|(work, reported)| {
             ((self.omits_zero(work) && is_judged_by_counters(work)).then_some(Health::Unhealthy))
@@ -94,13 +94,8 @@ impl<'a> ObservedState<'a> {
         Some(health.unwrap_or(Health::Unknown))
     }
 
-    /// Returns whether the workload is Healthy in a cluster, at any generation.
-    pub fn is_healthy(&self, cluster: &str) -> bool {
-        self.health(cluster) == Some(Health::Healthy)
-    }
-
     /// Returns whether the workload is Healthy in a cluster at the template's generation, with all the replicas that the member wants.
-    pub fn is_rolled_out(&self, cluster: &str) -> bool {
+    pub(crate) fn is_rolled_out(&self, cluster: &str) -> bool {
         if self.outdated.contains(cluster) {
             return false;
         }
@@ -125,7 +120,7 @@ impl<'a> ObservedState<'a> {
     }
 
     /// Returns whether the current manifest is applied in a cluster, and its object has no status that could say more.
-    pub fn is_applied_without_status(&self, cluster: &str) -> bool {
+    pub(crate) fn is_applied_without_status(&self, cluster: &str) -> bool {
         !self.outdated.contains(cluster)
             && self
                 .reported(cluster)
@@ -134,7 +129,7 @@ impl<'a> ObservedState<'a> {
 
     /// Returns whether an object was applied in `from` and in `to`, and has a status in neither. No controller writes one for
     /// its kind then, so it never becomes Healthy.
-    pub fn never_reports(&self, from: &str, to: &str) -> bool {
+    pub(crate) fn never_reports(&self, from: &str, to: &str) -> bool {
         let last = self
             .work(from)
             .filter(|work| work.is_applied())
@@ -143,11 +138,6 @@ impl<'a> ObservedState<'a> {
             && self
                 .reported(to)
                 .is_some_and(|(work, reported)| work.is_applied() && is_silent(reported))
-    }
-
-    /// Returns whether [`Self::is_rolled_out`] holds for any of the clusters.
-    pub fn any_rolled_out<'b>(&self, mut clusters: impl Iterator<Item = &'b str>) -> bool {
-        clusters.any(|cluster| self.is_rolled_out(cluster))
     }
 }
 

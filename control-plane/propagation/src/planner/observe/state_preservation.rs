@@ -15,7 +15,7 @@ use crate::planner::input::failover::APPLICATION_PRODUCER;
 
 /// A failure to read the state. The eviction is then held, because the replacement would start without its state.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum StateError {
+pub(crate) enum StateError {
     #[error("statePreservation has an invalid jsonPath {path:?}: {error}")]
     Path { path: String, error: PathError },
     #[error("statePreservation found no value at {0:?} in the member object's status")]
@@ -34,7 +34,7 @@ fn rules<'a>(spec: &'a ResourceBindingSpec, due: &DueEviction) -> Option<&'a Sta
 }
 
 /// Evaluates the policy's rules on the status in the evicted cluster, and returns the labels for the replacement.
-pub fn read_state(
+pub(crate) fn read_state(
     spec: &ResourceBindingSpec,
     due: &DueEviction,
     observed: ObservedState<'_>,
@@ -84,7 +84,7 @@ pub fn read_state(
 }
 
 /// Returns the preserved labels for a cluster that replaces an evicted one.
-pub fn labels(spec: &ResourceBindingSpec, cluster: &str) -> BTreeMap<String, String> {
+pub(crate) fn labels(spec: &ResourceBindingSpec, cluster: &str) -> BTreeMap<String, String> {
     spec.graceful_eviction_tasks
         .iter()
         .filter(|task| task.purge_mode != Some(PurgeMode::Never))

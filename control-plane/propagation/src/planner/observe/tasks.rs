@@ -29,7 +29,11 @@ use crate::{
 const MAX_MESSAGE_CHARS: usize = 1024;
 
 /// Removes a cluster from the binding's targets, and adds an eviction task for it.
-pub fn start(spec: &mut ResourceBindingSpec, due: &DueEviction, observed: ObservedState<'_>) {
+pub(crate) fn start(
+    spec: &mut ResourceBindingSpec,
+    due: &DueEviction,
+    observed: ObservedState<'_>,
+) {
     let before = spec.clusters.iter().map(|target| target.name.clone());
     let before = before.collect();
     let target = spec
@@ -82,7 +86,7 @@ pub(crate) fn remaining_seconds(
 }
 
 /// Cancels an eviction and restores the cluster as a target. Its replacements are dropped unless other evictions are running.
-pub fn cancel(spec: &mut ResourceBindingSpec, cluster: &str) {
+pub(crate) fn cancel(spec: &mut ResourceBindingSpec, cluster: &str) {
     let tasks = &mut spec.graceful_eviction_tasks;
     let Some(index) = tasks.iter().position(|task| task.from_cluster == cluster) else {
         return;
@@ -128,7 +132,7 @@ pub(crate) fn fenced_seconds(
 }
 
 /// Returns the seconds until the next grace period expires.
-pub fn next_expiry(
+pub(crate) fn next_expiry(
     spec: &ResourceBindingSpec,
     observed: ObservedState<'_>,
     rules: FailoverRules,

@@ -50,7 +50,7 @@ impl Exits<'_, '_> {
         remaining_seconds(task, self.floor.observed, self.rules) <= 0
     }
 
-    pub fn awaited_purge(&self, task: &GracefulEvictionTask) -> Option<Purge> {
+    pub(crate) fn awaited_purge(&self, task: &GracefulEvictionTask) -> Option<Purge> {
         awaited_purge(
             self.floor.spec,
             task,
@@ -60,7 +60,7 @@ impl Exits<'_, '_> {
     }
 
     /// Returns why the copy of an eviction task may go, or else what it waits for.
-    pub fn verdict(&self, task: &GracefulEvictionTask) -> Result<EndReason, Wait> {
+    pub(crate) fn verdict(&self, task: &GracefulEvictionTask) -> Result<EndReason, Wait> {
         let (Floor { spec, observed, .. }, from) = (&self.floor, task.from_cluster.as_str());
         let Some(cluster) = observed
             .cluster(from)
@@ -196,7 +196,7 @@ impl Exits<'_, '_> {
     }
 
     /// Returns why a task ends whose copy is gone. It supplies the state and the size of its replacement, and lasts until that has started.
-    pub fn end(
+    pub(crate) fn end(
         &self,
         task: &GracefulEvictionTask,
         verdict: Result<EndReason, Wait>,
@@ -242,7 +242,7 @@ impl Exits<'_, '_> {
     }
 
     /// Returns whether a CronJob's old copy is suspended, so that no run happens in two clusters. It goes on while its replacement cannot.
-    pub fn stops_schedule(&self, task: &GracefulEvictionTask, wait: &Wait) -> bool {
+    pub(crate) fn stops_schedule(&self, task: &GracefulEvictionTask, wait: &Wait) -> bool {
         let Floor { spec, observed, .. } = &self.floor;
         let has_failed = |work: &Work| {
             work.current_condition(well_known::APPLIED)

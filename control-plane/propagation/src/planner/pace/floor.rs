@@ -44,7 +44,7 @@ pub(crate) struct Replacements {
 }
 
 impl<'f, 'a> Floor<'f, 'a> {
-    pub fn new(
+    pub(crate) fn new(
         spec: &'a ResourceBindingSpec,
         observed: ObservedState<'a>,
         memory: &'f Memory,
@@ -60,7 +60,7 @@ impl<'f, 'a> Floor<'f, 'a> {
     }
 
     /// Returns the replicas that a target cluster is still to serve. One that is not Ready counts as last reported.
-    pub fn lacking_in(&self, cluster: &str) -> i64 {
+    pub(crate) fn lacking_in(&self, cluster: &str) -> i64 {
         let all = self.lacking.get_or_init(|| {
             let lacking = |target: &TargetCluster| {
                 lacking(
@@ -79,8 +79,8 @@ impl<'f, 'a> Floor<'f, 'a> {
         all.get(cluster).copied().unwrap_or(0)
     }
 
-    /// Returns the record of a task's copy. For a task of an earlier release, what serves in the clusters that have joined counts as added.
-    pub fn departure(&self, task: &GracefulEvictionTask) -> Departure {
+    /// Returns the record of a task's copy. For a task that a user or Karmada began, what serves in the clusters that have joined counts as added.
+    pub(crate) fn departure(&self, task: &GracefulEvictionTask) -> Departure {
         let (spec, observed, from) = (self.spec, self.observed, &task.from_cluster);
         self.memory.departure(task).unwrap_or_else(|| {
             let has_run = (task.creation_timestamp.as_ref())
@@ -110,7 +110,7 @@ impl<'f, 'a> Floor<'f, 'a> {
 
     /// The replicas of a divided workload are replaced by all its clusters together. A duplicated copy is replaced by the clusters that
     /// have joined the placement, or by any other copy if none has.
-    pub fn replacements(&self, task: &GracefulEvictionTask) -> Replacements {
+    pub(crate) fn replacements(&self, task: &GracefulEvictionTask) -> Replacements {
         let (spec, observed) = (self.spec, self.observed);
         let is_divided = binding::is_divided(spec) && spec.resource.kind != "Job";
         let before: BTreeSet<_> = task.clusters_before_failover.iter().collect();
@@ -171,7 +171,12 @@ impl<'f, 'a> Floor<'f, 'a> {
     }
 
     /// Returns whether the copies that are not `going` serve as many replicas as the floor asks for, if a task's copy counts with `size`.
-    pub fn is_met(&self, task: &GracefulEvictionTask, size: i64, going: &BTreeSet<&str>) -> bool {
+    pub(crate) fn is_met(
+        &self,
+        task: &GracefulEvictionTask,
+        size: i64,
+        going: &BTreeSet<&str>,
+    ) -> bool {
         let spec = self.spec;
         let due: i64 = spec.clusters.iter().map(self.due).sum();
         let ordered = if spec.replicas > 0 {

@@ -19,7 +19,7 @@ use crate::{
 
 /// The clusters that temporarily run more replicas than the binding assigns to them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Handover {
+pub(crate) struct Handover {
     /// The temporary replica count and the start of the handover, by cluster.
     pub clusters: BTreeMap<String, (i32, Timestamp)>,
     /// The seconds after which to reconcile again.

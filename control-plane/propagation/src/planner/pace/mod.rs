@@ -56,7 +56,7 @@ pub(crate) struct Permit(());
 pub(crate) struct Sizes<'a>(Cow<'a, ResourceBinding>);
 
 impl Sizes<'_> {
-    pub fn binding(&self) -> &ResourceBinding {
+    pub(crate) fn binding(&self) -> &ResourceBinding {
         &self.0
     }
 }
@@ -140,7 +140,7 @@ pub(crate) fn pace<'a>(
         floor: Floor::new(&binding.spec, observed, &memory, &due),
         rules: facts.rules,
         needed_in: &facts.snapshot.needed_in,
-        dependents_in: &facts.inputs.order.dependents_in,
+        dependents_in: &facts.snapshot.order.dependents_in,
         is_fenced: is_fenced(binding),
         is_blocked: !blocked.is_empty()
             || (binding.spec.clusters.is_empty() && facts.info.replicas != Some(0)),
@@ -238,7 +238,7 @@ impl<'a> Pace<'a> {
                     .flatten();
                 let is_frozen = is_frozen(&binding.spec, facts.observed, name)
                     || (facts.observed.has_live_work(name)
-                        && facts.inputs.frozen_in.contains(name));
+                        && facts.snapshot.frozen_in.contains(name));
                 let wait = if is_frozen {
                     Some(Wait::Suspension)
                 } else {
@@ -284,11 +284,12 @@ impl<'a> Pace<'a> {
 
     /// Asks for a reconcile at the times that no watch event marks.
     fn request_checks(&mut self, facts: Facts<'_>) {
-        let (snapshot, inputs, observed) = (facts.snapshot, facts.inputs, facts.observed);
+        let snapshot = facts.snapshot;
+        let observed = facts.observed;
         let rules = facts.rules;
-        let waits_for_others = !inputs.frozen_in.is_empty()
-            || !inputs.awaited_dependencies.is_empty()
-            || !inputs.order.prerequisites.is_empty();
+        let waits_for_others = !snapshot.frozen_in.is_empty()
+            || !snapshot.awaited_dependencies.is_empty()
+            || !snapshot.order.prerequisites.is_empty();
         self.requeue
             .within(waits_for_others.then_some(OTHERS_CHECK_SECONDS));
         let spec = &self.binding.spec;

@@ -18,7 +18,7 @@ use crate::{
 
 /// Returns what a copy that could go waits for. A cluster that has failed is withdrawn anyway, and a forced drain does not wait.
 pub(super) fn wait(facts: Facts<'_>, cluster: &str) -> Option<Wait> {
-    let traffic = facts.inputs.traffic.as_ref()?.get(cluster)?;
+    let traffic = facts.snapshot.traffic.as_ref()?.get(cluster)?;
     let view = facts.observed.cluster(cluster)?;
     (view.ready
         && !view.terminating
@@ -41,7 +41,7 @@ pub(super) fn hold_emptied<'a>(
     };
     // The clusters of a custom resource that is kept whole have no shares.
     let is_counted = facts.info.replicas == Some(0) || binding::total(&spec.clusters) > 0;
-    let targets = (spec.clusters.iter()).filter(|_| facts.inputs.traffic.is_some() && is_counted);
+    let targets = (spec.clusters.iter()).filter(|_| facts.snapshot.traffic.is_some() && is_counted);
     let emptied: Vec<_> = targets
         .filter(is_emptied)
         .map(|one| one.name.as_str())
@@ -69,7 +69,10 @@ pub(super) fn record(facts: Facts<'_>, pace: &mut Pace<'_>, emptied: &[&str]) {
                 *cluster == name && (matches!(wait, Wait::Traffic(_)) || awaits_reports(name))
             })
     };
-    let steps = pace.steps.iter().filter(|_| facts.inputs.traffic.is_some());
+    let steps = pace
+        .steps
+        .iter()
+        .filter(|_| facts.snapshot.traffic.is_some());
     let mut names: BTreeSet<_> = steps
         .filter(|(name, step)| is_leaving(name, step))
         .map(|(name, _)| *name)

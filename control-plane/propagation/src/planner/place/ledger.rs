@@ -13,7 +13,7 @@ use super::Hold;
 use crate::{
     binding, jobs,
     planner::{
-        input::{Snapshot, content::Content, find_cluster},
+        input::{Snapshot, find_cluster},
         observe::{Facts, copy::CopyView, memory::Memory, tasks::inherited_surplus},
     },
     quota,
@@ -45,7 +45,7 @@ pub(super) fn with_all_replicas(spec: &ResourceBindingSpec) -> Option<ResourceBi
 }
 
 impl<'a> Ledger<'a> {
-    pub fn new(facts: Facts<'a>, binding: &'a ResourceBinding) -> Self {
+    pub(super) fn new(facts: Facts<'a>, binding: &'a ResourceBinding) -> Self {
         let granted = current_usage(facts.snapshot);
         let mut ledger = Self {
             facts,
@@ -62,7 +62,11 @@ impl<'a> Ledger<'a> {
 
     /// Returns why a placement does not fit. One that grows is judged with all its replicas, or the result would depend on the order in
     /// which capacity becomes free.
-    pub fn refusal(&self, spec: &ResourceBindingSpec, holds_content: bool) -> Option<String> {
+    pub(super) fn refusal(
+        &self,
+        spec: &ResourceBindingSpec,
+        holds_content: bool,
+    ) -> Option<String> {
         let exceeded = |spec: &ResourceBindingSpec| {
             let quotas = &self.facts.snapshot.quotas;
             let (usage, uncountable) = self.usage(spec, holds_content);
@@ -76,7 +80,7 @@ impl<'a> Ledger<'a> {
     }
 
     /// Returns the usage to record for a placement.
-    pub fn grant(
+    pub(super) fn grant(
         &self,
         spec: &ResourceBindingSpec,
         hold: Hold,
@@ -107,13 +111,7 @@ impl<'a> Ledger<'a> {
     fn deliverable(&self, holds_content: bool) -> Vec<Cow<'_, Renderer<'a>>> {
         let (snapshot, object, info) = (self.facts.snapshot, self.facts.object, self.facts.info);
         let (own, uid) = (&snapshot.rollout.own, info.uid.as_str());
-        let is_rolled_back = || {
-            own.has_rejected(&Content::of(
-                object,
-                &snapshot.interpreter,
-                &snapshot.overrides,
-            ))
-        };
+        let is_rolled_back = || own.has_rejected(&snapshot.content_of(object));
         let has_latest = !holds_content && (own.stored.is_none() || !is_rolled_back());
         let mut earlier = own.deliverable_contents(uid);
         if holds_content {
@@ -195,7 +193,7 @@ impl<'a> Ledger<'a> {
     }
 
     /// Returns what autoscalers want beyond a placement, and in which clusters.
-    pub fn autoscaled(&self, spec: &ResourceBindingSpec) -> (ResourceList, Vec<String>) {
+    pub(super) fn autoscaled(&self, spec: &ResourceBindingSpec) -> (ResourceList, Vec<String>) {
         let snapshot = self.facts.snapshot;
         let mut usage = ResourceList::new();
         let mut clusters = Vec::new();

@@ -4,12 +4,12 @@
 //! does the same for what was last admitted. One decision has at most [`MAX_SOLVES`] solves.
 
 mod ledger;
-pub(crate) mod need;
+pub mod need;
 pub(crate) mod offers;
-pub(crate) mod preemption;
+pub mod preemption;
 mod quotas;
 mod remember;
-pub(crate) mod skew;
+pub mod skew;
 pub(crate) mod solver;
 mod trial;
 
@@ -84,14 +84,12 @@ impl Placed {
     }
 
     /// Returns whether an eviction or a rebalancing move starts that counts against the rate limit. An object that only serves pods
-    /// does not, because a team's ConfigMaps would delay the failover of every workload. It is internal.
-    #[doc(hidden)]
+    /// does not, because a team's ConfigMaps would delay the failover of every workload.
     pub fn starts_move(&self) -> bool {
         self.goal.started() > 0 && !binding::only_serves_pods(&self.binding.spec)
     }
 
-    /// Returns whether the placement or its message may change when other workloads free quota. It is internal.
-    #[doc(hidden)]
+    /// Returns whether the placement or its message may change when other workloads free quota.
     pub fn watches_quota(&self) -> bool {
         self.hold != Hold::Nothing
             || binding::annotation(&self.binding, quota::AUTOSCALED_ANNOTATION).is_some()
@@ -100,7 +98,7 @@ impl Placed {
 
 impl Goal {
     /// Returns the number of moves that have passed the eviction gate, and begin.
-    pub fn started(&self) -> usize {
+    pub(crate) fn started(&self) -> usize {
         let has_passed = |due: &&Due| {
             !matches!(
                 due.cause,
@@ -115,23 +113,17 @@ impl Goal {
     }
 }
 
-/// Places an order. A `given` hold stands in for the quotas. `solves` have been used already.
-pub(crate) fn place(
-    facts: Facts<'_>,
-    mut order: Order,
-    causes: &Causes,
-    (given, solves): (Option<Hold>, u8),
-) -> Placed {
+/// Places an order. `solves` have been used already.
+pub(crate) fn place(facts: Facts<'_>, mut order: Order, causes: &Causes, solves: u8) -> Placed {
     let solver = Solver::new(facts, &order.binding, solves);
-    let mut quota = Admission {
-        holds_content: given.is_some_and(|hold| hold != Hold::Nothing),
-        ..Admission::default()
-    };
-    let (mut skew, mut usage, mut hold) = (None, None, given);
+    let mut quota = Admission::default();
+    let mut skew = None;
+    let mut usage = None;
+    let mut hold = None;
     let mut trial;
     let mut is_counted = facts.info.replicas.is_some();
     if order.source == Source::Policy {
-        hold = hold.or(facts.info.error.as_ref().map(|_| Hold::Everything));
+        hold = facts.info.error.as_ref().map(|_| Hold::Everything);
         let spec = quotas::held_spec(facts, &order.binding.spec, hold.unwrap_or(Hold::Nothing));
         let is_held = hold == Some(Hold::Everything);
         trial = trial::settle(&solver, causes, (&spec, is_held), None);

@@ -43,7 +43,7 @@ pub enum Reports<'a> {
 
 /// Returns whether victims could help a workload at all.
 pub(super) fn can_be_helped(facts: Facts<'_>, placed: &Placed) -> bool {
-    facts.inputs.preemption.may_preempt
+    facts.snapshot.preemption.may_preempt
         && placed.goal.source == Source::Policy
         && placed.hold == Hold::Nothing
         && binding::annotation(&placed.binding, PREEMPTIBLE_ANNOTATION).is_some()
@@ -185,7 +185,7 @@ pub(super) fn record_in_vain(
     let targets = (spec
         .clusters
         .iter()
-        .take_while(|_| facts.inputs.preemption.may_preempt))
+        .take_while(|_| facts.snapshot.preemption.may_preempt))
     .filter(|target| {
         is_in_vain(*facts, spec, &target.name)
             || pending_pods_fit((*facts, bounds), spec, target, true) == Some(true)

@@ -51,11 +51,11 @@ pub(crate) struct Terms {
 
 /// The preferences among clusters, of which the spread constraints allow only some. They add up.
 mod preference {
-    pub const OF_GROUP: i64 = 200;
-    pub const RETURNING: i64 = 4;
-    pub const NO_REPLACEMENT: i64 = 2;
-    pub const SERVING: i64 = 1;
-    pub const AVOIDED: i64 = -50;
+    pub(crate) const OF_GROUP: i64 = 200;
+    pub(crate) const RETURNING: i64 = 4;
+    pub(crate) const NO_REPLACEMENT: i64 = 2;
+    pub(crate) const SERVING: i64 = 1;
+    pub(crate) const AVOIDED: i64 = -50;
 }
 
 /// Returns whether stuck replicas leave one by one, and not as a whole copy.
@@ -85,7 +85,12 @@ pub(super) fn lost_clusters(snapshot: &Snapshot<'_>, spec: &ResourceBindingSpec)
 
 impl Terms {
     /// `spec` has the eviction tasks of the causes that are `due`, and `memory` their records.
-    pub fn of(facts: Facts<'_>, spec: &ResourceBindingSpec, memory: &Memory, due: &[Due]) -> Self {
+    pub(crate) fn of(
+        facts: Facts<'_>,
+        spec: &ResourceBindingSpec,
+        memory: &Memory,
+        due: &[Due],
+    ) -> Self {
         let lost = lost_clusters(facts.snapshot, spec);
         let is_victim =
             (spec.graceful_eviction_tasks.iter()).any(|task| task.producer == PREEMPTION_PRODUCER);
@@ -109,7 +114,7 @@ impl Terms {
         terms
     }
 
-    pub fn limit(&mut self, cluster: &str, max: i64, last_resort: i64) {
+    pub(crate) fn limit(&mut self, cluster: &str, max: i64, last_resort: i64) {
         let offer = self.offers.entry(cluster);
         (offer.max, offer.last_resort) = (offer.max.min(max), offer.last_resort.min(last_resort));
     }
@@ -274,7 +279,7 @@ impl Terms {
 }
 
 fn fit(
-    Facts { inputs, .. }: Facts<'_>,
+    Facts { snapshot, .. }: Facts<'_>,
     spec: &ResourceBindingSpec,
     memory: &Memory,
     due: &[Due],
@@ -287,11 +292,11 @@ fn fit(
     .any(|one| one.spread_by_field == Some(SpreadField::Cluster) && one.max_groups == Some(1));
     if is_victim && is_nowhere && !is_indivisible(spec) {
         Fit::Part {
-            spares_reserved: !inputs.assumes_pods_have_nodes,
+            spares_reserved: !snapshot.assumes_pods_have_nodes,
         }
     } else if is_victim
         || (is_single && !spec.components.is_empty())
-        || (inputs.preemption.may_preempt && is_nowhere && is_indivisible(spec))
+        || (snapshot.preemption.may_preempt && is_nowhere && is_indivisible(spec))
         || (due.iter()).any(|one| matches!(one.cause, Cause::Stuck(_) | Cause::Unfit(_)))
     {
         Fit::Whole

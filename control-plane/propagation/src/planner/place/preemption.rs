@@ -91,15 +91,10 @@ fn place_in(
         explain: false,
         ..facts.snapshot.clone()
     };
-    let facts = Facts::new(
-        &snapshot,
-        (facts.object, facts.info),
-        facts.inputs,
-        facts.observed.now,
-    );
+    let facts = Facts::new(&snapshot, (facts.object, facts.info), facts.observed.now);
     let order = Order::of(facts)?;
     let causes = causes::find(facts, &order);
-    Some(place(facts, order, &causes, (None, solves)))
+    Some(place(facts, order, &causes, solves))
         .filter(|placed| is_served(facts, placed, reports, counts_surge))
 }
 

@@ -46,13 +46,13 @@ pub(crate) struct Solver<'a> {
 }
 
 impl<'a> Solver<'a> {
-    pub fn new(facts: Facts<'a>, binding: &'a ResourceBinding, solves: u8) -> Self {
+    pub(crate) fn new(facts: Facts<'a>, binding: &'a ResourceBinding, solves: u8) -> Self {
         let mut bounds = capacity::bounds(facts.snapshot);
         // A preemptor's pending pods have no reservation, and its victim may fit into the gaps that are too small for them.
         let is_left =
             |name: &&String| is_preempted_in(binding, name) && !has(&binding.spec.clusters, name);
         bounds.contested = facts
-            .inputs
+            .snapshot
             .preemption
             .contested
             .iter()
@@ -67,7 +67,7 @@ impl<'a> Solver<'a> {
         }
     }
 
-    pub fn solves(&self) -> u8 {
+    pub(crate) fn solves(&self) -> u8 {
         self.solves.get()
     }
 
@@ -117,7 +117,7 @@ impl<'a> Solver<'a> {
     }
 
     /// Solves from the clusters of `spec`, which the affinity `term` has chosen. `is_held` keeps them, apart from a scale-down.
-    pub fn solve(
+    pub(crate) fn solve(
         &self,
         spec: &ResourceBindingSpec,
         term: &str,
@@ -194,7 +194,7 @@ impl<'a> Solver<'a> {
     }
 
     /// Evaluates the spread of the running pods, and proposes moves of up to `max_moves` replicas that improve it.
-    pub fn balance(&self, spec: &ResourceBindingSpec, max_moves: u64) -> Balance {
+    pub(crate) fn balance(&self, spec: &ResourceBindingSpec, max_moves: u64) -> Balance {
         let Facts { info, observed, .. } = self.facts;
         // Pods with an identity (StatefulSets) or an end (Jobs) do not move, and a member's own autoscaler would undo a move.
         let is_retained = (info.labels.get(well_known::RETAIN_REPLICAS_LABEL))
@@ -206,7 +206,7 @@ impl<'a> Solver<'a> {
             return Balance::Unknown;
         }
         let mut balance = self.with_request(spec, |request| {
-            decision::balance_within(request, &self.bounds, &self.fleet(spec), max_moves)
+            decision::balance(request, &self.bounds, &self.fleet(spec), max_moves)
         });
         let gains_while_closed = |target: &TargetCluster| {
             observed

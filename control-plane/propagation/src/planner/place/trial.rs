@@ -86,7 +86,7 @@ pub(super) fn settle(
 
 impl Trial {
     /// Returns the placement of a template that no policy schedules.
-    pub fn kept(facts: Facts<'_>, order: &Order, causes: &Causes) -> Self {
+    pub(super) fn kept(facts: Facts<'_>, order: &Order, causes: &Causes) -> Self {
         let mut spec = order.binding.spec.clone();
         spec.clusters.retain(|one| {
             facts
@@ -253,7 +253,7 @@ impl Trial {
     }
 
     /// Removes the eviction tasks of the clusters that are chosen again, and returns all stored ones that are gone.
-    pub fn cancel_chosen_again(&mut self, facts: Facts<'_>) -> Vec<GracefulEvictionTask> {
+    pub(crate) fn cancel_chosen_again(&mut self, facts: Facts<'_>) -> Vec<GracefulEvictionTask> {
         let spec = &mut self.spec;
         // The cluster of a task that a user has added stays in the placement until another is chosen.
         let is_back = |name: &str| has(&spec.clusters, name) && !has(facts.stored_clusters(), name);

@@ -126,7 +126,7 @@ pub(crate) fn describe(facts: Facts<'_>, placed: &mut Placed) {
             the rollout strategy, all clusters would get the template at once.";
     }
     if let Some(class) =
-        (facts.inputs.preemption.denied_class.as_ref()).filter(|_| goal.source == Source::Policy)
+        (facts.snapshot.preemption.denied_class.as_ref()).filter(|_| goal.source == Source::Policy)
     {
         message = format!(
             "{message} The priority is 0, because no PlacementRestriction gives PriorityClass {class} to the namespace."

@@ -1,13 +1,13 @@
 //! Report: what do users read? This pass turns the typed results of the others into sentences, conditions and events.
 
-pub(crate) mod decision;
-pub(crate) mod moves;
+pub mod decision;
+pub mod moves;
 mod order;
 pub(crate) mod remarks;
-pub(crate) mod rollout;
+pub mod rollout;
 pub(crate) mod shortages;
-pub(crate) mod status;
-pub(crate) mod template;
+pub mod status;
+pub mod template;
 mod unplaced;
 mod whole_numbers;
 
@@ -69,7 +69,7 @@ pub(crate) struct Progress {
 
 impl Progress {
     /// Also moves the writes and their events into the plan.
-    pub fn of(
+    pub(crate) fn of(
         facts: Facts<'_>,
         (placed, revision, pace): (&Placed, &Revision<'_>, &Pace<'_>),
         (writes, rollout): (Writes, Outcome<'_>),
@@ -98,7 +98,7 @@ impl Progress {
             .errors
             .retain(|cluster, _| pace.targets.contains(cluster.as_str()));
         delivery.outdated.extend(delivery.errors.keys().cloned());
-        if let Some((cluster, dependency)) = facts.inputs.awaited_dependencies.first_key_value() {
+        if let Some((cluster, dependency)) = facts.snapshot.awaited_dependencies.first_key_value() {
             let message = format!(
                 "The workload starts in {cluster} once the rollout of {dependency} has reached it, which may need an approval."
             );
@@ -106,7 +106,7 @@ impl Progress {
                 .state
                 .get_or_insert((WorkloadState::NeedsApproval, message));
         }
-        let waiting = order::state(&facts.info.kind, &facts.inputs.order.prerequisites);
+        let waiting = order::state(&facts.info.kind, &facts.snapshot.order.prerequisites);
         rollout.state = (waiting.into_iter().chain(rollout.state)).min_by_key(|(state, _)| *state);
         plan.steps
             .extend(writes.steps.into_iter().chain(rollout.steps.drain(..)));

@@ -139,7 +139,7 @@ impl fmt::Display for Wait {
 }
 
 impl Blocked {
-    pub fn describe(&self, cluster: &str) -> String {
+    pub(crate) fn describe(&self, cluster: &str) -> String {
         let why = match self {
             Self::Rollout => "waits for the rollout",
             Self::Prerequisite(one) => &one.to_string(),

@@ -53,7 +53,7 @@ pub(crate) struct RolloutPlan {
 }
 
 impl RolloutPlan {
-    pub fn of(facts: Facts<'_>, outcome: Outcome<'_>) -> Self {
+    pub(crate) fn of(facts: Facts<'_>, outcome: Outcome<'_>) -> Self {
         match outcome {
             Outcome::None => Self::default(),
             Outcome::AwaitsStrategy(name) => Self {
@@ -215,14 +215,13 @@ impl Failure {
                 "Revision {revision} failed in stage {stage} and {outcome}, because in {name} {}.",
                 why.trim_end_matches('.')
             ),
-            Blame::Unknown => format!("Revision {revision} failed in stage {stage} and {outcome}."),
         }
     }
 }
 
 impl Note {
     /// Words the note for the latest revision, whose number is `n`.
-    pub fn sentence(&self, n: i64) -> String {
+    pub(crate) fn sentence(&self, n: i64) -> String {
         match self {
             Self::StrategyCameLate => "The template changed before its policy's strategy took effect, so all clusters get that change at once.".to_owned(),
             Self::EqualsStable(stable) => format!("Revision {n} equals the stable revision {stable}, so it needs no stages."),

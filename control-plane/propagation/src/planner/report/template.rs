@@ -6,7 +6,6 @@ use evenkeel_interpreter::{Aggregation, script::ScriptError};
 use evenkeel_shared::{
     binding::{AggregatedStatusItem, ResourceBinding},
     job,
-    moves::WORST_READY,
     policy::StatusAggregation,
 };
 use serde_json::Value;
@@ -21,7 +20,6 @@ use crate::{
         },
         output::{Action, PlannedAction, step},
     },
-    render_inputs::RenderInputs,
     status,
 };
 
@@ -36,7 +34,6 @@ pub(super) fn update(
     match aggregate(facts, current, items, progress) {
         Ok(Some(status)) => {
             let mut object = facts.object.clone();
-            RenderInputs::detach(&mut object);
             object["status"] = status;
             let action = Action::UpdateTemplateStatus(object);
             (
@@ -98,7 +95,7 @@ fn aggregate(
     let mode = binding::status_aggregation(current).or_else(|| snapshot.status_aggregation.clone());
     let omits_unready = mode
         .as_ref()
-        .is_some_and(|mode| mode.as_str() == WORST_READY)
+        .is_some_and(|mode| *mode == StatusAggregation::WorstReady)
         && !is_job
         && staying
             .iter()
@@ -146,8 +143,12 @@ fn aggregation(
 ) -> Aggregation {
     let (replicas, clusters) = (binding.spec.replicas, &binding.spec.clusters);
     let assigned = binding::total(clusters);
-    let is_worst =
-        mode.is_some_and(|mode| mode == StatusAggregation::Worst || mode.as_str() == WORST_READY);
+    let is_worst = mode.is_some_and(|mode| {
+        matches!(
+            mode,
+            StatusAggregation::Worst | StatusAggregation::WorstReady
+        )
+    });
     let runs_all = assigned == i64::from(replicas)
         || clusters.iter().all(|target| target.replicas == replicas);
     Aggregation {

@@ -25,7 +25,7 @@ pub(super) fn warning(
         "The partition of {count} applies in each cluster, whose pods count from the first ordinal, so each keeps up to {count} pods at the old revision. \
          Use a RolloutStrategy instead, or give each cluster its partition by an OverridePolicy."
     ));
-    let budget = facts.inputs.counting_budget.as_ref().map(|(name, count)| format!(
+    let budget = facts.snapshot.counting_budget.as_ref().map(|(name, count)| format!(
         "The minAvailable of {count} in the PodDisruptionBudget {name} applies in each cluster, so one with {count} or fewer replicas allows no eviction. \
          Use maxUnavailable or a percentage instead."
     ));

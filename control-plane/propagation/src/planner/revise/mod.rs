@@ -1,21 +1,18 @@
 //! Revise: which content may each cluster have? This pass alone advances rollouts and chooses manifests.
 
-pub(crate) mod baseline;
+pub mod baseline;
 mod order;
-pub(crate) mod paused;
-pub(crate) mod replacement;
-pub(crate) mod rollout;
-pub(crate) mod selection;
-pub(crate) mod selectors;
+pub mod paused;
+pub mod replacement;
+pub mod rollout;
+pub mod selection;
+pub mod selectors;
 
 use std::{cell::OnceCell, collections::BTreeMap};
 
 use evenkeel_interpreter::script::ScriptError;
 use evenkeel_placement::fleet::ClusterView;
-use evenkeel_shared::{
-    binding::ResourceBinding, delivery::AUTHORSHIP_ANNOTATION, names, rollout::DIGEST_ANNOTATION,
-    well_known::TEMPLATE_GENERATION_ANNOTATION, work::Work,
-};
+use evenkeel_shared::{binding::ResourceBinding, names, rollout::DIGEST_ANNOTATION, work::Work};
 
 use self::selection::{Selection, Selector};
 use super::{
@@ -67,7 +64,7 @@ pub(crate) struct Revision<'a> {
 }
 
 impl<'a> Revision<'a> {
-    pub fn new(
+    pub(crate) fn new(
         facts: Facts<'a>,
         binding: &'a ResourceBinding,
         (hold, holds_content): (Hold, bool),
@@ -90,7 +87,7 @@ impl<'a> Revision<'a> {
         }
     }
 
-    pub fn of(facts: Facts<'a>, placed: &'a Placed) -> Self {
+    pub(crate) fn of(facts: Facts<'a>, placed: &'a Placed) -> Self {
         Self::new(
             facts,
             &placed.binding,
@@ -98,7 +95,7 @@ impl<'a> Revision<'a> {
         )
     }
 
-    pub fn renderer(&self, selection: Selection<'_>) -> Result<&Renderer<'a>, RenderError> {
+    pub(crate) fn renderer(&self, selection: Selection<'_>) -> Result<&Renderer<'a>, RenderError> {
         let latest = self.latest.get_or_init(|| self.facts.renderer());
         let rollouts = &self.facts.snapshot.rollout;
         let content = match selection {
@@ -128,7 +125,7 @@ impl<'a> Revision<'a> {
     }
 
     /// Returns a cluster's replicas after overrides, or `None` if it has no overrides or they fail.
-    pub fn overridden_replicas(
+    pub(crate) fn overridden_replicas(
         &self,
         sized: &ResourceBinding,
         cluster: &ClusterView,
@@ -141,22 +138,22 @@ impl<'a> Revision<'a> {
     }
 
     /// Returns whether a cluster that gets the workload starts its pods.
-    pub fn can_start(&self, cluster: &ClusterView) -> bool {
+    pub(crate) fn can_start(&self, cluster: &ClusterView) -> bool {
         !binding::is_suspended(&self.binding.spec, &cluster.name)
             && !paused::blocks(&self.selector, self.selector.select(cluster), &cluster.name)
     }
 
     /// Returns whether all new Works have the same content.
-    pub fn is_uniform(&self) -> bool {
+    pub(crate) fn is_uniform(&self) -> bool {
         self.hold == Hold::Nothing
             && self.facts.snapshot.overrides.is_empty()
             && self.job.completions.is_empty()
-            && self.facts.inputs.pod_labels.is_none()
-            && self.facts.inputs.awaited_dependencies.is_empty()
-            && self.facts.inputs.order.prerequisites.is_empty()
+            && self.facts.snapshot.pod_labels.is_none()
+            && self.facts.snapshot.awaited_dependencies.is_empty()
+            && self.facts.snapshot.order.prerequisites.is_empty()
     }
 
-    pub fn name_in(&self, cluster: &str) -> &str {
+    pub(crate) fn name_in(&self, cluster: &str) -> &str {
         let snapshot = self.facts.snapshot;
         (snapshot.works.get(cluster))
             .map_or_else(|| self.names.for_new_work(snapshot, cluster), Work::name)
@@ -180,7 +177,11 @@ impl<'a> Revision<'a> {
     }
 
     /// Returns a cluster's next Work with the replicas that `sized` gives it, or the reason against it.
-    pub fn work(&self, cluster: &ClusterView, sized: &ResourceBinding) -> Result<Work, Keep> {
+    pub(crate) fn work(
+        &self,
+        cluster: &ClusterView,
+        sized: &ResourceBinding,
+    ) -> Result<Work, Keep> {
         let (snapshot, name) = (self.facts.snapshot, cluster.name.as_str());
         let (current, (selection, is_stand_in)) = (snapshot.works.get(name), self.select(cluster));
         if cluster.terminating
@@ -193,7 +194,7 @@ impl<'a> Revision<'a> {
         {
             return Err(Keep::RolloutUndecided);
         }
-        if current.is_none() && self.facts.inputs.awaited_dependencies.contains_key(name) {
+        if current.is_none() && self.facts.snapshot.awaited_dependencies.contains_key(name) {
             return Err(Keep::RolloutUndecided);
         }
         let work = if self.selector.is_withheld(cluster) {
@@ -213,7 +214,7 @@ impl<'a> Revision<'a> {
             return Ok(work);
         }
         if current.is_some_and(Work::is_applied)
-            && self.facts.inputs.frozen_in.contains(name)
+            && self.facts.snapshot.frozen_in.contains(name)
             && !work.spec.suspend_dispatching
         {
             return Err(Keep::Frozen);
@@ -244,17 +245,18 @@ impl<'a> Revision<'a> {
                     .ok_or(Keep::Held)
             }
             None if matches!(selection, Selection::Earlier(_)) => Ok(work),
-            None => self.like_sibling(work).ok_or(Keep::Held),
+            None => Err(Keep::Held),
         }
     }
 
-    pub fn render(
+    pub(crate) fn render(
         &self,
         selection: Selection<'_>,
         cluster: &ClusterView,
         sized: &ResourceBinding,
     ) -> Result<Work, RenderError> {
-        let (snapshot, info, inputs) = (self.facts.snapshot, self.facts.info, self.facts.inputs);
+        let snapshot = self.facts.snapshot;
+        let info = self.facts.info;
         let name = cluster.name.as_str();
         if let Some(error) = &info.error {
             return Err(error.clone().into());
@@ -287,7 +289,7 @@ impl<'a> Revision<'a> {
             &mut work,
             name,
             snapshot,
-            inputs.pod_labels.as_deref().unwrap_or_default(),
+            snapshot.pod_labels.as_deref().unwrap_or_default(),
         );
         let digest = match selection {
             Selection::Latest(content)
@@ -349,30 +351,6 @@ impl<'a> Revision<'a> {
         );
         Some(work)
     }
-
-    /// Gives a new Work the content that another cluster runs with the same overrides. Releases up to 0.3.0 stored no admitted content.
-    fn like_sibling(&self, mut work: Work) -> Option<Work> {
-        let siblings =
-            (self.facts.snapshot.works.values()).filter(|other| has_same_overrides(other, &work));
-        let mut last = self.resized(
-            siblings.max_by_key(|other| work::template_generation(other))?,
-            &work,
-        )?;
-        let manifest = work.spec.workload.manifests.first_mut()?;
-        let mut content = last.spec.workload.manifests.pop()?;
-        let before = std::mem::replace(&mut content["metadata"], manifest["metadata"].take());
-        let annotations = work::metadata_map(&mut content, "annotations");
-        for key in [TEMPLATE_GENERATION_ANNOTATION, AUTHORSHIP_ANNOTATION] {
-            annotations.remove(key);
-            annotations.extend(
-                before["annotations"]
-                    .get(key)
-                    .map(|value| (key.to_owned(), value.clone())),
-            );
-        }
-        *manifest = content;
-        Some(work)
-    }
 }
 
 fn has_same_overrides(first: &Work, second: &Work) -> bool {
@@ -388,7 +366,7 @@ pub(crate) struct WorkNames {
 }
 
 impl WorkNames {
-    pub fn of(binding: &ResourceBinding) -> Self {
+    pub(crate) fn of(binding: &ResourceBinding) -> Self {
         let resource = &binding.spec.resource;
         let karmada = names::work_name(&resource.kind, &resource.name, &resource.namespace);
         let group = group_of(&resource.api_version);
@@ -398,7 +376,7 @@ impl WorkNames {
         }
     }
 
-    pub fn for_new_work(&self, snapshot: &Snapshot<'_>, cluster: &str) -> &str {
+    pub(crate) fn for_new_work(&self, snapshot: &Snapshot<'_>, cluster: &str) -> &str {
         let free = self
             .karmada
             .as_ref()
@@ -409,7 +387,7 @@ impl WorkNames {
 
 impl Keep {
     /// Returns the error that a user has to act on, if the reason is one.
-    pub fn error(&self) -> Option<String> {
+    pub(crate) fn error(&self) -> Option<String> {
         match self {
             Self::Unrenderable(error) => Some(error.to_string()),
             Self::Restricted(name) => Some(restriction::forbidden_message(name)),

@@ -84,7 +84,12 @@ fn earlier_contents(work: &Work) -> Vec<&str> {
 impl Revision<'_> {
     /// Returns the Work that a cluster may have, given the `next` that it is due.
     pub(super) fn in_order(&self, cluster: &str, mut next: Work) -> Result<Work, Keep> {
-        let waits = self.facts.inputs.order.prerequisites.contains_key(cluster);
+        let waits = self
+            .facts
+            .snapshot
+            .order
+            .prerequisites
+            .contains_key(cluster);
         let Some(current) = self.facts.snapshot.works.get(cluster) else {
             return if waits {
                 Err(Keep::Prerequisite)

@@ -26,7 +26,7 @@ pub(crate) enum Blocked {
 
 impl Revision<'_> {
     /// Returns the targets of a moving workload that cannot take their shares.
-    pub fn blocked_replacements(&self) -> Vec<(&TargetCluster, Blocked)> {
+    pub(crate) fn blocked_replacements(&self) -> Vec<(&TargetCluster, Blocked)> {
         let (binding, selector, observed) = (self.binding, &self.selector, self.facts.observed);
         let (spec, tasks) = (&binding.spec, &binding.spec.graceful_eviction_tasks);
         let keeps_part = spec.resource.kind == "Job"
@@ -40,7 +40,7 @@ impl Revision<'_> {
             let (view, current) = (observed.cluster(name)?, observed.works.get(name));
             let is_new = tasks.iter().any(|task| has_joined(task, name));
             if selector.is_withheld(view)
-                || self.facts.inputs.awaited_dependencies.contains_key(name)
+                || self.facts.snapshot.awaited_dependencies.contains_key(name)
             {
                 Some(Blocked::Rollout)
             } else if keeps_part {
@@ -57,7 +57,7 @@ impl Revision<'_> {
                 match self.work(view, binding) {
                     Err(Keep::Unrenderable(error)) => Some(Blocked::Unrenderable(error)),
                     Err(Keep::Prerequisite) => {
-                        (self.facts.inputs.order.prerequisites.get(name).cloned())
+                        (self.facts.snapshot.order.prerequisites.get(name).cloned())
                             .map(Blocked::Prerequisite)
                     }
                     Err(Keep::Held) if !current.is_some_and(work::has_overrides) => {

@@ -48,7 +48,7 @@ pub struct Selector<'a> {
 }
 
 impl<'a> Selector<'a> {
-    pub fn new(
+    pub(crate) fn new(
         snapshot: &'a Snapshot<'a>,
         template: &'a Value,
         info: &'a TemplateInfo,
@@ -66,8 +66,7 @@ impl<'a> Selector<'a> {
                 .own
                 .status_of(&info.uid)
                 .filter(|_| has_strategy),
-            latest: is_staged
-                .then(|| Content::of(template, &snapshot.interpreter, &snapshot.overrides)),
+            latest: is_staged.then(|| snapshot.content_of(template)),
             reference: RevisionObject {
                 group: group_of(&info.api_version).to_owned(),
                 kind: info.kind.clone(),
@@ -83,7 +82,7 @@ impl<'a> Selector<'a> {
     }
 
     /// Returns whether the template's rollout has returned its clusters to the stable revision.
-    pub fn is_rolled_back(&self) -> bool {
+    pub(crate) fn is_rolled_back(&self) -> bool {
         self.stored
             .is_some_and(|status| status.phase == Some(RolloutPhase::RolledBack))
     }
@@ -101,7 +100,7 @@ impl<'a> Selector<'a> {
     }
 
     /// Returns whether the template's own rollout keeps its latest revision from a cluster.
-    pub fn is_behind(&self, cluster: &str) -> bool {
+    pub(crate) fn is_behind(&self, cluster: &str) -> bool {
         self.stored.is_some_and(|status| {
             status
                 .cluster(cluster)
@@ -119,7 +118,7 @@ impl<'a> Selector<'a> {
                 .is_some_and(|view| !view.terminating && !self.follows_dependents(view))
     }
 
-    pub fn select(&self, cluster: &ClusterView) -> Selection<'_> {
+    pub(crate) fn select(&self, cluster: &ClusterView) -> Selection<'_> {
         let Some(latest) = &self.latest else {
             return Selection::Unstaged;
         };

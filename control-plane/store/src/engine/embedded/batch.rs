@@ -39,7 +39,7 @@ pub(super) struct ChangeSet {
 }
 
 impl Batch {
-    pub fn committed_count(&self) -> u64 {
+    pub(crate) fn committed_count(&self) -> u64 {
         self.transactions
             .iter()
             .filter(|transaction| transaction.outcome.is_ok())
@@ -47,7 +47,7 @@ impl Batch {
     }
 
     /// Replies to every request in the batch. `objects` is the concatenation of the results of all transactions.
-    pub fn send_replies(self, objects: Vec<Arc<Object>>) {
+    pub(crate) fn send_replies(self, objects: Vec<Arc<Object>>) {
         let mut objects = objects.into_iter();
         for transaction in self.transactions {
             let response = match transaction.outcome {
@@ -61,7 +61,7 @@ impl Batch {
         }
     }
 
-    pub fn fail(self, error: &EngineError) {
+    pub(super) fn fail(self, error: &EngineError) {
         for transaction in self.transactions {
             let _ = transaction.reply.send(Err(error.clone().into()));
         }

@@ -13,7 +13,7 @@ use redb::{
 
 use super::{
     index::Index,
-    layout::{DELETIONS, FORMAT, Record, STATE},
+    layout::{DELETIONS, Record, STATE},
     log::{Log, Namesakes},
     open::{
         FILE_NAME, OpenedFile, create_database, damaged_error, io_error, open_file, read_error,
@@ -21,7 +21,7 @@ use super::{
     },
     read::{self, Chunk},
 };
-use crate::{OpenError, Revision, StoreOptions, engine::EngineError};
+use crate::{FORMAT, OpenError, Revision, StoreOptions, engine::EngineError};
 
 /// The page cache size of a copy, in bytes.
 const CACHE_BYTES: usize = 4 << 20;

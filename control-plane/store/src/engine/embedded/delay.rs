@@ -19,7 +19,12 @@ pub(super) struct CommitDelay {
 
 impl CommitDelay {
     /// Returns the delay after a commit of `transactions` that lasted `took`, with `waiting` requests queued at its end.
-    pub fn next_delay(&mut self, took: Duration, transactions: usize, waiting: usize) -> Duration {
+    pub(crate) fn next_delay(
+        &mut self,
+        took: Duration,
+        transactions: usize,
+        waiting: usize,
+    ) -> Duration {
         self.pressure = match waiting {
             0 => self.pressure.saturating_sub(2),
             _ => (self.pressure + 1).min(SUSTAINED_LOAD_COMMITS + 8),

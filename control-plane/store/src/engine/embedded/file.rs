@@ -65,7 +65,7 @@ pub(super) struct CountedFile {
 }
 
 impl CountedFile {
-    pub fn new(file: File, io_stats: Arc<IoStats>) -> Result<Self, DatabaseError> {
+    pub(super) fn new(file: File, io_stats: Arc<IoStats>) -> Result<Self, DatabaseError> {
         Ok(Self {
             file: FileBackend::new(file)?,
             io_stats,

@@ -27,7 +27,7 @@ pub(super) struct Index {
 
 impl Index {
     /// Returns the row with the state of an object.
-    pub fn find<'a>(
+    pub(super) fn find<'a>(
         &self,
         log: &'a impl ReadableTable<Position, &'static [u8]>,
         key: &[u8],
@@ -42,12 +42,12 @@ impl Index {
         Ok(None)
     }
 
-    pub fn insert(&mut self, key: &[u8], position: Position) {
+    pub(super) fn insert(&mut self, key: &[u8], position: Position) {
         self.live.insert((self.hasher.hash_one(key), position));
     }
 
     /// Records that a row is not the state of its object.
-    pub fn discard(&mut self, position: Position, Row { record, .. }: &Row<'_>) {
+    pub(crate) fn discard(&mut self, position: Position, Row { record, .. }: &Row<'_>) {
         self.live
             .remove(&(self.hasher.hash_one(record.key), position));
         self.obsolete.insert(position);
@@ -55,7 +55,7 @@ impl Index {
     }
 
     /// Counts a row among the dependents of its base.
-    pub fn hold_base(&mut self, row: &Row<'_>) {
+    pub(crate) fn hold_base(&mut self, row: &Row<'_>) {
         if let Some(base) = row.base {
             *self.dependents.entry(base).or_default() += 1;
         }

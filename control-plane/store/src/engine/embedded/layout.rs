@@ -14,6 +14,7 @@
 //! The store's revision is the higher of that in `meta` and that of the last row, so a plain commit touches only the end of `log`.
 //!
 //! Formats 1 and 2 have a table `objects` in place of `log`, from each key to the rest of its record. Format 2 may hold encrypted values.
+//! Format 3 has this layout, and differs in its objects.
 
 use redb::TableDefinition;
 
@@ -29,8 +30,8 @@ pub(super) const STATE: TableDefinition<'_, &str, &[u8]> = TableDefinition::new(
 /// The objects of formats 1 and 2.
 pub(super) const OBJECTS: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("objects");
 
-/// The version of this layout.
-pub const FORMAT: u32 = 3;
+/// The first format with a log.
+pub(super) const FIRST_LOG_FORMAT: u32 = 3;
 pub(super) const MAGIC: &[u8] = b"evenkeel store";
 
 /// The place of a row in the log. It is not a revision, because a checkpoint writes an object again with the revision that it has.
@@ -86,13 +87,13 @@ pub(super) fn encode_key(key: &Key) -> Vec<u8> {
 }
 
 impl<'a> Record<'a> {
-    pub fn decode(mut bytes: &'a [u8]) -> Result<Self, Malformed> {
+    pub(super) fn decode(mut bytes: &'a [u8]) -> Result<Self, Malformed> {
         let length = u32::from_le_bytes(take(&mut bytes)?);
         let (key, rest) = bytes.split_at_checked(length as usize).ok_or(TRUNCATED)?;
         Self::decode_after_key(key, rest)
     }
 
-    pub fn decode_after_key(key: &'a [u8], mut rest: &'a [u8]) -> Result<Self, Malformed> {
+    pub(crate) fn decode_after_key(key: &'a [u8], mut rest: &'a [u8]) -> Result<Self, Malformed> {
         Ok(Self {
             key,
             created: Revision(u64::from_le_bytes(take(&mut rest)?)),
@@ -102,7 +103,7 @@ impl<'a> Record<'a> {
         })
     }
 
-    pub fn encode(&self) -> Vec<u8> {
+    pub(super) fn encode(&self) -> Vec<u8> {
         self.encode_after(&[])
     }
 
@@ -120,20 +121,20 @@ impl<'a> Record<'a> {
     }
 
     /// Returns the resource and the path.
-    pub fn key_parts(&self) -> Result<(&'a str, &'a str), Malformed> {
+    pub(crate) fn key_parts(&self) -> Result<(&'a str, &'a str), Malformed> {
         let text = str::from_utf8(self.key).map_err(|_| Malformed("a key is not valid UTF-8"))?;
         let parts = text.split_once('\0');
         parts.ok_or(Malformed("a key has no resource"))
     }
 
     /// Returns whether a whole record holds a Secret, in plain text or encrypted.
-    pub fn is_confidential(&self) -> bool {
+    pub(super) fn is_confidential(&self) -> bool {
         envelope::key_id(self.content).is_some()
             || (self.key_parts()).is_ok_and(|(resource, _)| is_confidential(resource, self.content))
     }
 
     /// Decodes a whole record. The object shares its resource's name with `neighbour`, if they have the same.
-    pub fn to_object(
+    pub(crate) fn to_object(
         self,
         options: &StoreOptions,
         neighbour: Option<&Key>,
@@ -160,7 +161,7 @@ impl<'a> Record<'a> {
 }
 
 impl<'a> Row<'a> {
-    pub fn decode(mut bytes: &'a [u8]) -> Result<Self, Malformed> {
+    pub(super) fn decode(mut bytes: &'a [u8]) -> Result<Self, Malformed> {
         let base = u64::from_le_bytes(take(&mut bytes)?);
         Ok(Self {
             base: (base != 0).then_some(base),
@@ -168,7 +169,7 @@ impl<'a> Row<'a> {
         })
     }
 
-    pub fn encode(&self) -> Vec<u8> {
+    pub(super) fn encode(&self) -> Vec<u8> {
         let base = self.base.unwrap_or(0);
         self.record.encode_after(&base.to_le_bytes())
     }

@@ -48,7 +48,7 @@ pub(super) struct Log<'a> {
 }
 
 impl<'a> Log<'a> {
-    pub fn open(
+    pub(super) fn open(
         transaction: &'a WriteTransaction,
         index: &'a mut Index,
         namesakes: &'a mut Namesakes,
@@ -61,7 +61,7 @@ impl<'a> Log<'a> {
         })
     }
 
-    pub fn head(&self, key: &[u8]) -> Result<Option<Head>, redb::Error> {
+    pub(super) fn head(&self, key: &[u8]) -> Result<Option<Head>, redb::Error> {
         let Some((position, bytes)) = self.index.find(&self.table, key)? else {
             return Ok(None);
         };
@@ -74,7 +74,11 @@ impl<'a> Log<'a> {
     }
 
     /// Appends a whole record as the state that follows `head`.
-    pub fn put(&mut self, record: Record<'_>, head: Option<Head>) -> Result<(), redb::Error> {
+    pub(super) fn put(
+        &mut self,
+        record: Record<'_>,
+        head: Option<Head>,
+    ) -> Result<(), redb::Error> {
         let own_base = head.map(|head| self.discard(head)).transpose()?.flatten();
         let mut shared = None;
         if record.content.len() >= delta::MIN_BYTES && !record.is_confidential() {
@@ -91,7 +95,11 @@ impl<'a> Log<'a> {
     }
 
     /// Appends the mark of a deletion. Returns the encoded record of the last state, with the revision of the deletion.
-    pub fn delete(&mut self, head: Head, revision: Revision) -> Result<Vec<u8>, redb::Error> {
+    pub(super) fn delete(
+        &mut self,
+        head: Head,
+        revision: Revision,
+    ) -> Result<Vec<u8>, redb::Error> {
         let last = {
             let bytes = index::get(&self.table, head.position)?;
             let mut row = Row::decode(bytes.value())?;
@@ -165,7 +173,7 @@ impl<'a> Log<'a> {
         Ok(None)
     }
 
-    pub fn needs_sweep(&self) -> bool {
+    pub(crate) fn needs_sweep(&self) -> bool {
         self.has_obsolete_secret
             || self.index.obsolete.len() >= SWEEP_ROWS
             || self.index.obsolete_bytes >= SWEEP_BYTES
@@ -173,7 +181,7 @@ impl<'a> Log<'a> {
 
     /// Removes all obsolete rows. One that is still a base loses its key, and goes with its last dependent. A partial sweep could remove
     /// the mark of a deletion before the state that it hides.
-    pub fn sweep(&mut self) -> Result<(), redb::Error> {
+    pub(crate) fn sweep(&mut self) -> Result<(), redb::Error> {
         // A delta comes after its base, so from the end each base is met when its obsolete dependents are gone.
         while let Some(position) = self.index.obsolete.pop_last() {
             if self.index.dependents.contains_key(&position) {

@@ -40,7 +40,6 @@ use futures::{
 use redb::{Database, ReadableDatabase as _};
 use tokio::sync::{mpsc, oneshot};
 
-pub use self::layout::FORMAT;
 pub(crate) use self::open::{
     FILE_NAME, RESTORING_NAME, damaged_error, io_error, peek_state, sync_dir,
 };

@@ -12,10 +12,10 @@ use redb::{Database, DatabaseError, ReadableDatabase, TableError};
 use super::{
     copy,
     file::{CountedFile, IoStats},
-    layout::{DELETIONS, FORMAT, LOG, MAGIC, META, STATE},
+    layout::{DELETIONS, LOG, MAGIC, META, STATE},
     read::{self, Meta},
 };
-use crate::{OpenError, Revision, StoreOptions, engine::FIRST_REVISION};
+use crate::{FORMAT, OpenError, Revision, StoreOptions, engine::FIRST_REVISION};
 
 /// The name of the file in the data directory.
 pub(crate) const FILE_NAME: &str = "store.redb";

@@ -11,7 +11,8 @@ use redb::{ReadTransaction, ReadableTable};
 use super::{
     index::{self, Index},
     layout::{
-        self, DELETIONS, FORMAT, LOG, META, Malformed, OBJECTS, Position, Record, Row, STATE,
+        self, DELETIONS, FIRST_LOG_FORMAT, LOG, META, Malformed, OBJECTS, Position, Record, Row,
+        STATE,
     },
 };
 use crate::{
@@ -49,7 +50,7 @@ pub(super) fn meta(snapshot: &ReadTransaction) -> Result<Meta, redb::Error> {
         Ok(Revision(layout::decode_u64(value.value())?))
     };
     let mut revision = number("revision")?;
-    if format == FORMAT
+    if format >= FIRST_LOG_FORMAT
         && let Some((_, last)) = snapshot.open_table(LOG)?.last()?
     {
         revision = revision.max(Row::decode(last.value())?.record.revision);
@@ -128,7 +129,7 @@ pub(super) fn chunks(
         chunk.push(record);
         Ok(())
     };
-    if format(snapshot)? == FORMAT {
+    if format(snapshot)? >= FIRST_LOG_FORMAT {
         let log = snapshot.open_table(LOG)?;
         let index = scan(&log, |row| push(expand(&log, row)?))?;
         return Ok((chunk, index));

@@ -84,7 +84,7 @@ impl FileConfig {
 
 impl Writer {
     /// Retries reopening the file with backoff. Returns `false` if the store is closing or the file is unusable.
-    pub fn recover(
+    pub(super) fn recover(
         &mut self,
         failure: &EngineError,
         in_doubt: Option<ChangeSet>,

@@ -120,7 +120,7 @@ struct Checkpoint {
 
 impl Writer {
     /// Runs until the engine is dropped or closed, or until recovery fails permanently.
-    pub fn run(mut self) {
+    pub(super) fn run(mut self) {
         let mut checkpoints = VecDeque::new();
         let mut closing = None;
         let mut delay = CommitDelay::default();
@@ -219,7 +219,7 @@ impl Writer {
             .fetch_sub(bytes as u64, Ordering::Relaxed);
     }
 
-    pub fn reject(&self, request: Request, error: &EngineError) {
+    pub(super) fn reject(&self, request: Request, error: &EngineError) {
         match request {
             Request::Transact { bytes, reply, .. } => {
                 self.release_pending(bytes);

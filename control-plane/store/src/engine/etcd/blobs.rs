@@ -1,4 +1,4 @@
-//! The etcd keys that are not API objects: the format version, state blobs and replica broadcasts.
+//! The etcd keys that are not API objects: state blobs and replica broadcasts.
 
 use std::sync::Arc;
 
@@ -7,51 +7,19 @@ use bytes::Bytes;
 use super::{
     EtcdEngine,
     client::engine_error,
-    layout::{ENCRYPTED_FORMAT, FORMAT},
-    lease, proto,
+    lease,
     proto::{
-        HeaderResponse, Op, OpResponse, PutRequest, RangeRequest, RangeResponse, RequestOp,
+        self, HeaderResponse, Op, OpResponse, PutRequest, RangeRequest, RangeResponse, RequestOp,
         TxnRequest, TxnResponse,
     },
     txn::compare,
 };
 use crate::{
     Precondition, Revision,
-    encryption::ACTIVE_KEY,
     engine::{Blob, EngineError, leadership::Fence},
 };
 
 impl EtcdEngine {
-    /// Checks or writes the format version. The write also moves an empty etcd past revision 1, which is special to clients.
-    pub(super) async fn check_format(&self) -> Result<(), EngineError> {
-        let supported = Bytes::from_static(FORMAT.as_bytes());
-        let (found, _) = self.put_if_absent(self.layout.format(), supported).await?;
-        if found == FORMAT || found == ENCRYPTED_FORMAT {
-            return Ok(());
-        }
-        Err(EngineError::failed(format!(
-            "the data under {} has format {}, but this version supports format {}: run the Evenkeel version that wrote it, or a \
-             newer one",
-            self.layout.prefix(),
-            String::from_utf8_lossy(&found),
-            ENCRYPTED_FORMAT
-        )))
-    }
-
-    /// Raises the format version before the blob that turns encryption on is written.
-    async fn raise_format_for(&self, name: &Blob) -> Result<(), EngineError> {
-        if matches!(name, Blob::State(name) if &**name == ACTIVE_KEY) {
-            let put = PutRequest {
-                key: self.layout.format(),
-                value: ENCRYPTED_FORMAT.into(),
-                lease: 0,
-            };
-            let call = self.client.call_with_retry(proto::PUT, put);
-            let _: HeaderResponse = call.await.map_err(|status| engine_error(&status))?;
-        }
-        Ok(())
-    }
-
     /// Stores a blob and waits until the cache has it. With a fence, the write fails if that leadership has ended.
     pub(super) async fn put_blob(
         &self,
@@ -60,7 +28,6 @@ impl EtcdEngine {
         fence: Option<Fence>,
     ) -> Result<(), EngineError> {
         self.check_open()?;
-        self.raise_format_for(&name).await?;
         let lease = match &name {
             Blob::State(_) => 0,
             Blob::Notice(_) => self.leases.lease().await?.0,
@@ -85,7 +52,6 @@ impl EtcdEngine {
     ) -> Result<Bytes, EngineError> {
         self.check_open()?;
         let name = Blob::State(name);
-        self.raise_format_for(&name).await?;
         let key = self.layout.blob(&name);
         let (existing, revision) = self.put_if_absent(key, value).await?;
         self.wait_for(revision).await?;

@@ -39,7 +39,7 @@ const MAX_RESPONSE_BYTES: usize = 256 << 20;
 type Token = MetadataValue<Ascii>;
 
 /// An etcd client that uses one endpoint until it fails and then switches to the next.
-pub struct Client {
+pub(super) struct Client {
     channels: RwLock<Vec<Channel>>,
     /// The index of the endpoint in use.
     current: watch::Sender<usize>,
@@ -55,7 +55,7 @@ pub struct Client {
 }
 
 /// The response stream of a watch. It ends when the client fails over, because a partitioned member would stall it for long.
-pub struct WatchStream<'a> {
+pub(super) struct WatchStream<'a> {
     client: &'a Client,
     index: usize,
     stream: Streaming<WatchResponse>,
@@ -63,7 +63,7 @@ pub struct WatchStream<'a> {
 
 impl WatchStream<'_> {
     /// Returns the next response. After an error the stream is finished.
-    pub async fn next(&mut self) -> Result<WatchResponse, Status> {
+    pub(super) async fn next(&mut self) -> Result<WatchResponse, Status> {
         let mut current = self.client.current.subscribe();
         let response = tokio::select! {
             response = self.stream.message() => response,
@@ -81,14 +81,14 @@ impl WatchStream<'_> {
     }
 
     /// Switches later calls and watches to the next endpoint.
-    pub fn fail_over(&self) {
+    pub(super) fn fail_over(&self) {
         self.client.fail_over(self.index);
     }
 }
 
 impl Client {
     /// Validates the options. The client connects lazily, on the first call. Must be called in a tokio runtime.
-    pub fn new(options: &EtcdOptions) -> Result<Self, EngineError> {
+    pub(super) fn new(options: &EtcdOptions) -> Result<Self, EngineError> {
         if options.endpoints.is_empty() {
             return Err(EngineError::failed("no endpoint is configured"));
         }
@@ -106,7 +106,7 @@ impl Client {
     }
 
     /// Makes later calls connect with the certificates of `options`, which has the same endpoints. Open watches keep their connection.
-    pub fn renew_tls(&self, options: &EtcdOptions) -> Result<(), EngineError> {
+    pub(crate) fn renew_tls(&self, options: &EtcdOptions) -> Result<(), EngineError> {
         let renewed = channels(options)?;
         for (channel, renewed) in self.channels.write().iter_mut().zip(renewed) {
             *channel = renewed;
@@ -115,7 +115,7 @@ impl Client {
     }
 
     /// Makes a unary call. It retries only after a rejected auth token, when etcd is known not to have executed the call.
-    pub async fn call<Q, A>(&self, path: &'static str, message: Q) -> Result<A, Status>
+    pub(super) async fn call<Q, A>(&self, path: &'static str, message: Q) -> Result<A, Status>
     where
         Q: Message + Clone + 'static,
         A: Message + Default + 'static,
@@ -148,7 +148,11 @@ impl Client {
 
     /// Makes an idempotent call for a caller that does not retry. It tries one member after another for three deadlines, which is
     /// enough to outlast an unresponsive member and an etcd leader election.
-    pub async fn call_with_retry<Q, A>(&self, path: &'static str, message: Q) -> Result<A, Status>
+    pub(crate) async fn call_with_retry<Q, A>(
+        &self,
+        path: &'static str,
+        message: Q,
+    ) -> Result<A, Status>
     where
         Q: Message + Clone + 'static,
         A: Message + Default + 'static,
@@ -168,7 +172,7 @@ impl Client {
     }
 
     /// Opens a watch and returns its response stream.
-    pub async fn watch(&self, create: WatchCreate) -> Result<WatchStream<'_>, Status> {
+    pub(super) async fn watch(&self, create: WatchCreate) -> Result<WatchStream<'_>, Status> {
         self.with_token(|| self.watch_once(create.clone())).await
     }
 
@@ -194,7 +198,7 @@ impl Client {
     }
 
     /// Renews a lease once and returns its remaining TTL.
-    pub async fn keep_alive(&self, lease: i64) -> Result<proto::LeaseResponse, Status> {
+    pub(crate) async fn keep_alive(&self, lease: i64) -> Result<proto::LeaseResponse, Status> {
         self.with_token(|| self.keep_alive_once(lease)).await
     }
 
@@ -217,12 +221,12 @@ impl Client {
     }
 
     /// Returns the time since the last response from etcd. A rejection counts as a response.
-    pub fn time_since_response(&self) -> Duration {
+    pub(crate) fn time_since_response(&self) -> Duration {
         self.last_response.lock().elapsed()
     }
 
     /// Makes the next call log in again. Calls in progress keep the current token.
-    pub fn expire_token(&self) {
+    pub(crate) fn expire_token(&self) {
         self.is_token_expired.store(true, Ordering::Release);
     }
 
@@ -388,7 +392,7 @@ fn channel(address: &str, options: &EtcdOptions) -> Result<Channel, EngineError>
 }
 
 /// Converts a gRPC status into an [`EngineError`]. Only the message text distinguishes some of etcd's errors.
-pub fn engine_error(status: &Status) -> EngineError {
+pub(crate) fn engine_error(status: &Status) -> EngineError {
     match (status.code(), status.message()) {
         _ if is_overloaded(status) => EngineError::Busy,
         // etcd itself rejects a request slightly over its limit, and its gRPC layer rejects a larger one. etcd's flags set both.
@@ -401,12 +405,12 @@ pub fn engine_error(status: &Status) -> EngineError {
 }
 
 /// Returns whether etcd rejected a write because its storage quota is exceeded.
-pub fn is_quota_exceeded(status: &Status) -> bool {
+pub(crate) fn is_quota_exceeded(status: &Status) -> bool {
     status.code() == Code::ResourceExhausted && status.message().contains("space exceeded")
 }
 
 /// Returns whether the requested revision has been compacted.
-pub fn is_compacted(status: &Status) -> bool {
+pub(crate) fn is_compacted(status: &Status) -> bool {
     status.code() == Code::OutOfRange && status.message().contains("compacted")
 }
 

@@ -39,7 +39,7 @@ impl Default for Retention {
 }
 
 /// Compacts etcd up to the revision that was the latest at the previous compaction.
-pub struct Compactor {
+pub(crate) struct Compactor {
     client: Arc<Client>,
     retention: Retention,
     /// The revision to compact to next, and the time at which it was recorded.
@@ -51,7 +51,7 @@ pub struct Compactor {
 }
 
 impl Compactor {
-    pub fn new(client: Arc<Client>, retention: Retention, failures: Arc<AtomicU64>) -> Self {
+    pub(super) fn new(client: Arc<Client>, retention: Retention, failures: Arc<AtomicU64>) -> Self {
         Self {
             client,
             retention,
@@ -63,7 +63,7 @@ impl Compactor {
     }
 
     /// Records bytes written by any replica, and compacts if the byte limit is reached.
-    pub fn record_write(&mut self, bytes: usize, newest: Revision) {
+    pub(super) fn record_write(&mut self, bytes: usize, newest: Revision) {
         self.bytes += bytes;
         if self.bytes >= self.retention.bytes {
             self.compact(newest);
@@ -71,7 +71,7 @@ impl Compactor {
     }
 
     /// Compacts if the age limit is reached.
-    pub fn tick(&mut self, newest: Revision) {
+    pub(super) fn tick(&mut self, newest: Revision) {
         if self.retention.time.is_zero() {
             self.next_target.0 = Some(newest);
         }
@@ -95,7 +95,7 @@ impl Compactor {
 }
 
 /// Checks that this client may compact, by asking for a revision that does not exist yet.
-pub async fn check_permission(client: &Client, failures: &AtomicU64) {
+pub(crate) async fn check_permission(client: &Client, failures: &AtomicU64) {
     request(client, i64::MAX, failures).await;
 }
 

@@ -7,7 +7,7 @@
 //! | `PREFIX/state/NAME` | a state blob of a controller |
 //! | `PREFIX/notices/NAME` | a replica's broadcast to the others; deleted when its lease expires |
 //! | `PREFIX/leader` | the name of the leader, which runs the controllers; its create_revision is the term |
-//! | `PREFIX/format` | the version of this layout |
+//! | `PREFIX/format` | the [format](crate::FORMAT); every write of objects is conditional on it |
 //! | `PREFIX/mark` | empty; the read barrier writes or deletes it to force a watch event when other clients use the same etcd |
 //!
 //! GROUP is `core` for the empty (core) group. The resourceVersion is the key's mod_revision. For example,
@@ -18,12 +18,15 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::proto::{KeyValue, revision};
-use crate::{Body, Key, Object, Resource, StoreOptions, engine::Blob};
+use crate::{Body, Key, Object, Resource, StoreOptions, encryption::ACTIVE_KEY, engine::Blob};
 
-/// The version of this layout.
-pub const FORMAT: &str = "1";
-/// The version of the same layout once it may hold [encrypted](crate::encryption) values.
-pub const ENCRYPTED_FORMAT: &str = "2";
+/// What the old key of [`ACTIVE_KEY`] holds once the format is raised. Replicas of the formats 1 and 2 read the format only when they
+/// start, but stop as soon as that key names an encryption key which they lack.
+pub(crate) const RETIRED: &str =
+    "of a newer Evenkeel, which has converted it, so upgrade this replica";
+
+/// The state blob under whose name [`ACTIVE_KEY`] is stored.
+const MOVED_ACTIVE_KEY: &str = "encryption/key";
 
 /// The key segments of the empty group and of a group literally named `core`. No real group name ends in a dot.
 const CORE: &str = "core";
@@ -31,7 +34,7 @@ const ESCAPED_CORE: &str = "core.";
 
 /// Encodes and decodes the etcd keys under one prefix.
 #[derive(Clone, Debug)]
-pub struct Layout {
+pub(super) struct Layout {
     prefix: String,
     objects: String,
     state: String,
@@ -39,14 +42,14 @@ pub struct Layout {
 }
 
 /// The half-open key range `[start, end)`.
-pub struct KeyRange {
+pub(super) struct KeyRange {
     pub start: Bytes,
     pub end: Bytes,
 }
 
 impl Layout {
     /// Creates the layout for `prefix`, ignoring leading and trailing slashes.
-    pub fn new(prefix: &str) -> Self {
+    pub(super) fn new(prefix: &str) -> Self {
         let prefix = format!("/{}", prefix.trim_matches('/'));
         Self {
             objects: format!("{prefix}/objects/"),
@@ -56,24 +59,24 @@ impl Layout {
         }
     }
 
-    pub fn prefix(&self) -> &str {
+    pub(super) fn prefix(&self) -> &str {
         &self.prefix
     }
 
-    pub fn format(&self) -> Bytes {
+    pub(super) fn format(&self) -> Bytes {
         format!("{}/format", self.prefix).into()
     }
 
-    pub fn barrier_key(&self) -> Bytes {
+    pub(crate) fn barrier_key(&self) -> Bytes {
         format!("{}/mark", self.prefix).into()
     }
 
-    pub fn leader(&self) -> Bytes {
+    pub(super) fn leader(&self) -> Bytes {
         format!("{}/leader", self.prefix).into()
     }
 
     /// Returns the range of all keys under the prefix.
-    pub fn all_keys(&self) -> KeyRange {
+    pub(crate) fn all_keys(&self) -> KeyRange {
         let prefix = format!("{}/", self.prefix);
         KeyRange {
             end: prefix_end(&prefix),
@@ -81,7 +84,7 @@ impl Layout {
         }
     }
 
-    pub fn key(&self, key: &Key) -> Bytes {
+    pub(super) fn key(&self, key: &Key) -> Bytes {
         let group = match key.resource.group() {
             "" => CORE,
             CORE => ESCAPED_CORE,
@@ -91,7 +94,7 @@ impl Layout {
         format!("{objects}{group}/{plural}/{}", key.path).into()
     }
 
-    pub fn decode_key(&self, key: &[u8]) -> Option<Key> {
+    pub(crate) fn decode_key(&self, key: &[u8]) -> Option<Key> {
         let rest = std::str::from_utf8(key).ok()?.strip_prefix(&self.objects)?;
         let (group, rest) = rest.split_once('/')?;
         let (plural, path) = rest.split_once('/')?;
@@ -110,7 +113,7 @@ impl Layout {
     }
 
     /// Returns the range of all object keys that sort after `after`.
-    pub fn objects(&self, after: Option<&Key>) -> KeyRange {
+    pub(super) fn objects(&self, after: Option<&Key>) -> KeyRange {
         let start = after.map_or_else(
             || self.objects.clone().into(),
             |after| [&self.key(after)[..], b"\0"].concat().into(),
@@ -122,35 +125,46 @@ impl Layout {
     }
 
     /// Returns whether an etcd key is under the objects prefix.
-    pub fn is_object(&self, key: &[u8]) -> bool {
+    pub(super) fn is_object(&self, key: &[u8]) -> bool {
         key.starts_with(self.objects.as_bytes())
     }
 
-    pub fn blob(&self, blob: &Blob) -> Bytes {
+    pub(super) fn blob(&self, blob: &Blob) -> Bytes {
         match blob {
+            Blob::State(name) if &**name == ACTIVE_KEY => {
+                format!("{}{MOVED_ACTIVE_KEY}", self.state).into()
+            }
             Blob::State(name) => format!("{}{name}", self.state).into(),
             Blob::Notice(name) => format!("{}{name}", self.notices).into(),
         }
     }
 
     /// Returns the key ranges of state blobs and of replica broadcasts.
-    pub fn blobs(&self) -> [KeyRange; 2] {
+    pub(crate) fn blobs(&self) -> [KeyRange; 2] {
         [&self.state, &self.notices].map(|prefix| KeyRange {
             start: prefix.clone().into(),
             end: prefix_end(prefix),
         })
     }
 
-    pub fn decode_blob_key(&self, key: &[u8]) -> Option<Blob> {
-        let key = std::str::from_utf8(key).ok()?;
-        let state = key
-            .strip_prefix(&self.state)
-            .map(|name| Blob::State(name.into()));
-        state.or_else(|| Some(Blob::Notice(key.strip_prefix(&self.notices)?.into())))
+    /// Returns the key under which the formats 1 and 2 name their active encryption key.
+    pub(crate) fn old_active_key(&self) -> Bytes {
+        format!("{}{ACTIVE_KEY}", self.state).into()
+    }
+
+    /// Returns the blob that a key-value pair holds, if it is one.
+    pub(crate) fn decode_blob_key(&self, kv: &KeyValue) -> Option<Blob> {
+        let key = std::str::from_utf8(&kv.key).ok()?;
+        match key.strip_prefix(&self.state) {
+            Some(ACTIVE_KEY) if kv.value == RETIRED => None,
+            Some(MOVED_ACTIVE_KEY) => Some(Blob::State(ACTIVE_KEY.into())),
+            Some(name) => Some(Blob::State(name.into())),
+            None => Some(Blob::Notice(key.strip_prefix(&self.notices)?.into())),
+        }
     }
 
     /// Decodes a key-value pair into an object. The error message names the key.
-    pub fn decode_object(
+    pub(crate) fn decode_object(
         &self,
         kv: &KeyValue,
         options: &StoreOptions,

@@ -46,14 +46,14 @@ struct Session {
 }
 
 /// Manages this replica's lease and runs leader election with it.
-pub struct LeaseManager {
+pub(crate) struct LeaseManager {
     client: Arc<Client>,
     layout: Layout,
     session: Mutex<Option<Session>>,
 }
 
 impl LeaseManager {
-    pub fn new(client: Arc<Client>, layout: Layout) -> Self {
+    pub(super) fn new(client: Arc<Client>, layout: Layout) -> Self {
         Self {
             client,
             layout,
@@ -62,7 +62,7 @@ impl LeaseManager {
     }
 
     /// Returns the lease ID and a token that is cancelled when the lease ends. Requests a new lease if none is active.
-    pub async fn lease(&self) -> Result<(i64, CancellationToken), EngineError> {
+    pub(super) async fn lease(&self) -> Result<(i64, CancellationToken), EngineError> {
         let mut session = self.session.lock().await;
         if let Some(session) = session
             .as_ref()
@@ -141,7 +141,7 @@ impl LeaseManager {
     }
 
     /// Waits until this replica is the leader.
-    pub async fn campaign(&self, name: &str) -> Leadership {
+    pub(super) async fn campaign(&self, name: &str) -> Leadership {
         let mut last_logged = None;
         loop {
             let why = match self.try_acquire_leadership(name).await {
@@ -158,7 +158,7 @@ impl LeaseManager {
     }
 
     /// Revokes the lease, which deletes this replica's broadcasts and releases its leadership.
-    pub async fn revoke(&self) {
+    pub(super) async fn revoke(&self) {
         let Some(session) = self.session.lock().await.take() else {
             return;
         };
@@ -214,7 +214,7 @@ async fn resign(client: Arc<Client>, fence: Fence) {
 }
 
 /// Returns the transaction condition that the leader key still belongs to the term of `fence`.
-pub fn fence_condition(fence: &Fence) -> Compare {
+pub(crate) fn fence_condition(fence: &Fence) -> Compare {
     Compare {
         target: Target::Create.into(),
         key: fence.key.clone(),

@@ -18,7 +18,7 @@ use crate::{
 const PAGE_SIZE: usize = 500;
 
 /// Reads one page of objects.
-pub async fn page(
+pub(super) async fn page(
     client: &Client,
     layout: &Layout,
     options: &StoreOptions,
@@ -60,7 +60,10 @@ pub async fn page(
 }
 
 /// Reads all state blobs and replica broadcasts.
-pub async fn blobs(client: &Client, layout: &Layout) -> Result<Vec<(Blob, Bytes)>, EngineError> {
+pub(crate) async fn blobs(
+    client: &Client,
+    layout: &Layout,
+) -> Result<Vec<(Blob, Bytes)>, EngineError> {
     let mut blobs = Vec::new();
     for range in layout.blobs() {
         let request = RangeRequest {
@@ -70,14 +73,14 @@ pub async fn blobs(client: &Client, layout: &Layout) -> Result<Vec<(Blob, Bytes)
         };
         let call = client.call_with_retry(proto::RANGE, request);
         let response: RangeResponse = call.await.map_err(|status| client::engine_error(&status))?;
-        let read = |kv: proto::KeyValue| Some((layout.decode_blob_key(&kv.key)?, kv.value));
+        let read = |kv: proto::KeyValue| Some((layout.decode_blob_key(&kv)?, kv.value));
         blobs.extend(response.kvs.into_iter().filter_map(read));
     }
     Ok(blobs)
 }
 
 /// Reads all objects page by page, at the revision of the first page.
-pub struct ObjectPager<'a> {
+pub(crate) struct ObjectPager<'a> {
     client: &'a Client,
     layout: &'a Layout,
     options: &'a StoreOptions,
@@ -85,7 +88,7 @@ pub struct ObjectPager<'a> {
 }
 
 impl<'a> ObjectPager<'a> {
-    pub fn new(client: &'a Client, layout: &'a Layout, options: &'a StoreOptions) -> Self {
+    pub(super) fn new(client: &'a Client, layout: &'a Layout, options: &'a StoreOptions) -> Self {
         Self {
             client,
             layout,
@@ -97,7 +100,7 @@ impl<'a> ObjectPager<'a> {
         }
     }
 
-    pub async fn next(&mut self) -> Result<Page, EngineError> {
+    pub(super) async fn next(&mut self) -> Result<Page, EngineError> {
         let (client, layout, options) = (self.client, self.layout, self.options);
         let page = page(client, layout, options, self.query.clone()).await?;
         self.query.after = page.objects.last().map(|object| object.key.clone());
@@ -107,7 +110,10 @@ impl<'a> ObjectPager<'a> {
 }
 
 /// Returns etcd's current revision, which the header of a linearizable read has.
-pub async fn current_revision(client: &Client, layout: &Layout) -> Result<Revision, EngineError> {
+pub(crate) async fn current_revision(
+    client: &Client,
+    layout: &Layout,
+) -> Result<Revision, EngineError> {
     let request = RangeRequest {
         key: layout.format(),
         ..RangeRequest::default()

@@ -5,7 +5,7 @@
 //! read their own writes. Volatile writes (renewals) stay in the memory of the receiving replica, and etcd keeps the last
 //! durable state, so a heartbeat costs no etcd write.
 //!
-//! `layout` defines the keys, `proto` and `client` speak gRPC, `load` reads pages and `blobs` writes the non-object keys.
+//! `layout` defines the keys and `format` their version, `proto` and `client` speak gRPC, `load` reads pages and `blobs` writes the non-object keys.
 //! `watch` updates the cache, `writers` matches its events to pending transactions, and `read_barrier` waits for it to catch up.
 //! `lease` holds the replica's lease and runs leader election, `compaction` discards old revisions, and `version`
 //! warns of an old etcd.
@@ -13,6 +13,7 @@
 mod blobs;
 mod client;
 mod compaction;
+mod format;
 mod layout;
 mod lease;
 mod load;
@@ -54,7 +55,6 @@ use super::{
     Blob, Counters, Engine, EngineError, History, Page, RangeQuery, Sink, TransactError,
     leadership::{Fence, Leadership},
 };
-pub use crate::compat::engine_etcd::*;
 use crate::{Object, Revision, StoreOptions, Write};
 
 /// The maximum number of concurrent etcd transactions per process, which is enough for etcd to batch its fsyncs. More would only
@@ -113,7 +113,7 @@ impl EtcdOptions {
 }
 
 /// The storage engine that keeps the store in etcd.
-pub struct EtcdEngine {
+pub(crate) struct EtcdEngine {
     client: Arc<Client>,
     layout: Layout,
     leases: LeaseManager,
@@ -129,8 +129,7 @@ pub struct EtcdEngine {
     in_flight: Semaphore,
 }
 
-/// Gives an open store new certificates for etcd. It is internal.
-#[doc(hidden)]
+/// Gives an open store new certificates for etcd.
 pub struct TlsRenewal {
     client: std::sync::Weak<Client>,
     ended: tokio_util::sync::CancellationToken,
@@ -157,9 +156,12 @@ impl EtcdEngine {
     }
 
     /// Validates the options and the format version under the prefix. An empty prefix gets the current format version.
-    pub async fn open(etcd: &EtcdOptions, options: &StoreOptions) -> Result<Self, EngineError> {
+    pub(crate) async fn open(
+        etcd: &EtcdOptions,
+        options: &StoreOptions,
+    ) -> Result<Self, EngineError> {
         let engine = Self::new(etcd, options)?;
-        engine.check_format().await?;
+        engine.read_format().await?;
         // Create the barrier key now: when etcd is over its quota, the read barrier deletes the key instead of writing it.
         let mark = engine.put_if_absent(engine.layout.barrier_key(), Bytes::new());
         if let Err(error) = mark.await {
@@ -257,6 +259,7 @@ impl EtcdEngine {
                 .iter()
                 .zip(&keys)
                 .map(|((_, precondition), key)| compare(key.clone(), *precondition))
+                .chain([format::is_current(&self.layout)])
                 .chain(fence.as_ref().map(lease::fence_condition))
                 .collect(),
             success: writes
@@ -375,6 +378,10 @@ impl Engine for EtcdEngine {
 
     fn settle(&self, name: Arc<str>, value: Bytes) -> BoxFuture<'_, Result<Bytes, EngineError>> {
         self.put_state_if_absent(name, value).boxed()
+    }
+
+    fn raise_format(&self) -> BoxFuture<'_, Result<(), EngineError>> {
+        self.raise_format().boxed()
     }
 
     fn is_shared(&self) -> bool {

@@ -4,26 +4,26 @@
 use bytes::Bytes;
 use prost::{Enumeration, Message, Oneof};
 
-pub const RANGE: &str = "/etcdserverpb.KV/Range";
-pub const PUT: &str = "/etcdserverpb.KV/Put";
-pub const DELETE: &str = "/etcdserverpb.KV/DeleteRange";
-pub const TXN: &str = "/etcdserverpb.KV/Txn";
-pub const COMPACT: &str = "/etcdserverpb.KV/Compact";
-pub const WATCH: &str = "/etcdserverpb.Watch/Watch";
-pub const AUTHENTICATE: &str = "/etcdserverpb.Auth/Authenticate";
-pub const GRANT: &str = "/etcdserverpb.Lease/LeaseGrant";
-pub const KEEP_ALIVE: &str = "/etcdserverpb.Lease/LeaseKeepAlive";
-pub const STATUS: &str = "/etcdserverpb.Maintenance/Status";
-pub const REVOKE: &str = "/etcdserverpb.Lease/LeaseRevoke";
+pub(crate) const RANGE: &str = "/etcdserverpb.KV/Range";
+pub(super) const PUT: &str = "/etcdserverpb.KV/Put";
+pub(super) const DELETE: &str = "/etcdserverpb.KV/DeleteRange";
+pub(crate) const TXN: &str = "/etcdserverpb.KV/Txn";
+pub(crate) const COMPACT: &str = "/etcdserverpb.KV/Compact";
+pub(crate) const WATCH: &str = "/etcdserverpb.Watch/Watch";
+pub(crate) const AUTHENTICATE: &str = "/etcdserverpb.Auth/Authenticate";
+pub(crate) const GRANT: &str = "/etcdserverpb.Lease/LeaseGrant";
+pub(super) const KEEP_ALIVE: &str = "/etcdserverpb.Lease/LeaseKeepAlive";
+pub(super) const STATUS: &str = "/etcdserverpb.Maintenance/Status";
+pub(crate) const REVOKE: &str = "/etcdserverpb.Lease/LeaseRevoke";
 
 #[derive(Clone, PartialEq, Message)]
-pub struct Header {
+pub(super) struct Header {
     #[prost(int64, tag = "3")]
     pub revision: i64,
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub struct KeyValue {
+pub(super) struct KeyValue {
     #[prost(bytes = "bytes", tag = "1")]
     pub key: Bytes,
     #[prost(int64, tag = "2")]
@@ -37,7 +37,7 @@ pub struct KeyValue {
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub struct RangeRequest {
+pub(super) struct RangeRequest {
     #[prost(bytes = "bytes", tag = "1")]
     pub key: Bytes,
     #[prost(bytes = "bytes", tag = "2")]
@@ -51,7 +51,7 @@ pub struct RangeRequest {
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub struct RangeResponse {
+pub(crate) struct RangeResponse {
     #[prost(message, optional, tag = "1")]
     pub header: Option<Header>,
     #[prost(message, repeated, tag = "2")]
@@ -61,7 +61,7 @@ pub struct RangeResponse {
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub struct PutRequest {
+pub(super) struct PutRequest {
     #[prost(bytes = "bytes", tag = "1")]
     pub key: Bytes,
     #[prost(bytes = "bytes", tag = "2")]
@@ -72,32 +72,32 @@ pub struct PutRequest {
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub struct DeleteRequest {
+pub(super) struct DeleteRequest {
     #[prost(bytes = "bytes", tag = "1")]
     pub key: Bytes,
 }
 
 /// Any response of which only the header is read.
 #[derive(Clone, PartialEq, Message)]
-pub struct HeaderResponse {
+pub(crate) struct HeaderResponse {
     #[prost(message, optional, tag = "1")]
     pub header: Option<Header>,
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub struct StatusResponse {
+pub(crate) struct StatusResponse {
     #[prost(string, tag = "2")]
     pub version: String,
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub struct RequestOp {
+pub(super) struct RequestOp {
     #[prost(oneof = "Op", tags = "1, 2, 3")]
     pub op: Option<Op>,
 }
 
 #[derive(Clone, PartialEq, Oneof)]
-pub enum Op {
+pub(super) enum Op {
     #[prost(message, tag = "1")]
     Range(RangeRequest),
     #[prost(message, tag = "2")]
@@ -107,13 +107,13 @@ pub enum Op {
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub struct ResponseOp {
+pub(crate) struct ResponseOp {
     #[prost(oneof = "OpResponse", tags = "1")]
     pub response: Option<OpResponse>,
 }
 
 #[derive(Clone, PartialEq, Oneof)]
-pub enum OpResponse {
+pub(crate) enum OpResponse {
     #[prost(message, tag = "1")]
     Range(RangeResponse),
 }
@@ -125,29 +125,32 @@ pub enum Target {
     Version = 0,
     Create = 1,
     Mod = 2,
+    Value = 3,
 }
 
 /// A transaction condition. The `result` field is omitted, because its default, 0, means equality.
 #[derive(Clone, PartialEq, Message)]
-pub struct Compare {
+pub(super) struct Compare {
     #[prost(enumeration = "Target", tag = "2")]
     pub target: i32,
     #[prost(bytes = "bytes", tag = "3")]
     pub key: Bytes,
-    #[prost(oneof = "CompareValue", tags = "5, 6")]
+    #[prost(oneof = "CompareValue", tags = "5, 6, 7")]
     pub expected: Option<CompareValue>,
 }
 
-#[derive(Clone, Copy, PartialEq, Oneof)]
-pub enum CompareValue {
+#[derive(Clone, PartialEq, Oneof)]
+pub(super) enum CompareValue {
     #[prost(int64, tag = "5")]
     Create(i64),
     #[prost(int64, tag = "6")]
     Mod(i64),
+    #[prost(bytes = "bytes", tag = "7")]
+    Value(Bytes),
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub struct TxnRequest {
+pub(crate) struct TxnRequest {
     #[prost(message, repeated, tag = "1")]
     pub compare: Vec<Compare>,
     #[prost(message, repeated, tag = "2")]
@@ -157,7 +160,7 @@ pub struct TxnRequest {
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub struct TxnResponse {
+pub(crate) struct TxnResponse {
     #[prost(message, optional, tag = "1")]
     pub header: Option<Header>,
     #[prost(bool, tag = "2")]
@@ -167,19 +170,19 @@ pub struct TxnResponse {
 }
 
 #[derive(Clone, Copy, PartialEq, Message)]
-pub struct CompactRequest {
+pub(crate) struct CompactRequest {
     #[prost(int64, tag = "1")]
     pub revision: i64,
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub struct WatchRequest {
+pub(crate) struct WatchRequest {
     #[prost(message, optional, tag = "1")]
     pub create: Option<WatchCreate>,
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub struct WatchCreate {
+pub(super) struct WatchCreate {
     #[prost(bytes = "bytes", tag = "1")]
     pub key: Bytes,
     #[prost(bytes = "bytes", tag = "2")]
@@ -193,7 +196,7 @@ pub struct WatchCreate {
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub struct WatchResponse {
+pub(super) struct WatchResponse {
     #[prost(message, optional, tag = "1")]
     pub header: Option<Header>,
     #[prost(bool, tag = "3")]
@@ -212,7 +215,7 @@ pub struct WatchResponse {
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub struct WatchEvent {
+pub(super) struct WatchEvent {
     /// The event type: 0 for PUT, 1 for DELETE.
     #[prost(int32, tag = "1")]
     pub kind: i32,
@@ -221,7 +224,7 @@ pub struct WatchEvent {
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub struct AuthenticateRequest {
+pub(crate) struct AuthenticateRequest {
     #[prost(string, tag = "1")]
     pub name: String,
     #[prost(string, tag = "2")]
@@ -229,13 +232,13 @@ pub struct AuthenticateRequest {
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub struct AuthenticateResponse {
+pub(crate) struct AuthenticateResponse {
     #[prost(string, tag = "2")]
     pub token: String,
 }
 
 #[derive(Clone, Copy, PartialEq, Message)]
-pub struct GrantRequest {
+pub(crate) struct GrantRequest {
     /// The TTL in seconds.
     #[prost(int64, tag = "1")]
     pub ttl: i64,
@@ -243,7 +246,7 @@ pub struct GrantRequest {
 
 /// The response to a lease grant or keepalive.
 #[derive(Clone, Copy, PartialEq, Message)]
-pub struct LeaseResponse {
+pub(crate) struct LeaseResponse {
     #[prost(int64, tag = "2")]
     pub id: i64,
     /// The remaining TTL in seconds, or 0 if the lease has expired.
@@ -253,22 +256,22 @@ pub struct LeaseResponse {
 
 /// The request for a lease keepalive or revocation.
 #[derive(Clone, Copy, PartialEq, Message)]
-pub struct LeaseRequest {
+pub(crate) struct LeaseRequest {
     #[prost(int64, tag = "1")]
     pub id: i64,
 }
 
 /// Converts a store revision to etcd's signed representation.
-pub fn to_etcd_revision(revision: crate::Revision) -> i64 {
+pub(crate) fn to_etcd_revision(revision: crate::Revision) -> i64 {
     i64::try_from(revision.0).unwrap_or(i64::MAX)
 }
 
 /// Converts an etcd revision to a store revision.
-pub fn revision(to_etcd_revision: i64) -> crate::Revision {
+pub(super) fn revision(to_etcd_revision: i64) -> crate::Revision {
     crate::Revision(u64::try_from(to_etcd_revision).unwrap_or(0))
 }
 
 /// Returns the revision in a response header.
-pub fn header_revision(header: Option<&Header>) -> crate::Revision {
+pub(crate) fn header_revision(header: Option<&Header>) -> crate::Revision {
     header.map_or_else(crate::Revision::default, |header| revision(header.revision))
 }

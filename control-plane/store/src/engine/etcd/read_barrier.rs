@@ -22,7 +22,7 @@ const SHARED_ETCD_WATCH_WAIT: Duration = Duration::from_millis(5);
 
 /// Coalesces read barrier requests, and runs one check against etcd at a time.
 #[derive(Default)]
-pub struct ReadBarrier {
+pub(crate) struct ReadBarrier {
     /// The number of checks started.
     started: AtomicU64,
     /// The sequence number and result of the last completed check.
@@ -33,7 +33,7 @@ pub struct ReadBarrier {
 
 impl ReadBarrier {
     /// Waits until the cache has every write that was acknowledged before this call.
-    pub async fn wait(&self, engine: &EtcdEngine) -> Result<(), EngineError> {
+    pub(super) async fn wait(&self, engine: &EtcdEngine) -> Result<(), EngineError> {
         let before = self.started.load(Ordering::SeqCst);
         let mut last = self.last.lock().await;
         if let Some((_, outcome)) = last.as_ref().filter(|(number, _)| *number > before) {

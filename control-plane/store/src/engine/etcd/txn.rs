@@ -9,7 +9,7 @@ use super::{
 use crate::{Change, Key, Precondition, Revision};
 
 /// Returns the key whose precondition failed, and its current revision.
-pub fn find_conflict(
+pub(crate) fn find_conflict(
     conditions: &[(Key, Precondition)],
     current_revisions: impl Iterator<Item = Option<Revision>>,
 ) -> (Key, Option<Revision>) {
@@ -26,12 +26,12 @@ pub fn find_conflict(
             });
     match failed {
         Some(((key, _), current_revision)) => (key.clone(), current_revision),
-        // Unreachable in practice: etcd reads the revisions in the same transaction that it rejects, so one must differ.
+        // The format has been raised, and this replica is about to stop.
         None => (conditions[0].0.clone(), None),
     }
 }
 
-pub fn compare(key: Bytes, precondition: Precondition) -> Compare {
+pub(super) fn compare(key: Bytes, precondition: Precondition) -> Compare {
     let (target, expected) = match precondition {
         Precondition::Absent => (Target::Create, CompareValue::Create(0)),
         Precondition::At(revision) => (
@@ -46,7 +46,7 @@ pub fn compare(key: Bytes, precondition: Precondition) -> Compare {
     }
 }
 
-pub fn operation(key: Bytes, change: Change) -> RequestOp {
+pub(super) fn operation(key: Bytes, change: Change) -> RequestOp {
     RequestOp {
         op: Some(match change {
             Change::Put(body) => Op::Put(PutRequest {
@@ -60,7 +60,7 @@ pub fn operation(key: Bytes, change: Change) -> RequestOp {
 }
 
 /// Returns an operation that reads the revisions of a key without its value.
-pub fn current_revision(key: Bytes) -> RequestOp {
+pub(crate) fn current_revision(key: Bytes) -> RequestOp {
     RequestOp {
         op: Some(Op::Range(RangeRequest {
             key,

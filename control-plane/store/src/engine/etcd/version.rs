@@ -13,7 +13,7 @@ fn is_supported(version: &str) -> bool {
 }
 
 /// Asks one member for its version. Some versions tell only root, and those are supported.
-pub async fn check(client: &Client) {
+pub(super) async fn check(client: &Client) {
     if let Ok(proto::StatusResponse { version }) = client.call(proto::STATUS, ()).await
         && !is_supported(&version)
     {

@@ -10,12 +10,12 @@ use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
 use super::{
-    client,
-    client::Client,
+    client::{self, Client},
     compaction::Compactor,
+    format,
     layout::Layout,
-    load, proto,
-    proto::{WatchCreate, WatchEvent, WatchResponse},
+    load,
+    proto::{self, WatchCreate, WatchEvent, WatchResponse},
     writers::PendingWriters,
 };
 use crate::{
@@ -28,7 +28,7 @@ const INITIAL_BACKOFF: Duration = Duration::from_millis(50);
 const MAX_BACKOFF: Duration = Duration::from_secs(1);
 
 /// The state shared between the watch task and the engine.
-pub struct WatchState {
+pub(crate) struct WatchState {
     pub applied: watch::Sender<Revision>,
     pub writers: PendingWriters,
     /// `None` if this process does not compact etcd.
@@ -40,7 +40,7 @@ pub struct WatchState {
 }
 
 impl WatchState {
-    pub fn new(compactor: Option<Compactor>) -> Self {
+    pub(super) fn new(compactor: Option<Compactor>) -> Self {
         Self {
             applied: watch::Sender::new(Revision::default()),
             writers: PendingWriters::default(),
@@ -52,7 +52,7 @@ impl WatchState {
 }
 
 /// The task that watches etcd and applies its events to the cache.
-pub struct EtcdWatcher {
+pub(crate) struct EtcdWatcher {
     pub client: Arc<Client>,
     pub layout: Layout,
     pub options: StoreOptions,
@@ -67,24 +67,21 @@ enum WatchEnd {
     /// etcd has compacted the revisions that the watch needs next.
     Compacted,
     Broken(String),
-    /// etcd is at this revision, which is before the cache's.
-    WentBack(Revision),
+    /// This replica cannot go on, for this reason.
+    Final(String),
 }
 
 impl EtcdWatcher {
-    /// Watches until etcd goes back in time. It reconnects with backoff after an error and relists after a compaction.
-    pub async fn run(mut self) {
+    /// Watches until etcd goes back in time or its format is raised. It reconnects with backoff after an error and relists after a compaction.
+    pub(super) async fn run(mut self) {
         let mut failures = 0_u32;
         loop {
             let before = self.revision;
             let ended = match self.watch_once().await {
                 WatchEnd::Compacted => self.relist().await.err(),
                 WatchEnd::Broken(why) => Some(why),
-                WatchEnd::WentBack(revision) => {
-                    *self.state.interruption.write() = Some(format!(
-                        "etcd is at revision {revision}, but this replica has seen {}: etcd was restored or replaced, so restart the control plane and then the agents",
-                        self.revision
-                    ));
+                WatchEnd::Final(why) => {
+                    *self.state.interruption.write() = Some(why);
                     return self.state.ended.cancel();
                 }
             };
@@ -132,7 +129,10 @@ impl EtcdWatcher {
             {
                 match load::current_revision(&client, &self.layout).await {
                     Ok(revision) if revision < self.revision => {
-                        return WatchEnd::WentBack(revision);
+                        return WatchEnd::Final(format!(
+                            "etcd is at revision {revision}, but this replica has seen {}: etcd was restored or replaced, so restart the control plane and then the agents",
+                            self.revision
+                        ));
                     }
                     Ok(_) => {}
                     Err(error) => return WatchEnd::Broken(error.to_string()),
@@ -143,6 +143,14 @@ impl EtcdWatcher {
             }
             let is_complete = !response.fragment;
             let is_progress = response.events.is_empty() && !response.created && is_complete;
+            let format_key = self.layout.format();
+            for kv in response.events.iter().filter_map(|event| event.kv.as_ref()) {
+                if kv.key == format_key
+                    && let Err(why) = format::check_change(&self.layout, &kv.value)
+                {
+                    return WatchEnd::Final(why);
+                }
+            }
             events.extend(response.events);
             if is_complete && !events.is_empty() {
                 self.apply(std::mem::take(&mut events));
@@ -175,7 +183,7 @@ impl EtcdWatcher {
             let revision = proto::revision(kv.mod_revision);
             newest = newest.max(revision);
             bytes += kv.value.len();
-            if let Some(blob) = self.layout.decode_blob_key(&kv.key) {
+            if let Some(blob) = self.layout.decode_blob_key(&kv) {
                 self.sink
                     .set_blob(blob, (event.kind == 0).then_some(kv.value));
                 continue;

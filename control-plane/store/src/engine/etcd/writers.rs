@@ -15,7 +15,7 @@ const MAX_CHANGES: usize = 16_384;
 
 /// The pending transactions of this process, and the changes buffered for them.
 #[derive(Default)]
-pub struct PendingWriters(Mutex<State>);
+pub(crate) struct PendingWriters(Mutex<State>);
 
 #[derive(Default)]
 struct State {
@@ -28,14 +28,14 @@ struct State {
 }
 
 /// The registration of one pending transaction. Dropping it unregisters the transaction.
-pub struct WriterGuard<'a> {
+pub(crate) struct WriterGuard<'a> {
     writers: &'a PendingWriters,
     number: u64,
 }
 
 impl PendingWriters {
     /// Registers a writer. Returns `None` if `limit` writers are already pending.
-    pub fn register(&self, limit: usize) -> Option<WriterGuard<'_>> {
+    pub(super) fn register(&self, limit: usize) -> Option<WriterGuard<'_>> {
         let state = &mut *self.0.lock();
         (state.writers.len() < limit).then(|| {
             state.next += 1;
@@ -47,12 +47,12 @@ impl PendingWriters {
         })
     }
 
-    pub fn count(&self) -> usize {
+    pub(super) fn count(&self) -> usize {
         self.0.lock().writers.len()
     }
 
     /// Buffers changes that the watch delivered.
-    pub fn buffer_changes(&self, changes: Vec<Arc<Object>>) {
+    pub(crate) fn buffer_changes(&self, changes: Vec<Arc<Object>>) {
         let mut state = self.0.lock();
         if let Some(last) = changes.last() {
             state.newest = last.revision;
@@ -79,7 +79,7 @@ impl State {
 
 impl WriterGuard<'_> {
     /// Returns the objects of the transaction committed at `revision`, or `None` if they were evicted from the buffer.
-    pub fn committed_objects(self, revision: Revision) -> Option<Vec<Arc<Object>>> {
+    pub(crate) fn committed_objects(self, revision: Revision) -> Option<Vec<Arc<Object>>> {
         let changes = &self.writers.0.lock().changes;
         let from = changes.partition_point(|change| change.revision < revision);
         let to = changes.partition_point(|change| change.revision <= revision);

@@ -7,7 +7,7 @@ mod conditions;
 mod job;
 mod kinds;
 pub mod rollout;
-pub mod sanitize;
+pub(crate) mod sanitize;
 
 use evenkeel_shared::binding::AggregatedStatusItem;
 use jiff::Timestamp;

@@ -49,7 +49,7 @@ fn available(items: &[AggregatedStatusItem]) -> ConditionFields {
 }
 
 /// Returns whether a member object has exceeded its progress deadline.
-pub fn is_stuck(item: &AggregatedStatusItem) -> bool {
+pub(crate) fn is_stuck(item: &AggregatedStatusItem) -> bool {
     condition_status(item, "Progressing").is_some_and(|(status, _)| status == "False")
 }
 
@@ -77,7 +77,7 @@ fn progressing(items: &[AggregatedStatusItem], generation: i64) -> ConditionFiel
 }
 
 /// Aggregates a Deployment's `Available` and `Progressing` conditions. Changes nothing until a member reports `Available`.
-pub fn conditions(
+pub(crate) fn conditions(
     status: &mut Map<String, Value>,
     metadata: &Value,
     items: &[AggregatedStatusItem],
@@ -165,7 +165,7 @@ pub(crate) fn mark_failed(
 
 /// Aggregates a StatefulSet's revisions. `currentRevision` equals `updateRevision` once every member object is healthy. Until
 /// then it is the older revision of some member, or absent.
-pub fn revisions(status: &mut Map<String, Value>, items: &[AggregatedStatusItem]) {
+pub(crate) fn revisions(status: &mut Map<String, Value>, items: &[AggregatedStatusItem]) {
     let revision = |item: &AggregatedStatusItem, field: &str| {
         let text = item.status.as_ref()?[field].as_str()?;
         (!text.is_empty()).then(|| text.to_owned())

@@ -41,7 +41,7 @@ fn decodes<T: DeserializeOwned>(value: &Value) -> bool {
 }
 
 /// Sanitizes the status of one member object.
-pub fn sanitize(status: &mut Value) {
+pub(crate) fn sanitize(status: &mut Value) {
     let Some(fields) = status.as_object_mut() else {
         return;
     };

@@ -1,30 +1,22 @@
-//! This build opens a store that release 0.3.0 wrote in the middle of each kind of move, of a rollout, a preemption, an autoscaling
+//! This build opens stores that releases wrote in the middle of each kind of move, of a rollout, a preemption, an autoscaling
 //! decision and a FleetUpgrade. [`record`] brings that state about. It uses no kubectl, which would ignore the recorded time.
-//! In `./tests/run.sh upgrade`, that release and this build take turns as leader, on etcd, whose format they share.
 
 mod record;
 
-use std::{path::Path, time::Duration};
-
-use evenkeel_tests::harness::{
-    ControlPlane, Timings, etcd::Etcd, eventually, process::program, throughout,
-};
+use evenkeel_tests::harness::eventually;
 use serde_json::{Value, json};
 
 use super::{
-    Release,
-    fixture::{Fixture, copy_folder, start_etcd_after},
+    fixture::{Fixture, Stored, finishes},
+    scenario::{
+        NAMESPACE, STRATEGY, TIMINGS, assert_nothing_was_created_again, assert_waits, have, items,
+        start_agents, start_members,
+    },
 };
-use crate::e2e::{
-    ARRIVES, JOINS,
-    delivery::fixture::{ApiServer, SETTLE_TIMEOUT, binding, condition},
-    replicas::wait_for_leadership,
-};
+use crate::e2e::delivery::fixture::{ApiServer, SETTLE_TIMEOUT, binding, condition};
 
-const PROGRAM: &str = "evenkeel-control-plane";
 const ARCHIVE: &str = "moves.tar.gz";
-const NAMESPACE: &str = "shop";
-/// The clusters whose agents run. The pods of `target` start only when the test says so.
+/// The clusters whose agents run.
 const CLUSTERS: [&str; 4] = ["source", "target", "other", "upgraded"];
 const FLAGS: [&str; 5] = [
     "--failover",
@@ -33,12 +25,7 @@ const FLAGS: [&str; 5] = [
     "--rebalance-after=2s",
     "--horizontal-pod-autoscaler-sync-period=1s",
 ];
-const TIMINGS: Timings = Timings {
-    monitor_grace: Duration::from_secs(8),
-    ..Timings::SHORT
-};
 
-const STRATEGY: &str = "/rollout.evenkeel.io/v1alpha1/rolloutstrategies/staged";
 const ROLLOUT: &str = "rollout.evenkeel.io/v1alpha1/stagedrollouts/staged-deployment";
 const AUTOSCALER: &str = "autoscaling.karmada.io/v1alpha1/federatedhpas/autoscaled";
 const UPGRADE: &str = "/hosted.evenkeel.io/v1alpha1/fleetupgrades/next";
@@ -51,56 +38,31 @@ const OUTCOME: [&str; 4] = [
     "evacuated=1×app",
 ];
 
-#[tokio::test(flavor = "multi_thread")]
-async fn what_0_3_began_waits_as_before_and_then_ends() {
-    let test = "what_0_3_began_waits_as_before_and_then_ends";
-    let Some(fixture) = Fixture::at_recorded_time(Release::V0_3, ARCHIVE, module_path!(), test)
-    else {
-        return;
-    };
-    let (mut targets, mut members) = (Vec::new(), Vec::new());
-    for cluster in CLUSTERS {
-        let target = fixture.start_member(cluster, cluster == "target").await;
-        members.push(ApiServer::for_member(&target, NAMESPACE));
-        targets.push(target);
-    }
-    report_load(&members[0], 2).await;
-    let mut control_plane = ControlPlane::start_with(TIMINGS, &FLAGS).await;
-    control_plane.kill();
-    std::fs::remove_dir_all(control_plane.data_dir()).unwrap();
-    copy_folder(&fixture.path("data"), &control_plane.data_dir());
-    control_plane.restart().await;
-    let hub = ApiServer::for_control_plane(&control_plane, NAMESPACE).await;
-    let agents = targets
-        .iter()
-        .map(|target| fixture.start_agent(&control_plane, target));
-    let agents: Vec<_> = agents.collect();
-    for agent in &agents {
-        agent.wait_for_readyz(200, JOINS).await;
-    }
+finishes! {
+    from_a_plain_directory_of_0_3: V0_3, PLAIN, Directory;
+    from_an_encrypted_etcd_of_0_4: V0_4, ENCRYPTED, Etcd;
+}
 
-    // Health reports are acted on one grace period after the start.
-    let recorded = CLUSTERS.map(|cluster| summary(fixture.members[cluster].values()));
-    let span = TIMINGS.monitor_grace + Duration::from_secs(4);
-    let assert_waits = async || {
-        throughout("no member changes", span, async || {
-            have(&members, &recorded).await
-        })
-        .await;
-    };
-    assert_waits().await;
-    let previous = std::env::var_os("EVENKEEL_PREVIOUS_BIN_DIR")
-        .map(|folder| Path::new(&folder).join(PROGRAM));
-    let _etcd = if let Some(previous) = &previous {
-        let etcd = move_to_etcd(&mut control_plane).await;
-        for leader in [previous, &program(PROGRAM)] {
-            lead_as(&mut control_plane, leader).await;
-            assert_waits().await;
-        }
-        Some(etcd)
-    } else {
-        None
-    };
+/// These run with `--full`.
+mod other_stores {
+    use super::*;
+
+    finishes! {
+        from_a_plain_directory_of_0_4: V0_4, PLAIN, Directory;
+        from_a_plain_backup_of_0_4: V0_4, PLAIN, Backup;
+        from_a_plain_etcd_of_0_4: V0_4, PLAIN, Etcd;
+        from_an_encrypted_directory_of_0_4: V0_4, ENCRYPTED, Directory;
+        from_an_encrypted_backup_of_0_4: V0_4, ENCRYPTED, Backup;
+    }
+}
+
+async fn finish(fixture: &Fixture, stored: Stored) {
+    let (targets, members) = start_members(fixture, &CLUSTERS).await;
+    report_load(&members[0], 2).await;
+    let (control_plane, _etcd) = fixture.open(stored, TIMINGS, &FLAGS).await;
+    let hub = ApiServer::for_control_plane(&control_plane, NAMESPACE).await;
+    let _agents = start_agents(fixture, &control_plane, &targets).await;
+    assert_waits(fixture, &CLUSTERS, &members).await;
 
     targets[1]
         .switches()
@@ -113,11 +75,6 @@ async fn what_0_3_began_waits_as_before_and_then_ends() {
                 .patch(&address, json!({"metadata": {"finalizers": null}}))
                 .await;
         }
-    }
-    if let Some(previous) = &previous {
-        lead_as(&mut control_plane, previous).await;
-        tokio::time::sleep(span).await;
-        lead_as(&mut control_plane, &program(PROGRAM)).await;
     }
     hub.put(STRATEGY, &crate::e2e::rollouts::strategy("", "", ""))
         .await;
@@ -136,7 +93,7 @@ async fn what_0_3_began_waits_as_before_and_then_ends() {
     machines.upgrade("v1.37.0").await.unwrap();
 
     eventually("all has ended", 2 * SETTLE_TIMEOUT, async || {
-        have(&members, &OUTCOME).await
+        have(&CLUSTERS, &members, &OUTCOME).await
     })
     .await;
     hub.wait_for_value(UPGRADE, "/status/phase", "Succeeded")
@@ -154,63 +111,7 @@ async fn what_0_3_began_waits_as_before_and_then_ends() {
         "preempted by Deployment urgent",
     )
     .await;
-    for (cluster, member) in CLUSTERS.into_iter().zip(&members).take(3) {
-        for deployment in items(&member.get("apps/v1/deployments").await) {
-            let name = deployment["metadata"]["name"].as_str().unwrap();
-            if let Some(before) =
-                fixture.members[cluster].get(&member.path(&format!("apps/v1/deployments/{name}")))
-            {
-                let uids = [before, deployment].map(|one| &one["metadata"]["uid"]);
-                assert_eq!(uids[0], uids[1], "{name} was created again in {cluster}");
-            }
-        }
-    }
-}
-
-async fn move_to_etcd(control_plane: &mut ControlPlane) -> Etcd {
-    let list = control_plane.object("/api/v1/namespaces").await.unwrap();
-    let revision = list["metadata"]["resourceVersion"].as_str().unwrap();
-    control_plane.process().terminate(ARRIVES).await;
-    let etcd = start_etcd_after(revision.parse().unwrap()).await;
-    control_plane.command(&["migrate", "to-etcd", &etcd.flag()]);
-    control_plane.restart_with(&etcd.flag()).await;
-    etcd
-}
-
-async fn lead_as(control_plane: &mut ControlPlane, program: &Path) {
-    control_plane.process().terminate(ARRIVES).await;
-    control_plane.restart_as(program);
-    control_plane.ready().await;
-    wait_for_leadership(control_plane).await;
-}
-
-fn items(list: &Value) -> impl Iterator<Item = &Value> {
-    list["items"].as_array().into_iter().flatten()
-}
-
-/// Describes the Deployments among some objects as `NAME=REPLICAS×IMAGE`.
-fn summary<'a>(objects: impl Iterator<Item = &'a Value>) -> String {
-    let deployments = objects.filter(|object| object["spec"]["strategy"].is_object());
-    let describe = |deployment: &Value| {
-        let (name, spec) = (&deployment["metadata"]["name"], &deployment["spec"]);
-        let image = &spec["template"]["spec"]["containers"][0]["image"];
-        format!("{name}={}×{image}", spec["replicas"]).replace('"', "")
-    };
-    deployments.map(describe).collect::<Vec<_>>().join(" ")
-}
-
-/// Checks that each member has exactly the Deployments of its summary.
-async fn have(members: &[ApiServer], summaries: &[impl AsRef<str>]) -> Result<(), String> {
-    for ((cluster, member), expected) in CLUSTERS.into_iter().zip(members).zip(summaries) {
-        let found = summary(items(&member.get("apps/v1/deployments").await));
-        if found != expected.as_ref() {
-            return Err(format!(
-                "{cluster} has {found:?}, and not {:?}",
-                expected.as_ref()
-            ));
-        }
-    }
-    Ok(())
+    assert_nothing_was_created_again(fixture, &CLUSTERS[..3], &members).await;
 }
 
 /// Makes a member report the external metric `loads`. A list of custom resources has the path and the shape of such a metric.

@@ -1,76 +1,42 @@
-//! Records the archive with the programs of `EVENKEEL_BIN_DIR`. tests/data/release-0.3.0/README.md lists what it holds.
+//! Records the moves. tests/data/release-0.3.0/README.md lists them.
 
-use std::{collections::BTreeMap, path::Path, process::Command};
+use std::path::Path;
 
-use evenkeel_tests::{
-    clock::now,
-    harness::{Agent, ControlPlane, Folder, Target},
-    real::objects::Objects,
-};
-use serde_json::{Value, json};
+use evenkeel_tests::clock::now;
+use serde_json::json;
 
-use super::{
-    ARCHIVE, AUTOSCALER, CLUSTERS, FLAGS, NAMESPACE, ROLLOUT, STRATEGY, TIMINGS, UPGRADE, items,
-    report_load,
-};
+use super::{ARCHIVE, AUTOSCALER, FLAGS, ROLLOUT, UPGRADE, report_load};
 use crate::e2e::{
-    JOINS,
-    compatibility::fixture::{copy_folder, folder_of_parent, run_at},
-    delivery::fixture::{APP, ApiServer, binding, workload},
+    compatibility::{
+        recording::{self, Recording},
+        scenario::{
+            NAMESPACE, POLICIES, STRATEGY, TIMINGS, create, deployment, items, only, place,
+            wait_for_available,
+        },
+    },
+    delivery::fixture::{APP, ApiServer, binding},
     rollouts::strategy,
 };
 
-/// Noon of 2015-01-01. Every recorded certificate has expired, so a test that depends on the real date fails today.
-const EPOCH: i64 = 1_420_113_600;
-const POLICIES: &str = "policy.karmada.io/v1alpha1";
 const GPU_POD: &str =
     "containers: [{name: app, image: app, resources: {limits: {example.com/gpu: 1}}}]";
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "records a fixture into the folder EVENKEEL_RECORD_MOVES"]
+#[ignore = "records a fixture into the folder EVENKEEL_RECORD_INTO"]
 async fn record() {
-    if let Some(folder) = folder_of_parent() {
-        return record_into(&folder).await;
-    }
-    let output = std::env::var_os("EVENKEEL_RECORD_MOVES").expect("EVENKEEL_RECORD_MOVES is set");
-    let folder = Folder::new();
-    run_at(EPOCH, &folder, module_path!(), "record");
-    let mut tar = Command::new("tar");
-    tar.args([
-        "--owner=0",
-        "--group=0",
-        "--numeric-owner",
-        &format!("--mtime=@{EPOCH}"),
-        "-czf",
-    ])
-    .arg(Path::new(&output).join(ARCHIVE))
-    .args(["data", "identities", "expected.json"]);
-    assert!(tar.current_dir(folder.path()).status().unwrap().success());
+    recording::archive(ARCHIVE, module_path!(), record_into).await;
 }
 
 async fn record_into(folder: &Path) {
-    let mut control_plane = ControlPlane::start_with(TIMINGS, &FLAGS).await;
-    let hub = ApiServer::for_control_plane(&control_plane, NAMESPACE).await;
-    let (mut targets, mut agents) = (BTreeMap::new(), BTreeMap::new());
-    let mut join = async |cluster: &'static str, region: &str| {
-        let target = Target::simulated(cluster, region).await;
-        target
-            .switches()
-            .change(|state| state.frozen = cluster == "target")
-            .unwrap();
-        agents.insert(cluster, Agent::join(&control_plane, &target));
-        control_plane.wait_for_full_status(cluster, JOINS).await;
-        let member = ApiServer::for_member(&target, NAMESPACE);
-        targets.insert(cluster, target);
-        member
-    };
-    let source = join("source", "eu-west-1").await;
+    let mut recording = Recording::start(&FLAGS).await;
+    let hub = ApiServer::for_control_plane(&recording.control_plane, NAMESPACE).await;
+    let source = recording.join("source", "eu-west-1").await;
     for cluster in ["other", "upgraded", "dead"] {
-        join(cluster, "eu-west-1").await;
+        recording.join(cluster, "eu-west-1").await;
     }
     deploy_all(&hub).await;
-    join("target", "us-east-1").await;
-    agents.remove("dead");
+    let target = recording.join("target", "us-east-1").await;
+    recording.lose("dead");
     start_moves(&hub, &source).await;
     start_rollout(&hub).await;
     start_preemption(&hub, &source).await;
@@ -78,83 +44,17 @@ async fn record_into(folder: &Path) {
     start_upgrade(&hub).await;
     let moving = "edited evacuated failed-over kept rebalanced spread stuck unhealthy";
     for name in moving.split(' ') {
-        let target = ApiServer::for_member(&targets["target"], NAMESPACE);
         target.wait_for_object(&deployment(name)).await;
     }
     tokio::time::sleep(TIMINGS.monitor_grace).await;
 
-    control_plane.process().terminate(JOINS).await;
-    copy_folder(&control_plane.data_dir(), &folder.join("data"));
-    std::fs::create_dir(folder.join("identities")).unwrap();
-    let mut members = BTreeMap::new();
-    for cluster in CLUSTERS {
-        let identity = agents[cluster].folder.path().join("identity");
-        copy_folder(&identity, &folder.join("identities").join(cluster));
-        members.insert(cluster, objects_of(&targets[cluster]).await);
-    }
-    let expected = json!({"stoppedAt": now().as_second(), "objects": {}, "members": members});
-    std::fs::write(folder.join("expected.json"), format!("{expected:#}")).unwrap();
-}
-
-async fn objects_of(member: &Target) -> BTreeMap<String, Value> {
-    let mut objects = BTreeMap::new();
-    let collections = [
-        "/api/v1/namespaces",
-        "/api/v1/nodes",
-        "/api/v1/namespaces/shop/pods",
-        "/apis/apps/v1/namespaces/shop/deployments",
-        "/apis/apps/v1/namespaces/shop/replicasets",
-    ];
-    for collection in collections {
-        for object in Objects(member.client.clone())
-            .list(collection)
-            .await
-            .unwrap()
-        {
-            objects.insert(
-                format!(
-                    "{collection}/{}",
-                    object["metadata"]["name"].as_str().unwrap()
-                ),
-                object,
-            );
-        }
-    }
-    objects
-}
-
-fn deployment(name: &str) -> String {
-    format!("apps/v1/deployments/{name}")
-}
-
-fn only(clusters: &str) -> String {
-    format!("clusterAffinity: {{clusterNames: [{clusters}]}}")
+    recording.save(folder).await;
 }
 
 fn preferring(first: &str, second: &str) -> String {
     format!(
         "clusterAffinities: [{{affinityName: a, clusterNames: [{first}]}}, {{affinityName: b, clusterNames: [{second}]}}]"
     )
-}
-
-/// Applies the policy of a Deployment. `spec` has its further fields.
-async fn place(hub: &ApiServer, name: &str, placement: &str, spec: &str) {
-    let policy = format!(
-        "{{apiVersion: {POLICIES}, kind: PropagationPolicy, metadata: {{name: {name}}}, spec: {{
-          resourceSelectors: [{{apiVersion: apps/v1, kind: Deployment, name: {name}}}], placement: {{{placement}}}, {spec}}}}}"
-    );
-    hub.put(&format!("{POLICIES}/propagationpolicies/{name}"), &policy)
-        .await;
-}
-
-async fn create(hub: &ApiServer, name: &str, spec: &str, pod: &str) {
-    hub.put(&deployment(name), &workload("Deployment", name, spec, pod))
-        .await;
-}
-
-async fn wait_for_available(hub: &ApiServer, name: &str, replicas: u32) {
-    hub.wait_for_value(&deployment(name), "/status/availableReplicas", replicas)
-        .await;
 }
 
 fn purging(mode: &str) -> String {

@@ -2,9 +2,9 @@
 
 use std::{future::Future, time::Duration};
 
-use evenkeel_cloud::transport::Proxy;
 use evenkeel_control_plane_identity::registration::agent_manifest::{NARROWABLE_ROLES, Narrowing};
 use evenkeel_hosted::provider::ClusterAccess;
+use evenkeel_program::dial::Proxy;
 use evenkeel_shared::{names::AGENT_NAMESPACE, well_known};
 use kube::{
     Api, Client, Config,
@@ -20,7 +20,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// An error in accessing the hosted cluster's API server.
 #[derive(Debug, thiserror::Error)]
-pub enum MemberError {
+pub(crate) enum MemberError {
     #[error("invalid cluster credentials from the cloud: {0}")]
     Access(String),
     #[error("{what}: {error}")]
@@ -32,10 +32,10 @@ pub enum MemberError {
 }
 
 /// A client of a hosted cluster.
-pub struct MemberClient(Client);
+pub(crate) struct MemberClient(Client);
 
 impl MemberClient {
-    pub fn new(access: &ClusterAccess, proxy: Option<&Proxy>) -> Result<Self, MemberError> {
+    pub(super) fn new(access: &ClusterAccess, proxy: Option<&Proxy>) -> Result<Self, MemberError> {
         let invalid = |why: String| MemberError::Access(why);
         let url = access
             .server
@@ -64,7 +64,7 @@ impl MemberClient {
     }
 
     /// Returns the cluster's ID, which is the UID of its `kube-system` namespace.
-    pub async fn id(&self) -> Result<String, MemberError> {
+    pub(super) async fn id(&self) -> Result<String, MemberError> {
         let kind = ApiResource::from_gvk(&GroupVersionKind::gvk("", "v1", "Namespace"));
         let namespaces = Api::<DynamicObject>::all_with(self.0.clone(), &kind);
         let what = "Namespace kube-system";
@@ -76,7 +76,7 @@ impl MemberClient {
     }
 
     /// Returns what to leave out of the manifest. An agent that is installed keeps its roles, which may have been narrowed.
-    pub async fn narrowing(&self) -> Result<Narrowing, MemberError> {
+    pub(super) async fn narrowing(&self) -> Result<Narrowing, MemberError> {
         let kind = |group, kind| ApiResource::from_gvk(&GroupVersionKind::gvk(group, "v1", kind));
         let bindings = Api::<DynamicObject>::all_with(
             self.0.clone(),
@@ -108,14 +108,13 @@ impl MemberClient {
         });
         Ok(Narrowing {
             keeps_roles: binding.is_some() || agent.is_some(),
-            is_unelected: arguments.is_some_and(|all| !all.contains(&"--leader-elect".into())),
             is_without_proxy: arguments
                 .is_some_and(|all| all.contains(&"--cluster-proxy=false".into())),
         })
     }
 
     /// Applies the objects of a manifest in order, with server-side apply and forced field ownership.
-    pub async fn apply(&self, manifest: &str) -> Result<(), MemberError> {
+    pub(super) async fn apply(&self, manifest: &str) -> Result<(), MemberError> {
         let parameters = PatchParams::apply(well_known::CONTROL_PLANE_MANAGER).force();
         for document in manifest.split("\n---\n") {
             // The parser's error is dropped, because it may quote the document, which may contain a token.

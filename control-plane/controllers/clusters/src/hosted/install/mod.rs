@@ -11,13 +11,13 @@ use evenkeel_api::{
     loopback::{Client, Preconditions},
     status::StatusError,
 };
-use evenkeel_cloud::transport::Proxy;
 use evenkeel_control_plane_identity::registration::{
     ClusterIndex,
     cluster_info::ClusterInfo,
     token::{JoinConfig, NewToken, TokenError},
 };
 use evenkeel_hosted::provider::{Cloud, CloudError};
+use evenkeel_program::dial::Proxy;
 use evenkeel_shared::{condition, hosted::Provider};
 use evenkeel_store::{Key, Store};
 use jiff::Timestamp;
@@ -90,7 +90,7 @@ pub struct Installer {
 impl Installer {
     /// Takes the next installation step for a HostedCluster, if there is one. Returns the object if its status was updated.
     /// `connect` creates the client of its cloud.
-    pub async fn reconcile_agent(
+    pub(crate) async fn reconcile_agent(
         &self,
         object: &Value,
         connect: impl FnOnce() -> Result<Box<dyn Cloud>, CloudError>,

@@ -9,19 +9,19 @@ use serde::Deserialize;
 use serde_json::Value;
 
 /// The type of the condition that reports the installation.
-pub const TYPE: &str = "AgentInstalled";
+pub(super) const TYPE: &str = "AgentInstalled";
 /// The reason while the agent is installed but has not joined.
-pub const INSTALLED: &str = "Installed";
+pub(crate) const INSTALLED: &str = "Installed";
 /// The reason once the agent has joined.
-pub const JOINED: &str = "Joined";
+pub(crate) const JOINED: &str = "Joined";
 /// The reason when the installation failed.
-pub const FAILED: &str = "Failed";
+pub(super) const FAILED: &str = "Failed";
 /// The lifetime of the bootstrap token. An agent that has not joined by then is reinstalled.
-pub const TOKEN_TTL: Duration = Duration::from_hours(1);
+pub(crate) const TOKEN_TTL: Duration = Duration::from_hours(1);
 
 /// The next action for a hosted cluster's agent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum InstallAction {
+pub(crate) enum InstallAction {
     /// No agent is requested, or it has joined, or it still has time to join.
     Nothing,
     /// Install or reinstall the agent.
@@ -32,7 +32,7 @@ pub enum InstallAction {
 
 /// Returns the next action for a HostedCluster. `cluster` is the ID of the Cluster with its name. `removed` is when a Cluster
 /// of that name was last deleted, which revoked all earlier tokens.
-pub fn next_action(
+pub(crate) fn next_action(
     object: &Value,
     cluster: Option<&str>,
     removed: Option<Timestamp>,

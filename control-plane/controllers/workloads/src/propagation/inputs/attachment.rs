@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use evenkeel_interpreter::Interpreter;
 use evenkeel_placement::selector::Requirements;
-use evenkeel_propagation::{binding::is_divided, plan::Snapshot};
+use evenkeel_propagation::{binding::is_divided, planner::input::Snapshot};
 use evenkeel_store::{Event, EventKind, Object};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use parking_lot::RwLock;
@@ -68,7 +68,7 @@ pub(crate) struct PodSelectors(RwLock<BTreeMap<String, BTreeMap<TemplateKey, Req
 
 impl PodSelectors {
     /// Applies an event of any template. Returns whether a selector has changed.
-    pub fn apply(&self, event: &Event) -> bool {
+    pub(crate) fn apply(&self, event: &Event) -> bool {
         let key = &event.object.key;
         if !["services", "poddisruptionbudgets", "networkpolicies"].contains(&key.resource.plural())
         {

@@ -10,13 +10,13 @@ type Sets = BTreeMap<TemplateKey, BTreeSet<TemplateKey>>;
 
 /// Maps each template to its dependencies, and each dependency to its dependents.
 #[derive(Default)]
-pub struct DependencyIndex {
+pub(crate) struct DependencyIndex {
     maps: RwLock<(Sets, Sets)>,
 }
 
 impl DependencyIndex {
     /// Replaces the dependencies of a template. Returns those that were added or removed.
-    pub fn set(
+    pub(crate) fn set(
         &self,
         dependent: &TemplateKey,
         dependencies: &BTreeSet<TemplateKey>,
@@ -54,7 +54,7 @@ impl DependencyIndex {
     }
 
     /// Returns the dependencies of a template.
-    pub fn dependencies_of(&self, dependent: &TemplateKey) -> BTreeSet<TemplateKey> {
+    pub(crate) fn dependencies_of(&self, dependent: &TemplateKey) -> BTreeSet<TemplateKey> {
         self.maps
             .read()
             .0
@@ -64,7 +64,7 @@ impl DependencyIndex {
     }
 
     /// Returns the templates that depend on a template.
-    pub fn dependents(&self, dependency: &TemplateKey) -> BTreeSet<TemplateKey> {
+    pub(crate) fn dependents(&self, dependency: &TemplateKey) -> BTreeSet<TemplateKey> {
         self.maps
             .read()
             .1

@@ -4,12 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use evenkeel_api::status::StatusError;
 use evenkeel_interpreter::Interpreter;
+use evenkeel_placement::fleet::ClusterView;
 use evenkeel_propagation::{
     binding::{InheritedSettings, is_bound_to, is_suspended, propagates_dependencies, runs_pods},
-    failover::graceful_eviction,
     former::is_rolled_out,
-    plan::Snapshot,
-    render_inputs,
+    planner::{input::Snapshot, observe::tasks::clusters_keeping_work},
     template::TemplateInfo,
 };
 use evenkeel_shared::{
@@ -76,7 +75,7 @@ impl Inputs {
             let Some((object, kind)) = object.zip(table.find_resource(&dependent.resource)) else {
                 continue;
             };
-            let mut workload = decode::<Value>(&object.json)?;
+            let workload = decode::<Value>(&object.json)?;
             let info = TemplateInfo::of(&workload);
             let (keys, binding) = self.locate(kind, &dependent)?;
             let Some(binding) = binding.filter(|binding| {
@@ -93,14 +92,17 @@ impl Inputs {
                 continue;
             }
             let (_, interpreter) = self.interpreter(kind, &workload);
-            let overrides = self.attach_render_inputs(&mut workload, Authorship::default());
-            let overridden =
-                (!overrides.is_empty()).then(|| render_inputs::overrider(&workload, &overrides));
+            let rendering = self.rendering(&workload, Authorship::default());
+            let overridden = |cluster: &ClusterView| {
+                rendering
+                    .inputs
+                    .overridden(&workload, &rendering.overrides, cluster)
+            };
             let is_in_template = self.may_reference(&interpreter, &workload, key);
             let is_referenced = |target: &TargetCluster| {
-                let Some(overridden) = &overridden else {
+                if rendering.overrides.is_empty() {
                     return is_in_template || staged.contains(&dependent);
-                };
+                }
                 let is_in = |manifest| {
                     self.may_reference(&interpreter, &in_namespace_of(&workload, manifest), key)
                 };
@@ -296,8 +298,8 @@ pub(crate) fn clusters_of(binding: &ResourceBinding) -> Vec<TargetCluster> {
         .status
         .iter()
         .flat_map(|status| &status.aggregated_status);
-    let leaving = graceful_eviction::clusters_keeping_work(&binding.spec)
-        .chain(reports.map(|item| item.cluster_name.as_str()));
+    let leaving =
+        clusters_keeping_work(&binding.spec).chain(reports.map(|item| item.cluster_name.as_str()));
     let chosen = binding.spec.clusters.iter();
     let mut clusters: BTreeMap<&str, _> =
         chosen.map(|one| (one.name.as_str(), one.clone())).collect();

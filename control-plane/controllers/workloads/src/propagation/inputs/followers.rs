@@ -3,7 +3,9 @@
 
 use std::{collections::BTreeSet, slice};
 
-use evenkeel_propagation::{binding::is_placed, failover::is_leader, jobs, template::TemplateInfo};
+use evenkeel_propagation::{
+    binding::is_placed, jobs, planner::observe::policy::is_leader, template::TemplateInfo,
+};
 use evenkeel_shared::{
     binding::{BindingSnapshot, ResourceBinding, TargetCluster},
     condition,

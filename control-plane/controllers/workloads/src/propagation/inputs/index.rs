@@ -12,11 +12,11 @@ use parking_lot::RwLock;
 use serde::Deserialize;
 
 /// The store key of a resource template.
-pub type TemplateKey = Key;
+pub(crate) type TemplateKey = Key;
 
 /// An in-memory index of bindings and Works. It can be rebuilt from the stored objects, and avoids scanning them.
 #[derive(Default)]
-pub struct Index {
+pub(crate) struct Index {
     inner: RwLock<Inner>,
 }
 
@@ -46,7 +46,7 @@ impl Inner {
 
 impl Index {
     /// Returns the key of a binding's template, which may have been deleted.
-    pub fn template_of(&self, object: &Object, table: &Table) -> Option<TemplateKey> {
+    pub(crate) fn template_of(&self, object: &Object, table: &Table) -> Option<TemplateKey> {
         if let Some(known) = self.inner.read().bindings.get(&object.key.path) {
             return Some(known.clone());
         }
@@ -55,7 +55,7 @@ impl Index {
     }
 
     /// Records a binding and returns its template.
-    pub fn put_binding(&self, object: &Object, table: &Table) -> Option<TemplateKey> {
+    pub(crate) fn put_binding(&self, object: &Object, table: &Table) -> Option<TemplateKey> {
         if let Some(known) = self.inner.read().bindings.get(&object.key.path) {
             return Some(known.clone());
         }
@@ -68,12 +68,12 @@ impl Index {
     }
 
     /// Removes a binding and returns its template.
-    pub fn remove_binding(&self, path: &str) -> Option<TemplateKey> {
+    pub(crate) fn remove_binding(&self, path: &str) -> Option<TemplateKey> {
         self.inner.write().bindings.remove(path)
     }
 
     /// Records a Work and returns its template, if it has one. `read` reads its binding from the store.
-    pub fn put_bound_work(
+    pub(crate) fn put_bound_work(
         &self,
         object: &Object,
         table: &Table,
@@ -117,7 +117,7 @@ impl Index {
     }
 
     /// Removes a Work and returns its template.
-    pub fn remove_work(&self, key: &Key) -> Option<TemplateKey> {
+    pub(crate) fn remove_work(&self, key: &Key) -> Option<TemplateKey> {
         let cluster = names::cluster_of_namespace(key.namespace()?)?;
         let mut inner = self.inner.write();
         let clusters = inner.works.get_mut(key.name())?;
@@ -129,26 +129,26 @@ impl Index {
     }
 
     /// Returns the clusters that have a Work of this name.
-    pub fn clusters(&self, work: &str) -> Vec<Arc<str>> {
+    pub(crate) fn clusters(&self, work: &str) -> Vec<Arc<str>> {
         let inner = self.inner.read();
         let clusters = inner.works.get(work).into_iter().flat_map(BTreeMap::keys);
         clusters.cloned().collect()
     }
 
     /// Returns whether a cluster has a Work of this name.
-    pub fn has_work(&self, work: &str, cluster: &str) -> bool {
+    pub(crate) fn has_work(&self, work: &str, cluster: &str) -> bool {
         let inner = self.inner.read();
         let known = inner.works.get(work);
         known.is_some_and(|clusters| clusters.contains_key(cluster))
     }
 
     /// Returns the template of a Work in a cluster.
-    pub fn template_of_work(&self, work: &str, cluster: &str) -> Option<TemplateKey> {
+    pub(crate) fn template_of_work(&self, work: &str, cluster: &str) -> Option<TemplateKey> {
         self.inner.read().works.get(work)?.get(cluster).cloned()
     }
 
     /// Returns the templates that have a Work in a cluster.
-    pub fn templates_in_cluster(&self, cluster: &str) -> Vec<TemplateKey> {
+    pub(crate) fn templates_in_cluster(&self, cluster: &str) -> Vec<TemplateKey> {
         let inner = self.inner.read();
         let works = inner.works.values();
         works
@@ -157,7 +157,7 @@ impl Index {
     }
 
     /// Returns the templates that have a Work in any of the clusters.
-    pub fn templates_in_any(&self, clusters: &BTreeSet<&str>) -> BTreeSet<TemplateKey> {
+    pub(crate) fn templates_in_any(&self, clusters: &BTreeSet<&str>) -> BTreeSet<TemplateKey> {
         let (inner, mut found) = (self.inner.read(), BTreeSet::new());
         for works in inner.works.values() {
             if clusters.len() < works.len() {
@@ -175,7 +175,7 @@ impl Index {
     }
 
     /// Returns, for each cluster that has Works of a resource, the first of their templates.
-    pub fn first_of_resource(&self, resource: &Resource) -> BTreeMap<Arc<str>, TemplateKey> {
+    pub(crate) fn first_of_resource(&self, resource: &Resource) -> BTreeMap<Arc<str>, TemplateKey> {
         let inner = self.inner.read();
         let works = inner.works.values().flatten();
         let all: BTreeSet<_> = works
@@ -190,7 +190,7 @@ impl Index {
     }
 
     /// Returns every template that has a binding.
-    pub fn bound(&self) -> Vec<TemplateKey> {
+    pub(crate) fn bound(&self) -> Vec<TemplateKey> {
         self.inner.read().bindings.values().cloned().collect()
     }
 }

@@ -6,7 +6,7 @@ use evenkeel_control_plane_common::clock;
 use evenkeel_propagation::{
     binding::{is_bound_to, is_orphaned},
     former,
-    plan::Snapshot,
+    planner::input::Snapshot,
     template::TemplateInfo,
 };
 use evenkeel_shared::{

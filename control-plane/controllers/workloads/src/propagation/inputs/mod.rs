@@ -74,7 +74,7 @@ pub struct Inputs {
     defaults: Arc<Defaults>,
     status_aggregation: StatusAggregation,
     pub(super) policies: Arc<PolicyCache<Policy>>,
-    pub(super) overrides: Arc<PolicyCache<overridden::OverridePolicy>>,
+    pub(super) overrides: Arc<PolicyCache<evenkeel_propagation::overrides::Policy>>,
     restrictions: Arc<RestrictionCache>,
     interpreters: Arc<Interpreters>,
     pub(super) index: Arc<Index>,

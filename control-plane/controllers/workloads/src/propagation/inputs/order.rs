@@ -6,20 +6,19 @@ use evenkeel_api::{authorship, status::StatusError};
 use evenkeel_control_plane_common::clock;
 use evenkeel_propagation::{
     binding::{self, Claim},
-    gates::{self, Prerequisite, Unmet, order_of},
-    plan::{Snapshot, interpret::MoveInputs},
+    gates,
+    planner::input::{
+        Snapshot,
+        order::{Prerequisite, Unmet, order_of},
+    },
     policies::ClaimState,
     template::TemplateInfo,
 };
 use evenkeel_shared::{
-    binding::ResourceBinding,
-    gates::order::{DependsOn, PolicyOrder},
-    job,
-    work::Work,
+    binding::ResourceBinding, gates::order::PolicyOrder, job, policy::PropagationPolicy, work::Work,
 };
 use evenkeel_store::{Event, EventKind, Resource};
 use parking_lot::RwLock;
-use serde::Deserialize;
 use serde_json::Value;
 
 use super::{Inputs, decode, index::TemplateKey, kept::Kept};
@@ -43,17 +42,13 @@ pub(crate) struct OrderIndex {
 
 impl OrderIndex {
     /// Records a change of a policy. Returns the names in its `dependsOn`, if that has changed.
-    pub fn set_policy(&self, event: &Event) -> Option<Vec<String>> {
-        #[derive(Deserialize)]
-        struct Policy {
-            spec: DependsOn,
-        }
+    pub(crate) fn set_policy(&self, event: &Event) -> Option<Vec<String>> {
         let key = &event.object.key;
         let id = (
             key.namespace().unwrap_or_default().to_owned(),
             key.name().to_owned(),
         );
-        let policy = (decode::<Policy>(&event.object.json).ok())
+        let policy = (decode::<PropagationPolicy>(&event.object.json).ok())
             .filter(|_| event.kind != EventKind::Deleted);
         let names: Vec<_> = (policy.into_iter().flat_map(|one| one.spec.depends_on))
             .map(|one| one.name)
@@ -75,7 +70,7 @@ impl OrderIndex {
     }
 
     /// Records the binding of a template, or that it has none.
-    pub fn set_binding(&self, key: &TemplateKey, binding: Option<&ResourceBinding>) {
+    pub(crate) fn set_binding(&self, key: &TemplateKey, binding: Option<&ResourceBinding>) {
         let entry =
             binding.and_then(|one| Some((order_of(one)?, !binding::only_serves_pods(&one.spec))));
         match entry.filter(|(order, _)| !order.depends_on.is_empty()) {
@@ -85,7 +80,7 @@ impl OrderIndex {
     }
 
     /// Returns the templates whose `dependsOn` can mean a policy, each with whether it can use that policy's objects.
-    pub fn dependents(&self, namespace: &str, name: &str) -> BTreeMap<TemplateKey, bool> {
+    pub(crate) fn dependents(&self, namespace: &str, name: &str) -> BTreeMap<TemplateKey, bool> {
         let templates = self.templates.read();
         let found = templates
             .iter()
@@ -135,7 +130,7 @@ impl Inputs {
     pub(crate) fn prerequisites(
         &self,
         key: &TemplateKey,
-        (snapshot, inputs): (&Snapshot<'_>, &MoveInputs),
+        snapshot: &Snapshot<'_>,
         awaited: &mut BTreeSet<TemplateKey>,
     ) -> Result<BTreeMap<String, Prerequisite>, StatusError> {
         let mut unmet = BTreeMap::new();
@@ -144,7 +139,7 @@ impl Inputs {
         else {
             return Ok(unmet);
         };
-        let mut due = gates::due_clusters(snapshot, inputs.clone(), clock::now());
+        let mut due = gates::due_clusters(snapshot, clock::now());
         for name in &order.depends_on {
             if due.is_empty() {
                 break;
@@ -232,13 +227,8 @@ impl Inputs {
             return Ok(BTreeMap::new());
         }
         let subject = self.subject(&kind, key)?;
-        let (snapshot, context) = self.snapshot(&subject)?;
-        Ok(gates::readiness(
-            &snapshot,
-            context.moves,
-            clusters,
-            clock::now(),
-        ))
+        let (snapshot, _) = self.snapshot(&subject)?;
+        Ok(gates::readiness(&snapshot, clusters, clock::now()))
     }
 
     /// Names a template to the readers of another.

@@ -7,7 +7,9 @@ use std::{
 
 use evenkeel_api::status::StatusError;
 use evenkeel_interpreter::builtin;
-use evenkeel_propagation::{binding::Claim, policies::Policy, status::created_replicas};
+use evenkeel_propagation::{
+    binding::Claim, overrides::Policy as OverridePolicy, policies::Policy, status::created_replicas,
+};
 use evenkeel_shared::{
     binding::ResourceBinding,
     condition,
@@ -24,7 +26,6 @@ use super::{
     Inputs, decode,
     index::TemplateKey,
     keys::{BindingKeys, TemplateWorks},
-    overridden::OverridePolicy,
     policy_cache::PolicyCache,
 };
 
@@ -108,7 +109,7 @@ impl Inputs {
             claim.spec.suspension.is_some()
                 || (is_edited
                     && (has_overrides
-                        || claim.rollout_strategy.is_some()
+                        || claim.rollout_strategy().is_some()
                         || template["spec"]["paused"] == true))
         });
         // The capacity of a copy whose deletion is refused is the workload's own.

@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use evenkeel_propagation::{
     binding::Claim,
+    overrides::Policy as OverridePolicy,
     policies::{self, ClaimState},
     template::TemplateInfo,
 };
@@ -12,10 +13,8 @@ use evenkeel_store::{Event, EventKind, Object, Resource};
 use parking_lot::RwLock;
 use serde_json::Value;
 
-use super::overridden::OverridePolicy;
-
 /// A decoded policy that the cache can hold.
-pub trait CachedPolicy: Sized + PartialEq {
+pub(crate) trait CachedPolicy: Sized + PartialEq {
     /// Returns the store's resources for the namespaced kind and the cluster-wide kind.
     fn resources() -> [Resource; 2];
 
@@ -51,7 +50,7 @@ impl CachedPolicy for OverridePolicy {
             key.name(),
             &object.json,
         );
-        if let Some(error) = &policy.rules.decode_error {
+        if let Some(error) = &policy.decode_error {
             tracing::error!(policy = ?key, %error, "failed to decode an override policy; the Works that it may select are not updated");
         }
         policy
@@ -60,12 +59,12 @@ impl CachedPolicy for OverridePolicy {
 
 impl PolicyCache<policies::Policy> {
     /// Calls [`policies::best_match`] with the policies of the template's namespace.
-    pub fn best_match(&self, template: &TemplateInfo) -> Option<Claim> {
+    pub(crate) fn best_match(&self, template: &TemplateInfo) -> Option<Claim> {
         policies::best_match(&self.in_namespace(&template.namespace), template)
     }
 
     /// Calls [`policies::lazy_holder`] with the policies of the template's namespace.
-    pub fn lazy_holder(
+    pub(crate) fn lazy_holder(
         &self,
         object: Option<&Value>,
         template: &TemplateInfo,
@@ -76,7 +75,7 @@ impl PolicyCache<policies::Policy> {
     }
 
     /// Calls [`policies::activated`] with the policies of the template's namespace.
-    pub fn activated(
+    pub(crate) fn activated(
         &self,
         object: Option<&Value>,
         template: &TemplateInfo,
@@ -89,7 +88,7 @@ impl PolicyCache<policies::Policy> {
 
 impl PolicyCache<OverridePolicy> {
     /// Returns a policy's `dependentOverrides` that do not exist. They are looked up in the policy's own scope.
-    pub fn missing(&self, claim: &Claim) -> Vec<String> {
+    pub(crate) fn missing(&self, claim: &Claim) -> Vec<String> {
         let by_namespace = self.by_namespace.read();
         let exists = |name: &String| {
             by_namespace
@@ -110,7 +109,7 @@ impl PolicyCache<OverridePolicy> {
 type ByNamespace<T> = BTreeMap<String, BTreeMap<String, Arc<T>>>;
 
 /// All policies of one type.
-pub struct PolicyCache<T> {
+pub(crate) struct PolicyCache<T> {
     by_namespace: RwLock<ByNamespace<T>>,
 }
 
@@ -132,7 +131,7 @@ impl<T> Clone for PolicyCache<T> {
 
 impl<T: CachedPolicy> PolicyCache<T> {
     /// Adds or replaces a policy, and returns the one that it replaces.
-    pub fn insert(&self, namespace: &str, name: &str, policy: Arc<T>) -> Option<Arc<T>> {
+    pub(crate) fn insert(&self, namespace: &str, name: &str, policy: Arc<T>) -> Option<Arc<T>> {
         self.by_namespace
             .write()
             .entry(namespace.to_owned())
@@ -141,7 +140,7 @@ impl<T: CachedPolicy> PolicyCache<T> {
     }
 
     /// Returns the policies of a namespace and the cluster-wide policies. The empty namespace yields only the latter.
-    pub fn in_namespace(&self, namespace: &str) -> Vec<Arc<T>> {
+    pub(crate) fn in_namespace(&self, namespace: &str) -> Vec<Arc<T>> {
         let by_namespace = self.by_namespace.read();
         let own = by_namespace
             .get(namespace)
@@ -154,7 +153,7 @@ impl<T: CachedPolicy> PolicyCache<T> {
     }
 
     /// Returns whether any policy satisfies the predicate.
-    pub fn any(&self, predicate: impl Fn(&T) -> bool) -> bool {
+    pub(crate) fn any(&self, predicate: impl Fn(&T) -> bool) -> bool {
         let by_namespace = self.by_namespace.read();
         let mut all = by_namespace.values().flat_map(BTreeMap::values);
         all.any(|policy| predicate(policy))
@@ -162,7 +161,7 @@ impl<T: CachedPolicy> PolicyCache<T> {
 
     /// Applies an event. If the policy differs, calls `changed` with its namespace (empty if it is cluster-wide) and with its
     /// old and its new state.
-    pub fn apply(&self, event: &Event, changed: impl Fn(&str, Option<&T>, Option<&T>)) {
+    pub(crate) fn apply(&self, event: &Event, changed: impl Fn(&str, Option<&T>, Option<&T>)) {
         let key = &event.object.key;
         if event.kind == EventKind::Deleted {
             let namespace = key.namespace().unwrap_or_default();

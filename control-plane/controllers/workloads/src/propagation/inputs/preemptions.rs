@@ -8,8 +8,13 @@ use std::{
     time::Duration,
 };
 
-use evenkeel_propagation::plan::preemption::{
-    Nomination, Owner, Preemptible, RENEWAL_SECONDS, WorkloadName, awaits_nodes, has_pending_pods,
+use evenkeel_propagation::planner::{
+    input::preemption::{Preemptible, WorkloadName},
+    observe::reports::has_pending_pods,
+    place::{
+        need::awaits_nodes,
+        preemption::{Nomination, Owner, RENEWAL_SECONDS},
+    },
 };
 use evenkeel_shared::binding::ResourceBinding;
 use parking_lot::RwLock;
@@ -51,7 +56,7 @@ pub(crate) struct Preemptions {
 
 impl Preemptions {
     /// Records the binding of a template, or that it has none.
-    pub fn set_binding(&self, key: &TemplateKey, binding: Option<&ResourceBinding>) {
+    pub(crate) fn set_binding(&self, key: &TemplateKey, binding: Option<&ResourceBinding>) {
         let mut workloads = self.workloads.write();
         match binding.and_then(Preemptible::of) {
             Some(workload) => workloads.insert(key.clone(), Arc::new(workload)),
@@ -60,7 +65,7 @@ impl Preemptions {
     }
 
     /// Replaces the nomination of a preemptor. If its victims have changed, returns the earlier ones and the new ones.
-    pub fn nominate(
+    pub(crate) fn nominate(
         &self,
         key: &TemplateKey,
         nomination: Option<Nomination<TemplateKey>>,
@@ -108,7 +113,7 @@ impl Preemptions {
     }
 
     /// Returns the binding that a template will have once the victims that it waits for have left.
-    pub fn nominated_binding(&self, key: &TemplateKey) -> Option<Box<ResourceBinding>> {
+    pub(crate) fn nominated_binding(&self, key: &TemplateKey) -> Option<Box<ResourceBinding>> {
         (self
             .nominations
             .read()
@@ -118,7 +123,7 @@ impl Preemptions {
     }
 
     /// Returns whether a template has just been waiting for its victims.
-    pub fn has_preempted(&self, key: &TemplateKey) -> bool {
+    pub(crate) fn has_preempted(&self, key: &TemplateKey) -> bool {
         self.nominations
             .read()
             .get(key)

@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use evenkeel_propagation::{binding::runs_pods, failover::is_leader};
+use evenkeel_propagation::{binding::runs_pods, planner::observe::policy::is_leader};
 use evenkeel_shared::{binding::ResourceBinding, well_known};
 use parking_lot::RwLock;
 
@@ -60,7 +60,7 @@ pub(crate) struct Workload {
 
 impl Workload {
     /// Returns whether the workload is leaving a cluster, or `None` if its binding does not name it.
-    pub fn is_leaving(&self, cluster: &str) -> Option<bool> {
+    pub(crate) fn is_leaving(&self, cluster: &str) -> Option<bool> {
         let index = self
             .clusters
             .binary_search_by(|(name, _)| (**name).cmp(cluster));
@@ -97,7 +97,11 @@ pub(crate) struct Presence(RwLock<Inner>);
 
 impl Presence {
     /// Records a template's binding, or its deletion. Returns the followers whose workloads have entered or left a cluster.
-    pub fn set(&self, key: &TemplateKey, binding: Option<&ResourceBinding>) -> Vec<TemplateKey> {
+    pub(crate) fn set(
+        &self,
+        key: &TemplateKey,
+        binding: Option<&ResourceBinding>,
+    ) -> Vec<TemplateKey> {
         let Inner {
             scope_of: known,
             scopes,
@@ -177,7 +181,7 @@ impl Presence {
     }
 
     /// Returns the clusters that have a workload of a scope, as far as `select` selects them.
-    pub fn clusters(&self, scope: &Scope, select: impl Fn(&str) -> bool) -> Vec<Arc<str>> {
+    pub(crate) fn clusters(&self, scope: &Scope, select: impl Fn(&str) -> bool) -> Vec<Arc<str>> {
         let inner = self.0.read();
         let all = inner
             .scopes
@@ -188,7 +192,7 @@ impl Presence {
     }
 
     /// Returns the workloads of a namespace whose dispatching is suspended in some cluster.
-    pub fn suspended(&self, namespace: &str) -> Vec<TemplateKey> {
+    pub(crate) fn suspended(&self, namespace: &str) -> Vec<TemplateKey> {
         (self
             .0
             .read()
@@ -200,7 +204,7 @@ impl Presence {
     }
 
     /// Returns the workloads of a namespace that have a binding, or that have had one and may still have Works.
-    pub fn with_copies(&self, namespace: &str) -> Vec<TemplateKey> {
+    pub(crate) fn with_copies(&self, namespace: &str) -> Vec<TemplateKey> {
         let inner = self.0.read();
         let bound = (inner.scopes.get(&("".into(), namespace.into())))
             .into_iter()
@@ -210,14 +214,14 @@ impl Presence {
     }
 
     /// Forgets a workload without a binding, unless it `has_works`.
-    pub fn forget_unbound(&self, key: &TemplateKey, has_works: impl FnOnce() -> bool) {
+    pub(crate) fn forget_unbound(&self, key: &TemplateKey, has_works: impl FnOnce() -> bool) {
         if self.0.read().unbound.contains(key) && !has_works() {
             self.0.write().unbound.remove(key);
         }
     }
 
     /// Returns the workloads whose bindings name one of some clusters.
-    pub fn placed_in(&self, clusters: &BTreeSet<Arc<str>>) -> Vec<TemplateKey> {
+    pub(crate) fn placed_in(&self, clusters: &BTreeSet<Arc<str>>) -> Vec<TemplateKey> {
         let inner = self.0.read();
         let all = inner.scopes.get(&Scope::default());
         (all.into_iter().flat_map(|members| &members.workloads))
@@ -226,7 +230,7 @@ impl Presence {
             .collect()
     }
 
-    pub fn workloads(&self, scope: &Scope) -> BTreeMap<TemplateKey, Arc<Workload>> {
+    pub(crate) fn workloads(&self, scope: &Scope) -> BTreeMap<TemplateKey, Arc<Workload>> {
         self.0
             .read()
             .scopes
@@ -236,7 +240,7 @@ impl Presence {
     }
 
     /// Returns the objects without pods that follow the workloads of a scope.
-    pub fn followers(&self, (policy, namespace): &Scope) -> Vec<TemplateKey> {
+    pub(crate) fn followers(&self, (policy, namespace): &Scope) -> Vec<TemplateKey> {
         let inner = self.0.read();
         let scopes = BTreeSet::from([namespace.clone(), "".into()])
             .into_iter()

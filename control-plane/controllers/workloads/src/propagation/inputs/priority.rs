@@ -1,9 +1,8 @@
 //! Resolves the PriorityClass that a policy names, and whether the template's namespace has been given it.
 
-use evenkeel_control_plane_common::cache::restrictions::allowed_priority_classes;
 use evenkeel_propagation::{
     binding::Claim,
-    plan::{Priority, preemption::PreemptionInputs},
+    planner::input::{Priority, preemption::PreemptionInputs},
     template::TemplateInfo,
 };
 use evenkeel_store::{Key, Resource};
@@ -71,7 +70,7 @@ impl Inputs {
         let restrictions =
             (self.restrictions).of_namespace(&self.store, key.namespace().unwrap_or_default());
         let lists: Vec<_> = (restrictions.0.iter())
-            .filter_map(|restriction| allowed_priority_classes(&self.store, &restriction.name))
+            .filter_map(|restriction| restriction.allowed_priority_classes())
             .collect();
         lists
             .iter()

@@ -7,8 +7,7 @@ use evenkeel_interpreter::{Interpreter, builtin::dependencies::Dependency, scrip
 use evenkeel_placement::{fleet::ClusterView, selector};
 use evenkeel_propagation::{
     namespaces::is_placed_in,
-    plan::Snapshot,
-    render_inputs, rollout,
+    planner::input::{Snapshot, rollouts::strategy_name},
     template::{group_of, is_template_kind},
     work,
 };
@@ -47,11 +46,7 @@ impl Inputs {
         snapshot: &mut Snapshot<'_>,
         queue: &TemplateQueue,
     ) -> Result<(), StatusError> {
-        let is_staged = snapshot
-            .binding
-            .as_ref()
-            .and_then(rollout::strategy_name)
-            .is_some();
+        let is_staged = snapshot.binding.as_ref().and_then(strategy_name).is_some();
         let template = snapshot
             .template
             .filter(|_| is_staged || snapshot.propagates_dependencies());
@@ -95,8 +90,11 @@ impl Inputs {
                 targets.contains(cluster.name.as_str())
                     || allowed.is_some_and(|placement| is_placed_in(placement, cluster))
             });
-        for manifest in clusters.filter_map(render_inputs::overrider(template, &snapshot.overrides))
-        {
+        for manifest in clusters.filter_map(|cluster| {
+            snapshot
+                .render_inputs
+                .overridden(template, &snapshot.overrides, cluster)
+        }) {
             references.keys.extend(
                 self.references_of(&snapshot.interpreter, &in_namespace_of(template, manifest))?
                     .keys,

@@ -45,7 +45,7 @@ struct SlimObject {
 
 impl RolloutIndex {
     /// Applies an event of a snapshot. Returns its owner and the object that it copies.
-    pub fn apply(&self, event: &Event) -> Option<[TemplateId; 2]> {
+    pub(crate) fn apply(&self, event: &Event) -> Option<[TemplateId; 2]> {
         let SlimSnapshot {
             spec: SlimSpec { owner, object },
         } = serde_json::from_slice(&event.object.json).ok()?;
@@ -76,17 +76,17 @@ impl RolloutIndex {
         Some([owner, copied])
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.links.read()[0].is_empty()
     }
 
     /// Returns the templates that have a rollout.
-    pub fn owners(&self) -> Vec<TemplateId> {
+    pub(crate) fn owners(&self) -> Vec<TemplateId> {
         self.links.read()[0].keys().cloned().collect()
     }
 
     /// Returns the names of the snapshots of a template's rollout.
-    pub fn snapshots_of(&self, owner: &TemplateId) -> Vec<Arc<str>> {
+    pub(crate) fn snapshots_of(&self, owner: &TemplateId) -> Vec<Arc<str>> {
         self.links.read()[0]
             .get(owner)
             .into_iter()
@@ -96,12 +96,12 @@ impl RolloutIndex {
     }
 
     /// Returns the dependencies that a template's rollout includes.
-    pub fn dependencies_of(&self, owner: &TemplateId) -> BTreeSet<TemplateId> {
+    pub(crate) fn dependencies_of(&self, owner: &TemplateId) -> BTreeSet<TemplateId> {
         others(&self.links.read()[0], owner)
     }
 
     /// Returns the other templates whose rollouts include a template.
-    pub fn dependents_of(&self, template: &TemplateId) -> BTreeSet<TemplateId> {
+    pub(crate) fn dependents_of(&self, template: &TemplateId) -> BTreeSet<TemplateId> {
         others(&self.links.read()[1], template)
     }
 }

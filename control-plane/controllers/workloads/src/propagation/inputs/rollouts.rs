@@ -9,14 +9,21 @@ use evenkeel_api::{kind::Kind, status::StatusError};
 use evenkeel_control_plane_common::cache::rollouts::{self, TemplateId};
 use evenkeel_placement::fleet::ClusterView;
 use evenkeel_propagation::{
-    plan::Snapshot,
-    rollout::{self, Dependency, Dependent, Rollout, content::Content},
+    planner::{
+        input::{
+            Snapshot,
+            content::Content,
+            rollouts::{
+                Dependency, Dependent, Rollout, is_staged_kind, selects_pods, strategy_name,
+            },
+        },
+        revise::rollout::neighbours,
+    },
     template::{TemplateInfo, group_of},
 };
 use evenkeel_shared::{
     binding::{ResourceBinding, TargetCluster},
     condition,
-    gates::GateStatus,
     rollout::{RevisionObject, StagedRollout, StagedRolloutStatus},
     well_known,
     work::Work,
@@ -56,7 +63,7 @@ impl Inputs {
     ) -> Result<Rollout, StatusError> {
         let (indexed, strategy) = (
             self.rollout_index.snapshots_of(id),
-            binding.and_then(rollout::strategy_name),
+            binding.and_then(strategy_name),
         );
         if indexed.is_empty() && strategy.is_none() {
             return Ok(Rollout::default());
@@ -93,31 +100,6 @@ impl Inputs {
         })
     }
 
-    /// Reads what the gates have recorded in a rollout's status, for which its released type has no fields.
-    pub(super) fn read_gates(&self, rollout: &Rollout) -> Result<GateStatus, StatusError> {
-        #[derive(Default, serde::Deserialize)]
-        #[serde(default)]
-        struct Recorded {
-            status: GateStatus,
-        }
-        let has_gates = rollout.strategy.as_ref().is_some_and(|one| one.has_gates());
-        let stored = rollout
-            .stored
-            .as_ref()
-            .filter(|_| has_gates)
-            .and_then(|one| {
-                let namespace = one.metadata.namespace.as_deref();
-                self.store.get(&Key::new(
-                    rollouts::rollouts(namespace.is_some()),
-                    namespace,
-                    one.name(),
-                ))
-            });
-        Ok(stored
-            .map_or(Ok(Recorded::default()), |one| decode(&one.json))?
-            .status)
-    }
-
     /// Reads the rollouts that include a template as a dependency. `deleted` is its key, if it is gone or terminating.
     pub(crate) fn read_rollouts_of_dependents<'a>(
         &self,
@@ -133,7 +115,7 @@ impl Inputs {
         for owner in owners {
             if let Some(binding) = self
                 .binding_of(&owner)?
-                .filter(|binding| rollout::strategy_name(binding).is_some())
+                .filter(|binding| strategy_name(binding).is_some())
             {
                 dependents.push(Dependent {
                     rollout: self.read_rollout(&owner, Some(&binding))?,
@@ -141,7 +123,7 @@ impl Inputs {
                         .into_iter()
                         .map(|target| target.name)
                         .collect(),
-                    has_dropped: !rollout::selects_pods(&id.group, &id.kind)
+                    has_dropped: !selects_pods(&id.group, &id.kind)
                         && deleted.is_some_and(|deleted| self.has_dropped(owner, deleted)),
                     placement: binding.spec.placement,
                 });
@@ -214,7 +196,7 @@ impl Inputs {
         };
         let changed = |status: &StagedRolloutStatus| -> Vec<_> {
             (status.objects(status.revision).iter().skip(1))
-                .filter(|one| rollout::neighbours::changes(status, one))
+                .filter(|one| neighbours::changes(status, one))
                 .map(|one| TemplateId::new(&one.group, &one.kind, &one.namespace, &one.name))
                 .collect()
         };
@@ -246,14 +228,14 @@ impl Inputs {
     ) -> Result<(), StatusError> {
         let is_delivered = |target: &TargetCluster| works.contains_key(&target.name);
         if self.is_simulated()
-            || rollout::strategy_name(binding).is_none()
+            || strategy_name(binding).is_none()
             || clusters.iter().all(is_delivered)
         {
             return Ok(());
         }
         let Some(info) = dependency
             .map(TemplateInfo::of)
-            .filter(|info| rollout::is_staged_kind(&info.api_version, &info.kind))
+            .filter(|info| is_staged_kind(&info.api_version, &info.kind))
         else {
             return Ok(());
         };
@@ -300,7 +282,7 @@ impl Inputs {
         snapshot: &Snapshot<'_>,
     ) -> Result<BTreeMap<String, String>, StatusError> {
         let unstaged = (snapshot.binding.iter())
-            .filter(|one| !self.rollout_index.is_empty() && rollout::strategy_name(one).is_none());
+            .filter(|one| !self.rollout_index.is_empty() && strategy_name(one).is_none());
         let new = (unstaged.flat_map(|one| &one.spec.clusters))
             .filter(|one| !snapshot.works.contains_key(&one.name));
         let (new, mut awaited): (Vec<_>, _) = (
@@ -349,7 +331,7 @@ impl Inputs {
                 continue;
             };
             let selects = |one: &&RevisionObject| {
-                rollout::selects_pods(&one.group, &one.kind)
+                selects_pods(&one.group, &one.kind)
                     && stored(one)
                         .and_then(attachment::of)
                         .is_some_and(|one| one.applies_to(workload))
@@ -368,18 +350,12 @@ impl Inputs {
     /// Returns the objects of the stable revision while the template is rolled back. Their edits go out on that revision's pods.
     fn stable_dependencies(&self, snapshot: &Snapshot<'_>) -> Vec<TemplateKey> {
         let own = &snapshot.rollout.own;
-        let is_rejected = |template| {
-            own.has_rejected(&Content::of(
-                template,
-                &snapshot.interpreter,
-                &snapshot.overrides,
-            ))
-        };
+        let is_rejected = |template| own.has_rejected(&snapshot.content_of(template));
         let status = (own.stored.iter().flat_map(|one| &one.status))
             .filter(|_| snapshot.template.is_some_and(is_rejected));
         let objects = status
             .flat_map(|one| one.objects(one.stable_revision))
-            .filter(|one| !rollout::selects_pods(&one.group, &one.kind));
+            .filter(|one| !selects_pods(&one.group, &one.kind));
         self.keys_of(
             objects.map(|one| TemplateId::new(&one.group, &one.kind, &one.namespace, &one.name)),
         )
@@ -391,12 +367,7 @@ impl Inputs {
         key: &TemplateKey,
         snapshot: &Snapshot<'_>,
     ) -> Result<Vec<Dependency>, StatusError> {
-        if snapshot
-            .binding
-            .as_ref()
-            .and_then(rollout::strategy_name)
-            .is_none()
-        {
+        if snapshot.binding.as_ref().and_then(strategy_name).is_none() {
             return Ok(Vec::new());
         }
         let (table, mut dependencies) = (self.registry.table(), Vec::new());
@@ -408,15 +379,20 @@ impl Inputs {
             .filter(|other| !other.name().is_empty() && *other != key)
         {
             let kind = table.find_resource(&referenced.resource);
-            let Some(kind) =
-                kind.filter(|kind| rollout::is_staged_kind(&kind.api_version(), kind.kind))
+            let Some(kind) = kind.filter(|kind| is_staged_kind(&kind.api_version(), kind.kind))
             else {
                 continue;
             };
             let mut content = self
                 .read_for_rendering(referenced)?
-                .map(|(object, overrides)| {
-                    Content::of(&object, &self.interpreter(kind, &object).1, &overrides)
+                .map(|(object, rendering)| {
+                    let (_, interpreter) = self.interpreter(kind, &object);
+                    Content::of(
+                        &object,
+                        &rendering.inputs,
+                        &interpreter,
+                        &rendering.overrides,
+                    )
                 });
             // An object enters the revisions unstaged, so it must not carry a change that its own rollout holds back.
             let id = id_of(kind, referenced);
@@ -428,7 +404,7 @@ impl Inputs {
                 .flat_map(|one| &one.status))
             .all(|status| {
                 let mut listed = status.objects(status.revision).iter();
-                rollout::selects_pods(&id.group, &id.kind)
+                selects_pods(&id.group, &id.kind)
                     && listed.all(|one| (&one.kind, &one.name) != (&id.kind, &id.name))
             });
             if is_entering && content.is_some() {

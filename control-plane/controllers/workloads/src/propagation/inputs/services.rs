@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use evenkeel_interpreter::Interpreter;
 use evenkeel_propagation::{
-    plan::{Snapshot, interpret::PodLabels},
-    render_inputs,
-    rollout::selects,
+    planner::{
+        input::{PodLabels, Snapshot},
+        revise::selectors::selects,
+    },
     work,
 };
 use evenkeel_store::{Key, Resource};
@@ -98,11 +99,13 @@ impl Inputs {
 
     /// Returns whether a cluster has another selector than it is to get.
     fn has_changed_selector(&self, service: &Value, snapshot: &Snapshot<'_>) -> bool {
-        let overrider = (!snapshot.overrides.is_empty())
-            .then(|| render_inputs::overrider(service, &snapshot.overrides));
         snapshot.works.iter().any(|(cluster, work)| {
-            let overridden =
-                (overrider.as_ref()).and_then(|apply| apply(&self.fleet.get(cluster)?.view));
+            let overridden = match self.fleet.get(cluster) {
+                Some(cluster) if !snapshot.overrides.is_empty() => snapshot
+                    .render_inputs
+                    .overridden(service, &snapshot.overrides, &cluster.view),
+                _ => None,
+            };
             let next = &overridden.as_ref().unwrap_or(service)["spec"]["selector"];
             selector_of(work) != Some(next)
         })

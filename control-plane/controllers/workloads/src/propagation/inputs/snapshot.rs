@@ -7,27 +7,24 @@ use std::{
 };
 
 use evenkeel_api::{kind::Kind, object::encode::without_managed_fields, status::StatusError};
-use evenkeel_control_plane_common::cache::{
-    fleet::Views, interpreters::stored_kind, quotas, rollouts,
-};
+use evenkeel_control_plane_common::cache::{fleet::Views, interpreters::stored_kind, quotas};
 use evenkeel_interpreter::Interpreter;
-use evenkeel_placement::reservations::OtherWorkloads;
 use evenkeel_propagation::{
-    binding::Claim,
-    gates::OrderInputs,
-    plan::{Snapshot, interpret::MoveInputs},
+    planner::input::{
+        Snapshot,
+        order::OrderInputs,
+        rollouts::{RolloutInputs, strategy_name},
+    },
     policies::ClaimState,
     quota::Quotas,
-    rollout::{self, RolloutInputs},
     template::TemplateInfo,
 };
+use evenkeel_shared::binding::ResourceBinding;
 use evenkeel_shared::pause::Confirmation;
-use evenkeel_shared::{binding::ResourceBinding, moves::Fencing};
-use evenkeel_store::{Key, Resource};
 use serde_json::Value;
 
 use super::{
-    Inputs, decode, index::TemplateKey, keys::BindingKeys, overridden::Overrides, rollouts::id_of,
+    Inputs, decode, index::TemplateKey, keys::BindingKeys, overridden::Rendering, rollouts::id_of,
     services::any_workload,
 };
 use crate::history;
@@ -41,7 +38,7 @@ pub(crate) struct Subject<'a> {
     /// The template's kind, in the version in which it is stored.
     pub kind: Arc<Kind>,
     template: Option<Value>,
-    overrides: Overrides,
+    rendering: Rendering,
     interpreter: Interpreter,
     /// The fleet and its change counter. They are read after all else, so that they are as fresh as can be.
     fleet: OnceLock<(Views, u64)>,
@@ -67,28 +64,12 @@ pub(crate) struct Context {
     pub selected: BTreeSet<TemplateKey>,
     /// The time until evictions may start, after a start of the control plane.
     pub warm_up_left: Option<Duration>,
-    pub moves: MoveInputs,
-}
-
-/// Returns the key of the policy that claims a template.
-fn policy_key(claim: &Claim) -> Key {
-    let namespace = Some(claim.namespace.as_str()).filter(|name| !name.is_empty());
-    let plural = if namespace.is_some() {
-        "propagationpolicies"
-    } else {
-        "clusterpropagationpolicies"
-    };
-    Key::new(
-        Resource::new("policy.karmada.io", plural),
-        namespace,
-        &claim.name,
-    )
 }
 
 /// Returns the clusters in which a rollout may start. One that has just returned waits for its reports even if it has no Work yet, or a
 /// workload could start in a window that its Service misses.
 fn staged_targets(binding: Option<&ResourceBinding>) -> impl Iterator<Item = &String> {
-    let staged = binding.filter(|binding| rollout::strategy_name(binding).is_some());
+    let staged = binding.filter(|binding| strategy_name(binding).is_some());
     (staged
         .into_iter()
         .flat_map(|binding| &binding.spec.clusters))
@@ -101,7 +82,7 @@ impl Inputs {
         kind: &Arc<Kind>,
         key: &'a TemplateKey,
     ) -> Result<Subject<'a>, StatusError> {
-        let (template, overrides) = self.read_for_rendering(key)?.unzip();
+        let (template, rendering) = self.read_for_rendering(key)?.unzip();
         let (kind, interpreter) = match &template {
             Some(template) => self.interpreter(kind, template),
             None => (Arc::clone(kind), Interpreter::default()),
@@ -111,7 +92,7 @@ impl Inputs {
             kind,
             template,
             interpreter,
-            overrides: overrides.unwrap_or_default(),
+            rendering: rendering.unwrap_or_default(),
             fleet: OnceLock::new(),
         })
     }
@@ -151,7 +132,7 @@ impl Inputs {
             .unwrap_or_default();
         let works = match template.zip(binding.as_ref()) {
             Some((template, binding)) if self.is_simulated() && quotas.is_empty() => {
-                let has_overrides = !subject.overrides.is_empty();
+                let has_overrides = !subject.rendering.overrides.is_empty();
                 self.works_for_simulation(&keys, template, binding, claim.as_ref(), has_overrides)?
             }
             _ => self.works(&keys)?,
@@ -212,7 +193,7 @@ impl Inputs {
                 .zip(claim.as_ref())
                 .is_some_and(|(template, claim)| self.is_selected_by_service(template, claim)),
             claim,
-            overrides: subject.overrides.clone(),
+            overrides: subject.rendering.overrides.clone(),
             rollout,
             restrictions: self.restrictions.of_namespace(&self.store, namespace),
             quotas: Quotas {
@@ -233,10 +214,11 @@ impl Inputs {
             binding,
             failover,
             defaults: Arc::clone(&self.defaults),
-            ignored_dependencies: Vec::new(),
-            others: OtherWorkloads::default(),
-            explain: false,
+            preemption,
+            hold_ended: self.eviction_gate.hold_ended(),
+            render_inputs: subject.rendering.inputs.clone(),
             fleet: &subject.fleet.get_or_init(|| self.fleet.views()).0,
+            ..Snapshot::default()
         };
         // A member that is ahead of a restored store must not count against a rollout or an application.
         let awaited = (snapshot.works.iter())
@@ -264,58 +246,18 @@ impl Inputs {
                 .flat_map(|all| all.keys().cloned().chain([any_workload(key)]))
                 .collect(),
             warm_up_left,
-            moves: MoveInputs {
-                preemption,
-                neighbours: self.read_neighbours(&snapshot.rollout.own)?,
-                gates: self.read_gates(&snapshot.rollout.own)?,
-                order,
-                traffic: self.traffic(key, &snapshot),
-                frozen_in: self.frozen_in(key, &snapshot)?,
-                kept_in: kept.clusters,
-                has_orphaned_user,
-                counting_budget: self.counting_budget(key, &snapshot),
-                awaited_dependencies: self.awaited_dependencies(key, &snapshot)?,
-                pod_labels: pod_labels.map(|all| all.into_values().collect()),
-                deleted_dependency: self.read_deleted_dependency(&id, &snapshot)?,
-                ..self.move_inputs(&snapshot)
-            },
         };
+        snapshot.order = order;
+        snapshot.neighbours = self.read_neighbours(&snapshot.rollout.own)?;
+        snapshot.traffic = self.traffic(key, &snapshot);
+        snapshot.frozen_in = self.frozen_in(key, &snapshot)?;
+        snapshot.kept_in = kept.clusters;
+        snapshot.has_orphaned_user = has_orphaned_user;
+        snapshot.counting_budget = self.counting_budget(key, &snapshot);
+        snapshot.awaited_dependencies = self.awaited_dependencies(key, &snapshot)?;
+        snapshot.pod_labels = pod_labels.map(|all| all.into_values().collect());
+        snapshot.deleted_dependency = self.read_deleted_dependency(&id, &snapshot)?;
         Ok((snapshot, context))
-    }
-
-    /// Reads the settings that the released types of policies and strategies have no field for, where they can matter.
-    fn move_inputs(&self, snapshot: &Snapshot<'_>) -> MoveInputs {
-        let field = |key: Key, pointer: &str| {
-            if let Some(assumed) = self.assumed_template(&key) {
-                return assumed.pointer(pointer).cloned();
-            }
-            decode::<Value>(&self.store.get(&key)?.json)
-                .ok()?
-                .pointer(pointer)
-                .cloned()
-        };
-        let fencing = snapshot
-            .claim
-            .as_ref()
-            .filter(|claim| claim.spec.failover.is_some())
-            .and_then(|claim| field(policy_key(claim), "/spec/failover/cluster/fencing"));
-        let strategy = snapshot
-            .binding
-            .as_ref()
-            .and_then(rollout::strategy_name)
-            .filter(|_| snapshot.rollout.own.stored.is_none());
-        let stages_first = strategy.and_then(|name| {
-            field(
-                Key::new(rollouts::strategies(), None, name),
-                "/spec/stageFirstRevision",
-            )
-        });
-        MoveInputs {
-            requires_fencing: fencing.is_some_and(|fencing| fencing == Fencing::Required.as_str()),
-            stages_first_revision: stages_first == Some(true.into()),
-            hold_ended: self.eviction_gate.hold_ended(),
-            ..MoveInputs::default()
-        }
     }
 
     /// Returns a template without its managedFields, or `None` if it does not exist. The records of a workload's history are no templates.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use evenkeel_propagation::{
     binding::share,
-    plan::Snapshot,
+    planner::input::Snapshot,
     traffic::{Traffic, TrafficInputs},
 };
 use evenkeel_shared::traffic::{GlobalEndpoint, Target, TargetReason, parse_template};
@@ -13,7 +13,7 @@ use evenkeel_store::{Event, EventKind, Key, Resource};
 use super::{Inputs, decode, index::TemplateKey};
 
 /// Returns how the status of a GlobalEndpoint in some namespace names a template.
-pub fn template_entry(key: &TemplateKey, namespace: &str) -> String {
+pub(crate) fn template_entry(key: &TemplateKey, namespace: &str) -> String {
     let resource = format!("{}.{}", key.resource.plural(), key.resource.group());
     let resource = resource.trim_end_matches('.');
     match key.namespace().filter(|own| *own != namespace) {

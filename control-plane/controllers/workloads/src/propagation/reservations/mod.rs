@@ -17,11 +17,15 @@ use evenkeel_placement::{
     reservations::{OtherWorkloads, REPORT_DELAY_SECONDS, ReservationTracker},
 };
 use evenkeel_propagation::{
-    failover::GateState,
-    plan::{
-        Interpreted, Placed, Snapshot,
-        preemption::{Nomination, Reports, nominate, waits_for_capacity},
-        scheduler,
+    planner::{
+        input::{Snapshot, failover::GateState},
+        nominate,
+        observe::{
+            Interpreted,
+            memory::waits_for_capacity,
+            order::{AWAITING_OVERRIDES, AWAITING_PRIORITY},
+        },
+        place::{Placed, need::Reports, preemption::Nomination},
     },
     reservation::{
         self, ReservationRequest, Reserve, confirm_and_reserve, lacks_capacity, place_and_reserve,
@@ -74,7 +78,7 @@ pub(super) enum Declined {
 }
 
 impl Reservations {
-    pub fn new(inputs: Inputs, queue: TemplateQueue) -> Self {
+    pub(super) fn new(inputs: Inputs, queue: TemplateQueue) -> Self {
         Self {
             inputs,
             queue,
@@ -95,7 +99,7 @@ impl Reservations {
 
     /// Places a template, and reserves its capacity and its quota atomically. The search for victims runs outside the lock.
     /// `admit_move` is asked if the placement starts a move.
-    pub fn place<'a>(
+    pub(super) fn place<'a>(
         &self,
         subject: &Subject<'_>,
         snapshot: &mut Snapshot<'a>,
@@ -240,7 +244,7 @@ impl Reservations {
     }
 
     /// Sets a template's reservation to that of its stored binding, or removes it if `binding` is `None`.
-    pub fn set(&self, key: &TemplateKey, binding: Option<&ResourceBinding>) {
+    pub(super) fn set(&self, key: &TemplateKey, binding: Option<&ResourceBinding>) {
         let mut tracker = self.tracker();
         self.record_quota_usage(key, binding, None);
         let Some(binding) = binding else {
@@ -251,7 +255,7 @@ impl Reservations {
     }
 
     /// Reserves for a binding that the watch has listed.
-    pub fn restore(&self, key: &TemplateKey, binding: &ResourceBinding) {
+    pub(super) fn restore(&self, key: &TemplateKey, binding: &ResourceBinding) {
         let mut tracker = self.tracker();
         self.record_quota_usage(key, Some(binding), None);
         let time = (self.monotonic_seconds(), clock::now());
@@ -259,7 +263,12 @@ impl Reservations {
     }
 
     /// Takes note of the replicas that the clusters of a steady template have created. `binding` has its new status.
-    pub fn observe(&self, key: &TemplateKey, binding: &ResourceBinding, snapshot: &Snapshot<'_>) {
+    pub(super) fn observe(
+        &self,
+        key: &TemplateKey,
+        binding: &ResourceBinding,
+        snapshot: &Snapshot<'_>,
+    ) {
         let request = ReservationRequest {
             key,
             moment: self.monotonic_seconds(),
@@ -269,12 +278,12 @@ impl Reservations {
         self.queue.add_all(affected);
     }
 
-    pub fn remembers(&self, key: &TemplateKey) -> bool {
+    pub(crate) fn remembers(&self, key: &TemplateKey) -> bool {
         self.tracker().remembers(key)
     }
 
     /// On a replica that does not lead, takes over what the leader decided for a template: its reservation, and whether it waits.
-    pub fn follow_binding(&self, key: &TemplateKey) {
+    pub(crate) fn follow_binding(&self, key: &TemplateKey) {
         let kind = self.inputs.served(&key.resource).ok();
         let binding = kind.and_then(|kind| self.inputs.locate(&kind, key).ok()?.1);
         self.update_waiting(key, 0, binding.as_ref());
@@ -286,7 +295,7 @@ impl Reservations {
     }
 
     /// Returns what the workloads other than a template have reserved.
-    pub fn others_of(
+    pub(crate) fn others_of(
         &self,
         key: &TemplateKey,
         groups: Option<&WorkloadAffinityGroups>,
@@ -298,24 +307,20 @@ impl Reservations {
     }
 
     /// Returns a copy of the reservations, and the time on their clock.
-    pub fn copy(&self) -> (ReservationTracker<TemplateKey>, i64) {
+    pub(super) fn copy(&self) -> (ReservationTracker<TemplateKey>, i64) {
         let (mut copy, moment) = (self.tracker().clone(), self.monotonic_seconds());
         copy.settle(moment, |cluster| self.reported(cluster));
         (copy, moment)
     }
 
     /// Records whether a template waits for capacity or for an object that its policy names. Returns how many templates wait.
-    pub fn update_waiting(
+    pub(crate) fn update_waiting(
         &self,
         key: &TemplateKey,
         priority: i32,
         binding: Option<&ResourceBinding>,
     ) -> usize {
-        const REASONS: [&str; 3] = [
-            reason::UNSCHEDULABLE,
-            scheduler::AWAITING_OVERRIDES,
-            scheduler::AWAITING_PRIORITY,
-        ];
+        const REASONS: [&str; 3] = [reason::UNSCHEDULABLE, AWAITING_OVERRIDES, AWAITING_PRIORITY];
         let scheduled = binding.and_then(|binding| {
             condition::find(&binding.status.as_ref()?.conditions, well_known::SCHEDULED)
         });
@@ -329,19 +334,19 @@ impl Reservations {
         waiting.len()
     }
 
-    pub fn forget_waiting(&self, key: &TemplateKey) {
+    pub(crate) fn forget_waiting(&self, key: &TemplateKey) {
         self.waiting.lock().forget(key);
         self.queue
             .add_all(self.inputs.preemptions.nominate(key, None));
     }
 
-    pub fn waiting(&self) -> Vec<TemplateKey> {
+    pub(super) fn waiting(&self) -> Vec<TemplateKey> {
         self.waiting.lock().all()
     }
 
     /// Enqueues the waiting templates when capacity is freed or first reported. They are enqueued together, so that the highest
     /// priority is reconciled first.
-    pub async fn watch_capacity(&self) {
+    pub(crate) async fn watch_capacity(&self) {
         let mut changed = self.inputs.fleet.capacity_changes();
         loop {
             tokio::select! {

@@ -56,7 +56,7 @@ impl<K> Default for WaitList<K> {
 
 impl<K: Clone + Eq + Hash + Ord> WaitList<K> {
     /// Records whether a template waits, and its priority.
-    pub fn set_waiting(&mut self, key: &K, priority: i32, waits: bool) {
+    pub(crate) fn set_waiting(&mut self, key: &K, priority: i32, waits: bool) {
         if waits {
             let seen_epoch = CapacityEpoch::default();
             let wait = Waiter {
@@ -72,7 +72,7 @@ impl<K: Clone + Eq + Hash + Ord> WaitList<K> {
 
     /// Returns whether a template may take capacity of this epoch. If not, it is requeued together with all waiting templates.
     /// `now` comes from a monotonic clock.
-    pub fn may_take(
+    pub(crate) fn may_take(
         &mut self,
         key: &K,
         priority: i32,
@@ -94,36 +94,36 @@ impl<K: Clone + Eq + Hash + Ord> WaitList<K> {
     }
 
     /// Records the epoch that a template's reconcile sees.
-    pub fn observe(&mut self, key: &K, epoch: CapacityEpoch) {
+    pub(super) fn observe(&mut self, key: &K, epoch: CapacityEpoch) {
         if let Some(wait) = self.waits.get_mut(key) {
             (wait.seen_epoch, wait.is_held) = (epoch, false);
         }
     }
 
     /// Records that the rate limit holds a waiting template's move. Lower priorities yield to it until its next reconcile.
-    pub fn hold(&mut self, key: &K) {
+    pub(super) fn hold(&mut self, key: &K) {
         if let Some(wait) = self.waits.get_mut(key) {
             wait.is_held = true;
         }
     }
 
     /// Records that a template needs no more capacity, and so does not yield.
-    pub fn clear_yield(&mut self, key: &K) {
+    pub(crate) fn clear_yield(&mut self, key: &K) {
         self.yielded.remove(key);
     }
 
     /// Removes a template that is not reconciled any more.
-    pub fn forget(&mut self, key: &K) {
+    pub(super) fn forget(&mut self, key: &K) {
         self.waits.remove(key);
         self.yielded.remove(key);
     }
 
-    pub fn len(&self) -> usize {
+    pub(super) fn len(&self) -> usize {
         self.waits.len()
     }
 
     /// Returns the templates to requeue when capacity is freed: those that wait and those that yielded.
-    pub fn all(&self) -> Vec<K> {
+    pub(super) fn all(&self) -> Vec<K> {
         let waits = self.waits.keys();
         waits.chain(self.yielded.keys()).cloned().collect()
     }

@@ -7,6 +7,7 @@ use evenkeel_control_plane_common::cache::{fleet, interpreters, topology};
 use evenkeel_placement::fleet::ClusterView;
 use evenkeel_propagation::{
     affected::{AffectedTemplates, affected_templates},
+    overrides::Policy as OverridePolicy,
     policies::Policy,
     simulation::losses::{self, Nodes},
     template::is_template_kind,
@@ -26,7 +27,6 @@ use crate::propagation::{
     inputs::{
         index::TemplateKey,
         overlay::Overlay,
-        overridden::OverridePolicy,
         policy_cache::{CachedPolicy, PolicyCache},
     },
 };

@@ -4,14 +4,17 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use evenkeel_api::{auth::UserInfo, loopback::Client, status::StatusError};
 use evenkeel_control_plane_common::{clock, permission::Permission};
-use evenkeel_propagation::gates::{self, Manifests, Undeliverable};
+use evenkeel_propagation::{
+    gates::{self, Manifests, Undeliverable},
+    overrides::Policy as OverridePolicy,
+};
 use evenkeel_runtime::off_worker_thread;
 use evenkeel_store::Key;
 use serde::Deserialize as _;
 use serde_json::Value;
 
 use super::{Assumptions, SIMULATION, Simulations, assumptions, decode, get, run};
-use crate::propagation::inputs::{overridden::OverridePolicy, policy_cache::CachedPolicy as _};
+use crate::propagation::inputs::policy_cache::CachedPolicy as _;
 
 /// The most dry runs of one request.
 const MAX_MANIFESTS: usize = 5000;
@@ -152,7 +155,9 @@ impl Simulations {
                     rendered.push(Rendered::nowhere(object, "its namespace gets other labels, which no dry run can assume; apply those first"));
                     continue;
                 }
-                let snapshot = inputs.snapshot(&subject)?.0;
+                let (mut snapshot, _) = inputs.snapshot(&subject)?;
+                // The dry run is of the selector that a Service gets in the end.
+                snapshot.pod_labels = None;
                 let all = (bindings.get(&key).or(snapshot.binding.as_ref()))
                     .map(|one| gates::manifests_of_template(&snapshot, one, clock::now()));
                 let all = all.unwrap_or_default();

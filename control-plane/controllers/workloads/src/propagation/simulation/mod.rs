@@ -359,7 +359,7 @@ impl Simulations {
         assumed
             .losses
             .retain(|cluster| self.may_get(user, &fleet::resource(), None, &cluster.name));
-        let mut status = encode(&PlacementSimulationStatus {
+        encode(&PlacementSimulationStatus {
             partial: self.is_partial(
                 scheduler,
                 user,
@@ -367,11 +367,8 @@ impl Simulations {
             ),
             workloads,
             clusters: assumed.losses,
-        })?;
-        if !traffic.is_empty() {
-            status["traffic"] = encode(&traffic)?;
-        }
-        Ok(status)
+            traffic,
+        })
     }
 
     /// Returns the Warnings for the dry run of one object.

@@ -39,20 +39,20 @@ pub(super) struct Races {
 
 impl Races {
     /// Records that a preemptor has a victim in a cluster.
-    pub fn record_victim(&mut self, preemptor: &TemplateKey, priority: i32, cluster: &str) {
+    pub(crate) fn record_victim(&mut self, preemptor: &TemplateKey, priority: i32, cluster: &str) {
         (self.rivals.entry(priority).or_default()).insert(preemptor.clone());
         (self.preemptors.entry(cluster.to_owned()).or_default()).insert(preemptor.clone());
     }
 
     /// Records the clusters in which a workload gets more replicas than fit, whatever is reserved for a preemptor.
-    pub fn record_pending(&mut self, key: &TemplateKey, clusters: Vec<String>) {
+    pub(crate) fn record_pending(&mut self, key: &TemplateKey, clusters: Vec<String>) {
         for cluster in clusters {
             self.pending.entry(cluster).or_default().insert(key.clone());
         }
     }
 
     /// Records the clusters that a workload is new to, if it has chosen them by capacity.
-    pub fn record_choice(
+    pub(crate) fn record_choice(
         &mut self,
         key: &TemplateKey,
         binding: &ResourceBinding,
@@ -82,7 +82,7 @@ impl Races {
     }
 
     /// Records that a victim has returned to a cluster, ahead of the workloads of its priority that still wait for capacity.
-    pub fn record_return<'a>(
+    pub(crate) fn record_return<'a>(
         &mut self,
         victim: &TemplateKey,
         cluster: &ClusterView,
@@ -94,13 +94,13 @@ impl Races {
     }
 
     /// Records the workloads that are given what a preemptor leaves in a cluster in which pods of a workload are `pending`.
-    pub fn record_takers(&mut self, pending: &TemplateKey, takers: &[&TemplateKey]) {
+    pub(crate) fn record_takers(&mut self, pending: &TemplateKey, takers: &[&TemplateKey]) {
         let others = takers.iter().filter(|taker| **taker != pending);
         (self.followers).extend(others.map(|taker| ((*taker).clone(), FOR_LEFTOVERS)));
     }
 
     /// Records that a waiting workload may get what a preemptor leaves of further victims.
-    pub fn record_further_rest(&mut self, key: &TemplateKey) {
+    pub(crate) fn record_further_rest(&mut self, key: &TemplateKey) {
         self.followers.insert((key.clone(), AFTER_FURTHER_VICTIMS));
     }
 
@@ -114,12 +114,12 @@ impl Races {
     }
 
     /// Returns the preemptors that may need further victims.
-    pub fn unsure_preemptors(&self) -> BTreeSet<TemplateKey> {
+    pub(crate) fn unsure_preemptors(&self) -> BTreeSet<TemplateKey> {
         (self.contests().map(|[_, preemptor]| preemptor.clone())).collect()
     }
 
     /// Returns a sentence for each side of each race.
-    pub fn caveats(&self) -> BTreeSet<(TemplateKey, &'static str)> {
+    pub(crate) fn caveats(&self) -> BTreeSet<(TemplateKey, &'static str)> {
         let rivals = self.rivals.values().filter(|rivals| rivals.len() > 1);
         let mut caveats: BTreeSet<_> =
             (rivals.flatten().map(|key| (key.clone(), FOR_VICTIMS))).collect();

@@ -7,7 +7,10 @@ use evenkeel_api::{
 };
 use evenkeel_control_plane_common::clock;
 use evenkeel_propagation::{
-    plan::{Action, PlannedAction, Snapshot},
+    planner::{
+        input::Snapshot,
+        output::{Action, PlannedAction},
+    },
     work::targets,
 };
 use evenkeel_shared::{condition, names, work::Work};

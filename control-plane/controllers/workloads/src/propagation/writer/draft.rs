@@ -3,21 +3,24 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use evenkeel_api::{controller_write::Prepared, kind::Kind, object::encode, status::StatusError};
-use evenkeel_propagation::plan::{Action, Plan, PlannedAction, Snapshot};
+use evenkeel_propagation::planner::{
+    input::Snapshot,
+    output::{Action, Plan, PlannedAction},
+};
 use evenkeel_shared::binding::ResourceBinding;
 use futures::future::{join, join_all};
 use serde_json::{Value, json};
 
 use super::{BindingKeys, FollowUp, Writer, Written, decode};
 
-pub struct Draft<'a> {
+pub(crate) struct Draft<'a> {
     keys: &'a BindingKeys,
     object: Value,
 }
 
 impl Writer {
     /// Returns the draft of a binding, and the binding as it would be stored.
-    pub fn draft<'a>(
+    pub(crate) fn draft<'a>(
         &self,
         keys: &'a BindingKeys,
         binding: &ResourceBinding,
@@ -31,7 +34,11 @@ impl Writer {
 
     /// Returns the binding with its status, followed by its Works, which it takes out of the plan for a draft. Returns `None` if that
     /// plan has no Work, or has more to write or to tell.
-    pub fn with_works(&self, mut draft: Draft<'_>, plan: &mut Plan) -> Option<Vec<Prepared>> {
+    pub(crate) fn with_works(
+        &self,
+        mut draft: Draft<'_>,
+        plan: &mut Plan,
+    ) -> Option<Vec<Prepared>> {
         let (mut works, mut last, mut actions) = (Vec::new(), None, Vec::new());
         for step in std::mem::take(&mut plan.steps) {
             let name = step.action.name();
@@ -66,7 +73,7 @@ impl Writer {
     }
 
     /// Stores a binding and its Works in one transaction, and marks their template. Returns `None` if the transaction fails.
-    pub async fn create_all(
+    pub(crate) async fn create_all(
         &self,
         target: (&Arc<Kind>, &BindingKeys),
         snapshot: &Snapshot<'_>,

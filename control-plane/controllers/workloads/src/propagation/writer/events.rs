@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use evenkeel_control_plane_common::{clock, event::EventRecord};
 use evenkeel_propagation::{
-    events::SchedulingEvent, failover::eviction::EvictionEvent, namespaces::OverrideFailure,
+    events::SchedulingEvent, namespaces::OverrideFailure, planner::output::EvictionEvent,
     template::TemplateInfo,
 };
 use evenkeel_shared::binding::ResourceBinding;
@@ -132,10 +132,10 @@ impl Writer {
     /// Marks the current version of a ClusterOverridePolicy as reported. Returns whether it was not marked before.
     fn mark_reported(&self, name: &str) -> bool {
         let policies = self.inputs.overrides.in_namespace("");
-        let Some(policy) = policies.iter().find(|policy| policy.rules.name == name) else {
+        let Some(policy) = policies.iter().find(|policy| policy.name == name) else {
             return false;
         };
-        let policy = Arc::downgrade(&policy.rules);
+        let policy = Arc::downgrade(policy);
         let mut reported = self.reported_override_failures.lock();
         reported.retain(|_, policy| policy.strong_count() > 0);
         let before = reported.insert(name.to_owned(), policy.clone());

@@ -20,7 +20,10 @@ use std::{
 use evenkeel_api::{kind::Kind, loopback::Client, status::StatusError};
 use evenkeel_propagation::{
     overrides,
-    plan::{Action, Plan, PlannedAction, Snapshot},
+    planner::{
+        input::Snapshot,
+        output::{Action, Plan, PlannedAction},
+    },
 };
 use evenkeel_store::Revision;
 use parking_lot::Mutex;
@@ -55,7 +58,7 @@ pub(super) struct Written {
 }
 
 impl Writer {
-    pub fn new(
+    pub(super) fn new(
         client: Client,
         events: Arc<Kind>,
         inputs: Inputs,
@@ -73,12 +76,12 @@ impl Writer {
         }
     }
 
-    pub fn client(&self) -> &Client {
+    pub(super) fn client(&self) -> &Client {
         &self.client
     }
 
     /// Makes the writes of a plan, which it takes out of it. `is_steady` says that no plan has to follow it.
-    pub async fn write(
+    pub(super) async fn write(
         &self,
         (key, kind, keys): (&TemplateKey, &Arc<Kind>, &BindingKeys),
         snapshot: &Snapshot<'_>,
@@ -157,7 +160,7 @@ impl Writer {
     }
 
     /// Records the events of a plan, as far as its writes have succeeded. Returns the error of a write that has not.
-    pub async fn record_plan(
+    pub(crate) async fn record_plan(
         &self,
         key: &TemplateKey,
         snapshot: &Snapshot<'_>,

@@ -8,9 +8,8 @@ use std::{
 use evenkeel_api::{object::encode::without_managed_fields, status::StatusError};
 use evenkeel_propagation::{
     events::TemplateEvent,
-    namespaces,
-    namespaces::NamespacePlan,
-    plan::{Action, PlannedAction},
+    namespaces::{self, NamespacePlan},
+    planner::output::{Action, PlannedAction},
 };
 use evenkeel_shared::{delivery::Authorship, names, well_known::APPLIED, work::Work};
 use futures::FutureExt as _;
@@ -101,11 +100,11 @@ impl Writer {
         desired: BTreeSet<String>,
         works: &BTreeMap<String, Work>,
     ) -> Result<NamespacePlan, StatusError> {
-        let mut namespace = self.inputs.namespace(name)?;
-        let overrides = namespace.as_mut().map(|namespace| {
-            self.inputs
-                .attach_render_inputs(namespace, Authorship::default())
-        });
+        let namespace = self.inputs.namespace(name)?;
+        let rendering = namespace
+            .as_ref()
+            .map(|namespace| self.inputs.rendering(namespace, Authorship::default()))
+            .unwrap_or_default();
         let desired = desired
             .into_iter()
             .filter_map(|name| {
@@ -113,12 +112,12 @@ impl Writer {
                 (!cluster.terminating).then(|| (name, Arc::clone(&cluster.view)))
             })
             .collect();
-        let overrides = overrides.unwrap_or_default();
         Ok(namespaces::plan_namespace(
             namespace.as_ref(),
             &desired,
             works,
-            &overrides,
+            &rendering.overrides,
+            &rendering.inputs,
         ))
     }
 

@@ -8,7 +8,11 @@ use evenkeel_control_plane_common::{
     event::{self, EventRecord},
 };
 use evenkeel_interpreter::{Interpreter, builtin};
-use evenkeel_propagation::{events::TemplateEvent, plan::Snapshot, rollout::RolloutEvent, skipped};
+use evenkeel_propagation::{
+    events::TemplateEvent,
+    planner::{input::Snapshot, output::RolloutEvent},
+    skipped,
+};
 use evenkeel_shared::{
     names,
     rollout::{ClusterStagedRollout, StagedRollout},

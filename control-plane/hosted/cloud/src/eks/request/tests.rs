@@ -113,12 +113,12 @@ fn changes_become_calls() {
             vec![format!(r#"{config} {{"resourcesVpcConfig":{{"endpointPrivateAccess":true,"endpointPublicAccess":true}}}}"#)],
         ),
         (
-            update("publicAccessSources", vec![change("publicAccessSources", json!(["10.0.0.0/8"]))]),
-            vec![format!(r#"{config} {{"resourcesVpcConfig":{{"publicAccessCidrs":["10.0.0.0/8"]}}}}"#)],
+            update("endpointAccess", vec![change("publicAccessSources", json!(["10.0.0.0/8"]))]),
+            vec![format!(r#"{config} {{"resourcesVpcConfig":{{"endpointPrivateAccess":false,"endpointPublicAccess":true,"publicAccessCidrs":["10.0.0.0/8"]}}}}"#)],
         ),
         (
-            update("publicAccessSources", vec![change("publicAccessSources", json!([]))]),
-            vec![format!(r#"{config} {{"resourcesVpcConfig":{{"publicAccessCidrs":["0.0.0.0/0"]}}}}"#)],
+            update("endpointAccess", vec![change("publicAccessSources", json!([]))]),
+            vec![format!(r#"{config} {{"resourcesVpcConfig":{{"endpointPrivateAccess":false,"endpointPublicAccess":true,"publicAccessCidrs":["0.0.0.0/0"]}}}}"#)],
         ),
         (
             update("logging", vec![change("loggingTypes", json!(["audit", "scheduler"]))]),

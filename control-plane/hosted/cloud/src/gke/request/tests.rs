@@ -245,15 +245,20 @@ fn reenabled_authorized_networks_keep_their_list() {
     let raw = json!({"masterAuthorizedNetworksConfig": {}});
     for is_on in [false, true] {
         let upstream = super::super::decode::cluster(&config(is_on), &raw);
-        let merged = merge::merge(&merge::MergeInput {
-            provider: Provider::Gke,
-            desired: &config(is_on),
-            upstream: &upstream,
-            synced: &config(false),
-            policy: &evenkeel_shared::hosted::ConflictPolicy::Hold,
-            allow_last_pool: false,
-            is_current: true,
-        });
+        let merged = merge::merge(
+            &merge::MergeInput {
+                provider: Provider::Gke,
+                desired: &config(is_on),
+                upstream: &upstream,
+                synced: &config(false),
+                policy: &evenkeel_shared::hosted::ConflictPolicy::Hold,
+                allow_last_pool: false,
+                is_current: true,
+            },
+            None,
+            &[],
+            &[],
+        );
         assert_eq!(merged.config, config(is_on), "nothing is adopted");
         let changes = merged.pushes.into_iter().map(|push| push.change);
         let changes = changes.collect::<Vec<_>>();

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 /// Counts the indexes in a list. Each must be less than `completions`.
-pub fn count(text: &str, completions: i64) -> Result<i64, String> {
+pub(super) fn count(text: &str, completions: i64) -> Result<i64, String> {
     if text.is_empty() {
         return Ok(0);
     }
@@ -20,7 +20,7 @@ pub fn count(text: &str, completions: i64) -> Result<i64, String> {
 }
 
 /// Returns the first index that is in both lists. Unparsable intervals are skipped.
-pub fn first_overlap(one: &str, other: &str, completions: i64) -> Option<i64> {
+pub(crate) fn first_overlap(one: &str, other: &str, completions: i64) -> Option<i64> {
     let read = |text: &str| {
         let parts = text.split(',').filter(|part| !part.is_empty());
         let parts = parts.filter_map(|part| interval(part, completions).ok());

@@ -4,7 +4,7 @@
 //! - `indexes`: completion index lists
 
 mod indexes;
-pub mod status;
+pub(super) mod status;
 
 use std::collections::BTreeSet;
 
@@ -17,11 +17,11 @@ use crate::{
 };
 
 /// The labels that tie pods to their Job, by its UID and by its name.
-pub const UID_LABELS: [&str; 2] = ["batch.kubernetes.io/controller-uid", "controller-uid"];
-pub const NAME_LABELS: [&str; 2] = ["batch.kubernetes.io/job-name", "job-name"];
+pub(crate) const UID_LABELS: [&str; 2] = ["batch.kubernetes.io/controller-uid", "controller-uid"];
+pub(crate) const NAME_LABELS: [&str; 2] = ["batch.kubernetes.io/job-name", "job-name"];
 
 /// Validates a Job's spec, selector and name.
-pub fn job(object: &Value, errors: &mut FieldErrors) {
+pub(super) fn job(object: &Value, errors: &mut FieldErrors) {
     let (spec, at) = (&object["spec"], FieldPath::Root("spec"));
     self::spec(spec, at, errors);
     validate_selector(object, errors);
@@ -38,7 +38,7 @@ pub fn job(object: &Value, errors: &mut FieldErrors) {
 }
 
 /// Validates a CronJob's job template.
-pub fn template(template: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+pub(super) fn template(template: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     let (spec, at) = (&template["spec"], at.field("spec"));
     self::spec(spec, at, errors);
     if !spec["selector"].is_null() {
@@ -349,7 +349,7 @@ fn validate_generated(object: &Value, at: FieldPath<'_>, errors: &mut FieldError
 }
 
 /// Rejects changes to a Job's immutable fields.
-pub fn validate_update(new: &Value, old: &Value, errors: &mut FieldErrors) {
+pub(crate) fn validate_update(new: &Value, old: &Value, errors: &mut FieldErrors) {
     let (stored, at) = (old, FieldPath::Root("spec"));
     let (new, old) = (&new["spec"], &old["spec"]);
     let mut fixed = vec![

@@ -51,7 +51,7 @@ fn is_finished(job: &Value) -> bool {
 }
 
 /// Validates an update of a Job's status.
-pub fn change(new: &Value, old: &Value, errors: &mut FieldErrors) {
+pub(crate) fn change(new: &Value, old: &Value, errors: &mut FieldErrors) {
     let change = StatusUpdate { new, old };
     let (status, at) = (&new["status"], FieldPath::Root("status"));
     let counts = ["active", "succeeded", "failed", "ready", "terminating"];

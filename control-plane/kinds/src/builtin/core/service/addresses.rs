@@ -17,7 +17,7 @@ use crate::{
 /// kube-apiserver's default node port range.
 const NODE_PORTS: std::ops::RangeInclusive<i64> = 30_000..=32_767;
 
-pub fn is_headless(spec: &Value) -> bool {
+pub(crate) fn is_headless(spec: &Value) -> bool {
     spec["clusterIP"] == "None"
 }
 
@@ -29,7 +29,7 @@ fn has_selector(spec: &Value) -> bool {
 
 /// Defaults `clusterIPs` from `clusterIP`. Also defaults the IP families of a headless Service as kube-apiserver does, because
 /// that needs no allocation.
-pub fn default_ip_fields(spec: &mut Value) {
+pub(crate) fn default_ip_fields(spec: &mut Value) {
     if is_external_name(spec) {
         drop_field(spec, "internalTrafficPolicy");
         return;
@@ -67,7 +67,7 @@ pub fn default_ip_fields(spec: &mut Value) {
 }
 
 /// Reports the errors that kube-apiserver's allocator would. It stops after the first check that fails.
-pub fn validate_allocation(spec: &Value, old: Option<&Value>, errors: &mut FieldErrors) {
+pub(crate) fn validate_allocation(spec: &Value, old: Option<&Value>, errors: &mut FieldErrors) {
     if is_external_name(spec) {
         return;
     }
@@ -216,7 +216,7 @@ fn node_ports(spec: &Value, old: Option<&Value>, at: FieldPath<'_>, errors: &mut
 }
 
 /// Returns the node ports that the spec sets.
-pub fn requested_node_ports(spec: &Value) -> BTreeSet<i64> {
+pub(crate) fn requested_node_ports(spec: &Value) -> BTreeSet<i64> {
     let ports = list(&spec["ports"]).iter();
     let ports = ports.map(|port| number(port, "/nodePort"));
     ports.filter(|port| *port != 0).collect()

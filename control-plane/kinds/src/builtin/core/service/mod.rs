@@ -20,7 +20,7 @@ use crate::{
     print,
 };
 
-pub fn columns() -> Vec<Column> {
+pub(super) fn columns() -> Vec<Column> {
     vec![
         shown(
             "Type",
@@ -88,7 +88,7 @@ fn ports(object: &Value) -> String {
     print::or(&ports, print::NONE).to_owned()
 }
 
-pub struct Service;
+pub(super) struct Service;
 
 impl Strategy for Service {
     fn default(&self, object: &mut Value) {

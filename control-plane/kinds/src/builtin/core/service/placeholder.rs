@@ -9,7 +9,7 @@ const IPV4: &str = "192.0.2.1";
 const IPV6: &str = "2001:db8::1";
 
 /// Gives a Service that needs but lacks a cluster IP the placeholder.
-pub fn add(service: &mut Value) {
+pub(super) fn add(service: &mut Value) {
     let spec = &service["spec"];
     if spec.is_object()
         && spec["type"] != "ExternalName"
@@ -27,7 +27,7 @@ pub fn add(service: &mut Value) {
 }
 
 /// Removes the placeholder, which no rule for updates or validation applies to. Returns whether the Service had it.
-pub fn remove(service: &mut Value) -> bool {
+pub(super) fn remove(service: &mut Value) -> bool {
     let Some(spec) = service.get_mut("spec") else {
         return false;
     };
@@ -44,7 +44,7 @@ pub fn remove(service: &mut Value) -> bool {
 }
 
 /// Returns a Service without the placeholder.
-pub fn without(service: &Value) -> Value {
+pub(super) fn without(service: &Value) -> Value {
     let mut service = service.clone();
     remove(&mut service);
     service

@@ -8,12 +8,12 @@ use crate::{
     json::{as_str, child, copy_field, drop_field, each_mut, list, number},
 };
 
-pub fn is_external_name(spec: &Value) -> bool {
+pub(crate) fn is_external_name(spec: &Value) -> bool {
     spec["type"] == "ExternalName"
 }
 
 /// Returns whether the Service's type has node ports.
-pub fn has_node_ports(spec: &Value) -> bool {
+pub(crate) fn has_node_ports(spec: &Value) -> bool {
     ["NodePort", "LoadBalancer"].contains(&as_str(&spec["type"]))
 }
 
@@ -22,18 +22,18 @@ fn is_load_balancer(spec: &Value) -> bool {
 }
 
 /// Returns whether the Service is reachable from outside the cluster.
-pub fn is_exposed(spec: &Value) -> bool {
+pub(super) fn is_exposed(spec: &Value) -> bool {
     has_node_ports(spec) || spec["type"] == "ClusterIP" && !list(&spec["externalIPs"]).is_empty()
 }
 
 /// Returns whether the Service needs a `healthCheckNodePort`.
-pub fn needs_health_check(spec: &Value) -> bool {
+pub(crate) fn needs_health_check(spec: &Value) -> bool {
     is_load_balancer(spec) && spec["externalTrafficPolicy"] == "Local"
 }
 
 /// Carries over allocated values that the update omits, and drops fields that the new type does not use. A field that the
 /// update also changed is kept, so that validation rejects it.
-pub fn prepare(new: &mut Value, old: &Value) {
+pub(super) fn prepare(new: &mut Value, old: &Value) {
     let before = &old["spec"];
     let Some(spec) = child(new, "spec") else {
         return;
@@ -141,7 +141,7 @@ fn drop_old_type_fields(spec: &mut Value, before: &Value) {
 
 /// Rejects changes to the cluster IPs, IP families and other immutable fields. An unset cluster IP cannot be set later either,
 /// because each member cluster has already allocated one.
-pub fn check(new: &Value, old: &Value, errors: &mut FieldErrors) {
+pub(super) fn check(new: &Value, old: &Value, errors: &mut FieldErrors) {
     const IMMUTABLE: &str = "may not change once set";
     let at = FieldPath::Root("spec");
     if is_load_balancer(new)

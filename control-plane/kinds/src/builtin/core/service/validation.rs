@@ -18,7 +18,7 @@ use crate::{
 const MAX_AFFINITY_SECONDS: i64 = 86_400;
 
 /// Validates a Service, except for its cluster IPs. `old` is the stored object on update.
-pub fn service(service: &Value, old: Option<&Value>, errors: &mut FieldErrors) {
+pub(super) fn service(service: &Value, old: Option<&Value>, errors: &mut FieldErrors) {
     let (spec, at) = (&service["spec"], FieldPath::Root("spec"));
     let type_ = as_str(&spec["type"]);
     if list(&spec["ports"]).is_empty() && type_ != "ExternalName" && !is_headless(spec) {
@@ -186,7 +186,7 @@ fn load_balancer(spec: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
 }
 
 /// Validates `loadBalancerClass`. As in kube-apiserver, this runs twice on update.
-pub fn class(spec: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+pub(super) fn class(spec: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     let Some(class) = spec["loadBalancerClass"].as_str() else {
         return;
     };
@@ -231,7 +231,7 @@ fn traffic(spec: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
 }
 
 /// Returns warnings about ignored or deprecated fields and non-canonical addresses.
-pub fn warnings(service: &Value) -> Vec<String> {
+pub(super) fn warnings(service: &Value) -> Vec<String> {
     const HINTS: &str = "service.kubernetes.io/topology-aware-hints";
     let spec = &service["spec"];
     let is_headless = spec["type"] == "ClusterIP" && is_headless(spec);

@@ -16,7 +16,12 @@ const SECCOMP: &str = "container.seccomp.security.alpha.kubernetes.io/";
 const APP_ARMOR: &str = "container.apparmor.security.beta.kubernetes.io/";
 
 /// Validates the annotation keys and values of a pod or pod template.
-pub fn annotations(metadata: &Value, spec: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+pub(super) fn annotations(
+    metadata: &Value,
+    spec: &Value,
+    at: FieldPath<'_>,
+    errors: &mut FieldErrors,
+) {
     for (key, _) in pairs(metadata, "/annotations") {
         errors.qualified_name(at, &key.to_lowercase());
     }
@@ -24,7 +29,7 @@ pub fn annotations(metadata: &Value, spec: &Value, at: FieldPath<'_>, errors: &m
 }
 
 /// Validates the values of the well-known annotations.
-pub fn values(metadata: &Value, spec: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+pub(super) fn values(metadata: &Value, spec: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     for (key, value) in pairs(metadata, "/annotations") {
         if key == MIRROR && as_str(&spec["nodeName"]).is_empty() {
             let why = "must set spec.nodeName if mirror pod annotation is set";
@@ -67,7 +72,12 @@ fn seccomp(profile: &str, at: FieldPath<'_>, errors: &mut FieldErrors) {
 }
 
 /// Checks that a new pod's seccomp and AppArmor annotations match its fields. `at` is the path of the pod spec.
-pub fn profiles(metadata: &Value, spec: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+pub(super) fn profiles(
+    metadata: &Value,
+    spec: &Value,
+    at: FieldPath<'_>,
+    errors: &mut FieldErrors,
+) {
     let annotated = |key: &str| metadata["annotations"][key].as_str();
     let (context, of_pod) = (&spec["securityContext"], at.field("securityContext"));
     same_profile(
@@ -135,7 +145,12 @@ fn same_profile(
 }
 
 /// Rejects changes to the mirror pod and AppArmor annotations.
-pub fn validate_update(new: &Value, old: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+pub(crate) fn validate_update(
+    new: &Value,
+    old: &Value,
+    at: FieldPath<'_>,
+    errors: &mut FieldErrors,
+) {
     let named = |key: &str| match key {
         MIRROR => Some("mirror pod annotation"),
         _ if key.starts_with(APP_ARMOR) => Some("AppArmor annotations"),

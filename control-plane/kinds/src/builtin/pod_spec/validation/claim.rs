@@ -15,7 +15,7 @@ const ACCESS_MODES: [&str; 4] = [
     "ReadWriteOncePod",
 ];
 
-pub fn spec(spec: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+pub(crate) fn spec(spec: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     let why = "at least 1 access mode is required";
     access_modes(&spec["accessModes"], why, at.field("accessModes"), errors);
     errors.selector(at.field("selector"), &spec["selector"]);
@@ -58,7 +58,7 @@ pub fn spec(spec: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
 }
 
 /// Rejects a quantity that is zero or negative. An absent one passes.
-pub fn positive(amount: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+pub(crate) fn positive(amount: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     let is_not_positive = |amount: Quantity| amount.nanos() <= 0;
     if serde_json::from_value::<Quantity>(amount.clone()).is_ok_and(is_not_positive) {
         errors.invalid(at, amount.clone(), "must be greater than zero");
@@ -66,7 +66,7 @@ pub fn positive(amount: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
 }
 
 /// Validates access modes. `none` is the message for an empty list.
-pub fn access_modes(modes: &Value, none: &str, at: FieldPath<'_>, errors: &mut FieldErrors) {
+pub(crate) fn access_modes(modes: &Value, none: &str, at: FieldPath<'_>, errors: &mut FieldErrors) {
     if list(modes).is_empty() {
         errors.required(at, none);
     }

@@ -12,7 +12,7 @@ use crate::{
 
 const PROBES: [&str; 3] = ["livenessProbe", "readinessProbe", "startupProbe"];
 
-pub fn containers(pod: &PodContext<'_>, at: FieldPath<'_>, errors: &mut FieldErrors) {
+pub(super) fn containers(pod: &PodContext<'_>, at: FieldPath<'_>, errors: &mut FieldErrors) {
     let (containers, at) = (&pod.spec["containers"], at.field("containers"));
     if list(containers).is_empty() {
         errors.required(at, "");
@@ -34,7 +34,7 @@ pub fn containers(pod: &PodContext<'_>, at: FieldPath<'_>, errors: &mut FieldErr
     });
 }
 
-pub fn init_containers(pod: &PodContext<'_>, at: FieldPath<'_>, errors: &mut FieldErrors) {
+pub(crate) fn init_containers(pod: &PodContext<'_>, at: FieldPath<'_>, errors: &mut FieldErrors) {
     let names = list(&pod.spec["containers"]).iter();
     let mut names: BTreeSet<_> = names.map(|container| as_str(&container["name"])).collect();
     let containers = at.field("initContainers");
@@ -76,7 +76,11 @@ pub fn init_containers(pod: &PodContext<'_>, at: FieldPath<'_>, errors: &mut Fie
     });
 }
 
-pub fn ephemeral_containers(pod: &PodContext<'_>, at: FieldPath<'_>, errors: &mut FieldErrors) {
+pub(crate) fn ephemeral_containers(
+    pod: &PodContext<'_>,
+    at: FieldPath<'_>,
+    errors: &mut FieldErrors,
+) {
     let others = ["containers", "initContainers"].map(|field| list(&pod.spec[field]));
     let others = others.into_iter().flatten();
     let others: BTreeSet<_> = others.map(|container| as_str(&container["name"])).collect();

@@ -44,7 +44,7 @@ const RESOURCES: [&str; 6] = [
     "requests.memory",
 ];
 
-pub fn variables(variables: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+pub(super) fn variables(variables: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     each(variables, at, |variable, at| {
         match as_str(&variable["name"]) {
             "" => errors.required(at.field("name"), ""),
@@ -117,7 +117,7 @@ fn file_key(source: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
 }
 
 /// Checks that each `fileKeyRef` refers to an emptyDir volume. `at` is the path of the pod spec.
-pub fn file_key_refs(spec: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+pub(crate) fn file_key_refs(spec: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     every_container(spec, at, |container, at| {
         each(&container["env"], at.field("env"), |variable, at| {
             let source = &variable["valueFrom"]["fileKeyRef"];
@@ -141,7 +141,12 @@ pub fn file_key_refs(spec: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) 
 }
 
 /// Validates a `fieldRef` against the `allowed` field paths.
-pub fn field_ref(source: &Value, allowed: &[&str], at: FieldPath<'_>, errors: &mut FieldErrors) {
+pub(crate) fn field_ref(
+    source: &Value,
+    allowed: &[&str],
+    at: FieldPath<'_>,
+    errors: &mut FieldErrors,
+) {
     for name in ["apiVersion", "fieldPath"] {
         if as_str(&source[name]).is_empty() {
             errors.required(at.field(name), "");
@@ -180,7 +185,7 @@ pub fn field_ref(source: &Value, allowed: &[&str], at: FieldPath<'_>, errors: &m
 }
 
 /// Validates a `resourceFieldRef`. In a volume (`is_file`), it must name its container.
-pub fn resource_field_ref(
+pub(crate) fn resource_field_ref(
     source: &Value,
     is_file: bool,
     at: FieldPath<'_>,
@@ -217,7 +222,7 @@ pub fn resource_field_ref(
 }
 
 /// Validates `envFrom`.
-pub fn sources(sources: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+pub(super) fn sources(sources: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     each(sources, at, |source, field_path| {
         let prefix = as_str(&source["prefix"]);
         if let Some(why) = names::variable(prefix).filter(|_| !prefix.is_empty()) {
@@ -246,7 +251,7 @@ pub fn sources(sources: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
 }
 
 /// The pod fields that a downward API volume may reference.
-pub const VOLUME_FIELDS: [&str; 5] = [
+pub(crate) const VOLUME_FIELDS: [&str; 5] = [
     "metadata.annotations",
     "metadata.labels",
     "metadata.name",
@@ -255,7 +260,7 @@ pub const VOLUME_FIELDS: [&str; 5] = [
 ];
 
 /// Validates the items of a downward API volume.
-pub fn downward_api_items(items: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+pub(crate) fn downward_api_items(items: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     for file in list(items) {
         super::source::item_path(as_str(&file["path"]), at, errors);
         let (of_pod, of_container) = (&file["fieldRef"], &file["resourceFieldRef"]);

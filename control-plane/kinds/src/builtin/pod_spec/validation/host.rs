@@ -10,7 +10,7 @@ use crate::{
 };
 
 /// Checks that `hostPort` equals `containerPort` if the pod uses the host network.
-pub fn network(pod: &PodContext<'_>, at: FieldPath<'_>, errors: &mut FieldErrors) {
+pub(super) fn network(pod: &PodContext<'_>, at: FieldPath<'_>, errors: &mut FieldErrors) {
     if pod.spec["hostNetwork"] != true {
         return;
     }
@@ -32,7 +32,7 @@ pub fn network(pod: &PodContext<'_>, at: FieldPath<'_>, errors: &mut FieldErrors
 }
 
 /// Validates a CSI driver name.
-pub fn driver(name: &str, at: FieldPath<'_>, errors: &mut FieldErrors) {
+pub(super) fn driver(name: &str, at: FieldPath<'_>, errors: &mut FieldErrors) {
     if name.is_empty() {
         errors.required(at, "");
         return;
@@ -44,7 +44,7 @@ pub fn driver(name: &str, at: FieldPath<'_>, errors: &mut FieldErrors) {
 }
 
 /// Validates the hostnames, referenced object names, DNS settings and remaining simple fields of a pod spec.
-pub fn names(spec: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+pub(super) fn names(spec: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     for field in [
         "serviceAccountName",
         "nodeName",

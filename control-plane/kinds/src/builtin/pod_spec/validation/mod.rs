@@ -7,18 +7,18 @@
 //! - [`update`]: the fields that a pod update may change
 
 mod annotation;
-pub mod claim;
+pub(crate) mod claim;
 mod container;
 mod environment;
 mod host;
 mod mount;
 mod probe;
-pub mod resource;
-pub mod scheduling;
+pub(crate) mod resource;
+pub(crate) mod scheduling;
 mod security;
 mod source;
 pub(crate) mod update;
-pub mod volume;
+pub(crate) mod volume;
 mod windows;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -43,7 +43,7 @@ struct PodContext<'v> {
 }
 
 /// Validates the pod template at `at`.
-pub fn template(template: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+pub(crate) fn template(template: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     let metadata = &template["metadata"];
     errors.labels(at.field("labels"), &metadata["labels"]);
     let spec = &template["spec"];
@@ -57,7 +57,7 @@ pub fn template(template: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
 }
 
 /// Validates a Pod.
-pub fn pod(object: &Value, errors: &mut FieldErrors) {
+pub(crate) fn pod(object: &Value, errors: &mut FieldErrors) {
     let (spec, at) = (&object["spec"], FieldPath::Root("spec"));
     let field_path = FieldPath::Root("metadata.annotations");
     annotation::annotations(&object["metadata"], spec, field_path, errors);
@@ -90,7 +90,7 @@ fn images(containers: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
 }
 
 /// Runs the Pod checks that apply only on create.
-pub fn validate_create(object: &Value, errors: &mut FieldErrors) {
+pub(crate) fn validate_create(object: &Value, errors: &mut FieldErrors) {
     let (spec, at) = (&object["spec"], FieldPath::Root("spec"));
     if !list(&spec["ephemeralContainers"]).is_empty() {
         errors.forbidden(at.field("ephemeralContainers"), "cannot be set on create");
@@ -103,13 +103,13 @@ pub fn validate_create(object: &Value, errors: &mut FieldErrors) {
 }
 
 /// Validates an update of a Pod.
-pub fn validate_update(new: &Value, old: &Value, errors: &mut FieldErrors) {
+pub(crate) fn validate_update(new: &Value, old: &Value, errors: &mut FieldErrors) {
     validate_annotation_update(new, old, errors);
     update::change(&new["spec"], &old["spec"], FieldPath::Root("spec"), errors);
 }
 
 /// Validates a Pod's annotations on update.
-pub fn validate_annotation_update(new: &Value, old: &Value, errors: &mut FieldErrors) {
+pub(crate) fn validate_annotation_update(new: &Value, old: &Value, errors: &mut FieldErrors) {
     let at = FieldPath::Root("metadata.annotations");
     annotation::validate_update(&new["metadata"], &old["metadata"], at, errors);
     annotation::values(&new["metadata"], &new["spec"], at, errors);
@@ -141,7 +141,7 @@ fn check(spec: &Value, name: &str, at: FieldPath<'_>, is_template: bool, errors:
 
 /// Checks that a workload's selector is not empty and matches its template's labels. `kind` appears in the error message.
 /// Returns whether the selector parses.
-pub fn validate_selector(object: &Value, kind: &str, errors: &mut FieldErrors) -> bool {
+pub(crate) fn validate_selector(object: &Value, kind: &str, errors: &mut FieldErrors) -> bool {
     let (spec, at) = (&object["spec"], FieldPath::Root("spec"));
     let (selector, field_path) = (&spec["selector"], at.field("selector"));
     let is_empty = |part: &str| match &selector[part] {
@@ -168,7 +168,7 @@ pub fn validate_selector(object: &Value, kind: &str, errors: &mut FieldErrors) -
 }
 
 /// Returns whether a selector matches a template's labels, or `None` if it is invalid. An absent selector matches nothing.
-pub fn matches(selector: &Value, template: &Value) -> Option<bool> {
+pub(crate) fn matches(selector: &Value, template: &Value) -> Option<bool> {
     if selector.is_null() {
         return Some(false);
     }

@@ -11,14 +11,14 @@ use crate::{
 };
 
 /// Rejects a path that contains `..`.
-pub fn no_backsteps(path: &str, at: FieldPath<'_>, errors: &mut FieldErrors) {
+pub(crate) fn no_backsteps(path: &str, at: FieldPath<'_>, errors: &mut FieldErrors) {
     if path.split('/').any(|part| part == "..") {
         errors.invalid(at, path, "must not contain '..'");
     }
 }
 
 /// Requires a relative path without `..`.
-pub fn descending_path(path: &str, at: FieldPath<'_>, errors: &mut FieldErrors) {
+pub(crate) fn descending_path(path: &str, at: FieldPath<'_>, errors: &mut FieldErrors) {
     if path.starts_with('/') {
         errors.invalid(at, path, "must be a relative path");
     }
@@ -32,7 +32,7 @@ fn is_taken(others: &Value, field: &str, value: &str) -> bool {
         .any(|other| as_str(&other[field]) == value)
 }
 
-pub fn mounts(
+pub(crate) fn mounts(
     pod: &PodContext<'_>,
     container: &Value,
     at: FieldPath<'_>,
@@ -105,7 +105,7 @@ fn propagation(container: &Value, mount: &Value, at: FieldPath<'_>, errors: &mut
     }
 }
 
-pub fn devices(
+pub(crate) fn devices(
     pod: &PodContext<'_>,
     container: &Value,
     at: FieldPath<'_>,

@@ -10,7 +10,7 @@ use crate::{
 };
 
 /// Validates the probe in the container field `name`, if it is set.
-pub fn probe(name: &str, probe: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+pub(super) fn probe(name: &str, probe: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     if probe.is_null() {
         return;
     }
@@ -40,7 +40,7 @@ pub fn probe(name: &str, probe: &Value, at: FieldPath<'_>, errors: &mut FieldErr
 }
 
 /// Validates the `postStart` and `preStop` hooks and `stopSignal`.
-pub fn lifecycle(
+pub(super) fn lifecycle(
     pod: &PodContext<'_>,
     lifecycle: &Value,
     at: FieldPath<'_>,

@@ -47,7 +47,7 @@ const INTEGER_RESOURCES: [&str; 9] = [
     "services.nodeports",
 ];
 
-pub fn is_huge_page(name: &str) -> bool {
+pub(crate) fn is_huge_page(name: &str) -> bool {
     name.starts_with("hugepages-")
 }
 
@@ -75,12 +75,12 @@ fn is_extended(name: &str) -> bool {
 }
 
 /// Returns whether a resource's request may be lower than its limit.
-pub fn may_be_overcommitted(name: &str) -> bool {
+pub(crate) fn may_be_overcommitted(name: &str) -> bool {
     is_native(name) && !is_huge_page(name)
 }
 
 /// Validates a resource name and returns whether it is valid.
-pub fn name(name: &str, at: FieldPath<'_>, errors: &mut FieldErrors) -> bool {
+pub(crate) fn name(name: &str, at: FieldPath<'_>, errors: &mut FieldErrors) -> bool {
     let wrong = names::qualified_name(name);
     let is_well_formed = wrong.is_empty();
     errors.invalid_each(at, name, wrong);
@@ -96,7 +96,7 @@ pub fn name(name: &str, at: FieldPath<'_>, errors: &mut FieldErrors) -> bool {
 }
 
 /// Validates a resource name in a container.
-pub fn container_name(resource: &str, at: FieldPath<'_>, errors: &mut FieldErrors) {
+pub(crate) fn container_name(resource: &str, at: FieldPath<'_>, errors: &mut FieldErrors) {
     name(resource, at, errors);
     if !resource.contains('/') {
         let known = ["cpu", "memory", "ephemeral-storage"];
@@ -111,7 +111,7 @@ pub fn container_name(resource: &str, at: FieldPath<'_>, errors: &mut FieldError
 }
 
 /// Checks that a quantity is not negative, and is an integer for countable resources.
-pub fn amount(resource: &str, value: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+pub(crate) fn amount(resource: &str, value: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     let Some(amount) = quantity(value) else {
         return;
     };
@@ -126,7 +126,7 @@ pub fn amount(resource: &str, value: &Value, at: FieldPath<'_>, errors: &mut Fie
 }
 
 /// Validates a container's resources. `claims` holds the names of the pod's resource claims.
-pub fn of_container(
+pub(crate) fn of_container(
     resources: &Value,
     claims: &BTreeSet<&str>,
     at: FieldPath<'_>,
@@ -179,7 +179,7 @@ fn record_claim_use(
 }
 
 /// Validates pod-level resources.
-pub fn of_pod(spec: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+pub(crate) fn of_pod(spec: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     let resources = &spec["resources"];
     if resources.is_null() {
         return;
@@ -281,7 +281,7 @@ fn merge_max(amounts: &mut BTreeMap<String, Quantity>, others: BTreeMap<String, 
 }
 
 /// Validates pod overhead.
-pub fn overhead(amounts: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+pub(crate) fn overhead(amounts: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     let field_path = at.field("limits");
     for (resource, value) in amounts.as_object().into_iter().flatten() {
         container_name(resource, field_path.key(resource), errors);
@@ -340,7 +340,7 @@ fn requirements(
 }
 
 /// Validates `spec.resourceClaims`.
-pub fn claims(claims: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+pub(crate) fn claims(claims: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     let mut names = BTreeSet::new();
     each(claims, at, |claim, at| {
         let name = as_str(&claim["name"]);

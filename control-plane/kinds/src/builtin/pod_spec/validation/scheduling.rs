@@ -10,7 +10,7 @@ use crate::{
     json::{as_str, list},
 };
 
-pub fn scheduling(spec: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+pub(crate) fn scheduling(spec: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     errors.labels(at.field("nodeSelector"), &spec["nodeSelector"]);
     affinity(&spec["affinity"], at.field("affinity"), errors);
     tolerations(&spec["tolerations"], at.field("tolerations"), errors);
@@ -76,7 +76,7 @@ fn weight(term: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
 }
 
 /// Validates a NodeSelector, if it is set.
-pub fn node_selector(selector: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+pub(crate) fn node_selector(selector: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     if selector.is_null() {
         return;
     }
@@ -202,7 +202,7 @@ fn label_keys(term: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     );
 }
 
-pub fn tolerations(tolerations: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+pub(crate) fn tolerations(tolerations: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     each(tolerations, at, |toleration, at| {
         let part = |field: &str| as_str(&toleration[field]);
         let (key, operator, value, effect) =
@@ -242,7 +242,7 @@ pub fn tolerations(tolerations: &Value, at: FieldPath<'_>, errors: &mut FieldErr
     });
 }
 
-pub fn taint_effect(effect: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+pub(crate) fn taint_effect(effect: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     let known = ["NoSchedule", "PreferNoSchedule", "NoExecute"];
     errors.required_one_of(at, effect, &known);
 }

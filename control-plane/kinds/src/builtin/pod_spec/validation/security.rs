@@ -20,7 +20,12 @@ fn ids(context: &Value, at: FieldPath<'_>, fields: &[&str], errors: &mut FieldEr
 }
 
 /// Validates a container's security context. `spec` is the pod spec.
-pub fn of_container(spec: &Value, context: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+pub(crate) fn of_container(
+    spec: &Value,
+    context: &Value,
+    at: FieldPath<'_>,
+    errors: &mut FieldErrors,
+) {
     if context.is_null() {
         return;
     }
@@ -55,7 +60,7 @@ pub fn of_container(spec: &Value, context: &Value, at: FieldPath<'_>, errors: &m
 }
 
 /// Validates a pod's security context and related fields. `at` is the path of the pod spec.
-pub fn of_pod(spec: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+pub(crate) fn of_pod(spec: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     host_users(spec, at, errors);
     operating_system(spec, at, errors);
     windows::host_process(spec, at, errors);
@@ -193,7 +198,7 @@ fn host_users(spec: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
 }
 
 /// Calls `check` with each init, regular and ephemeral container. `at` is the path of the pod spec.
-pub fn every_container<'v>(
+pub(crate) fn every_container<'v>(
     spec: &'v Value,
     at: FieldPath<'_>,
     mut check: impl FnMut(&'v Value, FieldPath<'_>),

@@ -8,7 +8,7 @@ use crate::{
     json::{as_str, changed_fields, copy_field, drop_field, list, number},
 };
 
-pub fn change(new: &Value, old: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+pub(crate) fn change(new: &Value, old: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     for field in ["containers", "initContainers"] {
         if list(&new[field]).len() != list(&old[field]).len() {
             let why = "pod updates may not add or remove containers";

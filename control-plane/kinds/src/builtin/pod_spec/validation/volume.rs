@@ -81,7 +81,7 @@ const SOURCES: [Source; 29] = [
 ];
 
 /// Validates volumes and returns the valid ones by name. `pod` is the pod's name, empty in a template; `at` is its spec's path.
-pub fn volumes<'v>(
+pub(crate) fn volumes<'v>(
     volumes: &'v Value,
     pod: &str,
     is_template: bool,
@@ -146,7 +146,7 @@ fn derived_names(
 }
 
 /// Validates a PersistentVolume's source, which is inline in its spec. `at` is the path of the spec.
-pub fn persistent(spec: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+pub(crate) fn persistent(spec: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     let is_given = one_source(spec, at, errors, source::persistent::check_for);
     let local = &spec["local"];
     if !local.is_null() {

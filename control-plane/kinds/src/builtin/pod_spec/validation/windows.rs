@@ -9,7 +9,7 @@ use crate::{
 };
 
 /// Validates the `windowsOptions` of a security context.
-pub fn options(options: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+pub(super) fn options(options: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     const MAX_KIB: usize = 64;
     if let Some(name) = options["gmsaCredentialSpecName"].as_str() {
         errors.subdomain(at.field("gmsaCredentialSpecName"), name);
@@ -95,7 +95,7 @@ fn is_dns(domain: &str) -> bool {
 }
 
 /// Checks that either all containers or none are HostProcess containers, and that they use the host network.
-pub fn host_process(spec: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+pub(crate) fn host_process(spec: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     let of = |holder: &Value| holder["securityContext"]["windowsOptions"]["hostProcess"].as_bool();
     let of_pod = of(spec);
     let (mut all, mut host_process_count) = (0, 0);
@@ -127,7 +127,7 @@ pub fn host_process(spec: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
 }
 
 /// Returns whether `spec.os.name` is `system`.
-pub fn has_os(spec: &Value, system: &str) -> bool {
+pub(crate) fn has_os(spec: &Value, system: &str) -> bool {
     as_str(&spec["os"]["name"]) == system
 }
 

@@ -1,8 +1,7 @@
 //! Pauses a rollout that has failed, or rolls it back and watches the rollback.
 
-use evenkeel_shared::{
-    moves,
-    rollout::{ClusterRolloutState as State, ClusterRolloutStatus, RolloutPhase, StagedRollout},
+use evenkeel_shared::rollout::{
+    ClusterRolloutState as State, ClusterRolloutStatus, RolloutPhase, StagedRollout,
 };
 
 use super::{
@@ -16,27 +15,13 @@ use super::{
 /// On a StagedRollout that is rolled back: the [`Failure`] as JSON.
 pub(super) const ANNOTATION: &str = "rollout.evenkeel.io/failure";
 
-/// Returns why a stored rollout is rolled back. Releases up to 0.3.0 recorded that only in the status.
+/// Returns why a stored rollout is rolled back.
 pub(super) fn stored(rollout: &StagedRollout) -> Option<Failure> {
     let status =
         (rollout.status.as_ref()).filter(|one| one.phase == Some(RolloutPhase::RolledBack))?;
-    let recorded = (rollout.metadata.annotations.as_ref())
-        .and_then(|all| serde_json::from_str::<Failure>(all.get(ANNOTATION)?).ok())
-        .filter(|failure| failure.revision == status.revision);
-    recorded.or_else(|| {
-        let failed = status.clusters.iter().find(|one| is(one, &State::Failed));
-        let blame = match (moves::rejection(rollout), failed) {
-            (Some(rejection), _) => Blame::User(rejection.user),
-            (_, Some(failed)) => Blame::Cluster(failed.name.clone(), failed.message.clone()),
-            _ => Blame::Unknown,
-        };
-        Some(Failure {
-            revision: status.revision,
-            stage: status.stage.clone(),
-            rolled_back_to: Some(status.stable_revision),
-            blame,
-        })
-    })
+    let text = rollout.metadata.annotations.as_ref()?.get(ANNOTATION)?;
+    let failure: Failure = serde_json::from_str(text).ok()?;
+    (failure.revision == status.revision).then_some(failure)
 }
 
 /// Ends the latest revision in a stage: rolls it back if `rolls_back` and there is a stable one, and else pauses it.

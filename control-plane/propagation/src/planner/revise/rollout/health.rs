@@ -54,7 +54,7 @@ pub(super) struct Participant<'a> {
 }
 
 impl Participant<'_> {
-    pub fn is_healthy(&self) -> bool {
+    pub(super) fn is_healthy(&self) -> bool {
         matches!(self.health, Health::Healthy)
     }
 }
@@ -165,7 +165,7 @@ impl<'a> Member<'_, 'a> {
 
     /// Returns the policy that keeps the revision, or a dependency of it, out of the cluster.
     fn prerequisite(&self) -> Option<&'a Prerequisite> {
-        self.facts.inputs.order.prerequisites.get(&self.view.name)
+        self.facts.snapshot.order.prerequisites.get(&self.view.name)
     }
 
     /// Checks judge pods, so the other objects of a policy pass without them.
@@ -174,12 +174,7 @@ impl<'a> Member<'_, 'a> {
         let strategy = self.selector.own().strategy.as_ref().filter(|_| is_judged);
         let all = strategy.map_or(&[][..], |strategy| strategy.stage_of(self.view).checks());
         let subject = (self.view.name.as_str(), self.status.revision);
-        checks::judge(
-            all,
-            &self.facts.inputs.gates.checks,
-            subject,
-            self.facts.now,
-        )
+        checks::judge(all, &self.status.checks, subject, self.facts.now)
     }
 
     /// Returns whether the cluster has a new revision, whose pods do not run for a cause that is older.
@@ -238,7 +233,7 @@ impl<'a> Member<'_, 'a> {
             (Some(one), None) if one.metadata.deletion_timestamp.is_some() => Awaited::Terminating,
             (_, None) if dependency.is_shared => Awaited::Shared(neighbours::sharing(
                 self.status,
-                &self.facts.inputs.neighbours,
+                &self.facts.snapshot.neighbours,
             )),
             _ => return None,
         };

@@ -17,11 +17,10 @@ mod clusters;
 mod coverage;
 mod failure;
 mod health;
-#[doc(hidden)]
 pub mod neighbours;
-pub(crate) mod notes;
+pub mod notes;
 mod proof;
-pub(crate) mod rejected;
+pub mod rejected;
 mod revisions;
 mod stages;
 mod tombstone;
@@ -224,7 +223,8 @@ impl Draft {
 
 /// Advances a template's StagedRollout.
 pub(crate) fn advance<'a>(facts: Facts<'a>, revision: &'a Revision<'a>) -> Outcome<'a> {
-    let (snapshot, info, inputs) = (facts.snapshot, facts.info, facts.inputs);
+    let snapshot = facts.snapshot;
+    let info = facts.info;
     let selector = &revision.selector;
     let own = &snapshot.rollout.own;
     let before = snapshot.rollout.own.status_of(&info.uid);
@@ -244,8 +244,12 @@ pub(crate) fn advance<'a>(facts: Facts<'a>, revision: &'a Revision<'a>) -> Outco
     let mut draft = Draft::of(own, facts.now);
     let clusters = health::observe(facts, revision);
     clusters::update_clusters(&mut draft, selector, &clusters);
-    let is_staged_anew = is_recreated
-        || (inputs.stages_first_revision && draft.status.revision == 0 && is_new_to_fleet);
+    let stages_first_revision = own
+        .strategy
+        .as_ref()
+        .is_some_and(|strategy| strategy.stages_first_revision);
+    let is_staged_anew =
+        is_recreated || (stages_first_revision && own.stored.is_none() && is_new_to_fleet);
     // Without its script, a template's replicas cannot be told from the rest of it.
     let snapshots =
         (info.error.is_none()).then(|| revisions::update(&mut draft, selector, is_staged_anew));
@@ -264,6 +268,13 @@ pub(crate) fn advance<'a>(facts: Facts<'a>, revision: &'a Revision<'a>) -> Outco
         || (clusters.values()).any(|one| one.is_available && !one.is_healthy())
         || health::is_any_updating(snapshot);
     draft.unapproved.prune(&draft.status);
+    // What the gates have found out about one revision says nothing about the next.
+    let latest = draft.status.revision;
+    draft.status.checks.retain(|check| check.revision == latest);
+    draft
+        .status
+        .preflight
+        .retain(|answer| answer.revision == latest);
     revisions::drop_unused(&mut draft, selector, may_have_old_pods);
     if draft.status.revision == 0 {
         return Outcome::None;

@@ -26,8 +26,7 @@ use super::{
     stages::is,
 };
 
-/// Returns whether the latest revision has another content of a dependency than the stable one. It is internal.
-#[doc(hidden)]
+/// Returns whether the latest revision has another content of a dependency than the stable one.
 pub fn changes(status: &StagedRolloutStatus, dependency: &RevisionObject) -> bool {
     let snapshot = |revision: i64| {
         let mut objects = status.objects(revision).iter();

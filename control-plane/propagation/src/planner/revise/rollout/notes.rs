@@ -82,8 +82,6 @@ pub(crate) enum Blame {
     User(String),
     /// This cluster has failed, with this message.
     Cluster(String, String),
-    /// A release up to 0.3.0 has rolled back, and the cluster has left since.
-    Unknown,
 }
 
 /// A cluster that a note names, with what is said about it.
@@ -94,13 +92,13 @@ pub(crate) struct Named {
 }
 
 impl Named {
-    pub fn all<'a>(clusters: impl Iterator<Item = &'a ClusterRolloutStatus>) -> Vec<Self> {
+    pub(crate) fn all<'a>(clusters: impl Iterator<Item = &'a ClusterRolloutStatus>) -> Vec<Self> {
         clusters
             .map(|one| Self::new(&one.name, &one.message))
             .collect()
     }
 
-    pub fn new(cluster: &str, remark: &(impl ToString + ?Sized)) -> Self {
+    pub(crate) fn new(cluster: &str, remark: &(impl ToString + ?Sized)) -> Self {
         Self {
             cluster: cluster.to_owned(),
             remark: remark.to_string(),

@@ -302,8 +302,13 @@ impl Comparison<'_> {
                     return true;
                 }
                 let (before, after) = if index == 0 {
-                    let renderer =
-                        Renderer::new(template, info, &snapshot.interpreter, &snapshot.overrides);
+                    let renderer = Renderer::new(
+                        template,
+                        info,
+                        &snapshot.render_inputs,
+                        &snapshot.interpreter,
+                        &snapshot.overrides,
+                    );
 
                     let render = |content| {
                         renderer

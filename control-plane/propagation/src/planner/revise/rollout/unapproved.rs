@@ -26,7 +26,7 @@ fn running(cluster: &ClusterRolloutStatus) -> i64 {
 
 impl Unapproved {
     /// Reads a stored rollout, whose `status` may have got an approval since.
-    pub fn of(own: &Rollout, status: &StagedRolloutStatus, now: Timestamp) -> Self {
+    pub(super) fn of(own: &Rollout, status: &StagedRolloutStatus, now: Timestamp) -> Self {
         let is_gated = |strategy: &Strategy, stage: &str| {
             (strategy.stages.iter()).any(|one| one.name == stage && one.requires_approval)
         };
@@ -52,14 +52,14 @@ impl Unapproved {
     }
 
     /// Returns whether a cluster has an earlier revision than the `stable` one, or none, and its stage lacks the approval.
-    pub fn withholds(&self, cluster: &ClusterRolloutStatus, stable: i64) -> bool {
+    pub(super) fn withholds(&self, cluster: &ClusterRolloutStatus, stable: i64) -> bool {
         cluster.revision < stable && self.stages.contains(&cluster.stage)
     }
 
     /// Returns the revision that a cluster gets if its rollout returns to the `stable` one. Without an approval, that is the last earlier
     /// one that it ran. A cluster that ran none keeps what it has, because a rollback deletes no copy. One that has yet to catch up with
     /// the stable revision does so only in its window.
-    pub fn fallback(&self, cluster: &ClusterRolloutStatus, stable: i64) -> i64 {
+    pub(super) fn fallback(&self, cluster: &ClusterRolloutStatus, stable: i64) -> i64 {
         let is_unapproved = self.stages.contains(&cluster.stage);
         let earlier = (self.earlier.get(&cluster.name))
             .filter(|_| is_unapproved && cluster.revision > stable);
@@ -74,7 +74,12 @@ impl Unapproved {
     }
 
     /// Remembers what a cluster runs without the `stable` revision, before a later one reaches it. One that `is_new` runs nothing.
-    pub fn remember(&mut self, cluster: &mut ClusterRolloutStatus, stable: i64, is_new: bool) {
+    pub(super) fn remember(
+        &mut self,
+        cluster: &mut ClusterRolloutStatus,
+        stable: i64,
+        is_new: bool,
+    ) {
         if is_new {
             self.earlier.insert(cluster.name.clone(), 0);
             if cluster.revision > stable && self.stages.contains(&cluster.stage) {
@@ -86,7 +91,7 @@ impl Unapproved {
     }
 
     /// Names the clusters that a rollback has passed by, each with the approval that it needs.
-    pub fn passed_by(&self, status: &StagedRolloutStatus) -> Vec<Named> {
+    pub(crate) fn passed_by(&self, status: &StagedRolloutStatus) -> Vec<Named> {
         let stable = status.stable_revision;
         (status.clusters.iter())
             .filter(|one| one.revision != stable && self.stages.contains(&one.stage))
@@ -96,7 +101,7 @@ impl Unapproved {
     }
 
     /// Forgets the clusters that have no later revision than the stable one. The others may still be relabelled into any stage.
-    pub fn prune(&mut self, status: &StagedRolloutStatus) {
+    pub(super) fn prune(&mut self, status: &StagedRolloutStatus) {
         self.earlier.retain(|name, _| {
             !self.stages.is_empty()
                 && (status.cluster(name)).is_some_and(|one| one.revision > status.stable_revision)
@@ -104,12 +109,12 @@ impl Unapproved {
     }
 
     /// Returns whether a rollback would give a revision to a cluster in place of the stable one.
-    pub fn falls_back_to(&self, revision: i64) -> bool {
+    pub(crate) fn falls_back_to(&self, revision: i64) -> bool {
         self.earlier.values().any(|earlier| *earlier == revision)
     }
 
     /// Returns the entries of [`EARLIER_ANNOTATION`].
-    pub fn earlier_entries(&self) -> BTreeSet<String> {
+    pub(crate) fn earlier_entries(&self) -> BTreeSet<String> {
         (self.earlier.iter())
             .map(|(cluster, revision)| format!("{cluster}={revision}"))
             .collect()

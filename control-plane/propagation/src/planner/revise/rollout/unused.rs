@@ -32,7 +32,7 @@ pub(crate) fn clean_up(snapshot: &Snapshot<'_>, planned: &[PlannedAction], now: 
         let is_wanted = snapshot
             .claim
             .as_ref()
-            .is_some_and(|claim| claim.rollout_strategy.is_some())
+            .is_some_and(|claim| claim.rollout_strategy().is_some())
             || snapshot.binding.as_ref().and_then(strategy_name).is_some();
         if !is_own {
             plan = tombstone::plan(stored, now);

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use evenkeel_propagation::{
-    binding::share, namespaces::is_placed_in, plan::preemption::WorkloadName,
+    binding::share, namespaces::is_placed_in, planner::input::preemption::WorkloadName,
     quota::QUOTA_EXCEEDED, simulation::mark_preempted,
 };
 use evenkeel_shared::{

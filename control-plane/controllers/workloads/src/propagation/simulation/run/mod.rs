@@ -16,8 +16,10 @@ use evenkeel_control_plane_common::{
 };
 use evenkeel_propagation::{
     binding::is_divided,
-    failover::{FailoverRules, FailoverState, GateState},
-    plan::preemption::WorkloadName,
+    planner::input::{
+        failover::{FailoverRules, FailoverState, GateState},
+        preemption::WorkloadName,
+    },
     quota,
     simulation::Simulator,
 };

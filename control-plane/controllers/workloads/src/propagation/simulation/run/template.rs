@@ -6,7 +6,7 @@ use evenkeel_api::status::StatusError;
 use evenkeel_control_plane_common::cache::quotas;
 use evenkeel_propagation::{
     binding::runs_pods,
-    plan::{interpret::MoveInputs, preemption::PreemptionInputs},
+    planner::input::Snapshot,
     quota,
     simulation::{SimulatedTemplate, end_preemptions},
     template::is_template_kind,
@@ -20,6 +20,15 @@ use crate::propagation::{
     inputs::{dependents::crds, followers::is_follower, index::TemplateKey, presence::scope_of},
     simulation::crds::assume_served,
 };
+
+/// Takes out what a template only waits for, because a simulation shows the fleet once that is over.
+fn forget_waits(snapshot: &mut Snapshot<'_>) {
+    snapshot.hold_ended = None;
+    snapshot.traffic = None;
+    snapshot.pod_labels = None;
+    snapshot.frozen_in.clear();
+    snapshot.awaited_dependencies.clear();
+}
 
 impl Run {
     /// Schedules one template. Returns the templates that have to be scheduled because of it.
@@ -100,27 +109,25 @@ impl Run {
             preemptors.clear();
         }
         let is_victim = !preemptors.is_empty();
-        preemptors.extend(context.moves.preemption.preemptors.clone());
+        preemptors.append(&mut snapshot.preemption.preemptors);
+        snapshot.preemption.preemptors = preemptors;
+        snapshot.assumes_pods_have_nodes = self.have_nodes;
+        if self.drains_first
+            && let Some(claim) = &mut snapshot.claim
+        {
+            claim.requires_fencing = false;
+        }
+        forget_waits(&mut snapshot);
         let simulated = SimulatedTemplate {
             key,
             stored: stored.as_ref(),
             is_retry,
-            inputs: MoveInputs {
-                requires_fencing: context.moves.requires_fencing && !self.drains_first,
-                preemption: PreemptionInputs {
-                    preemptors,
-                    ..context.moves.preemption
-                },
-                order: context.moves.order,
-                assumes_pods_have_nodes: self.have_nodes,
-                ..MoveInputs::default()
-            },
             moves_stuck: self.moves_stuck,
             rebalances: inputs.eviction_gate.state().0.rules.rebalance.is_some(),
         };
         let owner = |cluster: &str, work: &str| inputs.owner_of_pods(cluster, work);
         let (mut outcome, nomination, mut pending) =
-            self.simulator.place_with(simulated, snapshot, owner);
+            self.simulator.place(&simulated, snapshot, owner);
         // A victim returns only after its preemptor has started.
         pending.retain(|name| (self.preemptors.get(key)).is_none_or(|all| !all.contains_key(name)));
         self.races.record_pending(key, pending);

@@ -2,7 +2,7 @@
 //!
 //! - [`persistent`]: the sources whose rules differ in a PersistentVolume
 
-pub mod persistent;
+pub(crate) mod persistent;
 
 use std::collections::BTreeSet;
 
@@ -21,10 +21,10 @@ use crate::{
 };
 
 /// Validates a volume source at a field path.
-pub type Check = fn(&Value, FieldPath<'_>, &mut FieldErrors);
+pub(super) type Check = fn(&Value, FieldPath<'_>, &mut FieldErrors);
 
 /// Validates a file mode.
-pub fn mode(mode: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+pub(super) fn mode(mode: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     if let Some(mode) = mode.as_i64()
         && !(0..=0o777).contains(&mode)
     {
@@ -34,7 +34,7 @@ pub fn mode(mode: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
 }
 
 /// Validates the path of a file that the kubelet writes into a volume. Names that start with `..` are reserved.
-pub fn non_reserved_path(path: &str, at: FieldPath<'_>, errors: &mut FieldErrors) {
+pub(crate) fn non_reserved_path(path: &str, at: FieldPath<'_>, errors: &mut FieldErrors) {
     descending_path(path, at, errors);
     if path.starts_with("..") && !path.starts_with("../") {
         errors.invalid(at, path, "must not start with '..'");
@@ -42,7 +42,7 @@ pub fn non_reserved_path(path: &str, at: FieldPath<'_>, errors: &mut FieldErrors
 }
 
 /// Requires and validates the `path` field of the item at `at`.
-pub fn item_path(path: &str, at: FieldPath<'_>, errors: &mut FieldErrors) {
+pub(crate) fn item_path(path: &str, at: FieldPath<'_>, errors: &mut FieldErrors) {
     if path.is_empty() {
         errors.required(at.field("path"), "");
     }
@@ -57,14 +57,14 @@ fn keys(items: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     });
 }
 
-pub fn empty_dir(source: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+pub(crate) fn empty_dir(source: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     if as_str(&source["sizeLimit"]).starts_with('-') {
         let why = "SizeLimit field must be a valid resource quantity";
         errors.forbidden(at.field("sizeLimit"), why);
     }
 }
 
-pub fn host_path(source: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+pub(crate) fn host_path(source: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     const TYPES: [&str; 8] = [
         "",
         "BlockDevice",
@@ -84,24 +84,24 @@ pub fn host_path(source: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     }
 }
 
-pub fn git_repo(source: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+pub(crate) fn git_repo(source: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     errors.require_fields(source, at, &["repository"]);
     descending_path(as_str(&source["directory"]), at.field("directory"), errors);
 }
 
-pub fn secret(source: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+pub(super) fn secret(source: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     errors.require_fields(source, at, &["secretName"]);
     mode(&source["defaultMode"], at.field("defaultMode"), errors);
     keys(&source["items"], at.field("items"), errors);
 }
 
-pub fn config_map(source: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+pub(super) fn config_map(source: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     errors.require_fields(source, at, &["name"]);
     mode(&source["defaultMode"], at.field("defaultMode"), errors);
     keys(&source["items"], at.field("items"), errors);
 }
 
-pub fn nfs(source: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+pub(super) fn nfs(source: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     errors.require_fields(source, at, &["server", "path"]);
     let path = as_str(&source["path"]);
     if !path.starts_with('/') {
@@ -110,9 +110,9 @@ pub fn nfs(source: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
 }
 
 /// The error for an iSCSI volume whose name and target portal are too long together.
-pub const LONG_PORTAL: &str = "Total length of <volume name>:<iscsi.targetPortal> must be under 64 characters if iscsi.initiatorName is specified.";
+pub(crate) const LONG_PORTAL: &str = "Total length of <volume name>:<iscsi.targetPortal> must be under 64 characters if iscsi.initiatorName is specified.";
 
-pub fn iscsi(source: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+pub(crate) fn iscsi(source: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     errors.require_fields(source, at, &["targetPortal", "iqn"]);
     for (field, field_path) in [("iqn", "iqn"), ("initiatorName", "initiatorname")] {
         let name = as_str(&source[field]);
@@ -176,7 +176,7 @@ fn is_iqn(name: &str) -> bool {
 }
 
 /// Validates a cloud disk's partition, and requires its ID in the field `id`.
-pub fn disk(source: &Value, id: &str, at: FieldPath<'_>, errors: &mut FieldErrors) {
+pub(super) fn disk(source: &Value, id: &str, at: FieldPath<'_>, errors: &mut FieldErrors) {
     errors.require_fields(source, at, &[id]);
     let partition = source["partition"].as_i64().unwrap_or_default();
     if !(0..=255).contains(&partition) {
@@ -186,14 +186,14 @@ pub fn disk(source: &Value, id: &str, at: FieldPath<'_>, errors: &mut FieldError
 }
 
 /// Requires a name in `secretRef`, if it is set.
-pub fn secret_name(source: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+pub(super) fn secret_name(source: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     let secret = &source["secretRef"];
     if !secret.is_null() {
         errors.require_fields(secret, at.field("secretRef"), &["name"]);
     }
 }
 
-pub fn quobyte(source: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+pub(crate) fn quobyte(source: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     const MAX_TENANT_LEN: usize = 64;
     let (registry, tenant) = (as_str(&source["registry"]), as_str(&source["tenant"]));
     let why = "must be a host:port pair or multiple pairs separated by commas";
@@ -215,7 +215,7 @@ pub fn quobyte(source: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     errors.require_fields(source, at, &["volume"]);
 }
 
-pub fn azure_disk(source: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+pub(crate) fn azure_disk(source: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     errors.require_fields(source, at, &["diskName", "diskURI"]);
     let modes = ["None", "ReadOnly", "ReadWrite"];
     errors.one_of(at.field("cachingMode"), &source["cachingMode"], &modes);
@@ -238,7 +238,7 @@ pub fn azure_disk(source: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     }
 }
 
-pub fn storage_os(source: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+pub(crate) fn storage_os(source: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     errors.require_fields(source, at, &["volumeName"]);
     for field in ["volumeName", "volumeNamespace"] {
         let name = as_str(&source[field]);
@@ -249,7 +249,7 @@ pub fn storage_os(source: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     secret_name(source, at, errors);
 }
 
-pub fn flocker(source: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+pub(crate) fn flocker(source: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     let has = |field: &str| !as_str(&source[field]).is_empty();
     match (has("datasetName"), has("datasetUUID")) {
         (false, false) => {
@@ -267,7 +267,7 @@ pub fn flocker(source: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     }
 }
 
-pub fn fibre_channel(source: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+pub(crate) fn fibre_channel(source: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     let (targets, ids) = (&source["targetWWNs"], &source["wwids"]);
     match (list(targets).is_empty(), list(ids).is_empty()) {
         (true, true) => {
@@ -289,7 +289,7 @@ pub fn fibre_channel(source: &Value, at: FieldPath<'_>, errors: &mut FieldErrors
     }
 }
 
-pub fn flex(source: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+pub(crate) fn flex(source: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     errors.require_fields(source, at, &["driver"]);
     let options = at.field("options");
     for (key, _) in pairs(source, "/options") {
@@ -306,12 +306,12 @@ pub fn flex(source: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     }
 }
 
-pub fn downward(source: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+pub(crate) fn downward(source: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     mode(&source["defaultMode"], at.field("defaultMode"), errors);
     environment::downward_api_items(&source["items"], at, errors);
 }
 
-pub fn csi(source: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+pub(super) fn csi(source: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     driver(as_str(&source["driver"]), at.field("driver"), errors);
     let secret = &source["nodePublishSecretRef"];
     if secret.is_null() {
@@ -323,7 +323,7 @@ pub fn csi(source: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     }
 }
 
-pub fn ephemeral(source: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+pub(super) fn ephemeral(source: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     let (template, at) = (
         &source["volumeClaimTemplate"],
         at.field("volumeClaimTemplate"),
@@ -343,7 +343,12 @@ pub fn ephemeral(source: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     claim::spec(&template["spec"], at.field("spec"), errors);
 }
 
-pub fn image(source: &Value, is_template: bool, at: FieldPath<'_>, errors: &mut FieldErrors) {
+pub(super) fn image(
+    source: &Value,
+    is_template: bool,
+    at: FieldPath<'_>,
+    errors: &mut FieldErrors,
+) {
     if !is_template {
         errors.require_fields(source, at, &["reference"]);
     }
@@ -351,7 +356,7 @@ pub fn image(source: &Value, is_template: bool, at: FieldPath<'_>, errors: &mut 
     errors.required_one_of(at.field("pullPolicy"), &source["pullPolicy"], &known);
 }
 
-pub fn projected(source: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+pub(crate) fn projected(source: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     mode(&source["defaultMode"], at.field("defaultMode"), errors);
     let mut paths = BTreeSet::new();
     each(

@@ -10,7 +10,7 @@ use crate::{
 };
 
 /// Returns the PersistentVolume check for a source, or `None` if it is the same as in a pod.
-pub fn check_for(source: &str) -> Option<Check> {
+pub(crate) fn check_for(source: &str) -> Option<Check> {
     Some(match source {
         "csi" => csi,
         "iscsi" => iscsi,
@@ -98,7 +98,7 @@ fn azure_file(source: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
 }
 
 /// Validates a `local` volume source.
-pub fn local(source: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
+pub(crate) fn local(source: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     match as_str(&source["path"]) {
         "" => errors.required(at.field("path"), ""),
         path => no_backsteps(path, at.field("path"), errors),

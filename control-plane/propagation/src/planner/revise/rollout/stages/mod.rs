@@ -39,7 +39,6 @@ use super::{
 use crate::{
     binding,
     planner::{
-        input::MoveInputs,
         observe::{memory::Memory, reports::is_refused, tasks},
         revise::{Revision, selection::Selector},
     },
@@ -51,7 +50,6 @@ struct Progress<'a> {
     selector: &'a Selector<'a>,
     strategy: &'a Strategy,
     participants: &'a Participants<'a>,
-    inputs: &'a MoveInputs,
 }
 
 /// Advances a rollout as far as its clusters allow, and says what it waits for.
@@ -61,7 +59,7 @@ pub(super) fn advance(
     strategy_name: &str,
     participants: &Participants<'_>,
 ) {
-    let (selector, inputs) = (&revision.selector, revision.facts.inputs);
+    let selector = &revision.selector;
     if draft.status.phase == Some(RolloutPhase::RolledBack) {
         return watch_rollback(draft, participants);
     }
@@ -84,7 +82,6 @@ pub(super) fn advance(
         selector,
         strategy,
         participants,
-        inputs,
     };
     if !progress.draft.status.is_running() {
         progress.catch_up();
@@ -96,7 +93,7 @@ pub(super) fn advance(
             Blame::Cluster(failed.name, failed.message),
         );
     } else if (strategy.stages.first()).is_some_and(|first| {
-        neighbours::follow_rollback(progress.draft, &inputs.neighbours, &first.name)
+        neighbours::follow_rollback(progress.draft, &selector.snapshot.neighbours, &first.name)
     }) {
         let stable = progress.draft.status.stable_revision;
         for stage in &strategy.stages {
@@ -227,7 +224,9 @@ impl Progress<'_> {
             return self.draft.status.stage.clone_from(&stage.name);
         }
         self.draft.status.stage.clear();
-        if let Some(neighbour) = neighbours::awaited(&self.draft.status, &self.inputs.neighbours) {
+        if let Some(neighbour) =
+            neighbours::awaited(&self.draft.status, &self.selector.snapshot.neighbours)
+        {
             self.draft.state = Some(Note::AwaitsNeighbour(neighbour));
             return;
         }

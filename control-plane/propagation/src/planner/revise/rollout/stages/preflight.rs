@@ -12,11 +12,11 @@ impl Progress<'_> {
     /// Returns the clusters that have yet to get the revision, each with its answer. There are none once a stage has opened.
     fn dry_runs(&self) -> impl Iterator<Item = (&ClusterRolloutStatus, Option<&PreflightStatus>)> {
         let status = &self.draft.status;
-        let is_due = self.strategy.has_preflight() && status.stages.is_empty();
+        let is_due = self.strategy.has_preflight && status.stages.is_empty();
         (status.clusters.iter())
             .filter(move |cluster| is_due && is(cluster, &State::Pending))
             .map(|cluster| {
-                let mut answers = self.inputs.gates.preflight.iter();
+                let mut answers = status.preflight.iter();
                 (
                     cluster,
                     answers
