@@ -54,7 +54,7 @@ fn move_render_inputs(snapshot: &mut Value) {
             policy["spec"][option] = value.clone();
         }
     }
-    // An empty object might be dropped, and this field shows that the snapshot has had its turn.
+    // An empty object might be dropped, and this field shows that the snapshot is converted.
     if inputs["values"].is_null() {
         inputs["values"] = json!({});
     }
