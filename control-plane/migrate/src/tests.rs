@@ -121,7 +121,12 @@ async fn a_part_of_another_shape_costs_only_itself() {
 
 #[tokio::test]
 async fn a_rebalancing_move_gets_its_final_shares() {
-    let moving = json!({"moving": {"from": {"a": 2, "c": 1}, "to": {"a": 1, "b": 2, "c": 0}}});
+    let moving = json!({"moving": {
+        "begun": "2026-01-01T00:00:00Z",
+        "from": {"a": 2, "c": 1},
+        "to": {"a": 1, "b": 2, "c": 0},
+        "tried": {"excess": [1, 0], "cells": 7, "generation": 1},
+    }});
     let surge = json!({"clusters": [{"name": "a", "replicas": 2}, {"name": "b", "replicas": 2}, {"name": "c", "replicas": 1}]});
     let object = converted(&[binding(
         "web",
