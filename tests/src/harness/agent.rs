@@ -43,7 +43,10 @@ impl Agent {
     pub fn join_previous(control_plane: &ControlPlane, target: &Target) -> Self {
         let folder = std::env::var_os("EVENKEEL_PREVIOUS_BIN_DIR")
             .expect("EVENKEEL_PREVIOUS_BIN_DIR is set");
-        let join = control_plane.join_flags(&target.name);
+        // By default, the command names the replica that leads.
+        let server = format!("https://{}", control_plane.address);
+        let join =
+            control_plane.join_flags_with(&["--cluster-name", &target.name, "--server", &server]);
         Self::launch(
             &Path::new(&folder).join(PROGRAM),
             Vec::new(),

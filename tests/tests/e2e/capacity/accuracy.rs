@@ -1,6 +1,4 @@
 //! Compares the estimate with how many pods the real kube-scheduler places, over seeded states of a member.
-//!
-//! With `EVENKEEL_PREVIOUS_BIN_DIR`, the programs of that release estimate the same states.
 
 use std::time::Duration;
 
@@ -16,6 +14,8 @@ const PODS: &str = "/api/v1/namespaces/default/pods";
 const NODES: &str = "/api/v1/nodes";
 const TOPOLOGY: &str = "/apis/topology.evenkeel.io/v1alpha1/clustertopologies/m1";
 const TIMEOUT: Duration = Duration::from_mins(2);
+/// More replicas than any state takes.
+const WANTED: usize = 100_000;
 const GPU: &str = "nvidia.com/gpu";
 /// The CPUs, the GiB of memory and the GPUs of each instance type.
 const INSTANCE_TYPES: [(i64, i64, i64); 7] = [
@@ -192,7 +192,7 @@ async fn estimate(hub: &Objects, state: &State) -> usize {
         {"apiVersion": "policy.karmada.io/v1alpha1", "kind": "PropagationPolicy", "metadata": metadata, "spec": {
             "resourceSelectors": [{"apiVersion": "apps/v1", "kind": "Deployment"}], "placement": {"replicaScheduling": scheduling}}},
         {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": metadata, "spec": {
-            "replicas": 100_000, "selector": {"matchLabels": labels}, "template": {"metadata": {"labels": labels}, "spec": state.probe}}},
+            "replicas": WANTED, "selector": {"matchLabels": labels}, "template": {"metadata": {"labels": labels}, "spec": state.probe}}},
     ]}});
     let answer = hub
         .create(
@@ -202,21 +202,10 @@ async fn estimate(hub: &Objects, state: &State) -> usize {
         .await
         .unwrap();
     let workload = &answer["status"]["workloads"][0];
-    // An earlier release places no replica unless all fit, and says how many do.
-    let said = || {
-        workload["message"]
-            .as_str()?
-            .split("hold only ")
-            .nth(1)?
-            .split(' ')
-            .next()?
-            .parse()
-            .ok()
-    };
-    let placed = workload["after"][0]["replicas"]
-        .as_u64()
-        .and_then(|count| count.try_into().ok());
-    placed.or_else(said).unwrap_or_else(|| panic!("{answer}"))
+    let placed = workload["after"][0]["replicas"].as_u64().unwrap_or(0);
+    let placed = usize::try_from(placed).unwrap();
+    assert_eq!(workload["unplacedReplicas"], WANTED - placed, "{answer}");
+    placed
 }
 
 /// Creates pods until kube-scheduler finds no node for one, and returns how many it has placed.
@@ -273,20 +262,16 @@ async fn compare(seeds: std::ops::Range<u64>) {
         threshold: Duration::from_mins(1),
         ..Timings::SHORT
     };
-    let mut control_planes = vec![ControlPlane::start_with(timings, &[]).await];
-    let mut agents = vec![Agent::join(&control_planes[0], &target)];
-    if std::env::var_os("EVENKEEL_PREVIOUS_BIN_DIR").is_some() {
-        control_planes.push(ControlPlane::start_previous(timings, &[]).await);
-        agents.push(Agent::join_previous(&control_planes[1], &target));
-    }
-    let (member, mut hubs) = (Objects(target.client.clone()), Vec::new());
-    for control_plane in &control_planes {
-        control_plane
-            .wait_for_full_status("m1", crate::e2e::JOINS)
-            .await;
-        hubs.push((Objects(control_plane.client().await), Tally::default()));
-    }
-    let (count, mut with_room) = (seeds.clone().count(), 0);
+    let control_plane = ControlPlane::start_with(timings, &[]).await;
+    let _agent = Agent::join(&control_plane, &target);
+    control_plane
+        .wait_for_full_status("m1", crate::e2e::JOINS)
+        .await;
+    let hub = Objects(control_plane.client().await);
+    let member = Objects(target.client.clone());
+    let count = seeds.clone().count();
+    let mut with_room = 0;
+    let mut tally = Tally::default();
     for seed in seeds {
         let state = state(seed);
         for collection in [PODS, NODES] {
@@ -302,26 +287,22 @@ async fn compare(seeds: std::ops::Range<u64>) {
         )
         .await;
         create_all(&member, NODES, state.nodes.iter().cloned()).await;
-        let estimates =
-            futures::future::join_all(hubs.iter().map(|(hub, _)| estimate(hub, &state))).await;
-        let truth = fill(&member, &state.probe, estimates[0] + 1).await;
+        let estimate = estimate(&hub, &state).await;
+        let truth = fill(&member, &state.probe, estimate + 1).await;
         with_room += usize::from(truth > 0);
         println!(
-            "seed {seed}: {} nodes take {truth}, estimated as {estimates:?}",
+            "seed {seed}: {} nodes take {truth}, estimated as {estimate}",
             state.nodes.len()
         );
-        for ((_, tally), estimate) in hubs.iter_mut().zip(estimates) {
-            tally.false_zeros += usize::from(estimate == 0 && truth > 0);
-            tally.close += usize::from(estimate.abs_diff(truth) <= (truth / 10).max(1));
-            tally.too_high += usize::from(estimate > truth);
-        }
+        tally.false_zeros += usize::from(estimate == 0 && truth > 0);
+        tally.close += usize::from(estimate.abs_diff(truth) <= (truth / 10).max(1));
+        tally.too_high += usize::from(estimate > truth);
     }
-    let tallies: Vec<_> = hubs.into_iter().map(|(_, tally)| tally).collect();
-    println!("Of {count} states, {with_room} take a replica: {tallies:?}");
+    println!("Of {count} states, {with_room} take a replica: {tally:?}");
     assert!(with_room * 2 >= count, "too few states take a replica");
-    assert_eq!(tallies[0].false_zeros, 0);
-    assert!(tallies[0].close * 100 >= count * 95);
-    assert!(tallies[0].too_high * 100 <= count);
+    assert_eq!(tally.false_zeros, 0);
+    assert!(tally.close * 100 >= count * 95);
+    assert!(tally.too_high * 100 <= count);
 }
 
 #[tokio::test(flavor = "multi_thread")]
