@@ -191,7 +191,7 @@ async fn lead(
     readiness: &Arc<Readiness>,
     election: &mut Option<Arc<Election>>,
 ) -> Result<Infallible, RunError> {
-    let mut clients = connect_member(&settings.member).await?;
+    let mut clients = connect_member(&settings.member)?;
     if settings.leader_elect {
         let member = ApiClient::new(clients.client.clone(), MEMBER_TIMEOUT);
         let contact = Contact::new(

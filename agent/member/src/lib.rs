@@ -24,6 +24,7 @@ mod deprecations;
 mod fake;
 mod inquiries;
 mod json;
+pub mod kubeconfig;
 pub mod member;
 pub mod metrics;
 mod nodes;

@@ -1,6 +1,11 @@
 //! Builds the client for the member's API server.
 
-use std::{path::PathBuf, sync::Arc, time::Duration};
+use std::{
+    error::Error,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
 
 use hyper_util::{
     client::legacy::Client,
@@ -9,7 +14,7 @@ use hyper_util::{
 use kube::{
     Config,
     client::{Body, ConfigExt},
-    config::{KubeConfigOptions, Kubeconfig},
+    config::Kubeconfig,
 };
 use rustls::pki_types::ServerName;
 use tower::ServiceBuilder;
@@ -42,8 +47,10 @@ pub enum MemberError {
     InCluster(#[from] kube::config::InClusterError),
     #[error("failed to load the member cluster's credentials: {0}")]
     Credentials(#[from] kube::Error),
-    #[error("a proxy is configured for the member cluster ({0}), which the agent does not support")]
-    Proxy(http::Uri),
+    #[error(
+        "a proxy is configured for the member cluster, which the agent does not support: remove proxy-url"
+    )]
+    Proxy,
     #[error("the kubeconfig's tls-server-name {0:?} is not a host name")]
     ServerName(String),
 }
@@ -57,56 +64,35 @@ pub(crate) struct MemberClients {
     pub url: http::Uri,
 }
 
-async fn read_config(paths: &[PathBuf], context: Option<String>) -> Result<Config, MemberError> {
-    let failed =
-        |path: &std::path::Path, cause: kube::config::KubeconfigError| MemberError::Kubeconfig {
-            path: path.display().to_string(),
-            cause: evenkeel_member::client::error_chain(&cause),
-        };
+fn read_config(paths: &[PathBuf], context: Option<&str>) -> Result<Config, MemberError> {
+    let failed = |path: &Path, cause: &(dyn Error + 'static)| MemberError::Kubeconfig {
+        path: path.display().to_string(),
+        cause: evenkeel_member::client::error_chain(cause),
+    };
     let mut merged = Kubeconfig::default();
     // As for kubectl, a list may name files that do not exist.
     for path in paths
         .iter()
         .filter(|path| path.exists() || !paths.iter().any(|other| other.exists()))
     {
-        evenkeel_program::text::check_is_finite(path).map_err(|error| MemberError::Kubeconfig {
-            path: path.display().to_string(),
-            cause: error.to_string(),
-        })?;
+        evenkeel_program::text::check(path).map_err(|cause| failed(path, &cause))?;
         merged = Kubeconfig::read_from(path)
             .and_then(|next| merged.merge(next))
-            .map_err(|cause| failed(path, cause))?;
+            .map_err(|cause| failed(path, &cause))?;
     }
-    let servers = merged
-        .clusters
-        .iter()
-        .filter_map(|named| named.cluster.as_ref());
-    let proxies: Vec<http::Uri> = servers
-        .filter_map(|server| server.proxy_url.as_ref()?.parse().ok())
-        .collect();
-    let options = KubeConfigOptions {
-        context,
-        ..KubeConfigOptions::default()
-    };
-    let config = Config::from_custom_kubeconfig(merged, &options)
-        .await
-        .map_err(|cause| failed(&paths[0], cause))?;
-    // A proxy that is not in the file comes from HTTPS_PROXY, which is meant for the control plane.
-    match config
-        .proxy_url
-        .clone()
-        .filter(|proxy| proxies.contains(proxy))
-    {
-        Some(proxy) => Err(MemberError::Proxy(proxy)),
+    let config = evenkeel_member::kubeconfig::settings(&merged, context)
+        .map_err(|cause| failed(&paths[0], &cause))?;
+    match config.proxy_url {
+        Some(_) => Err(MemberError::Proxy),
         None => Ok(config),
     }
 }
 
 /// Builds the clients of the member.
-pub(crate) async fn connect(access: &MemberAccess) -> Result<MemberClients, MemberError> {
+pub(crate) fn connect(access: &MemberAccess) -> Result<MemberClients, MemberError> {
     let config = match access {
         MemberAccess::InCluster => Config::incluster()?,
-        MemberAccess::Kubeconfig { paths, context } => read_config(paths, context.clone()).await?,
+        MemberAccess::Kubeconfig { paths, context } => read_config(paths, context.as_deref())?,
     };
     let server_name = match &config.tls_server_name {
         Some(name) => Some(

@@ -115,8 +115,7 @@ impl DiscoverFlags {
             .filter(is_valid)
             .ok_or("expected NAMESPACE:NAME")?;
         let path = format!("/api/v1/namespaces/{namespace}/secrets/{name}");
-        let secret = AdminClient::open(data_dir)
-            .await?
+        let secret = AdminClient::open(data_dir)?
             .call(Method::GET, &path, None, REQUEST_TIMEOUT)
             .await?;
         let decode = |(key, value): (&String, &Value)| {

@@ -58,7 +58,7 @@ fn read(path: &Path) -> Result<Vec<Value>, Box<dyn Error>> {
             .concat());
     }
     let text = if path == Path::new("-") {
-        std::io::read_to_string(std::io::stdin())
+        evenkeel_program::text::read_stdin()
     } else {
         evenkeel_program::text::read(path)
     };

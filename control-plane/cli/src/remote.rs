@@ -11,12 +11,13 @@ use evenkeel_control_plane_common::admin_route::Operation;
 use evenkeel_control_plane_identity::pki::kubeconfig::FLEET_PATH;
 use evenkeel_control_plane_server::config::advertise::is_loopback;
 use evenkeel_member::client::error_chain;
+use evenkeel_program::dial::{ProxyError, proxy_url};
 use http::{Method, Request, Response, StatusCode, header};
 use http_body_util::{BodyExt, Limited};
 use hyper_util::client::proxy::matcher::Matcher;
 use kube::{
     client::Body,
-    config::{Config, KubeConfigOptions, Kubeconfig},
+    config::{Config, Kubeconfig},
 };
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
@@ -69,15 +70,15 @@ impl Connection {
                 let why = "--context needs a kubeconfig, and --data-dir is set";
                 return Err(AdminClientError::Config(why.to_owned()));
             }
-            return AdminClient::open(directory).await;
+            return AdminClient::open(directory);
         }
-        let context = self.context.clone();
+        let context = self.context.as_deref();
         let (source, mut client) = match &self.kubeconfig {
             Some(path) => (
                 "--kubeconfig",
-                AdminClient::from_kubeconfig("--kubeconfig", path, context).await?,
+                AdminClient::from_kubeconfig("--kubeconfig", path, context)?,
             ),
-            None => (KUBECTLS, AdminClient::from_kubectl(context).await?),
+            None => (KUBECTLS, AdminClient::from_kubectl(context)?),
         };
         if let Some(server) = client.server.strip_suffix(FLEET_PATH) {
             let mut config = client.config.clone();
@@ -142,6 +143,21 @@ fn advice(error: &str) -> &'static str {
         .map_or("is it running?", |(_, advice)| advice)
 }
 
+/// As for kubectl, `HTTPS_PROXY` serves unless the kubeconfig has a proxy, the server is on loopback, or `NO_PROXY` lists it.
+pub(crate) fn use_proxy_of_environment(config: &mut Config) -> Result<(), ProxyError> {
+    let server = config.cluster_url.to_string();
+    let is_direct = is_loopback(server.trim_end_matches('/'))
+        || Matcher::from_env().intercept(&config.cluster_url).is_none();
+    if config.proxy_url.is_some() || is_direct {
+        return Ok(());
+    }
+    let variable = |name| std::env::var(name).ok().filter(|url| !url.is_empty());
+    if let Some(url) = variable("HTTPS_PROXY").or_else(|| variable("https_proxy")) {
+        config.proxy_url = Some(proxy_url(&url)?);
+    }
+    Ok(())
+}
+
 /// A client of an API server.
 pub struct AdminClient {
     server: String,
@@ -151,7 +167,7 @@ pub struct AdminClient {
 
 impl AdminClient {
     /// Reads `admin.kubeconfig` of a data directory.
-    pub(crate) async fn open(data_dir: &Path) -> Result<Self, AdminClientError> {
+    pub(crate) fn open(data_dir: &Path) -> Result<Self, AdminClientError> {
         let path = data_dir.join("admin.kubeconfig");
         if let Err(error) = std::fs::File::open(&path) {
             let advice = match error.kind() {
@@ -165,58 +181,69 @@ impl AdminClient {
                 path.display()
             )));
         }
-        Self::read("--data-dir", &path, None, false).await
+        Self::read("--data-dir", &path, None, false)
     }
 
     /// Reads the kubeconfig that `flag` names.
-    pub(crate) async fn from_kubeconfig(
+    pub(crate) fn from_kubeconfig(
         flag: &str,
         path: &Path,
-        context: Option<String>,
+        context: Option<&str>,
     ) -> Result<Self, AdminClientError> {
-        Self::read(flag, path, context, true).await
+        Self::read(flag, path, context, true)
     }
 
     /// Reads the files of `$KUBECONFIG`, or else `~/.kube/config`.
-    async fn from_kubectl(context: Option<String>) -> Result<Self, AdminClientError> {
+    fn from_kubectl(context: Option<&str>) -> Result<Self, AdminClientError> {
+        let listed = std::env::var_os("KUBECONFIG").unwrap_or_default();
+        let mut paths: Vec<_> = std::env::split_paths(&listed).collect();
+        if listed.is_empty() {
+            paths = vec![
+                std::env::home_dir()
+                    .unwrap_or_default()
+                    .join(".kube/config"),
+            ];
+        }
         // kubectl ignores the files that do not exist.
-        let paths = std::env::var_os("KUBECONFIG").unwrap_or_default();
-        let files = std::env::split_paths(&paths)
-            .filter(|path| path.exists())
-            .map(Kubeconfig::read_from);
-        let file = files
-            .reduce(|merged, next| merged?.merge(next?))
-            .or_else(|| Kubeconfig::from_env().transpose())
-            .unwrap_or_else(Kubeconfig::read)
-            .map_err(|error| {
-                let cause = error_chain(&error);
+        if paths.iter().any(|path| path.exists()) {
+            paths.retain(|path| path.exists());
+        }
+        let mut file = Kubeconfig::default();
+        for path in paths {
+            let invalid = |error: &(dyn std::error::Error + 'static)| {
                 AdminClientError::Config(format!(
-                    "name the control plane with --data-dir or --kubeconfig; {KUBECTLS}: {cause}"
+                    "name the control plane with --data-dir or --kubeconfig; {KUBECTLS}: {}: {}",
+                    path.display(),
+                    error_chain(error)
                 ))
-            })?;
-        Self::load(KUBECTLS, file, context, true).await
+            };
+            evenkeel_program::text::check(&path).map_err(|error| invalid(&error))?;
+            file = Kubeconfig::read_from(&path)
+                .and_then(|next| file.merge(next))
+                .map_err(|error| invalid(&error))?;
+        }
+        Self::load(KUBECTLS, &file, context, true)
     }
 
-    async fn read(
+    fn read(
         flag: &str,
         path: &Path,
-        context: Option<String>,
+        context: Option<&str>,
         is_remote: bool,
     ) -> Result<Self, AdminClientError> {
         let source = format!("{flag}: {}", path.display());
         let invalid = |error: &(dyn std::error::Error + 'static)| {
             AdminClientError::Config(format!("{source}: {}", error_chain(error)))
         };
-        std::fs::File::open(path).map_err(|error| invalid(&error))?;
-        evenkeel_program::text::check_is_finite(path).map_err(|error| invalid(&error))?;
+        evenkeel_program::text::check(path).map_err(|error| invalid(&error))?;
         let file = Kubeconfig::read_from(path).map_err(|error| invalid(&error))?;
-        Self::load(&source, file, context, is_remote).await
+        Self::load(&source, &file, context, is_remote)
     }
 
-    async fn load(
+    fn load(
         source: &str,
-        file: Kubeconfig,
-        context: Option<String>,
+        file: &Kubeconfig,
+        context: Option<&str>,
         is_remote: bool,
     ) -> Result<Self, AdminClientError> {
         let invalid = |error: &(dyn std::error::Error + 'static)| {
@@ -228,7 +255,6 @@ impl AdminClient {
             .map(|named| named.name.as_str())
             .collect();
         let chosen = context
-            .as_deref()
             .or(file.current_context.as_deref())
             .unwrap_or_default();
         if !contexts.contains(&chosen) {
@@ -241,29 +267,10 @@ impl AdminClient {
                 "the file has {missing}; its contexts are {contexts:?}"
             ))));
         }
-        let proxies: Vec<http::Uri> = file
-            .clusters
-            .iter()
-            .filter_map(|named| named.cluster.as_ref()?.proxy_url.as_ref()?.parse().ok())
-            .collect();
-        let options = KubeConfigOptions {
-            context,
-            ..KubeConfigOptions::default()
-        };
-        let mut config = Config::from_custom_kubeconfig(file, &options)
-            .await
+        let mut config = evenkeel_member::kubeconfig::settings(file, context)
             .map_err(|error| invalid(&error))?;
-        let server = config.cluster_url.to_string();
-        if !config
-            .proxy_url
-            .as_ref()
-            .is_some_and(|proxy| proxies.contains(proxy))
-        {
-            // As for kubectl, HTTPS_PROXY does not apply to loopback and to the hosts in NO_PROXY.
-            let is_proxied = is_remote
-                && !is_loopback(server.trim_end_matches('/'))
-                && Matcher::from_env().intercept(&config.cluster_url).is_some();
-            config.proxy_url = config.proxy_url.filter(|_| is_proxied);
+        if is_remote {
+            use_proxy_of_environment(&mut config).map_err(|error| invalid(&error))?;
         }
         (
             config.connect_timeout,

@@ -53,9 +53,11 @@ async fn member(
     let Some(path) = &flags.cluster_kubeconfig else {
         return Ok(None);
     };
-    let member =
-        AdminClient::from_kubeconfig("--cluster-kubeconfig", path, flags.cluster_context.clone())
-            .await?;
+    let member = AdminClient::from_kubeconfig(
+        "--cluster-kubeconfig",
+        path,
+        flags.cluster_context.as_deref(),
+    )?;
     if member.server().contains(CLUSTERS) {
         return Err("--cluster-kubeconfig: this context uses the cluster proxy, which ends with the agent; use one that reaches the member directly".into());
     }

@@ -51,6 +51,23 @@ pub enum ProxyError {
     /// The proxy URL has a scheme other than `http`.
     #[error("the proxy scheme {0:?} is not supported; use http")]
     Scheme(String),
+    #[error("the proxy's user and password must be percent-encoded, such as %40 for @")]
+    Credentials,
+}
+
+/// Parses the URL of a proxy, which is an HTTP proxy if it has no scheme.
+pub fn proxy_url(url: &str) -> Result<Uri, ProxyError> {
+    let url = url.trim();
+    let (scheme, rest) = url.split_once("://").unwrap_or(("http", url));
+    // These characters would end the password early, and a part of it would be taken for the host.
+    if let Some((credentials, _)) = rest.rsplit_once('@')
+        && credentials.contains(['@', '/', '?', '#'])
+    {
+        return Err(ProxyError::Credentials);
+    }
+    format!("{scheme}://{rest}")
+        .parse()
+        .map_err(|_| ProxyError::Url)
 }
 
 /// An HTTP CONNECT proxy and the hosts that bypass it.
@@ -76,17 +93,11 @@ impl Proxy {
     /// Parses a URL like `http://user:password@host:port` and a comma-separated `NO_PROXY` list. An entry of the list is a host
     /// name (which also matches its subdomains), an IP address, a CIDR, or `*` for all hosts.
     pub fn new(url: &str, direct: &str) -> Result<Self, ProxyError> {
-        let url = url.trim();
-        let url = if url.contains("://") {
-            url.to_owned()
-        } else {
-            format!("http://{url}")
-        };
-        let parsed: Uri = url.parse().map_err(|_| ProxyError::Url)?;
+        let parsed = proxy_url(url)?;
         if let Some(scheme) = parsed.scheme_str().filter(|scheme| *scheme != "http") {
             return Err(ProxyError::Scheme(scheme.to_owned()));
         }
-        let for_all_hosts = Matcher::builder().https(url).build();
+        let for_all_hosts = Matcher::builder().https(parsed.to_string()).build();
         let proxy = for_all_hosts
             .intercept(&Uri::from_static("https://any.example"))
             .ok_or(ProxyError::Url)?;
@@ -148,6 +159,9 @@ mod tests {
             ),
             ("https://p:1", Err(ProxyError::Scheme("https".into()))),
             ("socks5://p:1", Err(ProxyError::Scheme("socks5".into()))),
+            ("http://u:p@ss@p:1", Err(ProxyError::Credentials)),
+            ("http://u:1#ss@p:1", Err(ProxyError::Credentials)),
+            ("u:1/ss@p:1", Err(ProxyError::Credentials)),
             ("http://", Err(ProxyError::Url)),
             ("", Err(ProxyError::Url)),
         ];

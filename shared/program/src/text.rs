@@ -21,12 +21,23 @@ pub fn read(path: &Path) -> io::Result<String> {
     decode(&bytes).map_err(|why| io::Error::new(io::ErrorKind::InvalidData, why))
 }
 
-/// Fails for a file that is missing or may never end, such as `/dev/zero`, before a reader without a limit gets it.
-pub fn check_is_finite(path: &Path) -> io::Result<()> {
+/// Reads and [decodes](decode) the standard input.
+pub fn read_stdin() -> io::Result<String> {
+    let mut bytes = Vec::new();
+    io::stdin().read_to_end(&mut bytes)?;
+    decode(&bytes).map_err(io::Error::other)
+}
+
+/// Fails for a file that is missing, is no text or may never end, such as `/dev/zero`, before a library's reader gets it.
+pub fn check(path: &Path) -> io::Result<()> {
     use std::os::unix::fs::FileTypeExt as _;
     let kind = std::fs::metadata(path)?.file_type();
     if (kind.is_char_device() && path != Path::new("/dev/null")) || kind.is_block_device() {
         return Err(io::Error::other("it is a device, and not a file"));
+    }
+    // A pipe can be read only once.
+    if kind.is_file() {
+        decode(&std::fs::read(path)?).map_err(io::Error::other)?;
     }
     Ok(())
 }
@@ -98,6 +109,6 @@ mod tests {
                 .to_string()
                 .contains("too large")
         );
-        assert!(check_is_finite(Path::new("/dev/zero")).is_err());
+        assert!(check(Path::new("/dev/zero")).is_err());
     }
 }

@@ -97,13 +97,12 @@ impl Report {
 pub(crate) async fn run(
     ImportCommand::Karmada(flags): &ImportCommand,
 ) -> Result<String, ImportError> {
-    let source = Server::connect("--kubeconfig", &flags.kubeconfig, flags.context.clone()).await?;
+    let source = Server::connect("--kubeconfig", &flags.kubeconfig, flags.context.as_deref())?;
     let target = Server::connect(
         "--data-dir",
         &flags.data.data_dir.join("admin.kubeconfig"),
         None,
-    )
-    .await?;
+    )?;
     let (served, _) = target.resources().await?;
     let (objects, unread) = source.objects().await?;
     let Plan {

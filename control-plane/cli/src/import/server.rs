@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, fmt, path::Path, time::Duration};
 
 use evenkeel_member::{client::ApiClient, watcher::escape};
 use evenkeel_propagation::template::group_of;
-use kube::config::{Config, KubeConfigOptions, Kubeconfig};
+use kube::config::Kubeconfig;
 use serde_json::Value;
 
 use super::{ImportError, plan};
@@ -70,23 +70,19 @@ pub(super) struct Server {
 }
 
 impl Server {
-    pub(super) async fn connect(
+    pub(super) fn connect(
         flag: &str,
         kubeconfig: &Path,
-        context: Option<String>,
+        context: Option<&str>,
     ) -> Result<Self, ImportError> {
         let invalid =
             |why: String| ImportError::Server(format!("{flag}: {}: {why}", kubeconfig.display()));
-        evenkeel_program::text::check_is_finite(kubeconfig)
-            .map_err(|error| invalid(error.to_string()))?;
+        evenkeel_program::text::check(kubeconfig).map_err(|error| invalid(error.to_string()))?;
         let file = Kubeconfig::read_from(kubeconfig)
             .map_err(|error| invalid(evenkeel_member::client::error_chain(&error)))?;
-        let options = KubeConfigOptions {
-            context,
-            ..KubeConfigOptions::default()
-        };
-        let config = Config::from_custom_kubeconfig(file, &options)
-            .await
+        let mut config = evenkeel_member::kubeconfig::settings(&file, context)
+            .map_err(|error| invalid(error.to_string()))?;
+        crate::remote::use_proxy_of_environment(&mut config)
             .map_err(|error| invalid(error.to_string()))?;
         let description = format!("{flag}: {}", config.cluster_url);
         let client = kube::Client::try_from(config).map_err(|error| invalid(error.to_string()))?;

@@ -1,12 +1,19 @@
 //! Flags and files as people type and save them.
 
-use std::{fmt::Debug, fs, path::Path};
+use std::{
+    fmt::Debug,
+    fs,
+    path::Path,
+    process::{Command, Stdio},
+};
 
 use clap::Parser as _;
 use evenkeel_agent::config as agent;
 use evenkeel_control_plane_cli::Cli;
 use evenkeel_control_plane_server::config::Settings;
-use evenkeel_tests::harness::{Agent, ControlPlane, Folder, Target, Timings};
+use evenkeel_tests::harness::{
+    Agent, ControlPlane, Folder, Target, Timings, free_port, process::program,
+};
 
 use super::assert_has;
 use crate::e2e::JOINS;
@@ -191,4 +198,80 @@ async fn an_agent_joins_with_files_that_windows_has_saved() {
     }
     let _agent = Agent::start("m1", &flags, &member.kubeconfig, &control_plane, &[]);
     control_plane.wait_for_full_status("m1", JOINS).await;
+}
+
+/// Returns whether the command succeeds, and what it prints.
+fn run_command(arguments: &[&str], variables: &[(&str, &str)], input: Stdio) -> (bool, String) {
+    let output = Command::new(program("evenkeel-control-plane"))
+        .args(arguments)
+        .env_clear()
+        .envs(variables.iter().copied())
+        .stdin(input)
+        .output()
+        .unwrap();
+    let printed = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    (output.status.success(), printed)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn commands_take_the_proxy_settings_that_kubectl_takes() {
+    let control_plane = ControlPlane::start_with(Timings::SHORT, &[]).await;
+    let admin = control_plane.data_dir().join("admin.kubeconfig");
+    let proxy = format!("http://127.0.0.1:{}", free_port());
+    let list = |kubeconfig: &Path, direct: &str| {
+        let arguments = [
+            "token",
+            "list",
+            "--kubeconfig",
+            kubeconfig.to_str().unwrap(),
+        ];
+        let variables = [("HTTPS_PROXY", proxy.as_str()), ("NO_PROXY", direct)];
+        run_command(&arguments, &variables, Stdio::null())
+    };
+    for direct in ["localhost,", ",localhost", "<local>"] {
+        let (succeeds, printed) = list(&admin, direct);
+        assert!(succeeds, "{direct}: {printed}");
+    }
+
+    // The file's proxy is used although NO_PROXY lists its host, and nothing listens there.
+    let mut file = kube::config::Kubeconfig::read_from(&admin).unwrap();
+    for named in &mut file.clusters {
+        named.cluster.as_mut().unwrap().proxy_url = Some(proxy.clone());
+    }
+    let text = serde_json::to_string(&file).unwrap();
+    let (succeeds, printed) = list(&control_plane.folder.write("proxied", &text), "127.0.0.1");
+    assert!(!succeeds && printed.contains("refused"), "{printed}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn commands_decode_kubeconfigs_and_their_input_like_other_files() {
+    let control_plane = ControlPlane::start_with(Timings::SHORT, &[]).await;
+    let admin = control_plane.data_dir().join("admin.kubeconfig");
+    let path = control_plane.folder.path().join("saved");
+    let name = path.to_str().unwrap();
+
+    let whole = utf16(&fs::read_to_string(&admin).unwrap());
+    fs::write(&path, &whole[..whole.len() - 1]).unwrap();
+    let by_flag = run_command(&["token", "list", "--kubeconfig", name], &[], Stdio::null());
+    let by_variable = run_command(&["status"], &[("KUBECONFIG", name)], Stdio::null());
+    for (_, printed) in [by_flag, by_variable] {
+        assert_has(&printed, &[name, "save the file as UTF-8"]);
+    }
+
+    let manifest =
+        "apiVersion: v1\r\nkind: ConfigMap\r\nmetadata: {name: a, namespace: default}\r\n";
+    let preflight = |bytes: &[u8]| {
+        fs::write(&path, bytes).unwrap();
+        let arguments = [
+            "preflight",
+            "-f",
+            "-",
+            "--kubeconfig",
+            admin.to_str().unwrap(),
+        ];
+        run_command(&arguments, &[], fs::File::open(&path).unwrap().into())
+    };
+    let clean = preflight(manifest.as_bytes());
+    assert!(clean.0, "{}", clean.1);
+    assert_eq!(preflight(&utf16(manifest)), clean);
 }

@@ -83,7 +83,7 @@ impl ConnectionConfig {
         }
         let proxy = match spec.proxy_url.as_str() {
             "" => None,
-            url => Some(uri("proxyURL", url)?),
+            url => Some(proxy_uri(url)?),
         };
         Ok(Self {
             endpoint: uri("apiEndpoint", &spec.api_endpoint)?,
@@ -200,6 +200,16 @@ impl ConnectionConfig {
 
 fn build(config: Config) -> Result<kube::Client, ConnectionError> {
     kube::Client::try_from(config).map_err(|error| ConnectionError::Client(error.to_string()))
+}
+
+fn proxy_uri(text: &str) -> Result<http::Uri, ConnectionError> {
+    let field = "proxyURL";
+    let invalid = |why: String| ConnectionError::Url { field, why };
+    evenkeel_program::dial::proxy_url(text).map_err(|error| invalid(error.to_string()))?;
+    if text.starts_with("socks5:") && text.contains('@') {
+        return Err(invalid("a socks5 proxy takes no user and password".into()));
+    }
+    uri(field, text)
 }
 
 fn uri(field: &'static str, text: &str) -> Result<http::Uri, ConnectionError> {

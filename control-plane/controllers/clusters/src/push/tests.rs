@@ -27,7 +27,7 @@ fn spec(change: impl FnOnce(&mut ClusterSpec)) -> ClusterSpec {
 #[test]
 fn spec_errors_name_the_field() {
     type Change = fn(&mut ClusterSpec);
-    let table: [(&str, Change, &str); 6] = [
+    let table: [(&str, Change, &str); 7] = [
         ("valid", |_| {}, ""),
         (
             "no endpoint",
@@ -48,6 +48,11 @@ fn spec_errors_name_the_field() {
             "no proxy URL",
             |spec| spec.proxy_url = "proxy".into(),
             "spec.proxyURL: must have a scheme and a host",
+        ),
+        (
+            "a raw @ in the proxy's password",
+            |spec| spec.proxy_url = "http://u:p@ss@proxy".into(),
+            "spec.proxyURL: the proxy's user and password must be percent-encoded, such as %40 for @",
         ),
         (
             "proxy header",
