@@ -80,7 +80,7 @@
     The pods of several workloads fit only on certain nodes, and those that are stuck move on.
 - rule: SimulationWrong
   with: [ByCapacity]
-  says: do not fit without
+  says: More of its replicas may fit
   history: simulation-misses-packing
   cause: >-
     The free capacity depends on the nodes that the pods of other workloads get, and the real placement sees those.
