@@ -302,7 +302,11 @@ impl Comparison {
         let start = Instant::now();
         loop {
             sleep(Duration::from_millis(500)).await;
-            let namespaces = self.namespaces.lock();
+            let mut namespaces = self.namespaces.lock();
+            let dropped = namespaces[&names[0]].dropped_under_old_pods();
+            if let Some(through) = namespaces.get_mut(&names[1]) {
+                through.spare(&dropped);
+            }
             let [direct, through] = [&names[0], &names[1]].map(|name| &namespaces[name]);
             let quiet = (direct.changed.into_iter().chain(through.changed))
                 .fold(start, Instant::max)

@@ -41,6 +41,8 @@ pub struct Namespace {
     is_orphaning: bool,
     /// The UIDs of the objects that such a command has released.
     orphans: BTreeSet<String>,
+    /// The UIDs of the ConfigMaps that only old pods keep.
+    spared: BTreeSet<String>,
     pub changed: Option<Instant>,
 }
 
@@ -64,13 +66,57 @@ impl Namespace {
 
     pub fn begin_command(&mut self, command: &str) {
         self.is_orphaning = command.contains("--cascade=orphan");
-        self.earlier = self.objects.keys().cloned().collect();
+        let counted = self
+            .objects
+            .keys()
+            .filter(|uid| !self.spared.contains(*uid));
+        self.earlier = counted.cloned().collect();
+    }
+
+    /// It is an intended difference that a ConfigMap which a release has dropped stays with the old pods. While the plain cluster has
+    /// such pods and lacks the ConfigMap, it counts as deleted here too, and as new once a release has it again.
+    pub fn spare(&mut self, dropped: &BTreeSet<String>) {
+        self.spared.clear();
+        for (uid, (resource, object)) in &self.objects {
+            if *resource == "configmaps" && dropped.contains(text(&object["metadata"]["name"])) {
+                self.spared.insert(uid.clone());
+            }
+        }
+    }
+
+    /// Returns the deleted ConfigMaps that old pods of a Deployment read, and that its template no longer names.
+    pub fn dropped_under_old_pods(&self) -> BTreeSet<String> {
+        let mut dropped = BTreeSet::new();
+        for deployment in self.all("deployments") {
+            let template = &deployment["spec"]["template"];
+            let current = config_maps(template);
+            for pod in self.all("pods") {
+                if pod["metadata"]["labels"]["app"] == template["metadata"]["labels"]["app"] {
+                    dropped.extend(&config_maps(pod) - &current);
+                }
+            }
+        }
+        for config_map in self.all("configmaps") {
+            dropped.remove(text(&config_map["metadata"]["name"]));
+        }
+        dropped
+    }
+
+    fn all(&self, wanted: &str) -> impl Iterator<Item = &Value> {
+        let chosen = self
+            .objects
+            .values()
+            .filter(move |(resource, _)| *resource == wanted);
+        chosen.map(|(_, object)| object)
     }
 
     /// Returns the objects by resource and name, and the number of pods of each description. Both say what has survived the command.
     pub fn snapshot(&self) -> Value {
         let mut all = json!({});
         for (uid, (resource, object)) in &self.objects {
+            if self.spared.contains(uid) {
+                continue;
+            }
             let (metadata, name) = (&object["metadata"], text(&object["metadata"]["name"]));
             let age = if self.earlier.contains(uid) {
                 "surviving"
@@ -119,6 +165,15 @@ impl Namespace {
         }
         all
     }
+}
+
+/// Returns the ConfigMaps from which a pod or its template takes its environment.
+fn config_maps(pod: &Value) -> BTreeSet<String> {
+    items(&pod["spec"]["containers"])
+        .flat_map(|container| items(&container["envFrom"]))
+        .filter_map(|source| source["configMapRef"]["name"].as_str())
+        .map(str::to_owned)
+        .collect()
 }
 
 fn mask(value: &mut Value, namespace: &Value) {
