@@ -2,13 +2,13 @@
 #   docker build -f deploy/Dockerfile --target agent         -t evenkeel-agent:0.5.0 .
 #   docker build -f deploy/Dockerfile --target control-plane -t evenkeel-control-plane:0.5.0 .
 
-FROM rust:1.95.0-bookworm AS build
+FROM rust:1.100.1-bookworm AS build
 # The cryptography library is C.
 RUN apt-get update \
     && apt-get install -y --no-install-recommends cmake \
     && rm -rf /var/lib/apt/lists/*
 # The toolchain of this image is the pinned one; what the pin adds to it is for checks.
-ENV RUSTUP_TOOLCHAIN=1.95.0
+ENV RUSTUP_TOOLCHAIN=1.100.1
 # .cargo/config.toml leaves a source of entropy out of other builds.
 ENV AWS_LC_SYS_NO_JITTER_ENTROPY=0
 WORKDIR /src

@@ -207,8 +207,7 @@ pub(crate) async fn register(
     let existing: Option<Cluster> = control.find(&path).await.map_err(to_error)?;
     let spec = existing
         .as_ref()
-        .map(|cluster| cluster.spec.clone())
-        .unwrap_or_default();
+        .map_or_default(|cluster| cluster.spec.clone());
     // A cluster that has joined keeps its location, because a new one would move workloads.
     if spec.id.is_empty() && (registration.region.is_none() || registration.zones.is_none()) {
         match location::of_nodes(member).await {

@@ -273,7 +273,7 @@ impl<'a> Parser<'a> {
 
     fn number(&mut self, key: &str) -> Result<i64, String> {
         let values = self.exact_value(key)?;
-        let value = values.first().map(String::as_str).unwrap_or_default();
+        let value = values.first().map_or_default(String::as_str);
         value.parse().map_err(|_| {
             FieldError::invalid(
                 "values[0]",

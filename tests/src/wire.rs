@@ -153,7 +153,7 @@ impl Endpoint {
                 method,
                 path,
                 "application/json",
-                body.map(encode).unwrap_or_default(),
+                body.map_or_default(encode),
             )
             .await
     }

@@ -3,6 +3,8 @@
 
 # The stage that installs these servers has a shell of its own.
 export EVENKEEL_OLDER_KUBERNETES=${EVENKEEL_OLDER_KUBERNETES:-$programs/kubernetes-1.33/bin}
+# Where need_node installs Node.js, it takes the place of an older one.
+export PATH="$programs/node/bin:$PATH"
 
 stage_tools() {
     need_compilers
@@ -67,11 +69,18 @@ python_client() {
     return 1
 }
 
+# Debian's Node.js is too old.
+need_node() {
+    node -e 'process.exit(parseInt(process.versions.node) < 26 ? 1 : 0)' 2>/dev/null && return
+    command -v micromamba >/dev/null || apt micromamba || return 1
+    micromamba create -q -y -p "$programs/node" -c conda-forge nodejs=26 >/dev/null && hash -r
+}
+
 # node_modules FOLDER SOURCE: installs the packages of SOURCE/package-lock.json.
 node_modules() {
     local wanted=$2
+    need_node || return 1
     cmp -s "$wanted/package-lock.json" "$1/package-lock.json" && [ -e "$1/node_modules" ] && return
-    if ! command -v npm >/dev/null; then apt nodejs npm || return 1; fi
     rm -rf "$1"
     mkdir -p "$1"
     cp "$wanted/package.json" "$wanted/package-lock.json" "$1"

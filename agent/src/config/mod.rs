@@ -322,16 +322,9 @@ pub(crate) fn check_token(token: &str) -> Result<(), ConfigError> {
 
 fn ca_pin(text: &str) -> Result<[u8; 32], ConfigError> {
     let lower = text.trim().to_lowercase();
-    let hash = lower.strip_prefix("sha256:").and_then(|hex| {
-        let hex = hex.trim().replace(':', "");
-        let mut hash = [0_u8; 32];
-        if hex.len() != 64 || !hex.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-            return None;
-        }
-        for (byte, pair) in hash.iter_mut().zip(hex.as_bytes().chunks_exact(2)) {
-            *byte = u8::from_str_radix(std::str::from_utf8(pair).ok()?, 16).ok()?;
-        }
-        Some(hash)
+    let hash = lower.strip_prefix("sha256:").and_then(|digits| {
+        let bytes = hex::decode(digits.trim().replace(':', "")).ok()?;
+        bytes.try_into().ok()
     });
     match hash {
         Some(hash) => Ok(hash),

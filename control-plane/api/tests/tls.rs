@@ -71,11 +71,13 @@ impl TestCa {
 
     fn server(&self) -> Arc<ServerConfig> {
         let (chain, key) = self.issue("server");
-        let verifier = WebPkiClientVerifier::builder(self.roots())
+        let verifier = WebPkiClientVerifier::builder_with_provider(self.roots(), provider())
             .allow_unauthenticated()
             .build()
             .unwrap();
-        let mut config = ServerConfig::builder()
+        let mut config = ServerConfig::builder_with_provider(provider())
+            .with_safe_default_protocol_versions()
+            .unwrap()
             .with_client_cert_verifier(verifier)
             .with_single_cert(chain, key)
             .unwrap();
@@ -84,7 +86,10 @@ impl TestCa {
     }
 
     fn client(&self, name: Option<&str>, protocol: &[u8]) -> ClientConfig {
-        let builder = ClientConfig::builder().with_root_certificates(self.roots());
+        let builder = ClientConfig::builder_with_provider(provider())
+            .with_safe_default_protocol_versions()
+            .unwrap()
+            .with_root_certificates(self.roots());
         let mut config = match name {
             Some(name) => {
                 let (chain, key) = self.issue(name);
@@ -397,4 +402,8 @@ async fn the_rate_limit_applies_per_user() {
     let (code, _) = server.get(alice, "/api/v1/configmaps").await;
     assert_eq!(code, StatusCode::OK);
     server.stop().await;
+}
+
+fn provider() -> Arc<rustls::crypto::CryptoProvider> {
+    Arc::new(rustls::crypto::aws_lc_rs::default_provider())
 }

@@ -446,7 +446,7 @@ impl AdminClient {
                 concat!("evenkeel-control-plane/", env!("CARGO_PKG_VERSION")),
             )
             .body(Body::from(
-                body.map(Value::to_string).unwrap_or_default().into_bytes(),
+                body.map_or_default(Value::to_string).into_bytes(),
             ))
             .map_err(|error| self.failed(&error))?;
         let response = self.client.send(request).await.map_err(|error| {
@@ -456,7 +456,7 @@ impl AdminClient {
             .last();
             AdminClientError::Unreachable {
                 server: self.server.clone(),
-                error: root.map(ToString::to_string).unwrap_or_default(),
+                error: root.map_or_default(ToString::to_string),
             }
         })?;
         let code = response.status();

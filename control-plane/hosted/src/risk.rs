@@ -241,8 +241,7 @@ pub(crate) fn effects(provider: Provider, upstream: &Value, operation: &Operatio
         for (pointer, rule) in rules {
             let of = |fields: &Value| {
                 non_null(fields.pointer(pointer))
-                    .map(|value| field_leaves(field_path(&scope, pointer), *rule, value))
-                    .unwrap_or_default()
+                    .map_or_default(|value| field_leaves(field_path(&scope, pointer), *rule, value))
             };
             let (from, to) = (of(old), of(new));
             for path in to

@@ -40,10 +40,7 @@ pub(crate) fn number(object: &Value, pointer: &str) -> i64 {
 
 /// Returns the list at a pointer, or an empty list.
 pub(crate) fn items<'a>(object: &'a Value, pointer: &str) -> &'a [Value] {
-    at(object, pointer)
-        .as_array()
-        .map(Vec::as_slice)
-        .unwrap_or_default()
+    at(object, pointer).as_array().map_or_default(Vec::as_slice)
 }
 
 /// Returns the value as a string, or an empty string.
@@ -58,19 +55,16 @@ pub(crate) fn quantity(value: &Value) -> Option<Quantity> {
 
 /// Returns the value as a list, or an empty list.
 pub(crate) fn list(value: &Value) -> &[Value] {
-    value.as_array().map(Vec::as_slice).unwrap_or_default()
+    value.as_array().map_or_default(Vec::as_slice)
 }
 
 /// Returns the entries of the string map at a pointer, sorted by key.
 pub(crate) fn pairs<'a>(object: &'a Value, pointer: &str) -> Vec<(&'a str, &'a str)> {
-    at(object, pointer)
-        .as_object()
-        .map(|map| {
-            map.iter()
-                .map(|(key, value)| (key.as_str(), value.as_str().unwrap_or_default()))
-                .collect()
-        })
-        .unwrap_or_default()
+    at(object, pointer).as_object().map_or_default(|map| {
+        map.iter()
+            .map(|(key, value)| (key.as_str(), value.as_str().unwrap_or_default()))
+            .collect()
+    })
 }
 
 /// Returns the condition of this type in `status.conditions`.

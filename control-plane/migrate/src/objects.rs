@@ -69,7 +69,7 @@ impl<'a> Objects<'a> {
         let listing = self
             .store
             .list_handles(scope, &ListQuery::default(), &|_| true);
-        listing.map(|listing| listing.handles).unwrap_or_default()
+        listing.map_or_default(|listing| listing.handles)
     }
 
     /// Converts every object of a resource.

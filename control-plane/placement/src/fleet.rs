@@ -144,7 +144,7 @@ impl ClusterView {
             taints,
             ready: ready == Some("True"),
             terminating: cluster.metadata.deletion_timestamp.is_some(),
-            apis: Arc::new(cluster.status.as_ref().map(apis_of).unwrap_or_default()),
+            apis: Arc::new(cluster.status.as_ref().map_or_default(apis_of)),
             apis_complete: cluster
                 .condition(well_known::COMPLETE_API_ENABLEMENTS)
                 .is_some_and(|complete| complete.status == "True"),

@@ -39,7 +39,7 @@ const MAX_NAMED_CLUSTERS: usize = 1000;
 pub fn spec(binding: &ResourceBinding) -> ExplanationSpec {
     ExplanationSpec {
         resource: binding.spec.resource.clone(),
-        policy: claiming_policy(binding).map(full_name).unwrap_or_default(),
+        policy: claiming_policy(binding).map_or_default(full_name),
         replicas: binding.spec.replicas,
     }
 }
@@ -54,8 +54,7 @@ pub fn status(
     let terms = decision
         .account
         .as_ref()
-        .map(|account| account.terms.as_slice())
-        .unwrap_or_default();
+        .map_or_default(|account| account.terms.as_slice());
     let (last, tried) = match terms.split_last() {
         Some((last, tried)) => (Some(last), tried),
         None => (None, terms),
@@ -79,7 +78,7 @@ pub fn status(
         fleet: count(fleet),
         others: others.unwrap_or_default(),
         tried: tried.iter().map(failed_term).collect(),
-        constraints: last.map(spread).unwrap_or_default(),
+        constraints: last.map_or_default(spread),
         clusters,
     }
 }
@@ -129,8 +128,7 @@ fn clusters(
     let items = current
         .status
         .as_ref()
-        .map(|status| status.aggregated_status.as_slice())
-        .unwrap_or_default();
+        .map_or_default(|status| status.aggregated_status.as_slice());
     let running_replicas = current.status.as_ref().map(status::reported_replicas);
     let running_replicas: BTreeMap<&str, i64> = running_replicas.into_iter().flatten().collect();
     let items: BTreeMap<&str, &AggregatedStatusItem> = items

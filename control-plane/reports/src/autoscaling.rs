@@ -41,8 +41,9 @@ impl AutoscalerReport {
                 .map(|(metric, current)| metric.describe(current))
                 .collect(),
             last_decision: (status.and_then(|status| status.last_decision.as_ref()))
-                .map(|one| format!("{} → {} replicas, because {}", one.from, one.to, one.reason))
-                .unwrap_or_default(),
+                .map_or_default(|one| {
+                    format!("{} → {} replicas, because {}", one.from, one.to, one.reason)
+                }),
             last_scale_time: status.and_then(|status| Some(status.last_scale_time.as_ref()?.0)),
             problems: distinct(
                 conditions

@@ -91,11 +91,9 @@ impl Summary {
             namespace: resource.namespace.clone(),
             name: resource.name.clone(),
             binding: binding.name().to_owned(),
-            policy: binding::claiming_policy(binding)
-                .map(binding::full_name)
-                .unwrap_or_default(),
+            policy: binding::claiming_policy(binding).map_or_default(binding::full_name),
             state,
-            message: ready.map(|ready| ready.message.clone()).unwrap_or_default(),
+            message: ready.map_or_default(|ready| ready.message.clone()),
             since: since.map(|time| time.0),
             has_lost_policy: binding::claiming_policy(binding).is_none()
                 && binding.spec.placement.is_some()

@@ -265,8 +265,7 @@ fn of_drain(reader: &Reader<'_>, cluster: &Head, now: Timestamp) -> Option<Probl
         let names = named[..named.len().min(MAX_BLOCKERS)].join(", ");
         message = format!(
             "{message} {names}{}: {}.",
-            more.map(|more| format!(" and {more} more"))
-                .unwrap_or_default(),
+            more.map_or_default(|more| format!(" and {more} more")),
             state.trim_end_matches('.')
         );
     }

@@ -86,9 +86,7 @@ impl Objects for Workload<'_> {
         let stored = self
             .key_of(object)
             .and_then(|key| serde_json::from_slice(&store.get(&key)?.json).ok());
-        stored
-            .map(|object| authorship::last_editor(store, &object))
-            .unwrap_or_default()
+        stored.map_or_default(|object| authorship::last_editor(store, &object))
     }
 }
 
@@ -250,9 +248,7 @@ impl Workload<'_> {
             let stored = self
                 .key_of(&object)
                 .and_then(|key| serde_json::from_slice(&store.get(&key)?.json).ok());
-            let entries = stored
-                .map(|stored| authorship::journal_of(store, &stored))
-                .unwrap_or_default();
+            let entries = stored.map_or_default(|stored| authorship::journal_of(store, &stored));
             entries
                 .into_iter()
                 .map(entry)

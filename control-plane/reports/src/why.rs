@@ -24,7 +24,7 @@ pub(super) fn add_details(
 ) {
     for one in status.clusters.iter_mut().filter(|one| one.replicas > 0) {
         let basis = view(&one.name).and_then(|view| basis(binding, &view, one.room));
-        let basis = basis.map(|basis| format!(", {basis}")).unwrap_or_default();
+        let basis = basis.map_or_default(|basis| format!(", {basis}"));
         let (reason, problem) = one.reason.split_at(
             one.reason
                 .find("; pods not running")

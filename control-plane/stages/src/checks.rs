@@ -131,9 +131,7 @@ impl Check {
             let number = text.parse::<f64>().ok().filter(|number| !number.is_nan());
             number.ok_or("the value is NaN, as after a division of zero by zero")
         });
-        let value = number
-            .map(|number| format!("{:?}", rounded(number)))
-            .unwrap_or_default();
+        let value = number.map_or_default(|number| format!("{:?}", rounded(number)));
         let value = value.trim_end_matches(".0");
         let (result, message) = match (number, min, max) {
             (Err(why), ..) => (Outcome::NoData, shortened(why)),

@@ -49,7 +49,7 @@ async fn write_until_killed() {
 
 async fn write(store: Store, namespace: String) {
     let mut at = store.revision();
-    for n in 0.. {
+    for n in 0..usize::MAX {
         let (key, phase) = step(&namespace, n);
         at = match phase {
             0 => commit_create(&store, &key, "created").await,

@@ -54,7 +54,7 @@ pub fn forecast(
                 _ if !prospect.has_source => Vec::new(),
                 Some(ip) if prospect.is_source_new && is_ip(ip) => vec![ip.clone()],
                 Some(name) if prospect.is_source_new => vec![format!("new-{index}.{name}")],
-                _ => known.map(|one| one.addresses.clone()).unwrap_or_default(),
+                _ => known.map_or_default(|one| one.addresses.clone()),
             };
             let backend = Backend {
                 workloads: [(String::new(), prospect.pods)].into(),

@@ -127,9 +127,7 @@ impl Planner<'_> {
             (false, false) => Phase::Progressing,
         });
         if is_complete || !is_paused {
-            status.stage = wait
-                .map(|(stage, _)| stage.name.clone())
-                .unwrap_or_default();
+            status.stage = wait.map_or_default(|(stage, _)| stage.name.clone());
         }
         let mut ready = condition::new(
             READY,

@@ -97,7 +97,7 @@ impl Proxy {
         if let Some(scheme) = parsed.scheme_str().filter(|scheme| *scheme != "http") {
             return Err(ProxyError::Scheme(scheme.to_owned()));
         }
-        let for_all_hosts = Matcher::builder().https(parsed.to_string()).build();
+        let for_all_hosts = Matcher::builder().https(parsed.to_string()).build_lossy();
         let proxy = for_all_hosts
             .intercept(&Uri::from_static("https://any.example"))
             .ok_or(ProxyError::Url)?;
@@ -110,7 +110,7 @@ impl Proxy {
                     Matcher::builder()
                         .https("http://proxy")
                         .no(direct.to_ascii_lowercase())
-                        .build(),
+                        .build_lossy(),
                 )
             }),
         })

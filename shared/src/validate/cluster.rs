@@ -51,11 +51,7 @@ fn spec(spec: &ClusterSpec) -> Vec<FieldError> {
         Some(_) => {}
     }
     if !matches!(spec.sync_mode, Some(SyncMode::Pull | SyncMode::Push)) {
-        let mode = spec
-            .sync_mode
-            .as_ref()
-            .map(SyncMode::as_str)
-            .unwrap_or_default();
+        let mode = spec.sync_mode.as_ref().map_or_default(SyncMode::as_str);
         errors.push(FieldError::not_supported(
             "spec.syncMode",
             &mode.into(),

@@ -167,9 +167,7 @@ fn application(application: &ApplicationFailoverBehavior) -> Vec<FieldError> {
 }
 
 fn preservation(state: Option<&StatePreservation>, path: &str) -> Vec<FieldError> {
-    let rules = state
-        .map(|state| state.rules.as_slice())
-        .unwrap_or_default();
+    let rules = state.map_or_default(|state| state.rules.as_slice());
     let mut errors = Vec::new();
     for (i, rule) in rules.iter().enumerate() {
         let path = format!("{path}.statePreservation.rules[{i}].aliasLabelName");

@@ -13,29 +13,20 @@ use super::wait::eventually;
 /// The number of bytes of a log that a failing test prints.
 const TAIL: u64 = 8 * 1024;
 
-/// Returns the path of a workspace binary, in `EVENKEEL_BIN_DIR` or next to the test binary.
+/// Returns the path of a workspace binary, in `EVENKEEL_BIN_DIR` or in a folder above the running program.
 ///
 /// Panics with build instructions if the binary does not exist.
 pub fn program(name: &str) -> PathBuf {
-    let folder = std::env::var_os("EVENKEEL_BIN_DIR").map_or_else(
-        || {
-            let own = std::env::current_exe().unwrap_or_default();
-            let folder = own.parent().unwrap_or(Path::new("."));
-            if folder.ends_with("deps") || folder.ends_with("examples") {
-                folder.join("..")
-            } else {
-                folder.to_owned()
-            }
-        },
-        PathBuf::from,
-    );
-    let path = folder.join(name);
-    assert!(
-        path.is_file(),
-        "{} does not exist: run `cargo build --workspace --bins` first",
-        path.display()
-    );
-    path
+    let own = std::env::current_exe().unwrap_or_default();
+    let folders: Vec<PathBuf> = match std::env::var_os("EVENKEEL_BIN_DIR") {
+        Some(folder) => vec![folder.into()],
+        // Cargo keeps a test several folders below the binaries.
+        None => own.ancestors().skip(1).map(Path::to_owned).collect(),
+    };
+    let mut paths = folders.iter().map(|folder| folder.join(name));
+    paths.find(|path| path.is_file()).unwrap_or_else(|| {
+        panic!("{name} is in none of {folders:?}: run `cargo build --workspace --bins` first")
+    })
 }
 
 /// A running program.
@@ -75,9 +66,7 @@ impl Process {
     }
 
     pub fn log(&self) -> String {
-        fs::read(&self.log)
-            .map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
-            .unwrap_or_default()
+        fs::read(&self.log).map_or_default(|bytes| String::from_utf8_lossy(&bytes).into_owned())
     }
 
     /// Waits until the log contains `text`.

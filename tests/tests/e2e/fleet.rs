@@ -179,7 +179,7 @@ impl Fleet {
             let binding = self.binding().await?;
             let items = binding["status"]["aggregatedStatus"].as_array();
             let tasks = &binding["spec"]["gracefulEvictionTasks"];
-            match items.map(Vec::as_slice).unwrap_or_default() {
+            match items.map_or_default(Vec::as_slice) {
                 [item]
                     if item["health"] == "Healthy"
                         && item["status"]["availableReplicas"] == 2

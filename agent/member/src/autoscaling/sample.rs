@@ -136,7 +136,7 @@ impl Sampler {
         });
         let mut sample = WorkloadSample {
             id: query.id.clone(),
-            member_autoscaler: own.map(|one| one.metadata.name.clone()).unwrap_or_default(),
+            member_autoscaler: own.map_or_default(|one| one.metadata.name.clone()),
             ..WorkloadSample::default()
         };
         let pods = match self.pods(query).await {

@@ -68,10 +68,7 @@ fn deletes_claims(object: &Value) -> bool {
 /// Lists objects. An agent whose role does not allow that finds none.
 pub(super) async fn list(member: &ApiClient, path: &str) -> Result<Vec<Value>, RequestError> {
     match member.get::<Value>(path).await {
-        Ok(mut list) => Ok(list["items"]
-            .as_array_mut()
-            .map(std::mem::take)
-            .unwrap_or_default()),
+        Ok(mut list) => Ok(list["items"].as_array_mut().map_or_default(std::mem::take)),
         Err(failure) if matches!(failure.code(), Some(403 | 404)) => Ok(Vec::new()),
         Err(failure) => Err(failure),
     }

@@ -373,8 +373,7 @@ impl WorkController {
             for key in state
                 .entries
                 .get(&other)
-                .map(|entry| entry.objects())
-                .unwrap_or_default()
+                .map_or_default(|entry| entry.objects())
                 .keys()
             {
                 self.handle_observation(state, &other, key, Observation::Recheck);

@@ -80,11 +80,7 @@ impl<'a> RemovalCause<'a> {
 
     /// Returns the delivered finalizers that must not act: all of them, except those with which the template is being deleted.
     pub(super) fn unwanted_finalizers(self, live: &Value) -> Vec<&str> {
-        let listed = self
-            .manifest()
-            .map(Authorship::of)
-            .unwrap_or_default()
-            .finalizers;
+        let listed = self.manifest().map_or_default(Authorship::of).finalizers;
         let mut names = finalizers::of(live);
         names.retain(|name| {
             if listed.iter().any(|one| one == name) {

@@ -58,19 +58,19 @@ fn decode(record: Option<&Object>) -> Option<Record> {
 /// Returns the authorship of an object.
 pub fn read(store: &Store, object: &Value) -> Authorship {
     let record = decode(store.get(&key(meta::uid(object))).as_deref());
-    record.map(|record| record.authorship).unwrap_or_default()
+    record.map_or_default(|record| record.authorship)
 }
 
 /// Returns the user who last edited an object, or the empty string.
 pub fn last_editor(store: &Store, object: &Value) -> String {
     let record = decode(store.get(&key(meta::uid(object))).as_deref());
-    record.map(|record| record.editor).unwrap_or_default()
+    record.map_or_default(|record| record.editor)
 }
 
 /// Returns the journal of an object, oldest first.
 pub fn journal_of(store: &Store, object: &Value) -> Vec<journal::Entry> {
     let record = decode(store.get(&key(meta::uid(object))).as_deref());
-    record.map(|record| record.journal).unwrap_or_default()
+    record.map_or_default(|record| record.journal)
 }
 
 /// Adds entries to the journal of the object at `of`, unless it has them or the object is gone.

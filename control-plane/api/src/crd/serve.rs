@@ -45,8 +45,7 @@ pub(super) fn build_kinds(crd: &Value, replaced: &CancellationToken) -> Option<V
     let storage = versions
         .iter()
         .find(|version| version["storage"] == true)
-        .map(|version| format!("{group}/{}", text(version, "/name")))
-        .unwrap_or_default();
+        .map_or_default(|version| format!("{group}/{}", text(version, "/name")));
     // A CRD with one version needs no conversion until its spec changes for the first time.
     let converts = versions.len() > 1 || crd["metadata"]["generation"] != 1;
     versions

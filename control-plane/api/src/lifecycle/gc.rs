@@ -228,7 +228,7 @@ impl GarbageCollector {
         let version = meta::resource_version(value).to_owned();
         let preconditions = Preconditions {
             uid: Some(meta::uid(value).to_owned()),
-            resource_version: Some(version).filter(|_| !in_cycle),
+            resource_version: (!in_cycle).then_some(version),
         };
         self.client
             .delete_with(

@@ -26,7 +26,7 @@ pub fn attributes_of(kinds: &[Kind]) -> AttributeExtractor {
         })
         .collect::<HashMap<Resource, Vec<FieldMapping>>>();
     Arc::new(move |resource: &Resource, json: &[u8]| {
-        let selectable = fields.get(resource).map(Vec::as_slice).unwrap_or_default();
+        let selectable = fields.get(resource).map_or_default(Vec::as_slice);
         read(json, selectable)
     })
 }

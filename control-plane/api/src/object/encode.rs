@@ -136,13 +136,12 @@ pub(crate) fn attributes(object: &Value, kind: &Kind) -> Attributes {
     let labels = meta::metadata(object)
         .and_then(|metadata| metadata.get("labels"))
         .and_then(Value::as_object)
-        .map(|labels| {
+        .map_or_default(|labels| {
             labels
                 .iter()
                 .filter_map(|(key, value)| Some((key.as_str().into(), value.as_str()?.into())))
                 .collect()
-        })
-        .unwrap_or_default();
+        });
     let mut fields = kind
         .selectable_fields
         .iter()

@@ -73,8 +73,7 @@ pub(crate) fn list<'a>(object: &'a Value, field: &str) -> &'a [Value] {
     metadata(object)
         .and_then(|metadata| metadata.get(field))
         .and_then(Value::as_array)
-        .map(Vec::as_slice)
-        .unwrap_or_default()
+        .map_or_default(Vec::as_slice)
 }
 
 /// Sets a field of `metadata`.

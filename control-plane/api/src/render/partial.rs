@@ -12,8 +12,7 @@ pub(crate) fn from_stored(object: &Object, version: &str) -> Value {
         metadata: Value,
     }
     let metadata = serde_json::from_slice(&object.json)
-        .map(|decoded: MetadataOnly| decoded.metadata)
-        .unwrap_or_default();
+        .map_or_default(|decoded: MetadataOnly| decoded.metadata);
     from_metadata(&metadata, version)
 }
 

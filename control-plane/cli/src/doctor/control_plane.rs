@@ -44,9 +44,7 @@ pub(super) async fn check(
             .parse_timestamp(date.as_bytes())
             .ok()
     });
-    let clock_offset = date
-        .map(|date| date.duration_since(clock::now()))
-        .unwrap_or_default();
+    let clock_offset = date.map_or_default(|date| date.duration_since(clock::now()));
     Report::pass("connection", &format!("{} answers", client.server()));
     if let Err(error) = get_text(client, "/readyz/store").await {
         report.fail(

@@ -27,9 +27,7 @@ impl Resource {
 
     /// Returns the path of the objects in a namespace, or of all.
     pub(super) fn path(&self, namespace: Option<&str>) -> String {
-        let scope = namespace
-            .map(|name| format!("/namespaces/{}", escape(name)))
-            .unwrap_or_default();
+        let scope = namespace.map_or_default(|name| format!("/namespaces/{}", escape(name)));
         format!("{}{scope}/{}", version_path(&self.api_version), self.plural)
     }
 

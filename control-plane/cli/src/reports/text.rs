@@ -167,11 +167,7 @@ fn autoscaler(report: &AutoscalerReport) -> Vec<String> {
 
 fn traffic(report: &TrafficReport) -> Vec<String> {
     let row = |one: &Target| {
-        let state = one
-            .state
-            .as_ref()
-            .map(ToString::to_string)
-            .unwrap_or_default();
+        let state = one.state.as_ref().map_or_default(ToString::to_string);
         [
             one.cluster.clone(),
             format!("{}%", one.share),
@@ -236,8 +232,7 @@ pub(crate) fn workload(report: &WorkloadReport) -> String {
             cluster.name.clone(),
             cluster.health.clone(),
             (cluster.ready.zip(cluster.wanted))
-                .map(|(ready, wanted)| format!("{ready}{stale}/{wanted}"))
-                .unwrap_or_default(),
+                .map_or_default(|(ready, wanted)| format!("{ready}{stale}/{wanted}")),
             revision.unwrap_or_default(),
             cluster.images.join(","),
             cluster.overrides.join(","),

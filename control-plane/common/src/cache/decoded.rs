@@ -27,7 +27,7 @@ impl<T> DecodedCache<T> {
         decode: impl Fn(&Object) -> T,
     ) -> Vec<Arc<T>> {
         let listing = store.list(&Scope::all(resource), &ListQuery::default(), &|_| true);
-        let objects = listing.map(|listing| listing.objects).unwrap_or_default();
+        let objects = listing.map_or_default(|listing| listing.objects);
         let mut decoded = self.0.lock();
         let mut before = std::mem::take(&mut *decoded);
         let current = objects.iter().map(|object| {

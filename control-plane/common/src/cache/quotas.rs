@@ -24,7 +24,7 @@ fn list(store: &Store, resource: Resource, namespace: &str) -> Vec<Arc<Object>> 
         &ListQuery::default(),
         &|_| true,
     );
-    listing.map(|listing| listing.objects).unwrap_or_default()
+    listing.map_or_default(|listing| listing.objects)
 }
 
 /// Returns the quotas of a namespace.

@@ -46,7 +46,7 @@ const CONCURRENT_WRITES: usize = 64;
 
 fn list(store: &Store, scope: &Scope) -> Vec<Arc<Object>> {
     let listing = store.list(scope, &ListQuery::default(), &|_| true);
-    listing.map(|listing| listing.objects).unwrap_or_default()
+    listing.map_or_default(|listing| listing.objects)
 }
 
 async fn annotate(

@@ -129,9 +129,7 @@ impl Controller {
     /// Updates the index, and returns the workloads whose record has changed.
     fn record_changed(&self, event: &Event) -> Vec<Key> {
         let owners = self.owners_of(&event.object);
-        let former = (event.previous.as_ref())
-            .map(|previous| self.owners_of(previous))
-            .unwrap_or_default();
+        let former = (event.previous.as_ref()).map_or_default(|previous| self.owners_of(previous));
         let mut records = self.records.lock();
         for workload in former.iter().chain(&owners) {
             if (records.get_mut(workload))

@@ -105,7 +105,7 @@ impl State {
         let known = failed
             .iter()
             .position(|record| record.request.as_ref() == Some(request));
-        let known = known.map(|index| failed.remove(index)).unwrap_or_default();
+        let known = known.map_or_default(|index| failed.remove(index));
         if failed.len() > MAX_FAILED_OPERATIONS {
             failed.remove(0);
         }

@@ -157,7 +157,7 @@ impl Sessions {
             .store
             .list(&Scope::all(resource()), &ListQuery::default(), &|_| true);
         let (mut ended, mut own) = (Vec::new(), Vec::new());
-        for object in all.map(|listing| listing.objects).unwrap_or_default() {
+        for object in all.map_or_default(|listing| listing.objects) {
             match self.valid_grant(&object) {
                 None => ended.push(object),
                 Some(grant) if grant.user == user => own.push((grant.expires, object)),

@@ -41,9 +41,8 @@ impl Authority {
             )
         } else {
             let ca = CertificateAuthority::open_or_create(directory, now)?;
-            let (previous, cross) = StoredCa::read(directory)?
-                .map(|stored| (stored.previous, stored.cross))
-                .unwrap_or_default();
+            let (previous, cross) =
+                StoredCa::read(directory)?.map_or_default(|stored| (stored.previous, stored.cross));
             (ca, Vec::from_iter(previous), cross)
         };
         Ok(Self {

@@ -50,10 +50,7 @@ impl ClusterRecord {
         let PartialCluster { metadata, spec } = serde_json::from_slice(&cluster.json).ok()?;
         let mut annotations = metadata.annotations.unwrap_or_default();
         Some(Self {
-            created: metadata
-                .creation_timestamp
-                .map(|time| time.0)
-                .unwrap_or_default(),
+            created: metadata.creation_timestamp.map_or_default(|time| time.0),
             is_registered: !spec.id.is_empty() && spec.sync_mode == "Pull",
             is_terminating: metadata.deletion_timestamp.is_some(),
             certificate_expiry: annotations

@@ -191,8 +191,7 @@ impl Controller {
         );
         let user = request
             .subject()
-            .map(|subject| subject.common_name)
-            .unwrap_or_default();
+            .map_or_default(|subject| subject.common_name);
         let removal = cluster_of_user(&user).and_then(|cluster| removals.of(cluster));
         let revoked = removals.revocations().current().users.get(&user).copied();
         removal

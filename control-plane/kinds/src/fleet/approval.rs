@@ -207,11 +207,7 @@ impl Approver {
         } else if is_approved && !spec.reject {
             return Ok(());
         } else if !is_open {
-            let phase = status
-                .phase
-                .as_ref()
-                .map(ToString::to_string)
-                .unwrap_or_default();
+            let phase = status.phase.as_ref().map_or_default(ToString::to_string);
             revision(&format!("its rollout has ended in the phase {phase}"))
         } else if gated.is_empty() {
             let why = format!(

@@ -142,13 +142,13 @@ fn simulate_karmada_defect(
     }
     if let Some(cluster) = cluster {
         if limit(Some(cluster)) > 0 {
-            return Some((FIELDS, names(&select(candidates, &known, need)))).filter(|_| ignored);
+            return ignored.then(|| (FIELDS, names(&select(candidates, &known, need))));
         }
         let none = matches!(need, CapacityNeed::Copies(_));
         let enough = i64::try_from(candidates.len()).ok() >= cluster.min_groups;
-        return Some((UNSET, Some(Vec::new()).filter(|_| none && enough)));
+        return Some((UNSET, (none && enough).then(Vec::new)));
     }
-    Some((FIELDS, None)).filter(|_| ignored)
+    ignored.then_some((FIELDS, None))
 }
 
 /// Returns the constraint's field if it is `cluster` or `region`, the two that Karmada implements.

@@ -147,9 +147,7 @@ pub fn of_template(snapshot: &Snapshot<'_>, now: Timestamp) -> Vec<Change> {
         }
         None => removal::remove_works(snapshot),
     };
-    let wanted = live
-        .map(|one| work::desired_clusters(&one.spec))
-        .unwrap_or_default();
+    let wanted = live.map_or_default(|one| work::desired_clusters(&one.spec));
     let changes = steps.iter().filter_map(|step| match &step.action {
         Action::CreateWork { cluster, work } => {
             Some(Change::new(Effect::Create, cluster, work, images(work)))

@@ -174,8 +174,7 @@ fn advance_confirmations(
         return None;
     }
     let wanted = (settled(snapshot, plan).filter(|one| one.metadata.deletion_timestamp.is_none()))
-        .map(|binding| work::desired_clusters(&binding.spec))
-        .unwrap_or_default();
+        .map_or_default(|binding| work::desired_clusters(&binding.spec));
     let generation = (snapshot.template).and_then(|one| one["metadata"]["generation"].as_i64());
     let mut cause = None;
     for (cluster, (current, before)) in labelled {

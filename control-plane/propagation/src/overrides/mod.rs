@@ -382,7 +382,7 @@ fn operation(
 }
 
 fn unsupported_operator(operator: Option<&OverriderOperator>) -> OverriderError {
-    OverriderError::Operator(operator.map(ToString::to_string).unwrap_or_default())
+    OverriderError::Operator(operator.map_or_default(ToString::to_string))
 }
 
 /// The keys of the Work annotations that list the applied overrides: cluster-wide first, then namespaced.

@@ -128,7 +128,7 @@ fn of_work(snapshot: &Snapshot<'_>, cluster: &str, work: &Work) -> ClusterReport
     ClusterReport {
         name: String::new(),
         health: health.to_owned(),
-        images: manifest.map(images).unwrap_or_default(),
+        images: manifest.map_or_default(images),
         revision: revision(snapshot, cluster, work),
         generation: work::template_generation(work),
         outdated,

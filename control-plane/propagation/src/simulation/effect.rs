@@ -49,8 +49,8 @@ impl<K> Simulator<K> {
         let next = placed.map(|placed| &placed.binding);
         let mut effect = SimulatedWorkload {
             resource: next.or(stored)?.spec.resource.clone(),
-            before: stored.map(targets).unwrap_or_default(),
-            after: next.map(targets).unwrap_or_default(),
+            before: stored.map_or_default(targets),
+            after: next.map_or_default(targets),
             ..SimulatedWorkload::default()
         };
         effect.resource.uid.clear();

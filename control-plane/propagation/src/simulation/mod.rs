@@ -152,9 +152,8 @@ impl<K: Clone + Eq + Hash + Ord> Simulator<K> {
         let is_free = |cluster: &str| {
             self.lost.contains(cluster) || snapshot.preemption.preemptors.contains_key(cluster)
         };
-        let mut released = before
-            .map(|before| released(&before, round.outcome.binding.as_ref()))
-            .unwrap_or_default();
+        let mut released =
+            before.map_or_default(|before| released(&before, round.outcome.binding.as_ref()));
         released.retain(|(cluster, ..)| !is_free(cluster));
         self.released.extend(released);
         (round.outcome, nomination, pending)

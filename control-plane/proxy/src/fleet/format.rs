@@ -150,10 +150,7 @@ impl Format {
     /// Returns the item in a member's response for one pod, or in its watch event.
     pub(super) fn unwrap(self, mut object: Value) -> Value {
         if self.is_table() {
-            object
-                .pointer_mut("/rows/0")
-                .map(Value::take)
-                .unwrap_or_default()
+            object.pointer_mut("/rows/0").map_or_default(Value::take)
         } else {
             object
         }

@@ -45,7 +45,7 @@ impl PlacementIndex {
             Scope::namespace(resource, namespace)
         };
         let listing = self.store.list(&scope, &ListQuery::default(), &|_| true);
-        let bindings = listing.map(|listing| listing.objects).unwrap_or_default();
+        let bindings = listing.map_or_default(|listing| listing.objects);
         if bindings.is_empty() {
             return Arc::default();
         }

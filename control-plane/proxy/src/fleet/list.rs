@@ -78,8 +78,7 @@ impl FleetPods {
             let mut page = self.get(cluster, &path, format.accept(true)).await?;
             let items = page[format.items_field()]
                 .as_array_mut()
-                .map(std::mem::take)
-                .unwrap_or_default();
+                .map_or_default(std::mem::take);
             let families: HashMap<_, _> = items
                 .iter()
                 .map(|item| format.metadata(item))

@@ -235,8 +235,7 @@ impl FleetPods {
         let mut found = Vec::new();
         for mut item in list[related.format.items_field()]
             .as_array_mut()
-            .map(std::mem::take)
-            .unwrap_or_default()
+            .map_or_default(std::mem::take)
         {
             if let Some(pod) = item
                 .pointer_mut(related.reference)

@@ -99,8 +99,7 @@ impl FleetPods {
                 .await?;
             let columns = object
                 .get_mut("columnDefinitions")
-                .map(serde_json::Value::take)
-                .unwrap_or_default();
+                .map_or_default(serde_json::Value::take);
             let mut item = format.unwrap(object);
             // kubectl makes its further requests with the name in the response.
             format.mark(&mut item, cluster, requested);

@@ -205,10 +205,7 @@ impl Admission for UpgradeChecks {
 
     fn deletion_warnings(&self, attributes: &Attributes, object: &Value) -> Vec<String> {
         let status = decode(attributes, object).and_then(|upgrade| upgrade.status);
-        status
-            .as_ref()
-            .map(summary::of_deletion)
-            .unwrap_or_default()
+        status.as_ref().map_or_default(summary::of_deletion)
     }
 
     fn dry_run_warnings(

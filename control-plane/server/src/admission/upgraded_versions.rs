@@ -72,9 +72,7 @@ impl Admission for UpgradedVersions {
         let warn = |path: &str| {
             let rollback = Provider::of(&object["spec"])
                 .and_then(|(provider, _)| rollback(provider, path.contains('[')));
-            let or = rollback
-                .map(|how| format!(", or else: {how}"))
-                .unwrap_or_default();
+            let or = rollback.map_or_default(|how| format!(", or else: {how}"));
             format!(
                 "{path}: FleetUpgrade {upgrade} has raised the version, so the older one is ignored; update your file{or}"
             )

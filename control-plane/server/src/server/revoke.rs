@@ -129,9 +129,7 @@ impl Operation for Revoker {
         let before = clock::next_second(now);
         let (outcome, revoked) = match &request {
             RevokeRequest::Certificate(text) => {
-                let der = pem::parse(text)
-                    .map(pem::Pem::into_contents)
-                    .unwrap_or_default();
+                let der = pem::parse(text).map_or_default(pem::Pem::into_contents);
                 let (Some((id, expiry)), Ok(identity)) = (
                     pki::certificate_id(&der),
                     CertificateAuthenticator::identity(&der),

@@ -134,7 +134,7 @@ impl Ui {
             &ListQuery::default(),
             &|namespace| !namespace.key.name().starts_with(&execution_prefix),
         );
-        let all = listing.map(|listing| listing.objects).unwrap_or_default();
+        let all = listing.map_or_default(|listing| listing.objects);
         let namespaces: Vec<_> = all
             .iter()
             .map(|namespace| namespace.key.name())

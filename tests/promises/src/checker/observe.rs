@@ -39,10 +39,7 @@ impl Checker {
             &metadata["resourceVersion"],
         )
             .hash(&mut self.digest);
-        let (name, current) = (
-            text(&metadata["name"]),
-            Some(object).filter(|_| !is_deleted),
-        );
+        let (name, current) = (text(&metadata["name"]), (!is_deleted).then_some(object));
         let kind = Kind::ALL
             .into_iter()
             .find(|kind| kind.plural() == *resource);

@@ -82,8 +82,8 @@ pub enum Rule {
 
 impl Rule {
     /// Returns the number and the name of the promise.
+    #[expect(clippy::enum_glob_use, reason = "the table lists every variant")]
     pub fn promise(self) -> (u8, &'static str) {
-        #[expect(clippy::enum_glob_use, reason = "the table lists every variant")]
         use Rule::*;
         match self {
             ClaimDeleted | CopyDeletedWithoutCause => (1, "Data stays"),

@@ -134,9 +134,8 @@ impl Copy {
         let reference = spec
             .get("image")
             .unwrap_or(&template["spec"]["containers"][0]["image"]);
-        let (millicpus, config) = Pod::of(template)
-            .map(|pod| (pod.millicpus, pod.config))
-            .unwrap_or_default();
+        let (millicpus, config) =
+            Pod::of(template).map_or_default(|pod| (pod.millicpus, pod.config));
         Self {
             kind,
             object: object.clone(),

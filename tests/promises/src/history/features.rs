@@ -53,8 +53,8 @@ pub enum Feature {
 }
 
 /// Each feature, with the percentage of the seeds that have it.
+#[expect(clippy::enum_glob_use, reason = "the table lists every variant")]
 pub const FEATURES: [(Feature, u32); 43] = {
-    #[expect(clippy::enum_glob_use, reason = "the table lists every variant")]
     use Feature::*;
     [
         (Services, 35),
@@ -174,8 +174,8 @@ pub enum Setting {
 }
 
 /// Each setting, with the percentage of the seeds that have it.
+#[expect(clippy::enum_glob_use, reason = "the table lists every variant")]
 pub const SETTINGS: [(Setting, u32); 23] = {
-    #[expect(clippy::enum_glob_use, reason = "the table lists every variant")]
     use Setting::*;
     [
         (Fencing, 15),

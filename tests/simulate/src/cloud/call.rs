@@ -76,7 +76,7 @@ impl CloudRequest {
             Vec::new()
         };
         let action = form.into_iter().find(|(name, _)| name == "Action");
-        action.map(|(_, value)| value).unwrap_or_default()
+        action.map_or_default(|(_, value)| value)
     }
 
     pub fn header(&self, name: &str) -> &str {

@@ -50,7 +50,7 @@ pub(super) fn or(value: &Value, absent: impl Into<Value>) -> Value {
 
 /// Returns the items of an array, or none for any other value.
 pub(super) fn items(list: &Value) -> &[Value] {
-    list.as_array().map(Vec::as_slice).unwrap_or_default()
+    list.as_array().map_or_default(Vec::as_slice)
 }
 
 /// Finds the array item with this `name`.

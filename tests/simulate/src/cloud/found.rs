@@ -118,7 +118,7 @@ impl Cloud {
             .uri(&call.path)
             .header("authorization", format!("Bearer {token}"));
         let (parts, ()) = request.body(())?.into_parts();
-        let body = call.body.as_ref().map(Value::to_string).unwrap_or_default();
+        let body = call.body.as_ref().map_or_default(Value::to_string);
         let settings = Settings {
             cluster: Duration::ZERO,
             group: Duration::ZERO,

@@ -18,10 +18,7 @@ pub(super) fn answer(
     }
     let value = |name: &str| {
         let mut found = form.iter().filter(|(key, _)| key == name);
-        found
-            .next()
-            .map(|(_, value)| value.as_str())
-            .unwrap_or_default()
+        found.next().map_or_default(|(_, value)| value.as_str())
     };
     match value("Action") {
         "GetCallerIdentity" => Ok(CloudResponse::xml(format!(

@@ -63,10 +63,7 @@ impl Objects {
             .method(method)
             .uri(path)
             .header(header::CONTENT_TYPE, content)
-            .body(
-                body.map(|body| body.to_string().into_bytes())
-                    .unwrap_or_default(),
-            )
+            .body(body.map_or_default(|body| body.to_string().into_bytes()))
             .map_err(|error| ObjectError::Request(what.clone(), error))?;
         match tokio::time::timeout(DEADLINE, self.0.request(request)).await {
             Err(_) => Err(ObjectError::TimedOut(what)),

@@ -220,10 +220,7 @@ async fn kinds_are_discovered_and_dynamic_objects_are_written() {
         panic!("no conflict: {theirs:?}");
     };
     assert!(status.is_conflict(), "{status:?}");
-    let causes = status
-        .details
-        .map(|details| details.causes)
-        .unwrap_or_default();
+    let causes = status.details.map_or_default(|details| details.causes);
     assert_eq!(causes[0].field, ".spec.replicas");
     let forced = PatchParams::apply("theirs").force();
     let changed = deployments

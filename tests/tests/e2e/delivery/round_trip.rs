@@ -399,7 +399,10 @@ async fn the_largest_objects_that_kubernetes_accepts_arrive() {
         .hub
         .apply(&map("applied", "data", &"x".repeat(261_700)))
         .await;
-    assert!(fleet.m[0].wait_for_object("v1/configmaps/binary").await["binaryData"]["d"] == blob);
+    assert_eq!(
+        fleet.m[0].wait_for_object("v1/configmaps/binary").await["binaryData"]["d"],
+        blob
+    );
     fleet.m[0].wait_for_object("v1/configmaps/applied").await;
 }
 

@@ -25,12 +25,12 @@ pub async fn use_streams(person: &Person, context: &str, folder: &evenkeel_tests
         .line_with(&["tick"])
         .await;
     let input = "0123456789\n".repeat(100_000);
-    assert!(
+    assert_eq!(
         person
             .try_with(&format!("--context={context} exec -i {pod} -- cat"), &input)
             .await
-            .stdout
-            == input
+            .stdout,
+        input
     );
     assert_contains(
         &person

@@ -125,10 +125,7 @@ impl Estimates {
                 age = now.duration_since(since);
             }
             let requests = parsed.entry(pod.requests).or_insert_with(|| {
-                let mut requests = cache
-                    .requests(pod.requests)
-                    .map(&amounts)
-                    .unwrap_or_default();
+                let mut requests = cache.requests(pod.requests).map_or_default(&amounts);
                 requests.resize(resources.len(), Quantity::ZERO);
                 requests[0] = Quantity::from_units(1);
                 requests

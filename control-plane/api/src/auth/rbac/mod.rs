@@ -63,8 +63,7 @@ impl Authorizer for Rbac {
     fn why_allowed(&self, user: &UserInfo, attributes: &Attributes) -> String {
         self.index()
             .find(user, attributes)
-            .map(index::Grant::describe)
-            .unwrap_or_default()
+            .map_or_default(index::Grant::describe)
     }
 
     fn rules(&self, user: &UserInfo, namespace: &str) -> Rules {

@@ -123,8 +123,8 @@ fn attributes(spec: &Spec) -> Attributes {
     }
     let path = spec.non_resource_attributes.as_ref();
     Attributes {
-        verb: path.map(|path| path.verb.clone()).unwrap_or_default(),
-        path: path.map(|path| path.path.clone()).unwrap_or_default(),
+        verb: path.map_or_default(|path| path.verb.clone()),
+        path: path.map_or_default(|path| path.path.clone()),
         ..Attributes::default()
     }
 }

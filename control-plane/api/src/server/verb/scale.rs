@@ -152,8 +152,7 @@ fn to_scale(object: &Value, paths: ScalePaths, builtin: bool) -> Option<Value> {
     let selector = paths
         .label_selector
         .and_then(|path| object.pointer(path))
-        .map(selector_text)
-        .unwrap_or_default();
+        .map_or_default(selector_text);
     if !selector.is_empty() {
         status["selector"] = selector.into();
     }

@@ -330,8 +330,7 @@ impl Controller {
         // A list at the current revision cannot fail as expired.
         self.store
             .list(scope, &ListQuery::default(), &|_| true)
-            .map(|listing| listing.objects)
-            .unwrap_or_default()
+            .map_or_default(|listing| listing.objects)
     }
 }
 

@@ -180,8 +180,7 @@ impl MonitorState {
         let checkpointed = monitor
             .store
             .state(checkpoint::NAME)
-            .map(|text| checkpoint::decode(&text))
-            .unwrap_or_default();
+            .map_or_default(|text| checkpoint::decode(&text));
         let mut state = Self {
             tracker,
             changed: monitor.fleet.subscribe(),

@@ -104,7 +104,7 @@ pub async fn relay_heartbeats(
     let mut last_seen = LocalHeartbeats::default();
     let mut ticks = tokio::time::interval(timing.period);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    for count in 0.. {
+    for count in 0..u64::MAX {
         ticks.tick().await;
         let now = stopwatch.read();
         last_seen.merge(heartbeats.take(), now, &timing);

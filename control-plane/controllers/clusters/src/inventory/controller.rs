@@ -141,7 +141,7 @@ impl Controller {
         };
         let query = ListQuery::default();
         let objects = self.store.list(&scope, &query, &|_| true);
-        for object in objects.map(|listing| listing.objects).unwrap_or_default() {
+        for object in objects.map_or_default(|listing| listing.objects) {
             self.enqueue(std::slice::from_ref(&namespace), object.key.name());
         }
     }

@@ -47,9 +47,7 @@ fn uid(upgrade: &FleetUpgrade) -> String {
 
 impl Checks {
     pub(super) fn results(&self, upgrade: &FleetUpgrade) -> HashMap<String, Check> {
-        (self.upgrades.lock().get(&uid(upgrade)))
-            .map(|checks| checks.results.clone())
-            .unwrap_or_default()
+        (self.upgrades.lock().get(&uid(upgrade))).map_or_default(|checks| checks.results.clone())
     }
 
     /// Replaces the checks that are due for an upgrade.

@@ -54,8 +54,7 @@ pub(super) fn works_in(store: &Store, cluster: &str) -> Vec<Arc<Object>> {
     );
     store
         .list(&scope, &ListQuery::default(), &|_| true)
-        .map(|listing| listing.objects)
-        .unwrap_or_default()
+        .map_or_default(|listing| listing.objects)
 }
 
 /// Returns the HostedCluster of a Cluster's name, unless it is known to be another cluster.

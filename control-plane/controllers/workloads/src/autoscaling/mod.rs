@@ -72,7 +72,7 @@ pub fn targeting<T: DeserializeOwned>(
 ) -> Vec<T> {
     let scope = Scope::namespace(resource, namespace);
     let listing = store.list(&scope, &ListQuery::default(), &|_| true);
-    let objects = listing.map(|listing| listing.objects).unwrap_or_default();
+    let objects = listing.map_or_default(|listing| listing.objects);
     let name = format!("\"{}\"", target.name);
     let name = Finder::new(&name);
     (objects

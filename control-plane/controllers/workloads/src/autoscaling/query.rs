@@ -88,12 +88,12 @@ pub(super) fn of(
         name: metric.name.to_owned(),
         container: metric.container.to_owned(),
         selector: (metric.identifier.and_then(|one| one.selector.as_ref()))
-            .map(format_selector)
-            .unwrap_or_default(),
+            .map_or_default(format_selector),
         needs_requests: matches!(metric.target, Target::Utilization(_)),
-        object_resource: (metric.object.map(|one| qualified_resource(table, one)))
-            .unwrap_or_default(),
-        object_name: (metric.object.map(|one| one.name.clone())).unwrap_or_default(),
+        object_resource: (metric
+            .object
+            .map_or_default(|one| qualified_resource(table, one))),
+        object_name: (metric.object.map_or_default(|one| one.name.clone())),
     };
     let metrics = Metric::all(&autoscaler.spec).unwrap_or_default();
     let mut query = WorkloadQuery {

@@ -79,8 +79,7 @@ impl Controller {
             let mut taints = inputs
                 .fleet
                 .get(&name)
-                .map(|one| one.taints.clone())
-                .unwrap_or_default();
+                .map_or_default(|one| one.taints.clone());
             let mut is_changed = false;
             for added in taints
                 .iter_mut()

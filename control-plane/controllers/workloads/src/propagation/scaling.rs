@@ -194,9 +194,7 @@ impl Scheduler {
         replicas: i32,
     ) -> Vec<&'a str> {
         let grown = self.schedule_scaled(target, replicas).ok().flatten();
-        let grown = grown
-            .map(|(binding, ..)| binding.spec.clusters)
-            .unwrap_or_default();
+        let grown = grown.map_or_default(|(binding, ..)| binding.spec.clusters);
         let full = (binding.spec.clusters.iter())
             .filter(|one| binding::share(&grown, &one.name) <= one.replicas);
         full.map(|one| one.name.as_str()).collect()

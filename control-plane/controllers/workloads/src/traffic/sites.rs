@@ -218,9 +218,8 @@ pub(super) fn observe(
         if let Some(own) = own {
             reader.find_addresses(&mut site, &cluster, own);
         }
-        for name in (own.or(source.works.values().next()))
-            .map(|work| reader.services(work))
-            .unwrap_or_default()
+        for name in
+            (own.or(source.works.values().next())).map_or_default(|work| reader.services(work))
         {
             site.backends.insert(
                 name.to_owned(),

@@ -95,7 +95,7 @@ impl Aks {
             self.azure.token(AKS_SERVER_APP_ID).await?
         } else {
             let user = kubeconfig.users.into_iter().next();
-            let token = user.map(|user| user.user.token).unwrap_or_default();
+            let token = user.map_or_default(|user| user.user.token);
             if token.is_empty() {
                 return Err(invalid_response("the admin kubeconfig has no token"));
             }

@@ -119,10 +119,7 @@ fn linux_profile(config: &Value) -> Result<Value, CloudError> {
 }
 
 fn pools(subscription: &str, config: &Value) -> Result<Value, CloudError> {
-    let given = config["nodePools"]
-        .as_array()
-        .map(Vec::as_slice)
-        .unwrap_or_default();
+    let given = config["nodePools"].as_array().map_or_default(Vec::as_slice);
     let subnet = subnet(subscription, config)?;
     let pools = given.iter().map(|config| {
         let name = config["name"].as_str().unwrap_or_default();

@@ -156,7 +156,7 @@ fn identity(out: &mut Map<String, Value>, config: &Value, identity: &Value) {
         .clone()
         .find(|id| id.eq_ignore_ascii_case(desired))
         .or_else(|| given.min());
-    let id = json!(id.map(String::as_str).unwrap_or_default());
+    let id = json!(id.map_or_default(String::as_str));
     put(
         out,
         "userAssignedIdentity",

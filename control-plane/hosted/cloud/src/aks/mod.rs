@@ -118,7 +118,7 @@ impl Aks {
             activity: poll::activity(properties),
             problems: poll::problems(properties),
             failed_pools: poll::failed(properties),
-            endpoint: host.map(|host| format!("{host}:443")).unwrap_or_default(),
+            endpoint: host.map_or_default(|host| format!("{host}:443")),
             pool_zones: std::collections::BTreeMap::new(),
             preconditions: cluster,
         }))

@@ -187,9 +187,7 @@ pub(super) fn activity(properties: &Value) -> Activity {
     }
     if is != "Succeeded" {
         let message = format_error(&properties["status"]["provisioningError"]);
-        let message = message
-            .map(|message| format!(": {message}"))
-            .unwrap_or_default();
+        let message = message.map_or_default(|message| format!(": {message}"));
         return Activity::Failed(format!("the cluster is {is}{message}"));
     }
     match properties["powerState"]["code"].as_str() {
@@ -213,9 +211,7 @@ pub(super) fn failed(properties: &Value) -> Vec<String> {
 pub(super) fn problems(properties: &Value) -> Vec<String> {
     let messages = failed_pools(properties).map(|(name, pool)| {
         let message = format_error(&pool["status"]["provisioningError"]);
-        let message = message
-            .map(|message| format!(": {message}"))
-            .unwrap_or_default();
+        let message = message.map_or_default(|message| format!(": {message}"));
         format!("node pool {name} is {}{message}", state(pool))
     });
     messages.collect()

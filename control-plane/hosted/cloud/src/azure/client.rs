@@ -147,7 +147,7 @@ impl Azure {
     ) -> Result<ArmResponse, CloudError> {
         let token = self.token(&self.environment.audience).await?;
         self.rate_limiter.wait().await;
-        let body = call.body.as_ref().map(Value::to_string).unwrap_or_default();
+        let body = call.body.as_ref().map_or_default(Value::to_string);
         let mut value =
             header::HeaderValue::from_str(&format!("Bearer {token}")).map_err(|_| {
                 crate::invalid_credential("access token", "is not a valid HTTP header value")

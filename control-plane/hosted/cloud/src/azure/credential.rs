@@ -89,7 +89,7 @@ impl Identity {
         let text = |names: [&str; 2]| {
             let mut given = names.iter().filter_map(|name| data.get(*name));
             let text = given.find_map(|value| std::str::from_utf8(value).ok());
-            text.map(str::trim).unwrap_or_default().to_owned()
+            text.map_or_default(str::trim).to_owned()
         };
         let required = |names: [&str; 2]| match text(names) {
             value if value.is_empty() => Err(invalid_credential(names[1], "is missing")),

@@ -391,10 +391,7 @@ mod tests {
                 "userData",
                 "resourceTags",
             ];
-            let actual = actual
-                .as_object_mut()
-                .map(std::mem::take)
-                .unwrap_or_default();
+            let actual = actual.as_object_mut().map_or_default(std::mem::take);
             let actual = actual
                 .into_iter()
                 .filter(|(name, _)| fields.contains(&name.as_str()));

@@ -71,10 +71,7 @@ pub(super) fn cluster(name: &str, config: &Value) -> Result<Value, CloudError> {
         cluster["databaseEncryption"] = json!({"state": "ENCRYPTED", "keyName": key});
     }
     let disk_key = boot_disk_key(config)?;
-    let pools = config["nodePools"]
-        .as_array()
-        .map(Vec::as_slice)
-        .unwrap_or_default();
+    let pools = config["nodePools"].as_array().map_or_default(Vec::as_slice);
     if is_autopilot {
         if !pools.is_empty() {
             return Err(invalid_config(

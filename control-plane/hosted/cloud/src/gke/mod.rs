@@ -97,9 +97,7 @@ impl Gke {
         let list = self
             .get_optional("operations.list", format!("{}/operations", self.parent))
             .await?;
-        let list = list
-            .map(|mut list| list["operations"].take())
-            .unwrap_or_default();
+        let list = list.map_or_default(|mut list| list["operations"].take());
         let ours = list.as_array().cloned().unwrap_or_default().into_iter();
         Ok(ours
             .filter(|operation| {

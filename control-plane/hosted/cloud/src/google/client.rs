@@ -93,7 +93,7 @@ impl Google {
     async fn send_with_token(&self, call: &ApiCall) -> Result<Value, CloudError> {
         let token = self.token().await?;
         self.rate_limiter.wait().await;
-        let body = call.body.as_ref().map(Value::to_string).unwrap_or_default();
+        let body = call.body.as_ref().map_or_default(Value::to_string);
         let mut value =
             header::HeaderValue::from_str(&format!("Bearer {token}")).map_err(|_| {
                 crate::invalid_credential("access token", "is not a valid HTTP header value")

@@ -144,7 +144,7 @@ async fn clusters_are_decoded_without_loss() {
         };
         assert_eq!(observed.activity, want, "{name}");
         let host = raw["properties"]["fqdn"].as_str();
-        let want = host.map(|host| format!("{host}:443")).unwrap_or_default();
+        let want = host.map_or_default(|host| format!("{host}:443"));
         assert_eq!(observed.endpoint, want, "{name}");
         let request = server.last(&get);
         assert!(

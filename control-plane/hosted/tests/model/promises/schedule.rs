@@ -346,7 +346,7 @@ impl Schedule {
             format!("t{}", self.counter),
         );
         let cloud: Box<dyn Cloud> = Box::new(handle.clone());
-        let cloud = Some(cloud).filter(|_| credential != Credential::Refused);
+        let cloud = (credential != Credential::Refused).then_some(cloud);
         let context = Context {
             revision: Some(revision),
             is_restored: revision - last_revision(&object) >= GAP,

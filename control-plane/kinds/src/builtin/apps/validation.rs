@@ -182,7 +182,7 @@ fn with_claims(spec: &Value) -> Value {
             ("persistentVolumeClaim".to_owned(), source.into()),
         ]))
     });
-    let own = pod.get("volumes").map(list).unwrap_or_default().iter();
+    let own = pod.get("volumes").map_or_default(list).iter();
     let own = own.filter(|volume| !names.contains(as_str(&volume["name"])));
     let volumes = claim_volumes.chain(own.cloned()).collect::<Vec<_>>();
     pod.insert("volumes".into(), volumes.into());

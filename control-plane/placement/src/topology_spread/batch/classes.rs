@@ -59,8 +59,8 @@ impl Classes {
         let mut count = refine(&mut class_of, 1, 2, |at| {
             u64::from(layout.scored[order[ranks[at] as usize] as usize])
         });
-        for dim in 0..dims {
-            let kinds = (layout.dims[dim].domains() as u64) << 2;
+        for (dim, dimension) in layout.dims.iter().enumerate().take(dims) {
+            let kinds = (dimension.domains() as u64) << 2;
             count = refine(&mut class_of, count, kinds, |at| {
                 key(position(dim, order[ranks[at] as usize] as usize))
             });

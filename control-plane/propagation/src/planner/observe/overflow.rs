@@ -30,7 +30,7 @@ pub(crate) fn overflow(
         return BTreeMap::new();
     }
     let (bounds, mut others) = (capacity::bounds(snapshot), snapshot.others.clone());
-    let ran = stored.map(seen_replicas).unwrap_or_default();
+    let ran = stored.map_or_default(seen_replicas);
     with_placement(next, |placement| {
         let copies = || {
             placement.copies.iter().filter(|copy| {

@@ -69,7 +69,7 @@ impl<'a> ObservedState<'a> {
         let status = work.status.as_ref()?;
         let applied = condition::find(&status.conditions, well_known::APPLIED)?;
         let is_trusted = self.is_fresh(cluster) && applied.status == "True";
-        Some((work, status.manifest_statuses.first()?)).filter(|_| is_trusted)
+        is_trusted.then_some((work, status.manifest_statuses.first()?))
     }
 
     /// Returns the replica count in the manifest of a cluster's Work, unless the Work is terminating.

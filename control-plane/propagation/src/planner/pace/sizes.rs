@@ -91,15 +91,12 @@ pub(super) fn adjust(
             && observed
                 .cluster(from)
                 .is_some_and(|view| !is_closed(spec, view));
-        Some(target(
-            from,
-            if may_grow {
-                spec.replicas
-            } else {
-                current(from)?.min(spec.replicas)
-            },
-        ))
-        .filter(|_| runs)
+        let replicas = if may_grow {
+            spec.replicas
+        } else {
+            current(from)?.min(spec.replicas)
+        };
+        runs.then(|| target(from, replicas))
     };
     let leaving: Vec<_> = spec
         .graceful_eviction_tasks

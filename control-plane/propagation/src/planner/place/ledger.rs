@@ -261,7 +261,5 @@ fn usage_of_work(snapshot: &Snapshot<'_>, cluster: &str) -> ResourceList {
         .works
         .get(cluster)
         .and_then(|work| work.spec.workload.manifests.first());
-    manifest
-        .map(|manifest| quota::usage_of_manifest(&snapshot.interpreter, manifest))
-        .unwrap_or_default()
+    manifest.map_or_default(|manifest| quota::usage_of_manifest(&snapshot.interpreter, manifest))
 }

@@ -156,8 +156,10 @@ fn evacuation(
         let is_drain = |taint: &Taint| {
             taint.key == TAINT_DRAIN && taint.value.as_deref() == Some(DRAIN_FOR_UPGRADE)
         };
+        if has(&spec.clusters, name) {
+            return None;
+        }
         Some(facts.observed.cluster(name)?.taints.iter().any(is_drain))
-            .filter(|_| !has(&spec.clusters, name))
     };
     // Other built-in objects follow their workloads, and a Job must not start over once more.
     let can_return = spec.resource.kind != "Job" && !binding::only_serves_pods(spec);

@@ -82,9 +82,7 @@ impl<'a> Solver<'a> {
         evaluate: impl FnOnce(SchedulingRequest<'_>) -> T,
     ) -> T {
         let Facts { snapshot, info, .. } = self.facts;
-        let seen = (self.binding.status.as_ref())
-            .map(status::reported_replicas)
-            .unwrap_or_default();
+        let seen = (self.binding.status.as_ref()).map_or_default(status::reported_replicas);
         let pod = info.pod.clone().map(|pod| PodTemplateInfo {
             selected: pod.selected || snapshot.selected_by_service,
             ..pod

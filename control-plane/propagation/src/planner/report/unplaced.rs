@@ -265,9 +265,7 @@ pub(super) fn describe(Facts { snapshot, info, .. }: Facts<'_>, placed: &Placed)
             replicas: shortfall
                 .map(|one| one.replicas)
                 .filter(|count| (1..i64::from(binding.spec.replicas)).contains(count)),
-            preempted: preempted
-                .map(|(cluster, cause)| format!("{cause} in {cluster}"))
-                .unwrap_or_default(),
+            preempted: preempted.map_or_default(|(cluster, cause)| format!("{cause} in {cluster}")),
             shortage: (commonest.filter(|_| binding.spec.components.is_empty()))
                 .map(|(cause, names)| (cause, listed(names.iter().map(String::as_str)))),
         }

@@ -1,7 +1,7 @@
 //! The file backend for redb, instrumented with I/O counters.
 
 use std::{
-    fs::{File, OpenOptions, TryLockError},
+    fs::{File, OpenOptions},
     io::{self, Read as _, Seek as _, Write as _},
     ops::Bound,
     path::Path,
@@ -11,7 +11,7 @@ use std::{
     },
 };
 
-use redb::{BackendError, DatabaseError, StorageBackend, backends::FileBackend};
+use redb::{BackendError, StorageBackend, backends::FileBackend};
 
 /// The I/O counters and fsync status of the store file.
 #[derive(Debug, Default)]
@@ -29,7 +29,7 @@ impl IoStats {
     /// Injects an fsync error while `syncs_that_fail` is above zero.
     fn inject_sync_failure(&self) -> Result<(), io::Error> {
         let left = &self.syncs_that_fail;
-        left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| {
+        left.try_update(Ordering::Relaxed, Ordering::Relaxed, |left| {
             left.checked_sub(1)
         })
         .map_or(Ok(()), |_| Err(io::Error::other("injected fsync failure")))
@@ -41,8 +41,12 @@ impl IoStats {
 /// the rewrite could undo the writes of the lock holder.
 pub(super) fn rewrite_in_place(path: &Path) -> io::Result<()> {
     let mut file = OpenOptions::new().read(true).write(true).open(path)?;
-    // Take the same lock as redb, on platforms that have file locks. Closing the file releases it.
-    if matches!(file.try_lock(), Err(TryLockError::WouldBlock)) {
+    // redb's lock is not that of `File::try_lock`. It is held until the file is closed.
+    let lock = FileBackend::new(file.try_clone()?);
+    if matches!(
+        lock.try_lock_range(Bound::Unbounded, Bound::Unbounded),
+        Ok(false)
+    ) {
         return Err(io::ErrorKind::ResourceBusy.into());
     }
     let mut chunk = vec![0; 1 << 20];
@@ -65,46 +69,46 @@ pub(super) struct CountedFile {
 }
 
 impl CountedFile {
-    pub(super) fn new(file: File, io_stats: Arc<IoStats>) -> Result<Self, DatabaseError> {
-        Ok(Self {
-            file: FileBackend::new(file)?,
+    pub(super) fn new(file: File, io_stats: Arc<IoStats>) -> Self {
+        Self {
+            file: FileBackend::new(file),
             io_stats,
-        })
+        }
     }
 }
 
 impl StorageBackend for CountedFile {
-    fn len(&self) -> Result<u64, io::Error> {
+    fn len(&self) -> Result<u64, BackendError> {
         self.file.len()
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), io::Error> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         self.file.read(offset, out)
     }
 
-    fn set_len(&self, len: u64) -> Result<(), io::Error> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         self.file.set_len(len)
     }
 
-    fn sync_data(&self) -> Result<(), io::Error> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         self.io_stats.fsyncs.fetch_add(1, Ordering::Relaxed);
         let synced = self.file.sync_data();
         #[cfg(test)]
-        let synced = synced.and_then(|()| self.io_stats.inject_sync_failure());
+        let synced = synced.and_then(|()| Ok(self.io_stats.inject_sync_failure()?));
         if synced.is_err() {
             self.io_stats.fsync_failed.store(true, Ordering::Relaxed);
         }
         synced
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> Result<(), io::Error> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         self.io_stats
             .written_bytes
             .fetch_add(data.len() as u64, Ordering::Relaxed);
         self.file.write(offset, data)
     }
 
-    fn close(&self) -> Result<(), io::Error> {
+    fn close(&self) -> Result<(), BackendError> {
         self.file.close()
     }
 
@@ -134,5 +138,23 @@ impl StorageBackend for CountedFile {
 
     fn query_lock_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<bool, BackendError> {
         self.file.query_lock_range(start, end)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_that_redb_has_open_is_not_rewritten() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("store.redb");
+        let database = redb::Database::create(&path).unwrap();
+        let refusal = rewrite_in_place(&path).unwrap_err();
+        assert_eq!(refusal.kind(), io::ErrorKind::ResourceBusy);
+
+        drop(database);
+        rewrite_in_place(&path).unwrap();
+        redb::Database::open(&path).unwrap();
     }
 }

@@ -7,7 +7,7 @@ use std::{
     sync::Arc,
 };
 
-use redb::{Database, DatabaseError, ReadableDatabase, TableError};
+use redb::{Database, DatabaseError, ReadableDatabase, ReadableTable as _, TableError};
 
 use super::{
     copy,
@@ -119,8 +119,7 @@ fn database(
     cache_bytes: usize,
     io_stats: &Arc<IoStats>,
 ) -> Result<Database, OpenError> {
-    let file = CountedFile::new(file, Arc::clone(io_stats))
-        .map_err(|error| database_error(path, error))?;
+    let file = CountedFile::new(file, Arc::clone(io_stats));
     let mut builder = Database::builder();
     builder
         .set_cache_size(cache_bytes)
@@ -196,7 +195,9 @@ fn validate_meta(path: &Path, database: &impl ReadableDatabase) -> Result<Meta, 
         .begin_read()
         .map_err(|error| failed(error.into()))?;
     let magic = match snapshot.open_table(META) {
-        Ok(meta) => meta.get("magic").map_err(|error| failed(error.into()))?,
+        Ok(meta) => meta
+            .get_owned("magic")
+            .map_err(|error| failed(error.into()))?,
         Err(TableError::Storage(error)) => return Err(failed(error.into())),
         Err(_) => None,
     };

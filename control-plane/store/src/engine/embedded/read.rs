@@ -36,7 +36,8 @@ pub(super) struct Meta {
 }
 
 pub(super) fn format(snapshot: &ReadTransaction) -> Result<u32, redb::Error> {
-    let value = snapshot.open_table(META)?.get("format")?;
+    let meta = snapshot.open_table(META)?;
+    let value = meta.get("format")?;
     let bytes = value.and_then(|value| value.value().try_into().ok());
     let bytes = bytes.ok_or(Malformed("the meta table has no format version"))?;
     Ok(u32::from_le_bytes(bytes))

@@ -239,16 +239,13 @@ impl Writer {
         mut batch: Batch,
         checkpoints: &mut VecDeque<Checkpoint>,
     ) -> Result<(), (EngineError, Option<ChangeSet>)> {
-        let chunk: Vec<_> = checkpoints
-            .front_mut()
-            .map(|checkpoint| {
-                checkpoint
-                    .objects
-                    .by_ref()
-                    .take(self.checkpoint_chunk)
-                    .collect()
-            })
-            .unwrap_or_default();
+        let chunk: Vec<_> = checkpoints.front_mut().map_or_default(|checkpoint| {
+            checkpoint
+                .objects
+                .by_ref()
+                .take(self.checkpoint_chunk)
+                .collect()
+        });
         match self.commit(&mut batch, &chunk) {
             Ok(changes) => {
                 self.shared

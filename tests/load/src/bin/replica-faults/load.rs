@@ -181,7 +181,7 @@ impl Client {
     async fn run(self) {
         let mut connection = None;
         let mut at = self.number;
-        for number in 0_u64.. {
+        for number in 0..u64::MAX {
             let name = format!("{}-{number}", self.name);
             if connection.is_none() {
                 connection = self.endpoints[at % self.endpoints.len()]

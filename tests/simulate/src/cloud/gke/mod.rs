@@ -347,9 +347,7 @@ impl Operation {
         let link =
             format!("https://container.googleapis.com/v1/projects/{project}/locations/{location}");
         let pool = spec.pool.as_ref();
-        let pool = pool
-            .map(|pool| format!("/nodePools/{pool}"))
-            .unwrap_or_default();
+        let pool = pool.map_or_default(|pool| format!("/nodePools/{pool}"));
         let document = json!({
             "name": id,
             "zone": location,

@@ -22,8 +22,7 @@ pub fn run(pod: &Value, address: &str, now: Timestamp) -> Value {
     let containers = pod
         .pointer("/spec/containers")
         .and_then(Value::as_array)
-        .map(Vec::as_slice)
-        .unwrap_or_default();
+        .map_or_default(Vec::as_slice);
     let broken = containers.iter().any(|container| {
         text(container, "/image").is_some_and(|image| image.ends_with(BROKEN_TAG))
     });

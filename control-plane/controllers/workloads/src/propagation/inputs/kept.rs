@@ -151,7 +151,7 @@ impl Inputs {
         let listing = self.store.list(&scope, &ListQuery::default(), &|one| {
             one.key.name().contains("serviceaccount")
         });
-        let bindings = listing.map(|listing| listing.objects).unwrap_or_default();
+        let bindings = listing.map_or_default(|listing| listing.objects);
         let templates = bindings
             .iter()
             .filter_map(|one| self.index.template_of(one, &table));

@@ -155,10 +155,7 @@ impl Presence {
                     clusters: clusters.into_iter().collect(),
                 })
             });
-        let (now, mut affected) = (
-            scope.as_ref().map(enclosing).unwrap_or_default(),
-            Vec::new(),
-        );
+        let (now, mut affected) = (scope.as_ref().map_or_default(enclosing), Vec::new());
         for one in before
             .iter()
             .flat_map(enclosing)
@@ -235,8 +232,7 @@ impl Presence {
             .read()
             .scopes
             .get(scope)
-            .map(|members| members.workloads.clone())
-            .unwrap_or_default()
+            .map_or_default(|members| members.workloads.clone())
     }
 
     /// Returns the objects without pods that follow the workloads of a scope.

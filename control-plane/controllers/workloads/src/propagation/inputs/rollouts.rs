@@ -466,14 +466,12 @@ impl Inputs {
     /// Returns the templates whose rollouts include a template as a dependency.
     pub(crate) fn staged_dependents(&self, key: &TemplateKey) -> Vec<TemplateKey> {
         self.staged_id(key)
-            .map(|id| self.keys_of(self.rollout_index.dependents_of(&id)))
-            .unwrap_or_default()
+            .map_or_default(|id| self.keys_of(self.rollout_index.dependents_of(&id)))
     }
 
     /// Returns the dependencies that a template's rollout includes.
     pub(crate) fn staged_dependencies(&self, key: &TemplateKey) -> Vec<TemplateKey> {
         self.staged_id(key)
-            .map(|id| self.keys_of(self.rollout_index.dependencies_of(&id)))
-            .unwrap_or_default()
+            .map_or_default(|id| self.keys_of(self.rollout_index.dependencies_of(&id)))
     }
 }

@@ -128,8 +128,7 @@ impl Inputs {
         };
         let quotas = key
             .namespace()
-            .map(|namespace| quotas::of_namespace(&self.store, namespace))
-            .unwrap_or_default();
+            .map_or_default(|namespace| quotas::of_namespace(&self.store, namespace));
         let works = match template.zip(binding.as_ref()) {
             Some((template, binding)) if self.is_simulated() && quotas.is_empty() => {
                 let has_overrides = !subject.rendering.overrides.is_empty();
@@ -186,8 +185,7 @@ impl Inputs {
             undecodable_policy,
             missing_overrides: claim
                 .as_ref()
-                .map(|claim| self.overrides.missing(claim))
-                .unwrap_or_default(),
+                .map_or_default(|claim| self.overrides.missing(claim)),
             priority,
             selected_by_service: template
                 .zip(claim.as_ref())

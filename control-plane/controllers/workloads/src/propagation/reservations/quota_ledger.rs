@@ -73,10 +73,7 @@ impl Reservations {
             Some(false) => drop(usage.waiting.remove(key)),
             None => {}
         }
-        if usage.set(
-            key,
-            binding.map(quota::usage_of_binding).unwrap_or_default(),
-        ) {
+        if usage.set(key, binding.map_or_default(quota::usage_of_binding)) {
             self.queue.add_all(usage.waiting.drain());
         }
     }

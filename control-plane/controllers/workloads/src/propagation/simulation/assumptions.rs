@@ -212,7 +212,7 @@ impl Assumptions {
                 summary: cluster
                     .and_then(|cluster| cluster.status?.resource_summary)
                     .unwrap_or_default(),
-                topology: topology.map(|topology| topology.spec).unwrap_or_default(),
+                topology: topology.map_or_default(|topology| topology.spec),
             }
         };
         self.losses = losses::apply(&mut self.fleet, lost, nodes);

@@ -308,8 +308,7 @@ impl Simulations {
         let table = client.server().registry().table();
         let errors = table
             .find_kind(GROUP, PlacementSimulation::KIND)
-            .map(|kind| kind.strategy.validate(&body))
-            .unwrap_or_default();
+            .map_or_default(|kind| kind.strategy.validate(&body));
         if !errors.is_empty() {
             return Err(invalid(&errors));
         }

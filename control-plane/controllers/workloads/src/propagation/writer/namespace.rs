@@ -103,8 +103,7 @@ impl Writer {
         let namespace = self.inputs.namespace(name)?;
         let rendering = namespace
             .as_ref()
-            .map(|namespace| self.inputs.rendering(namespace, Authorship::default()))
-            .unwrap_or_default();
+            .map_or_default(|namespace| self.inputs.rendering(namespace, Authorship::default()));
         let desired = desired
             .into_iter()
             .filter_map(|name| {

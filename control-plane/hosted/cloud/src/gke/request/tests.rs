@@ -67,7 +67,7 @@ fn line(operation: &Operation) -> String {
         .path
         .strip_prefix("/v1/projects/p/locations/l/clusters")
         .unwrap();
-    let body = call.body.map(|body| format!(" {body}")).unwrap_or_default();
+    let body = call.body.map_or_default(|body| format!(" {body}"));
     format!("{} {path}{body}", call.method)
 }
 

@@ -178,8 +178,7 @@ fn label_keys(term: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     }
     let mut seen = selector["matchLabels"]
         .as_object()
-        .map(|labels| labels.keys().map(String::as_str).collect::<BTreeSet<_>>())
-        .unwrap_or_default();
+        .map_or_default(|labels| labels.keys().map(String::as_str).collect::<BTreeSet<_>>());
     let keys = list(&term["matchLabelKeys"]);
     for part in list(&selector["matchExpressions"]) {
         let key = as_str(&part["key"]);

@@ -66,7 +66,7 @@ impl ResourceMonitor {
         let task = tokio::spawn(async move {
             let mut ticks = tokio::time::interval(PERIOD);
             println!("minute: process megabytes/open files, for each process");
-            for count in 0_u32.. {
+            for count in 0..u32::MAX {
                 ticks.tick().await;
                 let mut all = read.lock();
                 for series in all.iter_mut() {

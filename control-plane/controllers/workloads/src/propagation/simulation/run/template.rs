@@ -87,10 +87,7 @@ impl Run {
             .transpose()?;
         for (object, is_needed) in [
             (had.as_ref(), false),
-            (
-                Some(template).filter(|_| snapshot.propagates_dependencies()),
-                true,
-            ),
+            (snapshot.propagates_dependencies().then_some(template), true),
         ] {
             let references =
                 object.and_then(|object| inputs.references_of(&snapshot.interpreter, object).ok());
@@ -199,7 +196,10 @@ impl Run {
                 .insert(binding_name.to_owned(), required);
         }
         if let Some(usage) = self.usage.get_mut(namespace) {
-            let used = (outcome.binding.as_ref().map(quota::usage_of_binding)).unwrap_or_default();
+            let used = outcome
+                .binding
+                .as_ref()
+                .map_or_default(quota::usage_of_binding);
             if (usage.get(binding_name)).is_some_and(|before| quota::grows(&used, before)) {
                 self.relieved.insert(namespace.to_owned());
             }
