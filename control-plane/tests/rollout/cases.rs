@@ -419,3 +419,31 @@ fn a_cluster_whose_pods_did_not_run_before_neither_fails_nor_proves_a_revision()
         assert_eq!((world.phase(), &*world.versions(WEB)), (phase, versions));
     }
 }
+
+#[test]
+fn a_cluster_whose_pods_did_not_run_before_gets_the_next_revision_too() {
+    let mut world = duplicated(json!({}), json!({}));
+    world.member("m0").broken_until = u64::MAX;
+    world.run(30);
+    world.set_image("bad2");
+    world.run(30);
+    world.member("m0").broken_until = 0;
+    world.set_image("v3");
+    reach(&mut world, "v3 v3 v3 v3");
+}
+
+#[test]
+fn a_revision_is_blamed_if_the_stable_pods_have_recovered_while_it_waited() {
+    let mut world = duplicated(json!({"requireApproval": true}), json!({}));
+    world.member("m1").broken_until = world.now + 60;
+    world.run(30);
+    world.set_image("v2");
+    world.run(SOAK + 100);
+    world.approve(WEB, "production");
+    world.touch();
+    world.run_until("m1 has it", |world| {
+        world.versions(WEB).starts_with("v2 v2")
+    });
+    world.member("m1").broken_until = u64::MAX;
+    end(&mut world, "RolledBack");
+}

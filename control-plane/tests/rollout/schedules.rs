@@ -20,6 +20,7 @@ use super::world::{CONFIG, Delivery, WEB, World, version};
 const SCHEDULES: u64 = 30;
 const SOAK: u64 = 30;
 const CONCURRENCY: usize = 2;
+const ROLLED_BACK: &str = "rollout.evenkeel.io/rolled-back-contents";
 const RINGS: [&str; 7] = [
     "canary",
     "canary",
@@ -293,9 +294,20 @@ fn run(seed: u64) -> String {
         );
     }
     let kept = if is_bad { 2 * RINGS.len() } else { 2 };
-    world.check(world.templates[WEB].snapshots.len() <= kept, || {
-        "snapshots are left".to_owned()
+    // What was rolled back is remembered, so that it stays out of later revisions.
+    let template = &world.templates[WEB];
+    let rollout = json!(template.rollout);
+    let rejected = rollout["metadata"]["annotations"][ROLLED_BACK]
+        .as_str()
+        .unwrap_or_default();
+    let others = template.snapshots.iter().filter(|(name, snapshot)| {
+        let is_listed = rejected.split(',').any(|listed| listed == *name);
+        !(is_listed
+            && observer
+                .rolled_back
+                .contains(version(&snapshot.spec.object)))
     });
+    world.check(others.count() <= kept, || "snapshots are left".to_owned());
     world.phase().to_owned()
 }
 

@@ -30,7 +30,7 @@ use evenkeel_shared::{
     binding::{BindingSnapshot, ResourceBinding, TargetCluster},
     rollout::{RevisionObject, RolloutSnapshot, StageApproval, StagedRollout, StagedRolloutStatus},
     well_known,
-    work::Work,
+    work::{Health, Work, WorkStatus},
 };
 use evenkeel_stages::strategy::Strategy;
 use jiff::Timestamp;
@@ -273,8 +273,17 @@ impl World {
             &self.members[cluster],
             self.templates[WEB].works.get(cluster)?.status.as_ref()?,
         );
-        (self.now < member.dead_until && member.ready && status.conditions.len() == 1)
+        (self.now < member.dead_until && member.ready && is_reported_healthy(status))
             .then(|| [WEB, CONFIG].map(|name| version(&member.objects[name].0)))
+    }
+
+    /// Returns whether pods fail for a cause, which an agent reports as `Degraded`. Pods that are still starting have none.
+    fn is_failing(&self, member: &Member, name: &str) -> bool {
+        let is_bad = |name: &str| {
+            (member.objects.get(name)).is_none_or(|(object, _)| version(object).starts_with("bad"))
+        };
+        !self.is_healthy(member, name)
+            && (is_bad(name) || is_bad(CONFIG) || self.now < member.broken_until)
     }
 
     fn is_healthy(&self, member: &Member, name: &str) -> bool {
@@ -384,6 +393,7 @@ impl World {
         }
         for name in self.templates.keys().cloned().collect::<Vec<_>>() {
             let is_healthy = self.is_healthy(&self.members[cluster], &name);
+            let is_failing = self.is_failing(&self.members[cluster], &name);
             let Some(work) = self
                 .templates
                 .get_mut(&name)
@@ -396,10 +406,11 @@ impl World {
             let reported = work.status.as_ref().map(|status| {
                 (
                     status.conditions[0].observed_generation,
-                    status.conditions.len() == 1,
+                    is_reported_healthy(status),
+                    status.conditions.len() > 1,
                 )
             });
-            if reported == Some((work.metadata.generation, is_healthy))
+            if reported == Some((work.metadata.generation, is_healthy, is_failing))
                 || (work.spec.suspend_dispatching && name == CONFIG)
             {
                 continue;
@@ -408,7 +419,7 @@ impl World {
                 json!({"type": type_, "status": "True", "reason": type_, "message": message,
                     "observedGeneration": work.metadata.generation, "lastTransitionTime": "2026-01-02T03:04:05Z"})
             };
-            let degraded = (!is_healthy).then(|| condition("Degraded", "ImagePullBackOff"));
+            let degraded = is_failing.then(|| condition("Degraded", "ImagePullBackOff"));
             let (object, replicas) = (manifest(work), &manifest(work)["spec"]["replicas"]);
             let generation: i64 = object["metadata"]["annotations"]
                 [well_known::TEMPLATE_GENERATION_ANNOTATION]
@@ -705,4 +716,8 @@ impl World {
         }
         Some(())
     }
+}
+
+fn is_reported_healthy(status: &WorkStatus) -> bool {
+    status.manifest_statuses[0].health == Some(Health::Healthy)
 }

@@ -45,11 +45,11 @@ fn has(work: &Work, annotation: &str) -> bool {
 /// Updates the annotations of a cluster's next Work for as long as the `current` one has the stable revision.
 pub(crate) fn mark(next: &mut Work, current: &Work, selector: &Selector<'_>, cluster: &str) {
     let stable = selector.own().stable_content(&selector.info.uid);
+    // Pods that run with any revision show that the cause has gone.
+    if current.is_applied() && CopyView::of(current, true).health == Health::Healthy {
+        work::annotate(next, WAS_DEGRADED_ANNOTATION, None);
+    }
     if stable.is_some_and(|content| !content.is_in(current) || !current.is_applied()) {
-        // Pods that run with any revision show that the cause has gone.
-        if current.is_applied() && CopyView::of(current, true).health == Health::Healthy {
-            work::annotate(next, WAS_DEGRADED_ANNOTATION, None);
-        }
         return;
     }
     let (kind, flag) = (selector.info.kind.as_str(), |holds: bool| {

@@ -177,11 +177,13 @@ impl<'a> Member<'_, 'a> {
         checks::judge(all, &self.status.checks, subject, self.facts.now)
     }
 
-    /// Returns whether the cluster has a new revision, whose pods do not run for a cause that is older.
+    /// Returns whether the cluster has the new revision, whose pods do not run for a cause that is older. One with a superseded
+    /// revision must not be skipped, because the latest may be the cure.
     fn was_degraded_before(&self) -> bool {
+        let revision = self.selector.own().revision_for(self.status, self.view);
         self.work.is_some_and(reports::was_degraded_before)
-            && self.selector.own().revision_for(self.status, self.view)
-                > self.status.stable_revision
+            && revision == self.status.revision
+            && revision > self.status.stable_revision
     }
 
     /// Returns why the cluster cannot be judged now.
