@@ -82,7 +82,9 @@ impl Reconciler {
                     inherited["metadata"]["resourceVersion"].clone();
             }
             self.retain(work, key, &mut sent, &inherited).await?;
-            let mut inherited = self.release_rolling_update(path, &sent, inherited).await?;
+            let mut inherited = self
+                .release_rolling_update((work, path), &sent, inherited)
+                .await?;
             retains_claims =
                 shrink::retain_claims(&self.member, (work, path), &mut sent, &inherited).await?;
             if !takeover && record.holds(&sent, &inherited, trusts_status.then_some(work)) {
@@ -192,17 +194,22 @@ impl Reconciler {
         Ok(patched)
     }
 
-    /// Makes the next apply remove a `rollingUpdate` that the member has defaulted and that the manifest's strategy forbids. An apply
-    /// removes only what the agent owns (<https://github.com/kubernetes/kubernetes/issues/100151>).
+    /// Makes the next apply remove a `rollingUpdate` that the member has defaulted and that the manifest's strategy has no use for. An
+    /// apply removes only what the agent owns (<https://github.com/kubernetes/kubernetes/issues/100151>).
     async fn release_rolling_update(
         &self,
-        path: &str,
+        (work, path): (&Work, &str),
         sent: &Value,
         live: Value,
     ) -> Result<Value, RequestError> {
-        let is_forbidden = |field: &&str| {
+        // A DaemonSet may keep it with any strategy. It then stands in the Work's manifest, as a default that is not sent.
+        let keeps_it = |whole: &Value| {
+            whole["kind"] == "DaemonSet"
+                && whole["spec"]["updateStrategy"]["rollingUpdate"].is_object()
+        };
+        let is_unused = |field: &&str| {
             sent["apiVersion"] == "apps/v1"
-                && sent["kind"] != "DaemonSet"
+                && !work.spec.workload.manifests.iter().any(keeps_it)
                 && matches!(
                     sent["spec"][field]["type"].as_str(),
                     Some("Recreate" | "OnDelete")
@@ -211,7 +218,7 @@ impl Reconciler {
         };
         let entries = ["strategy", "updateStrategy"]
             .into_iter()
-            .find(is_forbidden)
+            .find(is_unused)
             .map(|field| {
                 let parameters =
                     json!({".": {}, "f:maxSurge": {}, "f:maxUnavailable": {}, "f:partition": {}});

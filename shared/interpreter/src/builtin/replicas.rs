@@ -62,6 +62,10 @@ fn read<T: DeserializeOwned>(value: Option<&Value>) -> Option<T> {
 
 /// Sets the replica count of a manifest. A manifest without that field, or of a kind without replicas, is not changed.
 pub(crate) fn set_replicas(object: &mut Value, replicas: i32) {
+    // A whole Job keeps a `parallelism` above its `completions`.
+    if self::replicas(object) == Some(replicas) {
+        return;
+    }
     let field = match super::kind(object) {
         Some("Deployment" | "StatefulSet" | "ReplicaSet") => "/spec/replicas",
         Some("Job") => "/spec/parallelism",

@@ -303,7 +303,7 @@ impl Comparison {
         loop {
             sleep(Duration::from_millis(500)).await;
             let mut namespaces = self.namespaces.lock();
-            let dropped = namespaces[&names[0]].dropped_under_old_pods();
+            let dropped = namespaces[&names[0]].dropped_in_rollout();
             if let Some(through) = namespaces.get_mut(&names[1]) {
                 through.spare(&dropped);
             }

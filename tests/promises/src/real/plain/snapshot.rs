@@ -41,7 +41,9 @@ pub struct Namespace {
     is_orphaning: bool,
     /// The UIDs of the objects that such a command has released.
     orphans: BTreeSet<String>,
-    /// The UIDs of the ConfigMaps that only old pods keep.
+    /// The ConfigMaps that each Deployment, by its UID, has named since it last was rolled out.
+    named_in_rollout: BTreeMap<String, BTreeSet<String>>,
+    /// The UIDs of the ConfigMaps that stay only for a rollout.
     spared: BTreeSet<String>,
     pub changed: Option<Instant>,
 }
@@ -50,6 +52,13 @@ impl Namespace {
     pub fn observe(&mut self, observation: Observation) {
         let uid = text(&observation.object["metadata"]["uid"]).to_owned();
         self.changed = Some(Instant::now());
+        if observation.resource == "deployments" {
+            let named = self.named_in_rollout.entry(uid.clone()).or_default();
+            if is_rolled_out(&observation.object) {
+                named.clear();
+            }
+            named.extend(config_maps(&observation.object));
+        }
         // It is an intended difference that an orphan stays. It counts as deleted, and as new once it is adopted.
         let is_orphan = (self.is_orphaning || self.orphans.contains(&uid))
             && observation.object["metadata"]["annotations"][RELEASED].is_string();
@@ -73,8 +82,8 @@ impl Namespace {
         self.earlier = counted.cloned().collect();
     }
 
-    /// It is an intended difference that a ConfigMap which a release has dropped stays with the old pods. While the plain cluster has
-    /// such pods and lacks the ConfigMap, it counts as deleted here too, and as new once a release has it again.
+    /// It is an intended difference that a ConfigMap which a release has dropped stays until the release has rolled out. While the
+    /// plain cluster's has not, it counts as deleted here too, and as new once a release has it again.
     pub fn spare(&mut self, dropped: &BTreeSet<String>) {
         self.spared.clear();
         for (uid, (resource, object)) in &self.objects {
@@ -84,30 +93,20 @@ impl Namespace {
         }
     }
 
-    /// Returns the deleted ConfigMaps that old pods of a Deployment read, and that its template no longer names.
-    pub fn dropped_under_old_pods(&self) -> BTreeSet<String> {
+    /// Returns the deleted ConfigMaps that a Deployment has stopped naming, and without which it has not rolled out yet.
+    pub fn dropped_in_rollout(&self) -> BTreeSet<String> {
         let mut dropped = BTreeSet::new();
-        for deployment in self.all("deployments") {
-            let template = &deployment["spec"]["template"];
-            let current = config_maps(template);
-            for pod in self.all("pods") {
-                if pod["metadata"]["labels"]["app"] == template["metadata"]["labels"]["app"] {
-                    dropped.extend(&config_maps(pod) - &current);
-                }
+        for (uid, named) in &self.named_in_rollout {
+            if let Some((_, deployment)) = self.objects.get(uid) {
+                dropped.extend(named - &config_maps(deployment));
             }
         }
-        for config_map in self.all("configmaps") {
-            dropped.remove(text(&config_map["metadata"]["name"]));
+        for (resource, object) in self.objects.values() {
+            if *resource == "configmaps" {
+                dropped.remove(text(&object["metadata"]["name"]));
+            }
         }
         dropped
-    }
-
-    fn all(&self, wanted: &str) -> impl Iterator<Item = &Value> {
-        let chosen = self
-            .objects
-            .values()
-            .filter(move |(resource, _)| *resource == wanted);
-        chosen.map(|(_, object)| object)
     }
 
     /// Returns the objects by resource and name, and the number of pods of each description. Both say what has survived the command.
@@ -167,9 +166,19 @@ impl Namespace {
     }
 }
 
-/// Returns the ConfigMaps from which a pod or its template takes its environment.
-fn config_maps(pod: &Value) -> BTreeSet<String> {
-    items(&pod["spec"]["containers"])
+fn is_rolled_out(deployment: &Value) -> bool {
+    let status = &deployment["status"];
+    let is_complete =
+        |count: &str| deployment["spec"]["replicas"] == status[count].as_i64().unwrap_or(0);
+    status["observedGeneration"] == deployment["metadata"]["generation"]
+        && ["replicas", "updatedReplicas", "availableReplicas"]
+            .into_iter()
+            .all(is_complete)
+}
+
+/// Returns the ConfigMaps from which the pods of a Deployment take their environment.
+fn config_maps(deployment: &Value) -> BTreeSet<String> {
+    items(&deployment["spec"]["template"]["spec"]["containers"])
         .flat_map(|container| items(&container["envFrom"]))
         .filter_map(|source| source["configMapRef"]["name"].as_str())
         .map(str::to_owned)
