@@ -7,7 +7,7 @@ use evenkeel_tests::harness::eventually;
 use serde_json::{Value, json};
 
 use super::{
-    fixture::{Fixture, Stored, finishes},
+    fixture::{Fixture, Form, Stored, finishes},
     scenario::{
         NAMESPACE, STRATEGY, TIMINGS, assert_nothing_was_created_again, assert_waits, have, items,
         start_agents, start_members,
@@ -100,12 +100,16 @@ async fn finish(fixture: &Fixture, stored: Stored) {
         .await;
     hub.wait_for_value(ROLLOUT, "/status/phase", "Succeeded")
         .await;
-    hub.wait_for_value(
-        &binding("failed-over-deployment"),
-        "/spec/gracefulEvictionTasks",
-        Value::Null,
-    )
-    .await;
+    let failed_over = binding("failed-over-deployment");
+    if matches!(stored, (_, Form::Backup)) {
+        // A restore pauses each cluster until its agent reports, which that of a dead one never does.
+        hub.wait_for_text(&failed_over, "changes to dead are paused")
+            .await;
+        let dead = "/apis/cluster.karmada.io/v1alpha1/clusters/dead";
+        hub.objects.delete(dead, "Background").await.unwrap();
+    }
+    hub.wait_for_value(&failed_over, "/spec/gracefulEvictionTasks", Value::Null)
+        .await;
     hub.wait_for_text(
         &binding("victim-deployment"),
         "preempted by Deployment urgent",
