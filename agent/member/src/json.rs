@@ -17,7 +17,7 @@ pub(crate) fn decode<T: DeserializeOwned>(text: &[u8]) -> Result<T, RequestError
 }
 
 /// Renames reserved keys. The text is copied only if it contains one.
-fn rename_reserved_keys(text: &[u8]) -> Cow<'_, [u8]> {
+pub(crate) fn rename_reserved_keys(text: &[u8]) -> Cow<'_, [u8]> {
     // Any other spelling of the key has an escape of this form.
     let is_plain = |text: &str| !text.contains(RESERVED) && !text.contains("\\u00");
     if std::str::from_utf8(text).is_ok_and(is_plain) {

@@ -10,6 +10,7 @@ use clap::Args;
 use evenkeel_shared::gates::preflight::{
     Finding, PATH, Preflight, PreflightAnswer, PreflightResult, PreflightSpec,
 };
+use evenkeel_shared::json::parse::Untrusted;
 use http::{Method, StatusCode};
 use serde::Deserialize as _;
 use serde_json::{Value, json};
@@ -64,7 +65,7 @@ fn read(path: &Path) -> Result<Vec<Value>, Box<dyn Error>> {
     };
     // The error quotes no line, because the file may have Secrets.
     let options = serde_saphyr::options! { legacy_octal_numbers: true };
-    let documents: Vec<Value> =
+    let documents: Vec<Untrusted> =
         serde_saphyr::from_multiple_with_options(&text.map_err(|error| failed(&error))?, options)
             .map_err(|error| {
             let place = error
@@ -75,6 +76,7 @@ fn read(path: &Path) -> Result<Vec<Value>, Box<dyn Error>> {
     let mut objects = Vec::new();
     for (index, document) in documents
         .into_iter()
+        .map(|Untrusted(document)| document)
         .enumerate()
         .filter(|(_, one)| !one.is_null())
     {

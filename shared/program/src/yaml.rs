@@ -4,7 +4,9 @@ use serde::de::DeserializeOwned;
 
 /// Parses the one document of a file, or returns `None` if the file has only comments and separators.
 pub fn parse<T: DeserializeOwned>(text: &str) -> Result<Option<T>, String> {
-    let mut documents = serde_saphyr::from_multiple::<T>(text)
+    // Templates, such as Helm's, quote numbers and booleans.
+    let options = serde_saphyr::options! { coerce_quoted_scalars: true };
+    let mut documents = serde_saphyr::from_multiple_with_options::<T>(text, options)
         .map_err(|error| describe(&error) + &odd_space(text).unwrap_or_default())?;
     match documents.len() {
         0 | 1 => Ok(documents.pop()),
@@ -68,6 +70,12 @@ fn describe(error: &serde_saphyr::Error) -> String {
 
 #[cfg(test)]
 mod tests {
+    #[test]
+    fn a_quoted_number_or_boolean_is_one() {
+        let parsed = super::parse::<(u16, bool)>("['8080', \"true\"]");
+        assert_eq!(parsed, Ok(Some((8080, true))));
+    }
+
     #[test]
     fn an_error_names_a_no_break_space() {
         let error = super::parse::<std::collections::BTreeMap<String, bool>>(

@@ -174,6 +174,15 @@ impl<'de> Visitor<'de> for ValueSeed<'_> {
         self.put(value)
     }
 
+    // Kubernetes reads a YAML integer beyond 64 bits as a float.
+    fn visit_i128<E>(self, value: i128) -> Result<(), E> {
+        self.put(value as f64)
+    }
+
+    fn visit_u128<E>(self, value: u128) -> Result<(), E> {
+        self.put(value as f64)
+    }
+
     fn visit_f64<E>(self, value: f64) -> Result<(), E> {
         self.put(value)
     }

@@ -71,7 +71,7 @@ def typed_objects_are_made_read_changed_and_deleted(core, apps):
     found = apps.list_deployment_for_all_namespaces(label_selector="app=typed", field_selector="metadata.namespace=" + NS)
     assert [item.metadata.name for item in found.items] == ["typed"], found
     gone = apps.delete_namespaced_deployment("typed", NS, propagation_policy="Background")
-    assert gone.status == "Success" and gone.details.name == "typed", gone
+    assert gone["status"] == "Success" and gone["details"]["name"] == "typed", gone
     secret = core.create_namespaced_secret(NS, client.V1Secret(metadata=client.V1ObjectMeta(name="s"), string_data={"k": "v"}))
     assert secret.data == {"k": "dg=="} and secret.string_data is None, secret
 
@@ -89,7 +89,9 @@ def errors_have_a_status(core, apps):
     assert status["details"]["causes"][0]["field"] == "spec.replicas", status
     refused(404, "NotFound", core.create_namespaced_config_map, "none-" + NS, config_map("x"))
     body = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "typo"}, "dada": {}}
-    status = refused(400, "BadRequest", core.create_namespaced_config_map, NS, body, field_validation="Strict")
+    # The typed client refuses an unknown field of a built-in kind itself, so the body goes through the dynamic one.
+    maps = dynamic.DynamicClient(client.ApiClient()).resources.get(api_version="v1", kind="ConfigMap")
+    status = refused(400, "BadRequest", maps.create, body=body, namespace=NS, query_params=[("fieldValidation", "Strict")])
     assert 'unknown field "dada"' in status["message"], status
     dry = core.create_namespaced_config_map(NS, config_map("dry"), dry_run="All")
     assert dry.metadata.uid, dry
@@ -254,3 +256,5 @@ def main():
 
 
 main()
+# The candidates' threads cannot be stopped, and abort an orderly exit if one is in the client's native code.
+os._exit(0)

@@ -24,7 +24,7 @@ use tokio::time::Instant;
 use crate::{
     backoff::Backoff,
     client::RequestError,
-    json::decode,
+    json::{decode, rename_reserved_keys},
     metrics::Metrics,
     response::{MAX_RESPONSE_BYTES, read_body, status_error},
 };
@@ -268,8 +268,9 @@ impl Reflector {
         line: &[u8],
         sink: &mut impl Sink<T>,
     ) -> Result<(), RequestError> {
+        let line = rename_reserved_keys(line);
         // This only finds the object, which stays text until it is decoded.
-        let WatchEventLine { r#type, object } = serde_json::from_slice(line)
+        let WatchEventLine { r#type, object } = serde_json::from_slice(&line)
             .map_err(|error| RequestError::Garbled(error.to_string()))?;
         let event = match r#type {
             "ADDED" | "MODIFIED" => Event::Changed(decode(object.get().as_bytes())?),

@@ -259,7 +259,8 @@ pub(super) fn add_warnings<'w>(headers: &mut HeaderMap, warnings: impl Iterator<
         // A warning may quote a field's name, and clients limit the size of headers.
         let warning = format!("{warning:.MAX_WARNING_CHARS$}");
         let escaped = warning.replace('\\', "\\\\").replace('"', "\\\"");
-        if let Ok(value) = HeaderValue::from_str(&format!("299 - \"{escaped}\"")) {
+        // Kubernetes' clients read a warning as UTF-8, and a header made from a string may hold only ASCII.
+        if let Ok(value) = HeaderValue::from_bytes(format!("299 - \"{escaped}\"").as_bytes()) {
             headers.append(header::WARNING, value);
         }
     }

@@ -152,7 +152,7 @@ fn validate_provider(spec: &MetricProviderSpec) -> Vec<FieldError> {
     for (name, value) in &spec.headers {
         let is_valid =
             HeaderName::try_from(name).is_ok_and(|name| name != http::header::AUTHORIZATION);
-        if !is_valid || HeaderValue::try_from(value).is_err() {
+        if !is_valid || HeaderValue::from_bytes(value.as_bytes()).is_err() {
             let why = "must be an HTTP header other than Authorization; credentials go into spec.secretRef";
             errors.push(FieldError::forbidden(format!("spec.headers[{name}]"), why));
         }

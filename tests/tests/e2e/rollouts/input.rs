@@ -131,4 +131,9 @@ async fn mistakes_are_named_by_their_field() {
             &[expected],
         );
     }
+    let not_ascii = provider("url: 'https://metrics.example', headers: {X-Scope-OrgID: Zürich}");
+    let created = hub
+        .try_with("create --dry-run=server -f -", &not_ascii)
+        .await;
+    assert_eq!(created.stderr, "");
 }

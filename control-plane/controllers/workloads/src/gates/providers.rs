@@ -10,6 +10,7 @@ use evenkeel_shared::gates::{
     inquiry::Question,
 };
 use evenkeel_store::{Key, Resource, Revision, Store};
+use http::HeaderValue;
 use parking_lot::Mutex;
 use rustls::pki_types::{CertificateDer, pem::PemObject as _};
 use serde_json::Value;
@@ -34,10 +35,10 @@ fn connect(spec: &MetricProviderSpec, secret: Option<&Value>) -> Result<kube::Cl
     let url = spec.url.trim_end_matches('/').parse();
     let mut config = kube::Config::new(url.map_err(|_| "its URL is invalid")?);
     config.default_retry = false;
-    let headers = spec
-        .headers
-        .iter()
-        .map(|(name, value)| Some((name.parse().ok()?, value.parse().ok()?)));
+    let headers = spec.headers.iter().map(|(name, value)| {
+        let value = HeaderValue::from_bytes(value.as_bytes()).ok()?;
+        Some((name.parse().ok()?, value))
+    });
     config.headers = headers
         .collect::<Option<_>>()
         .ok_or("a header is invalid")?;
