@@ -83,7 +83,7 @@ nextest() {
     local name skips=()
     for name in "${long[@]}"; do skips+=(--skip "$name"); done
     find_left_out
-    counted cargo nextest run --locked --filterset "not ($left_out)" "$@" -- "${names[@]}" "${skips[@]}"
+    counted cargo nextest run --locked --tests --filterset "not ($left_out)" "$@" -- "${names[@]}" "${skips[@]}"
 }
 
 stage_unit() {

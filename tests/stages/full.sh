@@ -51,7 +51,7 @@ stage_schedules() {
     EVENKEEL_SCHEDULES=5000 counted cargo test --locked --test integration -- failover::schedules:: model::
     EVENKEEL_SCHEDULES=500 counted cargo test --locked --test integration -- rollout::schedules:: rollout::neighbours::
     find_left_out
-    counted cargo nextest run --locked --profile long --filterset "not ($left_out)" -- "${long[@]}"
+    counted cargo nextest run --locked --tests --profile long --filterset "not ($left_out)" -- "${long[@]}"
 }
 
 stage_known_violations() {
