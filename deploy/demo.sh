@@ -182,7 +182,7 @@ if [ -z "$bin" ]; then
     say "Building ($profile)"
     if ! [ -e "$bin/evenkeel-control-plane" ]; then
         # These are the processor minutes of a first build, and the minutes that more cores do not shorten.
-        if [ "$profile" = release ]; then parallel=50 serial=3; else parallel=16 serial=1; fi
+        if [ "$profile" = release ]; then parallel=40 serial=1; else parallel=10 serial=1; fi
         echo "The first build takes about $((parallel / $(nproc) + serial)) minutes on these $(nproc) cores. Later ones take seconds."
     fi
     cargo build --locked --profile "$profile" -p evenkeel-control-plane -p evenkeel-agent -p evenkeel-simulate --bins
