@@ -135,8 +135,6 @@ spec:
           env:
             - name: EVENKEEL_DATA_DIR
               value: /var/lib/evenkeel
-            - name: EVENKEEL_HOSTED_CONFIRM_DELETION
-              value: "true"
           ports:
             - name: https
               containerPort: 6443

@@ -126,7 +126,7 @@ start_member() {
 }
 start_replica() {
     start "replica-$1" "$bin/evenkeel-control-plane" --data-dir "$data_dir/replica-$1" --bind "$(replica "$1")" \
-        --store "etcd://$(client 1),$(client 2),$(client 3)/evenkeel"
+        --encryption-key-file "$data_dir/encryption.key" --store "etcd://$(client 1),$(client 2),$(client 3)/evenkeel"
 }
 
 # through N …: kubectl by way of that replica.

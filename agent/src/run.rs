@@ -11,7 +11,7 @@ use evenkeel_member::{
     status::watchers::ClusterState,
     watcher::{WatchTarget, list_and_watch},
 };
-use evenkeel_shared::cluster::Cluster;
+use evenkeel_shared::{cluster::Cluster, witness::Memory};
 use prometheus_client::registry::Registry;
 use tokio::{
     sync::watch,
@@ -115,6 +115,7 @@ pub async fn run_with_clients(
         election: None,
         endpoint: http::Uri::from_static("https://kubernetes.default.svc"),
         was_registered: false,
+        memory: watch::Sender::default(),
     };
     let Err(error) = membership.run().await;
     error
@@ -248,6 +249,7 @@ async fn run_agent(
         election,
         endpoint: clients.url,
         was_registered: false,
+        memory: watch::Sender::new(store.load_memory().await),
     };
     let mut rejoiner = Rejoiner::new(bootstrapper.clone(), store.clone());
     loop {
@@ -261,6 +263,7 @@ async fn run_agent(
         ));
         let mut tasks = JoinSet::new();
         tasks.spawn(channel.clone().run_failback());
+        tasks.spawn(store.clone().keep_memory(membership.memory.subscribe()));
         tasks.spawn(async move { match rotation.await {} });
         let ended = tokio::select! {
             ended = membership.run() => ended,
@@ -308,6 +311,7 @@ struct Membership<'a> {
     endpoint: http::Uri,
     /// Whether the member has been registered since the agent started.
     was_registered: bool,
+    memory: watch::Sender<Memory>,
 }
 
 impl Membership<'_> {
@@ -452,6 +456,7 @@ impl Membership<'_> {
             topology_keys: settings.topology_keys.clone(),
             period: settings.timings.status_frequency,
             metrics: readiness.metrics.member.clone(),
+            memory: self.memory.clone(),
         };
         let status_source = runtime.open(tasks);
         let collector = StatusCollector {

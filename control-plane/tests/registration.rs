@@ -392,3 +392,26 @@ async fn startup_keeps_edits_to_default_roles_and_updates_cluster_info() {
     assert!(kubeconfig.contains("server: https://other.example.com:6443"));
     assert!(!kubeconfig.contains("client-key-data"));
 }
+
+#[test]
+fn a_token_without_a_name_admits_one_cluster_unless_it_says_more() {
+    for (uses, max) in [
+        (None, Some(1)),
+        (Some("3"), Some(3)),
+        (Some("unlimited"), None),
+    ] {
+        let token = NewToken {
+            uses: uses.map(|text| text.parse().unwrap()),
+            ..NewToken::default()
+        };
+        let issued = token.issue(jiff::Timestamp::UNIX_EPOCH).unwrap();
+        let mut secret: serde_json::Value = serde_json::from_str(issued.secret()).unwrap();
+        secret["metadata"]["creationTimestamp"] = "2027-01-01T00:00:00Z".into();
+        assert_eq!(
+            registration::token_uses::TokenUses::of(&secret)
+                .unwrap()
+                .max,
+            max
+        );
+    }
+}

@@ -2,6 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::witness::RememberedStop;
+
 /// The name of the ConfigMap with the report, in the namespace of the cluster's Works. It exists only once there was something to report.
 pub const CONFIG_MAP: &str = "evenkeel-holdings";
 /// The key of the [`Holdings`] in that ConfigMap, as JSON.
@@ -25,6 +27,12 @@ pub struct Holdings {
     pub missing: Vec<String>,
     /// Whether the report has no room for all that is newer. All Works of the cluster then count as that.
     pub has_more_newer: bool,
+    /// The emergency stop that the cluster had before the restore.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub stop: Option<RememberedStop>,
+    /// The [keepsake](crate::witness) that the agent had before the restore.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub keepsake: String,
 }
 
 /// A delivered object that no Work names.
@@ -62,7 +70,9 @@ impl Holdings {
                 return text;
             }
             let (count, names) = (self.leftovers.len(), self.newer.len() + self.missing.len());
-            if count * 4 > names {
+            if count + names == 0 {
+                return text;
+            } else if count * 4 > names {
                 self.leftovers.truncate(count * 3 / 4);
                 self.omitted += count - self.leftovers.len();
             } else {

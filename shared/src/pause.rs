@@ -11,7 +11,7 @@ use crate::{well_known::TAINT_UNSCHEDULABLE, work::Work};
 
 /// On a Cluster: an [`EmergencyStop`] as JSON. Any other value pauses the cluster too.
 pub const PAUSED_ANNOTATION: &str = "delivery.evenkeel.io/paused";
-/// On a Cluster, from a restore until its member has been compared with the store: the last revision of its Works in the backup, a
+/// On a Cluster, from a restore until its member has been compared with the store: a revision up to which nothing is lost, a
 /// slash, and a revision that tells this restore from others.
 pub const RESTORED_ANNOTATION: &str = "delivery.evenkeel.io/restored";
 /// The value of the cordon taint on a cluster that has registered with a certificate that the store does not know.
@@ -73,7 +73,7 @@ impl Pause {
     }
 }
 
-/// Returns the last revision of a cluster's Works in the backup, from the value of [`RESTORED_ANNOTATION`].
+/// Returns the revision up to which a restore has lost nothing, from the value of [`RESTORED_ANNOTATION`].
 pub fn backup_revision(restored: &str) -> u64 {
     let revision = restored.split('/').next().unwrap_or_default();
     revision.parse().unwrap_or(0)

@@ -143,7 +143,6 @@
 # - A step of the clock shifts the waits of workloads only, and not a FleetUpgrade's soak, the hosted timers or a Cluster's removal timeout.
 # - An agent's certificate that was issued while the clock was ahead becomes valid again at its start time, despite a removal in between.
 # - A Cluster that is deleted with `--cascade=orphan` keeps a workload with `purgeMode: Directly`, whose replacement starts beside it.
-# - A restore of etcd without `--bump-revision` is not noticed, so the members follow it at once.
 # - A namespace that is deleted during an emergency stop stays Terminating, so its templates cannot be applied again before `resume`.
 # - A finished Job that is deleted and created again during an emergency stop takes over the old result, even with another image.
 # - A drain that is cancelled during an emergency stop takes a canary cluster back to the earlier revision until its stage reopens.

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use evenkeel_shared::cluster::Cluster;
+use evenkeel_shared::{cluster::Cluster, witness::Memory};
 use jiff::Timestamp;
 use parking_lot::Mutex;
 use tokio::{
@@ -13,7 +13,7 @@ use tokio::{
 use crate::{
     autoscaling,
     client::ApiClient,
-    deliver::{WorkController, works_path},
+    deliver::{Witness, WorkController, works_path},
     deprecations, inquiries,
     metrics::Metrics,
     nodes::{self, BudgetSink, Inventory, KubeletSink},
@@ -46,6 +46,8 @@ pub struct MemberRuntime {
     /// The interval between topology reports.
     pub period: Duration,
     pub metrics: Metrics,
+    /// What the agent remembers of the control plane's store. The caller may persist it.
+    pub memory: watch::Sender<Memory>,
 }
 
 /// The cached nodes, pods and API discovery data from which a Cluster's status is computed.
@@ -69,6 +71,7 @@ impl MemberRuntime {
             topology_keys,
             period,
             metrics,
+            memory,
         } = self;
         let cache = Arc::new(Mutex::new(NodePodCache::with_labels(topology_keys)));
         let (complete, synced) = watch::channel(false);
@@ -144,6 +147,11 @@ impl MemberRuntime {
         };
         tasks.spawn(reporter.run(Arc::clone(&capacity)));
         let engine = WorkController {
+            witness: Witness {
+                control: control.clone(),
+                cluster: cluster.clone(),
+                memory,
+            },
             cluster,
             control,
             member,

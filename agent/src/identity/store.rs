@@ -1,13 +1,16 @@
-//! Persists the identity, in files that only the agent's user can read or in a Secret in the member.
+//! Persists the identity and the agent's [`Memory`], in files that only the agent's user can read or in a Secret in the member.
 
 use std::{
     io,
     path::{Path, PathBuf},
+    time::Duration,
 };
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use evenkeel_member::client::ApiClient;
+use evenkeel_shared::witness::Memory;
 use serde_json::{Value, json};
+use tokio::sync::watch;
 
 use super::{Identity, IdentityError};
 
@@ -15,6 +18,10 @@ use super::{Identity, IdentityError};
 const CA_FILE: &str = "ca.crt";
 /// The file or Secret key for both the private key and the certificate, so that they are replaced atomically.
 const CLIENT_FILE: &str = "client.pem";
+/// The file or Secret key for the [`Memory`].
+const MEMORY_FILE: &str = "memory.json";
+/// The least time between two writes of the memory. The member's objects have the revisions of what was applied in between.
+const MEMORY_PERIOD: Duration = Duration::from_secs(5);
 
 /// The storage backend for the identity.
 #[derive(Clone)]
@@ -118,6 +125,67 @@ impl IdentityStore {
                 };
                 written.map(drop).map_err(|failure| self.failed(&failure))
             }
+        }
+    }
+}
+
+impl IdentityStore {
+    /// Returns the stored memory. Without one, the agent reads the revisions on the member's objects before it changes any.
+    pub(crate) async fn load_memory(&self) -> Memory {
+        let json = match self {
+            Self::Directory(directory) => tokio::fs::read(directory.join(MEMORY_FILE)).await.ok(),
+            Self::Secret {
+                member,
+                namespace,
+                name,
+            } => {
+                let path = format!("/api/v1/namespaces/{namespace}/secrets/{name}");
+                let secret: Value = member.get(&path).await.unwrap_or_default();
+                secret["data"][MEMORY_FILE]
+                    .as_str()
+                    .and_then(|text| STANDARD.decode(text).ok())
+            }
+        };
+        json.and_then(|json| serde_json::from_slice(&json).ok())
+            .unwrap_or_default()
+    }
+
+    async fn save_memory(&self, json: String) -> Result<(), IdentityError> {
+        match self {
+            Self::Directory(directory) => {
+                let path = directory.join(MEMORY_FILE);
+                let write =
+                    tokio::task::spawn_blocking(move || replace_atomically(&path, json.as_bytes()));
+                let written = write.await.map_err(|error| self.failed(&error))?;
+                written.map_err(|error| self.failed(&error))
+            }
+            Self::Secret {
+                member,
+                namespace,
+                name,
+            } => {
+                let path = format!("/api/v1/namespaces/{namespace}/secrets/{name}");
+                let patch = json!({"data": {MEMORY_FILE: STANDARD.encode(json)}});
+                let written = member.merge::<_, Value>(&path, &patch).await;
+                written.map(drop).map_err(|failure| self.failed(&failure))
+            }
+        }
+    }
+
+    /// Saves the memory whenever it changes, until the task is aborted.
+    pub(crate) async fn keep_memory(self, mut memory: watch::Receiver<Memory>) {
+        let mut has_failed = false;
+        while memory.changed().await.is_ok() {
+            let json = json!(*memory.borrow_and_update()).to_string();
+            let saved = self.save_memory(json).await;
+            if let Err(error) = &saved {
+                if !has_failed {
+                    tracing::warn!(%error, "failed to save what the agent has seen of the control plane, retrying");
+                }
+                memory.mark_changed();
+            }
+            has_failed = saved.is_err();
+            tokio::time::sleep(MEMORY_PERIOD).await;
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::{
     error::Error,
     fs::{File, Permissions},
-    io::Write as _,
+    io::{BufWriter, Write as _},
     os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
     time::Duration,
@@ -11,10 +11,11 @@ use std::{
 
 use clap::Args;
 use evenkeel_control_plane_server::server::{
-    backup::{CHECKSUM_HEADER, DOWNLOAD_PATH, checksum},
+    backup::DOWNLOAD_PATH,
+    key_files::KeyFiles,
     lock::{DirLock, LockError},
 };
-use evenkeel_store::{Store, restore::REVISION_GAP};
+use evenkeel_store::{Keyring, Snapshot, Store, backup};
 use http::Method;
 use http_body_util::BodyExt as _;
 use tokio::{
@@ -25,22 +26,24 @@ use tokio::{
 
 use super::remote::{AdminClient, Connection};
 
-/// How long the control plane may take to copy its store, and to send the next bytes.
-const COPY_TIMEOUT: Duration = Duration::from_hours(1);
+/// How long the control plane may take to send the next bytes.
 const IDLE_TIMEOUT: Duration = Duration::from_mins(1);
 
 #[derive(Debug, Args)]
 pub struct BackupFlags {
     #[command(flatten)]
     pub data: Connection,
-    /// The backup file to create. It must not exist, and its directory needs space for three copies while it is verified
+    /// The backup file to create. It must not exist
     #[arg(long, env = "EVENKEEL_BACKUP_TO", value_name = "FILE")]
     pub to: PathBuf,
+    /// File with the keys of a stopped store [default: the one that the control plane last ran with]
+    #[arg(long, env = "EVENKEEL_ENCRYPTION_KEY_FILE", value_name = "FILE")]
+    pub encryption_key_file: Option<PathBuf>,
 }
 
 /// Writes a backup through the running control plane, or directly from the store if none is running.
 pub(crate) async fn backup(flags: &BackupFlags) -> Result<String, Box<dyn Error>> {
-    // A signal drops the unfinished copy, which holds Secrets.
+    // A signal drops the unfinished copy.
     let (mut terminate, mut interrupt) = (
         signal(SignalKind::terminate())?,
         signal(SignalKind::interrupt())?,
@@ -80,16 +83,18 @@ async fn write(flags: &BackupFlags) -> Result<String, Box<dyn Error>> {
         .local()?
         .map(|dir| (dir, DirLock::acquire_existing(dir)))
     {
-        Some((dir, Ok(_lock))) => copy_stopped(dir, &partial).await?,
+        Some((dir, Ok(_lock))) => copy_stopped(dir, flags, &partial).await?,
         Some((_, Err(LockError::InUse { .. }))) | None => {
             download(&flags.data.open().await?, &partial).await?;
         }
         Some((_, Err(error))) => return Err(error.into()),
     }
-    let (copy, trial) = (partial.clone(), scratch.path().join("trial"));
-    let trial = spawn_blocking(move || evenkeel_store::restore(&copy, &trial))
+    let copy = partial.clone();
+    let summary = spawn_blocking(move || backup::verify(&copy))
         .await?
-        .map_err(|error| format!("the backup failed its trial restore: {error}"))?;
+        .map_err(|error| {
+            format!("the backup that arrived is not the one that was sent: {error}")
+        })?;
     let file = File::open(&partial)?;
     file.set_permissions(Permissions::from_mode(0o600))
         .map_err(|error| at_target(&error))?;
@@ -101,25 +106,38 @@ async fn write(flags: &BackupFlags) -> Result<String, Box<dyn Error>> {
         .and_then(|directory| directory.sync_all())
         .map_err(|error| at_target(&error))?;
     Ok(format!(
-        "{} holds revision {} with {} objects, verified by a trial restore; it includes neither pki/ nor the encryption key",
+        "{} holds revision {} with {} objects, verified by decrypting all of them and by its checksum\n\
+         a restore needs the key {}, which is not in the backup: keep a copy of --encryption-key-file, or of pki/ if that flag is not set",
         to.display(),
-        trial.revision.0 - REVISION_GAP,
-        trial.objects
+        summary.revision,
+        summary.objects,
+        summary.key_id
     ))
 }
 
-async fn copy_stopped(data_dir: &Path, to: &Path) -> Result<(), Box<dyn Error>> {
+async fn copy_stopped(
+    data_dir: &Path,
+    flags: &BackupFlags,
+    to: &Path,
+) -> Result<(), Box<dyn Error>> {
     if !Store::exists(data_dir) {
         return Err(format!("--data-dir: {} has no store.redb", data_dir.display()).into());
     }
-    let (data_dir, to) = (data_dir.to_owned(), to.to_owned());
-    Ok(spawn_blocking(move || Store::backup_stopped(&data_dir, &to)).await??)
+    let keyring = Keyring::default();
+    KeyFiles::of_command(data_dir, flags.encryption_key_file.as_deref())?.load(&keyring)?;
+    let data_dir = data_dir.to_owned();
+    let keys = keyring.clone();
+    let snapshot = spawn_blocking(move || Snapshot::read(&data_dir, &keys)).await??;
+    let to = to.to_owned();
+    let write = move || backup::write(snapshot, &keyring, BufWriter::new(File::create_new(to)?));
+    let written = spawn_blocking(write).await?;
+    Ok(written.map_err(|error| format!("--to: failed to write the backup: {error}"))?)
 }
 
 async fn download(client: &AdminClient, to: &Path) -> Result<(), Box<dyn Error>> {
-    let response = timeout(COPY_TIMEOUT, client.send(Method::GET, DOWNLOAD_PATH, None)).await;
+    let response = timeout(IDLE_TIMEOUT, client.send(Method::GET, DOWNLOAD_PATH, None)).await;
     let response = response.map_err(|_| "the control plane did not start to send the backup")??;
-    let (head, mut body) = response.into_parts();
+    let mut body = response.into_body();
     let unwritable = |error: std::io::Error| format!("--to: failed to write the backup: {error}");
     let mut file = File::create_new(to).map_err(unwritable)?;
     while let Some(frame) = timeout(IDLE_TIMEOUT, body.frame())
@@ -130,16 +148,6 @@ async fn download(client: &AdminClient, to: &Path) -> Result<(), Box<dyn Error>>
             frame.map_err(|error| format!("the download of the backup broke off: {error}"))?;
         file.write_all(&frame.into_data().unwrap_or_default())
             .map_err(unwritable)?;
-    }
-    let received = checksum(File::open(to)?)?;
-    if head
-        .headers
-        .get(CHECKSUM_HEADER)
-        .is_none_or(|sent| *sent != *received)
-    {
-        return Err(
-            "the backup that arrived does not have the checksum of the one that was sent".into(),
-        );
     }
     Ok(())
 }

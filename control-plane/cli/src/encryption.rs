@@ -11,7 +11,7 @@ use super::remote::{AdminClientError, Connection};
 pub enum EncryptionCommand {
     /// Show the key in use, and how much is left to encrypt with it
     Status(Connection),
-    /// Add a new first key to the control plane's key file. Stored Secrets are then re-encrypted in the background
+    /// Add a new first key to the control plane's key file. The store is then re-encrypted in the background
     Rotate(Connection),
 }
 
@@ -22,21 +22,21 @@ pub(crate) async fn run(command: &EncryptionCommand) -> Result<String, AdminClie
         EncryptionCommand::Rotate(data) => (data, EncryptionRequest::Rotate),
     };
     let status: EncryptionStatus = data.open().await?.run::<Encryption, _>(&request).await?;
-    let mut lines = vec![match (&status.active_key, status.remaining) {
-        (None, _) => "the store is not encrypted".to_owned(),
-        (Some(key), 0) => format!("all Secrets are encrypted with the key {key}"),
-        (Some(key), remaining) => format!(
+    let key = status.active_key.clone().unwrap_or_default();
+    let mut lines = vec![match status.remaining {
+        0 => format!("everything is encrypted with the key {key}"),
+        remaining => format!(
             "writes are encrypted with the key {key}, and {remaining} stored value(s) are not yet"
         ),
     }];
-    match &status.first_key {
-        None => lines.push("set --encryption-key-file to encrypt it".to_owned()),
-        Some(key) if status.differing_replicas > 0 => lines.push(format!(
-            "{} other replica(s) do not have {key} as their first key: give all replicas the same key file",
+    let first = status.first_key.unwrap_or_default();
+    if status.differing_replicas > 0 {
+        lines.push(format!(
+            "{} other replica(s) do not have {first} as their first key: give all replicas the same key file",
             status.differing_replicas
-        )),
-        Some(key) if status.first_key != status.active_key => lines.push(format!("the store is switching to the key {key}")),
-        Some(_) => {}
+        ));
+    } else if first != key {
+        lines.push(format!("the store is switching to the key {first}"));
     }
     if matches!(request, EncryptionRequest::Rotate) {
         lines.push("the key file has changed: back it up again".to_owned());

@@ -8,7 +8,7 @@ use evenkeel_control_plane_identity::pki::shared_ca::{self, SharedCaError};
 use evenkeel_control_plane_server::{
     config::{flags::ServeFlags, storage::Storage},
     server::{
-        encryption,
+        key_files::{KeyFileError, KeyFiles},
         lock::{DirLock, LockError},
     },
 };
@@ -49,7 +49,7 @@ pub struct MigrateFlags {
     #[arg(long, env = "EVENKEEL_ETCD_PASSWORD_FILE", value_name = "FILE")]
     pub etcd_password_file: Option<PathBuf>,
 
-    /// File with the keys of the store, if it is encrypted. The copy is encrypted with the same key
+    /// File with the keys of the store. The copy is encrypted with the first one [default: the one that the control plane last ran with]
     #[arg(long, env = "EVENKEEL_ENCRYPTION_KEY_FILE", value_name = "FILE")]
     pub encryption_key_file: Option<PathBuf>,
 }
@@ -68,9 +68,7 @@ pub enum MigrateCommandError {
     #[error(transparent)]
     Open(#[from] OpenError),
     #[error(transparent)]
-    KeyFile(#[from] encryption::KeyFileError),
-    #[error("--encryption-key-file: {} does not exist", .0.display())]
-    NoKeyFile(PathBuf),
+    KeyFile(#[from] KeyFileError),
     #[error("certificates: {0}")]
     Ca(#[from] SharedCaError),
     #[error(transparent)]
@@ -83,14 +81,16 @@ pub enum MigrateCommandError {
 pub(crate) async fn run(command: &MigrateCommand) -> Result<String, MigrateCommandError> {
     let (MigrateCommand::ToEtcd(flags) | MigrateCommand::FromEtcd(flags)) = command;
     let dir = &flags.data.data_dir;
-    let (options, keyring) = (StoreOptions::without_attributes(), Keyring::default());
-    if let Some(path) = &flags.encryption_key_file
-        && !encryption::load_keys(path, &keyring)?
-    {
-        return Err(MigrateCommandError::NoKeyFile(path.clone()));
-    }
+    let options = StoreOptions::without_attributes();
+    let keyring = Keyring::default();
+    let keys = KeyFiles::of_command(dir, flags.encryption_key_file.as_deref())?;
+    keys.load(&keyring)?;
     let etcd = match Storage::resolve(&flags.storage())? {
-        Storage::Etcd(etcd) => Store::open_etcd(&etcd, options.clone(), keyring.clone()).await?,
+        Storage::Etcd(etcd) => {
+            Store::open_etcd(&etcd, options.clone(), keyring.clone())
+                .await?
+                .0
+        }
         Storage::Embedded => return Err(MigrateCommandError::NotEtcd(flags.store.clone())),
     };
     let pki = dir.join("pki");
@@ -100,8 +100,10 @@ pub(crate) async fn run(command: &MigrateCommand) -> Result<String, MigrateComma
             if !Store::exists(dir) {
                 return Err(MigrateError::Empty.into());
             }
-            let embedded = Store::open_with_keys(dir, options, keyring).await?;
-            let content = evenkeel_store::migrate(&embedded, &etcd).await?;
+            Store::check_key(dir, &keyring)?;
+            keys.ensure(&keyring)?;
+            let embedded = Store::open(dir, options, keyring).await?;
+            let content = evenkeel_store::migrate(&embedded, &etcd, clock::now_micros()).await?;
             shared_ca::ensure(&etcd, &pki, clock::now()).await?;
             embedded.close().await?;
             (content, flags.store.clone())
@@ -111,8 +113,11 @@ pub(crate) async fn run(command: &MigrateCommand) -> Result<String, MigrateComma
             if Store::exists(dir) {
                 return Err(MigrateCommandError::Exists(dir.clone()));
             }
-            let content = evenkeel_store::migrate_into(&etcd, dir).await?;
-            shared_ca::ensure(&etcd, &pki, clock::now()).await?;
+            if etcd.state(shared_ca::STATE_KEY).is_some() {
+                shared_ca::ensure(&etcd, &pki, clock::now()).await?;
+            }
+            keys.ensure(&keyring)?;
+            let content = evenkeel_store::migrate_into(&etcd, dir, clock::now_micros()).await?;
             (content, dir.display().to_string())
         }
     };

@@ -14,8 +14,9 @@ use evenkeel_control_plane_identity::registration::{
     removals::{Removal, Removals},
     revocations::RevocationList,
 };
+use evenkeel_control_plane_server::server::key_files::{KeyFileError, KeyFiles};
 use evenkeel_hosted::reconcile::pending_harm;
-use evenkeel_store::{ListQuery, OpenError, Scope, Store};
+use evenkeel_store::{Keyring, ListQuery, OpenError, Scope, Snapshot, Store};
 
 use super::DataDir;
 
@@ -28,10 +29,14 @@ pub struct RestoreFlags {
     #[arg(long, env = "EVENKEEL_RESTORE_FROM", value_name = "FILE")]
     pub from: PathBuf,
 
-    /// The data directory that the restore replaces, if its store is still readable. The removals and revocations that the restore
-    /// undoes are then listed exactly
+    /// The data directory that the restore replaces, if its store is still readable. The removals and revocations that the backup
+    /// lacks are then listed exactly
     #[arg(long, env = "EVENKEEL_RESTORE_REPLACES", value_name = "DIR")]
     pub replaces: Option<PathBuf>,
+
+    /// File with the keys of the backup. With it, or with pki/ in the data directory, the restored store is decrypted as a check
+    #[arg(long, env = "EVENKEEL_ENCRYPTION_KEY_FILE", value_name = "FILE")]
+    pub encryption_key_file: Option<PathBuf>,
 }
 
 /// An error of `restore`.
@@ -39,6 +44,8 @@ pub struct RestoreFlags {
 pub enum RestoreError {
     #[error(transparent)]
     Open(#[from] OpenError),
+    #[error(transparent)]
+    KeyFile(#[from] KeyFileError),
     #[error("--replaces: {0}")]
     Replaced(OpenError),
     #[error("--replaces: {} has no store.redb", .0.display())]
@@ -50,13 +57,12 @@ struct Access {
     clusters: Vec<String>,
     removals: BTreeMap<String, Removal>,
     revoked: RevocationList,
-    is_encrypted: bool,
     cloud_operations: Vec<String>,
 }
 
 impl Access {
-    async fn read(dir: &Path) -> Result<Self, OpenError> {
-        let store = Store::open_without_decrypting(dir).await?;
+    fn read(dir: &Path, keyring: &Keyring) -> Result<Self, OpenError> {
+        let store = Snapshot::read(dir, keyring)?.into_store();
         let list = |resource| {
             let listing = store.list(&Scope::all(resource), &ListQuery::default(), &|_| true);
             listing.into_iter().flat_map(|listing| listing.objects)
@@ -67,20 +73,14 @@ impl Access {
             lines.map(move |line| format!("HostedCluster {} {line}", hosted.key.name()))
         });
         let removals = Removals::new(store.clone());
-        let access = Self {
+        Ok(Self {
             cloud_operations: cloud_operations.collect(),
             clusters: list(fleet::resource())
                 .map(|cluster| cluster.key.name().to_owned())
                 .collect(),
             removals: removals.all(),
             revoked: RevocationList::clone(&removals.revocations().current()),
-            is_encrypted: store.is_encrypted(),
-        };
-        store.close().await.map_err(|error| OpenError::Io {
-            path: dir.to_owned(),
-            source: std::io::Error::other(error),
-        })?;
-        Ok(access)
+        })
     }
 
     /// Describes what a later state of the store has revoked and this one has not.
@@ -114,26 +114,38 @@ impl Access {
 }
 
 /// Restores a backup into an empty data directory, and returns the text for standard output.
-pub(crate) async fn run(flags: &RestoreFlags) -> Result<String, RestoreError> {
+pub(crate) fn run(flags: &RestoreFlags) -> Result<String, RestoreError> {
+    let dir = &flags.data.data_dir;
+    let keyring = Keyring::default();
+    for dir in flags.replaces.iter().chain([dir]) {
+        KeyFiles::of_command(dir, flags.encryption_key_file.as_deref())?.load(&keyring)?;
+    }
     let replaced = match &flags.replaces {
         Some(dir) if !Store::exists(dir) => return Err(RestoreError::NoStore(dir.clone())),
-        Some(dir) => Some(Access::read(dir).await.map_err(RestoreError::Replaced)?),
+        Some(dir) => Some(Access::read(dir, &keyring).map_err(RestoreError::Replaced)?),
         None => None,
     };
-    let dir = &flags.data.data_dir;
     let restored = evenkeel_store::restore(&flags.from, dir)?;
-    let access = Access::read(dir).await?;
     let mut lines = vec![format!(
-        "{} holds {} objects at revision {}; a backup does not include the CA or admin.kubeconfig: \
-         copy pki/ as well, or all agents must join again",
+        "{} holds {} objects at revision {}",
         dir.display(),
         restored.objects,
         restored.revision
     )];
-    if access.is_encrypted {
-        lines.push("its Secrets are encrypted: start with the --encryption-key-file of the time of the backup, or a later one that kept those keys".to_owned());
-    }
+    lines.push(match &restored.key_id {
+        Some(id) => format!("it needs the key {id}: copy pki/ as well, and start with the --encryption-key-file that it had, if any"),
+        None => "copy pki/ as well, or all agents must join again".to_owned(),
+    });
     lines.push("what has changed or moved in the members since the backup stays as it is; `status` lists it once the agents have reported".to_owned());
+    lines.push("credentials that were revoked since the backup work again until the first agent has connected, which also brings back an emergency stop".to_owned());
+    let access = match Access::read(dir, &keyring) {
+        Ok(access) => access,
+        Err(OpenError::MissingKey { .. }) => {
+            lines.push("pending cloud operations now wait for a confirmation; delete again any cluster that you have removed since the backup".to_owned());
+            return Ok(lines.join("\n"));
+        }
+        Err(error) => return Err(error.into()),
+    };
     if !access.cloud_operations.is_empty() {
         lines.push(format!(
             "these cloud operations were pending, and now wait for a confirmation:\n  {}",
@@ -142,11 +154,11 @@ pub(crate) async fn run(flags: &RestoreFlags) -> Result<String, RestoreError> {
     }
     match replaced.map(|replaced| access.undone(&replaced)) {
         Some(undone) if undone.is_empty() => lines.push("nothing was removed or revoked since the backup".to_owned()),
-        Some(undone) => lines.push(format!("these credentials work again, so remove or revoke them once more:\n  {}", undone.join("\n  "))),
+        Some(undone) => lines.push(format!("the backup lacks these, so remove them once more, and revoke them if no agent connects:\n  {}", undone.join("\n  "))),
+        None if access.clusters.is_empty() => {}
         None => lines.push(format!(
-            "credentials that were revoked since the backup work again, also those of removed clusters; --replaces lists them exactly\n\
-             delete again any of these clusters that you have removed since: {}",
-            if access.clusters.is_empty() { "(the backup has none)".to_owned() } else { access.clusters.join(", ") }
+            "delete again any of these clusters that you have removed since, which --replaces lists exactly: {}",
+            access.clusters.join(", ")
         )),
     }
     Ok(lines.join("\n"))

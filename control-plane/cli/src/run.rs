@@ -68,7 +68,7 @@ async fn run_command(command: Command) -> Outcome {
         Command::Discover(flags) => discover::run(&flags).await?,
         Command::Import(command) => import::run(&command).await?,
         Command::Backup(flags) => backup::backup(&flags).await?,
-        Command::Restore(flags) => restore::run(&flags).await?,
+        Command::Restore(flags) => restore::run(&flags)?,
         Command::Migrate(command) => migrate::run(&command).await?,
         Command::Version => Cli::command().render_version().trim_end().to_owned(),
     };

@@ -9,7 +9,7 @@ use evenkeel_control_plane_identity::registration::{
     cluster_info::{AGENT_IMAGE, ClusterInfo},
     cluster_record::ClusterAttributes,
     token::{self, JoinConfig, NewToken, TokenError},
-    token_uses::TokenUses,
+    token_uses::{MaxUses, TokenUses},
 };
 use evenkeel_control_plane_server::config::{
     advertise::is_loopback,
@@ -50,9 +50,14 @@ pub struct CreateFlags {
     /// Restrict the token to the cluster with this name. By default, any name that is not taken may join
     #[arg(long, env = "EVENKEEL_TOKEN_CLUSTER_NAME", value_name = "NAME")]
     pub cluster_name: Option<String>,
-    /// How many clusters may join with a token that has no --cluster-name, up to 1000 [default: any number]
-    #[arg(long, env = "EVENKEEL_TOKEN_USES", value_name = "COUNT", conflicts_with = "cluster_name", value_parser = clap::value_parser!(u16).range(1..=1000))]
-    pub uses: Option<u16>,
+    /// How many clusters may join with a token that has no --cluster-name, up to 1000, or `unlimited` [default: 1]
+    #[arg(
+        long,
+        env = "EVENKEEL_TOKEN_USES",
+        value_name = "COUNT",
+        conflicts_with = "cluster_name"
+    )]
+    pub uses: Option<MaxUses>,
 
     /// The region of the joining cluster [default: the agent's --cluster-region, or that of its nodes]
     #[arg(long, env = "EVENKEEL_TOKEN_REGION", value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]

@@ -15,6 +15,11 @@ pub fn now() -> Timestamp {
     Timestamp::now()
 }
 
+/// Returns the wall-clock time in microseconds, at which an epoch of the store's revisions starts.
+pub fn now_micros() -> u64 {
+    u64::try_from(now().as_microsecond()).unwrap_or(0)
+}
+
 /// Returns the wall clock as an injectable function.
 pub fn wall() -> auth::Clock {
     Arc::new(now)

@@ -2,6 +2,7 @@
 //!
 //! - [`cache`]: the in-memory caches of clusters and their topology
 //! - [`clock`]: the wall clock and the monotonic clock
+//! - [`credentials`]: the Secrets that the control plane itself uses
 //! - [`event`], [`event_ttl`]: recording events, and deleting old ones
 //! - [`kinds`], [`maintenance`], [`status_update`]: helpers of the controllers
 //! - [`admin_route`], [`permission`]: the routes of administrative commands, and checks of a user's permissions
@@ -11,6 +12,7 @@
 pub mod admin_route;
 pub mod cache;
 pub mod clock;
+pub mod credentials;
 pub mod event;
 pub mod event_ttl;
 pub mod kinds;

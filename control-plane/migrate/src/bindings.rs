@@ -1,6 +1,9 @@
 //! Converts what the planner keeps on bindings.
 
-use evenkeel_propagation::planner::observe::memory::is_readable;
+use evenkeel_propagation::{
+    lazy::{DIGEST_ANNOTATION, DigestKey},
+    planner::observe::memory::is_readable,
+};
 use evenkeel_store::{Key, Resource};
 use serde_json::{Map, Value, json};
 
@@ -27,17 +30,27 @@ const PARTS: [(&str, &str); 12] = [
 ];
 const ACTIVATED_CLASS: &str = "policy.evenkeel.io/activated-priority-class";
 
-pub(crate) async fn convert(objects: &Objects<'_>) -> Result<(), MigrationError> {
+pub(crate) async fn convert(objects: &Objects<'_>, key: &DigestKey) -> Result<(), MigrationError> {
     for plural in ["resourcebindings", "clusterresourcebindings"] {
         let convert = |binding: &mut Value| {
             gather_memory(binding);
             record_priority_class(objects, binding);
+            key_digest(binding, key);
         };
         objects
             .convert_all(Resource::new("work.karmada.io", plural), convert)
             .await?;
     }
     Ok(())
+}
+
+/// Formats up to 4 had the digest of a `Lazy` policy's template without a key.
+fn key_digest(binding: &mut Value, key: &DigestKey) {
+    if let Some(digest) = annotation(binding, DIGEST_ANNOTATION)
+        && !digest.starts_with(DigestKey::PREFIX)
+    {
+        binding["metadata"]["annotations"][DIGEST_ANNOTATION] = key.apply(digest).into();
+    }
 }
 
 fn gather_memory(binding: &mut Value) {

@@ -3,8 +3,8 @@
 //! [`run`] is called at every start, before anything is served, and so also after a restore. Each conversion leaves a converted object
 //! as it is, and the mark that ends the migration is written last. After a kill, the next start therefore goes on.
 //!
-//! No Work is written, so nothing changes in a member. No Cluster, template or policy is written either: their revisions reveal a
-//! restore, and say whether a `Lazy` policy has taken effect.
+//! No Work is changed, so nothing changes in a member. The objects keep the order of their revisions, which says whether a `Lazy`
+//! policy has taken effect.
 
 #![warn(unreachable_pub)]
 
@@ -19,6 +19,7 @@ mod tests;
 
 use std::time::Duration;
 
+use evenkeel_propagation::lazy::DigestKey;
 use evenkeel_store::{CommitError, FORMAT, Fence, Key, Store};
 use tokio::time::{Instant, sleep};
 
@@ -49,11 +50,16 @@ fn is_converted(store: &Store) -> bool {
         .is_some_and(|format| format == FORMAT.to_string())
 }
 
-/// Converts a store, unless that has been done. Of several replicas one does it, and the others wait.
-pub async fn run(store: &Store) -> Result<(), MigrationError> {
+/// Begins the epoch of this start, and converts the store unless that has been done. Of several replicas one converts, and the others
+/// wait.
+pub async fn run(store: &Store, now_micros: fn() -> u64) -> Result<(), MigrationError> {
     // This comes first, because an earlier release must not read a store that is half converted either.
     store.raise_format().await?;
     if is_converted(store) {
+        // A full store still serves reads.
+        if let Err(error) = store.begin_epoch(now_micros()).await {
+            tracing::warn!(%error, "failed to record this start in the store; retrying before the first write");
+        }
         return Ok(());
     }
     let deadline = Instant::now() + STOP_TIMEOUT;
@@ -71,7 +77,7 @@ pub async fn run(store: &Store) -> Result<(), MigrationError> {
         () = converted_by_another => return Ok(()),
         leadership = elected => leadership?,
     };
-    let result = convert(store, leadership.fence()).await;
+    let result = convert(store, leadership.fence(), now_micros()).await;
     leadership.resign().await;
     result
 }
@@ -90,16 +96,25 @@ async fn wait_for_old_replicas(store: &Store, deadline: Instant) -> Result<(), M
     Ok(())
 }
 
-async fn convert(store: &Store, fence: Option<&Fence>) -> Result<(), MigrationError> {
+async fn convert(
+    store: &Store,
+    fence: Option<&Fence>,
+    now_micros: u64,
+) -> Result<(), MigrationError> {
     store.catch_up().await?;
     if is_converted(store) {
         return Ok(());
     }
+    // This waits for the earlier replicas to stop, because they would hand out the revisions that the epoch skips.
+    store.begin_epoch(now_micros).await?;
+    store.settle_key().await?;
+    store.reencrypt(fence).await?;
+    let digest_key = DigestKey(store.lasting_key().await?.derive(DigestKey::PURPOSE));
     if store.statistics().objects > 0 {
         tracing::info!(format = FORMAT, "converting the stored objects");
         let objects = Objects::new(store, fence);
         access::convert(&objects).await?;
-        bindings::convert(&objects).await?;
+        bindings::convert(&objects, &digest_key).await?;
         rollouts::convert(&objects).await?;
         quotas::convert(&objects).await?;
         hosted::convert(&objects).await?;

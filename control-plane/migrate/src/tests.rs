@@ -36,15 +36,23 @@ async fn fill(store: &Store, all: &[Stored]) {
     }
 }
 
+fn keyring() -> evenkeel_store::Keyring {
+    evenkeel_store::Keyring::parse(&evenkeel_store::Keyring::derive_line(b"test")).unwrap()
+}
+
 /// Converts a store with these objects, and checks that a repetition writes nothing.
 async fn converted_store(all: &[Stored]) -> Store {
     let store = Store::in_memory(StoreOptions::without_attributes());
     fill(&store, all).await;
-    run(&store).await.unwrap();
-    let revision = store.revision();
+    run(&store, || 0).await.unwrap();
+    let writes = store.statistics().writes;
     store.set_state(CONVERTED, "".into()).await.unwrap();
-    run(&store).await.unwrap();
-    assert_eq!(store.revision(), revision, "a conversion is not idempotent");
+    run(&store, || 0).await.unwrap();
+    assert_eq!(
+        store.statistics().writes,
+        writes,
+        "a conversion is not idempotent"
+    );
     store
 }
 
@@ -354,7 +362,7 @@ async fn an_interrupted_conversion_goes_on_and_keeps_the_order_of_snapshots() {
     for writes in 1..8 {
         let folder = tempfile::tempdir().unwrap();
         let open = async || {
-            Store::open(folder.path(), StoreOptions::without_attributes())
+            Store::open(folder.path(), StoreOptions::without_attributes(), keyring())
                 .await
                 .unwrap()
         };
@@ -362,14 +370,18 @@ async fn an_interrupted_conversion_goes_on_and_keeps_the_order_of_snapshots() {
         fill(&store, &all).await;
         tokio::select! {
             biased;
-            () = store.reached(evenkeel_store::Revision(store.revision().0 + writes)) => {}
-            _ = run(&store) => panic!("the conversion has ended before {writes} writes"),
+            () = async {
+                // The conversion begins with an epoch.
+                store.reached(evenkeel_store::Revision(store.revision().0 + 1)).await;
+                store.reached(evenkeel_store::Revision(store.timeline().start().0 + writes)).await;
+            } => {}
+            _ = run(&store, || 0) => panic!("the conversion has ended before {writes} writes"),
         }
         store.close().await.unwrap();
 
         let store = open().await;
         assert!(!is_converted(&store));
-        run(&store).await.unwrap();
+        run(&store, || 0).await.unwrap();
         assert_eq!(contents(&store), expected);
         let snapshots = Objects::new(&store, None).list(&Scope::all(rollouts::snapshots()));
         let mut snapshots: Vec<Arc<_>> = snapshots
@@ -384,4 +396,27 @@ async fn an_interrupted_conversion_goes_on_and_keeps_the_order_of_snapshots() {
                 .eq(["c", "a", "d", "b"])
         );
     }
+}
+
+#[tokio::test]
+async fn the_digest_of_a_lazy_policy_gets_the_key_of_the_store() {
+    use evenkeel_propagation::lazy::{DIGEST_ANNOTATION, DigestKey};
+    let binding: Stored = (
+        ("work.karmada.io", "resourcebindings"),
+        json!({"metadata": {"namespace": "shop", "name": "db-secret", "annotations": {DIGEST_ANNOTATION: "0123"}}}),
+    );
+    let store = converted_store(std::slice::from_ref(&binding)).await;
+    let key = DigestKey(
+        store
+            .lasting_key()
+            .await
+            .unwrap()
+            .derive(DigestKey::PURPOSE),
+    );
+    let converted = objects::decode(&store.get(&key_of(&binding)).unwrap());
+    assert_eq!(
+        converted["metadata"]["annotations"][DIGEST_ANNOTATION],
+        key.apply("0123")
+    );
+    assert_ne!(key.apply("0123"), DigestKey::default().apply("0123"));
 }

@@ -19,10 +19,36 @@ use super::{
 /// On a binding: the generation of the template when a `Lazy` policy last saw it. It is used if the digest is missing.
 pub(crate) const GENERATION_ANNOTATION: &str = "policy.evenkeel.io/activated-generation";
 /// On a binding: the [`digest`] of the template when a `Lazy` policy last saw it.
-pub(crate) const DIGEST_ANNOTATION: &str = "policy.evenkeel.io/activated-digest";
+pub const DIGEST_ANNOTATION: &str = "policy.evenkeel.io/activated-digest";
 
 /// On a binding: the PriorityClass that a `Lazy` policy named when it last took effect. The binding's spec has only its value.
 pub(crate) const CLASS_ANNOTATION: &str = "policy.evenkeel.io/activated-priority-class";
+
+/// The key of the digests on bindings. Without one, a reader of a binding could test guesses at the content of its Secret.
+#[derive(Clone, Copy, Default)]
+pub struct DigestKey(pub [u8; 32]);
+
+impl std::fmt::Debug for DigestKey {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.write_str("DigestKey")
+    }
+}
+
+impl DigestKey {
+    /// What the key is derived from the store's key for.
+    pub const PURPOSE: &str = "digests";
+    /// How a keyed digest begins.
+    pub const PREFIX: &str = "keyed:";
+
+    /// Returns the form in which a [`digest`] is stored.
+    pub fn apply(&self, digest: &str) -> String {
+        let keyed = Sha256::new()
+            .chain_update(self.0)
+            .chain_update(digest)
+            .finalize();
+        format!("{}{}", Self::PREFIX, hex::encode(&keyed[..16]))
+    }
+}
 
 /// Returns a digest of a template's user-written fields. It is stored, so changing this function activates all policies.
 pub fn digest(template: &Value) -> String {
@@ -58,6 +84,7 @@ pub fn defer(
     object: Option<&Value>,
     template: &TemplateInfo,
     current: &ResourceBinding,
+    key: &DigestKey,
 ) {
     if !is_lazy(claim) {
         return;
@@ -65,7 +92,8 @@ pub fn defer(
     let is_unchanged = match annotation(current, DIGEST_ANNOTATION).zip(object) {
         // A stored digest may include the claim marks that a template brought from Karmada.
         Some((seen, object)) => {
-            seen == digest(object) || seen == digest_with(object, &object["metadata"])
+            seen == key.apply(&digest(object))
+                || seen == key.apply(&digest_with(object, &object["metadata"]))
         }
         None => annotation(current, GENERATION_ANNOTATION)
             .is_none_or(|seen| seen == template.generation.to_string()),

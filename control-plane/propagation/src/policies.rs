@@ -105,6 +105,18 @@ impl Policy {
         self.namespace.is_empty() && selectors.any(|selector| selector.kind == "Namespace")
     }
 
+    /// Returns the policy without the selectors that name no object.
+    #[must_use]
+    pub fn by_name_only(&self) -> Self {
+        let mut policy = self.clone();
+        let limited = policy.limit.as_mut().map(|limit| &mut limit.named_only);
+        for spec in limited.into_iter().chain([&mut policy.spec]) {
+            spec.resource_selectors
+                .retain(|selector| !selector.name.is_empty());
+        }
+        policy
+    }
+
     fn is(&self, contender: &CandidatePolicy<'_>) -> bool {
         self.namespace == contender.namespace && self.name == contender.name
     }
@@ -180,6 +192,7 @@ pub fn lazy_holder(
     object: Option<&Value>,
     template: &TemplateInfo,
     current: &ResourceBinding,
+    key: &lazy::DigestKey,
 ) -> Option<Claim> {
     let holder =
         binding::claiming_policy(current).filter(|_| binding::is_bound_to(current, template))?;
@@ -187,7 +200,7 @@ pub fn lazy_holder(
         .find(|policy| (policy.namespace.as_str(), policy.name.as_str()) == holder)?;
     (policy.lazy_since.is_some() && policy.spec.propagate_deps && !policy.terminating).then(|| {
         let mut claim = policy.claim();
-        lazy::defer(&mut claim, object, template, current);
+        lazy::defer(&mut claim, object, template, current, key);
         claim
     })
 }
@@ -202,6 +215,7 @@ pub fn activated(
     object: Option<&Value>,
     template: &TemplateInfo,
     current: Option<&ResourceBinding>,
+    key: &lazy::DigestKey,
 ) -> Result<ClaimState, String> {
     let contenders = policies.iter().map(|policy| policy.contender(template));
     let current = current.filter(|binding| binding::is_bound_to(binding, template));
@@ -226,7 +240,7 @@ pub fn activated(
     let mut claim = policy.claim();
     if let Some(since) = policy.lazy_since {
         match current.filter(|binding| binding.spec.placement.is_some()) {
-            Some(current) => lazy::defer(&mut claim, object, template, current),
+            Some(current) => lazy::defer(&mut claim, object, template, current, key),
             None if template
                 .resource_version
                 .parse()

@@ -407,7 +407,7 @@ pub(crate) fn listed<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
 }
 
 /// Joins the first few items, and counts the others.
-pub(crate) fn join_truncated(mut items: Vec<String>) -> String {
+pub fn join_truncated(mut items: Vec<String>) -> String {
     let more = items.len().saturating_sub(MAX_NAMED_CLUSTERS);
     items.truncate(MAX_NAMED_CLUSTERS);
     match more {

@@ -226,3 +226,124 @@ fn an_edit_is_made_in_place_or_fails() {
         }
     }
 }
+
+fn replace_level(text: &str) -> Result<String, String> {
+    overridden(
+        "yaml",
+        text,
+        &json!([{"operator": "replace", "subPath": "/level", "value": "debug"}]),
+    )
+}
+
+#[test]
+fn files_as_people_write_them_are_edited() {
+    for (text, operations, expected) in [
+        (
+            "\u{feff}a: 1\r\nb: 2\r\n",
+            json!([{"operator": "remove", "subPath": "/a"}, {"operator": "add", "subPath": "/c", "value": 3}]),
+            "\u{feff}b: 2\r\nc: 3\r\n",
+        ),
+        (
+            "%YAML 1.2\n---\n# top\nlist: &list !!seq\n- a # first\n- b\n...\n",
+            json!([{"operator": "add", "subPath": "/list/0", "value": "z"}, {"operator": "remove", "subPath": "/list/2"}]),
+            "%YAML 1.2\n---\n# top\nlist: &list !!seq\n- z\n- a # first\n...\n",
+        ),
+        (
+            "a: [1, 2, 3]\nb: {x: 1, y: 2}\n",
+            json!([{"operator": "remove", "subPath": "/a/0"}, {"operator": "remove", "subPath": "/a/1"}, {"operator": "add", "subPath": "/a/-", "value": 4},
+                {"operator": "remove", "subPath": "/b/y"}, {"operator": "add", "subPath": "/b/z", "value": {}}, {"operator": "add", "subPath": "/b/z/k", "value": 1}]),
+            "a: [2, 4]\nb: {x: 1, z: {\"k\":1}}\n",
+        ),
+        (
+            "a:\n  text: |+\n    kept\n\nb:   1   # aligned\n",
+            json!([{"operator": "add", "subPath": "/a/new", "value": 1}, {"operator": "replace", "subPath": "/b", "value": 2}]),
+            "a:\n  text: |+\n    kept\n\n  new: 1\nb:   2   # aligned\n",
+        ),
+        (
+            "a:\n- only\nb: 1",
+            json!([{"operator": "remove", "subPath": "/a/0"}, {"operator": "add", "subPath": "/c", "value": 2}]),
+            "a: []\nb: 1\nc: 2\n",
+        ),
+    ] {
+        assert_eq!(
+            overridden("yaml", text, &operations).as_deref(),
+            Ok(expected)
+        );
+    }
+}
+
+/// Returns documents of about this many bytes, whose shapes are costly in different ways.
+fn large_documents(bytes: usize) -> Vec<(&'static str, String)> {
+    let repeat = |line: &str| line.repeat(bytes / line.len());
+    let numbered = |line: fn(usize) -> String| {
+        (0..bytes / line(10_000).len())
+            .map(line)
+            .collect::<String>()
+    };
+    let all = [
+        (
+            "a folded scalar",
+            format!("allowed: hosts\n{}", repeat("  - x\n")),
+        ),
+        ("a block scalar", format!("text: |\n{}", repeat("  line\n"))),
+        (
+            "a quoted scalar",
+            format!("text: \"{}\"\n", repeat("a\\n\n ")),
+        ),
+        ("keys", numbered(|number| format!("key{number}: value\n"))),
+        ("items", format!("items:\n{}", repeat("- a: 1\n"))),
+        ("one line", format!("items: [{}]\n", repeat("1,"))),
+        ("comments", repeat("# about\n")),
+        (
+            "aliases",
+            format!("base: &a {{k: v}}\nall:\n{}", repeat("- *a\n")),
+        ),
+        (
+            "anchors",
+            numbered(|number| format!("k{number}: &a{number} v\n")),
+        ),
+        (
+            "merge keys",
+            format!("base: &a {{k: v}}\nall:\n{}", repeat("- <<: *a\n")),
+        ),
+    ];
+    all.map(|(shape, text)| (shape, format!("level: info\n{text}")))
+        .into()
+}
+
+#[test]
+fn the_time_grows_with_the_length_alone() {
+    let time = |shape: &str, text: &str| {
+        let start = std::time::SystemTime::UNIX_EPOCH.elapsed().unwrap();
+        let edited = replace_level(text).unwrap_or_else(|error| panic!("{shape}: {error:.300}"));
+        assert!(edited == text.replacen("info", "debug", 1), "{shape}");
+        std::time::SystemTime::UNIX_EPOCH
+            .elapsed()
+            .unwrap()
+            .saturating_sub(start)
+    };
+    for ((shape, small), (_, large)) in large_documents(10_000)
+        .iter()
+        .zip(&large_documents(1_000_000))
+    {
+        let small = time(shape, small).max(std::time::Duration::from_millis(2));
+        let large = time(shape, large);
+        println!("{shape}: {large:?}");
+        // A hundred times the text would take ten thousand times as long if the work were quadratic.
+        assert!(large < small * 1500, "{shape}: {small:?} and {large:?}");
+    }
+}
+
+#[test]
+fn aliases_that_expand_without_end_are_refused() {
+    let levels = (1..30).map(|level| format!("a{level}: &a{level} [*a{0}, *a{0}]\n", level - 1));
+    let doubling = format!("level: info\na0: &a0 x\n{}", levels.collect::<String>());
+    let long = format!(
+        "level: info\ntext: &a {}\nall: [{}]\n",
+        "x".repeat(500_000),
+        "*a,".repeat(100_000)
+    );
+    for text in [doubling, long] {
+        assert!(replace_level(&text).is_err());
+    }
+}

@@ -61,6 +61,18 @@ pub(super) fn problems(reader: &Reader<'_>, namespace: &str, now: Timestamp) -> 
         "",
         "",
     );
+    if let Some(repair) = store.repairs().last()
+        && reader.may("list", &Resource::new("", "secrets"), "", "")
+    {
+        problems.push(problem(
+            "Store",
+            "control-plane",
+            "Repaired",
+            format!("The stored data was damaged in {repair}, and has been repaired from memory."),
+            "Check the disk, or who else writes to etcd. A restart clears this report".to_owned(),
+        ));
+    }
+    problems.extend(super::credentials::problems(reader, namespace));
     problems.extend(pauses(reader, may_list_clusters));
     if may_list_clusters {
         problems.extend(duplicates(reader, now));

@@ -20,6 +20,7 @@ mod accidents;
 pub mod application;
 pub mod autoscaling;
 pub mod census;
+mod credentials;
 pub mod drain;
 mod fleet;
 pub mod live;

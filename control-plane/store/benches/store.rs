@@ -58,9 +58,14 @@ fn put(key: &Key, precondition: Precondition, bytes: usize) -> Write {
 }
 
 async fn open(dir: &Path) -> Store {
-    Store::open(dir, StoreOptions::without_attributes())
-        .await
-        .expect("a store")
+    let keyring = evenkeel_store::Keyring::parse(&evenkeel_store::Keyring::derive_line(b"bench"));
+    Store::open(
+        dir,
+        StoreOptions::without_attributes(),
+        keyring.expect("a key"),
+    )
+    .await
+    .expect("a store")
 }
 
 /// Creates `count` objects and returns their revisions.

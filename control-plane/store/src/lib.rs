@@ -12,10 +12,14 @@
 //! - [`store`]: the [`Store`] handle, which is the entry point
 //! - [`engine`]: the storage backends (redb, etcd, memory) behind one trait
 //! - [`encryption`]: encryption at rest
-//! - [`restore`](mod@restore): restore from a backup; [`migrate`](mod@migrate): copy one store into another
+//! - [`timeline`]: the epochs by which a store notices that it has gone back
+//! - [`snapshot`]: the whole content; [`repair`]: the record of repaired damage
+//! - [`backup`]: the backup file; [`restore`](mod@restore): restore from one; [`migrate`](mod@migrate): copy one store into another
 
 #![warn(unreachable_pub)]
 
+pub mod backup;
+mod batches;
 mod cache;
 mod delta;
 pub mod encryption;
@@ -23,13 +27,17 @@ pub mod engine;
 pub mod handle;
 pub mod key;
 pub mod list;
+pub mod memory;
 pub mod migrate;
 pub mod object;
 pub mod open;
 pub mod options;
+pub mod repair;
 pub mod restore;
+pub mod snapshot;
 pub mod statistics;
 pub mod store;
+pub mod timeline;
 pub mod watch;
 pub mod write;
 
@@ -43,10 +51,12 @@ pub use object::{Attributes, Body, Object, Revision};
 pub use open::OpenError;
 pub use options::{AttributeExtractor, StoreOptions};
 pub use restore::{RestoreSummary, restore};
+pub use snapshot::Snapshot;
 pub use statistics::Statistics;
 pub use store::Store;
+pub use timeline::Timeline;
 pub use watch::{Event, EventKind, Lagged, Watch};
 pub use write::{Change, CommitError, Precondition, Write};
 
 /// The version of what is stored, in every engine: the layout, and the objects in it. A program refuses a store of a higher one.
-pub const FORMAT: u32 = 4;
+pub const FORMAT: u32 = 5;

@@ -1,22 +1,21 @@
 //! Migration of all data from one store to another, across storage engines.
 
-use std::{path::Path, pin::pin, sync::Arc};
+use std::path::Path;
 
 use bytes::Bytes;
-use futures::{Stream, TryStreamExt as _, stream};
+use futures::TryStreamExt as _;
 use sha2::{Digest as _, Sha256};
 
 use crate::{
-    Body, Change, CommitError, Key, Object, OpenError, Precondition, Store, StoreOptions, Write,
-    encryption::ACTIVE_KEY,
-    engine::{EngineError, embedded::FILE_NAME},
-    restore,
+    Body, Change, CommitError, Handle, Key, OpenError, Precondition, Store, StoreOptions, Write,
+    batches::batches,
+    encryption::cipher::PLAIN_STATES,
+    engine::{
+        EngineError,
+        embedded::{FILE_NAME, io_error, sync_dir},
+    },
+    timeline::next_start,
 };
-
-/// The maximum number of writes per transaction. etcd allows 128 by default.
-const MAX_TXN_WRITES: usize = 100;
-/// The maximum bytes per transaction, unless a single object is larger. etcd allows 1.5 MiB by default.
-const MAX_TXN_BYTES: usize = 512 << 10;
 
 /// The state blob that is not empty while a migration into the store is unfinished.
 const UNFINISHED: &str = "migration/unfinished";
@@ -63,59 +62,58 @@ pub enum MigrateError {
 
 /// Copies all objects and state blobs into an empty store, then reads the objects back to verify the checksum.
 ///
-/// Objects get new revisions from the destination. Clients that resume from an old revision get an Expired error and relist.
-/// After a failure the destination is marked as [unfinished](Store::has_unfinished_migration), and the next migration starts it
-/// over. The content of the source is never changed. If the source is encrypted, the destination needs the same keys.
-pub async fn migrate(from: &Store, to: &Store) -> Result<ContentSummary, MigrateError> {
+/// Objects get new revisions in the order of their old ones, and above those of the source. The destination continues the source's
+/// timeline, so the agents notice a source that had gone back. After a failure the destination is marked as
+/// [unfinished](Store::has_unfinished_migration), and the next migration starts it over. The content of the source is never changed.
+pub async fn migrate(
+    from: &Store,
+    to: &Store,
+    now_micros: u64,
+) -> Result<ContentSummary, MigrateError> {
     if from.has_unfinished_migration() {
         return Err(EngineError::failed(
             "the source is itself the destination of an unfinished migration",
         )
         .into());
     }
-    if to.has_unfinished_migration() {
-        // An earlier release may have begun it, and only the current format takes writes.
-        to.raise_format().await?;
-        clear(to).await?;
+    let existing = to.statistics().objects;
+    if existing > 0 && !to.has_unfinished_migration() {
+        return Err(MigrateError::NotEmpty(existing as u64));
     }
-    let existing = content(to).await?;
-    if existing.objects > 0 {
-        return Err(MigrateError::NotEmpty(existing.objects));
-    }
-    from.checkpoint().await?;
     to.raise_format().await?;
+    to.settle_key().await?;
     to.set_state(UNFINISHED, Bytes::from_static(b"true"))
         .await?;
-    // The active key comes first, so that no Secret is ever written in plain text.
-    if let Some(id) = from.state(ACTIVE_KEY) {
-        to.set_state(ACTIVE_KEY, id).await?;
-    }
-    let mut writes = Vec::new();
-    let mut bytes = 0;
-    let mut hash = ContentHasher::default();
-    let mut objects = pin!(objects(from));
-    while let Some(object) = objects.try_next().await? {
-        let (key, body) = (object.key.clone(), object.without_revision());
-        hash.add(&key, &body);
-        let size = body.json.len();
-        if writes.len() == MAX_TXN_WRITES || (bytes > 0 && bytes + size > MAX_TXN_BYTES) {
-            commit(to, std::mem::take(&mut writes)).await?;
-            bytes = 0;
-        }
-        bytes += size;
-        writes.push(Write {
-            key,
-            precondition: Precondition::Absent,
-            change: Change::Put(body),
-        });
-    }
-    commit(to, writes).await?;
-    for (name, value) in from
-        .states()
-        .into_iter()
-        .filter(|(name, _)| &**name != UNFINISHED)
+    clear(to).await?;
+
+    let snapshot = from.snapshot();
+    let first = next_start(snapshot.revision.max(to.revision()), now_micros);
+    let timeline = from.timeline_for_copy(&snapshot, first);
+    if !to
+        .engine()
+        .begin_epoch(to.timeline().start(), timeline)
+        .await?
     {
-        to.set_state(&name, value).await?;
+        return Err(EngineError::failed("a control plane is using the destination").into());
+    }
+    let mut hash = ContentHasher::default();
+    for batch in batches(snapshot.objects) {
+        let mut writes = Vec::new();
+        for handle in batch {
+            let body = handle.object().without_revision();
+            hash.add(handle.key(), &body);
+            writes.push(Write {
+                key: handle.key().clone(),
+                precondition: Precondition::Absent,
+                change: Change::Put(body),
+            });
+        }
+        commit(to, writes).await?;
+    }
+    for (name, value) in snapshot.states {
+        if &*name != UNFINISHED && !PLAIN_STATES.contains(&&*name) {
+            to.set_state(&name, value).await?;
+        }
     }
     let (sent, arrived) = (hash.finish(), content(to).await?);
     if sent != arrived {
@@ -143,50 +141,48 @@ async fn commit(to: &Store, writes: Vec<Write>) -> Result<(), CommitError> {
 
 /// Deletes the objects that an unfinished migration has copied.
 async fn clear(store: &Store) -> Result<(), MigrateError> {
-    let deletion = |object: Arc<Object>| Write {
-        key: object.key.clone(),
-        precondition: Precondition::At(object.revision),
+    let deletion = |object: &Handle| Write {
+        key: object.key().clone(),
+        precondition: Precondition::At(object.revision()),
         change: Change::Delete,
     };
-    // All pages are of one revision, which a deletion in between could make unreadable.
-    let deletions: Vec<_> = objects(store).map_ok(deletion).try_collect().await?;
-    for deletions in deletions.chunks(MAX_TXN_WRITES) {
-        store.commit(deletions.to_vec()).await?;
+    for batch in batches(store.snapshot().objects) {
+        store.commit(batch.iter().map(deletion).collect()).await?;
     }
     Ok(())
 }
 
-/// Migrates into a data directory that has no store yet. Revisions start far ahead, as they do after a restore.
-pub async fn migrate_into(from: &Store, dir: &Path) -> Result<ContentSummary, MigrateError> {
+/// Migrates into a data directory that has no store yet.
+pub async fn migrate_into(
+    from: &Store,
+    dir: &Path,
+    now_micros: u64,
+) -> Result<ContentSummary, MigrateError> {
     let staging_dir = dir.join("migrating");
-    let failed =
-        |source| MigrateError::Open(crate::engine::embedded::io_error(&staging_dir, source));
+    let failed = |source| MigrateError::Open(io_error(&staging_dir, source));
     // Remove the leftovers of an interrupted migration.
     match std::fs::remove_dir_all(&staging_dir) {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(failed(error)),
         _ => {}
     }
-    std::fs::create_dir_all(&staging_dir).map_err(failed)?;
-    let store = Store::open_with_keys(
-        &staging_dir,
-        StoreOptions::without_attributes(),
-        from.keyring().clone(),
-    )
-    .await?;
-    let content = migrate(from, &store).await?;
+    let options = StoreOptions::without_attributes();
+    let store = Store::open(&staging_dir, options, from.keyring().clone()).await?;
+    let content = migrate(from, &store, now_micros).await?;
     store.close().await?;
-    let into = staging_dir.join("restored");
-    restore(&staging_dir.join(FILE_NAME), &into)?;
-    std::fs::rename(into.join(FILE_NAME), dir.join(FILE_NAME)).map_err(failed)?;
+    std::fs::rename(staging_dir.join(FILE_NAME), dir.join(FILE_NAME)).map_err(failed)?;
     std::fs::remove_dir_all(&staging_dir).map_err(failed)?;
+    sync_dir(dir)?;
     Ok(content)
 }
 
+/// Reads and decrypts all objects from the engine, and not from the cache.
 async fn content(store: &Store) -> Result<ContentSummary, EngineError> {
     let mut hash = ContentHasher::default();
-    let mut objects = pin!(objects(store));
-    while let Some(object) = objects.try_next().await? {
-        hash.add(&object.key, &object.without_revision());
+    let mut pages = store.engine().load();
+    while let Some(page) = pages.try_next().await? {
+        for object in page.objects {
+            hash.add(&object.key, &object.without_revision());
+        }
     }
     Ok(hash.finish())
 }
@@ -215,12 +211,4 @@ impl ContentHasher {
             checksum: hex::encode(self.digests),
         }
     }
-}
-
-/// Reads all objects from the engine, and not from the cache.
-fn objects(store: &Store) -> impl Stream<Item = Result<Arc<Object>, EngineError>> {
-    let pages = store.engine().load();
-    pages
-        .map_ok(|page| stream::iter(page.objects.into_iter().map(Ok)))
-        .try_flatten()
 }

@@ -17,6 +17,11 @@ pub enum OpenError {
         path.display()
     )]
     Damaged { path: PathBuf, reason: String },
+    #[error("{} cannot be read: {source}", path.display())]
+    MissingKey {
+        path: PathBuf,
+        source: crate::encryption::MissingKey,
+    },
     #[error("{} is not an Evenkeel store: {reason}; the file was not modified", path.display())]
     Foreign { path: PathBuf, reason: String },
     #[error(

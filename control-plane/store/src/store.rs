@@ -13,20 +13,23 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::task::AbortOnDropHandle;
 
-#[cfg(feature = "etcd")]
-use crate::engine::etcd::{EtcdEngine, EtcdOptions, TlsRenewal};
 use crate::{
     Body, CommitError, Expired, Handle, HandleListing, Key, ListQuery, Listing, Object, OpenError,
-    Revision, Scope, Statistics, StoreOptions, Watch, Write,
+    Revision, Scope, Snapshot, Statistics, StoreOptions, Timeline, Watch, Write,
     cache::Cache,
-    encryption::{ACTIVE_KEY, Keyring, cipher::Cipher, engine::EncryptingEngine},
+    encryption::{Keyring, cipher::Cipher},
     engine::{
         Blob, Engine, EngineError, FIRST_REVISION, History, Sink, TransactError, embedded,
         embedded::{EmbeddedEngine, FILE_NAME},
         leadership::{Fence, Leadership},
         memory::MemoryEngine,
     },
+    repair::Repairs,
+    timeline::EpochCause,
 };
+
+/// The stored bytes that are checked for damage in each checkpoint interval.
+const SCRUBBED_BYTES: u64 = 64 << 20;
 
 /// A handle to a store. Cloning it is cheap.
 #[derive(Clone)]
@@ -34,52 +37,40 @@ pub struct Store {
     inner: Arc<Inner>,
 }
 
+/// What guards the stored form of a store.
+#[derive(Default)]
+pub(crate) struct Protection {
+    pub keyring: Keyring,
+    /// Only a store in etcd has one.
+    pub cipher: Option<Arc<Cipher>>,
+    pub repairs: Repairs,
+}
+
 struct Inner {
     cache: Arc<Cache>,
     engine: Box<dyn Engine>,
-    cipher: Arc<Cipher>,
+    protection: Protection,
+    /// The epoch of this start, until it has been stored.
+    due_epoch: Mutex<Option<EpochCause>>,
     maintenance: Mutex<Option<AbortOnDropHandle<()>>>,
     /// Whether a write has failed since a probe last succeeded, and the error of the last probe.
     probe: Mutex<(bool, Option<String>)>,
 }
 
 impl Store {
-    /// Opens or creates `dir/store.redb`, which must not be encrypted. Must be called in a tokio runtime.
-    pub async fn open(dir: &Path, options: StoreOptions) -> Result<Self, OpenError> {
-        Self::open_with_keys(dir, options, Keyring::default()).await
-    }
-
-    /// Opens like [`open`](Self::open), with the keys that an encrypted store needs.
-    pub async fn open_with_keys(
+    /// Opens or creates `dir/store.redb`. A new or converted file gets the preferred key. Must be called in a tokio runtime.
+    pub async fn open(
         dir: &Path,
         options: StoreOptions,
         keyring: Keyring,
     ) -> Result<Self, OpenError> {
-        let cipher = Arc::new(Cipher::new(keyring, Arc::clone(&options.attributes)));
-        let key_error =
-            |error| embedded::io_error(&dir.join(FILE_NAME), std::io::Error::other(error));
-        if let Some(id) = embedded::peek_state(dir, ACTIVE_KEY) {
-            cipher.require_key(&id, "the store").map_err(key_error)?;
-        }
-        let engine = EmbeddedEngine::open(dir, &options).await?;
-        let opened = Self::decrypting(Box::new(engine), &options, Arc::clone(&cipher)).await;
-        opened.map_err(|error| match cipher.failure.get() {
-            Some(_) => key_error(error),
-            None => embedded::damaged_error(dir, error),
-        })
-    }
-
-    /// Opens `dir/store.redb` without keys, to back it up or to read what is not confidential. Encrypted objects are not JSON.
-    pub async fn open_without_decrypting(dir: &Path) -> Result<Self, OpenError> {
-        let options = StoreOptions::without_attributes();
-        let engine = EmbeddedEngine::open(dir, &options).await?;
-        let opened = Self::from_engine(Box::new(engine), &options).await;
-        opened.map_err(|error| embedded::damaged_error(dir, error))
-    }
-
-    /// Writes a backup of a store that is not open, and leaves the store in its format.
-    pub fn backup_stopped(dir: &Path, to: &Path) -> Result<(), OpenError> {
-        embedded::copy_file(&dir.join(FILE_NAME), to, 0).map(drop)
+        let protection = Protection {
+            keyring,
+            ..Protection::default()
+        };
+        let engine = EmbeddedEngine::open(dir, &options, &protection).await?;
+        let opened = Self::load(Box::new(engine), &options, protection).await;
+        opened.map_err(|error| embedded::damaged_error(&dir.join(FILE_NAME), error))
     }
 
     /// Returns whether `dir` contains a store file.
@@ -87,86 +78,57 @@ impl Store {
         dir.join(FILE_NAME).exists()
     }
 
-    /// Opens the store under a key prefix in etcd, with the keys that an encrypted store needs. Must be called in a tokio runtime.
-    #[cfg(feature = "etcd")]
-    pub async fn open_etcd(
-        etcd: &EtcdOptions,
-        options: StoreOptions,
-        keyring: Keyring,
-    ) -> Result<Self, OpenError> {
-        Ok(Self::open_etcd_with_renewal(etcd, options, keyring)
-            .await?
-            .0)
-    }
-
-    /// Opens like [`open_etcd`](Self::open_etcd), and also returns the means to renew its certificates.
-    #[cfg(feature = "etcd")]
-    pub async fn open_etcd_with_renewal(
-        etcd: &EtcdOptions,
-        options: StoreOptions,
-        keyring: Keyring,
-    ) -> Result<(Self, TlsRenewal), OpenError> {
-        let cipher = Arc::new(Cipher::new(keyring, Arc::clone(&options.attributes)));
-        let failed = |error: EngineError| OpenError::Etcd {
-            endpoints: etcd.endpoints.join(","),
-            reason: error.to_string(),
-        };
-        let engine = EtcdEngine::open(etcd, &options).await.map_err(failed)?;
-        let renewal = engine.tls_renewal();
-        let store = Self::decrypting(Box::new(engine), &options, cipher).await;
-        Ok((store.map_err(failed)?, renewal))
+    /// Fails if `dir` has a store that is encrypted with a key which the keyring lacks.
+    pub fn check_key(dir: &Path, keyring: &Keyring) -> Result<(), OpenError> {
+        if !Self::exists(dir) {
+            return Ok(());
+        }
+        embedded::check_key(&dir.join(FILE_NAME), keyring)
     }
 
     /// Creates an in-memory store, which lives until its last handle is dropped.
     #[expect(clippy::needless_pass_by_value, reason = "as in `open`")]
     pub fn in_memory(options: StoreOptions) -> Self {
         let cache = Arc::new(Cache::new(&options));
-        let engine = MemoryEngine::following(Arc::clone(&cache) as Arc<dyn Sink>);
         let history = History {
             floor: FIRST_REVISION,
             ..History::default()
         };
         cache.finish_load(FIRST_REVISION, history);
+        Self::over_memory(cache)
+    }
+
+    pub(crate) fn over_memory(cache: Arc<Cache>) -> Self {
+        let engine = MemoryEngine::following(Arc::clone(&cache) as Arc<dyn Sink>);
+        Self::new(cache, Box::new(engine), Protection::default())
+    }
+
+    fn new(cache: Arc<Cache>, engine: Box<dyn Engine>, protection: Protection) -> Self {
         Self {
             inner: Arc::new(Inner {
                 cache,
-                engine: Box::new(engine),
-                cipher: Arc::new(Cipher::new(
-                    Keyring::default(),
-                    Arc::clone(&options.attributes),
-                )),
+                engine,
+                protection,
+                due_epoch: Mutex::default(),
                 maintenance: Mutex::default(),
                 probe: Mutex::default(),
             }),
         }
     }
 
-    async fn decrypting(
-        inner: Box<dyn Engine>,
-        options: &StoreOptions,
-        cipher: Arc<Cipher>,
-    ) -> Result<Self, EngineError> {
-        let engine = EncryptingEngine {
-            inner,
-            cipher: Arc::clone(&cipher),
-        };
-        Self::load(Box::new(engine), options, cipher).await
-    }
-
-    /// Opens a store that passes values to `engine` as they are. The simulation brings its own engine.
+    /// Opens a store on an engine that keeps nothing on a disk. The simulation brings its own.
     pub async fn from_engine(
         engine: Box<dyn Engine>,
         options: &StoreOptions,
     ) -> Result<Self, EngineError> {
-        let cipher = Cipher::new(Keyring::default(), Arc::clone(&options.attributes));
-        Self::load(engine, options, Arc::new(cipher)).await
+        Self::load(engine, options, Protection::default()).await
     }
 
     /// Fills the watch cache from `engine`, subscribes it to later changes and starts the maintenance task.
-    async fn load(
+    pub(crate) async fn load(
         engine: Box<dyn Engine>,
         options: &StoreOptions,
-        cipher: Arc<Cipher>,
+        protection: Protection,
     ) -> Result<Self, EngineError> {
         let cache = Arc::new(Cache::new(options));
         let (mut pages, mut revision) = (engine.load(), FIRST_REVISION);
@@ -183,19 +145,13 @@ impl Store {
         engine
             .follow(Arc::clone(&cache) as Arc<dyn Sink>, revision)
             .await?;
-        let inner = Arc::new(Inner {
-            cache,
-            engine,
-            cipher,
-            maintenance: Mutex::default(),
-            probe: Mutex::default(),
-        });
+        let store = Self::new(cache, engine, protection);
         let upkeep = tokio::spawn(maintenance(
-            Arc::downgrade(&inner),
+            Arc::downgrade(&store.inner),
             options.checkpoint_interval,
         ));
-        *inner.maintenance.lock() = Some(AbortOnDropHandle::new(upkeep));
-        Ok(Self { inner })
+        *store.inner.maintenance.lock() = Some(AbortOnDropHandle::new(upkeep));
+        Ok(store)
     }
 
     /// Returns the latest revision that is visible to readers.
@@ -259,6 +215,9 @@ impl Store {
         }
         if let Some(duplicate) = find_duplicate_key(&writes) {
             return Err(self.conflict(duplicate.clone()));
+        }
+        if self.inner.due_epoch.lock().is_some() {
+            Box::pin(self.begin_due_epoch()).await?;
         }
         self.inner
             .engine
@@ -349,17 +308,34 @@ impl Store {
         self.inner.cache.states()
     }
 
-    pub(crate) fn cipher(&self) -> &Cipher {
-        &self.inner.cipher
+    /// Returns the whole content, with the volatile writes.
+    pub fn snapshot(&self) -> Snapshot {
+        self.inner.cache.snapshot()
+    }
+
+    pub fn timeline(&self) -> Arc<Timeline> {
+        self.inner.cache.timeline()
+    }
+
+    /// Returns the keys that this store was opened with.
+    pub fn keyring(&self) -> &Keyring {
+        &self.inner.protection.keyring
+    }
+
+    pub fn repairs(&self) -> &Repairs {
+        &self.inner.protection.repairs
+    }
+
+    pub(crate) fn cipher(&self) -> Option<&Cipher> {
+        self.inner.protection.cipher.as_deref()
+    }
+
+    pub(crate) fn due_epoch(&self) -> &Mutex<Option<EpochCause>> {
+        &self.inner.due_epoch
     }
 
     pub(crate) fn engine(&self) -> &dyn Engine {
         &*self.inner.engine
-    }
-
-    /// Flushes volatile objects to disk, if the engine persists them.
-    pub(crate) async fn checkpoint(&self) -> Result<(), EngineError> {
-        self.inner.checkpoint().await
     }
 
     /// Stores a state blob. The blob is durable on return and has no revision.
@@ -384,12 +360,7 @@ impl Store {
         if let Some(existing) = self.state(name) {
             return Ok(existing);
         }
-        let stored = self.inner.engine.settle(name.into(), value).await?;
-        if !self.is_shared() {
-            let name = Blob::State(name.into());
-            self.inner.cache.set_blob(name, Some(stored.clone()));
-        }
-        Ok(stored)
+        Ok(self.inner.engine.settle(name.into(), value).await?)
     }
 
     /// Broadcasts a named value to all replicas that share the store. The value is deleted when this replica's lease expires.
@@ -408,12 +379,7 @@ impl Store {
         value: Bytes,
         leader: Option<Fence>,
     ) -> Result<(), CommitError> {
-        let engine = &self.inner.engine;
-        engine.set_blob(name.clone(), value.clone(), leader).await?;
-        if !engine.is_shared() {
-            self.inner.cache.set_blob(name, Some(value));
-        }
-        Ok(())
+        Ok(self.inner.engine.set_blob(name, value, leader).await?)
     }
 
     /// Raises a store in etcd to [`FORMAT`](crate::FORMAT). Replicas of a lower format stop, and cannot start again.
@@ -432,11 +398,11 @@ impl Store {
         self.inner.engine.campaign(name).await
     }
 
-    /// Writes a consistent online backup to a new file and returns its revision. The file appears under its final name only when
-    /// it is complete.
-    pub async fn backup(&self, to: &Path) -> Result<Revision, EngineError> {
-        self.inner.checkpoint().await?;
-        self.inner.engine.backup(to.to_owned()).await
+    /// Checks all stored bytes, repairs damage from memory, and gives back the space of large deletions. The maintenance task does the
+    /// same bit by bit.
+    pub async fn scrub(&self) -> Result<(), CommitError> {
+        self.inner.engine.scrub(u64::MAX).await?;
+        self.repair_values().await
     }
 
     /// Lets the engine discard history that this store cannot serve anyway. The maintenance task also does this periodically.
@@ -449,6 +415,10 @@ impl Store {
         self.inner.cache.close();
         drop(self.inner.maintenance.lock().take());
         let flushed = self.inner.checkpoint().await;
+        // Only this process can still repair the file, and the next start would refuse a damaged one.
+        if let Err(EngineError::Failed(error)) = self.inner.engine.scrub(u64::MAX).await {
+            tracing::warn!(%error, "failed to check the store file before closing it");
+        }
         let closed = self.inner.engine.close().await;
         match flushed {
             Err(EngineError::Closed) | Ok(()) => closed,
@@ -466,9 +436,13 @@ impl Store {
         self.inner.probe.lock().1.clone().or_else(|| self.failure())
     }
 
-    /// After a failed write, tries one of an ordinary object's largest size. Small ones may still fit into a full disk.
+    /// Repairs the values that were changed in etcd. After a failed write, tries one of an ordinary object's largest size.
+    /// Small ones may still fit into a full disk.
     pub async fn probe(&self) {
         const NAME: &str = "probe";
+        if let Err(error) = self.repair_values().await {
+            tracing::warn!(%error, "failed to repair a damaged value in etcd; retrying");
+        }
         if !std::mem::take(&mut self.inner.probe.lock().0) {
             return;
         }
@@ -546,7 +520,7 @@ impl Inner {
     }
 }
 
-/// Compacts and checkpoints at every interval until the store is dropped.
+/// Compacts, checkpoints and scrubs at every interval until the store is dropped.
 async fn maintenance(store: Weak<Inner>, interval: Duration) {
     let mut ticks = tokio::time::interval_at(Instant::now() + interval, interval);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -558,6 +532,9 @@ async fn maintenance(store: Weak<Inner>, interval: Duration) {
         store.engine.compact(store.cache.floor());
         if let Err(error) = store.checkpoint().await {
             tracing::warn!(%error, "failed to flush volatile objects to disk; retrying at the next checkpoint");
+        }
+        if let Err(error) = store.engine.scrub(SCRUBBED_BYTES).await {
+            tracing::warn!(%error, "failed to check or rewrite the store file; retrying at the next checkpoint");
         }
     }
 }

@@ -1,14 +1,15 @@
-//! The conversion of formats 1 and 2. The workspace's tests open the stores that the releases have written.
+//! The conversion of earlier formats. The workspace's tests start the control plane on the stores that the releases have written.
 
 use std::{
     fs,
     os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown},
     path::Path,
     process::{Command, Stdio},
-    time::Duration,
 };
 
-use evenkeel_store::{ListQuery, Revision, Store, restore, restore::REVISION_GAP};
+use evenkeel_store::{
+    ContentSummary, ListQuery, Revision, Snapshot, Store, backup, restore, restore::REVISION_GAP,
+};
 use redb::TableDefinition;
 use tokio::time::Instant;
 
@@ -92,8 +93,12 @@ async fn an_old_store_is_converted_with_its_history_and_the_kept_file_restores()
     for format in [1, 2] {
         let dir = tempfile::tempdir().unwrap();
         write_old(dir.path(), format);
-        let store = Store::open(dir.path(), options()).await.unwrap();
+        let store = Store::open(dir.path(), options(), keyring()).await.unwrap();
         assert_whole(&store);
+        assert!(!contains(
+            &fs::read(dir.path().join(FILE)).unwrap(),
+            "line of the manifest"
+        ));
         let mut watch = store.watch(&all(), Revision(LAST - 1)).unwrap();
         assert_eq!(describe_event(&next(&mut watch).await), "Deleted n/gone 1");
         assert_eq!(
@@ -106,7 +111,11 @@ async fn an_old_store_is_converted_with_its_history_and_the_kept_file_restores()
         let target = tempfile::tempdir().unwrap();
         let restored = restore(&dir.path().join(kept), target.path()).unwrap();
         assert_eq!(restored.revision.0, LAST + REVISION_GAP);
-        assert_whole(&Store::open(target.path(), options()).await.unwrap());
+        assert_whole(
+            &Store::open(target.path(), options(), keyring())
+                .await
+                .unwrap(),
+        );
         assert_eq!(files(target.path()), [FILE]);
     }
 }
@@ -121,7 +130,7 @@ async fn a_conversion_keeps_the_owner_and_the_mode_of_the_file() {
     let _ = chown(&path, Some(65532), Some(65532));
     let access = || fs::metadata(&path).map(|file| (file.uid(), file.gid(), file.mode()));
     let before = access().unwrap();
-    assert_whole(&Store::open(dir.path(), options()).await.unwrap());
+    assert_whole(&Store::open(dir.path(), options(), keyring()).await.unwrap());
     assert_eq!(access().unwrap(), before);
 }
 
@@ -129,16 +138,28 @@ async fn a_conversion_keeps_the_owner_and_the_mode_of_the_file() {
 async fn the_backup_of_a_stopped_store_does_not_convert_it() {
     let (dir, target) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     write_old(dir.path(), 1);
-    Store::backup_stopped(dir.path(), &target.path().join(FILE)).unwrap();
+    let file = tempfile::NamedTempFile::new().unwrap();
+    backup::write(
+        Snapshot::read(dir.path(), &keyring()).unwrap(),
+        &keyring(),
+        &file,
+    )
+    .unwrap();
     assert_eq!(files(dir.path()), [FILE]);
-    assert_whole(&Store::open(target.path(), options()).await.unwrap());
+    assert!(!contains(&fs::read(&file).unwrap(), "line of the manifest"));
+    restore(file.path(), target.path()).unwrap();
+    assert_whole(
+        &Store::open(target.path(), options(), keyring())
+            .await
+            .unwrap(),
+    );
 }
 
 #[tokio::test]
 #[ignore = "the process that the tests below start"]
 async fn convert() {
     let dir = std::env::var(DIRECTORY).expect("started by a test below");
-    if let Err(error) = Store::open(Path::new(&dir), options()).await {
+    if let Err(error) = Store::open(Path::new(&dir), options(), keyring()).await {
         println!("{error}");
     }
 }
@@ -154,40 +175,81 @@ fn converter(dir: &Path, shell: &str) -> Command {
     command
 }
 
+/// Writes the store that release 0.4.0 has recorded. Format 4 has the same layout.
+fn write_recorded(dir: &Path, format: u32) {
+    let archive = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../../tests/data/release-0.4.0/waits.tar.gz"
+    );
+    let unpacked = Command::new("tar")
+        .args(["-xzOf", archive, "./data/store.redb"])
+        .output();
+    fs::write(dir.join(FILE), unpacked.unwrap().stdout).unwrap();
+    let database = redb::Database::open(dir.join(FILE)).unwrap();
+    let transaction = database.begin_write().unwrap();
+    let mut meta = transaction
+        .open_table(TableDefinition::<&str, &[u8]>::new("meta"))
+        .unwrap();
+    meta.insert("format", &format.to_le_bytes()[..]).unwrap();
+    drop(meta);
+    transaction.commit().unwrap();
+}
+
+async fn summary(store: &Store) -> ContentSummary {
+    evenkeel_store::migrate(store, &Store::in_memory(options()), 0)
+        .await
+        .unwrap()
+}
+
 #[tokio::test]
-async fn a_conversion_survives_a_kill_at_any_point() {
-    let old = tempfile::tempdir().unwrap();
-    write_old(old.path(), 1);
-    let start = || {
-        let dir = tempfile::tempdir().unwrap();
-        fs::copy(old.path().join(FILE), dir.path().join(FILE)).unwrap();
-        let child = converter(dir.path(), ":").stdout(Stdio::null()).spawn();
-        let mut child = child.unwrap();
-        while files(dir.path()).len() == 1 {
-            assert!(child.try_wait().unwrap().is_none() || files(dir.path()).len() > 1);
+async fn the_conversion_of_every_format_survives_a_kill_at_any_point() {
+    for format in 1..evenkeel_store::FORMAT {
+        let old = tempfile::tempdir().unwrap();
+        if format <= 2 {
+            write_old(old.path(), format);
+        } else {
+            write_recorded(old.path(), format);
         }
-        (dir, child, Instant::now())
-    };
-    let (_dir, mut child, began) = start();
-    child.wait().unwrap();
-    let (took, mut interrupted) = (began.elapsed(), 0);
-    for tenth in 0..10 {
-        let (dir, mut child, _) = start();
-        tokio::time::sleep(Duration::mul_f64(took, f64::from(tenth) / 10.0)).await;
-        child.kill().unwrap();
-        child.wait().unwrap();
-        if dir.path().join("store.redb.converting").exists() {
-            interrupted += 1;
-            // No kill is likely to fall between the link and the rename.
-            let kept = dir.path().join("store.redb.format-1");
-            if tenth % 2 == 0 && !kept.exists() {
-                fs::hard_link(dir.path().join(FILE), kept).unwrap();
+        let expected = summary(&Snapshot::read(old.path(), &keyring()).unwrap().into_store()).await;
+        assert!(expected.objects > 100, "{expected:?}");
+        let start = || {
+            let dir = tempfile::tempdir().unwrap();
+            fs::copy(old.path().join(FILE), dir.path().join(FILE)).unwrap();
+            let child = converter(dir.path(), ":").stdout(Stdio::null()).spawn();
+            let mut child = child.unwrap();
+            while files(dir.path()).len() == 1 {
+                assert!(child.try_wait().unwrap().is_none() || files(dir.path()).len() > 1);
             }
+            (dir, child, Instant::now())
+        };
+        let (_dir, mut child, began) = start();
+        child.wait().unwrap();
+        let took = began.elapsed();
+        let kept = format!("{FILE}.format-{format}");
+        let mut interrupted = 0;
+        for step in 0..6 {
+            let (dir, mut child, _) = start();
+            if step > 0 {
+                tokio::time::sleep(took * step / 6).await;
+            }
+            child.kill().unwrap();
+            child.wait().unwrap();
+            if dir.path().join("store.redb.converting").exists() {
+                interrupted += 1;
+                // No kill is likely to fall between the link and the rename.
+                if step % 2 == 0 && !dir.path().join(&kept).exists() {
+                    fs::hard_link(dir.path().join(FILE), dir.path().join(&kept)).unwrap();
+                }
+            }
+            let store = Store::open(dir.path(), options(), keyring()).await.unwrap();
+            assert_eq!(summary(&store).await, expected, "format {format}");
+            assert_eq!(files(dir.path()), [FILE, &kept]);
         }
-        assert_whole(&Store::open(dir.path(), options()).await.unwrap());
-        assert_eq!(files(dir.path()), [FILE, "store.redb.format-1"]);
+        assert!(
+            interrupted > 0,
+            "every kill came after the conversion of format {format}"
+        );
     }
-    assert!(interrupted > 0, "every kill came after the conversion");
 }
 
 #[tokio::test]
@@ -198,9 +260,9 @@ async fn a_conversion_without_space_says_so_and_leaves_the_old_store() {
     let output = converter(dir.path(), "trap '' XFSZ; ulimit -f 200").output();
     let said = String::from_utf8(output.unwrap().stdout).unwrap();
     assert!(
-        said.contains("failed to convert the store from format 1 to format 4"),
+        said.contains("failed to convert the store from format 1 to format 5"),
         "{said}"
     );
     assert_eq!(files(dir.path()), [FILE]);
-    assert_whole(&Store::open(dir.path(), options()).await.unwrap());
+    assert_whole(&Store::open(dir.path(), options(), keyring()).await.unwrap());
 }

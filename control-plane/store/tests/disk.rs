@@ -13,7 +13,9 @@ use crate::common::*;
 const FILE: &str = "store.redb";
 
 async fn open(dir: &Path) -> Store {
-    Store::open(dir, options()).await.expect("a store")
+    Store::open(dir, options(), keyring())
+        .await
+        .expect("a store")
 }
 
 /// Simulates a crash by opening a copy of the live store file.
@@ -105,7 +107,7 @@ async fn deletions_are_compacted_on_disk_and_old_watches_expire() {
     options.ring_events = 1;
     options.deletions = 2;
     options.checkpoint_interval = Duration::from_millis(1);
-    let store = Store::open(dir.path(), options.clone())
+    let store = Store::open(dir.path(), options.clone(), keyring())
         .await
         .expect("a store");
     let start = store.revision();
@@ -138,7 +140,7 @@ async fn deletions_are_compacted_on_disk_and_old_watches_expire() {
 async fn a_second_open_fails_with_locked() {
     let dir = tempfile::tempdir().expect("a directory");
     let store = open(dir.path()).await;
-    let rejected = Store::open(dir.path(), options())
+    let rejected = Store::open(dir.path(), options(), keyring())
         .await
         .expect_err("locked");
     assert!(matches!(rejected, OpenError::Locked { .. }), "{rejected}");
@@ -188,7 +190,7 @@ async fn foreign_files_are_rejected_and_not_modified() {
         (
             "newer",
             Box::new(newer),
-            "has format 7, but this version supports format 4",
+            "has format 7, but this version supports format 5",
         ),
     ];
     for (name, corrupt, expected) in table {
@@ -197,7 +199,9 @@ async fn foreign_files_are_rejected_and_not_modified() {
         let path = dir.path().join(FILE);
         corrupt(&path);
         let before = std::fs::read(&path).expect("it exists");
-        let rejected = Store::open(dir.path(), options()).await.expect_err(name);
+        let rejected = Store::open(dir.path(), options(), keyring())
+            .await
+            .expect_err(name);
         let text = rejected.to_string();
         assert!(text.contains(expected), "{name}: {text}");
         assert!(text.contains(&path.display().to_string()), "{name}: {text}");
@@ -213,7 +217,7 @@ async fn foreign_files_are_rejected_and_not_modified() {
 async fn truncated_and_corrupted_files_are_rejected_or_intact() {
     let dir = tempfile::tempdir().expect("a directory");
     let store = open(dir.path()).await;
-    let text = "x".repeat(3000);
+    let text = manifest(1, 150);
     for n in 0..40 {
         commit_create(&store, &key("n", &format!("{n:02}")), &text).await;
     }
@@ -233,13 +237,13 @@ async fn truncated_and_corrupted_files_are_rejected_or_intact() {
         total += 1;
         let dir = tempfile::tempdir().expect("a directory");
         std::fs::write(dir.path().join(FILE), bytes).expect("written");
-        match Store::open(dir.path(), options()).await {
+        match Store::open(dir.path(), options(), keyring()).await {
             Err(OpenError::Damaged { .. } | OpenError::Foreign { .. }) => rejected += 1,
             Err(other) => panic!("{name}: {other}"),
             Ok(store) => {
                 let listing = store
                     .list(&all(), &ListQuery::default(), &|object| {
-                        value(&object.json) == text
+                        value(&object.json) == text.replace('\\', "")
                     })
                     .expect("a listing");
                 assert_eq!(listing.objects.len(), 40, "{name}");
@@ -259,7 +263,7 @@ async fn an_unwritable_directory_is_named_in_the_error() {
     let file = dir.path().join("file");
     std::fs::write(&file, "").expect("written");
     // Put a file where the directory should be. Unlike missing permissions, this also fails for root.
-    let rejected = Store::open(&file.join("data"), options())
+    let rejected = Store::open(&file.join("data"), options(), keyring())
         .await
         .expect_err("refused");
     assert!(
@@ -290,24 +294,23 @@ async fn an_online_backup_restores_with_a_revision_bump() {
         }
     });
     let backup = dir.path().join("backup");
-    let at = store.backup(&backup).await.expect("a backup");
+    let at = back_up(&store, &backup);
     writer.await.expect("written");
-    let taken = store
-        .backup(&backup)
-        .await
-        .expect_err("the backup file exists");
-    assert!(taken.to_string().contains("already exists"), "{taken}");
     let lost = store.revision();
 
     // The leftover of an interrupted restore must not open as a store, and must not block the next restore.
     let target = dir.path().join("restored");
     std::fs::create_dir(&target).expect("made");
     std::fs::write(target.join("store.redb.restoring"), "half").expect("written");
-    let rejected = Store::open(&target, options()).await.expect_err("no store");
+    let rejected = Store::open(&target, options(), keyring())
+        .await
+        .expect_err("no store");
     assert!(rejected.to_string().contains("interrupted"), "{rejected}");
     std::fs::write(target.join("store.redb.restoring-new"), "half").expect("written");
     restore(&dir.path().join("missing"), &target).expect_err("no backup");
     assert_eq!(std::fs::read_dir(&target).expect("listed").count(), 0);
+    // A new volume has this folder.
+    std::fs::create_dir(target.join("lost+found")).expect("made");
     let restored = restore(&backup, &target).expect("restored");
     assert_eq!(restored.revision, Revision(at.0 + REVISION_GAP));
     let rejected = restore(&backup, &target).expect_err("not empty");
@@ -348,14 +351,10 @@ async fn a_damaged_backup_leaves_the_directory_empty() {
         commit_create(&store, &key("n", &n.to_string()), &"x".repeat(3000)).await;
     }
     let backup = dir.path().join("backup");
-    store.backup(&backup).await.expect("a backup");
+    back_up(&store, &backup);
     let mut bytes = std::fs::read(&backup).expect("read");
-    // Corrupt a byte inside an object's value.
-    let at = bytes
-        .windows(100)
-        .position(|window| window.iter().all(|byte| *byte == b'x'))
-        .expect("text");
-    bytes[at] = b'y';
+    let middle = bytes.len() / 2;
+    bytes[middle] ^= 1;
     std::fs::write(&backup, bytes).expect("written");
     let target = dir.path().join("restored");
     let rejected = restore(&backup, &target).expect_err("damaged");
@@ -376,7 +375,7 @@ async fn renewals_are_checkpointed_in_chunks_after_the_interval() {
     let dir = tempfile::tempdir().expect("a directory");
     // The paused clock auto-advances while the writer thread works, so only the time since opening is reliable.
     let opened = tokio::time::Instant::now();
-    let store = Store::open(dir.path(), paused_options())
+    let store = Store::open(dir.path(), paused_options(), keyring())
         .await
         .expect("a store");
     let leases: Vec<_> = (0..1200).map(|n| lease(&format!("m{n}"))).collect();
@@ -461,7 +460,9 @@ async fn writes_beyond_the_queue_limit_fail_with_busy() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut options = options();
     options.max_pending_writes = 4;
-    let store = Store::open(dir.path(), options).await.expect("a store");
+    let store = Store::open(dir.path(), options, keyring())
+        .await
+        .expect("a store");
     let writes: Vec<_> = (0..200)
         .map(|n| {
             let key = key("n", &n.to_string());

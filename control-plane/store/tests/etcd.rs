@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use evenkeel_store::{
-    CommitError, Key, Keyring, ListQuery, OpenError, Resource, Store,
+    CommitError, Key, ListQuery, OpenError, Resource, Store,
     engine::etcd::{EtcdCredentials, EtcdOptions, Retention},
 };
 
@@ -38,7 +38,7 @@ async fn replicas_see_each_others_writes_and_reject_stale_ones() {
             assert_eq!(key, a);
             assert_eq!(current.map(|object| object.revision), Some(a2));
         }
-        other => panic!("{other:?}"),
+        other => panic!("{:?}", other.err()),
     }
     assert!(one.commit(vec![create(&a, "4")]).await.is_err());
     commit_one(&one, delete(&a, a2)).await;
@@ -182,7 +182,7 @@ async fn a_store_opens_at_the_first_try_while_some_members_are_down() {
     );
     // The client picks its first endpoint at random.
     for _ in 0..10 {
-        Store::open_etcd(&etcd, options(), Keyring::default())
+        Store::open_etcd(&etcd, options(), keyring())
             .await
             .expect("opened");
     }
@@ -194,12 +194,12 @@ async fn an_unreachable_endpoint_is_reported_or_skipped() {
     let dead_address = free_address();
     let mut etcd = options_for(address);
     etcd.endpoints = vec![format!("http://{dead_address}")];
-    match Store::open_etcd(&with_short_deadline(&etcd), options(), Keyring::default()).await {
+    match Store::open_etcd(&with_short_deadline(&etcd), options(), keyring()).await {
         Err(OpenError::Etcd { endpoints, reason }) => {
             assert_eq!(endpoints, etcd.endpoints[0]);
             assert!(!reason.is_empty());
         }
-        other => panic!("{other:?}"),
+        other => panic!("{:?}", other.err()),
     }
     etcd.endpoints = vec![
         format!("http://{dead_address}"),
@@ -226,11 +226,7 @@ async fn the_client_authenticates_and_refreshes_its_token() {
     };
     for wrong in [None, Some(login("guess"))] {
         etcd.login = wrong;
-        assert!(
-            Store::open_etcd(&etcd, options(), Keyring::default())
-                .await
-                .is_err()
-        );
+        assert!(Store::open_etcd(&etcd, options(), keyring()).await.is_err());
     }
     etcd.login = Some(login("secret"));
     let store = open(&etcd, &options()).await;
@@ -257,13 +253,13 @@ async fn invalid_values_and_unsupported_formats_are_rejected() {
     store.close().await.expect("closed");
     let format_key = format!("/{}/format", etcd.prefix);
     for (etcd_key, value, expected) in [
-        (&format_key, "5", "has format 5"),
+        (&format_key, "6", "has format 6"),
         (&format_key, "1", etcd_key.as_str()),
     ] {
         own.ctl(&["put", etcd_key, value]);
-        match Store::open_etcd(&etcd, options(), Keyring::default()).await {
+        match Store::open_etcd(&etcd, options(), keyring()).await {
             Err(OpenError::Etcd { reason, .. }) => assert!(reason.contains(expected), "{reason}"),
-            other => panic!("{other:?}"),
+            other => panic!("{:?}", other.err()),
         }
     }
 }
@@ -327,7 +323,7 @@ async fn a_migration_that_an_earlier_release_left_unfinished_starts_over() {
     let source = Store::in_memory(options());
     commit_create(&source, &key("n", "copied"), "1").await;
     let destination = open(&etcd, &options()).await;
-    let content = evenkeel_store::migrate(&source, &destination).await;
+    let content = evenkeel_store::migrate(&source, &destination, 0).await;
     assert_eq!(content.expect("migrated").objects, 1);
     assert!(destination.get(&key("n", "left")).is_none());
 }
@@ -345,7 +341,7 @@ async fn invalid_options_are_rejected() {
     ] {
         let mut etcd = EtcdOptions::new(endpoints, "x");
         etcd.ca = ca.map(Into::into);
-        match Store::open_etcd(&etcd, options(), Keyring::default()).await {
+        match Store::open_etcd(&etcd, options(), keyring()).await {
             Err(error) => assert!(error.to_string().contains(expected), "{error}"),
             Ok(_) => panic!("{expected} was accepted"),
         }
@@ -383,7 +379,7 @@ async fn a_full_etcd_rejects_writes_and_still_serves_reads() {
     let stored = store.get(&a).expect("the object exists").revision;
     assert!(stored >= at, "an acknowledged write is lost");
     // A control plane must also be able to start.
-    let again = Store::open_etcd(&full, options(), Keyring::default())
+    let (again, _) = Store::open_etcd(&full, options(), keyring())
         .await
         .expect("opened");
     assert_eq!(again.get(&a).expect("the object exists").revision, stored);
@@ -483,7 +479,7 @@ async fn mutual_tls_rejects_untrusted_peers() {
 
     // A renewed certificate is used for later calls, and a key that does not match it is rejected.
     let short = with_short_deadline(&etcd);
-    let opened = Store::open_etcd_with_renewal(&short, options(), Keyring::default());
+    let opened = Store::open_etcd(&short, options(), keyring());
     let (renewed, renewal) = opened.await.expect("a store");
     let next = issue_certificate(&issuer, &["evenkeel"]);
     let with = |identity: Option<(&str, &str)>| EtcdOptions {
@@ -513,7 +509,7 @@ async fn mutual_tls_rejects_untrusted_peers() {
         ("wrong CA", wrong_ca),
     ] {
         assert!(
-            Store::open_etcd(&with_short_deadline(&etcd), options(), Keyring::default())
+            Store::open_etcd(&with_short_deadline(&etcd), options(), keyring())
                 .await
                 .is_err(),
             "{what}"
@@ -593,4 +589,63 @@ async fn a_partitioned_store_reports_the_outage_and_fails_the_read_barrier() {
     proxy.set_down(false);
     wait_until_writable(&store).await;
     assert!(store.silence() < Duration::from_secs(5));
+}
+
+#[tokio::test]
+async fn large_objects_after_small_ones_are_loaded() {
+    let own = Etcd::start();
+    let etcd = options_for(own.address);
+    let store = open(&etcd, &options()).await;
+    for number in 0..20 {
+        let small = (0..50).map(|index| create(&key("a", &format!("{number}-{index}")), "1"));
+        store.commit(small.collect()).await.expect("created");
+    }
+    // Together they are more than one response may hold.
+    let text = "x".repeat(900_000);
+    for number in 0..310 {
+        commit_create(&store, &key("b", &number.to_string()), &text).await;
+    }
+    store.close().await.expect("closed");
+    let (again, _) = Store::open_etcd(&etcd, options(), keyring())
+        .await
+        .expect("a store");
+    assert_eq!(again.statistics().objects, 1310);
+    assert_eq!(
+        value(&again.get(&key("b", "309")).expect("an object").json),
+        text
+    );
+}
+
+#[tokio::test]
+async fn a_damaged_value_is_not_served_and_is_repaired_from_memory() {
+    let own = Etcd::start();
+    let etcd = options_for(own.address);
+    let store = open(&etcd, &options()).await;
+    commit_create(&store, &key("n", "a"), "right").await;
+    let forged = String::from_utf8(body("a", "wrong").json).expect("text");
+    store.reencrypt(None).await.expect("all is sealed");
+    own.ctl(&[
+        "put",
+        &format!("/{}/objects/core/pods/n/a", etcd.prefix),
+        &forged,
+    ]);
+    store.catch_up().await.expect("caught up");
+    assert_eq!(
+        value(&store.get(&key("n", "a")).expect("an object").json),
+        "right"
+    );
+    store.probe().await;
+    assert!(
+        store
+            .repairs()
+            .last()
+            .expect("a repair")
+            .to_string()
+            .contains("n/a")
+    );
+    let again = open(&etcd, &options()).await;
+    assert_eq!(
+        value(&again.get(&key("n", "a")).expect("an object").json),
+        "right"
+    );
 }

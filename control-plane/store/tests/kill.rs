@@ -36,7 +36,7 @@ fn expected(object: usize, steps: usize) -> Option<&'static str> {
 async fn write_until_killed() {
     let dir = std::env::var(DIRECTORY).expect("started by the test below");
     let round = std::env::var(ROUND).expect("started by the test below");
-    let store = Store::open(Path::new(&dir), options())
+    let store = Store::open(Path::new(&dir), options(), keyring())
         .await
         .expect("a store");
     let writers: Vec<_> = (0..WRITERS)
@@ -117,7 +117,9 @@ async fn acknowledged_writes_survive_kill_9() {
     let mut before = evenkeel_store::engine::FIRST_REVISION;
     for round in 0..ROUNDS {
         let (done, highest) = run_and_kill(dir.path(), round, 150 + 97 * round);
-        let store = Store::open(dir.path(), options()).await.expect("opens");
+        let store = Store::open(dir.path(), options(), keyring())
+            .await
+            .expect("opens");
         assert!(highest > before, "revisions never go back");
         assert!(store.revision() >= highest, "round {round}");
         assert_eq!(done.len(), WRITERS);

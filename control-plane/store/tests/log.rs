@@ -2,24 +2,16 @@
 
 use std::{collections::BTreeMap, path::Path};
 
-use evenkeel_store::{
-    Key, ListQuery, Resource, Scope, Store,
-    engine::{Engine as _, RangeQuery, embedded::EmbeddedEngine},
-};
+use evenkeel_store::Store;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use redb::{ReadableDatabase as _, ReadableTable as _};
 
 use crate::common::*;
 
-/// Returns a text of about 20 bytes for each number, which resembles no text with another seed.
-fn manifest(seed: u64, numbers: usize) -> String {
-    let mut rng = StdRng::seed_from_u64(seed);
-    let word = |_| format!(r#"\"{:016x}\""#, rng.random::<u64>());
-    (0..numbers).map(word).collect()
-}
-
 async fn open(dir: &Path) -> Store {
-    Store::open(dir, options()).await.expect("a store")
+    Store::open(dir, options(), keyring())
+        .await
+        .expect("a store")
 }
 
 /// Closes the store, and returns the rows of its log.
@@ -30,13 +22,6 @@ async fn rows(store: Store, dir: &Path) -> Vec<Vec<u8>> {
     let log = database.begin_read().unwrap().open_table(log).unwrap();
     let rows = log.iter().unwrap();
     rows.map(|row| row.unwrap().1.value().to_vec()).collect()
-}
-
-fn contents(store: &Store) -> BTreeMap<Key, (u64, u64, String)> {
-    let listing = store.list(&all(), &ListQuery::default(), &|_| true);
-    let objects = listing.expect("a listing").objects.into_iter();
-    let state = |one: &evenkeel_store::Object| (one.created.0, one.revision.0, value(&one.json));
-    objects.map(|one| (one.key.clone(), state(&one))).collect()
 }
 
 #[tokio::test]
@@ -71,23 +56,27 @@ async fn a_first_status_of_half_the_size_does_not_store_the_spec_again() {
 }
 
 #[tokio::test]
-async fn no_row_keeps_a_replaced_or_deleted_secret() {
+async fn neither_the_file_nor_a_backup_shows_any_value() {
     let dir = tempfile::tempdir().expect("a directory");
     let store = open(dir.path()).await;
-    let secret = |namespace| Key::new(Resource::new("", "secrets"), Some(namespace), "login");
-    let with = |password: &str| format!("{} {password}", manifest(1, 100));
-    let deleted = commit_create(&store, &secret("a"), &with("password-1")).await;
-    let replaced = commit_create(&store, &secret("b"), &with("password-2")).await;
-    commit_one(&store, update(&secret("b"), replaced, &with("password-3"))).await;
-    commit_one(&store, delete(&secret("a"), deleted)).await;
-    let rows = rows(store, dir.path()).await;
-    assert_eq!(rows.len(), 1);
-    assert!(String::from_utf8_lossy(&rows[0]).contains(&with("password-3")));
+    let deleted = commit_create(&store, &key("a", "login"), "password-1").await;
+    let replaced = commit_create(&store, &key("b", "login"), "password-2").await;
+    commit_one(&store, update(&key("b", "login"), replaced, "password-3")).await;
+    commit_one(&store, delete(&key("a", "login"), deleted)).await;
+    store
+        .set_state("state", "password-4".into())
+        .await
+        .expect("stored");
+    back_up(&store, &dir.path().join("backup"));
+    for file in ["store.redb", "backup"] {
+        let bytes = std::fs::read(dir.path().join(file)).expect("a file");
+        assert!(!contains(&bytes, "password-"), "{file}");
+    }
 }
 
 /// Namesakes are written, renewed and deleted at random, so that bases are replaced and deleted before their dependents.
 #[tokio::test]
-async fn every_state_survives_sweeps_and_crashes_and_an_empty_store_has_no_rows() {
+async fn every_state_survives_sweeps_and_crashes() {
     let mut rng = StdRng::seed_from_u64(3);
     let mut dir = tempfile::tempdir().expect("a directory");
     let mut store = open(dir.path()).await;
@@ -113,9 +102,8 @@ async fn every_state_survives_sweeps_and_crashes_and_an_empty_store_has_no_rows(
             let (key, _) = contents(&store).pop_first().expect("an object");
             let renewed = body(key.name(), &format!("{} renewed", manifests[0]));
             store.renew(&key, renewed).expect("renewed");
-            // A backup flushes the renewal.
-            let backup = store.backup(&dir.path().join("backup")).await;
-            backup.expect("a backup");
+            // Closing flushes the renewal.
+            store.close().await.expect("closed");
         }
         let crashed = tempfile::tempdir().expect("a directory");
         let file = |dir: &Path| dir.join("store.redb");
@@ -125,43 +113,38 @@ async fn every_state_survives_sweeps_and_crashes_and_an_empty_store_has_no_rows(
         assert!(contents(&after) == contents(&store), "round {round}");
         (store, dir) = (after, crashed);
     }
-
-    for (key, (_, revision, _)) in contents(&store) {
-        commit_one(&store, delete(&key, evenkeel_store::Revision(revision))).await;
-    }
-    // The deletion of a Secret sweeps at once.
-    let secrets = Resource::new("", "secrets");
-    let secret = Key::new(secrets.clone(), Some("n"), "last");
-    let at = commit_create(&store, &secret, "1").await;
-    let last = commit_one(&store, delete(&secret, at)).await;
-    assert_eq!(rows(store, dir.path()).await.len(), 0);
-    let store = open(dir.path()).await;
-    assert_eq!(store.revision(), last);
-    let mut watch = store.watch(&Scope::all(secrets), at).expect("a watch");
-    assert_eq!(describe_event(&next(&mut watch).await), "Deleted n/last 1");
 }
 
 #[tokio::test]
-async fn the_engine_pages_in_the_order_of_keys() {
+async fn the_file_shrinks_after_large_deletions() {
     let dir = tempfile::tempdir().expect("a directory");
-    let store = open(dir.path()).await;
-    for name in ["c", "a", "e", "b", "d"] {
-        commit_create(&store, &key("n", name), "1").await;
+    let mut options = options();
+    options.ring_events = 1;
+    options.deletions = 1;
+    let store = Store::open(dir.path(), options, keyring())
+        .await
+        .expect("a store");
+    let size = || {
+        std::fs::metadata(dir.path().join("store.redb"))
+            .expect("a file")
+            .len()
+    };
+    commit_create(&store, &key("n", "kept"), "1").await;
+    let mut deletions = Vec::new();
+    for number in 0..100 {
+        let key = key("n", &number.to_string());
+        let at = commit_create(&store, &key, &manifest(number, 10_000)).await;
+        deletions.push(delete(&key, at));
     }
+    let full = size();
+    for deletion in deletions {
+        commit_one(&store, deletion).await;
+    }
+    store.compact();
+    commit_create(&store, &key("n", "later"), "1").await;
+    store.scrub().await.expect("scrubbed");
+    assert!(size() < full / 5, "{} of {full} bytes are left", size());
+    let expected = contents(&store);
     store.close().await.expect("closed");
-    let engine = EmbeddedEngine::open(dir.path(), &options()).await.unwrap();
-    for (after, names, more) in [
-        (None, "ab", true),
-        (Some("b"), "cd", true),
-        (Some("c"), "de", false),
-    ] {
-        let query = RangeQuery {
-            after: after.map(|name| key("n", name)),
-            limit: 2,
-            at: None,
-        };
-        let page = engine.range(query).await.expect("a page");
-        let found: String = page.objects.iter().map(|one| one.key.name()).collect();
-        assert_eq!((found.as_str(), page.more), (names, more));
-    }
+    assert_eq!(contents(&open(dir.path()).await), expected);
 }

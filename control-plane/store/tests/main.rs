@@ -3,6 +3,7 @@
 mod common;
 mod conformance;
 mod convert;
+mod damage;
 mod disk;
 mod etcd;
 mod kill;
@@ -12,3 +13,4 @@ mod migrate;
 mod model;
 mod packed;
 mod pages;
+mod timeline;

@@ -21,18 +21,18 @@ async fn migration_round_trips_through_every_engine() {
     for backend in Backend::all() {
         let name = backend.name();
         let destination = backend.open(options()).await;
-        let content = migrate(&origin, &destination).await.expect(name);
+        let content = migrate(&origin, &destination, 0).await.expect(name);
         assert_eq!(content.objects, 251, "{name}");
         let moved = destination.get(&lease).expect(name);
         assert_eq!(value(&moved.json), "renewed", "{name}");
         assert_eq!(destination.state("times"), Some("1".into()), "{name}");
-        let again = migrate(&origin, &destination).await;
+        let again = migrate(&origin, &destination, 0).await;
         assert!(matches!(again, Err(MigrateError::NotEmpty(251))), "{name}");
 
         let dir = tempfile::tempdir().expect("a directory");
-        let back = migrate_into(&destination, dir.path()).await.expect(name);
+        let back = migrate_into(&destination, dir.path(), 0).await.expect(name);
         assert_eq!(back, content, "{name}");
-        let back = evenkeel_store::Store::open(dir.path(), options()).await;
+        let back = evenkeel_store::Store::open(dir.path(), options(), keyring()).await;
         let back = back.expect(name);
         // A client must not be able to resume from a revision of the source store.
         assert!(

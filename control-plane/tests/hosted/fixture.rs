@@ -9,10 +9,7 @@ use evenkeel_api::{
     loopback::Client,
 };
 use evenkeel_control_plane_clusters::hosted::{
-    controller::{Controller, DeletionSettings},
-    install::Installer,
-    metrics::Metrics,
-    rate_limit::AccountLimiter,
+    controller::Controller, install::Installer, metrics::Metrics, rate_limit::AccountLimiter,
     state::SyncStates,
 };
 use evenkeel_control_plane_identity::registration::ClusterIndex;
@@ -98,7 +95,9 @@ impl Fixture {
             clouds: Arc::new(self.clouds.clone()),
             clock: Arc::clone(&self.clock),
             interval: INTERVAL,
-            deletion: DeletionSettings::default(),
+            confirms_deletion: false,
+            fleet: Arc::default(),
+            started: tokio::time::Instant::now(),
             metrics,
             states,
             limiter: AccountLimiter::default(),

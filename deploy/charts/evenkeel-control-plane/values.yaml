@@ -17,15 +17,16 @@ etcd:
   # A Secret with ca.crt, tls.crt and tls.key. An empty name connects without TLS.
   secretName: evenkeel-etcd
 
-# A Secret with the key `encryption.key`, which you create and back up. An empty name stores Secrets unencrypted.
+# A Secret with the key `encryption.key`, which you create and back up. With an empty name the key is in pki/ on the volume,
+# and a backup cannot be restored without that. etcd needs the Secret.
 encryptionSecretName: evenkeel-encryption
 # A Secret with the CA's tls.crt and tls.key, if you want to hold the CA yourself. By default the control plane generates one.
 caSecretName: ""
 # A Secret with tls.crt and tls.key from a CA that browsers trust, for a name that is not in `advertise`.
 sniSecretName: ""
 
-# Whether a cloud's cluster is deleted only after a confirmation. If unset, a new installation has true, and an upgrade keeps what it had.
-confirmHostedDeletion: null
+# Whether a cloud's cluster is deleted only after a confirmation.
+confirmHostedDeletion: true
 
 service:
   # TLS must end in the pods, because agents authenticate with client certificates.

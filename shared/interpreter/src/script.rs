@@ -155,11 +155,7 @@ impl Script {
     /// Calls the script's function in a new sandbox, and returns its first two results.
     pub fn call(&self, arguments: &[&Value], now: Timestamp) -> Result<Vec<Value>, ScriptError> {
         let call = || lua::call(&self.source, &self.operation.function(), arguments, now);
-        let mut outcome = None;
-        if let Some(run) = RUNNER.get() {
-            run(&mut || outcome = Some(call()));
-        }
-        outcome.unwrap_or_else(call).map_err(|failure| ScriptError {
+        evenkeel_shared::costly::run(call).map_err(|failure| ScriptError {
             exceeded_limit: failure.exceeded_limit,
             ..self.error(&failure.message)
         })
@@ -173,17 +169,6 @@ impl Script {
             exceeded_limit: false,
         }
     }
-}
-
-/// A function that calls its argument once.
-type Runner = fn(&mut dyn FnMut());
-
-static RUNNER: std::sync::OnceLock<Runner> = std::sync::OnceLock::new();
-
-/// Makes all scripts of this process run through a function, with which a server keeps them from delaying its other tasks. Only the
-/// first call has an effect.
-pub fn run_all_through(runner: Runner) {
-    RUNNER.get_or_init(|| runner);
 }
 
 /// Decodes the result at `index`, which is described as `expected` if it has another shape.

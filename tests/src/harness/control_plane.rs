@@ -25,6 +25,8 @@ const PROGRAM: &str = "evenkeel-control-plane";
 
 /// Startup timeout, long enough for a busy machine.
 pub const START_TIMEOUT: Duration = Duration::from_secs(30);
+/// The encryption key of the control planes on etcd.
+pub const REPLICAS_KEY: &str = "dGhlIGtleSBvZiB0aGUgcmVwbGljYXMgaW4gdGVzdHM=\n";
 
 /// Cluster health timing flags, for both the control plane and the agent.
 #[derive(Clone, Copy, Debug)]
@@ -488,6 +490,12 @@ fn spawn(
         Some(machine) => machine.command(program),
         None => Command::new(program),
     };
+    // Replicas need the same key. A flag of the test takes precedence.
+    if extra.iter().any(|flag| flag.starts_with("--store=")) {
+        let key_file = folder.join("replicas.key");
+        fs::write(&key_file, REPLICAS_KEY).expect("the test's folder is writable");
+        command.env("EVENKEEL_ENCRYPTION_KEY_FILE", key_file);
+    }
     command
         .arg("--data-dir")
         .arg(folder.join("data"))

@@ -98,7 +98,11 @@ impl Fixture {
         let variables = variables(listener.local_addr().expect("an address"));
         let stop = CancellationToken::new();
         tokio::spawn(cloud.clone().serve(listener, stop.clone()));
-        let flags = ["--hosted-refresh-interval=1s", "--log-level=trace"];
+        let flags = [
+            "--hosted-refresh-interval=1s",
+            "--hosted-confirm-deletion=false",
+            "--log-level=trace",
+        ];
         let control_plane = ControlPlane::start_with_env(variables, Timings::SHORT, &flags).await;
         let kubectl = control_plane.kubectl();
         kubectl.ok(&["create", "namespace", "clouds"]).await;

@@ -32,7 +32,10 @@ async fn the_examples_work_and_can_be_applied_again_and_again() {
     let control_plane = ControlPlane::start_with_env(
         variables.clone(),
         Timings::SHORT,
-        &["--hosted-refresh-interval=1s"],
+        &[
+            "--hosted-refresh-interval=1s",
+            "--hosted-confirm-deletion=false",
+        ],
     )
     .await;
     let hub = ApiServer::for_control_plane(&control_plane, "clouds").await;

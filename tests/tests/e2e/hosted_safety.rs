@@ -123,7 +123,7 @@ async fn a_server_side_file_removes_what_leaves_it_and_may_be_out_of_date() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_is_deleted_only_on_purpose_and_can_be_taken_back() {
     let (cloud, variables) = cloud().await;
-    let flags = [REFRESH, "--hosted-confirm-deletion"];
+    let flags = [REFRESH];
     let control_plane = ControlPlane::start_with_env(variables, Timings::SHORT, &flags).await;
     let (hub, file) = (
         ApiServer::for_control_plane(&control_plane, "default").await,
@@ -187,7 +187,8 @@ async fn a_restore_lists_and_holds_a_pending_deletion() {
     cloud.finish("c").unwrap();
     let old = data.with_file_name("old");
     std::fs::rename(&data, &old).unwrap();
-    let printed = control_plane.command(&["restore", "--from", backup]);
+    let key = format!("--encryption-key-file={}/pki/encryption.key", old.display());
+    let printed = control_plane.command(&["restore", "--from", backup, &key]);
     assert_contains(&printed, "HostedCluster m1 would delete pool extra");
     for kept in ["pki", "admin.kubeconfig"] {
         std::fs::rename(old.join(kept), data.join(kept)).unwrap();
@@ -287,6 +288,8 @@ async fn the_sync_names_displaced_workloads_and_drains_a_cluster_before_deleting
         &hub.run_with("delete hc m1 --wait=false", "").await,
         "the Cluster m1 is drained first",
     );
+    hub.wait_for_text(HOSTED, "/bound").await;
+    hub.confirm_when("Held").await;
     m2.wait_for_value("apps/v1/deployments/web", "/status/availableReplicas", 2)
         .await;
     hub.wait_for_sync("Draining").await;
@@ -301,6 +304,7 @@ async fn the_sync_names_displaced_workloads_and_drains_a_cluster_before_deleting
     hub.confirm_when("Exists").await;
     hub.wait_for_sync("InStep").await;
     hub.run("delete hc m1 --wait=false").await;
+    hub.confirm_when("Held").await;
     hub.wait_for_sync("Draining").await;
     hub.wait_for_text(CLUSTER, "NoExecute").await;
     hub.patch(CLUSTER, json!({"spec": {"taints": null}})).await;

@@ -27,6 +27,7 @@ use super::{
     queue::Urgency,
     reconcile::{ReconcileOutcome, Reconciler},
     scanner::Scanner,
+    witness::Witness,
 };
 use crate::{
     client::{ApiClient, RequestError},
@@ -51,6 +52,7 @@ pub(crate) struct WorkController {
     /// The index of Works that request pod locations. It receives every Work event.
     pub asked: Arc<PodLocationIndex>,
     pub metrics: Metrics,
+    pub witness: Witness,
 }
 
 /// Returns the API path of a cluster's Works.
@@ -70,8 +72,9 @@ enum ControllerEvent {
 struct WorkSink {
     events: mpsc::Sender<ControllerEvent>,
     asked: Arc<PodLocationIndex>,
-    control: ApiClient,
-    cluster: String,
+    witness: Witness,
+    /// The revision from which the last watch could not resume, or 0.
+    expired: u64,
     /// Whether a list has been asked for, and nothing of it has arrived.
     is_listing: bool,
 }
@@ -81,9 +84,12 @@ impl Sink<Work> for WorkSink {
         self.asked.see(&event);
         if std::mem::replace(&mut self.is_listing, matches!(event, Event::Restart))
             && !self.is_listing
-            && let Some(gate) = Gate::read(&self.control, &self.cluster).await
+            && let Some(gate) = self.witness.clone().testify(self.expired).await
         {
             let _ = self.events.send(ControllerEvent::Cluster(gate)).await;
+        }
+        if let Event::Deleted(work) = &event {
+            self.witness.see_work(work_version(work));
         }
         let event = match event {
             Event::Restart => Event::Restart,
@@ -98,6 +104,10 @@ impl Sink<Work> for WorkSink {
 
     fn trouble(&mut self, failure: &RequestError) {
         tracing::debug!(error = %failure, "failed to watch Works, using the cached ones");
+    }
+
+    fn expired(&mut self, version: &str) {
+        self.expired = version.parse().unwrap_or(0);
     }
 }
 
@@ -129,6 +139,9 @@ impl WorkController {
         let mut reconciles: JoinSet<(Arc<Work>, ReconcileOutcome)> = JoinSet::new();
         let (mut state, mut running) = (ControllerState::default(), HashMap::new());
         let (mut scanner, mut watched) = (Scanner::default(), Gate::default());
+        let mut testimonies = JoinSet::new();
+        // An agent without a memory has only the revisions on the member's objects, which its first scan reads.
+        state.awaits_scan = self.witness.memory.borrow().works == 0;
         loop {
             let gate = Gate::of(&cluster.borrow_and_update().cluster);
             if gate != watched {
@@ -140,24 +153,37 @@ impl WorkController {
                     works.abort();
                     works = watchers.spawn(self.watch_works(&sender));
                 }
+                if !watched.uid.is_empty() && gate.needs_testimony(&watched) {
+                    testimonies.abort_all();
+                    testimonies.spawn(self.witness.clone().testify(0));
+                }
                 watched = gate.clone();
-                state.set_gate(gate);
+                if gate.follows(&state.gate) {
+                    state.set_gate(gate);
+                }
             }
+            state.awaits_scan &= !(state.has_listed && state.entries.is_empty());
             scanner.start(&self, &mut state);
             state.enqueue_expired(Instant::now());
-            running.extend(self.start_reconciles(&mut state, &mut reconciles));
+            if testimonies.is_empty() && !state.awaits_scan {
+                running.extend(self.start_reconciles(&mut state, &mut reconciles));
+            }
             let timer = state.timers.first().map(|(due, _)| *due);
-            let timer = [timer, state.queue.next_diagnosis(), scanner.due]
-                .into_iter()
-                .flatten()
-                .min();
+            // A diagnosis that cannot start would be due again at once.
+            let may_start = testimonies.is_empty() && !state.awaits_scan;
+            let diagnosis = if may_start {
+                state.queue.next_diagnosis()
+            } else {
+                None
+            };
+            let timer = [timer, diagnosis, scanner.due].into_iter().flatten().min();
             tokio::select! {
                 event = events.recv() => match event {
                     Some(ControllerEvent::Work(event)) => state.handle_work_event(event),
                     Some(ControllerEvent::Cluster(gate)) => {
                         state.needs_scan |= gate.restored.is_some();
                         state.listed_restore.clone_from(&gate.restored);
-                        if gate.uid != watched.uid || gate.version > watched.version {
+                        if gate.follows(&watched) {
                             state.set_gate(gate);
                         }
                     }
@@ -167,6 +193,11 @@ impl WorkController {
                         }
                     }
                     None => return,
+                },
+                Some(testified) = testimonies.join_next() => match testified {
+                    Ok(Some(gate)) if gate.follows(&watched) => state.set_gate(gate),
+                    Ok(_) => state.set_gate(watched.clone()),
+                    Err(_) => {}
                 },
                 Some(namespace) = autoscaler_changes.recv() => self.autoscalers_changed(&mut state, namespace.as_ref()),
                 Some(done) = reconciles.join_next_with_id() => match done {
@@ -209,8 +240,8 @@ impl WorkController {
             WorkSink {
                 events: events.clone(),
                 asked: Arc::clone(&self.asked),
-                control: self.control.clone(),
-                cluster: self.cluster.clone(),
+                witness: self.witness.clone(),
+                expired: 0,
                 is_listing: false,
             },
         )
@@ -265,6 +296,9 @@ impl WorkController {
                 .as_ref()
                 .and_then(|fight| Some(fight.report()?.0.to_owned()));
             let (work, objects) = (Arc::new(entry.work.decode()), entry.objects());
+            if !is_observed(&work) || self.witness.memory.borrow().works == 0 {
+                self.witness.see_work(entry.work.version);
+            }
             reconciler.awaited_workload = order::awaited_workload(state, &work);
             let task = reconciles.spawn(async move {
                 (
@@ -466,6 +500,13 @@ impl WorkController {
             }
         }
     }
+}
+
+/// Returns whether the status of a Work is about its present generation.
+fn is_observed(work: &Work) -> bool {
+    let applied = work.current_condition(evenkeel_shared::well_known::APPLIED);
+    work.metadata.deletion_timestamp.is_none()
+        && applied.is_some_and(|applied| applied.observed_generation == work.metadata.generation)
 }
 
 async fn sleep_until(due: Option<Instant>) {

@@ -175,6 +175,8 @@ pub(super) struct ControllerState {
     pub listed_restore: Option<String>,
     /// Whether the member may have delivered objects that no Work names, and that have not been reported.
     pub needs_scan: bool,
+    /// Whether nothing is reconciled until the first scan has testified to the revisions on the member's objects.
+    pub awaits_scan: bool,
     /// The names of the Works seen so far by the list in progress.
     listing: Option<HashSet<String>>,
     /// The Works whose removals are deferred until the list of Works is complete.

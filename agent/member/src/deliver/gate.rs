@@ -1,15 +1,12 @@
 //! Whether the agent may change its member, as its Cluster says.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::collections::BTreeMap;
 
 use evenkeel_shared::{
     cluster::Cluster,
-    pause::{Pause, RESTORED_ANNOTATION},
+    pause::{PAUSED_ANNOTATION, Pause, RESTORED_ANNOTATION},
+    witness::KEEPSAKE_ANNOTATION,
 };
-
-use crate::client::ApiClient;
-
-const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// What the Work controller reads of its Cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -19,6 +16,10 @@ pub(super) struct Gate {
     pub is_paused: bool,
     /// The value of [`RESTORED_ANNOTATION`].
     pub restored: Option<String>,
+    /// The value of [`PAUSED_ANNOTATION`].
+    pub stop: Option<String>,
+    /// The value of [`KEEPSAKE_ANNOTATION`].
+    keepsake: Option<String>,
 }
 
 impl Gate {
@@ -31,18 +32,19 @@ impl Gate {
             version: version.parse().unwrap_or(0),
             is_paused: Pause::of(annotations, &cluster.spec.taints).is_some(),
             restored: annotations.get(RESTORED_ANNOTATION).cloned(),
+            stop: annotations.get(PAUSED_ANNOTATION).cloned(),
+            keepsake: annotations.get(KEEPSAKE_ANNOTATION).cloned(),
         }
     }
 
-    /// Reads the Cluster. A list of Works may come from a restored control plane before the watch of the Cluster says so.
-    pub(super) async fn read(control: &ApiClient, cluster: &str) -> Option<Self> {
-        let path = format!("/apis/cluster.karmada.io/v1alpha1/clusters/{cluster}");
-        loop {
-            match control.get(&path).await {
-                Ok(cluster) => return Some(Self::of(&cluster)),
-                Err(failure) if failure.is_passing() => tokio::time::sleep(RETRY_DELAY).await,
-                Err(_) => return None,
-            }
-        }
+    /// Returns whether the change from an earlier gate is one that a store could have made by going back, or one to remember.
+    pub(super) fn needs_testimony(&self, earlier: &Self) -> bool {
+        let has_ended_restore = earlier.restored.is_some() && self.restored.is_none();
+        self.stop != earlier.stop || self.keepsake != earlier.keepsake || has_ended_restore
+    }
+
+    /// Returns whether this is a later state of the Cluster than another, or another Cluster.
+    pub(super) fn follows(&self, other: &Self) -> bool {
+        self.uid != other.uid || self.version > other.version
     }
 }

@@ -185,6 +185,12 @@ impl Found {
         })
     }
 
+    /// Returns the revision of the object's manifest, if the Cluster with this UID has delivered it.
+    pub(super) fn revision_from(&self, cluster_uid: &str) -> Option<u64> {
+        let record = self.record.as_ref()?;
+        (record.cluster == cluster_uid).then_some(self.object.revision)
+    }
+
     /// Returns whether the object has a manifest from after the `backup`, which `work` would replace or delete.
     fn is_newer(&self, work: &Work, is_abridged: bool, backup: u64) -> bool {
         let mut manifests = work.spec.workload.manifests.iter();

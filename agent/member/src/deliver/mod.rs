@@ -17,7 +17,7 @@
 //! | Drift detection | [`observations`], [`projection`], [`lost_field`], [`fight`] |
 //! | Applying only what differs, and all of that | [`record`], [`aliases`] |
 //! | Fairness, and Namespaces before their workloads | [`queue`], [`namespace`] |
-//! | Emergency stops, restores, and objects that no Work names | [`gate`], [`suspended`], [`holdings`], [`scanner`] |
+//! | Emergency stops, restores, and objects that no Work names | [`gate`], [`witness`], [`suspended`], [`holdings`], [`scanner`] |
 //! | Dry runs before a rollout | [`preflight`] |
 //! | Status reporting | [`interpreter`], [`diagnosis`], [`redact`], [`suspended`] |
 
@@ -65,7 +65,9 @@ mod suspended;
 #[cfg(test)]
 mod tests;
 mod tombstone;
+mod witness;
 mod write;
 
 pub(crate) use engine::WorkController;
 pub use engine::works_path;
+pub(crate) use witness::Witness;

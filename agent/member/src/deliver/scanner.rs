@@ -8,13 +8,15 @@ use tokio::{task::JoinSet, time::Instant};
 use super::{
     engine::WorkController,
     entries::ControllerState,
+    gate::Gate,
     holdings::{self, Found, RECHECK_PERIOD},
 };
 use crate::client::RequestError;
 
 /// The result of a task.
 pub(super) enum Step {
-    Scanned(Vec<Found>),
+    /// The objects, and the Cluster if the scan has testified.
+    Scanned(Vec<Found>, Option<Gate>),
     Published,
 }
 
@@ -55,10 +57,22 @@ impl Scanner {
         let named = (self.is_full && state.listed_restore.is_some())
             .then(|| holdings::named(state, &served.catalogue));
         let (member, cluster) = (controller.member.clone(), controller.cluster.clone());
+        let witness = controller.witness.clone();
+        let cluster_uid = state.gate.uid.clone();
         self.tasks.spawn(async move {
             let mut found = holdings::scan(member.clone(), cluster, kinds).await?;
+            let revisions = found
+                .iter()
+                .filter_map(|object| object.revision_from(&cluster_uid));
+            let newest = revisions.max().unwrap_or(0);
+            let is_remembered = newest <= witness.memory.borrow().works;
+            let gate = if is_remembered {
+                None
+            } else {
+                witness.testify(newest).await
+            };
             holdings::add_released(&member, named.unwrap_or_default(), &mut found).await?;
-            Ok(Step::Scanned(found))
+            Ok(Step::Scanned(found, gate))
         });
     }
 
@@ -70,18 +84,30 @@ impl Scanner {
         step: Result<Step, RequestError>,
     ) {
         let recheck = Some(Instant::now() + RECHECK_PERIOD);
+        if let Ok(Step::Scanned(_, Some(gate))) = &step
+            && gate.follows(&state.gate)
+        {
+            state.set_gate(gate.clone());
+        }
+        // A member that keeps refusing to list one kind must still get the others.
+        state.awaits_scan &= step.as_ref().is_err_and(|failure| failure.code().is_none());
         match step {
             // The Works have changed under the scan.
-            Ok(Step::Scanned(_))
+            Ok(Step::Scanned(..))
                 if !state.is_synced() || state.listed_restore != self.started_with.1 =>
             {
                 state.needs_scan = true;
             }
-            Ok(Step::Scanned(found)) => {
+            Ok(Step::Scanned(found, _)) => {
                 let (known, restored) = std::mem::take(&mut self.started_with);
                 let earlier = (&known, &self.last.leftovers[..]);
                 let restored = restored.as_deref().filter(|_| self.is_full);
-                let holdings = holdings::compare(&found, state, earlier, restored);
+                let mut holdings = holdings::compare(&found, state, earlier, restored);
+                if restored.is_some() {
+                    let memory = controller.witness.memory.borrow();
+                    holdings.stop.clone_from(&memory.stop);
+                    holdings.keepsake.clone_from(&memory.keepsake);
+                }
                 if self.is_full {
                     self.last = holdings;
                 } else if self.last.leftovers == holdings.leftovers {

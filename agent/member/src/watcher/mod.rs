@@ -70,6 +70,8 @@ pub trait Sink<T>: Send {
     fn take(&mut self, event: Event<T>) -> impl Future<Output = ()> + Send;
     /// Handles a failed list or watch. It is called once per attempt.
     fn trouble(&mut self, failure: &RequestError);
+    /// Takes the resourceVersion from which a watch could not resume. A list follows.
+    fn expired(&mut self, _version: &str) {}
 }
 
 #[derive(Deserialize)]
@@ -114,8 +116,8 @@ pub async fn list_and_watch<T: DeserializeOwned + Send>(
             Ok(()) => tokio::time::sleep(backoff.wait()).await,
             Err(failure) => {
                 let has_expired = failure.code() == Some(410);
-                if has_expired {
-                    reflector.version = None;
+                if has_expired && let Some(version) = reflector.version.take() {
+                    sink.expired(&version);
                 }
                 sink.trouble(&failure);
                 // A watch that lasted longer than the maximum backoff counts as a success. A server that says that the last version

@@ -63,6 +63,12 @@ impl ListEncoder {
         self.length
     }
 
+    /// Returns the most memory that the response holds while it waits for its client: the handles, and a copy of one object.
+    pub(crate) fn held_bytes(&self) -> usize {
+        let objects = self.objects.as_slice();
+        size_of_val(objects) + objects.iter().map(Handle::json_len).max().unwrap_or(0)
+    }
+
     /// Returns the next chunk, or `None` at the end.
     pub(crate) fn next_chunk(&mut self) -> Option<Bytes> {
         let capacity =

@@ -11,8 +11,13 @@ use futures::{FutureExt as _, Stream, future::BoxFuture};
 use http_body::{Body as HttpBody, Frame, SizeHint};
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::{PriorityLevel, Server, relay::Relayed, watch_access::WatchAccess};
-use crate::{audit::WatchAuditGuard, render::list::ListEncoder};
+use super::{
+    PriorityLevel, Server,
+    memory::{PIECE_BYTES, Unread},
+    relay::Relayed,
+    watch_access::WatchAccess,
+};
+use crate::{audit::WatchAuditGuard, auth::UserInfo, render::list::ListEncoder};
 
 /// The bytes that a list or a watch encodes in a row. Then it waits for a CPU slot, as a new request does. Otherwise, agents that all read
 /// their Works at once would keep heartbeats waiting.
@@ -32,6 +37,8 @@ pub struct Body {
 enum Content {
     Whole(Bytes),
     List(Box<ListEncoder>),
+    /// A large buffer or list, and the number of its bytes that remain.
+    Large(Unread, u64),
     Watch(Watch),
     Relayed(Box<Relayed>),
 }
@@ -54,12 +61,13 @@ impl Body {
 
     pub(super) fn watch(
         server: &Arc<Server>,
+        user: Arc<UserInfo>,
         events: impl Stream<Item = Bytes> + Send + 'static,
         permit: OwnedSemaphorePermit,
     ) -> Self {
         server.metrics.watches.inc();
         let watch = Watch {
-            events: Box::pin(server.watch_memory.bound(Box::pin(events))),
+            events: Box::pin(server.memory.bound(user, Box::pin(events))),
             access: None,
             _permit: permit,
         };
@@ -81,9 +89,33 @@ impl Body {
         }
     }
 
+    /// Counts a large buffer or list against the memory budget until its client has read it.
+    pub(super) fn charge_to(&mut self, user: &Arc<UserInfo>) {
+        let memory = &self.server.memory;
+        self.content = match std::mem::replace(&mut self.content, Content::Whole(Bytes::new())) {
+            Content::Whole(bytes) if bytes.len() > PIECE_BYTES => {
+                let length = bytes.len();
+                Content::Large(
+                    memory.hold(user, length, std::iter::once(bytes)),
+                    length as u64,
+                )
+            }
+            Content::List(mut list) if list.held_bytes() > PIECE_BYTES => {
+                let length = list.remaining();
+                let held = list.held_bytes();
+                let chunks = std::iter::from_fn(move || list.next_chunk());
+                Content::Large(memory.hold(user, held, chunks), length)
+            }
+            small => small,
+        };
+    }
+
     /// Completes when the body may encode its next chunk.
     fn poll_turn(&mut self, context: &mut Context<'_>) -> Poll<()> {
-        let is_encoded = matches!(self.content, Content::List(_) | Content::Watch(_));
+        let is_encoded = matches!(
+            self.content,
+            Content::List(_) | Content::Large(..) | Content::Watch(_)
+        );
         if is_encoded && self.bytes_in_turn >= BYTES_PER_TURN {
             let turn = self.next_turn.get_or_insert_with(|| {
                 let (server, level) = (Arc::clone(&self.server), self.priority_level);
@@ -108,6 +140,15 @@ impl Body {
             || matches!(&self.content, Content::Relayed(relayed) if relayed.is_long_running)
     }
 
+    /// Returns whether a body that has ended lacks a part.
+    fn is_broken(&self) -> bool {
+        match &self.content {
+            Content::Relayed(relayed) => relayed.is_broken,
+            Content::Large(_, remaining) => *remaining > 0,
+            Content::Whole(_) | Content::List(_) | Content::Watch(_) => false,
+        }
+    }
+
     pub(super) fn is_relayed(&self) -> bool {
         matches!(self.content, Content::Relayed(_))
     }
@@ -129,7 +170,7 @@ impl Body {
         match &mut self.content {
             Content::Watch(watch) => watch.access = Some(Box::new(access)),
             Content::Relayed(relayed) => relayed.access = Some(access),
-            Content::Whole(_) | Content::List(_) => {}
+            Content::Whole(_) | Content::List(_) | Content::Large(..) => {}
         }
     }
 
@@ -160,6 +201,9 @@ impl HttpBody for Body {
         let chunk = match &mut this.content {
             Content::Whole(bytes) => Some(std::mem::take(bytes)).filter(|bytes| !bytes.is_empty()),
             Content::List(list) => list.next_chunk(),
+            Content::Large(unread, remaining) => unread
+                .next_piece()
+                .inspect(|piece| *remaining -= piece.len() as u64),
             Content::Relayed(relayed) => {
                 std::task::ready!(relayed.poll_chunk(&this.server, context))
             }
@@ -190,6 +234,7 @@ impl HttpBody for Body {
         match &self.content {
             Content::Whole(bytes) => bytes.is_empty(),
             Content::List(list) => list.remaining() == 0,
+            Content::Large(_, remaining) => *remaining == 0,
             Content::Watch(_) | Content::Relayed(_) => false,
         }
     }
@@ -198,6 +243,7 @@ impl HttpBody for Body {
         match &self.content {
             Content::Whole(bytes) => SizeHint::with_exact(bytes.len() as u64),
             Content::List(list) => SizeHint::with_exact(list.remaining()),
+            Content::Large(_, remaining) => SizeHint::with_exact(*remaining),
             Content::Watch(_) | Content::Relayed(_) => SizeHint::new(),
         }
     }
@@ -217,8 +263,8 @@ impl HttpBody for WireBody {
         Poll::Ready(
             match std::task::ready!(Pin::new(&mut self.0).poll_frame(context)) {
                 Some(Ok(frame)) => Some(Ok(frame)),
-                None => matches!(&self.0.content, Content::Relayed(relayed) if relayed.is_broken)
-                    .then(|| Err(std::io::ErrorKind::UnexpectedEof.into())),
+                None if self.0.is_broken() => Some(Err(std::io::ErrorKind::UnexpectedEof.into())),
+                None => None,
             },
         )
     }

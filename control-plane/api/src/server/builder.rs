@@ -39,7 +39,7 @@ impl ServerBuilder {
                 authenticators: Vec::new(),
                 authorizers: Vec::new(),
                 admissions: Vec::new(),
-                watch_memory: Arc::default(),
+                memory: Arc::default(),
                 observers: Vec::new(),
                 audit: None,
                 priority_levels: PriorityLevels::new(&limits),
@@ -75,6 +75,11 @@ impl ServerBuilder {
                 shutdown,
             },
         }
+    }
+
+    /// Returns the server's memory budget, for an admission plugin that limits what is stored.
+    pub fn memory(&self) -> Arc<super::memory::MemoryBudget> {
+        Arc::clone(&self.server.memory)
     }
 
     /// Adds an authenticator. Without any, every request is anonymous.

@@ -110,6 +110,7 @@ where
         ),
     };
     response.body_mut().priority_level = info.priority_level;
+    response.body_mut().charge_to(&info.user);
     let is_relayed = response.body().is_relayed();
     let was_warned = !is_relayed
         && response.status().is_success()

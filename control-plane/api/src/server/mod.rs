@@ -5,6 +5,7 @@
 //! - `priority`: priority levels, each with its own concurrency limit
 //! - `user_limits`: per-user concurrency and rate limits
 //! - `cpu_budget`: the CPU time of costly requests
+//! - [`memory`]: the budget for stored objects and unread responses
 //! - `watch_access`: ends a watch whose access is revoked
 //! - `peer`: the client of a connection, and its cached identity
 //! - `serve`: listeners, TLS, connections, shutdown
@@ -24,6 +25,7 @@ mod gate;
 pub(crate) mod handle;
 pub(crate) mod health;
 pub mod limits;
+pub mod memory;
 pub(crate) mod metrics;
 mod non_resource;
 pub(crate) mod openapi;
@@ -38,7 +40,6 @@ mod user_limits;
 pub(crate) mod verb;
 pub mod version;
 mod watch_access;
-mod watch_memory;
 
 use std::sync::Arc;
 
@@ -123,7 +124,7 @@ pub struct Server {
     authenticators: Vec<Arc<dyn Authenticator>>,
     authorizers: Vec<Arc<dyn Authorizer>>,
     admissions: Vec<Arc<dyn Admission>>,
-    watch_memory: Arc<watch_memory::WatchMemory>,
+    memory: Arc<memory::MemoryBudget>,
     observers: Vec<Arc<dyn Observer>>,
     audit: Option<Audit>,
     limits: Limits,

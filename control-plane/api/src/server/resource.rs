@@ -447,6 +447,7 @@ impl ResourceHandler<'_> {
     }
 
     async fn list_page(&self, options: &ListOptions) -> Result<Response<Body>, StatusError> {
+        self.server.memory.check_reader(&self.call.user)?;
         let page = list::list(self.server, &self.call, options).await?;
         let rendered = render::page(page, &self.call.kind, self.view, self.call.now)?;
         Ok(self.respond(StatusCode::OK, rendered, &[]))
@@ -454,12 +455,18 @@ impl ResourceHandler<'_> {
 
     async fn watch(&self) -> Result<Response<Body>, StatusError> {
         let options = ListOptions::parse(self.query, true)?;
+        self.server.memory.check_reader(&self.call.user)?;
         let permit = Arc::clone(&self.server.watches)
             .try_acquire_owned()
             .map_err(|_| StatusError::busy("too many watches are open, please try again later"))?;
         self.ensure_consistent_read().await?;
         let events = watch::watch(self.server, &self.call, &options, self.view).await?;
-        let mut response = Response::new(Body::watch(self.server, events, permit));
+        let mut response = Response::new(Body::watch(
+            self.server,
+            Arc::clone(&self.call.user),
+            events,
+            permit,
+        ));
         let headers = response.headers_mut();
         headers.insert(header::CONTENT_TYPE, handle::JSON);
         headers.insert(

@@ -49,15 +49,20 @@ impl Reconciler<'_> {
         let state = &mut self.state;
         let (effect, reason) = match subject {
             Subject::Deletion => (
-                "delete the cluster with its nodes",
+                match self.context.fleet.running() {
+                    Some(running) => format!(
+                        "delete the cluster with its nodes, where {running} must leave first"
+                    ),
+                    None => "delete the cluster with its nodes".to_owned(),
+                },
                 if state.is_restored() {
                     intent::RESTORED
                 } else {
-                    "the control plane runs with --hosted-confirm-deletion"
+                    "that cannot be undone"
                 },
             ),
             Subject::Takeover => (
-                "manage the existing cluster, and delete it with this object",
+                "manage the existing cluster, and delete it with this object".to_owned(),
                 "another HostedCluster has created it",
             ),
         };
@@ -68,7 +73,7 @@ impl Reconciler<'_> {
             path: intent::WHOLE_CLUSTER.to_owned(),
             desired: None,
             risk: Risk::Disruptive.to_string(),
-            effect: effect.to_owned(),
+            effect,
             reason: reason.to_owned(),
         };
         let confirmed = held.confirmed;

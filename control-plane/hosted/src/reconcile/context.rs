@@ -1,6 +1,6 @@
 //! What a reconcile knows beyond its HostedCluster and its cloud.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::collections::BTreeMap;
 
 use futures::future::BoxFuture;
 use jiff::Timestamp;
@@ -47,6 +47,11 @@ pub trait Fleet: Send + Sync {
         true
     }
 
+    /// Names the workloads that are placed in the paired Cluster, if there are any.
+    fn running(&self) -> Option<String> {
+        None
+    }
+
     /// Deletes the paired Cluster, if there is one.
     fn remove_cluster(&self) -> BoxFuture<'_, Result<(), String>> {
         Box::pin(std::future::ready(Ok(())))
@@ -67,8 +72,6 @@ pub struct Context<'a> {
     pub is_restored: bool,
     /// Whether every deletion of a cluster waits for a confirmation.
     pub confirms_deletion: bool,
-    /// How long a deletion waits for the Cluster to be drained.
-    pub drain_timeout: Duration,
     pub fleet: &'a dyn Fleet,
 }
 
@@ -81,7 +84,6 @@ impl<'a> Context<'a> {
             revision: None,
             is_restored: false,
             confirms_deletion: false,
-            drain_timeout: Duration::ZERO,
             fleet: &(),
         }
     }

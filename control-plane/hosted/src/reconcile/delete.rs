@@ -3,9 +3,8 @@
 use std::time::Duration;
 
 use evenkeel_shared::hosted::{Phase, Provider};
-use jiff::Timestamp;
 
-use super::{ObjectPart, Reconciler, WriteError, confirmation::Subject, state::time_until};
+use super::{ObjectPart, Reconciler, WriteError, confirmation::Subject};
 use crate::{
     intent,
     operation::Operation,
@@ -38,8 +37,10 @@ impl Reconciler<'_> {
         if (self.context.confirms_deletion || self.state.is_restored())
             && !self.confirm(Subject::Deletion)
         {
+            let running = self.context.fleet.running();
             let message = format!(
-                "the cluster is deleted once you confirm that with the annotation {}; to keep it, set spec.deletionPolicy to Retain",
+                "the cluster{} is deleted once you confirm that with the annotation {}; to keep it, set spec.deletionPolicy to Retain",
+                running.map_or_default(|running| format!(", which still runs {running},")),
                 intent::confirmation(&self.state.status.held_operations[0].id)
             );
             self.warn_unsynced("Held", &message);
@@ -48,34 +49,24 @@ impl Reconciler<'_> {
         self.state.report_held(self.now).is_some()
     }
 
-    /// Asks for the Cluster to be drained. Returns whether the deletion still waits for that, and reports it.
+    /// Asks for the Cluster to be drained. Returns whether the deletion still waits for that, and reports it. No timer ends the wait.
     fn awaits_drain(&mut self) -> bool {
-        let since = &mut self.state.status.drain_time;
-        if since.is_empty() {
-            *since = self.now.to_string();
+        if self.state.status.drain_time.is_empty() {
+            self.state.status.drain_time = self.now.to_string();
         }
-        let since: Timestamp = since.parse().unwrap_or(self.now);
-        let deadline = since
-            .checked_add(self.context.drain_timeout)
-            .unwrap_or(since);
         if self.context.fleet.is_drained() {
             return false;
         }
-        let message = format!(
-            "the workloads of the Cluster may move until {deadline:.0}, and the cluster is deleted afterwards"
-        );
-        let (was_waiting, left) = (
-            self.state.has_reported(&message),
-            time_until(deadline, self.now),
-        );
-        if let Some(left) = left {
-            self.warn_unsynced("Draining", &message);
-            self.outcome.again = Some(left.min(DRAIN_INTERVAL));
-        } else if was_waiting {
-            let message = "not all workloads have left the Cluster in time, and the cluster is deleted with them";
-            self.record_event("DrainTimedOut", true, message.to_owned());
+        let mut message = "the cluster is deleted once its Cluster is drained".to_owned();
+        if let Some(running) = self.context.fleet.running() {
+            message = format!("{message}, and still runs {running}");
         }
-        left.is_some()
+        message.push_str(
+            "; `kubectl evenkeel drain` says what keeps a workload, and its --force gives it up",
+        );
+        self.warn_unsynced("Draining", &message);
+        self.outcome.again = Some(DRAIN_INTERVAL);
+        true
     }
 
     /// Removes what is left of a cluster that is gone, and then the finalizer.

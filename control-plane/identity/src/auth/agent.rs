@@ -40,7 +40,8 @@ pub(crate) fn authorize_agent(
 ) -> Result<(), String> {
     let verb = request.verb.as_str();
     if request.resource.is_empty() {
-        return if verb == "get" && is_discovery(&request.path) {
+        let is_testimony = verb == "post" && request.path == evenkeel_shared::witness::PATH;
+        return if is_testimony || (verb == "get" && is_discovery(&request.path)) {
             Ok(())
         } else {
             Err(denial_reason(cluster))

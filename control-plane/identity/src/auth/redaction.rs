@@ -1,10 +1,11 @@
-//! Hides the content of Secrets in the Works that carry them, from users who may read Works but not Secrets.
+//! Hides the content of Secrets from users who may not read them: in the Works that carry it, and in the override policies that set it.
 
 use std::sync::Arc;
 
-use evenkeel_api::{kind::Conversion, schema::TypeRef, server::RedactionFn};
+use evenkeel_api::{auth::UserInfo, kind::Conversion, schema::TypeRef, server::RedactionFn};
 use evenkeel_control_plane_common::permission::{Authorizers, Permission};
-use evenkeel_shared::{identity::is_agent, work::Work};
+use evenkeel_propagation::overrides::secret_values;
+use evenkeel_shared::{identity::is_agent, overrides::OverridePolicy, work::Work};
 use serde_json::Value;
 
 /// The fields of a Secret's manifest that are shown. Its annotations are not among them, because tools copy the data there.
@@ -29,6 +30,9 @@ impl Conversion for WithoutSecretData {
             annotations.remove(evenkeel_shared::rollout::DIGEST_ANNOTATION);
             annotations.remove(evenkeel_shared::gates::order::EARLIER_CONTENTS_ANNOTATION);
         }
+        if work["spec"]["workload"]["manifests"][0]["kind"] == "Secret" {
+            secret_values::remove_from_work(work);
+        }
         let manifests = work
             .pointer_mut("/spec/workload/manifests")
             .and_then(Value::as_array_mut);
@@ -51,12 +55,59 @@ impl Conversion for WithoutSecretData {
     }
 }
 
-/// Returns the redaction of Works. An agent sees its own Works whole, and so does a user who may read all Secrets.
-pub fn of_works(authorizers: Authorizers) -> RedactionFn {
+struct WithoutSecretOverrides {
+    authorizers: Authorizers,
+    user: UserInfo,
+}
+
+impl Conversion for WithoutSecretOverrides {
+    fn storage_version(&self) -> &str {
+        OverridePolicy::API_VERSION
+    }
+
+    fn changes_what_is_read(&self) -> bool {
+        true
+    }
+
+    fn store(&self, _: &mut Value) {}
+
+    fn read(&self, policy: &mut Value) {
+        if hides_values(&self.authorizers, &self.user, policy) {
+            secret_values::remove_from_policy(policy);
+        }
+    }
+
+    fn merge_schema(&self, _: &str) -> Option<TypeRef> {
+        None
+    }
+}
+
+/// Returns whether an override policy sets the data of a Secret that a user may not read.
+pub fn hides_values(authorizers: &Authorizers, user: &UserInfo, policy: &Value) -> bool {
+    secret_values::overridden_secrets(policy)
+        .into_iter()
+        .any(|(namespace, name)| {
+            !Permission::read_secret(namespace, name).is_granted(authorizers, user)
+        })
+}
+
+/// Returns the redaction of all kinds. An agent sees its own Works whole, and a user who may read all Secrets sees everything.
+pub fn of_secret_data(authorizers: Authorizers) -> RedactionFn {
     Arc::new(move |user, kind| {
-        let is_hidden = (kind.group, kind.kind) == ("work.karmada.io", Work::KIND)
-            && !is_agent(&user.name, &user.groups)
-            && !Permission::read_secret("", "").is_granted(&authorizers, user);
-        is_hidden.then(|| Arc::new(WithoutSecretData) as _)
+        let reads_all = || Permission::read_secret("", "").is_granted(&authorizers, user);
+        match (kind.group, kind.kind) {
+            ("work.karmada.io", Work::KIND)
+                if !is_agent(&user.name, &user.groups) && !reads_all() =>
+            {
+                Some(Arc::new(WithoutSecretData) as _)
+            }
+            ("policy.karmada.io", "OverridePolicy" | "ClusterOverridePolicy") if !reads_all() => {
+                Some(Arc::new(WithoutSecretOverrides {
+                    authorizers: Arc::clone(&authorizers),
+                    user: user.clone(),
+                }) as _)
+            }
+            _ => None,
+        }
     })
 }

@@ -113,6 +113,14 @@ impl StoredCa {
         .map(Some)
     }
 
+    /// Generates a CA in a directory that has none.
+    pub fn ensure(directory: &Path, now: Timestamp) -> Result<(), PkiError> {
+        match Self::read(directory)? {
+            Some(_) => Ok(()),
+            None => Self::generate(now)?.write(directory),
+        }
+    }
+
     pub fn write(&self, directory: &Path) -> Result<(), PkiError> {
         files::create_private_directory(directory)?;
         files::write_private(&directory.join(JOURNAL), self.encode().as_bytes())?;

@@ -105,7 +105,7 @@ pub fn certificates(path: &Path, text: &str) -> Result<Vec<Vec<u8>>, PkiError> {
 }
 
 /// Returns the private key of a PEM file in DER. Other blocks, such as `EC PARAMETERS`, may precede it.
-pub(crate) fn private_key(path: &Path, text: &str) -> Result<Vec<u8>, PkiError> {
+pub fn private_key(path: &Path, text: &str) -> Result<Vec<u8>, PkiError> {
     let key = blocks(path, text)?
         .into_iter()
         .find(|block| block.tag().ends_with("PRIVATE KEY"))

@@ -1,5 +1,5 @@
-//! The CA that all control planes on one store share. It is stored outside the API's objects, so the API never serves it.
-//! It is encrypted at rest like a Secret.
+//! The CA in the store. Replicas share it that way, and a backup has it. It is stored outside the API's objects, so the API never
+//! serves it.
 
 use std::path::Path;
 
@@ -21,7 +21,8 @@ pub enum SharedCaError {
 }
 
 /// Makes `directory` and the store have the same CA. If the store has none yet, it takes the one in `directory`, or a newly
-/// generated one. If one CA is a rotation of the other, the newer one wins. Fails if the two are unrelated.
+/// generated one. If one CA is a rotation of the other, the newer one wins. Of two unrelated ones that of the directory
+/// wins, unless other replicas may be using the other.
 pub async fn ensure(store: &Store, directory: &Path, now: Timestamp) -> Result<(), SharedCaError> {
     let local = StoredCa::read(directory)?;
     let offered = local
@@ -38,6 +39,9 @@ pub async fn ensure(store: &Store, directory: &Path, now: Timestamp) -> Result<(
             store.set_state(STATE_KEY, offered.into()).await?;
         }
         Some(local) if !stored.supersedes(&local) => {
+            if !store.is_shared() {
+                return Ok(store.set_state(STATE_KEY, offered.into()).await?);
+            }
             let reason = "differs from the CA of the other control planes on this store; move pki/ away to use theirs";
             return Err(PkiError::file(&directory.join("ca.crt"), reason).into());
         }
@@ -68,8 +72,12 @@ mod tests {
             ca.pin().to_owned()
         };
         assert_eq!(pin(&one), pin(&two));
-        pin(&other);
-        let error = ensure(&store, &other, now).await.unwrap_err().to_string();
-        assert!(error.contains("move pki/ away"), "{error}");
+
+        // The store is not shared, so it takes the CA that an administrator has put into the directory.
+        let own = pin(&other);
+        ensure(&store, &other, now).await.unwrap();
+        let restored = dir.path().join("restored");
+        ensure(&store, &restored, now).await.unwrap();
+        assert_eq!([pin(&other), pin(&restored)], [own.clone(), own]);
     }
 }

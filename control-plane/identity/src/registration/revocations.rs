@@ -16,9 +16,13 @@ use crate::pki;
 /// The start of the stored object. The store inserts the resourceVersion after the second brace.
 const HEAD: &str = r#"{"metadata":{"#;
 
+/// Returns the resource of the list. No CRD can have its group.
+pub fn resource() -> Resource {
+    Resource::new("_evenkeel", "revocations")
+}
+
 fn key() -> Key {
-    // No CRD can have this group.
-    Key::new(Resource::new("_evenkeel", "revocations"), None, "list")
+    Key::new(resource(), None, "list")
 }
 
 /// The revoked credentials.
@@ -53,6 +57,18 @@ impl RevocationList {
     pub fn revoke_cluster(&mut self, cluster: &str, removal: Removal) {
         let entry = self.clusters.entry(cluster.to_owned()).or_insert(removal);
         *entry = entry.merge(removal);
+    }
+
+    /// Adds all that another list revokes.
+    pub fn merge(&mut self, other: &Self) {
+        self.certificates.extend(other.certificates.clone());
+        for (user, before) in &other.users {
+            let own = self.users.entry(user.clone()).or_insert(*before);
+            *own = (*own).max(*before);
+        }
+        for (cluster, removal) in &other.clusters {
+            self.revoke_cluster(cluster, *removal);
+        }
     }
 
     /// Drops the entries whose certificates have all expired. Those of users stay, because an operator's CA may sign for years.

@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use super::{
     approver::{BOUND_CLUSTER, bad_cluster_name},
     cluster_record::{ATTRIBUTES_KEY, ClusterAttributes},
-    token_uses::MAX_USES_ANNOTATION,
+    token_uses::{MAX_USES_ANNOTATION, MaxUses},
 };
 
 /// The default lifetime of a token.
@@ -32,8 +32,8 @@ pub struct NewToken {
     pub ttl: Option<Duration>,
     /// The only cluster that the token may register. With `None`, it may register any new cluster.
     pub cluster: Option<String>,
-    /// How many clusters a token without `cluster` may register. With `None`, there is no limit.
-    pub uses: Option<u16>,
+    /// How many clusters a token without `cluster` may register. With `None`, that is one.
+    pub uses: Option<MaxUses>,
     pub attributes: ClusterAttributes,
 }
 

@@ -1,6 +1,6 @@
 //! A bootstrap token is spent by the keys that it has admitted. They are recorded on its Secret.
 
-use std::time::Duration;
+use std::{fmt, str::FromStr, time::Duration};
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -10,10 +10,39 @@ use super::{BOUND_CLUSTER, cluster_record::ClusterRecord};
 
 /// On a token's Secret: its uses, as a JSON list. An unlimited token has none.
 pub(crate) const USES_ANNOTATION: &str = "registration.evenkeel.io/uses";
-/// On a token's Secret: the number of clusters that it may register.
+/// On a token's Secret: the number of clusters that it may register, as [`MaxUses`]. Without it that is one.
 pub(crate) const MAX_USES_ANNOTATION: &str = "registration.evenkeel.io/max-uses";
 /// The time that an agent has to register after its request was approved. After that its key may be lost, and can be replaced.
 const REGISTRATION_TIMEOUT: Duration = Duration::from_mins(2);
+
+/// How many clusters a token may register that is bound to none.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MaxUses {
+    Count(u16),
+    Unlimited,
+}
+
+impl FromStr for MaxUses {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        match text.parse() {
+            // Each use is recorded on the Secret.
+            Ok(count @ 1..=1000) => Ok(Self::Count(count)),
+            _ if text == "unlimited" => Ok(Self::Unlimited),
+            _ => Err("it must be a number from 1 to 1000, or unlimited"),
+        }
+    }
+}
+
+impl fmt::Display for MaxUses {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Count(count) => count.fmt(formatter),
+            Self::Unlimited => formatter.write_str("unlimited"),
+        }
+    }
+}
 
 /// One key that a token has admitted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,16 +68,23 @@ impl TokenUses {
     /// Reads a token's Secret. Returns `None` if its records are malformed, in which case the token admits nothing.
     pub fn of(secret: &Value) -> Option<Self> {
         let annotation = |name: &str| secret["metadata"]["annotations"][name].as_str();
+        let is_bound = annotation(BOUND_CLUSTER).is_some();
+        let max = match annotation(MAX_USES_ANNOTATION)
+            .map(str::parse)
+            .transpose()
+            .ok()?
+        {
+            Some(MaxUses::Count(count)) => Some(count.into()),
+            None if !is_bound => Some(1),
+            Some(MaxUses::Unlimited) | None => None,
+        };
         Some(Self {
             created: secret["metadata"]["creationTimestamp"]
                 .as_str()?
                 .parse()
                 .ok()?,
-            is_bound: annotation(BOUND_CLUSTER).is_some(),
-            max: annotation(MAX_USES_ANNOTATION)
-                .map(str::parse)
-                .transpose()
-                .ok()?,
+            is_bound,
+            max,
             uses: serde_json::from_str(annotation(USES_ANNOTATION).unwrap_or("[]")).ok()?,
         })
     }
@@ -73,7 +109,7 @@ impl TokenUses {
         }
         if let Some(max) = self.max.filter(|max| self.uses.len() >= *max) {
             return Err(format!(
-                "the token has been used {max} time(s), which is its limit: create a new token"
+                "the token has been used {max} time(s), which is its limit: create a new token, with --uses for several clusters"
             ));
         }
         let is_live = match (

@@ -6,7 +6,8 @@
 //! 2. while its Cluster is being deleted, because the cluster controller decides which objects stay;
 //! 3. while a Work of the template awaits a [`Confirmation`] after a restore;
 //! 4. if it would start a single-writer workload of which another cluster has a leftover;
-//! 5. if it would drop an override of a workload that has lost its policy.
+//! 5. if it would drop an override of a workload that has lost its policy;
+//! 6. if it would deliver a credential of the control plane that no policy names and no workload needs.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -70,6 +71,8 @@ pub fn apply(snapshot: &Snapshot<'_>, plan: &mut Plan, brakes: &Brakes<'_>, now:
         (WorkloadState::AwaitingConfirmation, message)
     });
     let (rival, count) = (rival(snapshot, brakes), plan.steps.len());
+    let is_unnamed_credential =
+        snapshot.is_credential && snapshot.claim.is_none() && snapshot.required_by.is_empty();
     let mut paused = BTreeSet::new();
     plan.steps.retain(|step| {
         let Some(cluster) = cluster_of(&step.action) else {
@@ -87,6 +90,13 @@ pub fn apply(snapshot: &Snapshot<'_>, plan: &mut Plan, brakes: &Brakes<'_>, now:
             _ if awaited.is_some() => false,
             Action::CreateWork { .. } if rival.is_some() => {
                 cause.clone_from(&rival);
+                false
+            }
+            Action::CreateWork { work, .. } | Action::UpdateWork { work, .. }
+                if is_unnamed_credential
+                    && current
+                        .is_none_or(|current| current.spec.workload != work.spec.workload) =>
+            {
                 false
             }
             Action::UpdateWork { work, .. } => {

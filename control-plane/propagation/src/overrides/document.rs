@@ -2,10 +2,7 @@
 //!
 //! The operations are applied twice: to the document's value, and in place to its text. The text is delivered if it has that value.
 
-use evenkeel_shared::{
-    json::parse::{Untrusted, untrusted},
-    overrides::FieldOverrider,
-};
+use evenkeel_shared::{costly, json::parse::untrusted, overrides::FieldOverrider};
 use serde_json::Value;
 
 use super::{
@@ -13,6 +10,7 @@ use super::{
     in_place::{self, Edit},
     operation,
     patch::{self, PatchError},
+    remembered, yaml,
 };
 
 /// Patches the document in a string field. An overrider with neither JSON nor YAML operations changes nothing.
@@ -24,30 +22,27 @@ pub fn apply(object: &mut Value, overrider: &FieldOverrider) -> Result<(), Overr
     let text = field
         .as_str()
         .ok_or_else(|| OverriderError::NotString(path.clone()))?;
+    if overrider.json.is_empty() && overrider.yaml.is_empty() {
+        return Ok(());
+    }
+    let edited = remembered::edited(text, overrider, || costly::run(|| edit(text, overrider)))?;
+    *field = edited.into();
+    Ok(())
+}
+
+fn edit(text: &str, overrider: &FieldOverrider) -> Result<String, OverriderError> {
+    let path = &overrider.field_path;
     let is_json = !overrider.json.is_empty();
     let steps = if is_json {
         &overrider.json
     } else {
         &overrider.yaml
     };
-    if steps.is_empty() {
-        return Ok(());
-    }
     let read = |text: &str| {
         if is_json {
             untrusted(text).map_err(|error| error.to_string())
         } else {
-            serde_saphyr::from_str(text)
-                .map(|Untrusted(value)| value)
-                .map_err(|error| {
-                    let has_several = serde_saphyr::from_multiple::<Untrusted>(text)
-                        .is_ok_and(|all| all.len() > 1);
-                    if has_several {
-                        "it has several documents, and an overrider edits one".to_owned()
-                    } else {
-                        error.to_string()
-                    }
-                })
+            yaml::read(text)
         }
     };
     let mut expected = read(text).map_err(|error| OverriderError::Document(path.clone(), error))?;
@@ -60,7 +55,7 @@ pub fn apply(object: &mut Value, overrider: &FieldOverrider) -> Result<(), Overr
     let edited = if is_json {
         in_place::json(text, &edits)
     } else {
-        in_place::yaml(text, &edits)
+        yaml::edit(text, &edits, &expected)
     };
     let Some(edited) = edited.filter(|text| read(text).is_ok_and(|value| value == expected)) else {
         let named: Vec<_> = steps.iter().map(|step| step.sub_path.as_str()).collect();
@@ -69,6 +64,5 @@ pub fn apply(object: &mut Value, overrider: &FieldOverrider) -> Result<(), Overr
             named.join(", ")
         )));
     };
-    *field = edited.into();
-    Ok(())
+    Ok(edited)
 }

@@ -1,26 +1,22 @@
-//! Edits the text of a JSON or YAML document, and keeps all that the edits do not name.
+//! The edits of a document, and how they change the text of a JSON document, in which all that they do not name is kept.
 
 use jsonc_parser::{
     ParseOptions,
     cst::{CstInputValue, CstRootNode},
 };
 use serde_json::Value;
-use yaml_edit::{Document, Mapping, Sequence, YamlFile, YamlNode};
 
 use super::patch::Operation;
 
-/// The words that YAML 1.1 or 1.2 does not read as strings, in lower case.
-const KEYWORDS: [&str; 9] = ["y", "n", "yes", "no", "on", "off", "true", "false", "null"];
-
-enum Segment {
+pub(super) enum Segment {
     Key(String),
     Index(usize),
 }
 
 /// An operation with its path, in which each index counts from the start of its list.
 pub(super) struct Edit {
-    path: Vec<Segment>,
-    operation: Operation,
+    pub path: Vec<Segment>,
+    pub operation: Operation,
 }
 
 impl Edit {
@@ -105,71 +101,4 @@ fn json_node(value: &Value) -> CstInputValue {
                 .collect(),
         ),
     }
-}
-
-/// Returns the edited YAML, or `None` if a path is not in the text.
-pub(super) fn yaml(text: &str, edits: &[Edit]) -> Option<String> {
-    let mut file = (text.parse::<YamlFile>().ok()).filter(|file| file.to_string() == text)?;
-    for edit in edits {
-        let Some((last, parents)) = edit.path.split_last() else {
-            file = format!("{}\n", edit.value()?).parse().ok()?;
-            continue;
-        };
-        let root = file.document()?;
-        let root = (root.as_mapping().map(YamlNode::Mapping))
-            .or_else(|| root.as_sequence().map(YamlNode::Sequence))
-            .or_else(|| root.as_tagged().map(YamlNode::TaggedNode))?;
-        let parent = parents
-            .iter()
-            .try_fold(root, |node, segment| match segment {
-                Segment::Key(key) => mapping(&node)?.get(yaml_key(&node, key)?),
-                Segment::Index(index) => sequence(&node)?.get(*index),
-            })?;
-        match (last, &edit.operation) {
-            (Segment::Key(key), Operation::Remove) => {
-                drop(mapping(&parent)?.remove(yaml_key(&parent, key)?));
-            }
-            (Segment::Key(key), _) => {
-                mapping(&parent)?.set(yaml_key(&parent, key)?, yaml_node(edit.value()?)?);
-            }
-            (Segment::Index(index), Operation::Remove) => drop(sequence(&parent)?.remove(*index)),
-            (Segment::Index(index), Operation::Add(value)) => {
-                sequence(&parent)?.insert(*index, yaml_node(value)?);
-            }
-            (Segment::Index(index), Operation::Replace(value)) => sequence(&parent)?
-                .set(*index, yaml_node(value)?)
-                .then_some(())?,
-        }
-    }
-    Some(file.to_string())
-}
-
-fn mapping(node: &YamlNode) -> Option<Mapping> {
-    (node.as_mapping().cloned()).or_else(|| node.as_tagged()?.as_mapping())
-}
-
-fn sequence(node: &YamlNode) -> Option<Sequence> {
-    (node.as_sequence().cloned()).or_else(|| node.as_tagged()?.as_sequence())
-}
-
-/// Returns the key of a mapping that has this text, whatever its type, or else a new one.
-fn yaml_key(parent: &YamlNode, key: &str) -> Option<YamlNode> {
-    let has_text = |node: &YamlNode| {
-        node.as_scalar()
-            .is_some_and(|scalar| scalar.as_string() == key)
-    };
-    let existing = mapping(parent)?.keys().find(has_text);
-    existing.or_else(|| yaml_node(&key.into()))
-}
-
-/// Writes a value as JSON, which every version of YAML reads alike. Only a plain word goes without quotes.
-fn yaml_node(value: &Value) -> Option<YamlNode> {
-    let is_word = |text: &&str| {
-        text.starts_with(|first: char| first.is_ascii_alphabetic())
-            && (text.chars()).all(|one| one.is_ascii_alphanumeric() || "-_./".contains(one))
-            && !KEYWORDS.contains(&text.to_lowercase().as_str())
-    };
-    let text = (value.as_str().filter(is_word)).map_or_else(|| value.to_string(), str::to_owned);
-    let list: Document = format!("[{text}]").parse().ok()?;
-    list.as_sequence()?.get(0)
 }

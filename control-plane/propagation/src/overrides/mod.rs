@@ -14,7 +14,10 @@ pub mod document;
 pub mod image;
 mod in_place;
 pub mod patch;
+mod remembered;
+pub mod secret_values;
 pub(crate) mod variables;
+mod yaml;
 
 use std::{borrow::Borrow, collections::BTreeMap};
 
@@ -172,6 +175,10 @@ pub enum OverriderError {
         "image, command and args overriders could add more than {MAX_WEIGHT} bytes to the containers"
     )]
     TooLarge,
+    #[error(
+        "its fieldOverriders read more than {MAX_WEIGHT} bytes of one manifest: put the operations on a field into one"
+    )]
+    TooManyDocuments,
     #[error("it changes the object's {0}, which only a ClusterOverridePolicy may do")]
     Identity(&'static str),
 }
@@ -229,6 +236,7 @@ pub fn apply<'a>(
 ) -> Result<AppliedOverrides, OverrideError> {
     let mut applied = AppliedOverrides::default();
     let mut budget = MAX_WEIGHT;
+    let mut document_budget = MAX_WEIGHT;
     let is_secret = object["kind"] == "Secret";
     for policy in policies {
         let failed = |cause| OverrideError {
@@ -253,8 +261,8 @@ pub fn apply<'a>(
                 .checked_sub(max_growth(object, overriders, options.all_images))
                 .ok_or_else(|| failed(OverriderError::TooLarge))?;
             let before = identity(object);
-            apply_overriders(object, overriders, options.all_images).map_err(
-                |cause| match cause {
+            apply_overriders(object, overriders, options.all_images, &mut document_budget)
+                .map_err(|cause| match cause {
                     // A parser's message may quote the text, and the readers of a binding may not be allowed to read Secrets.
                     OverriderError::Document(path, _) if is_secret => {
                         failed(OverriderError::Document(
@@ -263,8 +271,7 @@ pub fn apply<'a>(
                         ))
                     }
                     cause => failed(cause),
-                },
-            )?;
+                })?;
             let mut fields = before.into_iter().zip(identity(object));
             if !policy.namespace.is_empty()
                 && let Some(((field, _), _)) = fields.find(|(before, after)| before != after)
@@ -298,6 +305,7 @@ fn apply_overriders(
     object: &mut Value,
     overriders: &Overriders,
     all_images: bool,
+    document_budget: &mut usize,
 ) -> Result<(), OverriderError> {
     for overrider in &overriders.image_overrider {
         images(object, overrider, all_images)?;
@@ -311,6 +319,12 @@ fn apply_overriders(
     override_metadata_map(object, "labels", &overriders.labels_overrider)?;
     override_metadata_map(object, "annotations", &overriders.annotations_overrider)?;
     for overrider in &overriders.field_overrider {
+        let text = object
+            .pointer(&overrider.field_path)
+            .and_then(Value::as_str);
+        *document_budget = document_budget
+            .checked_sub(text.map_or(0, str::len))
+            .ok_or(OverriderError::TooManyDocuments)?;
         document::apply(object, overrider)?;
     }
     for overrider in &overriders.plaintext {

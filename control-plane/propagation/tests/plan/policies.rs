@@ -330,7 +330,13 @@ fn a_lazy_policy_takes_effect_with_the_next_change_of_the_template() {
         let mut claim = policy;
         let template = TemplateInfo::of(world.template.as_ref().unwrap());
         if let Some(current) = &world.binding {
-            lazy::defer(&mut claim, world.template.as_ref(), &template, current);
+            lazy::defer(
+                &mut claim,
+                world.template.as_ref(),
+                &template,
+                current,
+                &lazy::DigestKey::default(),
+            );
         }
         world.claim = Some(claim);
         world.settle();
@@ -431,6 +437,7 @@ fn a_lazy_policy_keeps_its_priority_class_until_the_template_changes() {
                 Some(template),
                 &info,
                 world.binding.as_ref().unwrap(),
+                &lazy::DigestKey::default(),
             );
             assert_eq!(
                 claim.spec.schedule_priority,

@@ -1,4 +1,5 @@
 //! Limits the number and the bytes of the objects in one namespace. Every object is held in memory, so one team could use up all of it.
+//! No namespace grows once the memory budget is used up.
 
 use std::{
     collections::{BTreeSet, HashMap},
@@ -9,6 +10,7 @@ use std::{
 use evenkeel_api::{
     auth::{Admission, Attributes, UserInfo},
     kind::{KindScope, Registry, Storage},
+    server::memory::MemoryBudget,
     status::StatusError,
 };
 use evenkeel_shared::{names, well_known::CONTROL_PLANE_MANAGER};
@@ -33,6 +35,7 @@ pub(crate) struct NamespaceLimit {
     pub store: Store,
     pub registry: Arc<Registry>,
     pub limit: NamespaceSize,
+    pub memory: Arc<MemoryBudget>,
     /// The size of each namespace that has lately been written to, and the time at which it was counted.
     pub sizes: Mutex<HashMap<String, (NamespaceSize, Instant)>>,
 }
@@ -158,7 +161,8 @@ impl Admission for NamespaceLimit {
         let Some((size, _)) = sizes.get_mut(namespace) else {
             return Ok(());
         };
-        if let Some(why) = self.excess(*size, added) {
+        let excess = self.excess(*size, added);
+        if let Some(why) = excess.or_else(|| self.memory.check_growth(added.bytes).err()) {
             return Err(StatusError::forbidden(
                 &attributes.group,
                 &attributes.resource,

@@ -12,7 +12,7 @@ use evenkeel_shared::{
     condition::whole_second,
     identity::{AGENT_VERSION_ANNOTATION, AGENTS_GROUP},
     pause::{EmergencyStop, PAUSED_ANNOTATION, UNREVIEWED},
-    well_known::{NO_SCHEDULE, TAINT_UNSCHEDULABLE},
+    well_known::{CONTROL_PLANE_MANAGER, NO_SCHEDULE, TAINT_UNSCHEDULABLE},
 };
 use serde_json::{Value, json};
 
@@ -43,6 +43,8 @@ impl Admission for ClusterPauses {
                 .map(EmergencyStop::parse)
         };
         let stop = match stop_of(new) {
+            // A stop that has outlived a restore keeps its author and its time.
+            Some(_) if user.name == CONTROL_PLANE_MANAGER => None,
             Some(stop) if old.and_then(stop_of).as_ref() != Some(&stop) => Some(EmergencyStop {
                 user: user.name.clone(),
                 since: Some(whole_second(clock::now())),

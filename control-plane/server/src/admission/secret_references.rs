@@ -1,5 +1,5 @@
 //! The control plane sends a referenced Secret to an address that the same object names. So the user who sets the reference or
-//! changes the address must be allowed to read that Secret.
+//! changes the address must be allowed to read that Secret. So must the user who changes where an override policy puts a Secret's data.
 
 use evenkeel_api::{
     auth::{Admission, Attributes, UserInfo},
@@ -7,6 +7,7 @@ use evenkeel_api::{
 };
 use evenkeel_control_plane_clusters::hosted::credentials::SecretName;
 use evenkeel_control_plane_common::permission::{Authorizers, Permission};
+use evenkeel_control_plane_identity::auth::redaction::hides_values;
 use evenkeel_shared::hosted::{Provider, table::Use};
 use serde_json::Value;
 
@@ -61,6 +62,17 @@ impl SecretReferences {
         permitted.map_err(|why| format!("{path}.secretRef is set or redirected, and {why}"))
     }
 
+    fn check_overrides(&self, user: &UserInfo, old: &Value, new: &Value) -> Result<(), String> {
+        let is_hidden = |policy: &Value| hides_values(&self.authorizers, user, policy);
+        if is_hidden(old) && (old["spec"] != new["spec"] || !is_hidden(new)) {
+            return Err(
+                "it sets the data of a Secret that you may not read, so you cannot change its spec"
+                    .to_owned(),
+            );
+        }
+        Ok(())
+    }
+
     fn check_hosted_cluster(
         &self,
         user: &UserInfo,
@@ -102,6 +114,7 @@ impl Admission for SecretReferences {
         let Some(new) = new.filter(|_| attributes.subresource.is_empty()) else {
             return Ok(());
         };
+        let objects = old.map(|old| (old, &*new));
         let (old, new) = (old.map_or(&Value::Null, |old| &old["spec"]), &new["spec"]);
         let checked = match (attributes.group.as_str(), attributes.resource.as_str()) {
             ("cluster.karmada.io", "clusters") => self.check_cluster(user, old, new),
@@ -111,6 +124,9 @@ impl Admission for SecretReferences {
             }
             ("traffic.evenkeel.io", "dnszones") => {
                 self.check_provider(user, "spec.rfc2136", &old["rfc2136"], &new["rfc2136"])
+            }
+            ("policy.karmada.io", "overridepolicies" | "clusteroverridepolicies") => {
+                objects.map_or(Ok(()), |(old, new)| self.check_overrides(user, old, new))
             }
             _ => Ok(()),
         };

@@ -246,8 +246,8 @@ pub struct ServeFlags {
     )]
     pub etcd_compaction: Option<String>,
 
-    /// File with the keys that encrypt Secrets in the store and its backups. It is created if it is missing and nothing is
-    /// encrypted yet [default: no encryption]
+    /// File with the keys that encrypt the store and its backups. Replicas on etcd need the same one
+    /// [default: pki/encryption.key in the data directory]
     #[arg(
         long,
         env = "EVENKEEL_ENCRYPTION_KEY_FILE",
@@ -468,7 +468,7 @@ pub struct ServeFlags {
     )]
     pub hosted_refresh_interval: Option<Span>,
 
-    /// Delete a cloud's cluster only once the deletion of its HostedCluster has been confirmed [default: false]
+    /// Delete a cloud's cluster only once the deletion of its HostedCluster has been confirmed [default: true]
     #[arg(
         long,
         env = "EVENKEEL_HOSTED_CONFIRM_DELETION",
@@ -478,15 +478,6 @@ pub struct ServeFlags {
         help_heading = "Hosted clusters"
     )]
     pub hosted_confirm_deletion: Option<bool>,
-
-    /// How long the workloads have to leave a hosted cluster before it is deleted [default: 15m]
-    #[arg(
-        long,
-        env = "EVENKEEL_HOSTED_DRAIN_TIMEOUT",
-        value_name = "DURATION",
-        help_heading = "Hosted clusters"
-    )]
-    pub hosted_drain_timeout: Option<Span>,
 
     /// PEM file with CA certificates to trust for cloud APIs in addition to the system's, such as those of a TLS proxy
     #[arg(
@@ -565,7 +556,8 @@ pub struct ServeFlags {
     )]
     pub max_objects_per_namespace: Option<usize>,
 
-    /// Maximum size of all objects in one namespace. A write beyond it gets 403. 0 disables the limit [default: 1073741824]
+    /// Maximum size of all objects in one namespace. A write beyond it gets 403. 0 disables the limit
+    /// [default: an eighth of the memory limit, at most 1073741824]
     #[arg(
         long,
         env = "EVENKEEL_MAX_BYTES_PER_NAMESPACE",
@@ -706,7 +698,7 @@ impl ServeFlags {
             cluster_startup_grace_period cluster_status_update_frequency probe_timeout
             cluster_success_threshold cluster_failure_threshold failover failover_toleration
             graceful_eviction_timeout failover_interval failover_min_ready_percent rebalance rebalance_after preemption topology_spread_defaults
-            skipped_propagating_namespaces hosted_refresh_interval hosted_confirm_deletion hosted_drain_timeout hosted_ca
+            skipped_propagating_namespaces hosted_refresh_interval hosted_confirm_deletion hosted_ca
             agent_image max_connections max_requests_in_flight
             max_requests_in_flight_per_identity max_request_rate_per_identity max_watches max_request_body
             request_timeout shutdown_timeout log_format log_level audit_log audit_level audit_max_size

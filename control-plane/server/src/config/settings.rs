@@ -107,7 +107,6 @@ pub struct Settings {
     /// The interval at which a hosted cluster is refreshed from its cloud.
     pub hosted_interval: Duration,
     pub hosted_confirm_deletion: bool,
-    pub hosted_drain_timeout: Duration,
     /// A PEM file with CA certificates to trust for cloud APIs, in addition to the system's.
     pub hosted_ca: Option<PathBuf>,
     /// The agent image that is installed into hosted clusters.
@@ -170,9 +169,7 @@ impl Settings {
             push: push_mode(&flags)?,
             autoscaler_period: autoscaler_period(&flags)?,
             hosted_interval: hosted_interval(&flags)?,
-            hosted_confirm_deletion: flags.hosted_confirm_deletion.unwrap_or(false),
-            hosted_drain_timeout: (flags.hosted_drain_timeout)
-                .map_or(Duration::from_mins(15), |span| span.0),
+            hosted_confirm_deletion: flags.hosted_confirm_deletion.unwrap_or(true),
             hosted_ca: flags.hosted_ca.clone(),
             agent_image: flags
                 .agent_image
@@ -182,7 +179,9 @@ impl Settings {
             limits: limits(&flags)?,
             namespace_limit: NamespaceSize {
                 objects: flags.max_objects_per_namespace.unwrap_or(200_000),
-                bytes: flags.max_bytes_per_namespace.unwrap_or(1 << 30),
+                bytes: flags
+                    .max_bytes_per_namespace
+                    .unwrap_or_else(|| (evenkeel_store::memory::limit() / 8).min(1 << 30)),
             },
             cores_per_identity: match flags
                 .max_cpu_per_identity

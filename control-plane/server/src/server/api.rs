@@ -78,6 +78,7 @@ pub(super) fn build(
     for admission in &chains.admissions {
         builder = builder.admission(Arc::clone(admission));
     }
+    let memory = builder.memory();
     builder = builder
         .admission(Arc::new(admission::DeletionProtection {
             store: store.clone(),
@@ -140,6 +141,7 @@ pub(super) fn build(
             store: store.clone(),
             registry: Arc::clone(registry),
             limit: settings.namespace_limit,
+            memory,
             sizes: parking_lot::Mutex::default(),
         }))
         .admission(Arc::new(admission::UpgradeChecks {
@@ -147,7 +149,9 @@ pub(super) fn build(
             authorizers: Arc::clone(&chains.authorizers),
             previews: Previews::new(operations.inspector.clone()),
         }))
-        .redaction(auth::redaction::of_works(Arc::clone(&chains.authorizers)));
+        .redaction(auth::redaction::of_secret_data(Arc::clone(
+            &chains.authorizers,
+        )));
     if store.is_shared() {
         let (isolation, ready) = (isolation.clone(), Arc::clone(&ready));
         builder = builder
@@ -208,7 +212,6 @@ pub(super) fn build(
             backup::DOWNLOAD_PATH,
             Arc::new(BackupDownload {
                 store: store.clone(),
-                data_dir: settings.data_dir.clone(),
             }),
         )
         .route(
@@ -227,6 +230,7 @@ pub(super) fn build(
             UserCertificates::PATH,
             Arc::new(AdminRoute(UserCertificates(Arc::clone(pki)))),
         )
+        .route(evenkeel_shared::witness::PATH, operations.witnesses.clone())
         .route(CA_BUNDLE_PATH, Arc::new(CaBundleRoute(Arc::clone(pki))))
         .public_path(CA_BUNDLE_PATH)
         .readiness(

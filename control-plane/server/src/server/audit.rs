@@ -41,6 +41,8 @@ const CONFIDENTIAL: &[(&str, &str)] = &[
     ("", "serviceaccounts/token"),
     ("authentication.k8s.io", "tokenreviews"),
     ("work.karmada.io", "works"),
+    ("policy.karmada.io", "overridepolicies"),
+    ("policy.karmada.io", "clusteroverridepolicies"),
     ("rollout.evenkeel.io", "rolloutsnapshots"),
     ("placement.evenkeel.io", "placementsimulations"),
 ];

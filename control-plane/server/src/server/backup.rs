@@ -1,12 +1,11 @@
-//! The endpoint that backs up the running server.
+//! The endpoint that backs up the running server. It sends from memory, so it needs neither the disk nor any space on it.
 
 use std::{
-    fs::File,
-    io::{self, Read, Seek as _},
-    path::PathBuf,
+    io::{self, BufWriter, Write},
     sync::Arc,
 };
 
+use bytes::Bytes;
 use evenkeel_api::{
     auth::UserInfo,
     server::{Download, relay::RelayBody},
@@ -14,65 +13,34 @@ use evenkeel_api::{
 };
 use evenkeel_control_plane_common::admin_route::{internal, require_masters};
 use evenkeel_member::proxy::stream;
-use evenkeel_store::Store;
+use evenkeel_store::{Store, backup};
 use futures::{TryStreamExt as _, future::BoxFuture};
 use http::{Response, header};
 use http_body_util::StreamBody;
 use hyper::body::Frame;
-use sha2::{Digest as _, Sha256};
-use tokio_util::io::ReaderStream;
+use tokio::sync::mpsc;
 
 pub const DOWNLOAD_PATH: &str = "/evenkeel/backup.redb";
-/// The response header with the [`checksum`] of a download.
-pub const CHECKSUM_HEADER: &str = "evenkeel-sha256";
-/// The prefix of the directories in the data directory that hold a copy of the store while it is written.
-const SCRATCH_PREFIX: &str = ".backup-";
-
-/// Returns the SHA-256 of a file in hex.
-pub fn checksum(mut file: impl Read) -> io::Result<String> {
-    let (mut hash, mut buffer) = (Sha256::new(), vec![0; 1 << 16]);
-    loop {
-        match file.read(&mut buffer)? {
-            0 => return Ok(hex::encode(hash.finalize())),
-            length => hash.update(&buffer[..length]),
-        }
-    }
-}
-
-/// Removes the copies of the store that a crash has left in a data directory.
-pub(crate) fn remove_leftovers(data_dir: &std::path::Path) {
-    for entry in std::fs::read_dir(data_dir).into_iter().flatten().flatten() {
-        if entry
-            .file_name()
-            .to_string_lossy()
-            .starts_with(SCRATCH_PREFIX)
-            && let Err(error) = std::fs::remove_dir_all(entry.path())
-        {
-            tracing::warn!(%error, path = %entry.path().display(), "failed to remove an unfinished backup");
-        }
-    }
-}
+const CHUNK_BYTES: usize = 256 << 10;
 
 /// Streams a backup to the client.
 pub(crate) struct BackupDownload {
     pub store: Store,
-    pub data_dir: PathBuf,
 }
 
-/// Returns a copy of the store that has no name any more, and its checksum.
-async fn copy(store: Store, data_dir: PathBuf) -> io::Result<(File, String)> {
-    let scratch = tempfile::Builder::new()
-        .prefix(SCRATCH_PREFIX)
-        .permissions(std::os::unix::fs::PermissionsExt::from_mode(0o700))
-        .tempdir_in(data_dir)?;
-    let path = scratch.path().join("backup.redb");
-    store.backup(&path).await.map_err(io::Error::other)?;
-    let mut file = File::open(path)?;
-    tokio::task::spawn_blocking(move || {
-        let checksum = checksum(&file)?;
-        file.rewind().map(|()| (file, checksum))
-    })
-    .await?
+/// Hands what is written to the response, and waits for the client.
+struct ResponseWriter(mpsc::Sender<io::Result<Bytes>>);
+
+impl Write for ResponseWriter {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let sent = self.0.blocking_send(Ok(Bytes::copy_from_slice(bytes)));
+        sent.map_err(|_| io::Error::other("the client has left"))?;
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
 }
 
 impl Download for BackupDownload {
@@ -84,21 +52,21 @@ impl Download for BackupDownload {
                     "this control plane stores its objects in etcd: back that up with `etcdctl snapshot save`",
                 ));
             }
-            // As a task, the copy cleans up after itself even if the client leaves.
-            let copied = tokio::spawn(copy(self.store.clone(), self.data_dir.clone()))
-                .await
-                .map_err(internal)?;
-            let (file, checksum) = copied.map_err(|error| {
-                internal(format!(
-                    "failed to copy the store inside the data directory: {error}"
-                ))
-            })?;
             tracing::info!(user = user.name, "sending a backup");
-            let chunks = ReaderStream::with_capacity(tokio::fs::File::from_std(file), 1 << 16);
-            let response = Response::builder()
+            let (sender, mut receiver) = mpsc::channel(2);
+            let store = self.store.clone();
+            tokio::task::spawn_blocking(move || {
+                let response =
+                    BufWriter::with_capacity(CHUNK_BYTES, ResponseWriter(sender.clone()));
+                if let Err(error) = backup::write(store.snapshot(), store.keyring(), response) {
+                    tracing::warn!(%error, "failed to send a backup");
+                    // This breaks the response off. The backup has no checksum then, so no restore takes it.
+                    let _ = sender.blocking_send(Err(error));
+                }
+            });
+            let chunks = futures::stream::poll_fn(move |context| receiver.poll_recv(context));
+            Response::builder()
                 .header(header::CONTENT_TYPE, "application/octet-stream")
-                .header(CHECKSUM_HEADER, checksum);
-            response
                 .body(stream::boxed(StreamBody::new(chunks.map_ok(Frame::data))))
                 .map_err(internal)
         })

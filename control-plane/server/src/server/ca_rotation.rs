@@ -97,11 +97,9 @@ impl CaRotation {
         else {
             return Ok(());
         };
-        if self.store.is_shared() {
-            shared_ca::ensure(&self.store, directory, clock::now())
-                .await
-                .map_err(internal)?;
-        }
+        shared_ca::ensure(&self.store, directory, clock::now())
+            .await
+            .map_err(internal)?;
         self.pki.reload_ca(clock::now()).map_err(internal)?;
         *loaded = shared;
         Ok(())
@@ -143,12 +141,10 @@ impl CaRotation {
             .map_err(internal)?
             .ok_or_else(|| internal("pki/ca.crt is missing"))?;
         let next = next(current)?;
-        if self.store.is_shared() {
-            self.store
-                .set_state(shared_ca::STATE_KEY, next.encode().into())
-                .await
-                .map_err(internal)?;
-        }
+        self.store
+            .set_state(shared_ca::STATE_KEY, next.encode().into())
+            .await
+            .map_err(internal)?;
         next.write(directory).map_err(internal)?;
         *loaded = None;
         self.sync(&mut loaded).await

@@ -27,10 +27,7 @@ use evenkeel_control_plane_clusters::{
         relay::{self, RelayTiming},
     },
     drain,
-    hosted::{
-        controller::DeletionSettings,
-        setup::{HostedMetrics as HostedFigures, HostedSetup},
-    },
+    hosted::setup::{HostedMetrics as HostedFigures, HostedSetup},
     inventory,
     push::prober::{Metrics as PushMetrics, Prober},
     upgrade,
@@ -60,6 +57,7 @@ use evenkeel_control_plane_workloads::{
     rebalancer::Controller as Rebalancer,
     traffic,
 };
+use evenkeel_propagation::lazy::DigestKey;
 use evenkeel_runtime::Runtime;
 use evenkeel_store::{Fence, Store};
 use prometheus_client::{metrics::gauge::Gauge, registry::Registry as MetricsRegistry};
@@ -105,6 +103,7 @@ pub(super) struct ControllerContext {
     pub isolation: Isolation,
     pub pki: Arc<Pki>,
     pub cluster_index: Arc<ClusterIndex>,
+    pub digest_key: DigestKey,
     pub stopwatch: Stopwatch,
     pub controller_metrics: ControllerMetrics,
 }
@@ -167,7 +166,10 @@ impl ControllerContext {
     ) -> Result<(), ServeError> {
         let runtime = self.server.runtime(controllers.clone(), stop.clone());
         let kinds = Kinds::of(&self.registry.table()).map_err(ServeError::MissingKind)?;
-        (restore::mark_clusters(&self.client, &self.store, &kinds).await)
+        self.operations
+            .witnesses
+            .start(self.client.clone(), kinds)
+            .await
             .map_err(|error| ServeError::Prerequisites(Box::new(error)))?;
         self.fleet.start(&runtime);
         let store = self.store.clone();
@@ -279,10 +281,7 @@ impl ControllerContext {
             cluster_index: Arc::clone(&self.cluster_index),
             proxy: self.operations.cloud_proxy.clone(),
             clouds: Arc::clone(&self.operations.inspector.clouds),
-            deletion: DeletionSettings {
-                needs_confirmation: self.settings.hosted_confirm_deletion,
-                drain_timeout: self.settings.hosted_drain_timeout,
-            },
+            confirms_deletion: self.settings.hosted_confirm_deletion,
             interval: self.settings.hosted_interval,
             agent_image: self.settings.agent_image.clone(),
             hosted_metrics: hosted,
@@ -392,13 +391,16 @@ impl ControllerContext {
             policies: parking_lot::RwLock::default(),
         };
         runtime.spawn(clusters);
-        runtime.spawn(restore::Controller {
-            store: self.store.clone(),
+        let keepsakes = self.operations.witnesses.keepsakes.clone();
+        runtime.spawn(restore::Controller::new(
+            self.client.clone(),
+            kinds.clone(),
+            keepsakes.clone(),
+        ));
+        runtime.spawn(restore::keepsake::Controller {
             client: self.client.clone(),
-            fleet: Arc::clone(&self.fleet),
-            kinds: kinds.clone(),
-            stopwatch: Stopwatch::start(),
-            handled: parking_lot::Mutex::default(),
+            clusters: Arc::clone(&kinds.clusters),
+            keepsakes,
         });
         runtime.spawn(drain::Controller {
             store: self.store.clone(),
@@ -519,6 +521,7 @@ impl ControllerContext {
                 status_aggregation: self.settings.status_aggregation.clone(),
                 skipped: self.settings.skipped_namespaces.clone(),
                 preempts: self.settings.preemption,
+                digest_key: self.digest_key,
             },
         );
         let scheduler = Arc::new(Scheduler::new(inputs, placement));

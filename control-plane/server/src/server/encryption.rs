@@ -1,78 +1,24 @@
-//! Keeps the store encrypted with the first key of `--encryption-key-file`.
+//! Keeps the store encrypted with the first key of its [key file](super::key_files).
 //!
 //! Every replica reloads the file and announces its first key. The leader switches the store to that key once all replicas
 //! announce the same one, and then re-encrypts what is stored.
 
-use std::{
-    io,
-    io::Write as _,
-    os::unix::fs::OpenOptionsExt as _,
-    path::{Path, PathBuf},
-    sync::Arc,
-    time::Duration,
-};
+use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use evenkeel_api::{auth::UserInfo, status::StatusError};
 use evenkeel_control_plane_clusters::cluster_health::relay;
 use evenkeel_control_plane_common::admin_route::{Operation, internal};
-use evenkeel_control_plane_identity::pki::{PkiError, files};
+use evenkeel_control_plane_identity::pki::files;
 use evenkeel_runtime::Runtime;
 use evenkeel_store::{Fence, Keyring, Store};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::periodic::repeat;
+use super::{key_files::load_file, periodic::repeat};
 
 const PERIOD: Duration = Duration::from_secs(1);
 /// The prefix of the notice with a replica's first key.
 const KEY_NOTICE: &str = "key/";
-
-/// An error in reading or writing the key file.
-#[derive(Debug, thiserror::Error)]
-#[error("--encryption-key-file: {0}")]
-pub struct KeyFileError(#[from] PkiError);
-
-/// Loads a key file into a keyring. Returns whether the file exists.
-pub fn load_keys(path: &Path, keyring: &Keyring) -> Result<bool, KeyFileError> {
-    let Some(text) = files::read_if_exists(path)? else {
-        return Ok(false);
-    };
-    keyring.load(&text).map_err(|error| PkiError::File {
-        path: path.into(),
-        reason: error.to_string(),
-    })?;
-    Ok(true)
-}
-
-/// Creates a key file with a new key, unless another process has just done so. The file appears complete and is durable.
-pub(crate) fn create_key_file(path: &Path) -> Result<(), KeyFileError> {
-    let absolute = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
-    let directory = absolute.parent().unwrap_or(Path::new("/"));
-    files::create_private_directory(directory)?;
-    let temporary = absolute.with_added_extension(format!("new-{}", std::process::id()));
-    let create = || {
-        let mut file = std::fs::File::options()
-            .write(true)
-            .create(true)
-            .truncate(true)
-            .mode(0o600)
-            .open(&temporary)?;
-        file.write_all(Keyring::generate_line()?.as_bytes())?;
-        file.sync_all()?;
-        match std::fs::hard_link(&temporary, path) {
-            Err(error) if error.kind() != io::ErrorKind::AlreadyExists => Err(error),
-            _ => std::fs::File::open(directory)?.sync_all(),
-        }
-    };
-    let created = create().map_err(|source| PkiError::Io {
-        path: path.into(),
-        source,
-    });
-    files::remove(&temporary)?;
-    created?;
-    tracing::warn!(path = %path.display(), "encryption key created; back it up, because the store and its backups cannot be read without it");
-    Ok(())
-}
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -99,7 +45,7 @@ pub struct EncryptionStatus {
 #[derive(Clone)]
 pub struct Encryption {
     pub store: Store,
-    pub key_file: Option<PathBuf>,
+    pub key_file: PathBuf,
     pub replica: Arc<str>,
     /// Serializes rewrites of the key file.
     pub rotating: Arc<parking_lot::Mutex<()>>,
@@ -108,21 +54,22 @@ pub struct Encryption {
 impl Encryption {
     /// Reloads the key file and announces its first key until the runtime stops. Every replica does this.
     pub(crate) fn start_reloading(&self, runtime: &Runtime) {
-        let Some(path) = self.key_file.clone() else {
+        // The store of a simulation has no key.
+        if self.store.active_key().is_none() {
             return;
-        };
+        }
         let this = self.clone();
         runtime.spawn_task(repeat("reload the encryption keys", PERIOD, move || {
-            let (this, path) = (this.clone(), path.clone());
-            async move { this.reload(&path).await }
+            let this = this.clone();
+            async move { this.reload().await }
         }));
     }
 
-    async fn reload(&self, path: &Path) -> Result<(), String> {
-        if !load_keys(path, self.store.keyring()).map_err(|error| error.to_string())? {
+    async fn reload(&self) -> Result<(), String> {
+        if !load_file(&self.key_file, self.store.keyring()).map_err(|error| error.to_string())? {
             return Err(format!(
-                "--encryption-key-file: {} is gone, and the control plane cannot start without it",
-                path.display()
+                "{} is gone, and the control plane cannot start without it",
+                self.key_file.display()
             ));
         }
         let first = self.store.keyring().preferred().unwrap_or_default();
@@ -146,7 +93,7 @@ impl Encryption {
         })
     }
 
-    /// Counts the other replicas that do not announce this one's first key. Those without a key file show only by their heartbeat relay.
+    /// Counts the other replicas that do not announce this one's first key. One that has just started may show only by its heartbeat relay.
     fn differing_replicas(&self) -> usize {
         let Some(first) = self.store.keyring().preferred() else {
             return 0;
@@ -163,7 +110,7 @@ impl Encryption {
 
     /// Switches to the first key and re-encrypts until the runtime stops. Only the leader does this.
     pub(crate) fn start_reencrypting(&self, runtime: &Runtime, leader: Option<Fence>) {
-        if self.key_file.is_some() {
+        if self.store.active_key().is_some() {
             let this = self.clone();
             runtime.spawn_task(repeat(
                 "encrypt the store with the first key",
@@ -204,22 +151,18 @@ impl Encryption {
         match differing {
             0 => Ok(()),
             count => Err(format!(
-                "{count} other replica(s) do not have the same first key in --encryption-key-file"
+                "{count} other replica(s) do not have the same first key in their key file"
             )),
         }
     }
 
     /// Puts a new key before the others in the key file.
     fn rotate(&self) -> Result<(), StatusError> {
-        let path = self.key_file.as_ref().ok_or_else(|| {
-            StatusError::bad_request("the control plane runs without --encryption-key-file")
-        })?;
         let _alone = self.rotating.lock();
-        let path = std::fs::canonicalize(path).map_err(internal)?;
+        let path = std::fs::canonicalize(&self.key_file).map_err(internal)?;
         let old = files::read(&path).map_err(internal)?;
         let text = Keyring::generate_line().map_err(internal)? + old.trim_start_matches('\u{feff}');
-        Keyring::default()
-            .load(&text)
+        Keyring::parse(&text)
             .map_err(|_| internal(format!("{} is not a valid key file", path.display())))?;
         files::write_private(&path, text.as_bytes()).map_err(|error| {
             internal(format!(

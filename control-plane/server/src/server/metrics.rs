@@ -128,6 +128,12 @@ impl Collector for StoreCollector {
             "Compactions that etcd rejected or did not answer",
             self.store.failed_compactions(),
         )?;
+        counter(
+            &mut encoder,
+            "evenkeel_store_repairs",
+            "Times that the stored data was found damaged, and was repaired from memory",
+            self.store.repairs().count(),
+        )?;
         gauge(
             &mut encoder,
             "evenkeel_store_objects",

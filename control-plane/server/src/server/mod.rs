@@ -7,6 +7,7 @@ pub mod ca_rotation;
 mod controllers;
 pub mod encryption;
 mod etcd_tls;
+pub mod key_files;
 pub mod lock;
 pub mod log;
 pub mod metrics;
@@ -38,6 +39,7 @@ use evenkeel_cloud::{
 };
 use evenkeel_control_plane_clusters::{
     cluster_health::{heartbeats::Heartbeats, isolation::Isolation, relay},
+    restore::{keepsake::Keepsakes, witnesses::Witnesses},
     upgrade::Inspector,
 };
 use evenkeel_control_plane_common::{
@@ -64,6 +66,7 @@ use evenkeel_program::{
     dial::{Proxy, ProxyError},
     listen::listen,
 };
+use evenkeel_propagation::lazy::DigestKey;
 use evenkeel_shared::well_known;
 use evenkeel_store::{CommitError, OpenError, Store, engine::EngineError};
 use futures::FutureExt as _;
@@ -106,10 +109,12 @@ pub enum ServeError {
     #[error("--store: {0}")]
     Etcd(OpenError),
     #[error(transparent)]
-    KeyFile(#[from] encryption::KeyFileError),
-    #[error("--encryption-key-file: {} does not exist, and the store is encrypted: restore the file, or copy it from another replica", .0.display())]
-    NoKeyFile(PathBuf),
-    #[error("--encryption-key-file: failed to turn on encryption: {0}")]
+    KeyFile(#[from] key_files::KeyFileError),
+    #[error(
+        "--encryption-key-file: the store in etcd is about to be encrypted, and this replica has no pki/ to take the key from: give all replicas the same key file"
+    )]
+    NoKeyForEtcd,
+    #[error("failed to encrypt the store with the first key: {0}")]
     Encryption(CommitError),
     #[error(
         "--data-dir: {what}: restore what is missing, or set --reinitialize once to start {consequence}"
@@ -130,7 +135,7 @@ pub enum ServeError {
     Revocations(serde_json::Error),
     #[error("failed to set up the CA and the serving certificate: {0}")]
     Pki(#[from] PkiError),
-    #[error("failed to load or publish the CA that replicas share in etcd: {0}")]
+    #[error("failed to load or publish the CA in the store: {0}")]
     SharedCa(#[from] SharedCaError),
     #[error("failed to create system namespaces, RBAC defaults or signing keys: {}", .0.message)]
     Prerequisites(Box<StatusError>),
@@ -169,12 +174,11 @@ pub struct ControlPlane {
 impl ControlPlane {
     /// Opens the store and the key material, starts the controllers, and begins to serve.
     pub(crate) async fn start(settings: Settings) -> Result<Self, ServeError> {
-        evenkeel_interpreter::script::run_all_through(|script| {
-            evenkeel_runtime::off_worker_thread(script);
+        evenkeel_shared::costly::run_all_through(|compute| {
+            evenkeel_runtime::off_worker_thread(compute);
         });
         let stopwatch = Stopwatch::start();
         let lock = DirLock::acquire(&settings.data_dir)?;
-        backup::remove_leftovers(&settings.data_dir);
         let bind = |error| ServeError::Bind {
             address: settings.bind,
             error,
@@ -258,6 +262,10 @@ impl ControlPlane {
             .transpose()
             .map_err(ServeError::Authentication)?;
         let (store, clouds, cloud_proxy) = if let Some((store, clouds)) = given {
+            store
+                .begin_epoch(clock::now_micros())
+                .await
+                .map_err(evenkeel_control_plane_migrate::MigrationError::Store)?;
             (store, clouds, None)
         } else {
             let (clouds, proxy) = connect_clouds(&settings)?;
@@ -317,7 +325,16 @@ impl ControlPlane {
             pki: Arc::clone(&pki),
         };
         let simulations = Simulations::new(Arc::clone(&chains.authorizers));
+        let lasting_key = store.lasting_key().await.map_err(ServeError::Encryption)?;
+        let digest_key = DigestKey(lasting_key.derive(DigestKey::PURPOSE));
+        let keepsakes = Keepsakes {
+            store: store.clone(),
+            fleet: Arc::clone(&fleet),
+            cluster_index: Arc::clone(&chains.fleet),
+            key: Arc::new(lasting_key),
+        };
         let operations = Operations {
+            witnesses: Arc::new(Witnesses::new(keepsakes)),
             inspector: Inspector {
                 store: store.clone(),
                 fleet: Arc::clone(&fleet),
@@ -336,7 +353,7 @@ impl ControlPlane {
             ca_rotation: CaRotation::new(store.clone(), Arc::clone(&pki)),
             encryption: Encryption {
                 store: store.clone(),
-                key_file: settings.encryption_key_file.clone(),
+                key_file: open_store::key_files(&settings).path(),
                 replica: Arc::clone(&replica),
                 rotating: Arc::default(),
             },
@@ -402,6 +419,7 @@ impl ControlPlane {
         }
 
         let context = ControllerContext {
+            digest_key,
             replica,
             operations,
             client: Client::new(Arc::clone(&server), controller_user())
@@ -535,6 +553,7 @@ impl ControlPlane {
 /// The operations of the API that also have a background task.
 #[derive(Clone)]
 struct Operations {
+    witnesses: Arc<Witnesses>,
     metrics_reports: autoscaling::Endpoint,
     inquiries: gates::Endpoint,
     simulations: Simulations,

@@ -3,10 +3,14 @@
 use std::path::Path;
 
 use evenkeel_control_plane_common::clock;
-use evenkeel_control_plane_identity::pki::{admin_ledger, ca_files, shared_ca};
-use evenkeel_store::{Keyring, Store, StoreOptions};
+use evenkeel_control_plane_identity::pki::{
+    admin_ledger,
+    ca_files::{self, StoredCa},
+    shared_ca,
+};
+use evenkeel_store::{Keyring, Store, StoreOptions, engine::etcd::EtcdOptions};
 
-use super::{ServeError, encryption};
+use super::{ServeError, key_files::KeyFiles};
 use crate::config::{Settings, storage::Storage};
 
 /// Returns whether a control plane has served from a data directory.
@@ -61,56 +65,80 @@ fn check_ca(settings: &Settings) -> Result<(), ServeError> {
     )
 }
 
-/// Opens the store with its encryption keys, and agrees on the CA with the other replicas.
-pub(super) async fn open(settings: &Settings) -> Result<Store, ServeError> {
-    let (dir, key_file) = (&settings.data_dir, settings.encryption_key_file.as_deref());
-    check_readable(dir)?;
-    let (keyring, options) = (
-        Keyring::default(),
-        StoreOptions::new(evenkeel_kinds::attributes()),
-    );
-    let has_keys = key_file
-        .map(|path| encryption::load_keys(path, &keyring))
-        .transpose()?;
-    let explain = |error: ServeError| match key_file {
-        Some(path)
-            if has_keys == Some(false) && error.to_string().contains("--encryption-key-file") =>
-        {
-            ServeError::NoKeyFile(path.to_owned())
+pub(super) fn key_files(settings: &Settings) -> KeyFiles {
+    KeyFiles {
+        data_dir: settings.data_dir.clone(),
+        key_file: settings.encryption_key_file.clone(),
+        ca_key: settings.ca_files.as_ref().map(|files| files.key.clone()),
+    }
+}
+
+/// Returns whether the key file is missing, and is to be derived from a generated CA.
+fn needs_ca_for_key(settings: &Settings) -> bool {
+    let keys = key_files(settings);
+    keys.key_file.is_none() && keys.ca_key.is_none() && !keys.path().exists()
+}
+
+fn has_ca(settings: &Settings) -> bool {
+    settings.ca_files.is_some() || settings.data_dir.join("pki/ca.crt").exists()
+}
+
+async fn open_embedded(
+    settings: &Settings,
+    options: StoreOptions,
+    keyring: Keyring,
+) -> Result<Store, ServeError> {
+    let dir = &settings.data_dir;
+    if was_used(dir) && !Store::exists(dir) {
+        let what = format!(
+            "{} was in use, but store.redb is missing and --store is not set",
+            dir.display()
+        );
+        reject_loss(settings, what, "with an empty store")?;
+    }
+    let keys = key_files(settings);
+    // No key is made for a store that needs one which is gone.
+    if !keys.path().exists() {
+        Store::check_key(dir, &keyring)?;
+    }
+    let had_ca = has_ca(settings);
+    if needs_ca_for_key(settings) {
+        check_ca(settings)?;
+        StoredCa::ensure(&dir.join("pki"), clock::now())?;
+    }
+    keys.ensure(&keyring)?;
+    let store = Store::open(dir, options, keyring).await?;
+    if store.state(shared_ca::STATE_KEY).is_none() {
+        check_ca(settings)?;
+        if !had_ca && store.statistics().objects > 0 {
+            tracing::warn!(
+                "the store has data but pki/ has no CA; a new one is generated, so every agent must join again"
+            );
         }
-        _ => error,
-    };
-    let mut store = match &settings.storage {
-        Storage::Embedded => {
-            if was_used(dir) && !Store::exists(dir) {
-                let what = format!(
-                    "{} was in use, but store.redb is missing and --store is not set",
-                    dir.display()
-                );
-                reject_loss(settings, what, "with an empty store")?;
-            }
-            check_ca(settings)?;
-            Store::open_with_keys(dir, options.clone(), keyring.clone())
-                .await
-                .map_err(|error| explain(error.into()))?
-        }
-        Storage::Etcd(etcd) => {
-            let opened =
-                Store::open_etcd_with_renewal(etcd, options.clone(), keyring.clone()).await;
-            let (store, renewal) = opened.map_err(|error| explain(ServeError::Etcd(error)))?;
-            let files = settings.etcd_tls_files.clone();
-            tokio::spawn(super::etcd_tls::reload(files, (**etcd).clone(), renewal));
-            store
-        }
-    };
+    }
+    store
+        .activate_preferred_key(None)
+        .await
+        .map_err(ServeError::Encryption)?;
+    Ok(store)
+}
+
+async fn open_etcd(
+    settings: &Settings,
+    etcd: &EtcdOptions,
+    options: StoreOptions,
+    keyring: Keyring,
+) -> Result<Store, ServeError> {
+    let dir = &settings.data_dir;
+    let opened = Store::open_etcd(etcd, options, keyring.clone()).await;
+    let (store, renewal) = opened.map_err(ServeError::Etcd)?;
+    let files = settings.etcd_tls_files.clone();
+    tokio::spawn(super::etcd_tls::reload(files, etcd.clone(), renewal));
     if store.has_unfinished_migration() {
         return Err(ServeError::UnfinishedMigration);
     }
-    let (is_empty, has_shared_ca) = (
-        store.statistics().objects == 0,
-        store.is_shared() && store.state(shared_ca::STATE_KEY).is_some(),
-    );
-    if store.is_shared() && !has_shared_ca {
+    let is_empty = store.statistics().objects == 0;
+    if store.state(shared_ca::STATE_KEY).is_none() {
         if is_empty && was_used(dir) {
             let what = format!(
                 "{} was in use, but the etcd prefix of --store is empty",
@@ -119,48 +147,40 @@ pub(super) async fn open(settings: &Settings) -> Result<Store, ServeError> {
             reject_loss(settings, what, "with an empty store")?;
         }
         check_ca(settings)?;
-    }
-    if !is_empty
-        && !has_shared_ca
-        && settings.ca_files.is_none()
-        && !dir.join("pki/ca.crt").exists()
-    {
-        if store.is_shared() {
-            let what =
-                "etcd has data but no CA, and neither pki/ca.crt nor --ca-cert is there".to_owned();
-            reject_loss(
-                settings,
-                what,
-                "with a new CA, which makes every agent join again",
-            )?;
+        if !is_empty && !has_ca(settings) {
+            let what = "etcd has data but no CA, and neither pki/ca.crt nor --ca-cert is there";
+            let consequence = "with a new CA, which makes every agent join again";
+            reject_loss(settings, what.to_owned(), consequence)?;
         }
-        tracing::warn!(
-            "the store has data but pki/ has no CA; a new one is generated, so every agent must join again"
-        );
+    } else if needs_ca_for_key(settings) && !has_ca(settings) {
+        // The data directory may not outlive this replica, as in the chart, and nothing else would have the key.
+        return Err(ServeError::NoKeyForEtcd);
     }
+    if needs_ca_for_key(settings) {
+        StoredCa::ensure(&dir.join("pki"), clock::now())?;
+    }
+    key_files(settings).ensure(&keyring)?;
+    Ok(store)
+}
+
+/// Opens the store with its encryption keys, converts it, and agrees with it on the CA.
+pub(super) async fn open(settings: &Settings) -> Result<Store, ServeError> {
+    let dir = &settings.data_dir;
+    check_readable(dir)?;
+    let keyring = Keyring::default();
+    key_files(settings).load(&keyring)?;
+    let options = StoreOptions::new(evenkeel_kinds::attributes());
+    let store = match &settings.storage {
+        Storage::Embedded => open_embedded(settings, options, keyring).await?,
+        Storage::Etcd(etcd) => open_etcd(settings, etcd, options, keyring).await?,
+    };
+    if store.has_unfinished_migration() {
+        return Err(ServeError::UnfinishedMigration);
+    }
+    key_files(settings).record_path()?;
     // This stops the replicas of an earlier release, so it comes after the checks that could keep this one from starting.
-    evenkeel_control_plane_migrate::run(&store).await?;
-    if let Some(path) = key_file {
-        if has_keys == Some(false) {
-            encryption::create_key_file(path)?;
-            encryption::load_keys(path, &keyring)?;
-        }
-        // Other replicas may be using a shared store that has data, so its leader decides when to switch keys.
-        if !store.is_shared() || (is_empty && store.active_key().is_none()) {
-            store
-                .activate_preferred_key(None)
-                .await
-                .map_err(ServeError::Encryption)?;
-        }
-        if !store.is_shared() {
-            store = store.purge_old_content(dir, options).await?;
-        }
-    } else {
-        tracing::warn!(
-            "Secrets are not encrypted in the store and its backups: set --encryption-key-file"
-        );
-    }
-    if store.is_shared() && settings.ca_files.is_none() {
+    evenkeel_control_plane_migrate::run(&store, clock::now_micros).await?;
+    if settings.ca_files.is_none() {
         shared_ca::ensure(&store, &dir.join("pki"), clock::now()).await?;
     }
     Ok(store)

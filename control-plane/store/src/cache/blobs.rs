@@ -1,13 +1,29 @@
-//! Reads of cached blobs: small named values that are not API objects.
+//! The cached blobs: small named values that are not API objects.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 
 use super::Cache;
-use crate::engine::Blob;
+use crate::{Timeline, engine::Blob, timeline::TIMELINE};
 
 impl Cache {
+    pub(super) fn set_blobs(&self, blobs: Vec<(Blob, Bytes)>) {
+        *self.blobs.write() = blobs.into_iter().collect();
+        self.decode_timeline();
+    }
+
+    pub(super) fn decode_timeline(&self) {
+        let stored = self.blob(&Blob::State(TIMELINE.into()));
+        if let Some(timeline) = stored.and_then(|json| Timeline::decode(&json)) {
+            *self.timeline.write() = Arc::new(timeline);
+        }
+    }
+
+    pub(crate) fn timeline(&self) -> Arc<Timeline> {
+        Arc::clone(&self.timeline.read())
+    }
+
     pub(crate) fn blob(&self, name: &Blob) -> Option<Bytes> {
         self.blobs.read().get(name).cloned()
     }

@@ -38,7 +38,7 @@ use self::{
 };
 use crate::{
     Body, CommitError, Event, EventKind, Expired, Handle, HandleListing, Key, ListQuery, Object,
-    Resource, Revision, Scope, StoreOptions,
+    Resource, Revision, Scope, StoreOptions, Timeline,
     engine::{Blob, History},
     handle::Form,
 };
@@ -57,6 +57,8 @@ pub(crate) struct Cache {
     published: AtomicU64,
     reached: tokio::sync::watch::Sender<Revision>,
     blobs: RwLock<BTreeMap<Blob, Bytes>>,
+    /// The decoded form of one of the blobs, which every watch consults.
+    timeline: RwLock<Arc<Timeline>>,
     volatile_writes: AtomicU64,
     events: AtomicU64,
     watcher_events: usize,
@@ -114,6 +116,7 @@ impl Cache {
             published: AtomicU64::new(0),
             reached: tokio::sync::watch::Sender::new(Revision::default()),
             blobs: RwLock::default(),
+            timeline: RwLock::default(),
             volatile_writes: AtomicU64::new(0),
             events: AtomicU64::new(0),
             watcher_events: options.watcher_events,
@@ -130,7 +133,7 @@ impl Cache {
 
     /// Completes the initial load by setting the revision, the retained deletions and the blobs.
     pub(crate) fn finish_load(&self, revision: Revision, history: History) {
-        *self.blobs.write() = history.blobs.into_iter().collect();
+        self.set_blobs(history.blobs);
         let mut contents = self.contents.write();
         contents.revision = revision;
         contents.ring.start(revision);
@@ -307,6 +310,13 @@ impl Cache {
         after: Revision,
     ) -> Result<(Arc<Queue>, Vec<Missed>), Expired> {
         let contents = self.contents.read();
+        // The client has seen changes that the store has lost, and no event would take them back.
+        if self.timeline().skips(after) {
+            return Err(Expired {
+                requested: after,
+                oldest: contents.revision,
+            });
+        }
         let backlog = contents.events_after(scope, after)?;
         Ok((self.register_queue(&contents, scope, after), backlog))
     }

@@ -16,7 +16,10 @@ use crate::{Event, Lagged, Revision};
 const MAX_IDLE_CAPACITY: usize = 8;
 
 /// The bytes of the events in all queues of the process, beyond which a queue that is behind overflows.
-const MAX_TOTAL_BYTES: usize = 1 << 30;
+fn max_total_bytes() -> usize {
+    (crate::memory::limit() / 8).min(1 << 30)
+}
+
 /// The bytes from which a queue counts as behind. Only such a queue adds to [`TOTAL_BYTES`], so that others share no cache line.
 const BEHIND_BYTES: usize = 256 << 10;
 static TOTAL_BYTES: AtomicUsize = AtomicUsize::new(0);
@@ -98,7 +101,7 @@ impl Queue {
         }
         let is_behind = state.bytes >= BEHIND_BYTES && state.events.len() > 1;
         let has_capacity = state.events.len() < self.capacity
-            && !(is_behind && TOTAL_BYTES.load(Ordering::Relaxed) > MAX_TOTAL_BYTES);
+            && !(is_behind && TOTAL_BYTES.load(Ordering::Relaxed) > max_total_bytes());
         let bytes = if has_capacity {
             state.bytes + size(event)
         } else {

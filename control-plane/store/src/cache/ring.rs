@@ -174,6 +174,10 @@ impl Deletions {
         self.floor
     }
 
+    pub(crate) fn all(&self) -> Vec<Arc<Object>> {
+        self.objects.iter().cloned().collect()
+    }
+
     pub(crate) fn push(&mut self, object: Arc<Object>) {
         self.bytes += object.json.len() + EVENT_OVERHEAD;
         self.objects.push_back(object);

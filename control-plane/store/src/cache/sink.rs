@@ -10,8 +10,10 @@ use bytes::Bytes;
 
 use super::{Cache, Contents};
 use crate::{
-    Event, EventKind, Handle, Key, Object, Revision,
+    Event, EventKind, Handle, Key, Object, Revision, Snapshot,
+    encryption::ACTIVE_KEY,
     engine::{Applied, Blob, Sink},
+    timeline::TIMELINE,
 };
 
 impl Sink for Cache {
@@ -51,20 +53,44 @@ impl Sink for Cache {
     }
 
     fn set_blob(&self, name: Blob, value: Option<Bytes>) {
-        let mut blobs = self.blobs.write();
+        let is_timeline = matches!(&name, Blob::State(name) if &**name == TIMELINE);
         match value {
-            Some(value) => blobs.insert(name, value),
-            None => blobs.remove(&name),
+            Some(value) => self.blobs.write().insert(name, value),
+            None => self.blobs.write().remove(&name),
         };
+        if is_timeline {
+            self.decode_timeline();
+        }
     }
 
     fn replace(&self, objects: Vec<Arc<Object>>, blobs: Vec<(Blob, Bytes)>, revision: Revision) {
-        *self.blobs.write() = blobs.into_iter().collect();
+        self.set_blobs(blobs);
         let changes = self.contents.read().diff(objects, revision);
         // Only the engine applies durable changes, and its calls are sequential, so the diff is still valid.
         self.apply(changes);
         self.progress(revision);
         self.contents.write().discard_history(revision);
+    }
+
+    fn snapshot(&self) -> Snapshot {
+        let contents = self.contents.read();
+        let mut states = self.states();
+        let active_key = states
+            .extract_if(.., |(name, _)| &**name == ACTIVE_KEY)
+            .next();
+        Snapshot {
+            revision: contents.revision,
+            floor: contents.deletions.floor(),
+            objects: contents
+                .objects
+                .values()
+                .flat_map(BTreeMap::values)
+                .cloned()
+                .collect(),
+            deletions: contents.deletions.all(),
+            states,
+            key_id: active_key.map(|(_, id)| String::from_utf8_lossy(&id).into()),
+        }
     }
 }
 

@@ -1,6 +1,6 @@
-//! An engine that encrypts what it passes to another engine, and decrypts what comes back. The watch cache holds plain text.
+//! An engine that encrypts what it passes to etcd, and decrypts what comes back. The watch cache holds plain text.
 
-use std::{path::PathBuf, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures::{
@@ -9,13 +9,11 @@ use futures::{
     stream::BoxStream,
 };
 
-use super::cipher::Cipher;
+use super::{cipher::Cipher, envelope::Unreadable};
 use crate::{
-    Change, Fence, Leadership, Object, Revision, Write,
-    engine::{
-        Applied, Blob, Counters, Engine, EngineError, History, Page, RangeQuery, Sink,
-        TransactError,
-    },
+    Change, Fence, Leadership, Object, Revision, Timeline, Write,
+    engine::{Applied, Blob, Counters, Engine, EngineError, History, Page, Sink, TransactError},
+    snapshot::Snapshot,
 };
 
 pub(crate) struct EncryptingEngine {
@@ -23,55 +21,39 @@ pub(crate) struct EncryptingEngine {
     pub cipher: Arc<Cipher>,
 }
 
-fn open_objects(
-    cipher: &Cipher,
-    stored: Vec<Arc<Object>>,
-) -> Result<Vec<Arc<Object>>, EngineError> {
-    stored
-        .into_iter()
-        .map(|object| cipher.observe_object(object))
-        .collect()
-}
-
-fn open_blobs(
-    cipher: &Cipher,
-    stored: Vec<(Blob, Bytes)>,
-) -> Result<Vec<(Blob, Bytes)>, EngineError> {
-    let open = |(name, value)| cipher.observe_blob(&name, value).map(|value| (name, value));
-    stored.into_iter().map(open).collect()
+/// Returns the error for a value that cannot be read while memory has no other state of it.
+fn load_error(error: Unreadable) -> EngineError {
+    match error {
+        Unreadable::Damaged(_) => EngineError::failed(format!(
+            "{error}: delete its key in etcd, or restore a backup"
+        )),
+        Unreadable::MissingKey(..) => EngineError::failed(error),
+    }
 }
 
 impl Engine for EncryptingEngine {
-    fn range(&self, query: RangeQuery) -> BoxFuture<'_, Result<Page, EngineError>> {
-        Box::pin(async move {
-            let mut page = self.inner.range(query).await?;
-            page.objects = open_objects(&self.cipher, page.objects)?;
-            Ok(page)
-        })
-    }
-
     fn load(&self) -> BoxStream<'_, Result<Page, EngineError>> {
         let open = |page: Result<Page, EngineError>| {
             let mut page = page?;
-            page.objects = open_objects(&self.cipher, page.objects)?;
+            for object in &mut page.objects {
+                *object = self
+                    .cipher
+                    .open_object(Arc::clone(object))
+                    .map_err(load_error)?;
+            }
             Ok(page)
         };
         self.inner.load().map(open).boxed()
     }
 
-    /// Discards the history up to the last deleted object whose key is gone, so that only live objects need an old key.
     fn history(&self) -> BoxFuture<'_, Result<History, EngineError>> {
         Box::pin(async move {
             let mut history = self.inner.history().await?;
-            history.blobs = open_blobs(&self.cipher, history.blobs)?;
-            for stored in std::mem::take(&mut history.deletions) {
-                let revision = stored.revision;
-                if let Ok((object, _)) = self.cipher.open_object(stored) {
-                    history.deletions.push(object);
-                } else {
-                    history.deletions.clear();
-                    history.floor = revision;
-                }
+            for (name, value) in &mut history.blobs {
+                *value = self
+                    .cipher
+                    .open_blob(name, value.clone())
+                    .map_err(load_error)?;
             }
             Ok(history)
         })
@@ -94,7 +76,7 @@ impl Engine for EncryptingEngine {
     ) -> BoxFuture<'_, Result<Vec<Arc<Object>>, TransactError>> {
         let seal = |write: Write| {
             let change = match write.change {
-                Change::Put(body) => Change::Put(self.cipher.seal_body(&write.key, body)?),
+                Change::Put(body) => Change::Put(self.cipher.seal_body(&write.key, &body)?),
                 Change::Delete => Change::Delete,
             };
             Ok(Write { change, ..write })
@@ -110,22 +92,8 @@ impl Engine for EncryptingEngine {
     }
 
     fn checkpoint(&self, objects: Vec<Arc<Object>>) -> BoxFuture<'_, Result<(), EngineError>> {
-        let seal = |object: Arc<Object>| {
-            if !super::cipher::is_confidential(object.key.resource.as_str(), &object.json) {
-                return Ok(object);
-            }
-            let body = self
-                .cipher
-                .seal_body(&object.key, object.without_revision())?;
-            Ok(Arc::new(Object::assemble(
-                object.key.clone(),
-                body,
-                object.revision,
-                object.created,
-            )))
-        };
-        let sealed: Result<Vec<_>, EngineError> = objects.into_iter().map(seal).collect();
-        Box::pin(async move { self.inner.checkpoint(sealed?).await })
+        // etcd writes nothing for a checkpoint.
+        self.inner.checkpoint(objects)
     }
 
     fn compact(&self, floor: Revision) {
@@ -140,26 +108,28 @@ impl Engine for EncryptingEngine {
     ) -> BoxFuture<'_, Result<(), EngineError>> {
         Box::pin(async move {
             let stored = match &name {
-                Blob::State(name) => self.cipher.seal_blob(name, value)?,
+                Blob::State(name) => self.cipher.seal_state(name, value)?,
                 Blob::Notice(_) => value,
             };
-            self.inner
-                .set_blob(name.clone(), stored.clone(), fence)
-                .await?;
-            // A shared engine has passed the blob to the sink.
-            if !self.inner.is_shared() {
-                self.cipher.observe_blob(&name, stored)?;
-            }
-            Ok(())
+            self.inner.set_blob(name, stored, fence).await
         })
     }
 
     fn settle(&self, name: Arc<str>, value: Bytes) -> BoxFuture<'_, Result<Bytes, EngineError>> {
         Box::pin(async move {
-            let offered = self.cipher.seal_blob(&name, value)?;
+            let offered = self.cipher.seal_state(&name, value)?;
             let stored = self.inner.settle(Arc::clone(&name), offered).await?;
-            self.cipher.observe_blob(&Blob::State(name), stored)
+            let opened = self.cipher.open_blob(&Blob::State(name), stored);
+            opened.map_err(load_error)
         })
+    }
+
+    fn begin_epoch(
+        &self,
+        after: Revision,
+        timeline: Timeline,
+    ) -> BoxFuture<'_, Result<bool, EngineError>> {
+        self.inner.begin_epoch(after, timeline)
     }
 
     fn raise_format(&self) -> BoxFuture<'_, Result<(), EngineError>> {
@@ -172,10 +142,6 @@ impl Engine for EncryptingEngine {
 
     fn campaign<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Leadership> {
         self.inner.campaign(name)
-    }
-
-    fn backup(&self, to: PathBuf) -> BoxFuture<'_, Result<Revision, EngineError>> {
-        self.inner.backup(to)
     }
 
     fn close(&self) -> BoxFuture<'_, Result<(), EngineError>> {
@@ -216,20 +182,42 @@ impl Engine for EncryptingEngine {
     }
 }
 
-/// Decrypts changes on their way to the cache. A change that cannot be decrypted is dropped, and ends the store.
+/// Decrypts changes on their way to the cache. A damaged one is dropped, so the cache keeps the last good state for the repair.
 struct DecryptingSink {
     sink: Arc<dyn Sink>,
     cipher: Arc<Cipher>,
 }
 
+impl DecryptingSink {
+    fn open_object(&self, stored: Arc<Object>) -> Option<Arc<Object>> {
+        let revision = stored.revision;
+        match self.cipher.open_object(stored) {
+            Ok(object) => return Some(object),
+            Err(Unreadable::Damaged(key)) => {
+                self.cipher.damaged.lock().objects.insert(key, revision);
+            }
+            Err(error) => self.cipher.fail(&error),
+        }
+        None
+    }
+
+    fn open_blob(&self, name: &Blob, stored: Bytes) -> Option<Bytes> {
+        match (self.cipher.open_blob(name, stored), name) {
+            (Ok(value), _) => return Some(value),
+            (Err(Unreadable::Damaged(_)), Blob::State(name)) => {
+                self.cipher.damaged.lock().states.push(Arc::clone(name));
+            }
+            (Err(error), _) => self.cipher.fail(&error),
+        }
+        None
+    }
+}
+
 impl Sink for DecryptingSink {
     fn apply(&self, changes: Vec<Applied>) -> Vec<Arc<Object>> {
         let open = |change: Applied| match change {
-            Applied::Put(object) => self.cipher.observe_object(object).ok().map(Applied::Put),
-            Applied::Delete { ref key, .. } => {
-                self.cipher.track(key, None);
-                Some(change)
-            }
+            Applied::Put(object) => self.open_object(object).map(Applied::Put),
+            Applied::Delete { .. } => Some(change),
         };
         self.sink
             .apply(changes.into_iter().filter_map(open).collect())
@@ -240,20 +228,37 @@ impl Sink for DecryptingSink {
     }
 
     fn set_blob(&self, name: Blob, value: Option<Bytes>) {
-        if let Ok(value) = value
-            .map(|value| self.cipher.observe_blob(&name, value))
-            .transpose()
-        {
-            self.sink.set_blob(name, value);
+        let Some(stored) = value else {
+            return self.sink.set_blob(name, None);
+        };
+        if name == Blob::State(super::ALL_SEALED.into()) {
+            self.cipher.require_sealed();
+        }
+        if let Some(value) = self.open_blob(&name, stored) {
+            self.sink.set_blob(name, Some(value));
         }
     }
 
     fn replace(&self, objects: Vec<Arc<Object>>, blobs: Vec<(Blob, Bytes)>, revision: Revision) {
-        if let (Ok(blobs), Ok(objects)) = (
-            open_blobs(&self.cipher, blobs),
-            open_objects(&self.cipher, objects),
-        ) {
-            self.sink.replace(objects, blobs, revision);
+        let open = || {
+            let mut opened_blobs = Vec::new();
+            for (name, stored) in blobs {
+                let value = self.cipher.open_blob(&name, stored)?;
+                opened_blobs.push((name, value));
+            }
+            let objects = objects
+                .into_iter()
+                .map(|stored| self.cipher.open_object(stored));
+            Ok::<_, Unreadable>((objects.collect::<Result<_, _>>()?, opened_blobs))
+        };
+        // The cache has missed changes, so it cannot repair anything.
+        match open() {
+            Ok((objects, blobs)) => self.sink.replace(objects, blobs, revision),
+            Err(error) => self.cipher.fail(&error),
         }
+    }
+
+    fn snapshot(&self) -> Snapshot {
+        self.sink.snapshot()
     }
 }

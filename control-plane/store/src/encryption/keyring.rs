@@ -2,19 +2,10 @@
 
 use std::{fmt, sync::Arc};
 
-use aws_lc_rs::aead::{AES_256_GCM, LessSafeKey, UnboundKey};
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use parking_lot::RwLock;
-use sha2::{Digest as _, Sha256};
 
-const KEY_BYTES: usize = 32;
-
-/// An AES-256-GCM key.
-pub(crate) struct EncryptionKey {
-    /// The start of the key's SHA-256 digest, as 16 hex digits. It is stored with each ciphertext and is not secret.
-    pub id: Arc<str>,
-    pub cipher: LessSafeKey,
-}
+use super::key::{EncryptionKey, KEY_BYTES, derive};
 
 /// The reason why a key file cannot be used. It never includes a key.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -27,6 +18,13 @@ pub enum KeyFileError {
     Empty,
 }
 
+/// A store or a backup needs a key that the keyring lacks.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "it is encrypted with the key {0}, which is neither in pki/ nor in --encryption-key-file: restore the one that held it, or copy it from another replica"
+)]
+pub struct MissingKey(pub Arc<str>);
+
 /// The keys that a process holds. Clones share them.
 #[derive(Clone, Default)]
 pub struct Keyring(Arc<RwLock<Vec<Arc<EncryptionKey>>>>);
@@ -37,6 +35,19 @@ impl Keyring {
         let mut key = [0; KEY_BYTES];
         aws_lc_rs::rand::fill(&mut key).map_err(std::io::Error::other)?;
         Ok(format!("{}\n", BASE64_STANDARD.encode(key)))
+    }
+
+    /// Returns the key that follows from another secret, as a line of a key file.
+    pub fn derive_line(secret: &[u8]) -> String {
+        let key = derive(secret, "store key");
+        format!("{}\n", BASE64_STANDARD.encode(key))
+    }
+
+    /// Returns a keyring with the keys of a key file.
+    pub fn parse(text: &str) -> Result<Self, KeyFileError> {
+        let keyring = Self::default();
+        keyring.load(text)?;
+        Ok(keyring)
     }
 
     /// Reads a key file: one key per line, with blank lines and `#` comments. Its first key becomes the preferred one. Keys that
@@ -63,22 +74,22 @@ impl Keyring {
         self.0.read().first().map(|key| Arc::clone(&key.id))
     }
 
-    pub(crate) fn find(&self, id: &[u8]) -> Option<Arc<EncryptionKey>> {
-        self.0
-            .read()
-            .iter()
-            .find(|key| key.id.as_bytes() == id)
+    pub(crate) fn find(&self, id: &[u8]) -> Result<Arc<EncryptionKey>, MissingKey> {
+        let keys = self.0.read();
+        let found = keys.iter().find(|key| key.id.as_bytes() == id);
+        found
             .cloned()
+            .ok_or_else(|| MissingKey(String::from_utf8_lossy(id).into()))
+    }
+
+    pub(crate) fn preferred_key(&self) -> Option<Arc<EncryptionKey>> {
+        self.0.read().first().cloned()
     }
 }
 
 fn parse(line: &str) -> Option<EncryptionKey> {
-    let bytes: [u8; KEY_BYTES] = BASE64_STANDARD.decode(line).ok()?.try_into().ok()?;
-    let id = u64::from_be_bytes(*Sha256::digest(bytes).first_chunk()?);
-    Some(EncryptionKey {
-        id: format!("{id:016x}").into(),
-        cipher: LessSafeKey::new(UnboundKey::new(&AES_256_GCM, &bytes).ok()?),
-    })
+    let bytes = BASE64_STANDARD.decode(line).ok()?;
+    Some(EncryptionKey::new(bytes.try_into().ok()?))
 }
 
 impl fmt::Debug for Keyring {

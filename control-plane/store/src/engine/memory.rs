@@ -2,8 +2,6 @@
 
 use std::{
     collections::BTreeMap,
-    ops::Bound,
-    path::PathBuf,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -11,14 +9,18 @@ use std::{
 };
 
 use bytes::Bytes;
-use futures::future::{BoxFuture, FutureExt as _, ready};
+use futures::{
+    StreamExt as _,
+    future::{BoxFuture, FutureExt as _, ready},
+    stream::{self, BoxStream},
+};
 use parking_lot::Mutex;
 
 use super::{
-    Applied, Blob, Counters, Engine, EngineError, FIRST_REVISION, History, Page, RangeQuery, Sink,
+    Applied, Blob, Counters, Engine, EngineError, FIRST_REVISION, History, Page, Sink,
     TransactError, leadership::Fence,
 };
-use crate::{Change, Key, Object, Revision, Write};
+use crate::{Change, Key, Object, Revision, Timeline, Write, timeline::TIMELINE};
 
 /// A storage engine that persists nothing.
 #[derive(Default)]
@@ -29,6 +31,7 @@ pub struct MemoryEngine {
 
 struct Inner {
     objects: BTreeMap<Key, Arc<Object>>,
+    states: BTreeMap<Blob, Bytes>,
     revision: Revision,
     sink: Option<Arc<dyn Sink>>,
     closed: bool,
@@ -38,6 +41,7 @@ impl Default for Inner {
     fn default() -> Self {
         Self {
             objects: BTreeMap::new(),
+            states: BTreeMap::new(),
             revision: FIRST_REVISION,
             sink: None,
             closed: false,
@@ -46,15 +50,25 @@ impl Default for Inner {
 }
 
 impl MemoryEngine {
-    /// Returns an engine with the present objects, as the restore of a backup would have them.
+    /// Returns an engine with the present content, as a copy of a data directory would have it.
+    #[must_use]
+    pub fn copied(&self) -> Self {
+        let inner = self.inner.lock();
+        let mut engine = Self::default();
+        *engine.inner.get_mut() = Inner {
+            objects: inner.objects.clone(),
+            states: inner.states.clone(),
+            revision: inner.revision,
+            ..Inner::default()
+        };
+        engine
+    }
+
+    /// Returns an engine with the present content, as the restore of a backup would have it.
     #[must_use]
     pub fn restored(&self) -> Self {
-        let (inner, mut engine) = (self.inner.lock(), Self::default());
-        let copy = engine.inner.get_mut();
-        (copy.objects, copy.revision) = (
-            inner.objects.clone(),
-            Revision(inner.revision.0 + crate::restore::REVISION_GAP),
-        );
+        let mut engine = self.copied();
+        engine.inner.get_mut().revision.0 += crate::restore::REVISION_GAP;
         engine
     }
 
@@ -67,6 +81,15 @@ impl MemoryEngine {
 }
 
 impl Inner {
+    fn set_blob(&mut self, name: Blob, value: Bytes) {
+        if matches!(name, Blob::State(_)) {
+            self.states.insert(name.clone(), value.clone());
+        }
+        if let Some(sink) = &self.sink {
+            sink.set_blob(name, Some(value));
+        }
+    }
+
     fn transact(&mut self, writes: Vec<Write>) -> Result<Vec<Arc<Object>>, TransactError> {
         if self.closed {
             return Err(EngineError::Closed.into());
@@ -109,32 +132,21 @@ impl Inner {
 }
 
 impl Engine for MemoryEngine {
-    fn range(&self, query: RangeQuery) -> BoxFuture<'_, Result<Page, EngineError>> {
+    fn load(&self) -> BoxStream<'_, Result<Page, EngineError>> {
         let inner = self.inner.lock();
-        if let Some(at) = query.at
-            && at != inner.revision
-        {
-            return ready(Err(EngineError::Compacted(at))).boxed();
-        }
-        let from = query.after.map_or(Bound::Unbounded, Bound::Excluded);
-        let mut rest = inner.objects.range((from, Bound::Unbounded));
-        let objects = rest
-            .by_ref()
-            .take(query.limit)
-            .map(|(_, object)| Arc::clone(object))
-            .collect();
-        ready(Ok(Page {
-            objects,
+        let page = Page {
+            objects: inner.objects.values().cloned().collect(),
             revision: inner.revision,
-            more: rest.next().is_some(),
-        }))
-        .boxed()
+        };
+        stream::iter([Ok(page)]).boxed()
     }
 
     fn history(&self) -> BoxFuture<'_, Result<History, EngineError>> {
+        let inner = self.inner.lock();
         ready(Ok(History {
-            floor: self.inner.lock().revision,
-            ..History::default()
+            floor: inner.revision,
+            deletions: Vec::new(),
+            blobs: inner.states.clone().into_iter().collect(),
         }))
         .boxed()
     }
@@ -169,18 +181,35 @@ impl Engine for MemoryEngine {
 
     fn set_blob(
         &self,
-        _name: Blob,
-        _value: Bytes,
+        name: Blob,
+        value: Bytes,
         _fence: Option<Fence>,
     ) -> BoxFuture<'_, Result<(), EngineError>> {
+        self.inner.lock().set_blob(name, value);
         ready(Ok(())).boxed()
     }
 
-    fn backup(&self, _to: PathBuf) -> BoxFuture<'_, Result<Revision, EngineError>> {
-        ready(Err(EngineError::failed(
-            "an in-memory store cannot be backed up",
-        )))
-        .boxed()
+    fn begin_epoch(
+        &self,
+        after: Revision,
+        mut timeline: Timeline,
+    ) -> BoxFuture<'_, Result<bool, EngineError>> {
+        let mut inner = self.inner.lock();
+        let name = Blob::State(TIMELINE.into());
+        let current = inner
+            .states
+            .get(&name)
+            .and_then(|json| Timeline::decode(json));
+        if current.unwrap_or_default().start() != after {
+            return ready(Ok(false)).boxed();
+        }
+        timeline.close_previous(inner.revision);
+        inner.set_blob(name, timeline.encode());
+        inner.revision = timeline.start();
+        if let Some(sink) = &inner.sink {
+            sink.progress(inner.revision);
+        }
+        ready(Ok(true)).boxed()
     }
 
     fn close(&self) -> BoxFuture<'_, Result<(), EngineError>> {

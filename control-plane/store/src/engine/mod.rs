@@ -11,38 +11,19 @@ pub mod etcd;
 pub mod leadership;
 pub mod memory;
 
-use std::{path::PathBuf, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use futures::{
-    StreamExt as _,
-    future::BoxFuture,
-    stream::{self, BoxStream},
-};
+use futures::{future::BoxFuture, stream::BoxStream};
 
 use self::leadership::{Fence, Leadership};
-use crate::{Key, Object, Revision, Write};
-
-/// The number of objects in a page of the default [`Engine::load`].
-const LOAD_PAGE_SIZE: usize = 1_000;
-
-/// A request for one page of objects.
-#[derive(Clone, Debug, Default)]
-pub struct RangeQuery {
-    /// The key after which the page starts. Keys sort by resource, then by path.
-    pub after: Option<Key>,
-    /// The maximum number of objects in the page.
-    pub limit: usize,
-    /// The revision to read at. Later pages pass the revision of the first.
-    pub at: Option<Revision>,
-}
+use crate::{Key, Object, Revision, Snapshot, Timeline, Write};
 
 /// One page of the stored objects.
 #[derive(Debug)]
 pub struct Page {
     pub objects: Vec<Arc<Object>>,
     pub revision: Revision,
-    pub more: bool,
 }
 
 /// The data that an engine stores in addition to the live objects.
@@ -85,6 +66,9 @@ pub trait Sink: Send + Sync {
 
     /// Replaces all contents with a snapshot at `revision`. An engine calls this when it cannot replay the individual changes.
     fn replace(&self, objects: Vec<Arc<Object>>, blobs: Vec<(Blob, Bytes)>, revision: Revision);
+
+    /// Returns all that has been applied, from which an engine can write its data anew.
+    fn snapshot(&self) -> Snapshot;
 }
 
 /// The reason why an engine did not commit a transaction.
@@ -144,33 +128,14 @@ pub struct Counters {
 
 /// A storage backend that orders transactions, makes them durable and reports them to a [`Sink`].
 pub trait Engine: Send + Sync + 'static {
-    /// Reads a page of objects in key order. A get is a range with a limit of one.
-    fn range(&self, query: RangeQuery) -> BoxFuture<'_, Result<Page, EngineError>>;
-
     /// Reads all objects of one revision, in any order and in at least one page.
-    fn load(&self) -> BoxStream<'_, Result<Page, EngineError>> {
-        let first = RangeQuery {
-            limit: LOAD_PAGE_SIZE,
-            ..RangeQuery::default()
-        };
-        let next = move |query: Option<RangeQuery>| async move {
-            let Some(query) = query else { return Ok(None) };
-            let page = self.range(query).await?;
-            let next = page.more.then(|| RangeQuery {
-                after: page.objects.last().map(|object| object.key.clone()),
-                at: Some(page.revision),
-                limit: LOAD_PAGE_SIZE,
-            });
-            Ok(Some((page, next)))
-        };
-        stream::try_unfold(Some(first), next).boxed()
-    }
+    fn load(&self) -> BoxStream<'_, Result<Page, EngineError>>;
 
     /// Reads the retained deletions and the blobs.
     fn history(&self) -> BoxFuture<'_, Result<History, EngineError>>;
 
     /// Starts sending every transaction after revision `after` to `sink`, before the transaction is acknowledged to its writer.
-    /// `after` is the revision of the last [`range`](Self::range). Only a shared engine can have changed since then.
+    /// `after` is the revision of the [`load`](Self::load). Only a shared engine can have changed since then.
     fn follow(
         &self,
         sink: Arc<dyn Sink>,
@@ -191,8 +156,7 @@ pub trait Engine: Send + Sync + 'static {
     /// Allows the engine to discard deletions up to `floor`, now or later.
     fn compact(&self, floor: Revision);
 
-    /// Stores a blob. With a fence, the write fails if that leadership has ended. A shared engine passes the blob to the [`Sink`]
-    /// before it returns, in the same way as the blobs of other replicas.
+    /// Stores a blob. With a fence, the write fails if that leadership has ended. The [`Sink`] has the blob on return.
     fn set_blob(
         &self,
         name: Blob,
@@ -224,8 +188,19 @@ pub trait Engine: Send + Sync + 'static {
         Box::pin(std::future::ready(Leadership::uncontested()))
     }
 
-    /// Writes a consistent snapshot to a new file and returns its revision.
-    fn backup(&self, to: PathBuf) -> BoxFuture<'_, Result<Revision, EngineError>>;
+    /// Stores a timeline whose last epoch is new, and goes on with that epoch's revisions. Returns `false`, and changes nothing, unless
+    /// the current epoch starts at `after`.
+    fn begin_epoch(
+        &self,
+        after: Revision,
+        timeline: Timeline,
+    ) -> BoxFuture<'_, Result<bool, EngineError>>;
+
+    /// Reads up to this many of the stored bytes to find damage, and goes on from there at the next call. Repairs what it finds, and
+    /// gives back the space of large deletions.
+    fn scrub(&self, _bytes: u64) -> BoxFuture<'_, Result<(), EngineError>> {
+        Box::pin(std::future::ready(Ok(())))
+    }
 
     /// Completes accepted writes and releases files and locks. Later operations fail with [`EngineError::Closed`].
     fn close(&self) -> BoxFuture<'_, Result<(), EngineError>>;

@@ -13,7 +13,7 @@ use std::{
 };
 
 use evenkeel_store::{
-    Keyring, Store, StoreOptions,
+    Store, StoreOptions,
     engine::etcd::{EtcdOptions, Retention},
 };
 use parking_lot::{Condvar, Mutex};
@@ -133,8 +133,11 @@ pub fn options_for(address: SocketAddr) -> EtcdOptions {
 pub async fn open(etcd: &EtcdOptions, options: &StoreOptions) -> Store {
     let deadline = tokio::time::Instant::now() + Duration::from_secs(30);
     loop {
-        match Store::open_etcd(etcd, options.clone(), Keyring::default()).await {
-            Ok(store) => return store,
+        match Store::open_etcd(etcd, options.clone(), super::keyring()).await {
+            Ok((store, _)) => {
+                store.settle_key().await.expect("a key");
+                return store;
+            }
             Err(error) => assert!(tokio::time::Instant::now() < deadline, "{error}"),
         }
         tokio::time::sleep(Duration::from_millis(50)).await;

@@ -67,7 +67,9 @@ impl Backend {
     pub async fn open(&self, options: StoreOptions) -> Store {
         match self {
             Self::Memory => Store::in_memory(options),
-            Self::Embedded(dir) => Store::open(dir.path(), options).await.expect("a store"),
+            Self::Embedded(dir) => Store::open(dir.path(), options, super::keyring())
+                .await
+                .expect("a store"),
             #[cfg(feature = "etcd")]
             Self::Etcd { options: etcd, .. } => super::etcd::open(etcd, &options).await,
         }

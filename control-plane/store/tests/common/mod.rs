@@ -5,12 +5,13 @@
 pub mod etcd;
 pub mod homes;
 
-use std::time::Duration;
+use std::{collections::BTreeMap, path::Path, time::Duration};
 
 use evenkeel_store::{
-    Attributes, Body, Change, Event, Key, Precondition, Resource, Revision, Scope, Store,
-    StoreOptions, Watch, Write,
+    Attributes, Body, Change, Event, Key, Keyring, ListQuery, Precondition, Resource, Revision,
+    Scope, Store, StoreOptions, Watch, Write,
 };
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 
 pub fn pods() -> Resource {
     Resource::new("", "pods")
@@ -71,6 +72,40 @@ pub fn value(json: &[u8]) -> String {
 
 pub fn options() -> StoreOptions {
     StoreOptions::without_attributes()
+}
+
+pub fn keyring() -> Keyring {
+    Keyring::parse(&Keyring::derive_line(b"test")).expect("a key")
+}
+
+/// Writes a backup of a store, and returns its revision.
+pub fn back_up(store: &Store, to: &Path) -> Revision {
+    let snapshot = store.snapshot();
+    let revision = snapshot.revision;
+    let file = std::fs::File::create(to).expect("a file");
+    evenkeel_store::backup::write(snapshot, store.keyring(), file).expect("a backup");
+    revision
+}
+
+/// Returns a text of about 20 bytes for each number, which resembles no text with another seed.
+pub fn manifest(seed: u64, numbers: usize) -> String {
+    let mut rng = StdRng::seed_from_u64(seed);
+    let word = |_| format!(r#"\"{:016x}\""#, rng.random::<u64>());
+    (0..numbers).map(word).collect()
+}
+
+/// Returns the revisions and the value of each Pod.
+pub fn contents(store: &Store) -> BTreeMap<Key, (u64, u64, String)> {
+    let listing = store.list(&all(), &ListQuery::default(), &|_| true);
+    let objects = listing.expect("a listing").objects.into_iter();
+    let state = |pod: &evenkeel_store::Object| (pod.created.0, pod.revision.0, value(&pod.json));
+    objects.map(|pod| (pod.key.clone(), state(&pod))).collect()
+}
+
+pub fn contains(bytes: &[u8], text: &str) -> bool {
+    bytes
+        .windows(text.len())
+        .any(|window| window == text.as_bytes())
 }
 
 pub fn all() -> Scope {

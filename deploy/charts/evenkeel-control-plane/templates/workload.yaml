@@ -2,6 +2,9 @@
 {{- if and (gt (int .Values.replicas) 1) (not $onEtcd) }}
 {{- fail "more than one replica needs etcd.endpoints" }}
 {{- end }}
+{{- if and $onEtcd (not .Values.encryptionSecretName) }}
+{{- fail "etcd.endpoints needs encryptionSecretName: the pods keep no files, and all need the same key" }}
+{{- end }}
 {{- if not .Values.advertise }}
 {{- fail "advertise is required: the name under which agents reach the control plane, as in --set 'advertise={fleet.example.com}'" }}
 {{- end }}
@@ -30,14 +33,6 @@
 {{- end }}
 {{- if not $hasDefault }}
 {{- fail "this EKS cluster has no default StorageClass: install the EBS CSI driver, and set persistence.storageClassName, such as gp2" }}
-{{- end }}
-{{- end }}
-{{- $confirms := .Values.confirmHostedDeletion }}
-{{- if not (kindIs "bool" $confirms) }}
-{{- $confirms = .Release.IsInstall }}
-{{- $running := lookup "apps/v1" (ternary "Deployment" "StatefulSet" $onEtcd) .Release.Namespace "evenkeel-control-plane" }}
-{{- range dig "spec" "template" "spec" "containers" list $running }}
-{{- $confirms = or $confirms (has (dict "name" "EVENKEEL_HOSTED_CONFIRM_DELETION" "value" "true") (default list .env)) }}
 {{- end }}
 {{- end }}
 apiVersion: apps/v1
@@ -163,11 +158,10 @@ spec:
             {{- end }}
           env:
             - name: EVENKEEL_DATA_DIR
-              # The root of a volume may hold lost+found, and a restore needs an empty directory.
               value: {{ ternary "/var/lib/evenkeel" "/var/lib/evenkeel/data" $onEtcd }}
-            {{- if $confirms }}
+            {{- if eq (toString .Values.confirmHostedDeletion) "false" }}
             - name: EVENKEEL_HOSTED_CONFIRM_DELETION
-              value: "true"
+              value: "false"
             {{- end }}
             {{- with .Values.extraEnv }}
             {{- toYaml . | nindent 12 }}

@@ -7,6 +7,8 @@ use serde::{Deserialize, Serialize};
 pub enum Accident {
     /// A backup from before this step is restored.
     Restore(usize),
+    /// The store goes back to a copy from before this step, without any mark.
+    Rewind(usize),
     /// The control plane starts with an empty store, and users apply all their manifests again.
     LostStore,
     /// An administrator pauses the fleet, and then all that users have applied is deleted.
@@ -18,20 +20,22 @@ pub enum Accident {
 }
 
 impl Accident {
-    pub const ALL: [Self; 6] = [
+    pub const ALL: [Self; 7] = [
         Self::LostStore,
         Self::EmergencyStop,
         Self::PoliciesDeleted,
         Self::ClustersDeleted,
         Self::WorkloadsOrphaned,
         Self::Restore(0),
+        Self::Rewind(0),
     ];
 
-    /// Ends a third of the histories with an accident, and half of those with a restore.
+    /// Ends a third of the histories with an accident, and half of those with a store that goes back.
     pub fn draw(random: &mut StdRng, steps: usize) -> Option<Self> {
         match random.random_range(0..30) {
             drawn @ 0..5 => Some(Self::ALL[drawn]),
-            5..10 => Some(Self::Restore(random.random_range(0..steps.max(1)))),
+            5..7 => Some(Self::Restore(random.random_range(0..steps.max(1)))),
+            7..10 => Some(Self::Rewind(random.random_range(0..steps.max(1)))),
             _ => None,
         }
     }

@@ -77,7 +77,7 @@ impl Player<'_> {
         let is_workload = |kind: &str| Kind::ALL.iter().any(|one| format!("{one:?}") == kind);
         self.checker.begin_accident(accident);
         match accident {
-            Accident::Restore(_) => stores.restore(&self.fleet.crashes).await,
+            Accident::Restore(_) | Accident::Rewind(_) => stores.restore(&self.fleet.crashes).await,
             Accident::LostStore => {
                 stores.lose(&self.fleet.crashes).await;
                 // The rules of a Ready fleet do not hold, so the checker is not fed while a kind is not served yet.

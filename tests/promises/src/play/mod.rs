@@ -69,11 +69,15 @@ pub async fn play(history: &History, fleet: Fleet) -> Result<Outcome, String> {
     for (index, step) in history.steps.iter().enumerate() {
         player.wait(step.wait.into()).await;
         // A history that has been shrunk may lack the step.
-        if let Some((Accident::Restore(at), stores)) =
+        if let Some((accident @ (Accident::Restore(at) | Accident::Rewind(at)), stores)) =
             setup.accident.zip(player.fleet.stores.as_ref())
             && index == at.min(history.steps.len() - 1)
         {
-            stores.back_up();
+            if accident == Accident::Restore(at) {
+                stores.back_up();
+            } else {
+                stores.copy();
+            }
             backup = Some(player.delivered().await);
         }
         player.take(&step.action).await?;

@@ -1,20 +1,22 @@
 //! A storage engine in memory that outlives a crash of its program, takes time to write, and reports every write.
 
 use std::{
-    path::PathBuf,
     sync::{Arc, LazyLock},
     time::Duration,
 };
 
 use bytes::Bytes;
 use evenkeel_store::{
-    Change, Fence, Object, Revision, Store, StoreOptions, Write,
+    Change, Fence, Object, Revision, Store, StoreOptions, Timeline, Write,
     engine::{
-        Blob, Counters, Engine, EngineError, History, Page, RangeQuery, Sink, TransactError,
+        Blob, Counters, Engine, EngineError, History, Page, Sink, TransactError,
         memory::MemoryEngine,
     },
 };
-use futures::future::{BoxFuture, FutureExt as _};
+use futures::{
+    future::{BoxFuture, FutureExt as _},
+    stream::BoxStream,
+};
 use tokio::sync::Notify;
 
 use super::fuse::Fuse;
@@ -113,8 +115,8 @@ impl Engine for Disk {
         std::future::ready(Ok(())).boxed()
     }
 
-    fn range(&self, query: RangeQuery) -> BoxFuture<'_, Result<Page, EngineError>> {
-        self.memory.range(query)
+    fn load(&self) -> BoxStream<'_, Result<Page, EngineError>> {
+        self.memory.load()
     }
 
     fn history(&self) -> BoxFuture<'_, Result<History, EngineError>> {
@@ -146,8 +148,12 @@ impl Engine for Disk {
         self.memory.set_blob(name, value, fence)
     }
 
-    fn backup(&self, to: PathBuf) -> BoxFuture<'_, Result<Revision, EngineError>> {
-        self.memory.backup(to)
+    fn begin_epoch(
+        &self,
+        after: Revision,
+        timeline: Timeline,
+    ) -> BoxFuture<'_, Result<bool, EngineError>> {
+        self.memory.begin_epoch(after, timeline)
     }
 
     fn failure(&self) -> Option<EngineError> {

@@ -1,4 +1,4 @@
-//! Replaces the store of the simulated control plane: with a backup, or with an empty one.
+//! Replaces the store of the simulated control plane: with a backup, with a copy, or with an empty one.
 
 use std::{sync::Arc, time::Duration};
 
@@ -20,6 +20,11 @@ pub struct Stores {
 impl Stores {
     pub fn back_up(&self) {
         *self.backup.lock() = Some(self.current.lock().restored());
+    }
+
+    /// Takes a snapshot of the store's volume, in which nothing tells that it is one.
+    pub fn copy(&self) {
+        *self.backup.lock() = Some(self.current.lock().copied());
     }
 
     pub fn certify_agents(&self) {

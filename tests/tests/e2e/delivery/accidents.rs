@@ -13,7 +13,7 @@ use super::fixture::{
 const DEPLOYMENT: &str = "apps/v1/Deployment";
 const DB: &str = "apps/v1/statefulsets/db";
 
-fn web(replicas: u32, image: &str) -> String {
+pub(super) fn web(replicas: u32, image: &str) -> String {
     deployment(
         &format!("replicas: {replicas}"),
         &format!("containers: [{{name: app, image: '{image}'}}]"),
@@ -21,7 +21,7 @@ fn web(replicas: u32, image: &str) -> String {
 }
 
 /// Waits until the output of a command has a text, whatever its exit code.
-async fn wait_for_output(control_plane: &ControlPlane, arguments: &[&str], text: &str) {
+pub(super) async fn wait_for_output(control_plane: &ControlPlane, arguments: &[&str], text: &str) {
     eventually(text, SETTLE_TIMEOUT, async || {
         let output = control_plane
             .try_command(arguments)

@@ -30,3 +30,4 @@ mod survival;
 mod survivors;
 mod suspension;
 mod takeover;
+mod witnesses;

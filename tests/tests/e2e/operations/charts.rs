@@ -115,16 +115,16 @@ async fn the_charts_render_the_objects_of_the_manifests() {
         }
     }
     for (flags, confirms) in [
-        ("--is-upgrade", false),
+        ("--is-upgrade", true),
+        ("--is-upgrade --set=confirmHostedDeletion=null", true),
         ("--set=confirmHostedDeletion=false", false),
-        ("--is-upgrade --set=confirmHostedDeletion=true", true),
     ] {
         let rendered = offline(&format!(
             "template evenkeel-control-plane {ON_ETCD} {flags}"
         ))
         .await
         .unwrap();
-        assert_eq!(rendered.contains("CONFIRM_DELETION"), confirms, "{flags}");
+        assert_eq!(rendered.contains("CONFIRM_DELETION"), !confirms, "{flags}");
     }
     let plain = "evenkeel-control-plane --set=advertise={a}";
     for (flags, text, is_there) in [
@@ -320,7 +320,7 @@ async fn the_charts_install_and_an_upgrade_keeps_narrowed_roles() {
             let upgraded = cluster
                 .get(&format!("apps/v1/{workload}/evenkeel-control-plane"))
                 .await;
-            assert_has(&upgraded["spec"].to_string(), &["CONFIRM_DELETION"]);
+            assert!(!upgraded["spec"].to_string().contains("CONFIRM_DELETION"));
             run("uninstall fleet").await;
         }
     }

@@ -1,8 +1,10 @@
-//! Secrets, the Works that carry them and signing keys are encrypted in the store and in backups.
+//! Everything is encrypted in the store and in backups.
 
 use std::{fs, path::Path};
 
-use evenkeel_tests::harness::{ControlPlane, Folder, etcd::Etcd, eventually};
+use evenkeel_tests::harness::{
+    ControlPlane, Folder, control_plane::REPLICAS_KEY, etcd::Etcd, eventually,
+};
 
 use super::{PASSWORD, assert_contains, start_alone};
 use crate::e2e::{
@@ -27,7 +29,7 @@ async fn wait_for_encryption(control_plane: &ControlPlane) -> String {
         ARRIVES,
         async || {
             let status = control_plane.command(&["encryption", "status"]);
-            if status.starts_with("all Secrets") && status.lines().count() == 1 {
+            if status.starts_with("everything") && status.lines().count() == 1 {
                 Ok(status)
             } else {
                 Err(status)
@@ -38,7 +40,7 @@ async fn wait_for_encryption(control_plane: &ControlPlane) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn existing_data_is_encrypted_and_the_key_is_rotated_while_serving() {
+async fn the_store_changes_over_to_a_key_file_and_the_key_is_rotated_while_serving() {
     let mut fleet = Fleet::start(1).await;
     fleet.hub.create_secret("db").await;
     fleet.apply_policy("v1/Secret", "m1", "", "").await;
@@ -49,8 +51,7 @@ async fn existing_data_is_encrypted_and_the_key_is_rotated_while_serving() {
         keys.path().join("key"),
         keys.path().join("backup"),
     );
-    assert!(has_text(&store, PASSWORD[1]));
-    assert_contains(&control_plane.process().log(), "Secrets are not encrypted");
+    assert!(!has_text(&store, PASSWORD[1]));
 
     control_plane.restart_with(&key_flag(&key)).await;
     let first = wait_for_encryption(control_plane).await;
@@ -93,7 +94,7 @@ async fn a_missing_or_wrong_key_is_an_error_and_loses_nothing() {
     fs::rename(&key, &kept).unwrap();
     assert_contains(
         &control_plane.fail_to_restart(&[]).await,
-        "does not exist, and the store is encrypted",
+        "--encryption-key-file",
     );
     assert!(!key.exists());
     for (content, expected) in [
@@ -114,24 +115,42 @@ async fn a_missing_or_wrong_key_is_an_error_and_loses_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_backup_holds_no_deleted_object() {
-    let (control_plane, hub) = start_alone(&[]).await;
-    hub.create_secret("db").await;
-    hub.run("delete secret db").await;
-    let backup = control_plane.folder.path().join("backup");
-    control_plane.command(&["backup", "--to", backup.to_str().unwrap()]);
-    assert!(!has_text(&backup, PASSWORD[1]));
+async fn a_backup_opens_with_the_cas_key_or_with_the_key_file_alone() {
+    for kept in [&["ca.crt", "ca.key"][..], &["encryption.key"]] {
+        let (mut control_plane, hub) = start_alone(&[]).await;
+        hub.create_secret("db").await;
+        let ca = control_plane.ca_pem();
+        let backup = control_plane.folder.path().join("backup");
+        let said = control_plane.command(&["backup", "--to", backup.to_str().unwrap()]);
+        assert_contains(&said, "a restore needs the key");
+        control_plane.kill();
+        let data = control_plane.data_dir();
+        let old = control_plane.folder.path().join("old");
+        fs::rename(&data, &old).unwrap();
+        fs::create_dir_all(data.join("lost+found")).unwrap();
+        control_plane.command(&["restore", "--from", backup.to_str().unwrap()]);
+        assert_contains(&control_plane.fail_to_restart(&[]).await, "pki/");
+
+        fs::create_dir_all(data.join("pki")).unwrap();
+        for name in kept {
+            fs::copy(old.join("pki").join(name), data.join("pki").join(name)).unwrap();
+        }
+        control_plane.restart().await;
+        assert_eq!(control_plane.ca_pem(), ca);
+        assert_eq!(hub.field(DB, "/data/password").await, PASSWORD[1]);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn replicas_switch_keys_only_when_all_have_the_key() {
     let (etcd, keys) = (Etcd::start(), Folder::new());
-    let (store, key) = (etcd.flag(), key_flag(&keys.write("key", OTHER_KEY)));
+    let store = etcd.flag();
     let (mut first, _) = start_alone(&[&store]).await;
+    let key = key_flag(&keys.write("key", &format!("{OTHER_KEY}{REPLICAS_KEY}")));
     let (mut second, hub) = start_alone(&[&store]).await;
     hub.create_secret("db").await;
     let stored = || etcd.ctl(&["get", "--prefix", ""]).unwrap();
-    assert!(stored().contains(PASSWORD[1]) && stored().contains("PRIVATE KEY"));
+    assert!(!stored().contains(PASSWORD[1]) && !stored().contains("PRIVATE KEY"));
 
     first.restart_with(&key).await;
     assert_contains(

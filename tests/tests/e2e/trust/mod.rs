@@ -12,6 +12,7 @@ mod random_policies;
 mod recovery;
 mod restriction;
 mod revocation;
+mod secrets;
 
 use evenkeel_tests::{
     ca::{Identity, Validity},

@@ -85,10 +85,11 @@ async fn a_restore_names_the_removals_that_it_undoes() {
     control_plane.kill();
 
     fs::rename(control_plane.data_dir(), &old).unwrap();
-    let printed = control_plane.command(&["restore", "--from", &backup]);
+    let key = format!("--encryption-key-file={old}/pki/encryption.key");
+    let printed = control_plane.command(&["restore", "--from", &backup, &key]);
     assert_contains(
         &printed,
-        "delete again any of these clusters that you have removed since: alpha",
+        "that you have removed since, which --replaces lists exactly: alpha",
     );
     fs::remove_dir_all(control_plane.data_dir()).unwrap();
     let printed = control_plane.command(&["restore", "--from", &backup, "--replaces", &old]);

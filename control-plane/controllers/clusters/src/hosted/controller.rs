@@ -8,12 +8,12 @@ use evenkeel_control_plane_common::event::EventRecord;
 use evenkeel_hosted::{
     provider::{Class, Cloud, CloudError, Clouds, Target},
     reconcile,
-    reconcile::{Context, HostedEvent, WriteError, last_revision, reconcile},
+    reconcile::{Context, HostedEvent, WriteError, last_revision, pending_harm, reconcile},
 };
 use evenkeel_runtime::{ReconcileResult, Runtime, WorkQueue};
 use evenkeel_shared::hosted::{GROUP, HostedCluster, VERSION};
 use evenkeel_shared::pause::{EmergencyStop, PAUSED_ANNOTATION};
-use evenkeel_store::{Event, EventKind, Key, Object, Store, restore::REVISION_GAP};
+use evenkeel_store::{Event, EventKind, Key, Object, Store};
 use evenkeel_store::{ListQuery, Scope};
 use parking_lot::Mutex;
 use serde_json::Value;
@@ -32,6 +32,7 @@ use super::{
     state::{SyncState, SyncStates},
     writer::ApiWriter,
 };
+use crate::restore::RETURN_TIME;
 
 /// The timeout of a whole reconcile, including its writes. Each cloud call also has its own timeout.
 const RECONCILE_TIMEOUT: Duration = Duration::from_mins(5);
@@ -47,13 +48,6 @@ const CREDENTIAL_RETRIES: [Duration; 2] = [Duration::from_mins(1), Duration::fro
 /// The maximum number of events per reconcile. The last one says how many more were omitted.
 const MAX_EVENTS: usize = 20;
 
-/// What precedes the deletion of a cloud's cluster.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct DeletionSettings {
-    pub needs_confirmation: bool,
-    pub drain_timeout: Duration,
-}
-
 /// Reconciles HostedClusters with their clouds.
 pub struct Controller {
     pub store: Store,
@@ -65,11 +59,14 @@ pub struct Controller {
     pub clock: Clock,
     /// The interval between two refreshes of a cluster from its cloud.
     pub interval: Duration,
-    pub deletion: DeletionSettings,
+    /// Whether the deletion of a cloud's cluster waits for a confirmation.
+    pub confirms_deletion: bool,
     pub metrics: Metrics,
     pub states: Arc<SyncStates>,
     pub limiter: AccountLimiter,
     pub installer: Installer,
+    pub fleet: Arc<fleet::Fleet>,
+    pub started: Instant,
 }
 
 /// A HostedCluster and its related state, as read at the start of a reconcile.
@@ -134,7 +131,7 @@ impl evenkeel_runtime::Controller for Controller {
             Some(wait) if !wait.is_zero() => return ReconcileResult::RequeueAfter(wait),
             Some(_) => {}
         }
-        if self.is_stopped(&name) {
+        if self.is_stopped(&name) || self.awaits_witnesses(&snapshot.object) {
             return ReconcileResult::RequeueAfter(Duration::from_secs(5));
         }
         let account = snapshot.cloud_ref.account;
@@ -233,13 +230,27 @@ impl Controller {
         .is_some_and(|stop| own.is_some() || EmergencyStop::parse(stop).fleet)
     }
 
-    /// Returns whether the store has been restored since the last reconcile that wrote a status. A restore skips revisions.
+    /// Returns whether the store has been restored since the last reconcile that wrote a status.
     fn is_restored(&self, object: &Value) -> bool {
-        self.store
-            .revision()
-            .0
-            .saturating_sub(last_revision(object))
-            >= REVISION_GAP
+        let restore = self.store.timeline().restore;
+        restore.is_some_and(|restore| last_revision(object) < restore.noticed)
+    }
+
+    /// Returns whether a harmful operation from before this start waits for the agents. Only they can tell that the store is a copy.
+    fn awaits_witnesses(&self, object: &Value) -> bool {
+        let written = object["metadata"]["resourceVersion"]
+            .as_str()
+            .and_then(|text| text.parse().ok());
+        let has_agent = |name: &Arc<str>| {
+            self.fleet
+                .get(name)
+                .is_some_and(|cluster| cluster.is_pulled())
+        };
+        self.started.elapsed() < RETURN_TIME
+            && written < Some(self.store.timeline().start().0)
+            && !self.is_restored(object)
+            && self.fleet.names().iter().any(has_agent)
+            && !pending_harm(object, (self.clock)()).is_empty()
     }
 
     /// Reconciles a cluster and installs its agent. Returns the new sync state, which it has already stored.
@@ -326,8 +337,7 @@ impl Controller {
             now: (self.clock)(),
             revision: Some(self.store.revision().0),
             is_restored: self.is_restored(&snapshot.object),
-            confirms_deletion: self.deletion.needs_confirmation,
-            drain_timeout: self.deletion.drain_timeout,
+            confirms_deletion: self.confirms_deletion,
             fleet: &fleet,
         };
         let pass = reconcile(snapshot.object.clone(), cloud, &mut writer, context);

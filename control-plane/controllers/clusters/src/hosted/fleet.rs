@@ -80,6 +80,11 @@ impl Fleet for HostedFleet<'_> {
         })
     }
 
+    fn running(&self) -> Option<String> {
+        self.cluster()?;
+        workloads::describe_running(&self.controller.store, self.name)
+    }
+
     fn repeated_step(&self) -> Option<Operation> {
         let edit = edit_of(self.object).filter(|edit| edit.repeats)?;
         Some(versions::upgrade(self.provider, &edit.pool, &edit.version))

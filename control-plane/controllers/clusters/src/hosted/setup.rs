@@ -13,12 +13,8 @@ use evenkeel_store::Store;
 use prometheus_client::registry::Registry;
 
 use super::{
-    cluster_sync::ClusterSync,
-    controller::{Controller, DeletionSettings},
-    install::Installer,
-    metrics::Metrics,
-    rate_limit::AccountLimiter,
-    state::SyncStates,
+    cluster_sync::ClusterSync, controller::Controller, install::Installer, metrics::Metrics,
+    rate_limit::AccountLimiter, state::SyncStates,
 };
 
 /// The metrics and the state that they report. They are registered once per process and outlive leadership terms.
@@ -51,7 +47,8 @@ pub struct HostedSetup {
     pub clouds: Arc<dyn Clouds>,
     /// The interval between two refreshes of a cluster from its cloud.
     pub interval: Duration,
-    pub deletion: DeletionSettings,
+    /// Whether the deletion of a cloud's cluster waits for a confirmation.
+    pub confirms_deletion: bool,
     /// The proxy through which the clouds and their clusters are reached.
     pub proxy: Option<Proxy>,
     /// The container image of the agents that are installed.
@@ -74,7 +71,7 @@ impl HostedSetup {
             client: self.client.clone(),
             clusters: find("cluster.karmada.io", "Cluster")?,
             hosted: Arc::clone(&kind),
-            fleet: self.fleet,
+            fleet: Arc::clone(&self.fleet),
         };
         let installer = Installer {
             store: self.store.clone(),
@@ -89,6 +86,8 @@ impl HostedSetup {
         };
         let controller = Controller {
             installer,
+            fleet: self.fleet,
+            started: tokio::time::Instant::now(),
             store: self.store,
             kind,
             events: find("", "Event")?,
@@ -97,7 +96,7 @@ impl HostedSetup {
             clouds: self.clouds,
             clock: clock::wall(),
             interval: self.interval,
-            deletion: self.deletion,
+            confirms_deletion: self.confirms_deletion,
             metrics,
             states,
             limiter: AccountLimiter::default(),

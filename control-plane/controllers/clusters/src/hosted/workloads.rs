@@ -1,11 +1,11 @@
-//! Names the placed workloads that would no longer fit a hosted cluster whose node pools shrink.
+//! Names the workloads of a hosted cluster: those that its deletion takes along, and those that would not fit if its node pools shrank.
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
 use evenkeel_control_plane_common::cache::topology;
 use evenkeel_hosted::cells::pool_label;
 use evenkeel_placement::capacity::shrink::Shrink;
-use evenkeel_propagation::binding::{full_name, share};
+use evenkeel_propagation::binding::{full_name, runs_pods, share};
 use evenkeel_shared::{binding::ResourceBinding, hosted::Provider};
 use evenkeel_store::Store;
 
@@ -13,6 +13,26 @@ use crate::drain::bindings_in;
 
 /// The most workloads that a message names.
 const MAX_NAMED: usize = 10;
+
+/// Lists the workloads that are placed in a cluster or are leaving it.
+pub(super) fn describe_running(store: &Store, cluster: &str) -> Option<String> {
+    let mut names = Vec::new();
+    for binding in bindings_in(store, cluster)? {
+        if runs_pods(&binding.spec) {
+            let resource = &binding.spec.resource;
+            let name = full_name((&resource.namespace, &resource.name));
+            names.push(format!("{} {name}", resource.kind));
+        }
+    }
+    names.sort();
+    let others = names.len().saturating_sub(MAX_NAMED);
+    names.truncate(MAX_NAMED);
+    match others {
+        _ if names.is_empty() => None,
+        0 => Some(names.join(", ")),
+        _ => Some(format!("{} and {others} more", names.join(", "))),
+    }
+}
 
 /// Returns a clause about the workloads that lose replicas if `pools` keep at most so many nodes. It names those that are visible.
 pub fn describe_displaced(

@@ -54,6 +54,7 @@ impl EmbeddedAgent {
             topology_keys: Vec::new(),
             period,
             metrics,
+            memory: watch::Sender::default(),
         };
         let mut tasks = JoinSet::new();
         Self {

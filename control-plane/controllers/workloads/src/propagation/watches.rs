@@ -13,6 +13,7 @@ use evenkeel_api::{
 };
 use evenkeel_control_plane_common::{
     cache::{interpreters, quotas, restrictions, rollouts},
+    credentials,
     status_update::is_status_update,
 };
 use evenkeel_propagation::{
@@ -82,6 +83,11 @@ impl Scheduler {
         }
         for resource in OverridePolicy::resources() {
             handlers.push((resource, Self::override_policy_changed));
+        }
+        for resource in credentials::referrers() {
+            handlers.push((resource, |this, event| {
+                this.queue.add_all(this.inputs.credentials.see(event));
+            }));
         }
         handlers.push((restrictions::resource(), Self::restriction_changed));
         handlers.push((quotas::resource(), Self::quota_changed));

@@ -48,6 +48,9 @@ pub struct Snapshot<'a> {
     pub template: Option<&'a Value>,
     /// What the template's manifests depend on besides itself and its overrides.
     pub render_inputs: RenderInputs,
+    pub digest_key: crate::lazy::DigestKey,
+    /// Whether the template is a Secret that the control plane itself uses.
+    pub is_credential: bool,
     /// The interpreter of the template's kind.
     pub interpreter: Interpreter,
     /// The dependencies of the template that are not propagated, each with the reason.

@@ -162,7 +162,7 @@ fn claimed(facts: Facts<'_>, claim: &Claim) -> ResourceBinding {
     binding::annotate(
         &mut binding,
         lazy::DIGEST_ANNOTATION,
-        lazy::is_lazy(claim).then(|| lazy::digest(object)),
+        lazy::is_lazy(claim).then(|| snapshot.digest_key.apply(&lazy::digest(object))),
     );
     let spec = &mut binding.spec;
     match snapshot.priority {

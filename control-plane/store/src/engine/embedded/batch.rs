@@ -8,6 +8,7 @@ use redb::Table;
 use super::{
     layout::{self, Record},
     log::Log,
+    upkeep::Upkeep,
     writer::Reply,
 };
 use crate::{
@@ -21,6 +22,8 @@ pub(super) struct Batch {
     pub transactions: Vec<Transaction>,
     pub states: Vec<(String, Bytes, Reply<(), EngineError>)>,
     pub bytes: usize,
+    /// What is done after the commit.
+    pub upkeep: Vec<(Upkeep, Reply<bool, EngineError>)>,
 }
 
 pub(super) struct Transaction {

@@ -5,12 +5,40 @@ use std::{
     hash::{BuildHasher as _, RandomState},
 };
 
-use redb::{AccessGuard, ReadableTable};
+use redb::ReadableTable;
 
-use super::layout::{Malformed, Position, Row};
+use super::layout::{self, Malformed, Place, Position, Row};
+use crate::encryption::EncryptionKey;
 
-/// The bytes of one row.
-pub(super) type RowBytes<'a> = AccessGuard<'a, &'static [u8]>;
+/// The table `log` with its key. Every row that is read from it is checked.
+pub(super) struct Rows<'a, T> {
+    pub table: T,
+    /// `None` for the formats 3 and 4, whose rows are not sealed.
+    pub key: Option<&'a EncryptionKey>,
+}
+
+impl<T: ReadableTable<Position, &'static [u8]>> Rows<'_, T> {
+    pub(super) fn open(&self, position: Position, stored: &[u8]) -> Result<Vec<u8>, redb::Error> {
+        match self.key {
+            Some(key) => layout::open_row(key, Place::Log(position), stored),
+            None => Ok(stored.to_vec()),
+        }
+    }
+
+    pub(super) fn find(&self, position: Position) -> Result<Option<Vec<u8>>, redb::Error> {
+        let stored = self.table.get(position)?;
+        stored
+            .map(|stored| self.open(position, stored.value()))
+            .transpose()
+    }
+
+    /// Returns a row that has to exist.
+    pub(super) fn get(&self, position: Position) -> Result<Vec<u8>, redb::Error> {
+        Ok(self
+            .find(position)?
+            .ok_or(Malformed("a row of the log is missing"))?)
+    }
+}
 
 #[derive(Default)]
 pub(super) struct Index {
@@ -23,19 +51,21 @@ pub(super) struct Index {
     pub obsolete: BTreeSet<Position>,
     pub obsolete_bytes: usize,
     pub last: Position,
+    /// The stored bytes of all rows.
+    pub bytes: u64,
 }
 
 impl Index {
     /// Returns the row with the state of an object.
-    pub(super) fn find<'a>(
+    pub(super) fn find(
         &self,
-        log: &'a impl ReadableTable<Position, &'static [u8]>,
+        log: &Rows<'_, impl ReadableTable<Position, &'static [u8]>>,
         key: &[u8],
-    ) -> Result<Option<(Position, RowBytes<'a>)>, redb::Error> {
+    ) -> Result<Option<(Position, Vec<u8>)>, redb::Error> {
         let hash = self.hasher.hash_one(key);
         for &(_, position) in self.live.range((hash, 0)..=(hash, Position::MAX)) {
-            let bytes = get(log, position)?;
-            if Row::decode(bytes.value())?.record.key == key {
+            let bytes = log.get(position)?;
+            if Row::decode(&bytes)?.record.key == key {
                 return Ok(Some((position, bytes)));
             }
         }
@@ -60,13 +90,4 @@ impl Index {
             *self.dependents.entry(base).or_default() += 1;
         }
     }
-}
-
-/// Returns a row that has to exist.
-pub(super) fn get(
-    log: &impl ReadableTable<Position, &'static [u8]>,
-    position: Position,
-) -> Result<RowBytes<'_>, redb::Error> {
-    let bytes = log.get(position)?;
-    Ok(bytes.ok_or(Malformed("a row of the log is missing"))?)
 }

@@ -2,36 +2,33 @@
 //!
 //! | table | key | value |
 //! |---|---|---|
-//! | `meta` | name | `magic`, `format` (u32), `revision` (u64), `floor` (u64) |
-//! | `log` | position, from 1 | the position of the row's base or 0 (u64), and a record |
-//! | `deletions` | revision | a record of the last state, with the revision of the deletion |
-//! | `state` | name | a blob |
+//! | `meta` | name | `magic`, `format` (u32), `revision` (u64), `floor` (u64), and `key`, the ID of the encryption key |
+//! | `log` | position, from 1 | a row |
+//! | `deletions` | revision | a row of the last state, with the revision of the deletion |
+//! | `state` | name | a sealed blob |
 //!
-//! A record is the length of its key (u32), the key (resource, 0, path), created (u64), revision (u64), the offset of the revision (u32),
-//! and the JSON without the revision. A row with a base has a [delta](crate::delta) in place of the JSON. A base is always whole.
+//! A row is the position of its base or 0 (u64), and a record. A record is the length of its key (u32), the key (resource, 0, path),
+//! created (u64), revision (u64), the offset of the revision (u32), and its content: the JSON without the revision. A row with a base has a
+//! [delta](crate::delta) in place of the JSON. A base is always whole.
+//!
+//! The content is [sealed](crate::encryption::EncryptionKey::seal), with the row's place and all before the content as the context. So
+//! each row has a check of its own, and a damaged one still names its object.
 //!
 //! The last row of a key is its state, and a row without content says that it is deleted. A row without a key is only a base.
 //! The store's revision is the higher of that in `meta` and that of the last row, so a plain commit touches only the end of `log`.
-//!
-//! Formats 1 and 2 have a table `objects` in place of `log`, from each key to the rest of its record. Format 2 may hold encrypted values.
-//! Format 3 has this layout, and differs in its objects.
 
 use redb::TableDefinition;
 
-use crate::{
-    Body, Key, Object, Resource, Revision, StoreOptions,
-    encryption::{cipher::is_confidential, envelope},
-};
+use crate::{Body, Key, Object, Resource, Revision, StoreOptions, encryption::EncryptionKey};
 
 pub(super) const META: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("meta");
 pub(super) const LOG: TableDefinition<'_, Position, &[u8]> = TableDefinition::new("log");
 pub(super) const DELETIONS: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("deletions");
 pub(super) const STATE: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("state");
-/// The objects of formats 1 and 2.
-pub(super) const OBJECTS: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("objects");
 
-/// The first format with a log.
+/// The first format with a log, and the first whose rows are sealed.
 pub(super) const FIRST_LOG_FORMAT: u32 = 3;
+pub(super) const FIRST_SEALED_FORMAT: u32 = 5;
 pub(super) const MAGIC: &[u8] = b"evenkeel store";
 
 /// The place of a row in the log. It is not a revision, because a checkpoint writes an object again with the revision that it has.
@@ -127,10 +124,12 @@ impl<'a> Record<'a> {
         parts.ok_or(Malformed("a key has no resource"))
     }
 
-    /// Returns whether a whole record holds a Secret, in plain text or encrypted.
-    pub(super) fn is_confidential(&self) -> bool {
-        envelope::key_id(self.content).is_some()
-            || (self.key_parts()).is_ok_and(|(resource, _)| is_confidential(resource, self.content))
+    /// Names the object for a message.
+    pub(super) fn describe(&self) -> String {
+        match self.key {
+            [] => "a state that other objects are stored as differences from".to_owned(),
+            key => String::from_utf8_lossy(key).replace('\0', ":"),
+        }
     }
 
     /// Decodes a whole record. The object shares its resource's name with `neighbour`, if they have the same.
@@ -169,8 +168,72 @@ impl<'a> Row<'a> {
         })
     }
 
-    pub(super) fn encode(&self) -> Vec<u8> {
-        let base = self.base.unwrap_or(0);
-        self.record.encode_after(&base.to_le_bytes())
+    fn header(&self) -> Vec<u8> {
+        let record = Record {
+            content: &[],
+            ..self.record
+        };
+        record.encode_after(&self.base.unwrap_or(0).to_le_bytes())
     }
+
+    /// Returns the stored form.
+    pub(super) fn seal(&self, key: &EncryptionKey, place: Place) -> Vec<u8> {
+        let mut stored = self.header();
+        key.seal(&place.context(&stored), self.record.content, &mut stored);
+        stored
+    }
+}
+
+/// Where a row is stored. It does not open anywhere else.
+#[derive(Clone, Copy)]
+pub(super) enum Place {
+    Log(Position),
+    Deletion(u64),
+}
+
+impl Place {
+    fn context(self, header: &[u8]) -> Vec<u8> {
+        let (table, number) = match self {
+            Self::Log(position) => (b'l', position),
+            Self::Deletion(revision) => (b'd', revision),
+        };
+        [&[table][..], &number.to_le_bytes(), header].concat()
+    }
+}
+
+/// Checks and decrypts a stored row, for [`Row::decode`].
+pub(super) fn open_row(
+    key: &EncryptionKey,
+    place: Place,
+    stored: &[u8],
+) -> Result<Vec<u8>, redb::Error> {
+    let record = Row::decode(stored)?.record;
+    let header = &stored[..stored.len() - record.content.len()];
+    match key.open(&place.context(header), record.content) {
+        Some(content) => Ok([header, &content].concat()),
+        None => Err(changed(&record.describe())),
+    }
+}
+
+fn changed(what: &str) -> redb::Error {
+    redb::Error::Corrupted(format!("the stored value of {what} has been changed"))
+}
+
+fn state_context(name: &str) -> Vec<u8> {
+    [b"s", name.as_bytes()].concat()
+}
+
+pub(super) fn seal_state(key: &EncryptionKey, name: &str, value: &[u8]) -> Vec<u8> {
+    let mut stored = Vec::new();
+    key.seal(&state_context(name), value, &mut stored);
+    stored
+}
+
+pub(super) fn open_state(
+    key: &EncryptionKey,
+    name: &str,
+    stored: &[u8],
+) -> Result<Vec<u8>, redb::Error> {
+    let value = key.open(&state_context(name), stored);
+    value.ok_or_else(|| changed(&format!("the state {name}")))
 }

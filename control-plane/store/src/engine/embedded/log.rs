@@ -2,21 +2,20 @@
 //!
 //! A state is stored as its difference from an earlier one of the same object, or from an object of the same name in another namespace,
 //! as the Works of one template are. If it resembles neither, it is stored whole, and later rows can take it as their base.
-//! A Secret is always whole and never a base, so that no other object keeps its content in the file.
 
 use std::{
     collections::HashMap,
     hash::{BuildHasher as _, RandomState},
 };
 
-use redb::{ReadableTable as _, Table, WriteTransaction};
+use redb::{Table, WriteTransaction};
 
 use super::{
-    index::{self, Index},
-    layout::{LOG, Position, Record, Row},
+    index::{Index, Rows},
+    layout::{LOG, Place, Position, Record, Row},
     read,
 };
-use crate::{Revision, delta};
+use crate::{Revision, delta, encryption::EncryptionKey};
 
 /// A sweep starts at this many obsolete rows, or at this many bytes of them. Rows that go together share their pages.
 const SWEEP_ROWS: usize = 1024;
@@ -41,31 +40,35 @@ pub(super) struct Head {
 
 /// The log within one transaction. After an error, or if the transaction has changes and is not committed, the index is wrong.
 pub(super) struct Log<'a> {
-    table: Table<'a, Position, &'static [u8]>,
+    rows: Rows<'a, Table<'a, Position, &'static [u8]>>,
+    key: &'a EncryptionKey,
     index: &'a mut Index,
     namesakes: &'a mut Namesakes,
-    has_obsolete_secret: bool,
 }
 
 impl<'a> Log<'a> {
     pub(super) fn open(
         transaction: &'a WriteTransaction,
+        key: &'a EncryptionKey,
         index: &'a mut Index,
         namesakes: &'a mut Namesakes,
     ) -> Result<Self, redb::Error> {
         Ok(Self {
-            table: transaction.open_table(LOG)?,
+            rows: Rows {
+                table: transaction.open_table(LOG)?,
+                key: Some(key),
+            },
+            key,
             index,
             namesakes,
-            has_obsolete_secret: false,
         })
     }
 
     pub(super) fn head(&self, key: &[u8]) -> Result<Option<Head>, redb::Error> {
-        let Some((position, bytes)) = self.index.find(&self.table, key)? else {
+        let Some((position, bytes)) = self.index.find(&self.rows, key)? else {
             return Ok(None);
         };
-        let record = Row::decode(bytes.value())?.record;
+        let record = Row::decode(&bytes)?.record;
         Ok(Some(Head {
             position,
             created: record.created,
@@ -79,9 +82,9 @@ impl<'a> Log<'a> {
         record: Record<'_>,
         head: Option<Head>,
     ) -> Result<(), redb::Error> {
-        let own_base = head.map(|head| self.discard(head)).transpose()?.flatten();
+        let own_base = head.map(|head| self.discard(head)).transpose()?;
         let mut shared = None;
-        if record.content.len() >= delta::MIN_BYTES && !record.is_confidential() {
+        if record.content.len() >= delta::MIN_BYTES {
             shared = self.share(&record, own_base)?;
         }
         let (base, content) = match &shared {
@@ -94,45 +97,58 @@ impl<'a> Log<'a> {
         Ok(())
     }
 
-    /// Appends the mark of a deletion. Returns the encoded record of the last state, with the revision of the deletion.
+    /// Appends the mark of a deletion. Returns the row for the table `deletions`.
     pub(super) fn delete(
         &mut self,
         head: Head,
         revision: Revision,
     ) -> Result<Vec<u8>, redb::Error> {
-        let last = {
-            let bytes = index::get(&self.table, head.position)?;
-            let mut row = Row::decode(bytes.value())?;
-            row.record.revision = revision;
-            read::expand(&self.table, &row)?
+        let bytes = self.rows.get(head.position)?;
+        let row = Row::decode(&bytes)?;
+        let base = row.base.map(|base| self.rows.get(base)).transpose()?;
+        let whole = read::expand(&row, base.as_deref())?;
+        let last = Record {
+            revision,
+            ..Record::decode(&whole)?
         };
-        self.discard(head)?;
-        let record = Record {
-            content: &[],
-            ..Record::decode(&last)?
+        self.index.discard(head.position, &row);
+        let mark = Row {
+            base: None,
+            record: Record {
+                content: &[],
+                ..last
+            },
         };
-        let mark = Row { base: None, record };
         let position = self.append(&mark)?;
         self.index.discard(position, &mark);
-        Ok(last)
+        let row = Row {
+            base: None,
+            record: last,
+        };
+        Ok(row.seal(self.key, Place::Deletion(revision.0)))
     }
 
     fn append(&mut self, row: &Row<'_>) -> Result<Position, redb::Error> {
         self.index.last += 1;
         self.index.hold_base(row);
-        self.table
-            .insert(self.index.last, row.encode().as_slice())?;
+        self.insert(self.index.last, row)?;
         Ok(self.index.last)
     }
 
+    fn insert(&mut self, position: Position, row: &Row<'_>) -> Result<(), redb::Error> {
+        let stored = row.seal(self.key, Place::Log(position));
+        let replaced = self.rows.table.insert(position, stored.as_slice())?;
+        self.index.bytes += stored.len() as u64;
+        self.index.bytes -= replaced.map_or(0, |row| row.value().len() as u64);
+        Ok(())
+    }
+
     /// Leaves the row of a state to the next sweep. Returns the base that the object's next state may have.
-    fn discard(&mut self, Head { position, .. }: Head) -> Result<Option<Position>, redb::Error> {
-        let bytes = index::get(&self.table, position)?;
-        let row = Row::decode(bytes.value())?;
+    fn discard(&mut self, Head { position, .. }: Head) -> Result<Position, redb::Error> {
+        let bytes = self.rows.get(position)?;
+        let row = Row::decode(&bytes)?;
         self.index.discard(position, &row);
-        let is_secret = row.base.is_none() && row.record.is_confidential();
-        self.has_obsolete_secret |= is_secret;
-        Ok((!is_secret).then_some(row.base.unwrap_or(position)))
+        Ok(row.base.unwrap_or(position))
     }
 
     /// Returns a base and the record's difference from it. Without one, the next row becomes a base for the record's namesakes.
@@ -148,10 +164,10 @@ impl<'a> Log<'a> {
         let others = others.filter(|&&base| base != 0 && Some(base) != own_base);
         for &base in own_base.iter().chain(others) {
             // A sweep may have taken the base.
-            let Some(bytes) = self.table.get(base)? else {
+            let Some(bytes) = self.rows.find(base)? else {
                 continue;
             };
-            let whole = Row::decode(bytes.value())?.record;
+            let whole = Row::decode(&bytes)?.record;
             // A status can double an object. Beside a namesake it has to become a base, or each of the others would hold its own.
             let delta = if whole.created == record.created {
                 delta::encode_within(whole.content, record.content, record.content.len() / 2)
@@ -174,9 +190,7 @@ impl<'a> Log<'a> {
     }
 
     pub(crate) fn needs_sweep(&self) -> bool {
-        self.has_obsolete_secret
-            || self.index.obsolete.len() >= SWEEP_ROWS
-            || self.index.obsolete_bytes >= SWEEP_BYTES
+        self.index.obsolete.len() >= SWEEP_ROWS || self.index.obsolete_bytes >= SWEEP_BYTES
     }
 
     /// Removes all obsolete rows. One that is still a base loses its key, and goes with its last dependent. A partial sweep could remove
@@ -184,18 +198,17 @@ impl<'a> Log<'a> {
     pub(crate) fn sweep(&mut self) -> Result<(), redb::Error> {
         // A delta comes after its base, so from the end each base is met when its obsolete dependents are gone.
         while let Some(position) = self.index.obsolete.pop_last() {
+            let bytes = self.rows.get(position)?;
+            let mut row = Row::decode(&bytes)?;
             if self.index.dependents.contains_key(&position) {
-                let bytes = index::get(&self.table, position)?;
-                let mut row = Row::decode(bytes.value())?;
                 row.record.key = &[];
-                let retired = row.encode();
-                drop(bytes);
-                self.table.insert(position, retired.as_slice())?;
+                self.insert(position, &row)?;
                 continue;
             }
-            let row = self.table.remove(position)?;
-            let base = row.map(|bytes| Row::decode(bytes.value()).map(|row| row.base));
-            if let Some(base) = base.transpose()?.flatten() {
+            if let Some(removed) = self.rows.table.remove(position)? {
+                self.index.bytes -= removed.value().len() as u64;
+            }
+            if let Some(base) = row.base {
                 self.release(base)?;
             }
         }
@@ -208,8 +221,8 @@ impl<'a> Log<'a> {
         *dependents -= 1;
         if *dependents == 0 {
             self.index.dependents.remove(&base);
-            let bytes = index::get(&self.table, base)?;
-            if Row::decode(bytes.value())?.record.key.is_empty() {
+            let bytes = self.rows.get(base)?;
+            if Row::decode(&bytes)?.record.key.is_empty() {
                 self.index.obsolete.insert(base);
             }
         }

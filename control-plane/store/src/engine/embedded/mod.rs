@@ -2,98 +2,124 @@
 //! so it survives kill -9 and power loss.
 //!
 //! A commit appends its objects to one table, so it rewrites only the end of that tree. `layout` defines the file format, `log` appends
-//! and sweeps, and `index` finds an object's row. `read` reads a snapshot, `load` does so at start-up, and `copy` writes backups and
-//! converts older formats.
+//! and sweeps, and `index` finds an object's row. `read` reads a snapshot, and `load` does so at start-up. `rewrite` writes a
+//! new file from memory, `offline` works on a file that is not served, and `earlier` reads the older formats.
 //!
-//! `file` counts I/O, and `open` creates, validates and locks the file. `writer` is the thread that commits one `batch` at a time, and
-//! `delay` decides how long a batch accumulates. `recovery` reopens the file after a disk error.
+//! `file` counts and checks I/O, and `open` creates, validates and locks the file. `writer` is the thread that commits one `batch` at a time,
+//! and `delay` decides how long a batch accumulates. `recovery` reopens the file after a disk error, and `upkeep` replaces it.
 
 mod batch;
-mod copy;
 mod delay;
+mod earlier;
 mod file;
 mod index;
 mod layout;
 mod load;
 mod log;
+mod offline;
 mod open;
 mod read;
 mod recovery;
+pub(crate) mod rewrite;
+mod upkeep;
 mod writer;
 
 use std::{
-    path::{Path, PathBuf},
+    path::Path,
     sync::{
         Arc,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     thread::{self, Thread},
 };
 
 use bytes::Bytes;
-pub(crate) use copy::copy_file;
 use futures::{
-    StreamExt as _,
+    StreamExt as _, TryFutureExt as _,
     future::{BoxFuture, FutureExt as _, ready},
     stream::{self, BoxStream},
 };
 use redb::{Database, ReadableDatabase as _};
 use tokio::sync::{mpsc, oneshot};
 
-pub(crate) use self::open::{
-    FILE_NAME, RESTORING_NAME, damaged_error, io_error, peek_state, sync_dir,
-};
 use self::{
     file::IoStats,
     log::Namesakes,
     recovery::FileConfig,
+    upkeep::Upkeep,
     writer::{Reply, Request, Shared, Writer},
 };
-use super::{
-    Blob, Counters, Engine, EngineError, History, Page, RangeQuery, Sink, TransactError,
-    leadership::Fence,
+pub(crate) use self::{
+    offline::{check_key, mark_restored, read_file},
+    open::{FILE_NAME, RESTORING_NAME, damaged_error, io_error, sync_dir},
 };
-use crate::{Object, OpenError, Revision, StoreOptions, Write};
+use super::{
+    Blob, Counters, Engine, EngineError, History, Page, Sink, TransactError, leadership::Fence,
+};
+use crate::{
+    Keyring, Object, OpenError, Revision, StoreOptions, Timeline, Write,
+    encryption::{ACTIVE_KEY, EncryptionKey},
+    repair::Repairs,
+    store::Protection,
+};
 
 /// The storage engine that keeps the store in a local redb file.
-pub struct EmbeddedEngine {
+pub(crate) struct EmbeddedEngine {
     requests: mpsc::Sender<Request>,
     writer: Thread,
     shared: Arc<Shared>,
     io_stats: Arc<IoStats>,
     closed: AtomicBool,
+    /// The page at which the next scrub starts.
+    scrubbed: AtomicUsize,
     options: StoreOptions,
 }
 
 impl EmbeddedEngine {
     /// Opens or creates `dir/store.redb`. A file of an older format is converted, and kept beside the new one.
-    pub async fn open(dir: &Path, options: &StoreOptions) -> Result<Self, OpenError> {
+    pub(crate) async fn open(
+        dir: &Path,
+        options: &StoreOptions,
+        protection: &Protection,
+    ) -> Result<Self, OpenError> {
         let dir = dir.to_owned();
         let options = options.clone();
+        let keyring = protection.keyring.clone();
+        let repairs = protection.repairs.clone();
         let path = dir.join(FILE_NAME);
         // redb can panic on a damaged file. The panic is reported as damage.
-        let opened = tokio::task::spawn_blocking(move || Self::open_blocking(&dir, options)).await;
+        let open = move || Self::open_blocking(&dir, options, keyring, repairs);
+        let opened = tokio::task::spawn_blocking(open).await;
         opened.unwrap_or_else(|panic| {
             Err(damaged_error(&path, format!("it cannot be read ({panic})")))
         })
     }
 
-    fn open_blocking(dir: &Path, options: StoreOptions) -> Result<Self, OpenError> {
+    fn open_blocking(
+        dir: &Path,
+        options: StoreOptions,
+        keyring: Keyring,
+        repairs: Repairs,
+    ) -> Result<Self, OpenError> {
         let io_stats = Arc::new(IoStats::default());
-        let opened = open::open(dir, &options, &io_stats)?;
+        let (opened, key) = open::open(dir, &options, &keyring, &io_stats)?;
         let shared = Arc::new(Shared::default());
-        let database = Arc::new(opened.database);
-        *shared.database.write() = Arc::downgrade(&database);
         // Transactions have their own limit and other requests are few, so twice that limit is enough.
         let (sender, requests) =
             mpsc::channel(options.max_pending_writes.saturating_mul(2).max(16));
-        let writer = Writer {
-            database: Some(database),
+        let mut writer = Writer {
+            database: None,
+            file: opened.file.clone(),
+            key,
+            repairs,
+            peak_bytes: 0,
+            epoch_in_doubt: None,
             index: None,
             namesakes: Namesakes::default(),
             file_config: FileConfig {
                 path: dir.join(FILE_NAME),
                 cache_bytes: options.engine_cache_bytes,
+                keyring,
                 io_stats: Arc::clone(&io_stats),
             },
             recovery_attempts: 0,
@@ -105,6 +131,7 @@ impl EmbeddedEngine {
             max_batch_bytes: options.max_batch_bytes,
             checkpoint_chunk: options.checkpoint_chunk.max(1),
         };
+        writer.adopt(opened);
         let thread = thread::Builder::new()
             .name("store-writer".into())
             .spawn(move || writer.run())
@@ -118,13 +145,22 @@ impl EmbeddedEngine {
             shared,
             io_stats,
             closed: AtomicBool::new(false),
+            scrubbed: AtomicUsize::new(0),
             options,
         })
     }
 
-    fn database(&self) -> Result<Arc<Database>, EngineError> {
-        let database = self.shared.database.read().upgrade();
-        database.ok_or_else(|| self.failure().unwrap_or(EngineError::Closed))
+    fn database(&self) -> Result<(Arc<Database>, Arc<EncryptionKey>), EngineError> {
+        let served = self.shared.served.read();
+        let open = served
+            .as_ref()
+            .and_then(|served| Some((served.database.upgrade()?, Arc::clone(&served.key))));
+        open.ok_or_else(|| self.failure().unwrap_or(EngineError::Closed))
+    }
+
+    async fn upkeep(&self, task: Upkeep) -> Result<bool, EngineError> {
+        self.send_if_healthy(|reply| Request::Upkeep { task, reply })
+            .await
     }
 
     async fn send_request<T, E: From<EngineError>>(
@@ -168,48 +204,32 @@ impl EmbeddedEngine {
             EngineError::failed("the store's writer thread stopped; see the control plane log")
         })
     }
-
-    /// Runs a database read on tokio's blocking thread pool.
-    async fn read_blocking<T: Send + 'static>(
-        &self,
-        read: impl FnOnce(&Database, &StoreOptions) -> Result<T, EngineError> + Send + 'static,
-    ) -> Result<T, EngineError> {
-        let database = self.database()?;
-        let options = self.options.clone();
-        tokio::task::spawn_blocking(move || read(&database, &options))
-            .await
-            .unwrap_or_else(|panic| Err(EngineError::failed(panic)))
-    }
 }
 
 impl Engine for EmbeddedEngine {
-    /// Only the latest revision is stored, so a write between two pages fails with `Compacted`.
-    fn range(&self, query: RangeQuery) -> BoxFuture<'_, Result<Page, EngineError>> {
-        self.read_blocking(move |database, options| {
-            let snapshot = database.begin_read().map_err(EngineError::failed)?;
-            let page = read::range(&snapshot, options, &query).map_err(EngineError::failed)?;
-            match query.at {
-                Some(at) if at != page.revision => Err(EngineError::Compacted(at)),
-                _ => Ok(page),
-            }
-        })
-        .boxed()
-    }
-
     fn load(&self) -> BoxStream<'_, Result<Page, EngineError>> {
         match self.database() {
-            Ok(database) => {
-                load::pages(database, Arc::clone(&self.shared), self.options.clone()).boxed()
-            }
+            Ok((database, key)) => load::pages(
+                database,
+                key,
+                Arc::clone(&self.shared),
+                self.options.clone(),
+            )
+            .boxed(),
             Err(error) => stream::iter([Err(error)]).boxed(),
         }
     }
 
     fn history(&self) -> BoxFuture<'_, Result<History, EngineError>> {
-        self.read_blocking(|database, options| {
-            let snapshot = database.begin_read().map_err(EngineError::failed)?;
-            read::history(&snapshot, options).map_err(EngineError::failed)
-        })
+        async move {
+            let (database, key) = self.database()?;
+            let options = self.options.clone();
+            let read = move || read::history(&database.begin_read()?, &key, &options);
+            let history = tokio::task::spawn_blocking(read).await;
+            history
+                .map_err(EngineError::failed)?
+                .map_err(EngineError::failed)
+        }
         .boxed()
     }
 
@@ -284,19 +304,53 @@ impl Engine for EmbeddedEngine {
         _fence: Option<Fence>,
     ) -> BoxFuture<'_, Result<(), EngineError>> {
         match name {
+            Blob::State(name) if &*name == ACTIVE_KEY => {
+                self.upkeep(Upkeep::ChangeKey(value)).map_ok(drop).boxed()
+            }
             Blob::State(name) => {
                 let name = name.to_string();
                 self.send_if_healthy(|reply| Request::SetState { name, value, reply })
                     .boxed()
             }
             // An embedded store has no other replicas to broadcast to.
-            Blob::Notice(_) => std::future::ready(Ok(())).boxed(),
+            Blob::Notice(_) => {
+                if let Some(sink) = &*self.shared.sink.read() {
+                    sink.set_blob(name, Some(value));
+                }
+                ready(Ok(())).boxed()
+            }
         }
     }
 
-    fn backup(&self, to: PathBuf) -> BoxFuture<'_, Result<Revision, EngineError>> {
-        self.read_blocking(move |database, _| copy::backup(database, &to))
-            .boxed()
+    fn begin_epoch(
+        &self,
+        after: Revision,
+        timeline: Timeline,
+    ) -> BoxFuture<'_, Result<bool, EngineError>> {
+        self.upkeep(Upkeep::BeginEpoch { after, timeline }).boxed()
+    }
+
+    fn scrub(&self, bytes: u64) -> BoxFuture<'_, Result<(), EngineError>> {
+        async move {
+            let file = self
+                .shared
+                .served
+                .read()
+                .as_ref()
+                .map(|served| served.file.clone());
+            if let Some(file) = file {
+                let first = if bytes == u64::MAX {
+                    0
+                } else {
+                    self.scrubbed.load(Ordering::Relaxed)
+                };
+                let next = tokio::task::spawn_blocking(move || file.scrub(first, bytes)).await;
+                self.scrubbed
+                    .store(next.map_err(EngineError::failed)?, Ordering::Relaxed);
+            }
+            self.upkeep(Upkeep::RewriteIfDue).await.map(drop)
+        }
+        .boxed()
     }
 
     fn close(&self) -> BoxFuture<'_, Result<(), EngineError>> {

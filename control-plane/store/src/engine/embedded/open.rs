@@ -7,15 +7,19 @@ use std::{
     sync::Arc,
 };
 
-use redb::{Database, DatabaseError, ReadableDatabase, ReadableTable as _, TableError};
+use redb::{Database, DatabaseError, ReadableDatabase, TableError};
 
 use super::{
-    copy,
-    file::{CountedFile, IoStats},
-    layout::{DELETIONS, LOG, MAGIC, META, STATE},
+    file::{CheckedFile, IoStats},
+    layout::{FIRST_SEALED_FORMAT, MAGIC, META},
+    offline,
     read::{self, Meta},
+    rewrite::{self, NewFile},
 };
-use crate::{FORMAT, OpenError, Revision, StoreOptions, engine::FIRST_REVISION};
+use crate::{
+    FORMAT, Keyring, OpenError, Revision, StoreOptions, encryption::EncryptionKey,
+    engine::FIRST_REVISION, repair::Repair,
+};
 
 /// The name of the file in the data directory.
 pub(crate) const FILE_NAME: &str = "store.redb";
@@ -27,14 +31,53 @@ pub(crate) const RESTORING_NAME: &str = "store.redb.restoring";
 pub(super) struct OpenedFile {
     pub database: Database,
     pub meta: Meta,
+    pub file: CheckedFile,
 }
 
-/// Opens the store file of a data directory, which it creates or converts if necessary.
+impl OpenedFile {
+    /// Returns the key that the file needs. One of an earlier format may need none.
+    pub(super) fn key(
+        &self,
+        path: &Path,
+        keyring: &Keyring,
+    ) -> Result<Option<Arc<EncryptionKey>>, OpenError> {
+        let key = needed_key(path, &self.database, keyring)?;
+        if key.is_none() && self.meta.format >= FIRST_SEALED_FORMAT {
+            return Err(damaged_error(path, "it names no encryption key"));
+        }
+        Ok(key)
+    }
+}
+
+fn needed_key(
+    path: &Path,
+    database: &impl ReadableDatabase,
+    keyring: &Keyring,
+) -> Result<Option<Arc<EncryptionKey>>, OpenError> {
+    let read_id = || read::key_id(&database.begin_read()?);
+    let Some(id) = read_id().map_err(|error| read_error(path, error))? else {
+        return Ok(None);
+    };
+    let key = keyring.find(&id).map_err(|source| OpenError::MissingKey {
+        path: path.to_owned(),
+        source,
+    })?;
+    Ok(Some(key))
+}
+
+/// Opens the store file of a data directory, which it creates or converts if necessary. Returns it with its key.
 pub(super) fn open(
     dir: &Path,
     options: &StoreOptions,
+    keyring: &Keyring,
     io_stats: &Arc<IoStats>,
-) -> Result<OpenedFile, OpenError> {
+) -> Result<(OpenedFile, Arc<EncryptionKey>), OpenError> {
+    let no_key = || {
+        io_error(
+            dir,
+            io::Error::other("there is no key to encrypt the store with"),
+        )
+    };
     let path = dir.join(FILE_NAME);
     if !path
         .try_exists()
@@ -47,20 +90,25 @@ pub(super) fn open(
                 "a restore into this directory was interrupted; run the restore again",
             ));
         }
-        create_store(dir, &path, options)?;
+        create_store(dir, &path, &keyring.preferred().ok_or_else(no_key)?)?;
     }
-    let mut opened = open_file(&path, options.engine_cache_bytes, io_stats)?;
+    check_key_read_only(&path, keyring)?;
+    let mut opened = open_file(&path, options.engine_cache_bytes, keyring, io_stats)?;
     if opened.meta.format != FORMAT {
-        copy::convert(dir, &opened)?;
-        opened = open_file(&path, options.engine_cache_bytes, io_stats)?;
+        let key = keyring.preferred_key().ok_or_else(no_key)?;
+        offline::convert(dir, &opened, keyring, &key)?;
+        opened = open_file(&path, options.engine_cache_bytes, keyring, io_stats)?;
     }
-    for kept in copy::kept_files(dir) {
+    // A kill during a rewrite leaves this file.
+    let _ = std::fs::remove_file(rewrite::successor_path(&path));
+    for kept in offline::kept_files(dir) {
         tracing::warn!(
             "{} is the store from before its conversion, with the Secrets that it had then: remove it when you will not go back to the earlier version",
             kept.display()
         );
     }
-    Ok(opened)
+    let key = opened.key(&path, keyring)?.ok_or_else(no_key)?;
+    Ok((opened, key))
 }
 
 /// Opens an existing store file. It verifies the checksum of every page, so that damage is detected at startup and not later as a
@@ -68,6 +116,7 @@ pub(super) fn open(
 pub(super) fn open_file(
     path: &Path,
     cache_bytes: usize,
+    keyring: &Keyring,
     io_stats: &Arc<IoStats>,
 ) -> Result<OpenedFile, OpenError> {
     let file = OpenOptions::new()
@@ -83,10 +132,64 @@ pub(super) fn open_file(
         // redb would initialize an empty file as a new database.
         return Err(damaged_error(path, "the file is empty"));
     }
+    if crate::backup::is_backup(path) {
+        return Err(foreign_error(
+            path,
+            "it is a backup, from which `restore` makes one",
+        ));
+    }
     validate_read_only(path)?;
-    let database = database(path, file, cache_bytes, io_stats)?;
+    let file = CheckedFile::new(file, Arc::clone(io_stats));
+    let database = database(path, file.clone(), cache_bytes).map_err(|error| match error {
+        OpenError::Damaged { .. } => name_damage(path, keyring).unwrap_or(error),
+        _ => error,
+    })?;
     let meta = validate_meta(path, &database)?;
-    Ok(OpenedFile { database, meta })
+    Ok(OpenedFile {
+        database,
+        meta,
+        file,
+    })
+}
+
+/// Looks at a file without writing to it. Returns `None` if it is missing, damaged or needs crash repair.
+fn peek<T>(path: &Path, look: impl FnOnce(&redb::ReadOnlyDatabase) -> Option<T>) -> Option<T> {
+    let open_and_look = || {
+        look(
+            &Database::builder()
+                .set_cache_size(0)
+                .open_read_only(path)
+                .ok()?,
+        )
+    };
+    // redb can panic on a damaged file, which the real open reports.
+    let looked = std::panic::catch_unwind(std::panic::AssertUnwindSafe(open_and_look));
+    looked.ok().flatten()
+}
+
+/// Returns an error with the damaged objects, of which redb's own check says nothing.
+fn name_damage(path: &Path, keyring: &Keyring) -> Option<OpenError> {
+    let objects = peek(path, |database| {
+        let key = needed_key(path, database, keyring).ok()??;
+        let is_sealed = validate_meta(path, database).ok()?.format >= FIRST_SEALED_FORMAT;
+        is_sealed.then(|| read::damaged_objects(database, &key))
+    })?;
+    if objects.is_empty() {
+        return None;
+    }
+    let reason = format!(
+        "the stored value of {} has been changed",
+        Repair::of(objects)
+    );
+    Some(damaged_error(path, reason))
+}
+
+/// Fails for a missing key before anything writes to the file.
+pub(super) fn check_key_read_only(path: &Path, keyring: &Keyring) -> Result<(), OpenError> {
+    match peek(path, |database| needed_key(path, database, keyring).err()) {
+        Some(error @ OpenError::MissingKey { .. }) => Err(error),
+        _ => Ok(()),
+    }
 }
 
 /// Rejects a foreign file or an unsupported format before anything writes to it. A file that needs crash repair cannot be opened
@@ -99,27 +202,7 @@ fn validate_read_only(path: &Path) -> Result<(), OpenError> {
     }
 }
 
-/// Reads a state blob without writing to the store file. Returns `None` too if the file is missing, damaged or needs crash repair.
-pub(crate) fn peek_state(dir: &Path, name: &str) -> Option<Vec<u8>> {
-    let read = || {
-        let database = Database::builder()
-            .set_cache_size(0)
-            .open_read_only(dir.join(FILE_NAME))
-            .ok()?;
-        let states = database.begin_read().ok()?.open_table(STATE).ok()?;
-        Some(states.get(name).ok()??.value().to_vec())
-    };
-    // redb can panic on a damaged file, which the real open then reports.
-    std::panic::catch_unwind(read).ok().flatten()
-}
-
-fn database(
-    path: &Path,
-    file: File,
-    cache_bytes: usize,
-    io_stats: &Arc<IoStats>,
-) -> Result<Database, OpenError> {
-    let file = CountedFile::new(file, Arc::clone(io_stats));
+fn database(path: &Path, file: CheckedFile, cache_bytes: usize) -> Result<Database, OpenError> {
     let mut builder = Database::builder();
     builder
         .set_cache_size(cache_bytes)
@@ -130,10 +213,10 @@ fn database(
 }
 
 /// Creates an empty store under a temporary name and links it into place, so that a crash leaves a complete file or none.
-fn create_store(dir: &Path, path: &Path, options: &StoreOptions) -> Result<(), OpenError> {
+fn create_store(dir: &Path, path: &Path, key_id: &str) -> Result<(), OpenError> {
     std::fs::create_dir_all(dir).map_err(|source| io_error(dir, source))?;
     let new = dir.join(format!("{FILE_NAME}.new-{}", std::process::id()));
-    init_file(&new, options.engine_cache_bytes)?;
+    NewFile::create(&new)?.finish(FIRST_REVISION, FIRST_REVISION, key_id)?;
     // Unlike a rename, a hard link does not replace a store that another process created meanwhile.
     let linked = std::fs::hard_link(&new, path);
     let removed = std::fs::remove_file(&new);
@@ -145,44 +228,31 @@ fn create_store(dir: &Path, path: &Path, options: &StoreOptions) -> Result<(), O
     sync_dir(dir)
 }
 
-fn init_file(path: &Path, cache_bytes: usize) -> Result<(), OpenError> {
-    let database = create_database(path, cache_bytes)?;
-    let init_tables = || -> Result<(), redb::Error> {
-        let transaction = database.begin_write()?;
-        write_meta(&transaction, FIRST_REVISION, FIRST_REVISION)?;
-        transaction.open_table(LOG)?;
-        transaction.open_table(DELETIONS)?;
-        transaction.open_table(STATE)?;
-        transaction.commit()?;
-        Ok(())
-    };
-    init_tables().map_err(|error| storage_error(path, error))
-}
-
 /// Creates an empty database, truncating any existing file.
 pub(super) fn create_database(path: &Path, cache_bytes: usize) -> Result<Database, OpenError> {
     let mut options = OpenOptions::new();
     options.read(true).write(true).create(true).truncate(true);
     #[cfg(unix)]
     {
-        // The store contains Secrets.
         use std::os::unix::fs::OpenOptionsExt as _;
         options.mode(0o600);
     }
     let file = options
         .open(path)
         .map_err(|source| io_error(path, source))?;
-    database(path, file, cache_bytes, &Arc::default())
+    database(path, CheckedFile::new(file, Arc::default()), cache_bytes)
 }
 
 pub(super) fn write_meta(
     transaction: &redb::WriteTransaction,
     revision: Revision,
     floor: Revision,
+    key_id: &str,
 ) -> Result<(), redb::Error> {
     let mut meta = transaction.open_table(META)?;
     meta.insert("magic", MAGIC)?;
     meta.insert("format", FORMAT.to_le_bytes().as_slice())?;
+    meta.insert("key", key_id.as_bytes())?;
     meta.insert("revision", revision.0.to_le_bytes().as_slice())?;
     meta.insert("floor", floor.0.to_le_bytes().as_slice())?;
     Ok(())
@@ -247,6 +317,7 @@ fn storage_error(path: &Path, error: redb::Error) -> OpenError {
             foreign_error(path, source)
         }
         redb::Error::Io(source) => io_error(path, source),
+        redb::Error::Corrupted(reason) => damaged_error(path, reason),
         other => damaged_error(path, other),
     }
 }

@@ -1,25 +1,28 @@
 //! Reads a snapshot of the store file.
 
 use std::{
-    collections::{BTreeMap, HashSet},
+    collections::{HashMap, HashSet},
     sync::Arc,
 };
 
 use bytes::Bytes;
-use redb::{ReadTransaction, ReadableTable};
+use redb::{ReadTransaction, ReadableTable as _};
 
 use super::{
-    index::{self, Index},
+    index::{Index, Rows},
     layout::{
-        self, DELETIONS, FIRST_LOG_FORMAT, LOG, META, Malformed, OBJECTS, Position, Record, Row,
+        self, DELETIONS, FIRST_LOG_FORMAT, LOG, META, Malformed, Place, Position, Record, Row,
         STATE,
     },
 };
 use crate::{
     Object, Revision, StoreOptions, delta,
-    engine::{Blob, History, Page, RangeQuery},
+    encryption::{ACTIVE_KEY, EncryptionKey},
+    engine::{Blob, History},
 };
 
+/// The bytes of bases that are kept decrypted during a pass over the log.
+const BASE_BYTES: usize = 16 << 20;
 /// The bytes of objects that are passed on together.
 const CHUNK_BYTES: usize = 1 << 20;
 
@@ -63,37 +66,47 @@ pub(super) fn meta(snapshot: &ReadTransaction) -> Result<Meta, redb::Error> {
     })
 }
 
-/// Returns the encoded record of a row, with its whole JSON.
-pub(super) fn expand(
-    log: &impl ReadableTable<Position, &'static [u8]>,
-    Row { base, record }: &Row<'_>,
-) -> Result<Vec<u8>, redb::Error> {
-    let Some(base) = base else {
-        return Ok(record.encode());
+/// Returns the ID of the key that a file needs, in any format.
+pub(super) fn key_id(snapshot: &ReadTransaction) -> Result<Option<Vec<u8>>, redb::Error> {
+    let id = match snapshot.open_table(META)?.get_owned("key")? {
+        Some(id) => Some(id),
+        None => snapshot.open_table(STATE)?.get_owned(ACTIVE_KEY)?,
     };
-    let base = index::get(log, *base)?;
-    let base = Row::decode(base.value())?.record.content;
+    Ok(id.map(|id| id.value().to_vec()))
+}
+
+/// Returns the encoded record of a row, with its whole JSON. `base` is the opened row of its base.
+pub(super) fn expand(row: &Row<'_>, base: Option<&[u8]>) -> Result<Vec<u8>, Malformed> {
+    let Some(base) = base else {
+        return Ok(row.record.encode());
+    };
+    let base = Row::decode(base)?.record.content;
     let mut bytes = Record {
         content: &[],
-        ..*record
+        ..row.record
     }
     .encode();
-    bytes.reserve(base.len() + record.content.len());
-    delta::decode(base, record.content, &mut bytes);
+    bytes.reserve(base.len() + row.record.content.len());
+    delta::decode(base, row.record.content, &mut bytes);
     Ok(bytes)
 }
 
+type Log<'a> = Rows<'a, redb::ReadOnlyTable<Position, &'static [u8]>>;
+
 /// Reads the log once, from its end. It gives `visit` the row of each object's state, and returns the index.
 fn scan(
-    log: &impl ReadableTable<Position, &'static [u8]>,
+    log: &Log<'_>,
     mut visit: impl FnMut(&Row<'_>) -> Result<(), redb::Error>,
 ) -> Result<Index, redb::Error> {
     let (mut index, mut deleted) = (Index::default(), HashSet::new());
-    for entry in log.iter()?.rev() {
-        let (position, bytes) = entry?;
-        let (position, row) = (position.value(), Row::decode(bytes.value())?);
+    for entry in log.table.iter()?.rev() {
+        let (position, stored) = entry?;
+        let position = position.value();
+        let bytes = log.open(position, stored.value())?;
+        let row = Row::decode(&bytes)?;
         let Record { key, content, .. } = row.record;
         index.last = index.last.max(position);
+        index.bytes += stored.value().len() as u64;
         index.hold_base(&row);
         if key.is_empty() {
             continue;
@@ -111,35 +124,51 @@ fn scan(
     Ok(index)
 }
 
-pub(super) fn index(snapshot: &ReadTransaction) -> Result<Index, redb::Error> {
-    scan(&snapshot.open_table(LOG)?, |_| Ok(()))
+pub(super) fn index(snapshot: &ReadTransaction, key: &EncryptionKey) -> Result<Index, redb::Error> {
+    let log = Rows {
+        table: snapshot.open_table(LOG)?,
+        key: Some(key),
+    };
+    scan(&log, |_| Ok(()))
 }
 
-/// Gives `visit` all objects of a file in any format, in no particular order. Returns the last chunk, which may be empty, and the index.
+/// Gives `visit` all objects of the log, in no particular order. Returns the last chunk, which may be empty, and the index.
 pub(super) fn chunks(
     snapshot: &ReadTransaction,
+    key: Option<&EncryptionKey>,
     mut visit: impl FnMut(Chunk) -> Result<(), redb::Error>,
 ) -> Result<(Chunk, Index), redb::Error> {
-    let (mut chunk, mut bytes) = (Chunk::new(), 0);
-    let mut push = |record: Vec<u8>| {
-        if bytes >= CHUNK_BYTES {
-            bytes = 0;
+    let log = Rows {
+        table: snapshot.open_table(LOG)?,
+        key,
+    };
+    let mut chunk = Chunk::new();
+    let mut chunk_bytes = 0;
+    let mut bases = HashMap::new();
+    let mut base_bytes = 0;
+    let index = scan(&log, |row| {
+        if chunk_bytes >= CHUNK_BYTES {
+            chunk_bytes = 0;
             visit(std::mem::take(&mut chunk))?;
         }
-        bytes += record.len();
+        if let Some(position) = row.base
+            && !bases.contains_key(&position)
+        {
+            if base_bytes >= BASE_BYTES {
+                base_bytes = 0;
+                bases.clear();
+            }
+            let base = log.get(position)?;
+            base_bytes += base.len();
+            bases.insert(position, base);
+        }
+        let base = row.base.map(|position| bases[&position].as_slice());
+        let record = expand(row, base)?;
+        chunk_bytes += record.len();
         chunk.push(record);
         Ok(())
-    };
-    if format(snapshot)? >= FIRST_LOG_FORMAT {
-        let log = snapshot.open_table(LOG)?;
-        let index = scan(&log, |row| push(expand(&log, row)?))?;
-        return Ok((chunk, index));
-    }
-    for entry in snapshot.open_table(OBJECTS)?.iter()? {
-        let (key, rest) = entry?;
-        push(Record::decode_after_key(key.value(), rest.value())?.encode())?;
-    }
-    Ok((chunk, Index::default()))
+    })?;
+    Ok((chunk, index))
 }
 
 pub(super) fn decode(chunk: Chunk, options: &StoreOptions) -> Result<Vec<Arc<Object>>, Malformed> {
@@ -152,54 +181,54 @@ pub(super) fn decode(chunk: Chunk, options: &StoreOptions) -> Result<Vec<Arc<Obj
     Ok(objects)
 }
 
-/// Reads one page in key order. The log has another order, so each page takes a pass over all of it.
-pub(super) fn range(
-    snapshot: &ReadTransaction,
-    options: &StoreOptions,
-    query: &RangeQuery,
-) -> Result<Page, redb::Error> {
-    let (log, after) = (
-        snapshot.open_table(LOG)?,
-        query.after.as_ref().map(layout::encode_key),
-    );
-    let (mut first, mut more) = (BTreeMap::new(), false);
-    scan(&log, |row| {
-        if Some(row.record.key) > after.as_deref() {
-            first.insert(row.record.key.to_vec(), expand(&log, row)?);
-            more |= first.len() > query.limit && first.pop_last().is_some();
-        }
-        Ok(())
-    })?;
-    Ok(Page {
-        objects: decode(first.into_values().collect(), options)?,
-        revision: meta(snapshot)?.revision,
-        more,
-    })
-}
-
 pub(super) fn history(
     snapshot: &ReadTransaction,
+    key: &EncryptionKey,
     options: &StoreOptions,
 ) -> Result<History, redb::Error> {
     let mut deletions = Chunk::new();
     for entry in snapshot.open_table(DELETIONS)?.iter()? {
-        deletions.push(entry?.1.value().to_vec());
+        let (revision, stored) = entry?;
+        let row = layout::open_row(key, Place::Deletion(revision.value()), stored.value())?;
+        deletions.push(Row::decode(&row)?.record.encode());
     }
     Ok(History {
         floor: meta(snapshot)?.floor,
         deletions: decode(deletions, options)?,
-        blobs: states(snapshot)?,
+        blobs: states(snapshot, key)?,
     })
 }
 
-pub(super) fn states(snapshot: &ReadTransaction) -> Result<Vec<(Blob, Bytes)>, redb::Error> {
-    let mut states = Vec::new();
+pub(super) fn states(
+    snapshot: &ReadTransaction,
+    key: &EncryptionKey,
+) -> Result<Vec<(Blob, Bytes)>, redb::Error> {
+    let mut states = vec![(Blob::State(ACTIVE_KEY.into()), key.id.to_string().into())];
     for entry in snapshot.open_table(STATE)?.iter()? {
-        let (name, value) = entry?;
-        states.push((
-            Blob::State(name.value().into()),
-            Bytes::copy_from_slice(value.value()),
-        ));
+        let (name, stored) = entry?;
+        let value = layout::open_state(key, name.value(), stored.value())?;
+        states.push((Blob::State(name.value().into()), value.into()));
     }
     Ok(states)
+}
+
+/// Names the objects whose rows fail their check, as far as the file's structure still leads to them.
+pub(super) fn damaged_objects(
+    database: &impl redb::ReadableDatabase,
+    key: &EncryptionKey,
+) -> Vec<String> {
+    let mut damaged = Vec::new();
+    let search = || -> Result<(), redb::Error> {
+        let snapshot = database.begin_read()?;
+        for entry in snapshot.open_table(LOG)?.iter()? {
+            let (position, stored) = entry?;
+            if layout::open_row(key, Place::Log(position.value()), stored.value()).is_err() {
+                damaged.extend(Row::decode(stored.value()).map(|row| row.record.describe()));
+            }
+        }
+        Ok(())
+    };
+    // redb can fail or panic on a damaged page. What was found until then is all that can be said.
+    let _ = std::panic::catch_unwind(std::panic::AssertUnwindSafe(search));
+    damaged
 }

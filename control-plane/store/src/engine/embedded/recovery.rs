@@ -1,6 +1,6 @@
 //! Recovery after a failed commit, for example on a full or faulty disk. redb rejects all operations from then on until it
 //! is reopened. Reopening verifies every page and finds the failed commit either fully applied or absent. Earlier acknowledged
-//! commits are on disk in both cases.
+//! commits are on disk in both cases. A file that turns out to be damaged is written anew from memory.
 
 use std::{
     path::PathBuf,
@@ -9,23 +9,18 @@ use std::{
     time::Duration,
 };
 
-use bytes::Bytes;
 use evenkeel_shared::backoff;
-use redb::{Database, ReadableDatabase as _};
+use redb::ReadableDatabase as _;
 use tokio::sync::mpsc::error::TryRecvError;
 
 use super::{
     batch::ChangeSet,
     file::{self, IoStats},
-    log::Namesakes,
-    open::{self, damaged_error, io_error, read_error},
+    open::{self, io_error, read_error},
     read,
     writer::{Reply, Request, Writer},
 };
-use crate::{
-    OpenError, Revision,
-    engine::{Blob, EngineError},
-};
+use crate::{Keyring, OpenError, Revision, engine::EngineError};
 
 /// The backoff before the first attempt to reopen the file. It doubles until a commit succeeds.
 const INITIAL_BACKOFF: Duration = Duration::from_secs(1);
@@ -35,65 +30,80 @@ const MAX_BACKOFF: Duration = Duration::from_secs(8);
 pub(super) struct FileConfig {
     pub path: PathBuf,
     pub cache_bytes: usize,
+    pub keyring: Keyring,
     pub io_stats: Arc<IoStats>,
 }
 
-/// The reopened database and the state read from it.
-struct Reopened {
-    database: Database,
-    revision: Revision,
-    floor: Revision,
-    states: Vec<(Blob, Bytes)>,
-}
-
-impl FileConfig {
-    /// Reopens the file. Its revision must be `acknowledged` (the last successful commit) or that of the `in_doubt` commit.
-    fn reopen(
-        &self,
+/// The reason why the file is not open again.
+#[derive(Debug, thiserror::Error)]
+enum ReopenError {
+    #[error(transparent)]
+    Open(#[from] OpenError),
+    #[error("{} has been replaced: it is at revision {found}, but this process last committed revision {acknowledged}", path.display())]
+    Replaced {
+        path: PathBuf,
+        found: Revision,
         acknowledged: Revision,
-        in_doubt: Option<&ChangeSet>,
-    ) -> Result<Reopened, OpenError> {
-        if self.io_stats.fsync_failed.load(Ordering::Relaxed) {
-            file::rewrite_in_place(&self.path).map_err(|source| io_error(&self.path, source))?;
-            self.io_stats.fsync_failed.store(false, Ordering::Relaxed);
-        }
-        let opened = open::open_file(&self.path, self.cache_bytes, &self.io_stats)?;
-        let expected = [
-            Some(acknowledged),
-            in_doubt.map(|change_set| change_set.revision),
-        ];
-        if !expected.contains(&Some(opened.meta.revision)) {
-            return Err(damaged_error(
-                &self.path,
-                format!(
-                    "the file is at revision {}, but this process last committed revision {acknowledged}",
-                    opened.meta.revision
-                ),
-            ));
-        }
-        let states = || read::states(&opened.database.begin_read()?);
-        let states = states().map_err(|error| read_error(&self.path, error))?;
-        Ok(Reopened {
-            database: opened.database,
-            revision: opened.meta.revision,
-            floor: opened.meta.floor,
-            states,
-        })
-    }
+    },
 }
 
 impl Writer {
+    /// Reopens the file, and publishes the `in_doubt` commit if the file has it.
+    fn reopen(&mut self, in_doubt: Option<&ChangeSet>) -> Result<(), ReopenError> {
+        let FileConfig {
+            path,
+            cache_bytes,
+            keyring,
+            io_stats,
+        } = &self.file_config;
+        if io_stats.fsync_failed.load(Ordering::Relaxed) {
+            file::rewrite_in_place(path).map_err(|source| io_error(path, source))?;
+            io_stats.fsync_failed.store(false, Ordering::Relaxed);
+        }
+        let opened = open::open_file(path, *cache_bytes, keyring, io_stats)?;
+        let found = opened.meta.revision;
+        let committed = in_doubt.filter(|change_set| change_set.revision == found);
+        if found != self.revision && committed.is_none() && Some(found) != self.epoch_in_doubt {
+            return Err(ReopenError::Replaced {
+                path: path.clone(),
+                found,
+                acknowledged: self.revision,
+            });
+        }
+        let states = || read::states(&opened.database.begin_read()?, &self.key);
+        let states = states().map_err(|error| read_error(path, error))?;
+        if let Some(sink) = &*self.shared.sink.read() {
+            if let Some(change_set) = committed {
+                sink.apply(change_set.changes.clone());
+            }
+            for (name, value) in states {
+                sink.set_blob(name, Some(value));
+            }
+            sink.progress(found);
+        }
+        self.adopt(opened);
+        Ok(())
+    }
+
+    fn reopen_or_repair(&mut self, in_doubt: Option<&ChangeSet>) -> Result<(), ReopenError> {
+        if !self.file.is_damaged() {
+            match self.reopen(in_doubt) {
+                Err(ReopenError::Open(OpenError::Damaged { .. })) => self.file.mark_damaged(),
+                other => return other,
+            }
+        }
+        Ok(self.repair()?)
+    }
+
     /// Retries reopening the file with backoff. Returns `false` if the store is closing or the file is unusable.
     pub(super) fn recover(
         &mut self,
         failure: &EngineError,
-        in_doubt: Option<ChangeSet>,
+        in_doubt: Option<&ChangeSet>,
         closing: &mut Option<Reply<(), EngineError>>,
     ) -> bool {
-        self.database = None;
-        // The positions of the failed commit are used again, perhaps for deltas, which must not become bases.
-        (self.index, self.namesakes) = (None, Namesakes::default());
-        let reopened = loop {
+        self.close_file();
+        loop {
             thread::park_timeout(backoff::exponential(
                 INITIAL_BACKOFF,
                 MAX_BACKOFF,
@@ -111,10 +121,9 @@ impl Writer {
                     Err(TryRecvError::Disconnected) => return false,
                 }
             }
-            match self.file_config.reopen(self.revision, in_doubt.as_ref()) {
-                Ok(reopened) => break reopened,
-                // A running backup may still hold the file lock.
-                Err(error @ (OpenError::Io { .. } | OpenError::Locked { .. })) => {
+            match self.reopen_or_repair(in_doubt) {
+                Ok(()) => break,
+                Err(error @ ReopenError::Open(OpenError::Io { .. } | OpenError::Locked { .. })) => {
                     tracing::warn!(%error, "failed to reopen the store; retrying");
                 }
                 Err(error) => {
@@ -123,23 +132,7 @@ impl Writer {
                     return false;
                 }
             }
-        };
-        if let Some(sink) = &*self.shared.sink.read() {
-            if let Some(change_set) = in_doubt
-                && change_set.revision == reopened.revision
-                && !change_set.changes.is_empty()
-            {
-                sink.apply(change_set.changes);
-            }
-            for (name, value) in reopened.states {
-                sink.set_blob(name, Some(value));
-            }
         }
-        self.revision = reopened.revision;
-        self.floor = reopened.floor.0;
-        let database = Arc::new(reopened.database);
-        *self.shared.database.write() = Arc::downgrade(&database);
-        self.database = Some(database);
         *self.shared.failure.write() = None;
         tracing::info!("store reopened and accepting writes");
         true
@@ -149,6 +142,8 @@ impl Writer {
 #[cfg(test)]
 mod tests {
     use std::path::Path;
+
+    use bytes::Bytes;
 
     use super::{super::EmbeddedEngine, *};
     use crate::{
@@ -176,9 +171,15 @@ mod tests {
     /// Opens a store and returns it with the handle that injects fsync failures.
     async fn open(dir: &Path) -> (Store, Arc<IoStats>) {
         let options = StoreOptions::without_attributes();
-        let engine = EmbeddedEngine::open(dir, &options).await.unwrap();
+        let protection = crate::store::Protection {
+            keyring: Keyring::parse(&Keyring::derive_line(b"test")).unwrap(),
+            ..Default::default()
+        };
+        let engine = EmbeddedEngine::open(dir, &options, &protection)
+            .await
+            .unwrap();
         let io_stats = Arc::clone(&engine.io_stats);
-        let store = Store::from_engine(Box::new(engine), &options)
+        let store = Store::load(Box::new(engine), &options, protection)
             .await
             .unwrap();
         (store, io_stats)

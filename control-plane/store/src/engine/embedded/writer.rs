@@ -1,10 +1,12 @@
 //! The single writer thread. It commits the queued requests as one batch, updates the cache and then replies. The next batch
 //! accumulates during the fsync, so batches grow with load; see also [`CommitDelay`].
 //!
-//! After a failed commit the writer closes the file and reopens it: see [`recovery`](super::recovery).
+//! After a failed commit the writer closes the file and reopens it: see [`recovery`](super::recovery). It replaces a damaged one:
+//! see [`upkeep`](super::upkeep).
 
 use std::{
     collections::VecDeque,
+    panic::{AssertUnwindSafe, catch_unwind},
     sync::{
         Arc, Weak,
         atomic::{AtomicU64, Ordering},
@@ -23,16 +25,20 @@ use super::{
     batch,
     batch::{Batch, ChangeSet, Transaction},
     delay::CommitDelay,
+    file::CheckedFile,
     index::Index,
-    layout::{DELETIONS, STATE},
+    layout::{self, DELETIONS, STATE},
     log::{Log, Namesakes},
     open::write_meta,
     read,
     recovery::FileConfig,
+    upkeep::Upkeep,
 };
 use crate::{
     Object, Revision, Write,
-    engine::{Applied, EngineError, Sink, TransactError},
+    encryption::EncryptionKey,
+    engine::{Applied, Blob, EngineError, Sink, TransactError},
+    repair::Repairs,
 };
 
 pub(super) type Reply<T, E> = oneshot::Sender<Result<T, E>>;
@@ -53,6 +59,10 @@ pub(super) enum Request {
         objects: Vec<Arc<Object>>,
         reply: Reply<(), EngineError>,
     },
+    Upkeep {
+        task: Upkeep,
+        reply: Reply<bool, EngineError>,
+    },
     Close {
         reply: Reply<(), EngineError>,
     },
@@ -68,11 +78,18 @@ pub(super) enum LoadedIndex {
     Unwanted,
 }
 
+/// The file that the writer has open, for those who read it.
+pub(super) struct ServedFile {
+    /// A weak reference, so that the file is released when the writer exits or starts recovery.
+    pub database: Weak<Database>,
+    pub file: CheckedFile,
+    pub key: Arc<EncryptionKey>,
+}
+
 /// The state shared between the writer thread and the engine handle.
 #[derive(Default)]
 pub(super) struct Shared {
-    /// A weak reference, so that the file is released when the writer exits or starts recovery.
-    pub database: RwLock<Weak<Database>>,
+    pub served: RwLock<Option<ServedFile>>,
     /// The index that loading the objects has made, which saves the writer a pass of its own.
     pub loaded_index: Mutex<LoadedIndex>,
     pub sink: RwLock<Option<Arc<dyn Sink>>>,
@@ -89,6 +106,11 @@ pub(super) struct Shared {
 pub(super) struct Writer {
     /// `None` during recovery.
     pub database: Option<Arc<Database>>,
+    pub file: CheckedFile,
+    pub key: Arc<EncryptionKey>,
+    pub repairs: Repairs,
+    /// The most bytes that the rows of this file have had.
+    pub peak_bytes: u64,
     /// `None` before the first write, and after a failed one.
     pub index: Option<Index>,
     pub namesakes: Namesakes,
@@ -98,6 +120,8 @@ pub(super) struct Writer {
     pub shared: Arc<Shared>,
     pub requests: mpsc::Receiver<Request>,
     pub revision: Revision,
+    /// The start of the last epoch that was to begin. The file has it even after a failure, if only the fsync failed.
+    pub epoch_in_doubt: Option<Revision>,
     /// The deletion floor that is stored on disk.
     pub floor: u64,
     pub max_batch_writes: usize,
@@ -142,7 +166,9 @@ impl Writer {
                 }
             }
             let (started, transactions) = (Instant::now(), batch.transactions.len());
-            let Err((error, in_doubt)) = self.process_batch(batch, &mut checkpoints) else {
+            let upkeep = std::mem::take(&mut batch.upkeep);
+            let committed = self.process_batch(batch, &mut checkpoints);
+            let Err((error, in_doubt)) = self.run_upkeep(upkeep, committed) else {
                 #[expect(
                     clippy::disallowed_methods,
                     reason = "the commit delay is intended, and this is a dedicated thread"
@@ -157,7 +183,7 @@ impl Writer {
             for checkpoint in checkpoints.drain(..) {
                 let _ = checkpoint.reply.send(Err(error.clone()));
             }
-            if closing.is_some() || !self.recover(&error, in_doubt, &mut closing) {
+            if closing.is_some() || !self.recover(&error, in_doubt.as_ref(), &mut closing) {
                 break;
             }
         }
@@ -168,7 +194,7 @@ impl Writer {
         }
         *self.shared.sink.write() = None;
         // Release the file before replying to the close request.
-        drop(self.database);
+        self.close_file();
         if let Some(reply) = closing {
             let _ = reply.send(Ok(()));
         }
@@ -208,6 +234,7 @@ impl Writer {
                 objects: objects.into_iter(),
                 reply,
             }),
+            Request::Upkeep { task, reply } => batch.upkeep.push((task, reply)),
             Request::Close { reply } => *closing = Some(reply),
         }
     }
@@ -224,6 +251,9 @@ impl Writer {
             Request::Transact { bytes, reply, .. } => {
                 self.release_pending(bytes);
                 let _ = reply.send(Err(error.clone().into()));
+            }
+            Request::Upkeep { reply, .. } => {
+                let _ = reply.send(Err(error.clone()));
             }
             Request::SetState { reply, .. }
             | Request::Checkpoint { reply, .. }
@@ -255,6 +285,9 @@ impl Writer {
                     Some(sink) if !changes.is_empty() => sink.apply(changes),
                     _ => Vec::new(),
                 };
+                for (name, value, _) in &batch.states {
+                    self.publish_state(name, value.clone());
+                }
                 batch.send_replies(objects);
                 if let Some(checkpoint) =
                     checkpoints.pop_front_if(|checkpoint| checkpoint.objects.len() == 0)
@@ -275,6 +308,31 @@ impl Writer {
         }
     }
 
+    pub(super) fn publish_state(&self, name: &str, value: Bytes) {
+        if let Some(sink) = &*self.shared.sink.read() {
+            sink.set_blob(Blob::State(name.into()), Some(value));
+        }
+    }
+
+    /// Runs an operation of redb, which can panic on a damaged page, and notes if the file has turned out to be damaged.
+    pub(super) fn guarded<T>(
+        &mut self,
+        operation: impl FnOnce(&mut Self) -> Result<T, redb::Error>,
+    ) -> Result<T, EngineError> {
+        let outcome = catch_unwind(AssertUnwindSafe(|| operation(self)));
+        match outcome
+            .unwrap_or_else(|_| Err(redb::Error::Corrupted("a page cannot be read".into())))
+        {
+            Err(redb::Error::Corrupted(reason)) => {
+                self.file.mark_damaged();
+                Err(EngineError::failed(format!(
+                    "{reason}; the store file is being repaired from memory"
+                )))
+            }
+            other => other.map_err(EngineError::failed),
+        }
+    }
+
     fn failure(&self) -> Option<EngineError> {
         self.shared.failure.read().clone()
     }
@@ -285,16 +343,18 @@ impl Writer {
         batch: &mut Batch,
         chunk: &[Arc<Object>],
     ) -> Result<Vec<Applied>, CommitFailure> {
-        let prepared = self.prepare(batch, chunk).map_err(|cause| CommitFailure {
-            cause: EngineError::failed(cause),
-            in_doubt: None,
-        })?;
+        let prepared = self
+            .guarded(|writer| writer.prepare(batch, chunk))
+            .map_err(|cause| CommitFailure {
+                cause,
+                in_doubt: None,
+            })?;
         let Some((transaction, change_set)) = prepared else {
             return Ok(Vec::new());
         };
-        if let Err(error) = transaction.commit() {
+        if let Err(cause) = self.guarded(|_| Ok(transaction.commit()?)) {
             return Err(CommitFailure {
-                cause: EngineError::failed(error),
+                cause,
                 in_doubt: Some(change_set),
             });
         }
@@ -308,26 +368,36 @@ impl Writer {
         Ok(change_set.changes)
     }
 
+    pub(super) fn read_index(&mut self) -> Result<(), redb::Error> {
+        if self.index.is_some() {
+            return Ok(());
+        }
+        let database = self.database.as_ref().ok_or(redb::Error::DatabaseClosed)?;
+        let loaded =
+            std::mem::replace(&mut *self.shared.loaded_index.lock(), LoadedIndex::Unwanted);
+        self.index = Some(match loaded {
+            LoadedIndex::Ready(index) => index,
+            _ => read::index(&database.begin_read()?, &self.key)?,
+        });
+        Ok(())
+    }
+
     /// Builds the redb transaction without committing it. Returns `None` if nothing changes.
     fn prepare(
         &mut self,
         batch: &mut Batch,
         chunk: &[Arc<Object>],
     ) -> Result<Option<(WriteTransaction, ChangeSet)>, redb::Error> {
-        let database = self.database.as_ref().ok_or(redb::Error::DatabaseClosed)?;
-        let index = match &mut self.index {
-            Some(index) => index,
-            none => {
-                let loaded =
-                    std::mem::replace(&mut *self.shared.loaded_index.lock(), LoadedIndex::Unwanted);
-                none.insert(match loaded {
-                    LoadedIndex::Ready(index) => index,
-                    _ => read::index(&database.begin_read()?)?,
-                })
-            }
+        if batch.transactions.is_empty() && batch.states.is_empty() && chunk.is_empty() {
+            return Ok(None);
+        }
+        self.read_index()?;
+        let (Some(database), Some(index)) = (&self.database, &mut self.index) else {
+            return Err(redb::Error::DatabaseClosed);
         };
+        self.peak_bytes = self.peak_bytes.max(index.bytes);
         let transaction = database.begin_write()?;
-        let mut log = Log::open(&transaction, index, &mut self.namesakes)?;
+        let mut log = Log::open(&transaction, &self.key, index, &mut self.namesakes)?;
         let mut deletions = transaction.open_table(DELETIONS)?;
         let mut change_set = ChangeSet {
             changes: Vec::new(),
@@ -360,13 +430,15 @@ impl Writer {
                 &transaction,
                 change_set.revision,
                 Revision(change_set.floor),
+                &self.key.id,
             )?;
         }
         drop((log, deletions));
         for (name, value, _) in &batch.states {
-            transaction
-                .open_table(STATE)?
-                .insert(name.as_str(), &**value)?;
+            transaction.open_table(STATE)?.insert(
+                name.as_str(),
+                layout::seal_state(&self.key, name, value).as_slice(),
+            )?;
         }
         Ok(Some((transaction, change_set)))
     }

@@ -15,8 +15,9 @@ use super::{
     txn::compare,
 };
 use crate::{
-    Precondition, Revision,
+    Precondition, Revision, Timeline,
     engine::{Blob, EngineError, leadership::Fence},
+    timeline::TIMELINE,
 };
 
 impl EtcdEngine {
@@ -56,6 +57,40 @@ impl EtcdEngine {
         let (existing, revision) = self.put_if_absent(key, value).await?;
         self.wait_for(revision).await?;
         Ok(existing)
+    }
+
+    /// Stores a timeline, unless the stored one has another current epoch than that which starts at `after`.
+    pub(super) async fn put_timeline(
+        &self,
+        after: Revision,
+        timeline: Timeline,
+    ) -> Result<bool, EngineError> {
+        self.check_open()?;
+        // An epoch starts with the write of its timeline.
+        let as_read = match after {
+            Revision(0) => Precondition::Absent,
+            _ => Precondition::At(self.layout.etcd_revision_of(after)),
+        };
+        let key = self.layout.blob(&Blob::State(TIMELINE.into()));
+        let put = PutRequest {
+            key: key.clone(),
+            value: timeline.encode(),
+            lease: 0,
+        };
+        let request = TxnRequest {
+            compare: vec![compare(key, as_read)],
+            success: vec![RequestOp {
+                op: Some(Op::Put(put)),
+            }],
+            failure: Vec::new(),
+        };
+        let call = self.client.call_with_retry(proto::TXN, request);
+        let response: TxnResponse = call.await.map_err(|status| engine_error(&status))?;
+        if response.succeeded {
+            self.wait_for(proto::header_revision(response.header.as_ref()))
+                .await?;
+        }
+        Ok(response.succeeded)
     }
 
     /// Creates a key if it is absent. Returns the stored value and its modification revision.

@@ -33,7 +33,7 @@ const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(5);
 const FAST_CALL_TIMEOUT: Duration = Duration::from_secs(1);
 /// The delay before a call is retried on the next member.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
-/// The maximum response size. It must fit a page of objects, or the thousand changes of a watch that is catching up.
+/// The maximum response size. It must fit a run of values, or the thousand changes of a watch that is catching up.
 const MAX_RESPONSE_BYTES: usize = 256 << 20;
 
 type Token = MetadataValue<Ascii>;

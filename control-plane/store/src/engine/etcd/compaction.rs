@@ -18,7 +18,7 @@ use super::{
     proto,
     proto::HeaderResponse,
 };
-use crate::Revision;
+use crate::{Revision, engine::EngineError};
 
 /// The amount of history that etcd keeps. The limit that is reached first triggers a compaction; up to twice as much is stored.
 #[derive(Clone, Copy, Debug)]
@@ -44,6 +44,8 @@ pub(crate) struct Compactor {
     retention: Retention,
     /// The revision to compact to next, and the time at which it was recorded.
     next_target: (Option<Revision>, Instant),
+    /// The latest revision that has deleted nothing. Compacting at any other [can lose a deletion](super::version).
+    newest_put: Option<Revision>,
     /// The bytes written since then.
     bytes: usize,
     task: Option<AbortOnDropHandle<()>>,
@@ -56,6 +58,7 @@ impl Compactor {
             client,
             retention,
             next_target: (None, Instant::now()),
+            newest_put: None,
             bytes: 0,
             task: None,
             failures,
@@ -63,26 +66,27 @@ impl Compactor {
     }
 
     /// Records bytes written by any replica, and compacts if the byte limit is reached.
-    pub(super) fn record_write(&mut self, bytes: usize, newest: Revision) {
+    pub(super) fn record_write(&mut self, bytes: usize, newest_put: Option<Revision>) {
+        self.newest_put = self.newest_put.max(newest_put);
         self.bytes += bytes;
         if self.bytes >= self.retention.bytes {
-            self.compact(newest);
+            self.compact();
         }
     }
 
     /// Compacts if the age limit is reached.
-    pub(super) fn tick(&mut self, newest: Revision) {
+    pub(super) fn tick(&mut self) {
         if self.retention.time.is_zero() {
-            self.next_target.0 = Some(newest);
+            self.next_target.0 = self.newest_put;
         }
         if self.next_target.0.is_none() || self.next_target.1.elapsed() >= self.retention.time {
-            self.compact(newest);
+            self.compact();
         }
     }
 
-    fn compact(&mut self, newest: Revision) {
+    fn compact(&mut self) {
         self.bytes = 0;
-        let next_target = (Some(newest), Instant::now());
+        let next_target = (self.newest_put, Instant::now());
         let (Some(revision), _) = std::mem::replace(&mut self.next_target, next_target) else {
             return;
         };
@@ -94,9 +98,21 @@ impl Compactor {
     }
 }
 
-/// Checks that this client may compact, by asking for a revision that does not exist yet.
-pub(crate) async fn check_permission(client: &Client, failures: &AtomicU64) {
-    request(client, i64::MAX, failures).await;
+const NO_PERMISSION: &str = "etcd does not let this user compact, so its quota would fill and all writes would stop: grant the user the \
+    root role, or run etcd with --auto-compaction-retention and set --etcd-compaction=off";
+
+/// Fails if this client may not compact. It asks for a revision that does not exist yet.
+pub(crate) async fn check_permission(client: &Client) -> Result<(), EngineError> {
+    let request = proto::CompactRequest { revision: i64::MAX };
+    match client
+        .call::<_, HeaderResponse>(proto::COMPACT, request)
+        .await
+    {
+        Err(status) if status.code() == Code::PermissionDenied => {
+            Err(EngineError::failed(NO_PERMISSION))
+        }
+        _ => Ok(()),
+    }
 }
 
 async fn request(client: &Client, revision: i64, failures: &AtomicU64) {
@@ -112,10 +128,7 @@ async fn request(client: &Client, revision: i64, failures: &AtomicU64) {
     };
     failures.fetch_add(1, Ordering::Relaxed);
     if status.code() == Code::PermissionDenied {
-        tracing::error!(
-            "etcd does not let this user compact, so its quota will fill and all writes will stop: grant the user the root role, \
-             or run etcd with --auto-compaction-retention and set --etcd-compaction=off"
-        );
+        tracing::error!("{NO_PERMISSION}");
     } else {
         tracing::warn!(error = %engine_error(&status), "failed to compact etcd");
     }

@@ -2,23 +2,26 @@
 //!
 //! | key | value |
 //! |---|---|
-//! | `PREFIX/objects/GROUP/PLURAL/NAMESPACE/NAME` | the object as JSON, without `metadata.resourceVersion` |
+//! | `PREFIX/objects/GROUP/PLURAL/NAMESPACE/NAME` | the [envelope](crate::encryption::envelope) of the object's JSON, without `metadata.resourceVersion` |
 //! | `PREFIX/objects/GROUP/PLURAL/NAME` | the same, for a cluster-scoped object |
-//! | `PREFIX/state/NAME` | a state blob of a controller |
+//! | `PREFIX/state/NAME` | the envelope of a state blob; the timeline and the ID of the active key are plain |
 //! | `PREFIX/notices/NAME` | a replica's broadcast to the others; deleted when its lease expires |
 //! | `PREFIX/leader` | the name of the leader, which runs the controllers; its create_revision is the term |
 //! | `PREFIX/format` | the [format](crate::FORMAT); every write of objects is conditional on it |
 //! | `PREFIX/mark` | empty; the read barrier writes or deletes it to force a watch event when other clients use the same etcd |
 //!
-//! GROUP is `core` for the empty (core) group. The resourceVersion is the key's mod_revision. For example,
-//! `etcdctl get --prefix /evenkeel/objects/cluster.karmada.io/clusters/` prints the clusters.
+//! GROUP is `core` for the empty (core) group. The resourceVersion is the key's mod_revision, as the [`Timeline`] translates it.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::RwLock;
 
 use super::proto::{KeyValue, revision};
-use crate::{Body, Key, Object, Resource, StoreOptions, encryption::ACTIVE_KEY, engine::Blob};
+use crate::{
+    Body, Key, Object, Resource, Revision, StoreOptions, Timeline, encryption::ACTIVE_KEY,
+    engine::Blob, timeline::TIMELINE,
+};
 
 /// What the old key of [`ACTIVE_KEY`] holds once the format is raised. Replicas of the formats 1 and 2 read the format only when they
 /// start, but stop as soon as that key names an encryption key which they lack.
@@ -39,6 +42,8 @@ pub(super) struct Layout {
     objects: String,
     state: String,
     notices: String,
+    /// The timeline as far as the watch has come. Clones share it.
+    pub timeline: Arc<RwLock<Timeline>>,
 }
 
 /// The half-open key range `[start, end)`.
@@ -55,6 +60,7 @@ impl Layout {
             objects: format!("{prefix}/objects/"),
             state: format!("{prefix}/state/"),
             notices: format!("{prefix}/notices/"),
+            timeline: Arc::default(),
             prefix,
         }
     }
@@ -112,16 +118,22 @@ impl Layout {
         })
     }
 
-    /// Returns the range of all object keys that sort after `after`.
-    pub(super) fn objects(&self, after: Option<&Key>) -> KeyRange {
-        let start = after.map_or_else(
-            || self.objects.clone().into(),
-            |after| [&self.key(after)[..], b"\0"].concat().into(),
-        );
+    /// Returns the range of all object keys.
+    pub(super) fn objects(&self) -> KeyRange {
         KeyRange {
-            start,
+            start: self.objects.clone().into(),
             end: prefix_end(&self.objects),
         }
+    }
+
+    /// Translates a revision of etcd into one of the store.
+    pub(super) fn revision_of(&self, etcd: Revision) -> Revision {
+        self.timeline.read().revision_of(etcd)
+    }
+
+    /// Translates a revision of the store into one of etcd.
+    pub(super) fn etcd_revision_of(&self, revision: Revision) -> Revision {
+        self.timeline.read().etcd_revision_of(revision)
     }
 
     /// Returns whether an etcd key is under the objects prefix.
@@ -163,6 +175,26 @@ impl Layout {
         }
     }
 
+    pub(super) fn decode_timeline(&self, kv: &KeyValue) -> Result<Timeline, String> {
+        let timeline = Timeline::decode(&kv.value).ok_or_else(|| {
+            format!(
+                "the value of {}{TIMELINE} has been changed: restore a backup",
+                self.state
+            )
+        })?;
+        Ok(timeline.stored_at(revision(kv.mod_revision)))
+    }
+
+    /// Returns the blob of a key-value pair with its value, if it is one.
+    pub(super) fn decode_blob(&self, kv: &KeyValue) -> Result<Option<(Blob, Bytes)>, String> {
+        Ok(match self.decode_blob_key(kv) {
+            Some(Blob::State(name)) if &*name == TIMELINE => {
+                Some((Blob::State(name), self.decode_timeline(kv)?.encode()))
+            }
+            other => other.map(|name| (name, kv.value.clone())),
+        })
+    }
+
     /// Decodes a key-value pair into an object. The error message names the key.
     pub(crate) fn decode_object(
         &self,
@@ -173,19 +205,16 @@ impl Layout {
         let key = self
             .decode_key(&kv.key)
             .ok_or_else(|| format!("{} is not a valid object key", key_text()))?;
-        let version_at = metadata_offset(&kv.value).ok_or_else(|| {
-            format!(
-                "the value of {} is not a JSON object with metadata",
-                key_text()
-            )
-        })?;
+        // A value without metadata is left to the cipher, which reports it as damage.
+        let version_at = metadata_offset(&kv.value).unwrap_or(0);
         let attributes = (options.attributes)(&key.resource, &kv.value);
         let body = Body {
             json: kv.value.to_vec(),
             version_at,
             attributes,
         };
-        let (at, created) = (revision(kv.mod_revision), revision(kv.create_revision));
+        let at = self.revision_of(revision(kv.mod_revision));
+        let created = self.revision_of(revision(kv.create_revision));
         Ok(Arc::new(Object::assemble(key, body, at, created)))
     }
 }
@@ -283,7 +312,7 @@ mod tests {
         ] {
             assert_eq!(layout.decode_key(text.as_bytes()), None, "{text}");
         }
-        let span = layout.objects(None);
+        let span = layout.objects();
         assert_eq!(&span.end[..], b"/a/b/objects0");
     }
 

@@ -1,14 +1,14 @@
 //! The etcd storage engine, which several control plane replicas can share and which survives the loss of a machine.
 //!
 //! A store transaction is an etcd transaction that is conditional on the mod_revision of each key. Its writes share one revision,
-//! and resourceVersions are etcd revisions. A transaction is acknowledged once the watch delivers it to the cache, so writers
+//! and resourceVersions follow from etcd's revisions. A transaction is acknowledged once the watch delivers it to the cache, so writers
 //! read their own writes. Volatile writes (renewals) stay in the memory of the receiving replica, and etcd keeps the last
 //! durable state, so a heartbeat costs no etcd write.
 //!
 //! `layout` defines the keys and `format` their version, `proto` and `client` speak gRPC, `load` reads pages and `blobs` writes the non-object keys.
 //! `watch` updates the cache, `writers` matches its events to pending transactions, and `read_barrier` waits for it to catch up.
 //! `lease` holds the replica's lease and runs leader election, `compaction` discards old revisions, and `version`
-//! warns of an old etcd.
+//! knows which etcd can lose a deletion. `open` puts the engine under its encryption.
 
 mod blobs;
 mod client;
@@ -17,6 +17,7 @@ mod format;
 mod layout;
 mod lease;
 mod load;
+mod open;
 mod proto;
 mod read_barrier;
 mod txn;
@@ -26,7 +27,6 @@ mod writers;
 
 use std::{
     fmt,
-    path::PathBuf,
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicU64, Ordering},
@@ -35,7 +35,11 @@ use std::{
 };
 
 use bytes::Bytes;
-use futures::future::{BoxFuture, FutureExt as _, ready};
+use futures::{
+    StreamExt as _, TryFutureExt as _,
+    future::{BoxFuture, FutureExt as _, ready},
+    stream::BoxStream,
+};
 use parking_lot::Mutex;
 use tokio::{sync::Semaphore, time::timeout};
 use tokio_util::task::AbortOnDropHandle;
@@ -52,10 +56,10 @@ use self::{
     watch::{EtcdWatcher, WatchState},
 };
 use super::{
-    Blob, Counters, Engine, EngineError, History, Page, RangeQuery, Sink, TransactError,
+    Blob, Counters, Engine, EngineError, History, Page, Sink, TransactError,
     leadership::{Fence, Leadership},
 };
-use crate::{Object, Revision, StoreOptions, Write};
+use crate::{Object, Precondition, Revision, StoreOptions, Timeline, Write};
 
 /// The maximum number of concurrent etcd transactions per process, which is enough for etcd to batch its fsyncs. More would only
 /// queue in etcd and delay lease renewals and the heartbeats that are relayed to the leader.
@@ -162,14 +166,14 @@ impl EtcdEngine {
     ) -> Result<Self, EngineError> {
         let engine = Self::new(etcd, options)?;
         engine.read_format().await?;
+        match etcd.compaction {
+            Some(_) => compaction::check_permission(&engine.client).await?,
+            None => version::check(&engine.client).await?,
+        }
         // Create the barrier key now: when etcd is over its quota, the read barrier deletes the key instead of writing it.
         let mark = engine.put_if_absent(engine.layout.barrier_key(), Bytes::new());
         if let Err(error) = mark.await {
             tracing::warn!(%error, "failed to create the read barrier key in etcd; other writes may fail too");
-        }
-        version::check(&engine.client).await;
-        if etcd.compaction.is_some() && (etcd.login.is_some() || etcd.identity.is_some()) {
-            compaction::check_permission(&engine.client, &engine.failed_compactions).await;
         }
         Ok(engine)
     }
@@ -229,6 +233,13 @@ impl EtcdEngine {
         EngineError::failed("write rejected: this replica is no longer the leader")
     }
 
+    fn translate(&self, precondition: Precondition) -> Precondition {
+        match precondition {
+            Precondition::Absent => Precondition::Absent,
+            Precondition::At(revision) => Precondition::At(self.layout.etcd_revision_of(revision)),
+        }
+    }
+
     async fn transact(
         &self,
         writes: Vec<Write>,
@@ -248,7 +259,7 @@ impl EtcdEngine {
         };
         let conditions: Vec<_> = writes
             .iter()
-            .map(|write| (write.key.clone(), write.precondition))
+            .map(|write| (write.key.clone(), self.translate(write.precondition)))
             .collect();
         let keys: Vec<_> = writes
             .iter()
@@ -301,6 +312,7 @@ impl EtcdEngine {
         self.transactions.fetch_add(1, Ordering::Relaxed);
         let revision = proto::header_revision(txn_response.header.as_ref());
         self.wait_for(revision).await?;
+        let revision = self.layout.revision_of(revision);
         writer.committed_objects(revision).ok_or_else(|| {
             EngineError::failed(
                 "the write was committed, but its result was evicted by too many concurrent writes",
@@ -311,18 +323,28 @@ impl EtcdEngine {
 }
 
 impl Engine for EtcdEngine {
-    fn range(&self, query: RangeQuery) -> BoxFuture<'_, Result<Page, EngineError>> {
-        load::page(&self.client, &self.layout, &self.options, query).boxed()
+    fn load(&self) -> BoxStream<'_, Result<Page, EngineError>> {
+        let pages = async move {
+            let (timeline, at) = load::timeline(&self.client, &self.layout).await?;
+            // Once the watch runs, it alone moves the timeline on.
+            if self.watch_task.lock().is_none() {
+                *self.layout.timeline.write() = timeline;
+                self.watch_state.applied.send_replace(at);
+            }
+            Ok(load::objects(&self.client, &self.layout, &self.options, at))
+        };
+        pages.try_flatten_stream().boxed()
     }
 
     /// Returns no deletions, because etcd reveals them only by replaying every change. Watches can therefore resume only
     /// from the revision at which the store was opened, or a later one.
     fn history(&self) -> BoxFuture<'_, Result<History, EngineError>> {
         async move {
+            let loaded_at = *self.watch_state.applied.borrow();
             Ok(History {
                 floor: Revision(u64::MAX),
                 deletions: Vec::new(),
-                blobs: load::blobs(&self.client, &self.layout).await?,
+                blobs: load::blobs(&self.client, &self.layout, Some(loaded_at)).await?,
             })
         }
         .boxed()
@@ -333,14 +355,13 @@ impl Engine for EtcdEngine {
         sink: Arc<dyn Sink>,
         after: Revision,
     ) -> BoxFuture<'_, Result<(), EngineError>> {
-        self.watch_state.applied.send_replace(after);
         let watcher = EtcdWatcher {
             client: Arc::clone(&self.client),
             layout: self.layout.clone(),
             options: self.options.clone(),
             sink,
             state: Arc::clone(&self.watch_state),
-            revision: after,
+            revision: self.layout.etcd_revision_of(after),
         };
         *self.watch_task.lock() = Some(AbortOnDropHandle::new(tokio::spawn(watcher.run())));
         ready(Ok(())).boxed()
@@ -361,9 +382,8 @@ impl Engine for EtcdEngine {
 
     /// Runs the age-based compaction. The floor is ignored, because the cache keeps its history in memory.
     fn compact(&self, _floor: Revision) {
-        let newest = *self.watch_state.applied.borrow();
         if let Some(compactor) = &mut *self.watch_state.compactor.lock() {
-            compactor.tick(newest);
+            compactor.tick();
         }
     }
 
@@ -392,11 +412,12 @@ impl Engine for EtcdEngine {
         self.leases.campaign(name).boxed()
     }
 
-    fn backup(&self, _to: PathBuf) -> BoxFuture<'_, Result<Revision, EngineError>> {
-        ready(Err(EngineError::failed(
-            "this store is in etcd: back it up with `etcdctl snapshot save`",
-        )))
-        .boxed()
+    fn begin_epoch(
+        &self,
+        after: Revision,
+        timeline: Timeline,
+    ) -> BoxFuture<'_, Result<bool, EngineError>> {
+        self.put_timeline(after, timeline).boxed()
     }
 
     fn close(&self) -> BoxFuture<'_, Result<(), EngineError>> {

@@ -1,6 +1,10 @@
-//! Warns of a version of etcd whose watch can lose a deletion at a compacted revision.
+//! Refuses an etcd that can lose a deletion.
+//!
+//! Older versions drop a deletion from a watch if they are compacted at exactly its revision. The replicas never do that, so such a
+//! version is safe while the compaction is left to them.
 
 use super::{client::Client, proto};
+use crate::engine::EngineError;
 
 fn is_supported(version: &str) -> bool {
     let mut parts = version.split(['.', '-']).map(str::parse::<u32>);
@@ -13,15 +17,16 @@ fn is_supported(version: &str) -> bool {
 }
 
 /// Asks one member for its version. Some versions tell only root, and those are supported.
-pub(super) async fn check(client: &Client) {
+pub(super) async fn check(client: &Client) -> Result<(), EngineError> {
     if let Ok(proto::StatusResponse { version }) = client.call(proto::STATUS, ()).await
         && !is_supported(&version)
     {
-        tracing::warn!(
-            version,
-            "this etcd can lose a deletion in a watch; upgrade it to 3.4.36, 3.5.18 or later"
-        );
+        return Err(EngineError::failed(format!(
+            "version {version} can lose a deletion when something else compacts it: upgrade it to 3.4.36, 3.5.18 or later, or \
+             leave the compaction to the control plane and remove --etcd-compaction=off"
+        )));
     }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@
 use std::{sync::Arc, time::Duration};
 
 use evenkeel_shared::backoff;
+use futures::TryStreamExt as _;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -20,7 +21,8 @@ use super::{
 };
 use crate::{
     Revision, StoreOptions,
-    engine::{Applied, EngineError, Sink},
+    engine::{Applied, Blob, EngineError, Sink},
+    timeline::TIMELINE,
 };
 
 const INITIAL_BACKOFF: Duration = Duration::from_millis(50);
@@ -58,7 +60,7 @@ pub(crate) struct EtcdWatcher {
     pub options: StoreOptions,
     pub sink: Arc<dyn Sink>,
     pub state: Arc<WatchState>,
-    /// The revision up to which all events have been applied.
+    /// etcd's own revision up to which all events have been applied.
     pub revision: Revision,
 }
 
@@ -77,10 +79,14 @@ impl EtcdWatcher {
         let mut failures = 0_u32;
         loop {
             let before = self.revision;
-            let ended = match self.watch_once().await {
+            let end = match self.watch_once().await {
                 WatchEnd::Compacted => self.relist().await.err(),
-                WatchEnd::Broken(why) => Some(why),
-                WatchEnd::Final(why) => {
+                other => Some(other),
+            };
+            let ended = match end {
+                None | Some(WatchEnd::Compacted) => None,
+                Some(WatchEnd::Broken(why)) => Some(why),
+                Some(WatchEnd::Final(why)) => {
                     *self.state.interruption.write() = Some(why);
                     return self.state.ended.cancel();
                 }
@@ -130,7 +136,7 @@ impl EtcdWatcher {
                 match load::current_revision(&client, &self.layout).await {
                     Ok(revision) if revision < self.revision => {
                         return WatchEnd::Final(format!(
-                            "etcd is at revision {revision}, but this replica has seen {}: etcd was restored or replaced, so restart the control plane and then the agents",
+                            "etcd is at revision {revision}, but this replica has seen {}: etcd was restored or replaced, so restart the control plane",
                             self.revision
                         ));
                     }
@@ -153,7 +159,9 @@ impl EtcdWatcher {
             }
             events.extend(response.events);
             if is_complete && !events.is_empty() {
-                self.apply(std::mem::take(&mut events));
+                if let Err(why) = self.apply(std::mem::take(&mut events)) {
+                    return WatchEnd::Final(why);
+                }
             } else if is_progress {
                 self.handle_progress(proto::header_revision(response.header.as_ref()));
             }
@@ -173,10 +181,14 @@ impl EtcdWatcher {
     }
 
     /// Applies the events of one or more complete transactions, in order.
-    fn apply(&mut self, events: Vec<WatchEvent>) {
-        let (mut newest, mut bytes) = (self.revision, 0);
+    fn apply(&mut self, events: Vec<WatchEvent>) -> Result<(), String> {
+        let mut newest = self.revision;
+        let mut bytes = 0;
         let mut changes = Vec::with_capacity(events.len());
+        let mut begins_epoch = false;
+        let newest_put = newest_without_deletion(&events);
         for event in events {
+            let is_put = event.kind == 0;
             let Some(kv) = event.kv else {
                 continue;
             };
@@ -184,14 +196,20 @@ impl EtcdWatcher {
             newest = newest.max(revision);
             bytes += kv.value.len();
             if let Some(blob) = self.layout.decode_blob_key(&kv) {
-                self.sink
-                    .set_blob(blob, (event.kind == 0).then_some(kv.value));
+                let mut value = kv.value.clone();
+                if blob == Blob::State(TIMELINE.into()) {
+                    let timeline = self.layout.decode_timeline(&kv)?;
+                    value = timeline.encode();
+                    *self.layout.timeline.write() = timeline;
+                    begins_epoch = true;
+                }
+                self.sink.set_blob(blob, is_put.then_some(value));
                 continue;
             }
             if !self.layout.is_object(&kv.key) {
                 continue;
             }
-            if event.kind == 0 {
+            if is_put {
                 match self.layout.decode_object(&kv, &self.options) {
                     Ok(object) => changes.push(Applied::Put(object)),
                     Err(why) => {
@@ -199,21 +217,26 @@ impl EtcdWatcher {
                     }
                 }
             } else if let Some(key) = self.layout.decode_key(&kv.key) {
+                let revision = self.layout.revision_of(revision);
                 changes.push(Applied::Delete { key, revision });
             }
         }
         let objects = self.sink.apply(changes);
         self.state.writers.buffer_changes(objects);
+        if begins_epoch {
+            self.sink.progress(self.layout.revision_of(newest));
+        }
         self.advance(newest);
         if let Some(compactor) = &mut *self.state.compactor.lock() {
-            compactor.record_write(bytes, newest);
+            compactor.record_write(bytes, newest_put);
         }
+        Ok(())
     }
 
     /// Handles a progress notification: no object has changed up to `revision`.
     fn handle_progress(&mut self, revision: Revision) {
         if revision > self.revision {
-            self.sink.progress(revision);
+            self.sink.progress(self.layout.revision_of(revision));
             self.advance(revision);
         }
     }
@@ -225,24 +248,36 @@ impl EtcdWatcher {
     }
 
     /// Relists all objects and blobs, and replaces the contents of the cache.
-    async fn relist(&mut self) -> Result<(), String> {
+    async fn relist(&mut self) -> Result<(), WatchEnd> {
         tracing::warn!(from = %self.revision, "etcd compacted revisions that the watch had not received; relisting all objects");
-        let mut pages = load::ObjectPager::new(&self.client, &self.layout, &self.options);
-        let mut objects = Vec::new();
-        let revision = loop {
-            let page = pages.next().await.map_err(|error| error.to_string())?;
-            objects.extend(page.objects);
-            if !page.more {
-                break page.revision;
-            }
-        };
-        let blobs = load::blobs(&self.client, &self.layout).await;
-        let blobs = blobs.map_err(|error| error.to_string())?;
-        self.sink.replace(objects, blobs, revision);
-        self.revision = revision;
-        self.state.applied.send_replace(revision);
+        let broken = |error: EngineError| WatchEnd::Broken(error.to_string());
+        let (timeline, at) = load::timeline(&self.client, &self.layout)
+            .await
+            .map_err(broken)?;
+        if at.0.saturating_sub(self.revision.0) >= crate::restore::REVISION_GAP / 2 {
+            let why = "etcd was restored, so restart the control plane";
+            return Err(WatchEnd::Final(why.to_owned()));
+        }
+        *self.layout.timeline.write() = timeline;
+        let pages = load::objects(&self.client, &self.layout, &self.options, at);
+        let objects = pages.map_ok(|page| page.objects).try_concat().await;
+        let objects = objects.map_err(broken)?;
+        let blobs = load::blobs(&self.client, &self.layout, Some(at)).await;
+        self.sink
+            .replace(objects, blobs.map_err(broken)?, self.layout.revision_of(at));
+        self.revision = at;
+        self.state.applied.send_replace(at);
         Ok(())
     }
+}
+
+/// Returns the last revision of some events at which no key was deleted.
+fn newest_without_deletion(events: &[WatchEvent]) -> Option<Revision> {
+    let revision =
+        |event: &WatchEvent| event.kv.as_ref().map(|kv| proto::revision(kv.mod_revision));
+    let mut transactions = events.chunk_by(|a, b| revision(a) == revision(b));
+    let last = transactions.rfind(|events| events.iter().all(|event| event.kind == 0))?;
+    revision(&last[0])
 }
 
 fn classify_error(status: &Status) -> WatchEnd {

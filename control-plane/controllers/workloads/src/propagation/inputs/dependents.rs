@@ -84,9 +84,7 @@ impl Inputs {
                 continue;
             };
             live.insert(binding.name().to_owned());
-            let claim = self
-                .policies
-                .activated(Some(&workload), &info, Some(&binding));
+            let claim = self.activated(Some(&workload), &info, Some(&binding));
             let claim = claim.unwrap_or_default();
             if !propagates_dependencies(claim.policy(), Some(&binding)) {
                 continue;

@@ -239,7 +239,7 @@ impl Inputs {
 
     /// Returns whether no policy takes a workload apart from an object that has followed it: theirs is deleted, or is being replaced.
     fn stays_together(&self, workload: &TemplateKey, object: &Value) -> bool {
-        let policy = |object: &Value| Some(self.policies.best_match(&TemplateInfo::of(object))?.id);
+        let policy = |object: &Value| Some(self.best_match(&TemplateInfo::of(object))?.id);
         (self.read_template(workload).ok().flatten())
             .is_some_and(|workload| policy(&workload).is_none_or(|id| Some(id) == policy(object)))
     }

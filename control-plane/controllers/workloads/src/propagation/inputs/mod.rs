@@ -30,11 +30,13 @@ use std::{
 };
 
 use evenkeel_api::kind::{Kind, Registry};
+use evenkeel_control_plane_common::credentials::Credentials;
 use evenkeel_control_plane_common::{
     cache::{fleet::Fleet, interpreters::Interpreters, restrictions::RestrictionCache},
     kinds::Kinds,
 };
 use evenkeel_placement::topology_spread::defaults::Defaults;
+use evenkeel_propagation::lazy::DigestKey;
 use evenkeel_propagation::{policies::Policy, skipped::SkippedNamespaces};
 use evenkeel_shared::policy::StatusAggregation;
 use evenkeel_store::{Resource, Store};
@@ -60,6 +62,7 @@ pub struct PlanningSettings {
     pub skipped: SkippedNamespaces,
     /// The value of `--preemption`.
     pub preempts: bool,
+    pub digest_key: DigestKey,
 }
 
 /// Everything that planning reads. Clones share the caches.
@@ -75,6 +78,8 @@ pub struct Inputs {
     status_aggregation: StatusAggregation,
     pub(super) policies: Arc<PolicyCache<Policy>>,
     pub(super) overrides: Arc<PolicyCache<evenkeel_propagation::overrides::Policy>>,
+    pub(super) credentials: Arc<Credentials>,
+    digest_key: DigestKey,
     restrictions: Arc<RestrictionCache>,
     interpreters: Arc<Interpreters>,
     pub(super) index: Arc<Index>,
@@ -119,6 +124,8 @@ impl Inputs {
             status_aggregation: settings.status_aggregation,
             policies: Arc::default(),
             overrides: Arc::default(),
+            credentials: Arc::default(),
+            digest_key: settings.digest_key,
             restrictions: Arc::default(),
             interpreters: Arc::default(),
             index: Arc::default(),

@@ -75,7 +75,7 @@ impl Inputs {
             }
         }
         let info = self.namespace(name)?.as_ref().map(TemplateInfo::of);
-        if let Some(claim) = info.and_then(|info| self.policies.best_match(&info)) {
+        if let Some(claim) = info.and_then(|info| self.best_match(&info)) {
             let (fleet, _) = self.fleet.views();
             let named = fleet
                 .iter()

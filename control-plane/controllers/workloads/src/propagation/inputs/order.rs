@@ -218,9 +218,7 @@ impl Inputs {
             return Ok(BTreeMap::new());
         };
         let (info, binding) = (TemplateInfo::of(&template), self.locate(&kind, key)?.1);
-        let claimed = self
-            .policies
-            .activated(Some(&template), &info, binding.as_ref());
+        let claimed = self.activated(Some(&template), &info, binding.as_ref());
         if self.skipped.contains(&info.namespace)
             || !matches!(claimed, Ok(ClaimState::By(claim)) if (&*claim.namespace, &*claim.name) == policy)
         {

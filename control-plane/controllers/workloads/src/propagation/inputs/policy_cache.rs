@@ -13,6 +13,8 @@ use evenkeel_store::{Event, EventKind, Object, Resource};
 use parking_lot::RwLock;
 use serde_json::Value;
 
+use super::Inputs;
+
 /// A decoded policy that the cache can hold.
 pub(crate) trait CachedPolicy: Sized + PartialEq {
     /// Returns the store's resources for the namespaced kind and the cluster-wide kind.
@@ -57,32 +59,62 @@ impl CachedPolicy for OverridePolicy {
     }
 }
 
-impl PolicyCache<policies::Policy> {
-    /// Calls [`policies::best_match`] with the policies of the template's namespace.
-    pub(crate) fn best_match(&self, template: &TemplateInfo) -> Option<Claim> {
-        policies::best_match(&self.in_namespace(&template.namespace), template)
+impl Inputs {
+    pub(crate) fn is_credential(&self, template: &TemplateInfo) -> bool {
+        template.kind == "Secret"
+            && template.api_version == "v1"
+            && self
+                .credentials
+                .has(&self.store, &template.namespace, &template.name)
     }
 
-    /// Calls [`policies::lazy_holder`] with the policies of the template's namespace.
+    /// Returns the policies that may claim a template. A credential of the control plane is selected only by its name.
+    fn policies_for(&self, template: &TemplateInfo) -> Vec<Arc<policies::Policy>> {
+        let policies = self.policies.in_namespace(&template.namespace);
+        if !self.is_credential(template) {
+            return policies;
+        }
+        policies
+            .iter()
+            .map(|policy| Arc::new(policy.by_name_only()))
+            .collect()
+    }
+
+    /// Calls [`policies::best_match`] with the policies for the template.
+    pub(crate) fn best_match(&self, template: &TemplateInfo) -> Option<Claim> {
+        policies::best_match(&self.policies_for(template), template)
+    }
+
+    /// Calls [`policies::lazy_holder`] with the policies for the template.
     pub(crate) fn lazy_holder(
         &self,
         object: Option<&Value>,
         template: &TemplateInfo,
         binding: &ResourceBinding,
     ) -> Option<Claim> {
-        let policies = self.in_namespace(&template.namespace);
-        policies::lazy_holder(&policies, object, template, binding)
+        policies::lazy_holder(
+            &self.policies_for(template),
+            object,
+            template,
+            binding,
+            &self.digest_key,
+        )
     }
 
-    /// Calls [`policies::activated`] with the policies of the template's namespace.
+    /// Calls [`policies::activated`] with the policies for the template.
     pub(crate) fn activated(
         &self,
         object: Option<&Value>,
         template: &TemplateInfo,
         binding: Option<&ResourceBinding>,
     ) -> Result<ClaimState, String> {
-        let policies = self.in_namespace(&template.namespace);
-        policies::activated(&policies, object, template, binding)
+        policies::activated(
+            &self.policies_for(template),
+            object,
+            template,
+            binding,
+            &self.digest_key,
+        )
     }
 }
 

@@ -24,8 +24,7 @@ impl Inputs {
             return 0;
         }
         let template = self.read_template(key).ok().flatten();
-        let claim =
-            template.and_then(|template| self.policies.best_match(&TemplateInfo::of(&template)));
+        let claim = template.and_then(|template| self.best_match(&TemplateInfo::of(&template)));
         self.priority(key, claim.as_ref()).0.value()
     }
 

@@ -172,7 +172,7 @@ impl Inputs {
             };
             let dependent = self.binding_of(&TemplateId::of(&stored.spec.resource))?;
             if dependent.is_some_and(|binding| binding.spec.propagate_deps)
-                || self.policies.best_match(&info).is_some()
+                || self.best_match(&info).is_some()
             {
                 return Ok(Some(object.clone()));
             }

@@ -119,7 +119,7 @@ impl Inputs {
         let binding = binding.or(draft);
         let claimed = info
             .as_ref()
-            .map(|info| self.policies.activated(template, info, binding.as_ref()));
+            .map(|info| self.activated(template, info, binding.as_ref()));
         let (mut claim, undecodable_policy, mut deferred) = match claimed {
             Some(Ok(ClaimState::By(claim))) => (Some(*claim), None, None),
             Some(Ok(ClaimState::Undecodable(policy))) => (None, Some(policy), None),
@@ -147,14 +147,14 @@ impl Inputs {
             (info.as_ref().zip(binding.as_ref())).filter(|_| deferred.is_some())
             && self.keep_former_dependents(binding, &mut dependents.required_by)
         {
-            (claim, deferred) = (self.policies.best_match(info), None);
+            (claim, deferred) = (self.best_match(info), None);
         }
         // In turn, it gives a dependency up only once its workloads propagate that.
         if let Some(((object, info), binding)) = (template.zip(info.as_ref()))
             .zip(binding.as_ref())
             .filter(|_| claim.is_none() && undecodable_policy.is_none() && deferred.is_none())
         {
-            claim = (self.policies.lazy_holder(template, info, binding))
+            claim = (self.lazy_holder(template, info, binding))
                 .filter(|_| self.is_unpropagated(key, object, binding, &dependents.required_by));
         }
         if let Some(binding) = binding.as_ref().filter(|_| claim.is_some()) {
@@ -180,6 +180,8 @@ impl Inputs {
         let (priority, preemption) = self.priority(key, claim.as_ref());
         let mut snapshot = Snapshot {
             template,
+            digest_key: self.digest_key,
+            is_credential: info.as_ref().is_some_and(|info| self.is_credential(info)),
             interpreter: subject.interpreter.clone(),
             status_aggregation: Some(self.status_aggregation.clone()),
             undecodable_policy,

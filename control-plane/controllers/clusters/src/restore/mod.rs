@@ -1,9 +1,13 @@
 //! Keeps a restore of the store from taking members back.
 //!
-//! 1. Before the control plane serves, [`mark_clusters`] pauses every Cluster that was last written before the restore.
+//! 1. The store notices a restore when it starts, or through its [`witnesses`]. Every Cluster is paused then.
 //! 2. Each agent compares its member with its Works, and reports its [`Holdings`].
-//! 3. The controller labels all Works of a template as awaiting a confirmation if a member has something newer of it.
+//! 3. The controller takes back the revocations and emergency stops that agents have [kept](keepsake), and labels all Works
+//!    of a template as awaiting a confirmation if a member has something newer of it.
 //! 4. It then ends the cluster's pause. If the member lacks an object, that may have moved, so it first waits for the other reports.
+
+pub mod keepsake;
+pub mod witnesses;
 
 use std::{
     collections::{BTreeMap, HashSet},
@@ -11,9 +15,9 @@ use std::{
     time::Duration,
 };
 
-use evenkeel_api::{loopback::Client, status::StatusError};
+use evenkeel_api::{kind::Kind, loopback::Client, status::StatusError};
 use evenkeel_control_plane_common::{
-    cache::fleet::{self, ClusterSummary, Fleet},
+    cache::fleet::{ClusterSummary, Fleet},
     clock::Stopwatch,
     kinds::Kinds,
 };
@@ -24,19 +28,20 @@ use evenkeel_shared::{
     moves::{DELETION_ANNOTATION, Deletion},
     names::execution_namespace,
     pause::{
-        CONFIRMATION_CAUSE_ANNOTATION, CONFIRMATION_LABEL, Confirmation, RESTORED_ANNOTATION,
-        backup_revision,
+        CONFIRMATION_CAUSE_ANNOTATION, CONFIRMATION_LABEL, Confirmation, EmergencyStop,
+        PAUSED_ANNOTATION, RESTORED_ANNOTATION, backup_revision,
     },
     well_known::CONTROL_PLANE_MANAGER,
     work::Work,
 };
-use evenkeel_store::{Key, ListQuery, Object, Scope, Store, restore::REVISION_GAP};
-use futures::{StreamExt as _, TryStreamExt as _};
+use evenkeel_store::{Event, Key, ListQuery, Object, Scope, Store};
 use parking_lot::Mutex;
-use serde_json::{Value, json};
+use serde_json::json;
+
+use self::keepsake::Keepsakes;
 
 /// The time in which every running agent has connected again, also one that has to register its Cluster first.
-const RETURN_TIME: Duration = Duration::from_secs(50);
+pub(crate) const RETURN_TIME: Duration = Duration::from_secs(50);
 /// The time after which no cluster waits for the report of another.
 const REPORT_TIMEOUT: Duration = Duration::from_mins(5);
 const POLL_PERIOD: Duration = Duration::from_secs(1);
@@ -49,84 +54,58 @@ fn list(store: &Store, scope: &Scope) -> Vec<Arc<Object>> {
     listing.map_or_default(|listing| listing.objects)
 }
 
-async fn annotate(
-    client: &Client,
-    kinds: &Kinds,
-    cluster: &str,
-    value: Option<String>,
-) -> Result<(), StatusError> {
-    let patch = json!({"metadata": {"annotations": {RESTORED_ANNOTATION: value}}});
-    (client.patch_merge(
-        &kinds.clusters,
-        None,
-        cluster,
-        None,
-        &patch,
-        CONTROL_PLANE_MANAGER,
-    ))
-    .await
-    .map(drop)
+/// Returns whether an object may have an annotation, without decoding it.
+fn has_annotation(object: &Object, key: &str) -> bool {
+    memchr::memmem::find(&object.json, key.as_bytes()).is_some()
 }
 
-/// Marks the Clusters that were last written before a restore, which skips revisions.
-pub async fn mark_clusters(
+/// Sets or removes an annotation of a Cluster, unless that is gone.
+async fn annotate(
     client: &Client,
-    store: &Store,
-    kinds: &Kinds,
+    clusters: &Arc<Kind>,
+    cluster: &str,
+    key: &str,
+    value: Option<&str>,
 ) -> Result<(), StatusError> {
-    let now = store.revision().0;
-    let mut clusters = list(store, &Scope::all(fleet::resource()));
-    clusters.retain(|cluster| now.saturating_sub(cluster.revision.0) >= REVISION_GAP);
-    // The agent of a cluster whose Works are all being deleted could not store its report. It deletes nothing that is newer than its Work.
-    clusters.retain(|cluster| {
-        let namespace = store.get(&Key::new(
-            kinds.namespaces.resource(),
-            None,
-            &execution_namespace(cluster.key.name()),
-        ));
-        namespace
-            .and_then(|one| serde_json::from_slice::<Value>(&one.json).ok())
-            .is_some_and(|one| one["metadata"]["deletionTimestamp"].is_null())
-    });
-    if !clusters.is_empty() {
-        tracing::warn!(
-            clusters = clusters.len(),
-            "the store has been restored, so each cluster is paused until its agent has reported what it has"
-        );
+    let patch = json!({"metadata": {"annotations": {key: value}}});
+    let written = client.patch_merge(clusters, None, cluster, None, &patch, CONTROL_PLANE_MANAGER);
+    match written.await {
+        Err(failure) if failure.code != http::StatusCode::NOT_FOUND => Err(failure),
+        _ => Ok(()),
     }
-    let mark = async |cluster: Arc<Object>| {
-        let (name, object) = (
-            cluster.key.name(),
-            serde_json::from_slice::<Value>(&cluster.json).unwrap_or_default(),
-        );
-        let works = list(
-            store,
-            &Scope::namespace(kinds.works.resource(), &execution_namespace(name)),
-        );
-        let last = works.iter().map(|work| work.revision.0).max().unwrap_or(0);
-        // A backup of a store that was still being checked lacks what the first backup lacked.
-        let backup = object["metadata"]["annotations"][RESTORED_ANNOTATION]
-            .as_str()
-            .map_or(last, backup_revision);
-        annotate(client, kinds, name, Some(format!("{backup}/{now}"))).await
-    };
-    let marks: Vec<_> = clusters.into_iter().map(mark).collect();
-    futures::stream::iter(marks)
-        .buffer_unordered(CONCURRENT_WRITES)
-        .try_collect()
-        .await
+}
+
+/// How far the controller has come with one restore.
+struct Progress {
+    /// The revision at which the store noticed it.
+    noticed: Option<u64>,
+    /// The time since the controller learned of it.
+    stopwatch: Stopwatch,
+    /// The clusters whose report has been acted on, so that what a user has confirmed since is not labelled again.
+    handled: HashSet<Arc<str>>,
+    /// Whether no cluster is marked any more.
+    is_over: bool,
+}
+
+impl Progress {
+    fn new(noticed: Option<u64>) -> Self {
+        Self {
+            noticed,
+            stopwatch: Stopwatch::start(),
+            handled: HashSet::new(),
+            is_over: false,
+        }
+    }
 }
 
 /// Carries out the steps 3 and 4.
 pub struct Controller {
-    pub store: Store,
-    pub client: Client,
-    pub fleet: Arc<Fleet>,
-    pub kinds: Kinds,
-    /// The time since the controller started.
-    pub stopwatch: Stopwatch,
-    /// The clusters whose report has been acted on, so that what a user has confirmed since is not labelled again.
-    pub handled: Mutex<HashSet<Arc<str>>>,
+    store: Store,
+    client: Client,
+    fleet: Arc<Fleet>,
+    kinds: Kinds,
+    keepsakes: Keepsakes,
+    progress: Mutex<Progress>,
 }
 
 impl evenkeel_runtime::Controller for Controller {
@@ -135,9 +114,21 @@ impl evenkeel_runtime::Controller for Controller {
     const NAME: &'static str = "restore";
     const CONCURRENCY: usize = 1;
 
-    async fn start(self: &Arc<Self>, _: &Runtime) -> WorkQueue<()> {
+    async fn start(self: &Arc<Self>, runtime: &Runtime) -> WorkQueue<()> {
         let queue = WorkQueue::default();
         queue.add(());
+        let this = Arc::clone(self);
+        let marks = queue.clone();
+        let cluster_changed = move |event: &Event| {
+            let is_over = this.progress.lock().is_over;
+            if is_over && has_annotation(&event.object, RESTORED_ANNOTATION) {
+                // The fleet's cache gets this event too, and may not have it yet.
+                marks.add_after((), POLL_PERIOD);
+            }
+        };
+        runtime
+            .watch(self.kinds.clusters.resource(), cluster_changed)
+            .await;
         queue
     }
 
@@ -150,24 +141,46 @@ impl evenkeel_runtime::Controller for Controller {
 }
 
 impl Controller {
+    pub fn new(client: Client, kinds: Kinds, keepsakes: Keepsakes) -> Self {
+        Self {
+            store: keepsakes.store.clone(),
+            fleet: Arc::clone(&keepsakes.fleet),
+            client,
+            kinds,
+            keepsakes,
+            progress: Mutex::new(Progress::new(None)),
+        }
+    }
+
     async fn check(&self) -> Result<ReconcileResult, StatusError> {
+        let noticed = self.store.timeline().restore.map(|restore| restore.noticed);
+        let (age, was_restored) = {
+            let mut progress = self.progress.lock();
+            if progress.noticed != noticed {
+                *progress = Progress::new(noticed);
+            }
+            // From here on, a mark that this check misses brings another.
+            progress.is_over = true;
+            (progress.stopwatch.read(), !progress.handled.is_empty())
+        };
         let all = (self.fleet.names().into_iter())
             .filter_map(|name| Some((self.fleet.get(&name)?, name)));
         let all: Vec<_> = all.collect();
         let is_marked =
             |cluster: &ClusterSummary| cluster.annotations.contains_key(RESTORED_ANNOTATION);
-        let (age, was_restored) = (self.stopwatch.read(), !self.handled.lock().is_empty());
         if !all.iter().any(|(cluster, _)| is_marked(cluster))
             && (!was_restored || age > REPORT_TIMEOUT)
         {
             return Ok(ReconcileResult::Done);
         }
+        self.progress.lock().is_over = false;
         let (mut reported, mut silent, mut is_report_due) =
             (Vec::new(), Vec::new(), age < RETURN_TIME);
         for (cluster, name) in &all {
             let mark = cluster.annotations.get(RESTORED_ANNOTATION);
             match (self.report(name), mark) {
                 (Some(report), Some(mark)) if report.restored == *mark => {
+                    self.take_back(name, &report, backup_revision(mark)).await?;
                     self.label_newer(name, &report, backup_revision(mark))
                         .await?;
                     reported.push((name, report.missing));
@@ -186,8 +199,16 @@ impl Controller {
                 (_, None) => {}
             }
         }
+        let is_pulled = |name: &Arc<str>| {
+            self.fleet
+                .get(name)
+                .is_some_and(|cluster| cluster.is_pulled())
+        };
+        // Only an agent in a member can know of an emergency stop that the store has lost.
+        let awaits_keepsake = silent.iter().any(|name| is_pulled(name))
+            && !self.progress.lock().handled.iter().any(is_pulled);
         for (name, missing) in reported {
-            if is_report_due && !missing.is_empty() {
+            if is_report_due && (awaits_keepsake || !missing.is_empty()) {
                 continue;
             }
             if let Some(other) = silent.first() {
@@ -201,7 +222,14 @@ impl Controller {
                     self.label(work, &cause).await?;
                 }
             }
-            annotate(&self.client, &self.kinds, name, None).await?;
+            annotate(
+                &self.client,
+                &self.kinds.clusters,
+                name,
+                RESTORED_ANNOTATION,
+                None,
+            )
+            .await?;
         }
         Ok(ReconcileResult::RequeueAfter(if is_report_due {
             POLL_PERIOD
@@ -256,8 +284,56 @@ impl Controller {
         let ready_for = self
             .fleet
             .ready_since(name)
-            .map_or(self.stopwatch.read(), |since| since.elapsed());
+            .map_or(self.progress.lock().stopwatch.read(), |since| {
+                since.elapsed()
+            });
         is_karmadas && cluster.is_pulled() && cluster.view.ready && ready_for >= RETURN_TIME
+    }
+
+    /// Takes back the revocations and the emergency stops from after the `backup` that an agent has kept.
+    async fn take_back(
+        &self,
+        cluster: &str,
+        report: &Holdings,
+        backup: u64,
+    ) -> Result<(), StatusError> {
+        if self.progress.lock().handled.contains(cluster) {
+            return Ok(());
+        }
+        let kept = self.keepsakes.open(&report.keepsake).unwrap_or_default();
+        self.keepsakes.revoke_again(&kept).await?;
+        let mut stops = BTreeMap::new();
+        if let Some(stop) = report.stop.as_ref().filter(|stop| stop.revision > backup) {
+            // An agent's own word stops only its own cluster.
+            let own = EmergencyStop {
+                fleet: false,
+                ..EmergencyStop::parse(&stop.annotation)
+            };
+            stops.insert(Arc::from(cluster), json!(own).to_string());
+        }
+        if kept.revision > backup {
+            for name in self.fleet.names() {
+                stops.extend(kept.stop_of(&name).map(|stop| (name, stop.to_owned())));
+            }
+        }
+        for (name, stop) in stops {
+            // A cluster that has been released may have been resumed since.
+            let is_due = self.fleet.get(&name).is_some_and(|cluster| {
+                cluster.annotations.contains_key(RESTORED_ANNOTATION)
+                    && !cluster.annotations.contains_key(PAUSED_ANNOTATION)
+            });
+            if is_due {
+                annotate(
+                    &self.client,
+                    &self.kinds.clusters,
+                    &name,
+                    PAUSED_ANNOTATION,
+                    Some(&stop),
+                )
+                .await?;
+            }
+        }
+        Ok(())
     }
 
     /// Labels the Works of the templates of which a member has something from after the `backup`.
@@ -267,7 +343,7 @@ impl Controller {
         report: &Holdings,
         backup: u64,
     ) -> Result<(), StatusError> {
-        if self.handled.lock().contains(cluster) {
+        if self.progress.lock().handled.contains(cluster) {
             return Ok(());
         }
         let changed = format!("{cluster} has a newer version of it than the restored store.");
@@ -288,7 +364,7 @@ impl Controller {
         for (work, cause) in causes {
             self.label(work, cause).await?;
         }
-        self.handled.lock().insert(Arc::clone(cluster));
+        self.progress.lock().handled.insert(Arc::clone(cluster));
         Ok(())
     }
 
