@@ -104,24 +104,6 @@
 
 # Promise 15: Our accidents stay ours.
 - rule: AccidentReachedMember
-  with: [Deployment, Drain, Restore]
-  says: is changed
-  history: restore-after-drain
-  cause: >-
-    The backup is from just before a cluster got its Work. The restored control plane creates that Work, which awaits no confirmation.
-- rule: AccidentReachedMember
-  with: [FederatedHPA, Restore]
-  says: is changed
-  history: autoscaler-ends-restore-hold
-  cause: >-
-    After a restore, a FederatedHPA scales a workload without a confirmation.
-- rule: AccidentReachedMember
-  with: [Restore, StatefulSet, Strategy, Upgrades]
-  says: is changed
-  history: restore-changes-stateful-set
-  cause: >-
-    After a restore, a StatefulSet is changed in a member without a confirmation. The cause is not known.
-- rule: AccidentReachedMember
   with: [PoliciesDeleted, ServicePolicies]
   says: /api/v1/services
   history: second-policy-takes-over

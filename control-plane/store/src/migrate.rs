@@ -96,6 +96,8 @@ pub async fn migrate(
     {
         return Err(EngineError::failed("a control plane is using the destination").into());
     }
+    // The deletions are not copied, so no watch may resume from a revision of the source.
+    to.engine().compact(first);
     let mut hash = ContentHasher::default();
     for batch in batches(snapshot.objects) {
         let mut writes = Vec::new();

@@ -443,7 +443,8 @@ impl Store {
         if let Err(error) = self.repair_values().await {
             tracing::warn!(%error, "failed to repair a damaged value in etcd; retrying");
         }
-        if !std::mem::take(&mut self.inner.probe.lock().0) {
+        let has_failed = std::mem::take(&mut self.inner.probe.lock().0);
+        if !has_failed && self.due_epoch().lock().is_none() {
             return;
         }
         let written = match self.set_state(NAME, vec![b' '; 512 << 10].into()).await {

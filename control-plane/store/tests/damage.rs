@@ -1,6 +1,6 @@
 //! Bytes of the store's file change while the store runs.
 
-use std::{fs, os::unix::fs::FileExt as _, path::Path};
+use std::{fs, os::unix::fs::FileExt as _, path::Path, time::Duration};
 
 use evenkeel_store::{OpenError, Store, restore};
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
@@ -27,7 +27,14 @@ async fn write_some(store: &Store, rng: &mut StdRng, count: usize) {
         };
         // A write that meets the damage may fail. The store then has to take the next one.
         if store.commit(vec![write]).await.is_err() {
-            store.scrub().await.expect("repaired");
+            let repaired = async {
+                while store.failure().is_some() {
+                    tokio::time::sleep(Duration::from_millis(5)).await;
+                }
+            };
+            tokio::time::timeout(Duration::from_secs(10), repaired)
+                .await
+                .expect("repaired");
         }
     }
 }

@@ -254,7 +254,7 @@ async fn invalid_values_and_unsupported_formats_are_rejected() {
     let format_key = format!("/{}/format", etcd.prefix);
     for (etcd_key, value, expected) in [
         (&format_key, "6", "has format 6"),
-        (&format_key, "1", etcd_key.as_str()),
+        (&format_key, "1", "pods:n/b has been changed"),
     ] {
         own.ctl(&["put", etcd_key, value]);
         match Store::open_etcd(&etcd, options(), keyring()).await {
@@ -271,15 +271,15 @@ async fn a_replica_stops_and_writes_nothing_once_the_format_is_raised() {
     let store = open(&etcd, &options()).await;
     commit_create(&store, &key("n", "before"), "1").await;
     // The test's runtime has one thread, so the watch has not seen this when the write is sent.
-    own.ctl(&["put", &format!("/{}/format", etcd.prefix), "5"]);
+    own.ctl(&["put", &format!("/{}/format", etcd.prefix), "6"]);
     store
         .commit(vec![create(&key("n", "after"), "1")])
         .await
         .unwrap_err();
     let why = store.ended().await.to_string();
-    assert!(why.contains("has format 5"), "{why}");
+    assert!(why.contains("has format 6"), "{why}");
 
-    own.ctl(&["put", &format!("/{}/format", etcd.prefix), "4"]);
+    own.ctl(&["put", &format!("/{}/format", etcd.prefix), "5"]);
     assert!(
         open(&etcd, &options())
             .await

@@ -29,6 +29,10 @@ async fn migration_round_trips_through_every_engine() {
         let again = migrate(&origin, &destination, 0).await;
         assert!(matches!(again, Err(MigrateError::NotEmpty(251))), "{name}");
 
+        // A store in memory has no key for a file.
+        if !backend.is_persistent() {
+            continue;
+        }
         let dir = tempfile::tempdir().expect("a directory");
         let back = migrate_into(&destination, dir.path(), 0).await.expect(name);
         assert_eq!(back, content, "{name}");

@@ -38,6 +38,11 @@ async fn a_restart_loses_nothing_and_a_copy_loses_what_came_after_it() {
         assert!(!copied.has_lost(kept));
         assert!(copied.has_lost(lost));
         assert!(copied.watch(&all(), lost).is_err());
+        let exact = evenkeel_store::ListQuery {
+            at: Some(lost),
+            ..Default::default()
+        };
+        assert!(copied.list(&all(), &exact, &|_| true).is_err());
 
         // The loss goes with the store to another engine.
         for backend in Backend::all() {

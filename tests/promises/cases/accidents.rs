@@ -170,6 +170,12 @@ fn a_namespace_that_is_deleted_during_a_stop_returns_with_a_restore() {
         (fleet.hub.objects.delete(&namespace, "Background").await).unwrap();
         fleet.hub.wait_for_deletion(WEB).await;
         fleet.restore().await;
+        // The agent brings the stop back.
+        fleet
+            .hub
+            .wait_for_text(M1, "delivery.evenkeel.io/paused")
+            .await;
+        fleet.set_pause(M1, None).await;
         fleet.hub.apply(&web(3, "v1")).await;
         fleet.m[0].wait_for_value(WEB, REPLICAS, 3).await;
         assert_eq!(fleet.m[0].field(WEB, UID).await, uid);

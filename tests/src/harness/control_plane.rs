@@ -491,8 +491,8 @@ fn spawn(
         None => Command::new(program),
     };
     // Replicas need the same key. A flag of the test takes precedence.
-    if extra.iter().any(|flag| flag.starts_with("--store=")) {
-        let key_file = folder.join("replicas.key");
+    let key_file = folder.join("replicas.key");
+    if key_file.exists() || extra.iter().any(|flag| flag.starts_with("--store=")) {
         fs::write(&key_file, REPLICAS_KEY).expect("the test's folder is writable");
         command.env("EVENKEEL_ENCRYPTION_KEY_FILE", key_file);
     }

@@ -33,6 +33,7 @@ const LAYERS: [(&str, &[&str]); 4] = [
             "cluster_health",
             "inventory",
             "push",
+            "restore",
         ],
     ),
     ("server", &["server", "ui", "config", "admission"]),

@@ -191,15 +191,19 @@ impl Found {
         (record.cluster == cluster_uid).then_some(self.object.revision)
     }
 
-    /// Returns whether the object has a manifest from after the `backup`, which `work` would replace or delete.
+    /// Returns whether the object has a manifest from after the `backup`. That counts even if it has returned to the one in `work`,
+    /// because the restored store would repeat the steps in between.
     fn is_newer(&self, work: &Work, is_abridged: bool, backup: u64) -> bool {
+        if let Some(revision) = self.record.as_ref().and_then(|record| record.revision) {
+            return revision > backup;
+        }
         let mut manifests = work.spec.workload.manifests.iter();
         let is_same = work.metadata.deletion_timestamp.is_none()
             && (self.record.as_ref()).is_some_and(|record| {
                 manifests.any(|one| record.is_of(work, &with_tracking_metadata(one, work)))
             });
         // An earlier release has recorded no revision. If the Work had been applied, another manifest came later.
-        let is_undated = (self.record.as_ref()).is_some_and(|record| record.revision.is_none());
+        let is_undated = self.record.is_some();
         !is_same
             && (self.object.revision > backup || (is_undated && work.is_applied() && !is_abridged))
     }

@@ -46,6 +46,8 @@ pub struct Brakes<'a> {
     pub is_edited: bool,
     /// The clusters that have a leftover of the template, and are not declared out of service.
     pub leftovers: BTreeSet<String>,
+    /// A cluster that has got the template since the backup from which the store has it, unless a user has been asked about that.
+    pub delivered_since_backup: Option<String>,
 }
 
 fn cluster_of(action: &Action) -> Option<&str> {
@@ -111,6 +113,7 @@ pub fn apply(snapshot: &Snapshot<'_>, plan: &mut Plan, brakes: &Brakes<'_>, now:
     if plan.steps.len() < count {
         plan.requeue_after = (plan.requeue_after.into_iter().chain([RETRY_SECONDS])).min();
     }
+    hold_first_works(snapshot, plan, brakes);
     if awaited.is_none() {
         let waiting = advance_confirmations(snapshot, plan, brakes, rival.as_ref());
         cause = cause.or(waiting);
@@ -123,6 +126,23 @@ pub fn apply(snapshot: &Snapshot<'_>, plan: &mut Plan, brakes: &Brakes<'_>, now:
     }
     if let Some((state, message)) = cause {
         show(snapshot, plan, state, &message, now);
+    }
+}
+
+/// Makes the first Works of a template await a confirmation. A restore labels only those that the backup has.
+fn hold_first_works(snapshot: &Snapshot<'_>, plan: &mut Plan, brakes: &Brakes<'_>) {
+    let Some(cluster) = &brakes.delivered_since_backup else {
+        return;
+    };
+    if brakes.is_edited || !snapshot.works.is_empty() {
+        return;
+    }
+    for step in &mut plan.steps {
+        if let Action::CreateWork { work, .. } = &mut step.action {
+            set_confirmation(work, Some(Confirmation::Awaited));
+            let cause = format!("{cluster} has got it since the backup.");
+            work::annotate(work, CONFIRMATION_CAUSE_ANNOTATION, Some(cause));
+        }
     }
 }
 

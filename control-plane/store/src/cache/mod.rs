@@ -174,6 +174,9 @@ impl Cache {
         query: &ListQuery,
         filter: &dyn Fn(&Handle) -> bool,
     ) -> Result<HandleListing, Expired> {
+        if let Some(at) = query.at {
+            self.check_not_lost(at, self.revision())?;
+        }
         // The filter runs outside the lock, so that a list does not block writes.
         let Some(limit) = query.limit else {
             let mut chunk =
@@ -303,6 +306,14 @@ impl Cache {
         self.contents.read().deletions.floor()
     }
 
+    /// Fails for a revision whose changes the store has lost. No event would take them back, and no list can show them.
+    fn check_not_lost(&self, requested: Revision, oldest: Revision) -> Result<(), Expired> {
+        if self.timeline().skips(requested) {
+            return Err(Expired { requested, oldest });
+        }
+        Ok(())
+    }
+
     /// Registers a watcher. Returns its queue and the events that already happened after `after`.
     pub(crate) fn subscribe(
         &self,
@@ -310,13 +321,7 @@ impl Cache {
         after: Revision,
     ) -> Result<(Arc<Queue>, Vec<Missed>), Expired> {
         let contents = self.contents.read();
-        // The client has seen changes that the store has lost, and no event would take them back.
-        if self.timeline().skips(after) {
-            return Err(Expired {
-                requested: after,
-                oldest: contents.revision,
-            });
-        }
+        self.check_not_lost(after, contents.revision)?;
         let backlog = contents.events_after(scope, after)?;
         Ok((self.register_queue(&contents, scope, after), backlog))
     }

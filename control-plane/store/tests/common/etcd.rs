@@ -134,9 +134,12 @@ pub async fn open(etcd: &EtcdOptions, options: &StoreOptions) -> Store {
     let deadline = tokio::time::Instant::now() + Duration::from_secs(30);
     loop {
         match Store::open_etcd(etcd, options.clone(), super::keyring()).await {
+            Ok((store, _)) if store.active_key().is_some() => return store,
+            // It is opened again, because a blob does not advance the store's revision as it does etcd's.
             Ok((store, _)) => {
                 store.settle_key().await.expect("a key");
-                return store;
+                store.close().await.expect("closed");
+                continue;
             }
             Err(error) => assert!(tokio::time::Instant::now() < deadline, "{error}"),
         }

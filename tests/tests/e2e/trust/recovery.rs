@@ -10,7 +10,7 @@ use super::{assert_contains, start_alone};
 use crate::e2e::{JOINS, delivery::fixture::ApiServer};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_data_directory_that_lost_its_store_or_ca_is_rejected() {
+async fn a_data_directory_that_lost_its_store_is_rejected_and_a_lost_ca_returns_from_the_store() {
     let (mut control_plane, hub) = start_alone(&[]).await;
     hub.run("create configmap kept").await;
     control_plane.kill();
@@ -18,17 +18,19 @@ async fn a_data_directory_that_lost_its_store_or_ca_is_rejected() {
         control_plane.data_dir(),
         control_plane.folder.path().join("aside"),
     );
-    let key = fs::read(data.join("pki/ca.key")).unwrap();
-    for file in ["store.redb", "pki/ca.crt"] {
-        fs::rename(data.join(file), &aside).unwrap();
-        assert_contains(
-            &control_plane.fail_to_restart(&[]).await,
-            &format!("{file} is missing"),
-        );
-        assert!(!data.join(file).exists() && fs::read(data.join("pki/ca.key")).unwrap() == key);
-        fs::rename(&aside, data.join(file)).unwrap();
-    }
+    let ca = || ["ca.crt", "ca.key"].map(|name| fs::read(data.join("pki").join(name)).unwrap());
+    let before = ca();
+    let store = data.join("store.redb");
+    fs::rename(&store, &aside).unwrap();
+    assert_contains(
+        &control_plane.fail_to_restart(&[]).await,
+        "store.redb is missing",
+    );
+    assert!(!store.exists());
+    fs::rename(&aside, &store).unwrap();
+    fs::remove_file(data.join("pki/ca.crt")).unwrap();
     control_plane.restart().await;
+    assert_eq!(ca(), before);
     hub.run("get configmap kept").await;
 
     control_plane.kill();

@@ -28,8 +28,9 @@ async fn the_values_that_override_a_secret_show_only_to_its_readers() {
         .await;
 
     assert_contains(
-        &hub.run_with("--as=editor get overridepolicies -o json", "")
-            .await,
+        &hub.try_with("--as=editor get overridepolicies -o json", "")
+            .await
+            .stdout,
         PASSWORD[1],
     );
     for (command, shown) in [
@@ -38,7 +39,10 @@ async fn the_values_that_override_a_secret_show_only_to_its_readers() {
         ("label overridepolicy o seen=yes -o json", "/data/password"),
         ("get works -A -o json", "policyName"),
     ] {
-        let printed = hub.run_with(&format!("--as=other {command}"), "").await;
+        let printed = hub
+            .try_with(&format!("--as=other {command}"), "")
+            .await
+            .stdout;
         assert!(
             printed.contains(shown) && !printed.contains(PASSWORD[1]),
             "{command}: {printed}"

@@ -1,6 +1,6 @@
 //! Keeps what [`withhold`] reads besides a snapshot: the templates that users have edited, and the leftovers that members report.
 
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use evenkeel_propagation::{
     brakes::{
@@ -31,8 +31,10 @@ pub(super) struct BrakeInputs {
     started_at: Revision,
     start_time: Timestamp,
     edited: Mutex<HashSet<TemplateKey>>,
-    /// The names of the Works of each cluster's leftovers.
-    leftovers: Mutex<HashMap<String, HashSet<String>>>,
+    /// The templates whose Works have awaited a confirmation, which a user gives once.
+    asked: Mutex<HashSet<TemplateKey>>,
+    /// The names of the Works of each cluster's leftovers, each with the revision of its manifest.
+    leftovers: Mutex<HashMap<String, HashMap<String, u64>>>,
 }
 
 impl BrakeInputs {
@@ -41,6 +43,7 @@ impl BrakeInputs {
             started_at,
             start_time: evenkeel_control_plane_common::clock::now(),
             edited: Mutex::default(),
+            asked: Mutex::default(),
             leftovers: Mutex::default(),
         }
     }
@@ -52,8 +55,8 @@ impl BrakeInputs {
         if let Some(cluster) = cluster.filter(|_| key.name() == holdings::CONFIG_MAP) {
             let report =
                 Holdings::of_config_map(&object.json).filter(|_| event.kind != EventKind::Deleted);
-            let works: HashSet<_> = (report.into_iter().flat_map(|one| one.leftovers))
-                .map(|one| one.work)
+            let works: HashMap<_, _> = (report.into_iter().flat_map(|one| one.leftovers))
+                .map(|leftover| (leftover.work, leftover.revision))
                 .collect();
             let mut all = self.leftovers.lock();
             all.insert(cluster.to_owned(), works);
@@ -99,11 +102,20 @@ impl Scheduler {
         let fleet = &self.inputs.fleet;
         let is_deleted =
             (snapshot.template).is_none_or(|one| !one["metadata"]["deletionTimestamp"].is_null());
+        if snapshot
+            .works
+            .values()
+            .any(|work| Confirmation::of(work).is_some())
+        {
+            self.brakes.asked.lock().insert(key.clone());
+        }
+        let leftovers = self.clusters_with_leftover(snapshot);
         let brakes = Brakes {
             pause: &|cluster| fleet.get(cluster)?.pause(),
             is_edited: (is_deleted && self.was_deleted_lately(snapshot))
                 || self.brakes.is_edited(key),
-            leftovers: self.clusters_with_leftover(snapshot),
+            delivered_since_backup: self.delivered_since_backup(key, &leftovers),
+            leftovers: leftovers.into_keys().collect(),
         };
         withhold::apply(snapshot, plan, &brakes, now);
         if snapshot
@@ -124,13 +136,26 @@ impl Scheduler {
             .is_some_and(|since| since.0.as_second() >= self.brakes.start_time.as_second())
     }
 
-    fn clusters_with_leftover(&self, snapshot: &Snapshot<'_>) -> BTreeSet<String> {
+    fn delivered_since_backup(
+        &self,
+        key: &TemplateKey,
+        leftovers: &BTreeMap<String, u64>,
+    ) -> Option<String> {
+        let (cluster, revision) = leftovers.iter().max_by_key(|(_, revision)| **revision)?;
+        let restore = self.inputs.store.timeline().restore?;
+        let is_from_backup = self.inputs.store.get(key)?.created.0 <= restore.backup;
+        let is_asked = self.brakes.asked.lock().contains(key);
+        (is_from_backup && *revision > restore.backup && !is_asked).then(|| cluster.clone())
+    }
+
+    /// Returns the clusters in service that have a leftover of a template, each with its revision.
+    fn clusters_with_leftover(&self, snapshot: &Snapshot<'_>) -> BTreeMap<String, u64> {
         let all = self.brakes.leftovers.lock();
         let Some(resource) = (snapshot.binding.as_ref())
             .map(|one| &one.spec.resource)
             .filter(|_| !all.is_empty())
         else {
-            return BTreeSet::new();
+            return BTreeMap::new();
         };
         let (kind, name, namespace) = (&resource.kind, &resource.name, &resource.namespace);
         let group = resource
@@ -148,11 +173,11 @@ impl Scheduler {
                     .all(|taint| taint.key != TAINT_OUT_OF_SERVICE)
             })
         };
-        (all.iter())
-            .filter(|(cluster, works)| {
-                own.iter().any(|name| works.contains(name)) && is_in_service(cluster)
+        all.iter()
+            .filter_map(|(cluster, works)| {
+                let revision = own.iter().find_map(|name| works.get(name))?;
+                is_in_service(cluster).then(|| (cluster.clone(), *revision))
             })
-            .map(|(cluster, _)| cluster.clone())
             .collect()
     }
 

@@ -167,13 +167,18 @@ fn peek<T>(path: &Path, look: impl FnOnce(&redb::ReadOnlyDatabase) -> Option<T>)
     looked.ok().flatten()
 }
 
-/// Returns an error with the damaged objects, of which redb's own check says nothing.
-fn name_damage(path: &Path, keyring: &Keyring) -> Option<OpenError> {
+/// Names the damaged objects of a closed file, of which redb's own check says nothing.
+pub(super) fn damaged_objects(path: &Path, keyring: &Keyring) -> Vec<String> {
     let objects = peek(path, |database| {
         let key = needed_key(path, database, keyring).ok()??;
         let is_sealed = validate_meta(path, database).ok()?.format >= FIRST_SEALED_FORMAT;
         is_sealed.then(|| read::damaged_objects(database, &key))
-    })?;
+    });
+    objects.unwrap_or_default()
+}
+
+fn name_damage(path: &Path, keyring: &Keyring) -> Option<OpenError> {
+    let objects = damaged_objects(path, keyring);
     if objects.is_empty() {
         return None;
     }

@@ -4,6 +4,8 @@
 //! for it, and reads go on.
 
 use std::{
+    fs::File,
+    os::fd::AsRawFd as _,
     panic::{AssertUnwindSafe, catch_unwind},
     sync::Arc,
 };
@@ -16,7 +18,7 @@ use super::{
     layout::{self, STATE},
     log::Namesakes,
     open::{self, OpenedFile, io_error, sync_dir, write_meta},
-    read, rewrite,
+    rewrite,
     writer::{LoadedIndex, Reply, ServedFile, Writer},
 };
 use crate::{
@@ -141,21 +143,18 @@ impl Writer {
     }
 
     pub(super) fn repair(&mut self) -> Result<(), OpenError> {
-        let damaged = match &self.database {
-            Some(database) => read::damaged_objects(&**database, &self.key),
-            None => Vec::new(),
-        };
-        let repair = Repair::of(damaged);
+        let path = self.file_config.path.clone();
+        let damaged = File::open(&path);
         if let Err(error) = self.rewrite(Arc::clone(&self.key)) {
-            let message = format!(
-                "it is damaged in {repair}, and the repair from memory has failed: {error}"
-            );
-            return Err(io_error(
-                &self.file_config.path,
-                std::io::Error::other(message),
-            ));
+            let message = format!("it is damaged, and the repair from memory has failed: {error}");
+            return Err(io_error(&path, std::io::Error::other(message)));
         }
-        self.repairs.record(repair);
+        // The replaced file is read anew, because redb's cache had its pages from before the damage.
+        let objects = damaged.map_or_default(|file| {
+            let replaced = format!("/dev/fd/{}", file.as_raw_fd());
+            open::damaged_objects(replaced.as_ref(), &self.file_config.keyring)
+        });
+        self.repairs.record(Repair::of(objects));
         Ok(())
     }
 
