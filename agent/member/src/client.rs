@@ -287,9 +287,9 @@ impl ApiClient {
         force: bool,
     ) -> Result<T, RequestError> {
         let path = format!("{path}?fieldManager={manager}&force={force}");
-        // JSON is YAML.
         let kind = "application/apply-patch+yaml";
-        self.send(Method::PATCH, &path, kind, encode(body)?).await
+        self.send(Method::PATCH, &path, kind, encode_as_yaml(body)?)
+            .await
     }
 
     /// Returns the object that a server-side apply would store, and stores nothing.
@@ -304,7 +304,8 @@ impl ApiClient {
             evenkeel_shared::well_known::AGENT_MANAGER
         );
         let kind = "application/apply-patch+yaml";
-        self.send(Method::PATCH, &path, kind, encode(body)?).await
+        self.send(Method::PATCH, &path, kind, encode_as_yaml(body)?)
+            .await
     }
 
     /// Deletes an object with the given DeleteOptions. A 404 counts as success.
@@ -322,6 +323,12 @@ impl ApiClient {
 
 fn encode<B: Serialize>(body: &B) -> Result<Vec<u8>, RequestError> {
     serde_json::to_vec(body).map_err(|error| RequestError::Garbled(error.to_string()))
+}
+
+fn encode_as_yaml<B: Serialize>(body: &B) -> Result<Vec<u8>, RequestError> {
+    let json =
+        serde_json::to_string(body).map_err(|error| RequestError::Garbled(error.to_string()))?;
+    Ok(evenkeel_shared::json::as_yaml::escape(json).into_bytes())
 }
 
 #[cfg(test)]

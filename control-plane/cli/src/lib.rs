@@ -127,7 +127,7 @@ pub enum Command {
     /// Rotate the CA. The control plane must be running
     #[command(subcommand)]
     Ca(ca::CaCommand),
-    /// Show and rotate the key that encrypts Secrets in the store. The control plane must be running
+    /// Show and rotate the key that encrypts the store. The control plane must be running
     #[command(subcommand)]
     Encryption(encryption::EncryptionCommand),
     /// List the EKS, AKS or GKE clusters that a credential can see, as manifests that import them

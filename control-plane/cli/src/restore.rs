@@ -46,6 +46,8 @@ pub enum RestoreError {
     Open(#[from] OpenError),
     #[error(transparent)]
     KeyFile(#[from] KeyFileError),
+    #[error("the backup is restored, but failed its check: {0}")]
+    Unreadable(OpenError),
     #[error("--replaces: {0}")]
     Replaced(OpenError),
     #[error("--replaces: {} has no store.redb", .0.display())]
@@ -134,17 +136,17 @@ pub(crate) fn run(flags: &RestoreFlags) -> Result<String, RestoreError> {
     )];
     lines.push(match &restored.key_id {
         Some(id) => format!("it needs the key {id}: copy pki/ as well, and start with the --encryption-key-file that it had, if any"),
-        None => "copy pki/ as well, or all agents must join again".to_owned(),
+        None => "copy pki/ as well, or all agents must join again; the first start encrypts the store".to_owned(),
     });
     lines.push("what has changed or moved in the members since the backup stays as it is; `status` lists it once the agents have reported".to_owned());
     lines.push("credentials that were revoked since the backup work again until the first agent has connected, which also brings back an emergency stop".to_owned());
     let access = match Access::read(dir, &keyring) {
         Ok(access) => access,
-        Err(OpenError::MissingKey { .. }) => {
+        Err(OpenError::MissingKey { .. }) if flags.encryption_key_file.is_none() => {
             lines.push("pending cloud operations now wait for a confirmation; delete again any cluster that you have removed since the backup".to_owned());
             return Ok(lines.join("\n"));
         }
-        Err(error) => return Err(error.into()),
+        Err(error) => return Err(RestoreError::Unreadable(error)),
     };
     if !access.cloud_operations.is_empty() {
         lines.push(format!(

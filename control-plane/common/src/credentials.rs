@@ -1,15 +1,20 @@
 //! The Secrets that the control plane itself uses: for clouds, push-mode clusters, metric providers and DNS zones.
 
-use std::collections::{BTreeSet, HashMap};
+use std::{collections::BTreeSet, time::Duration};
 
-use evenkeel_shared::hosted::Provider;
-use evenkeel_store::{Event, EventKind, Key, Object, Resource, Store};
+use evenkeel_shared::{hosted::Provider, names};
+use evenkeel_store::{Event, Key, Object, Resource, Store};
 use parking_lot::RwLock;
 use serde::Deserialize;
 use serde_json::{Map, Value};
+use tokio::sync::Notify;
 
 /// What the keys of a cloud credential have in their names, as in `azurecredentialConfig-clientSecret`.
 const CLOUD_KEY_MARK: &str = "credentialConfig-";
+/// The state blob with the Secrets that have been named, as lines of `namespace/name`. They stay credentials, or
+/// deleting a HostedCluster would hand its Secret to a wildcard.
+const REMEMBERED: &str = "credentials";
+const RETRY_DELAY: Duration = Duration::from_secs(5);
 
 pub fn secrets() -> Resource {
     Resource::new("", "secrets")
@@ -26,7 +31,7 @@ pub fn referrers() -> [Resource; 4] {
 }
 
 /// Returns the Secrets that an object of the [`referrers`] names.
-pub fn named_by(referrer: &Object) -> Vec<Key> {
+fn named_by(referrer: &Object) -> Vec<Key> {
     #[derive(Deserialize)]
     struct WithSpec {
         spec: Value,
@@ -62,45 +67,66 @@ pub fn has_cloud_keys(secret: &Object) -> bool {
         .is_ok_and(|WithData { data }| data.keys().any(|key| key.contains(CLOUD_KEY_MARK)))
 }
 
-/// The objects that name each Secret.
+/// Returns the Secrets that are or were named by one of the [`referrers`].
+pub fn remembered(store: &Store) -> BTreeSet<Key> {
+    let text = store.state(REMEMBERED).unwrap_or_default();
+    String::from_utf8_lossy(&text)
+        .lines()
+        .filter_map(|line| line.split_once('/'))
+        .map(|(namespace, name)| Key::new(secrets(), Some(namespace), name))
+        .collect()
+}
+
+/// The Secrets that are or were named by one of the [`referrers`].
 #[derive(Default)]
-pub struct Credentials(RwLock<HashMap<Key, BTreeSet<Key>>>);
+pub struct Credentials {
+    named: RwLock<BTreeSet<Key>>,
+    changed: Notify,
+}
 
 impl Credentials {
-    /// Takes an event of the [`referrers`], and returns the Secrets that may have become credentials or ceased to be ones.
+    /// Takes an event of the [`referrers`], and returns the Secrets that have become credentials.
     pub fn see(&self, event: &Event) -> Vec<Key> {
-        let mut before = event.previous.as_deref().map_or_default(named_by);
-        let mut after = named_by(&event.object);
-        if event.kind == EventKind::Deleted {
-            before.append(&mut after);
+        let mut new = named_by(&event.object);
+        // Nothing in these namespaces is delivered, and they have a Secret for each cluster.
+        new.retain(|secret| !secret.namespace().is_some_and(names::is_reserved_namespace));
+        new.retain(|secret| self.named.write().insert(secret.clone()));
+        if !new.is_empty() {
+            self.changed.notify_one();
         }
-        if before == after {
-            return Vec::new();
-        }
-        let referrer = &event.object.key;
-        let mut by_secret = self.0.write();
-        for secret in &before {
-            let referrers = by_secret.entry(secret.clone()).or_default();
-            referrers.remove(referrer);
-            if referrers.is_empty() {
-                by_secret.remove(secret);
-            }
-        }
-        for secret in &after {
-            by_secret
-                .entry(secret.clone())
-                .or_default()
-                .insert(referrer.clone());
-        }
-        [before, after].concat()
+        new
     }
 
     /// Returns whether the Secret of a name is a credential.
     pub fn has(&self, store: &Store, namespace: &str, name: &str) -> bool {
         let key = Key::new(secrets(), Some(namespace), name);
-        self.0.read().contains_key(&key)
+        self.named.read().contains(&key)
             || store
                 .get(&key)
                 .is_some_and(|secret| has_cloud_keys(&secret))
+    }
+
+    /// Adds what the store remembers, apart from the Secrets that are gone.
+    pub fn load(&self, store: &Store) {
+        let mut remembered = remembered(store);
+        remembered.retain(|secret| store.get(secret).is_some());
+        self.named.write().append(&mut remembered);
+    }
+
+    /// Stores the list after each change. This never returns.
+    pub async fn keep_stored(&self, store: &Store) {
+        loop {
+            self.changed.notified().await;
+            let named = self.named.read().clone();
+            if named == remembered(store) {
+                continue;
+            }
+            let lines: Vec<_> = named.iter().map(|secret| &*secret.path).collect();
+            if let Err(error) = store.set_state(REMEMBERED, lines.join("\n").into()).await {
+                tracing::warn!(%error, "failed to store the list of credentials; retrying");
+                tokio::time::sleep(RETRY_DELAY).await;
+                self.changed.notify_one();
+            }
+        }
     }
 }

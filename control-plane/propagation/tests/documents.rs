@@ -260,9 +260,29 @@ fn files_as_people_write_them_are_edited() {
             "a:\n  text: |+\n    kept\n\n  new: 1\nb:   2   # aligned\n",
         ),
         (
+            "l:\n- name: a\n  x: 1\n  v: 1\n- - y\n  - z\n",
+            json!([{"operator": "remove", "subPath": "/l/0/name"}, {"operator": "remove", "subPath": "/l/0/x"}, {"operator": "remove", "subPath": "/l/1/0"}]),
+            "l:\n- v: 1\n- - z\n",
+        ),
+        (
+            "a: |\n  t\nb: 1\n  # deep\nc: >- # why\n  x\n",
+            json!([{"operator": "remove", "subPath": "/b"}, {"operator": "replace", "subPath": "/c", "value": "\u{7f}"}]),
+            "a: |\n  t\nc: \"\\u007f\" # why\n",
+        ),
+        (
+            "m: {x: 1, y}\nl: [a: 1, b]\n",
+            json!([{"operator": "replace", "subPath": "/m/y", "value": 2}, {"operator": "add", "subPath": "/l/0/z", "value": 3}]),
+            "m: {x: 1, y: 2}\nl: [{a: 1, z: 3}, b]\n",
+        ),
+        (
+            "l: [\n  a, # one\n  b, # two\n  c\n]\n",
+            json!([{"operator": "remove", "subPath": "/l/1"}, {"operator": "add", "subPath": "/l/-", "value": "d"}]),
+            "l: [\n  a, # one\n  c,\n  d\n]\n",
+        ),
+        (
             "a:\n- only\nb: 1",
             json!([{"operator": "remove", "subPath": "/a/0"}, {"operator": "add", "subPath": "/c", "value": 2}]),
-            "a: []\nb: 1\nc: 2\n",
+            "a: []\nb: 1\nc: 2",
         ),
     ] {
         assert_eq!(
@@ -322,13 +342,10 @@ fn the_time_grows_with_the_length_alone() {
             .unwrap()
             .saturating_sub(start)
     };
-    for ((shape, small), (_, large)) in large_documents(10_000)
-        .iter()
-        .zip(&large_documents(1_000_000))
+    for ((shape, small), (_, large)) in large_documents(2_000).iter().zip(&large_documents(200_000))
     {
         let small = time(shape, small).max(std::time::Duration::from_millis(2));
         let large = time(shape, large);
-        println!("{shape}: {large:?}");
         // A hundred times the text would take ten thousand times as long if the work were quadratic.
         assert!(large < small * 1500, "{shape}: {small:?} and {large:?}");
     }

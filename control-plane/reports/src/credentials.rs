@@ -1,11 +1,9 @@
 //! Reports the credentials of the control plane that a member has got without being named, and that have to be rotated.
 
-use std::collections::BTreeSet;
-
 use evenkeel_control_plane_common::credentials;
 use evenkeel_propagation::binding;
 use evenkeel_shared::{binding::ResourceBinding, names};
-use evenkeel_store::{Key, ListQuery, Object, Resource, Scope, Store};
+use evenkeel_store::{Key, ListQuery, Resource, Scope, Store};
 use serde_json::Value;
 
 use super::{
@@ -15,19 +13,18 @@ use super::{
 
 pub(super) fn problems(reader: &Reader<'_>, namespace: &str) -> Vec<Problem> {
     let store = &reader.reports.census.store;
-    let list = |resource: Resource, is_wanted: &(dyn Fn(&Object) -> bool + Sync)| {
-        let listing = store.list(&Scope::all(resource), &ListQuery::default(), &is_wanted);
-        listing.map_or_default(|listing| listing.objects)
-    };
-    let mut secrets = BTreeSet::new();
-    for referrer in credentials::referrers()
-        .into_iter()
-        .flat_map(|resource| list(resource, &|_| true))
-    {
-        secrets.extend(credentials::named_by(&referrer));
-    }
-    let of_clouds = list(credentials::secrets(), &credentials::has_cloud_keys);
-    secrets.extend(of_clouds.iter().map(|secret| secret.key.clone()));
+    let mut secrets = credentials::remembered(store);
+    let of_clouds = store.list(
+        &Scope::all(credentials::secrets()),
+        &ListQuery::default(),
+        &credentials::has_cloud_keys,
+    );
+    secrets.extend(
+        of_clouds
+            .iter()
+            .flat_map(|listing| &listing.objects)
+            .map(|secret| secret.key.clone()),
+    );
     let mut problems = Vec::new();
     for secret in secrets {
         let own_namespace = secret.namespace().unwrap_or_default();
@@ -54,7 +51,7 @@ pub(super) fn problems(reader: &Reader<'_>, namespace: &str) -> Vec<Problem> {
     problems
 }
 
-/// Returns the clusters whose Works have the present data of a Secret that no policy claims and no workload needs.
+/// Returns the clusters whose Works have only present values of a Secret that no policy claims and no workload needs.
 fn holders(store: &Store, secret: &Key) -> Option<Vec<String>> {
     let namespace = secret.namespace()?;
     let name = names::binding_name("Secret", secret.name());
@@ -83,7 +80,13 @@ fn holders(store: &Store, secret: &Key) -> Option<Vec<String>> {
             Some(&names::execution_namespace(cluster)),
             &work_name,
         ))
-        .is_some_and(|work| work["spec"]["workload"]["manifests"][0]["data"] == template["data"])
+        .is_some_and(|work| {
+            let delivered = work["spec"]["workload"]["manifests"][0]["data"].as_object();
+            delivered.is_some_and(|data| {
+                data.iter()
+                    .all(|(key, value)| template["data"][key] == *value)
+            })
+        })
     });
     Some(clusters)
 }

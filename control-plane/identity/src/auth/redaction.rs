@@ -10,6 +10,7 @@ use serde_json::Value;
 
 /// The fields of a Secret's manifest that are shown. Its annotations are not among them, because tools copy the data there.
 const SHOWN: [&str; 5] = ["apiVersion", "kind", "metadata", "type", "immutable"];
+const LAST_APPLIED_ANNOTATION: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
 struct WithoutSecretData;
 
@@ -72,8 +73,17 @@ impl Conversion for WithoutSecretOverrides {
     fn store(&self, _: &mut Value) {}
 
     fn read(&self, policy: &mut Value) {
-        if hides_values(&self.authorizers, &self.user, policy) {
-            secret_values::remove_from_policy(policy);
+        let is_hidden = |policy: &Value| hides_values(&self.authorizers, &self.user, policy);
+        let has_hidden_values = is_hidden(policy);
+        if has_hidden_values {
+            secret_values::remove_from_spec(&mut policy["spec"]);
+        }
+        // `kubectl apply` keeps a copy, which may be of an earlier spec.
+        if let Some(Value::Object(annotations)) = policy.pointer_mut("/metadata/annotations")
+            && let Some(Value::String(copy)) = annotations.get(LAST_APPLIED_ANNOTATION)
+            && (has_hidden_values || serde_json::from_str(copy).is_ok_and(|copy| is_hidden(&copy)))
+        {
+            annotations.remove(LAST_APPLIED_ANNOTATION);
         }
     }
 

@@ -99,6 +99,8 @@ pub fn apply(snapshot: &Snapshot<'_>, plan: &mut Plan, brakes: &Brakes<'_>, now:
                     && current
                         .is_none_or(|current| current.spec.workload != work.spec.workload) =>
             {
+                let message = "It is a credential of the control plane, so only a policy that names it delivers it.";
+                cause = Some((WorkloadState::Suspended, message.to_owned()));
                 false
             }
             Action::UpdateWork { work, .. } => {

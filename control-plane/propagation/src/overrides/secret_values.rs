@@ -5,8 +5,6 @@ use serde_json::Value;
 
 use super::{APPLIED_ANNOTATIONS, KINDS_ANNOTATION};
 
-const LAST_APPLIED_ANNOTATION: &str = "kubectl.kubernetes.io/last-applied-configuration";
-
 /// Returns the namespace and the name of each Secret whose data a policy may set. An empty one stands for any.
 pub fn overridden_secrets(policy: &Value) -> Vec<(&str, &str)> {
     if !remove_from_spec(&mut policy["spec"].clone()) {
@@ -36,14 +34,6 @@ pub fn overridden_secrets(policy: &Value) -> Vec<(&str, &str)> {
         .collect()
 }
 
-/// Removes those values from a policy, and the copy that `kubectl apply` keeps of them.
-pub fn remove_from_policy(policy: &mut Value) {
-    remove_from_spec(&mut policy["spec"]);
-    if let Some(Value::Object(annotations)) = policy.pointer_mut("/metadata/annotations") {
-        annotations.remove(LAST_APPLIED_ANNOTATION);
-    }
-}
-
 /// Removes those values from a Work's lists of applied overrides.
 pub fn remove_from_work(work: &mut Value) {
     let Some(Value::Object(annotations)) = work.pointer_mut("/metadata/annotations") else {
@@ -60,8 +50,8 @@ pub fn remove_from_work(work: &mut Value) {
     }
 }
 
-/// Returns whether there was anything to remove.
-fn remove_from_spec(spec: &mut Value) -> bool {
+/// Removes those values from a policy's spec. Returns whether there were any.
+pub fn remove_from_spec(spec: &mut Value) -> bool {
     let mut has_removed = remove_from_rule(spec);
     for rule in items(spec, "/overrideRules") {
         has_removed |= remove_from_rule(rule);

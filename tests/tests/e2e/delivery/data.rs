@@ -346,3 +346,21 @@ async fn a_claim_does_not_shrink_below_its_capacity_and_a_refused_size_can_be_ta
     hub.run(&resize("2Gi")).await;
     (hub.wait_for_value(CLAIM, "/status/capacity/storage", "10Gi")).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn characters_that_yaml_refuses_or_folds_arrive_unchanged() {
+    let fleet = Fleet::start(1).await;
+    let text = "a\u{85}b\u{7f}\u{92} \u{2028} \u{feff}";
+    fleet.hub.run("create configmap odd").await;
+    fleet
+        .hub
+        .patch(
+            "v1/configmaps/odd",
+            serde_json::json!({"data": {"text": text}}),
+        )
+        .await;
+    fleet.apply_policy("v1/ConfigMap", "m1", "", "").await;
+    fleet.m[0]
+        .wait_for_value("v1/configmaps/odd", "/data/text", text)
+        .await;
+}

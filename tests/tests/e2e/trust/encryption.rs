@@ -127,6 +127,11 @@ async fn a_backup_opens_with_the_cas_key_or_with_the_key_file_alone() {
         let data = control_plane.data_dir();
         let old = control_plane.folder.path().join("old");
         fs::rename(&data, &old).unwrap();
+        let wrong_key = key_flag(&control_plane.folder.write("wrong.key", OTHER_KEY));
+        let drill =
+            control_plane.try_command(&["restore", "--from", backup.to_str().unwrap(), &wrong_key]);
+        assert_contains(&drill.unwrap_err(), "failed its check");
+        fs::remove_dir_all(&data).unwrap();
         fs::create_dir_all(data.join("lost+found")).unwrap();
         control_plane.command(&["restore", "--from", backup.to_str().unwrap()]);
         assert_contains(&control_plane.fail_to_restart(&[]).await, "pki/");

@@ -55,6 +55,16 @@ async fn the_values_that_override_a_secret_show_only_to_its_readers() {
         "that you may not read",
     )
     .await;
+    hub.run(r#"patch overridepolicy o --type=merge -p {"spec":{"overrideRules":[]}}"#)
+        .await;
+    let printed = hub
+        .try_with("--as=other get overridepolicy o -o json", "")
+        .await
+        .stdout;
+    assert!(
+        printed.contains("resourceSelectors") && !printed.contains(PASSWORD[1]),
+        "{printed}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -98,6 +108,13 @@ async fn a_credential_is_selected_only_by_name_and_one_that_was_delivered_is_rep
     wait_for_report(false).await;
     hub.apply(&provider("late")).await;
     wait_for_report(true).await;
+    hub.patch(
+        "v1/secrets/late",
+        json!({"stringData": {"note": "no rotation"}}),
+    )
+    .await;
+    wait_for_report(true).await;
+    hub.run("delete metricproviders --all").await;
 
     hub.patch("v1/secrets/late", json!({"stringData": {"token": "2"}}))
         .await;

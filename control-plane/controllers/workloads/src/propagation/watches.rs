@@ -84,6 +84,9 @@ impl Scheduler {
         for resource in OverridePolicy::resources() {
             handlers.push((resource, Self::override_policy_changed));
         }
+        self.inputs.credentials.load(&self.inputs.store);
+        let inputs = self.inputs.clone();
+        runtime.spawn_task(async move { inputs.credentials.keep_stored(&inputs.store).await });
         for resource in credentials::referrers() {
             handlers.push((resource, |this, event| {
                 this.queue.add_all(this.inputs.credentials.see(event));

@@ -1,5 +1,6 @@
 //! Copies a document's text, with the changes that its outline records.
 
+use evenkeel_shared::json::as_yaml;
 use serde_json::Value;
 
 use super::outline::{Change, Collection, Entry, skip_blanks};
@@ -17,6 +18,12 @@ pub(super) fn write(text: &str, root: &Entry, result: &Value) -> Option<String> 
     };
     writer.value(root, result)?;
     writer.copy_to(text.len());
+    // A file that lacks its last line break gets none.
+    if !text.ends_with('\n') && writer.output.ends_with(writer.line_break) {
+        writer
+            .output
+            .truncate(writer.output.len() - writer.line_break.len());
+    }
     Some(writer.output)
 }
 
@@ -28,7 +35,7 @@ struct Writer<'a> {
     line_break: &'static str,
 }
 
-impl Writer<'_> {
+impl<'a> Writer<'a> {
     fn copy_to(&mut self, offset: usize) {
         if offset > self.copied {
             self.output += &self.text[self.copied..offset];
@@ -64,11 +71,27 @@ impl Writer<'_> {
                 return Some(());
             };
             if let Some(first_kept) = collection.entries.iter().find(|entry| is_kept(entry)) {
+                // The mapping in `[a: 1]` needs brackets for a second key.
+                if collection.is_flow
+                    && first_kept.start == entry.start
+                    && collection.entries.len() > 1
+                {
+                    self.copy_to(entry.start);
+                    self.output.push('{');
+                    self.collection(collection, first_kept, result)?;
+                    self.output.push('}');
+                    return Some(());
+                }
                 return self.collection(collection, first_kept, result);
             }
         }
-        let old = self.text[entry.value_start..entry.end].trim_ascii_end();
-        let unindented = old.trim_start_matches(' ');
+        self.replace(entry, result);
+        Some(())
+    }
+
+    fn replace(&mut self, entry: &Entry, result: &Value) {
+        let old = self.text[entry.value_start..entry.end].trim_end_matches('\r');
+        let unindented = old.trim_start_matches([' ', '\t']);
         let is_on_same_line = !unindented.is_empty() && !unindented.starts_with(['\r', '\n', '#']);
         let spaces = if is_on_same_line {
             old.len() - unindented.len()
@@ -76,11 +99,28 @@ impl Writer<'_> {
             0
         };
         self.leave_out(entry.value_start + spaces, entry.value_start + old.len());
+        // In brackets, a key without a value needs no colon.
+        if entry.key.is_some() && !self.text[..entry.value_start].ends_with(':') {
+            self.output.push(':');
+        }
         if spaces == 0 && entry.value_start > entry.start {
             self.output.push(' ');
         }
         self.output += &flow(result);
-        Some(())
+        // A comment may stand between the key and a value that starts in the next line.
+        let first_line = unindented.lines().next().unwrap_or_default();
+        if unindented.starts_with(['|', '>', '#'])
+            && let Some(comment) = first_line.find('#')
+        {
+            self.output.extend([" ", &first_line[comment..]]);
+        }
+    }
+
+    /// Returns the indentation of an entry that is the first thing in its line.
+    fn own_indent(&self, entry: &Entry) -> Option<&'a str> {
+        let before = self.text[..entry.start].trim_end_matches([' ', '\t']);
+        let is_first = before.ends_with('\n') || before.trim_start_matches('\u{feff}').is_empty();
+        is_first.then(|| &self.text[before.len()..entry.start])
     }
 
     fn collection(
@@ -89,7 +129,12 @@ impl Writer<'_> {
         first_kept: &Entry,
         result: &Value,
     ) -> Option<()> {
-        let indent = " ".repeat(first_kept.start - self.line_start(first_kept.start));
+        let column = if collection.is_flow {
+            0
+        } else {
+            first_kept.start - self.line_start(first_kept.start)
+        };
+        let indent = " ".repeat(column);
         let mut previous = None;
         // New entries at the front wait for the first one that stays, because they take its place in the line.
         let mut front = String::new();
@@ -105,6 +150,20 @@ impl Writer<'_> {
             };
             index += 1;
             if is_kept(entry) {
+                // It moves up to the dash, if the entry that stood there has been removed.
+                if !collection.is_flow
+                    && previous.is_none()
+                    && collection
+                        .entries
+                        .iter()
+                        .find(|entry| entry.change != Change::Added)?
+                        .change
+                        == Change::Removed
+                    && self.output.ends_with(' ')
+                    && self.text[self.copied..entry.start].trim_ascii().is_empty()
+                {
+                    self.copied = entry.start;
+                }
                 if !front.is_empty() {
                     self.copy_to(entry.start);
                     self.output += &std::mem::take(&mut front);
@@ -124,7 +183,15 @@ impl Writer<'_> {
                 Some(previous) if collection.is_flow => {
                     self.copy_to(previous.end);
                     self.drop_last_comma();
-                    self.output.extend([", ", &new]);
+                    let has_comment = self.text[previous.end..]
+                        .trim_start_matches([',', ' '])
+                        .starts_with('#');
+                    match self.own_indent(previous) {
+                        Some(indent) if !has_comment => {
+                            self.output.extend([",", self.line_break, indent, &new]);
+                        }
+                        _ => self.output.extend([", ", &new]),
+                    }
                 }
                 Some(previous) => {
                     self.copy_to(self.next_line(previous.end));
@@ -139,7 +206,9 @@ impl Writer<'_> {
     }
 
     fn remove(&mut self, entry: &Entry, is_flow: bool) {
-        if is_flow {
+        let own_indent = self.own_indent(entry);
+        let rest_of_line = self.text[entry.end..].trim_start_matches([',', ' ']);
+        if is_flow && (own_indent.is_none() || !rest_of_line.starts_with(['#', '\r', '\n'])) {
             self.leave_out(entry.start, entry.end);
             let next = &self.text[skip_blanks(self.text, entry.end)..];
             self.drop_last_comma();
@@ -151,16 +220,17 @@ impl Writer<'_> {
             }
             return;
         }
-        let line_start = self.line_start(entry.start);
-        let next_line = self.next_line(entry.end);
-        if self.text[line_start..entry.start].trim_ascii().is_empty() {
-            self.leave_out(line_start, next_line);
-        } else {
-            // The line begins with the dash of the item that holds this collection.
-            self.leave_out(entry.start, next_line);
-            self.output.truncate(self.output.trim_ascii_end().len());
-            self.output += self.line_break;
+        // Its lines go, with the comments that are indented below it.
+        let column = entry.start - self.line_start(entry.start);
+        let mut end = self.next_line(entry.end);
+        while let line = &self.text[end..]
+            && let comment = line.trim_start_matches(' ')
+            && comment.starts_with('#')
+            && line.len() - comment.len() > column
+        {
+            end = self.next_line(end);
         }
+        self.leave_out(entry.start - own_indent.map_or(0, str::len), end);
     }
 
     fn drop_last_comma(&mut self) {
@@ -185,5 +255,5 @@ fn flow(value: &Value) -> String {
     {
         return text.to_owned();
     }
-    value.to_string()
+    as_yaml::escape(value.to_string())
 }
