@@ -62,18 +62,15 @@ async fn lifecycle(program: &str, fleet: &Fleet, placement: &str, spec: &str, re
         ""
     );
 
+    // As in a plain cluster, Helm 3 returns when the new pods are Ready, and old ones may still be counted.
     let assert_running = async |image: &str| {
         for member in &fleet.m {
             let deployment = member.get(DEPLOYMENT).await;
-            assert_eq!(
-                (
-                    deployment.pointer(IMAGE),
-                    &deployment["status"]["readyReplicas"]
-                ),
-                (Some(&json!(image)), &json!(replicas))
-            );
+            let status = &deployment["status"];
+            assert_eq!(deployment.pointer(IMAGE), Some(&json!(image)));
+            assert_eq!(status["updatedReplicas"], replicas, "{status}");
+            assert_eq!(status["readyReplicas"], status["replicas"], "{status}");
         }
-        // As in a plain cluster, Helm 3 returns when the new pods are Ready, and old ones may still be counted.
         assert_eq!(hub.field(DEPLOYMENT, "/status/updatedReplicas").await, 2);
         (hub.wait_for_value(DEPLOYMENT, "/status/readyReplicas", 2)).await;
     };
