@@ -45,6 +45,8 @@ enum Command {
     Known,
     /// Simulate the history of each planted fault, in a build that has their patches. Fails if one is not caught
     Faults,
+    /// Write what happens in each history of the folder coverage to a file beside it, so that a changed decision shows as a diff
+    Record,
     /// Simulate one seed after the other. Fails on a new violation
     Run {
         /// How long to run, such as 10m or 2h
@@ -154,6 +156,7 @@ async fn run(command: Command) -> Result<(), String> {
             Ok(())
         }
         Command::Faults => faults::check(&campaign.known).await,
+        Command::Record => record().await,
         Command::Run { duration, from } => {
             campaign
                 .simulate(seeds_from(from).map(Source::Seed), duration)
@@ -242,6 +245,16 @@ async fn check(campaign: &mut Campaign) -> Result<(), String> {
         .simulate(sources.into_iter().skip(1), Duration::MAX)
         .await;
     campaign.conclude()
+}
+
+/// CI does not compare these files: any change in the random draws of a program moves their times.
+async fn record() -> Result<(), String> {
+    for path in history::file::list("coverage", "json")? {
+        let outcome = worker::simulate(&history::file::read(&path)?).await?;
+        std::fs::write(path.with_extension("log"), outcome.log.join("\n") + "\n")
+            .map_err(|error| format!("{}: {error}", path.display()))?;
+    }
+    Ok(())
 }
 
 /// Plays a seed on real members and in the simulation, and prints the rules that only one of them finds broken.

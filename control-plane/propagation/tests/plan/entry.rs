@@ -1,5 +1,8 @@
 //! The way into the planner, which the failover and rollout tests of the control plane share.
 
+#[path = "files.rs"]
+mod files;
+
 use std::convert::Infallible;
 
 use evenkeel_propagation::planner::{
@@ -28,5 +31,6 @@ pub fn plan(snapshot: &Snapshot<'_>, now: Timestamp) -> Plan {
             whole.clone_from(work);
         }
     }
+    files::check(snapshot, &plan, now);
     plan
 }
