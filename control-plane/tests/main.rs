@@ -3,7 +3,7 @@
 mod failover;
 mod hosted;
 mod open_files;
-#[path = "../propagation/tests/plan/entry.rs"]
+#[path = "../planner/tests/plan/entry.rs"]
 mod planner;
 mod registration;
 mod retain_vectors;

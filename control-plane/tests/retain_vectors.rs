@@ -14,7 +14,7 @@ use evenkeel_api::{
     schema::TypeRef,
 };
 use evenkeel_kinds::schema;
-use evenkeel_propagation::work::prune;
+use evenkeel_render::work::prune;
 use evenkeel_shared::{quantity::Quantity, well_known::RETAIN_REPLICAS_LABEL};
 use serde_json::Value;
 

@@ -9,7 +9,7 @@ use clap::Args;
 use evenkeel_control_plane_reports::{
     status::Status, upgrades::NEEDS_APPROVAL, workload::WorkloadReport,
 };
-use evenkeel_propagation::report::diff::Diff;
+use evenkeel_explain::copies::diff::Diff;
 use evenkeel_shared::{
     rollout::{ClusterRolloutApproval, RolloutApproval, RolloutApprovalSpec},
     state::WorkloadState,
@@ -17,7 +17,7 @@ use evenkeel_shared::{
 use http::Method;
 use serde_json::json;
 
-use super::{
+use crate::{
     approve_upgrade,
     remote::{AdminClient, Connection, REQUEST_TIMEOUT, cluster_name},
     reports::{chosen_namespace, fetch, text},

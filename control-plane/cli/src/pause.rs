@@ -3,13 +3,13 @@
 use std::error::Error;
 
 use clap::Args;
-use evenkeel_propagation::brakes::pending::Change;
+use evenkeel_explain::pending::Change;
 use evenkeel_shared::pause::{EmergencyStop, PAUSED_ANNOTATION};
 use futures::StreamExt as _;
 use http::Method;
 use serde_json::{Value, json};
 
-use super::{
+use crate::{
     remote::{AdminClient, CLUSTERS, Connection, REQUEST_TIMEOUT, cluster_name, text},
     reports,
 };

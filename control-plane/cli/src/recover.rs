@@ -3,8 +3,8 @@
 use std::{collections::BTreeSet, error::Error};
 
 use clap::Args;
+use evenkeel_explain::pending::Change;
 use evenkeel_member::watcher::escape;
-use evenkeel_propagation::brakes::pending::Change;
 use evenkeel_shared::{
     holdings::{self, Holdings},
     moves::{DELETION_ANNOTATION, Deletion},
@@ -19,7 +19,7 @@ use evenkeel_shared::{
 use http::Method;
 use serde_json::{Value, json};
 
-use super::{
+use crate::{
     pause::patch_all,
     remote::{AdminClient, Connection, REQUEST_TIMEOUT, cluster_name},
     reports,

@@ -4,7 +4,8 @@ use std::{collections::BTreeSet, error::Error, time::Duration};
 
 use clap::{Args, ValueEnum};
 use evenkeel_placement::decision::cells::{REGION, ZONE};
-use evenkeel_propagation::{binding::full_name, quota};
+use evenkeel_planner::objects::quota;
+use evenkeel_render::text::full_name;
 use evenkeel_shared::{
     cluster::ResourceList,
     simulation::{
@@ -15,7 +16,7 @@ use evenkeel_shared::{
 use http::{Method, StatusCode};
 use serde_json::{Value, json};
 
-use super::remote::{AdminClient, AdminClientError, CLUSTERS, Connection, text};
+use crate::remote::{AdminClient, AdminClientError, CLUSTERS, Connection, text};
 
 pub(super) const SIMULATIONS: &str = "/apis/placement.evenkeel.io/v1alpha1/placementsimulations";
 const TOPOLOGIES: &str = "/apis/topology.evenkeel.io/v1alpha1/clustertopologies";

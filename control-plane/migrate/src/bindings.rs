@@ -1,8 +1,8 @@
 //! Converts what the planner keeps on bindings.
 
-use evenkeel_propagation::{
-    lazy::{DIGEST_ANNOTATION, DigestKey},
-    planner::observe::memory::is_readable,
+use evenkeel_planner::{
+    objects::lazy::{DIGEST_ANNOTATION, DigestKey},
+    observe::memory::is_readable,
 };
 use evenkeel_store::{Key, Resource};
 use serde_json::{Map, Value, json};
@@ -117,7 +117,7 @@ fn remove_surge(binding: &mut Value, shares: &Map<String, Value>) {
 /// Releases up to 0.2.0 did not record the PriorityClass with which a `Lazy` policy took effect, and used its present one.
 fn record_priority_class(objects: &Objects<'_>, binding: &mut Value) {
     let awaits_class = items(&binding["status"]["conditions"]).any(|condition| {
-        condition["reason"] == evenkeel_propagation::planner::observe::order::AWAITING_PRIORITY
+        condition["reason"] == evenkeel_planner::observe::intent::AWAITING_PRIORITY
     });
     let has_priority = awaits_class || binding["spec"]["schedulePriority"].is_object();
     if !has_priority || annotation(binding, ACTIVATED_CLASS).is_some() {

@@ -19,7 +19,7 @@ mod tests;
 
 use std::time::Duration;
 
-use evenkeel_propagation::lazy::DigestKey;
+use evenkeel_planner::objects::lazy::DigestKey;
 use evenkeel_store::{CommitError, FORMAT, Fence, Key, Store};
 use tokio::time::{Instant, sleep};
 

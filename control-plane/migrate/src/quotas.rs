@@ -4,11 +4,13 @@
 use std::{collections::HashMap, sync::Arc};
 
 use evenkeel_interpreter::Interpreter;
-use evenkeel_propagation::{
-    binding,
+use evenkeel_planner::{
+    input::rollouts::grant_name,
+    objects::{binding, quota::USAGE_ANNOTATION},
+};
+use evenkeel_render::{
+    content::Content,
     overrides::{self, APPLIED_ANNOTATIONS},
-    planner::input::{content::Content, rollouts::grant_name},
-    quota::USAGE_ANNOTATION,
     render_inputs::RenderInputs,
     template::TemplateInfo,
     work::template_generation,

@@ -400,7 +400,7 @@ async fn an_interrupted_conversion_goes_on_and_keeps_the_order_of_snapshots() {
 
 #[tokio::test]
 async fn the_digest_of_a_lazy_policy_gets_the_key_of_the_store() {
-    use evenkeel_propagation::lazy::{DIGEST_ANNOTATION, DigestKey};
+    use evenkeel_planner::objects::lazy::{DIGEST_ANNOTATION, DigestKey};
     let binding: Stored = (
         ("work.karmada.io", "resourcebindings"),
         json!({"metadata": {"namespace": "shop", "name": "db-secret", "annotations": {DIGEST_ANNOTATION: "0123"}}}),

@@ -4,7 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use evenkeel_api::status::StatusError;
-use evenkeel_propagation::{binding, brakes::pending};
+use evenkeel_explain::pending;
+use evenkeel_planner::objects::binding;
 use evenkeel_shared::{
     delivery::DUPLICATE_ANNOTATION,
     holdings::{self, Holdings, Leftover},
@@ -17,7 +18,7 @@ use evenkeel_shared::{
 use evenkeel_store::{Key, ListQuery, Object, Resource, Scope, Store};
 use jiff::Timestamp;
 
-use super::{
+use crate::{
     Reader, quoted,
     status::{Problem, Severity},
 };

@@ -5,12 +5,12 @@ use std::{collections::BTreeMap, sync::Arc};
 use evenkeel_api::status::StatusError;
 use evenkeel_control_plane_common::clock;
 use evenkeel_interpreter::Interpreter;
-use evenkeel_propagation::{binding, planner::input::Snapshot};
+use evenkeel_planner::{input::Snapshot, objects::binding};
 use evenkeel_store::Key;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::{
+use crate::{
     Reader,
     census::Summary,
     status,

@@ -12,9 +12,11 @@ use evenkeel_api::{
     server::TableSourceFn,
 };
 use evenkeel_control_plane_common::{cache::decoded::DecodedCache, clock};
-use evenkeel_propagation::{
-    binding, skipped::SkippedNamespaces, status::STALE, template::group_of,
+use evenkeel_planner::{
+    objects::{binding, skipped::SkippedNamespaces},
+    report::conditions::STALE,
 };
+use evenkeel_render::{template::group_of, text};
 use evenkeel_runtime::off_worker_thread;
 use evenkeel_shared::{binding::ResourceBinding, condition, state::WorkloadState, well_known};
 use evenkeel_store::{ListQuery, Object, Resource, Scope, Store};
@@ -30,7 +32,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::time::Instant;
 
-use super::services::PlacedPods;
+use crate::services::PlacedPods;
 
 /// The kinds of which an object without a binding is a problem.
 pub(super) const WORKLOAD_KINDS: [(&str, &str); 5] = [
@@ -91,7 +93,7 @@ impl Summary {
             namespace: resource.namespace.clone(),
             name: resource.name.clone(),
             binding: binding.name().to_owned(),
-            policy: binding::claiming_policy(binding).map_or_default(binding::full_name),
+            policy: binding::claiming_policy(binding).map_or_default(text::full_name),
             state,
             message: ready.map_or_default(|ready| ready.message.clone()),
             since: since.map(|time| time.0),
@@ -273,7 +275,7 @@ impl Conversion for WithMatches {
             (Instant::now(), counts)
         });
         let field = |name: &str| policy["metadata"][name].as_str().unwrap_or_default();
-        let name = binding::full_name((field("namespace"), field("name")));
+        let name = text::full_name((field("namespace"), field("name")));
         policy["status"]["matched"] = counts.get(&name).copied().unwrap_or(0).into();
     }
 

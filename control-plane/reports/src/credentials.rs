@@ -1,12 +1,12 @@
 //! Reports the credentials of the control plane that a member has got without being named, and that have to be rotated.
 
 use evenkeel_control_plane_common::credentials;
-use evenkeel_propagation::binding;
+use evenkeel_planner::objects::binding;
 use evenkeel_shared::{binding::ResourceBinding, names};
 use evenkeel_store::{Key, ListQuery, Resource, Scope, Store};
 use serde_json::Value;
 
-use super::{
+use crate::{
     Reader,
     status::{Problem, Severity},
 };
@@ -42,7 +42,7 @@ pub(super) fn problems(reader: &Reader<'_>, namespace: &str) -> Vec<Problem> {
             state: "CredentialDelivered".to_owned(),
             message: format!(
                 "It is a credential of the control plane, and a policy that does not name it has delivered it to {}.",
-                evenkeel_propagation::status::join_truncated(clusters)
+                evenkeel_render::text::join_truncated(clusters)
             ),
             next_step: "Rotate it; the new value stays in the control plane. If the members need it, name it in a policy".to_owned(),
             ..Problem::default()

@@ -10,11 +10,10 @@ use evenkeel_control_plane_clusters::drain::{
 };
 use evenkeel_control_plane_common::cache::fleet;
 use evenkeel_interpreter::Interpreter;
-use evenkeel_propagation::{
-    binding::{self, full_name},
-    planner::{input::preemption::PREEMPTED, observe::policy::purge_mode},
-    template::group_of,
+use evenkeel_planner::{
+    input::preemption::PREEMPTED, objects::binding, observe::policy::purge_mode,
 };
+use evenkeel_render::{template::group_of, text::full_name};
 use evenkeel_shared::{
     binding::{ResourceBinding, TargetCluster},
     moves::{DRAIN_FORCE, REPLACEMENT_BLOCKED, TAINT_OUT_OF_SERVICE},
@@ -29,7 +28,7 @@ use http_body_util::{BodyExt as _, Full};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::{Reader, census::bindings};
+use crate::{Reader, census::bindings};
 
 /// The replicas whose claims a row names.
 const MAX_NAMED_REPLICAS: i32 = 20;

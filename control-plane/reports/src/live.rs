@@ -4,13 +4,13 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use evenkeel_api::{Server, status::StatusError};
 use evenkeel_control_plane_proxy::escaped;
-use evenkeel_propagation::report::live::{self, Difference};
+use evenkeel_explain::copies::live::{self, Difference};
 use evenkeel_shared::work::Work;
 use futures::StreamExt as _;
 use http::StatusCode;
 use serde::{Deserialize, Serialize};
 
-use super::workload::{Workload, not_found};
+use crate::workload::{Workload, not_found};
 
 /// The clusters that one request asks, in all and at a time.
 const MAX_CLUSTERS: usize = 48;

@@ -5,23 +5,22 @@ use std::collections::BTreeSet;
 use evenkeel_api::{authorship, status::StatusError};
 use evenkeel_control_plane_common::cache::rollouts;
 use evenkeel_control_plane_workloads::history::{RETURNED_LABEL, is_record};
-use evenkeel_propagation::{
-    history, placements,
-    planner::input::Snapshot,
-    report::{
+use evenkeel_explain::{
+    copies::{
         self,
         diff::{self, Diff, Group, ObjectChange, Objects},
         fields,
     },
-    template::group_of,
-    work,
+    history,
 };
+use evenkeel_planner::{input::Snapshot, objects::binding, report::placements};
+use evenkeel_render::template::group_of;
 use evenkeel_shared::{binding::ResourceBinding, rollout::RevisionObject};
 use evenkeel_store::{Key, ListQuery, Resource, Scope};
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
-use super::{census::Summary, workload::Workload};
+use crate::{census::Summary, workload::Workload};
 
 impl Workload<'_> {
     fn key_of(&self, object: &RevisionObject) -> Option<Key> {
@@ -139,7 +138,7 @@ pub(super) fn diff(workload: &Workload<'_>) -> Result<Diff, StatusError> {
 /// Returns the recorded placements of a binding. One that has never changed has no record, and is still the first.
 fn placements_of(binding: &ResourceBinding) -> Vec<placements::Entry> {
     let mut entries = placements::read(binding);
-    let clusters = work::desired_clusters(&binding.spec);
+    let clusters = binding::desired_clusters(&binding.spec);
     if let Some(created) = (binding.metadata.creation_timestamp.as_ref())
         .filter(|_| entries.is_empty() && !clusters.is_empty())
     {
@@ -212,7 +211,7 @@ impl Workload<'_> {
                 &summary.policy,
             ),
         };
-        let overrides = report::clusters(snapshot)
+        let overrides = copies::clusters(snapshot)
             .into_iter()
             .flat_map(|one| one.overrides)
             .collect::<BTreeSet<_>>();
@@ -274,7 +273,7 @@ pub(super) fn template(workload: &Workload<'_>) -> Result<Value, StatusError> {
         let (template, kind) = (snapshot.template.unwrap_or(&Value::Null), &workload.kind);
         let revision = |record: &Value| {
             let mut recorded = recorded(record);
-            json!({"number": history::revision(record), "images": report::images(&recorded), "template": recorded["spec"]["template"].take()})
+            json!({"number": history::revision(record), "images": copies::images(&recorded), "template": recorded["spec"]["template"].take()})
         };
         let revisions: Vec<_> = workload.records(template).iter().map(revision).collect();
         json!({
@@ -310,7 +309,7 @@ pub(super) fn history(workload: &Workload<'_>) -> Result<Vec<placements::Entry>,
                 Some(placements::Entry {
                     time: time?,
                     cause: "PodTemplate".to_owned(),
-                    change: report::images(&recorded(record)).join(", "),
+                    change: copies::images(&recorded(record)).join(", "),
                     message,
                 })
             })

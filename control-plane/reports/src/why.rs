@@ -2,8 +2,9 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use evenkeel_explain::copies::ClusterReport;
 use evenkeel_placement::{affinity, fleet::ClusterView};
-use evenkeel_propagation::report::{ClusterReport, mismatch::Mismatch};
+use evenkeel_planner::report::mismatch::Mismatch;
 use evenkeel_shared::{
     binding::ResourceBinding,
     explanation::{ClusterGroup, ExplanationStatus},
@@ -11,7 +12,7 @@ use evenkeel_shared::{
     state::WorkloadState,
 };
 
-use super::census::Summary;
+use crate::census::Summary;
 
 /// The most groups into which one is split. A label may have another value in every cluster.
 const MAX_SPLIT: usize = 20;

@@ -8,12 +8,9 @@ use evenkeel_api::{
     status::StatusError,
 };
 use evenkeel_control_plane_common::{cache::fleet, clock, permission::Permission};
-use evenkeel_propagation::{
-    planner::input::Snapshot,
-    report::{self, ClusterReport},
-    skipped,
-    template::is_template_kind,
-};
+use evenkeel_explain::copies::{self, ClusterReport};
+use evenkeel_planner::{input::Snapshot, objects::skipped};
+use evenkeel_render::template::is_template_kind;
 use evenkeel_shared::{
     explanation::ExplanationStatus, moves::UNAPPROVED_ANNOTATION, rollout, state::WorkloadState,
 };
@@ -22,7 +19,7 @@ use http::StatusCode;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::{
+use crate::{
     Reader,
     autoscaling::AutoscalerReport,
     census::{LOST_POLICY, NO_POLICY, Summary, bindings},
@@ -297,7 +294,7 @@ impl<'a> Workload<'a> {
         };
         let awaited =
             status.filter(|status| status.message.starts_with("Waiting for the approval"));
-        let mut clusters = report::clusters(snapshot);
+        let mut clusters = copies::clusters(snapshot);
         for cluster in clusters.iter_mut().filter(|_| !self.is_readable) {
             (cluster.images, cluster.overrides) = (Vec::new(), Vec::new());
         }
@@ -316,14 +313,14 @@ impl<'a> Workload<'a> {
 
     pub(crate) fn manifest(&self, cluster: &str) -> Result<Value, StatusError> {
         self.require_content()?;
-        self.inspect(|snapshot, _| report::manifest(snapshot, cluster))?
+        self.inspect(|snapshot, _| copies::manifest(snapshot, cluster))?
             .ok_or_else(|| not_found(format!("the cluster {cluster:?} has no manifest of it")))
     }
 
     /// Explains the placement in one cluster, or in all if `cluster` is empty.
     pub(crate) fn why(&self, cluster: &str) -> Result<Reasons, StatusError> {
         let ((summary, reports), store) = (
-            self.inspect(|snapshot, summary| (summary, report::clusters(snapshot)))?,
+            self.inspect(|snapshot, summary| (summary, copies::clusters(snapshot)))?,
             &self.reader.reports.census.store,
         );
         let binding = store.get(&Key::new(

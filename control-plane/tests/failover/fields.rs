@@ -25,7 +25,7 @@ const AFFINITY: (&str, &str) = (
 );
 const CELLS: &str = "control-plane/placement/tests/rules/cells.rs";
 const DECISION: &str = "control-plane/placement/tests/rules/decision.rs";
-const PROPAGATION: &str = "control-plane/propagation/tests/plan/policies.rs";
+const PROPAGATION: &str = "control-plane/planner/tests/plan/policies.rs";
 
 fn placed(placement: &Value) -> Value {
     json!({ "placement": placement })
@@ -392,7 +392,7 @@ fn table() -> Vec<(&'static str, Coverage)> {
         (
             "failover.application.gracePeriodSeconds",
             TestedIn(
-                "control-plane/propagation/src/planner/observe/tasks.rs",
+                "control-plane/planner/src/observe/tasks.rs",
                 "grace_period_counts_from_the_creation_of_the_task",
             ),
         ),

@@ -1,6 +1,6 @@
 //! What a move waits for, and how the scheduler works round a lost cluster.
 
-use evenkeel_propagation::planner::observe::memory;
+use evenkeel_planner::observe::memory;
 use serde_json::{Value, json};
 
 use crate::failover::world::{GRACE, RULES, World, name};
@@ -160,10 +160,7 @@ fn no_timeout_gives_up_serving_replicas_for_none() {
         world.claim.spec = serde_json::from_value(divided(clusters, &json!({}))).unwrap();
         world.dirty = true;
         world.run(TIMED_OUT);
-        assert_eq!(
-            evenkeel_propagation::work::replicas(&world.works["m0"]),
-            Some(4)
-        );
+        assert_eq!(evenkeel_render::work::replicas(&world.works["m0"]), Some(4));
         assert!(
             world
                 .condition("Moving")
@@ -284,7 +281,7 @@ fn replicas_that_are_not_known_to_serve_stand_in_for_none() {
         world.claim.spec = serde_json::from_value(spec).unwrap();
         world.dirty = true;
         world.run(2);
-        let kept = evenkeel_propagation::work::replicas(&world.works["m2"]);
+        let kept = evenkeel_render::work::replicas(&world.works["m2"]);
         assert_eq!(kept, Some(8), "{:?}", world.shares());
     }
     world.converge();

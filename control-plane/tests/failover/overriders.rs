@@ -7,7 +7,7 @@ use evenkeel_control_plane_clusters::cluster::taints::{
     Conditions, apply as taint, requested_changes,
 };
 use evenkeel_placement::{claim::Template, fleet::ClusterView};
-use evenkeel_propagation::{
+use evenkeel_render::{
     overrides::{Policy, apply, in_order},
     render_inputs::RenderInputs,
 };

@@ -1,6 +1,6 @@
 //! Regression tests for placement, most of them for problems that users reported in Karmada's issue tracker.
 
-use evenkeel_propagation::planner::input::failover::FailoverRules;
+use evenkeel_planner::input::failover::FailoverRules;
 use evenkeel_shared::{policy::PropagationSpec, validate, well_known};
 use k8s_openapi::{api::core::v1::Taint, apimachinery::pkg::apis::meta::v1::Time};
 use serde_json::{Value, json};

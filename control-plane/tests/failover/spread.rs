@@ -1,6 +1,6 @@
 //! Tests rebalancing: it moves few replicas at a time, starts the new ones first, and terminates.
 
-use evenkeel_propagation::planner::output::{RebalanceStage, Transition};
+use evenkeel_planner::output::{RebalanceStage, Transition};
 use evenkeel_shared::well_known;
 use k8s_openapi::api::core::v1::Taint;
 use serde_json::{Value, json};

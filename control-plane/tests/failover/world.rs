@@ -10,17 +10,15 @@ use std::{
 use evenkeel_control_plane_clusters::cluster_health::conditions;
 use evenkeel_control_plane_common::cache::readiness::Ready;
 use evenkeel_placement::fleet::{ClusterView, Resources};
-use evenkeel_propagation::{
-    binding::Claim,
+use evenkeel_planner::{
     eviction_limiter::{EvictionLimiter, MIN_READY_PERCENT, is_below_threshold},
-    planner::{
-        input::{
-            Snapshot,
-            failover::{FailoverRules, FailoverState, GateState, RecentlyReady},
-        },
-        observe::memory::{self, HANDOVER_ANNOTATION},
-        output::{Action, EvictionEvent, Plan, Transition},
+    input::{
+        Snapshot,
+        failover::{FailoverRules, FailoverState, GateState, RecentlyReady},
     },
+    objects::binding::Claim,
+    observe::memory::{self, HANDOVER_ANNOTATION},
+    output::{Action, EvictionEvent, Plan, Transition},
 };
 use evenkeel_shared::{
     binding::ResourceBinding,

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use evenkeel_propagation::{overrides::Policy, planner::input::content::Content};
+use evenkeel_render::{content::Content, overrides::Policy};
 use serde_json::{Value, json};
 
 use super::world::{CONFIG, GRACE, START, WEB, World};
@@ -32,7 +32,7 @@ fn replicas(world: &World) -> Vec<i64> {
     world.templates[WEB]
         .works
         .values()
-        .map(|work| evenkeel_propagation::work::replicas(work).unwrap())
+        .map(|work| evenkeel_render::work::replicas(work).unwrap())
         .collect()
 }
 
@@ -337,7 +337,7 @@ fn claim_marks_start_no_revision() {
         let template = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "c", "annotations": annotations}});
         Content::of(
             &template,
-            &evenkeel_propagation::render_inputs::RenderInputs::default(),
+            &evenkeel_render::render_inputs::RenderInputs::default(),
             &evenkeel_interpreter::Interpreter::default(),
             &[],
         )

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use evenkeel_propagation::restriction::Restriction;
+use evenkeel_planner::objects::restriction::Restriction;
 use serde_json::json;
 
 use super::{

@@ -187,8 +187,7 @@ impl Observer {
                 let work = template.works.get(&target.name);
                 let is_served = work.is_some_and(|work| {
                     work.metadata.deletion_timestamp.is_some()
-                        || evenkeel_propagation::work::replicas(work)
-                            >= Some(target.replicas.into())
+                        || evenkeel_render::work::replicas(work) >= Some(target.replicas.into())
                 });
                 world.check(is_served, || format!("{} lacks its replicas", target.name));
             }

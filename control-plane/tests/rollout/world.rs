@@ -9,23 +9,20 @@ use evenkeel_control_plane_clusters::cluster_health::conditions;
 use evenkeel_control_plane_common::cache::readiness::Ready;
 use evenkeel_interpreter::Interpreter;
 use evenkeel_placement::fleet::{ClusterView, Resources};
-use evenkeel_propagation::{
-    binding::Claim,
-    overrides,
-    planner::{
-        input::{
-            Snapshot,
-            content::Content,
-            failover::{FailoverRules, FailoverState, GateState, RecentlyReady},
-            rollouts::{Dependency, Dependent, Rollout, RolloutInputs},
-        },
-        output::Action,
+use evenkeel_planner::{
+    input::{
+        Snapshot,
+        failover::{FailoverRules, FailoverState, GateState, RecentlyReady},
+        rollouts::{Dependency, Dependent, Rollout, RolloutInputs},
     },
-    quota::Quotas,
-    render_inputs::RenderInputs,
-    restriction::Restrictions,
-    work::targets,
+    objects::{
+        binding::{Claim, targets},
+        quota::Quotas,
+        restriction::Restrictions,
+    },
+    output::Action,
 };
+use evenkeel_render::{content::Content, overrides, render_inputs::RenderInputs};
 use evenkeel_shared::{
     binding::{BindingSnapshot, ResourceBinding, TargetCluster},
     rollout::{RevisionObject, RolloutSnapshot, StageApproval, StagedRollout, StagedRolloutStatus},

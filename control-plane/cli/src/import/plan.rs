@@ -6,10 +6,11 @@ use std::{
 };
 
 use evenkeel_interpreter::builtin;
-use evenkeel_propagation::{
-    binding::AFFINITY_ANNOTATION, imported, overrides::qualified_kind, skipped::SkippedNamespaces,
-    template::group_of,
+use evenkeel_planner::{
+    objects::{binding::AFFINITY_ANNOTATION, skipped::SkippedNamespaces},
+    observe::imported,
 };
+use evenkeel_render::{overrides::qualified_kind, template::group_of};
 use evenkeel_shared::{job, well_known};
 use serde_json::{Value, json};
 
@@ -68,7 +69,7 @@ fn describe(object: &Value) -> String {
     let [_, kind, namespace, name] = identity(object, &object["metadata"]);
     format!(
         "{kind} {}",
-        evenkeel_propagation::binding::full_name((&namespace, &name))
+        evenkeel_render::text::full_name((&namespace, &name))
     )
 }
 
@@ -299,7 +300,7 @@ impl Plan {
             ),
         };
         if !policies.contains(&(holder.0.to_owned(), holder.1.to_owned())) {
-            evenkeel_propagation::claim_marks::remove(&mut binding["metadata"]);
+            evenkeel_render::claim_marks::remove(&mut binding["metadata"]);
         }
         let added = [
             (imported::ANNOTATION, json!("karmada")),

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, fmt, path::Path, time::Duration};
 
 use evenkeel_member::{client::ApiClient, watcher::escape};
-use evenkeel_propagation::template::group_of;
+use evenkeel_render::template::group_of;
 use kube::config::Kubeconfig;
 use serde_json::Value;
 
@@ -38,7 +38,7 @@ impl Resource {
 
 impl fmt::Display for Resource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&evenkeel_propagation::overrides::qualified_kind(
+        f.write_str(&evenkeel_render::overrides::qualified_kind(
             self.group(),
             &self.kind,
         ))

@@ -11,15 +11,18 @@ use evenkeel_control_plane_reports::{
     status::Status,
     workload::{Reasons, WorkloadReport},
 };
+use evenkeel_explain::copies::diff::Diff;
 use evenkeel_member::watcher::escape;
-use evenkeel_propagation::{placements::Entry, report::diff::Diff};
+use evenkeel_planner::report::placements::Entry;
 use evenkeel_shared::state::WorkloadState;
 use http::StatusCode;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use super::remote::{AdminClient, AdminClientError, Connection, cluster_name};
-use super::terminal;
+use crate::{
+    remote::{AdminClient, AdminClientError, Connection, cluster_name},
+    terminal,
+};
 
 /// The exit code of a command that has found what its help names. An error is 1, and a wrong command line 2.
 const FOUND: u8 = 3;

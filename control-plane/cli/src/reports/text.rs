@@ -10,12 +10,12 @@ use evenkeel_control_plane_reports::{
     traffic::TrafficReport,
     workload::{Reasons, WorkloadReport},
 };
-use evenkeel_propagation::brakes::pending::Change;
-use evenkeel_propagation::{
-    binding::full_name,
-    placements::Entry,
-    report::{ClusterReport, diff::Diff, fields::FieldChange},
+use evenkeel_explain::{
+    copies::{ClusterReport, diff::Diff, fields::FieldChange},
+    pending::Change,
 };
+use evenkeel_planner::report::placements::Entry;
+use evenkeel_render::text::full_name;
 use evenkeel_shared::{traffic::Target, upgrade::FleetUpgrade};
 use evenkeel_traffic::report::describe_shares;
 use evenkeel_upgrade::summary;

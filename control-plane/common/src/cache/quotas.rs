@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use evenkeel_propagation::quota::usage_of_binding;
+use evenkeel_planner::objects::quota::usage_of_binding;
 use evenkeel_shared::{
     binding::ResourceBinding, cluster::ResourceList, quota::FederatedResourceQuota,
 };

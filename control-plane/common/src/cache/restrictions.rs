@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use evenkeel_propagation::restriction::{Restriction, Restrictions};
+use evenkeel_planner::objects::restriction::{Restriction, Restrictions};
 use evenkeel_store::{Key, Resource, Store};
 
 use super::decoded::DecodedCache;

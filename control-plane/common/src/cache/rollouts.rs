@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use evenkeel_api::{auth::Attributes, server::ReadWarningFn};
-use evenkeel_propagation::template::group_of;
+use evenkeel_render::template::group_of;
 use evenkeel_shared::{
     binding::ObjectReference,
     names,

@@ -1,4 +1,4 @@
-//! Keeps the history of Deployments, `StatefulSet`s and `DaemonSet`s. [`evenkeel_propagation::history`] plans the writes.
+//! Keeps the history of Deployments, `StatefulSet`s and `DaemonSet`s. [`evenkeel_explain::history`] plans the writes.
 
 use std::{
     collections::{BTreeSet, HashMap},
@@ -13,10 +13,8 @@ use evenkeel_api::{
     status::StatusError,
 };
 use evenkeel_control_plane_common::status_update::is_status_update;
-use evenkeel_propagation::{
-    claim_marks,
-    history::{self, Step},
-};
+use evenkeel_explain::history::{self, Step};
+use evenkeel_render::claim_marks;
 use evenkeel_runtime::{ReconcileResult, Runtime, WorkQueue};
 use evenkeel_shared::rollout::HISTORY_LABEL;
 use evenkeel_store::{Event, EventKind, Key, Object};

@@ -9,7 +9,7 @@ use evenkeel_api::{
     status::StatusError,
 };
 use evenkeel_control_plane_common::cache::{fleet::Fleet, quotas};
-use evenkeel_propagation::quota;
+use evenkeel_planner::objects::quota;
 use evenkeel_runtime::{ReconcileResult, Runtime, WorkQueue};
 use evenkeel_shared::{
     cluster::ResourceList,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use evenkeel_api::{auth::UserInfo, kind::Conversion, schema::TypeRef, server::RedactionFn};
 use evenkeel_control_plane_common::permission::{Authorizers, Permission};
-use evenkeel_propagation::overrides::secret_values;
+use evenkeel_render::overrides::secret_values;
 use evenkeel_shared::{identity::is_agent, overrides::OverridePolicy, work::Work};
 use serde_json::Value;
 

@@ -8,7 +8,7 @@ use std::{
 
 use evenkeel_api::status::StatusError;
 use evenkeel_control_plane_common::permission::guess_plural;
-use evenkeel_propagation::template::group_of;
+use evenkeel_render::template::group_of;
 use evenkeel_shared::{binding::ResourceBindingSpec, well_known::MANAGED_LABEL};
 use evenkeel_store::Object;
 use parking_lot::Mutex;

@@ -13,7 +13,7 @@ use evenkeel_api::{
 use evenkeel_control_plane_common::permission::{Authorizers, Permission, guess_plural};
 use evenkeel_interpreter::builtin::may_have_dependencies;
 use evenkeel_placement::claim::WILDCARD;
-use evenkeel_propagation::{
+use evenkeel_render::{
     overrides::{KINDS_ANNOTATION, qualified_kind},
     template::{group_of, is_template_kind},
 };

@@ -9,10 +9,8 @@ use evenkeel_api::{
 };
 use evenkeel_control_plane_common::cache::interpreters::Interpreters;
 use evenkeel_interpreter::script::{self, Operation};
-use evenkeel_propagation::{
-    binding::divides,
-    template::{group_of, unknown_replicas},
-};
+use evenkeel_planner::objects::binding::divides;
+use evenkeel_render::template::{group_of, unknown_replicas};
 use evenkeel_shared::{
     customization::ResourceInterpreterCustomization, field::FieldError, policy::PropagationSpec,
 };

@@ -9,7 +9,7 @@ use evenkeel_api::{
 };
 use evenkeel_control_plane_common::cache::{fleet, rollouts};
 use evenkeel_placement::claim::{WILDCARD, is_wildcard, selects_kind};
-use evenkeel_propagation::{skipped, skipped::SkippedNamespaces};
+use evenkeel_planner::objects::skipped::{self, SkippedNamespaces};
 use evenkeel_shared::{field::FieldError, policy::ResourceSelector};
 use evenkeel_store::{Key, Store};
 use serde_json::Value;

@@ -7,7 +7,7 @@ use evenkeel_api::{
     status::StatusError,
 };
 use evenkeel_control_plane_common::cache::{fleet::Fleet, restrictions::RestrictionCache};
-use evenkeel_propagation::{namespaces::is_placed_in, restriction::Restriction};
+use evenkeel_planner::objects::{binding::is_placed_in, restriction::Restriction};
 use evenkeel_shared::policy::{ConflictResolution, PropagationSpec};
 use evenkeel_store::Store;
 use serde::Deserialize as _;

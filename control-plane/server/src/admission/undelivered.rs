@@ -4,10 +4,8 @@ use evenkeel_api::{
     auth::{Admission, Attributes, UserInfo},
     status::StatusError,
 };
-use evenkeel_propagation::{
-    skipped::{self, SkippedNamespaces},
-    template::is_template_kind,
-};
+use evenkeel_planner::objects::skipped::{self, SkippedNamespaces};
+use evenkeel_render::template::is_template_kind;
 use evenkeel_shared::names;
 use serde_json::Value;
 

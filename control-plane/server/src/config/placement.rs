@@ -3,8 +3,8 @@
 use std::{path::Path, time::Duration};
 
 use evenkeel_placement::topology_spread::{config::DefaultConstraints, defaults::Defaults};
+use evenkeel_planner::{eviction_limiter::MIN_READY_PERCENT, objects::skipped::SkippedNamespaces};
 use evenkeel_program::{text, yaml};
-use evenkeel_propagation::{eviction_limiter::MIN_READY_PERCENT, skipped::SkippedNamespaces};
 use evenkeel_shared::{decode, policy::StatusAggregation};
 use serde_json::{Map, Value};
 

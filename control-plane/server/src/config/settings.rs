@@ -19,17 +19,17 @@ use evenkeel_control_plane_identity::{
     registration::cluster_info::AGENT_IMAGE,
 };
 use evenkeel_placement::topology_spread::defaults::Defaults;
+use evenkeel_planner::input::failover::{FailoverConfig, FailoverRules};
 use evenkeel_program::{duration, log_filter, text, yaml};
-use evenkeel_propagation::planner::input::failover::{FailoverConfig, FailoverRules};
 
 use super::{
     advertise::Advertised,
+    audit,
     flags::{AuditLevel, LogFormat, ServeFlags},
     placement,
     storage::{EtcdTlsFiles, Storage},
 };
 use crate::admission::NamespaceSize;
-use crate::config::audit;
 
 /// The default of `--cluster-removal-timeout`.
 const DEFAULT_REMOVAL_TIMEOUT: Duration = Duration::from_mins(1);
@@ -99,7 +99,7 @@ pub struct Settings {
     /// The topology spread constraints of workloads that have none.
     pub spread_defaults: Defaults,
     /// The namespaces whose objects are not propagated.
-    pub skipped_namespaces: evenkeel_propagation::skipped::SkippedNamespaces,
+    pub skipped_namespaces: evenkeel_planner::objects::skipped::SkippedNamespaces,
     /// The `statusAggregation` of policies that set none.
     pub status_aggregation: evenkeel_shared::policy::StatusAggregation,
     /// The time between two decisions of a FederatedHPA.

@@ -200,7 +200,7 @@ pub(super) fn build(
         .version(VersionInfo::of(env!("CARGO_PKG_VERSION")))
         .namespaces(namespaces)
         .record_authorship(|kind| {
-            evenkeel_propagation::template::is_template_kind(kind.group, kind.kind)
+            evenkeel_render::template::is_template_kind(kind.group, kind.kind)
                 || (kind.group == "policy.karmada.io" && kind.kind.ends_with("Policy"))
         })
         .openapi(evenkeel_kinds::definitions())

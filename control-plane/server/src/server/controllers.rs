@@ -16,7 +16,6 @@ use evenkeel_api::{
     lifecycle,
     loopback::Client,
 };
-use evenkeel_control_plane_clusters::restore;
 use evenkeel_control_plane_clusters::{
     cluster::{controller::Controller as Clusters, system_namespaces},
     cluster_health::{
@@ -30,7 +29,7 @@ use evenkeel_control_plane_clusters::{
     hosted::setup::{HostedMetrics as HostedFigures, HostedSetup},
     inventory,
     push::prober::{Metrics as PushMetrics, Prober},
-    upgrade,
+    restore, upgrade,
 };
 use evenkeel_control_plane_common::{
     cache::{fleet::Fleet, topology},
@@ -57,7 +56,7 @@ use evenkeel_control_plane_workloads::{
     rebalancer::Controller as Rebalancer,
     traffic,
 };
-use evenkeel_propagation::lazy::DigestKey;
+use evenkeel_planner::objects::lazy::DigestKey;
 use evenkeel_runtime::Runtime;
 use evenkeel_store::{Fence, Store};
 use prometheus_client::{metrics::gauge::Gauge, registry::Registry as MetricsRegistry};

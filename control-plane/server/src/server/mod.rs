@@ -62,11 +62,11 @@ use evenkeel_control_plane_workloads::{
     propagation::{Scheduler, simulation::Simulations},
 };
 use evenkeel_hosted::provider::Clouds;
+use evenkeel_planner::objects::lazy::DigestKey;
 use evenkeel_program::{
     dial::{Proxy, ProxyError},
     listen::listen,
 };
-use evenkeel_propagation::lazy::DigestKey;
 use evenkeel_shared::well_known;
 use evenkeel_store::{CommitError, OpenError, Store, engine::EngineError};
 use futures::FutureExt as _;

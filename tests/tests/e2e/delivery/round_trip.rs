@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-use evenkeel_propagation::template::{group_of, is_template_kind};
+use evenkeel_render::template::{group_of, is_template_kind};
 use evenkeel_tests::harness::{Target, eventually};
 use serde_json::{Value, json};
 

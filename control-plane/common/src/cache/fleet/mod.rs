@@ -15,7 +15,7 @@ use std::{
 };
 
 use evenkeel_placement::{capacity::nodes::NodeCapacity, fleet::ClusterView, topology::Topology};
-use evenkeel_propagation::affected::{AffectedTemplates, affected_templates};
+use evenkeel_planner::affected::{AffectedTemplates, affected_templates};
 use evenkeel_runtime::{Informer, Runtime, WorkQueue};
 use evenkeel_shared::pause::{EmergencyStop, Pause};
 use evenkeel_store::{Event, EventKind, Object, Resource};
@@ -24,7 +24,7 @@ use tokio::{sync::watch, time::Instant};
 
 pub use self::summary::ClusterSummary;
 use self::summary::Parser;
-use crate::cache::readiness::Ready;
+use super::readiness::Ready;
 
 /// Returns the store resource of Clusters.
 pub fn resource() -> Resource {

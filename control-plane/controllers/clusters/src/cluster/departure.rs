@@ -10,7 +10,7 @@
 use std::collections::BTreeSet;
 
 use evenkeel_control_plane_common::cache::fleet::{ClusterSummary, Fleet};
-use evenkeel_propagation::{binding, work};
+use evenkeel_planner::objects::binding;
 use evenkeel_shared::{
     binding::ResourceBinding,
     delivery::{ORPHANED_ANNOTATION, PURGE_ANNOTATION},
@@ -74,7 +74,7 @@ fn by_availability(
     fleet: &Fleet,
     is_overdue: bool,
 ) -> Fate {
-    let (spec, mut others) = (&binding.spec, work::desired_clusters(&binding.spec));
+    let (spec, mut others) = (&binding.spec, binding::desired_clusters(&binding.spec));
     let status = (binding.status.as_ref()).filter(|one| {
         is_overdue || Some(one.scheduler_observed_generation) == binding.metadata.generation
     });

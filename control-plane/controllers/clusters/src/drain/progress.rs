@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use evenkeel_propagation::{binding::full_name, planner::observe::policy::is_leader};
+use evenkeel_planner::observe::policy::is_leader;
+use evenkeel_render::text::full_name;
 use evenkeel_shared::{
     binding::{BindingSnapshot, ResourceBinding},
     condition,

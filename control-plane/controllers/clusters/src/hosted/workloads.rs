@@ -5,7 +5,8 @@ use std::{cmp::Reverse, collections::BTreeMap};
 use evenkeel_control_plane_common::cache::topology;
 use evenkeel_hosted::cells::pool_label;
 use evenkeel_placement::capacity::shrink::Shrink;
-use evenkeel_propagation::binding::{full_name, runs_pods, share};
+use evenkeel_planner::objects::binding::{runs_pods, share};
+use evenkeel_render::text::full_name;
 use evenkeel_shared::{binding::ResourceBinding, hosted::Provider};
 use evenkeel_store::Store;
 

@@ -9,7 +9,7 @@ use evenkeel_control_plane_common::{
     clock,
     maintenance::Drainer,
 };
-use evenkeel_propagation::planner::input::failover::DRAIN_FOR_UPGRADE;
+use evenkeel_planner::input::failover::DRAIN_FOR_UPGRADE;
 use evenkeel_shared::{
     upgrade::{
         ClusterUpgrade, EDIT_ANNOTATION, FleetUpgrade, TAINTS_ANNOTATION, UpgradeState as State,

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use evenkeel_control_plane_common::{cache::fleet::Fleet, clock};
 use evenkeel_control_plane_workloads::propagation::simulation::Simulations;
 use evenkeel_hosted::provider::{Clouds, Target, UpgradeReadiness};
-use evenkeel_propagation::binding::full_name;
+use evenkeel_render::text::full_name;
 use evenkeel_runtime::off_worker_thread;
 use evenkeel_shared::{
     hosted::Provider,

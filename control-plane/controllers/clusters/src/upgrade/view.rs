@@ -9,10 +9,9 @@ use std::{
 
 use evenkeel_api::object::encode;
 use evenkeel_control_plane_common::cache::fleet::{self, ClusterSummary};
-use evenkeel_propagation::{
-    binding::{full_name, runs_pods},
-    standing,
-};
+use evenkeel_explain::standing;
+use evenkeel_planner::objects::binding::runs_pods;
+use evenkeel_render::text::full_name;
 use evenkeel_shared::{
     binding::ResourceBinding,
     hosted::GROUP,

@@ -15,7 +15,7 @@ use evenkeel_control_plane_common::{
     clock,
     status_update::is_status_update,
 };
-use evenkeel_propagation::binding;
+use evenkeel_planner::objects::binding;
 use evenkeel_runtime::{ReconcileResult, Runtime, WorkQueue, off_worker_thread};
 use evenkeel_shared::{
     autoscaling::{AutoscalerStatus, FederatedHPA, ObjectReference},

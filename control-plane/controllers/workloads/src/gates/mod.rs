@@ -16,7 +16,7 @@ mod requests;
 use std::{sync::Arc, time::Duration};
 
 use evenkeel_api::loopback::Client;
-use evenkeel_propagation::gates::{Manifests, Undeliverable};
+use evenkeel_planner::gates::{Manifests, Undeliverable};
 use evenkeel_runtime::Runtime;
 use evenkeel_shared::gates::{
     inquiry::{Answer, Question},
@@ -25,7 +25,7 @@ use evenkeel_shared::gates::{
 
 pub use self::exchange::Endpoint;
 use self::exchange::Exchange;
-use super::propagation::Scheduler;
+use crate::propagation::Scheduler;
 
 /// How long an agent may take to answer. It is longer than the time after which a silent cluster stops being Ready.
 pub const ANSWER_TIMEOUT: Duration = Duration::from_secs(50);

@@ -2,15 +2,11 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use evenkeel_propagation::{
-    brakes::{
-        pending::{self, Change},
-        withhold::{self, Brakes},
-    },
-    planner::{
-        input::Snapshot,
-        output::{Action, Plan},
-    },
+use evenkeel_explain::pending::{self, Change};
+use evenkeel_planner::{
+    brakes::withhold::{self, Brakes},
+    input::Snapshot,
+    output::{Action, Plan},
 };
 use evenkeel_shared::{
     binding::ResourceBinding,
@@ -184,7 +180,7 @@ impl Scheduler {
     /// Returns whether a binding is orphaned, and one of its dependencies has yet to learn that it stays too.
     fn awaits_dependencies(&self, key: &TemplateKey, binding: &ResourceBinding) -> bool {
         if binding.metadata.deletion_timestamp.is_some()
-            || !evenkeel_propagation::binding::is_orphaned(binding)
+            || !evenkeel_planner::objects::binding::is_orphaned(binding)
         {
             return false;
         }

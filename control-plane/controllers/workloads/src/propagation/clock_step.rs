@@ -7,12 +7,10 @@ use std::{
 
 use evenkeel_api::status::StatusError;
 use evenkeel_control_plane_common::clock::{self, Stopwatch};
-use evenkeel_propagation::{
+use evenkeel_planner::{
     brakes::clock_step::shift_waits,
-    planner::{
-        input::Snapshot,
-        output::{Action, Plan, PlannedAction},
-    },
+    input::Snapshot,
+    output::{Action, Plan, PlannedAction},
 };
 use evenkeel_shared::well_known::CONTROL_PLANE_MANAGER;
 use jiff::{SignedDuration, Timestamp};

@@ -11,15 +11,13 @@ use evenkeel_control_plane_common::{
     clock::{self, Stopwatch},
     event::EventRecord,
 };
-use evenkeel_propagation::{
+use evenkeel_planner::{
     eviction_limiter::{EvictionLimiter, is_below_threshold},
-    planner::{
-        input::{
-            failover::{FailoverConfig, FailoverState, GateState, RecentlyReady},
-            preemption::PREEMPTED,
-        },
-        output::{EndReason, EvictionEvent, RebalanceStage, Transition},
+    input::{
+        failover::{FailoverConfig, FailoverState, GateState, RecentlyReady},
+        preemption::PREEMPTED,
     },
+    output::{EndReason, EvictionEvent, RebalanceStage, Transition},
 };
 use evenkeel_store::Key;
 use jiff::SignedDuration;

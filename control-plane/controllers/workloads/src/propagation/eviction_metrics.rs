@@ -1,6 +1,6 @@
 //! Prometheus metrics of failover and rebalancing.
 
-use evenkeel_propagation::planner::{
+use evenkeel_planner::{
     input::failover::{APPLICATION_REASON, PLACEMENT_REASON, SPREAD_REASON, TAINT_REASON},
     output::EvictionEvent,
 };

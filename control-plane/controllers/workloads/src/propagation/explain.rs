@@ -7,13 +7,14 @@ use evenkeel_api::{
     status::StatusError,
 };
 use evenkeel_control_plane_common::{cache::quotas, clock};
-use evenkeel_propagation::{
-    binding, explain,
-    planner::{dry_run, input::Snapshot},
-    quota, report,
-    status::{Delivery, Problems},
-    template::TemplateInfo,
+use evenkeel_explain::{copies, explanation};
+use evenkeel_planner::{
+    dry_run,
+    input::Snapshot,
+    objects::{binding, quota},
+    report::conditions::{Delivery, Problems},
 };
+use evenkeel_render::template::TemplateInfo;
 use evenkeel_shared::{
     binding::ResourceBinding,
     explanation::{ExplanationSpec, ExplanationStatus},
@@ -99,7 +100,7 @@ impl Scheduler {
         let mut status = match dry_run(&snapshot, clock::now(), owner) {
             Some((desired, decision)) => {
                 let mut status =
-                    explain::status(&current, &desired, &decision, snapshot.fleet.len());
+                    explanation::status(&current, &desired, &decision, snapshot.fleet.len());
                 let cluster = |name: &str| {
                     snapshot
                         .fleet
@@ -108,15 +109,15 @@ impl Scheduler {
                         .map(Arc::as_ref)
                 };
                 let problems = Problems::of(&snapshot.works, &Delivery::default(), cluster);
-                explain::add_shortages(&mut status, &snapshot, &desired);
-                explain::add_restrictions(&mut status, &snapshot, &desired);
-                explain::add_unconsidered(&mut status, &snapshot, &desired, clock::now());
-                explain::add_problems(&mut status, &problems);
+                explanation::add_shortages(&mut status, &snapshot, &desired);
+                explanation::add_restrictions(&mut status, &snapshot, &desired);
+                explanation::add_unconsidered(&mut status, &snapshot, &desired, clock::now());
+                explanation::add_problems(&mut status, &problems);
                 status
             }
             None => unscheduled("no policy claims the template, and no workload depends on it"),
         };
-        let copies = report::clusters(&snapshot);
+        let copies = copies::clusters(&snapshot);
         for cluster in &mut status.clusters {
             if let Ok(at) = copies.binary_search_by(|copy| copy.name.cmp(&cluster.name)) {
                 cluster.ready = copies[at].ready;
@@ -127,7 +128,7 @@ impl Scheduler {
 }
 
 fn explanation_object(binding: &ResourceBinding, status: &ExplanationStatus) -> Value {
-    let spec: ExplanationSpec = explain::spec(binding);
+    let spec: ExplanationSpec = explanation::spec(binding);
     json!({
         "metadata": {
             "name": binding.name(),

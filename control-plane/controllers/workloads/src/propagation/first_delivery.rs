@@ -4,13 +4,11 @@
 //! that follows reads what is stored, and corrects what has changed while the binding was in no index.
 
 use evenkeel_api::status::StatusError;
-use evenkeel_propagation::{
-    planner::{
-        input::Snapshot,
-        output::{Action, Plan},
-        steady,
-    },
-    work::targets,
+use evenkeel_planner::{
+    input::Snapshot,
+    objects::binding::targets,
+    output::{Action, Plan},
+    steady,
 };
 use evenkeel_shared::binding::ResourceBinding;
 use jiff::Timestamp;

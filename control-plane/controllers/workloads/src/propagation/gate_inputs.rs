@@ -6,9 +6,9 @@ use evenkeel_control_plane_common::{
     cache::{fleet::Fleet, rollouts::TemplateId},
     clock,
 };
-use evenkeel_propagation::{
-    binding,
+use evenkeel_planner::{
     gates::{self, Manifests},
+    objects::binding,
 };
 use evenkeel_shared::binding::ObjectReference;
 

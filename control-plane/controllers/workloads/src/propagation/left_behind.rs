@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use evenkeel_propagation::template::is_volume;
+use evenkeel_render::template::is_volume;
 use evenkeel_shared::{condition, moves::CLAIMS_DETACHED, names, well_known, work::Work};
 use evenkeel_store::Object;
 use parking_lot::Mutex;

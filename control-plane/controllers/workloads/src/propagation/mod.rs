@@ -42,7 +42,7 @@ use evenkeel_api::{
     status::StatusError,
 };
 use evenkeel_control_plane_common::clock::{self, Stopwatch};
-use evenkeel_propagation::planner::{
+use evenkeel_planner::{
     input::{Snapshot, failover::GateState},
     output::Plan,
     plan, steady,

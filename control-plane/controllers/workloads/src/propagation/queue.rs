@@ -1,6 +1,6 @@
 //! The work queue of templates. It drops the events that no reconcile needs, and knows which templates have only received reports.
 //!
-//! 1. A template is [steady](evenkeel_propagation::planner::steady) from a reconcile that finds it so until it is added for anything but a
+//! 1. A template is [steady](evenkeel_planner::steady) from a reconcile that finds it so until it is added for anything but a
 //!    report.
 //! 2. The event of a reconcile's own write is dropped if the next plan is known to be empty.
 //! 3. The event of a revision that the last reconcile has read is dropped.
@@ -10,7 +10,7 @@
 use std::{collections::HashMap, sync::Arc};
 
 use evenkeel_control_plane_common::clock::Stopwatch;
-use evenkeel_propagation::planner::steady::News;
+use evenkeel_planner::steady::News;
 use evenkeel_runtime::WorkQueue;
 use evenkeel_shared::coalesce::Coalescer;
 use evenkeel_store::{Event, EventKind, Revision};

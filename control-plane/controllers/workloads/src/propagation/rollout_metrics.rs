@@ -34,7 +34,7 @@ impl RolloutMetrics {
     pub(super) fn register(&self, registry: &mut Registry) {
         self.reset();
         // A counter that starts at zero shows its first step in a rate.
-        for reason in evenkeel_propagation::planner::report::rollout::EVENT_REASONS {
+        for reason in evenkeel_planner::report::rollout::EVENT_REASONS {
             self.steps.get_or_create(&ByReason { reason }).inc_by(0);
         }
         registry.register(

@@ -1,7 +1,7 @@
 //! Enqueues the templates that a staged rollout affects.
 
 use evenkeel_control_plane_common::cache::rollouts::TemplateId;
-use evenkeel_propagation::planner::revise::rollout::neighbours;
+use evenkeel_planner::revise::rollout::neighbours;
 use evenkeel_shared::rollout::{RevisionObject, StagedRollout, StagedRolloutStatus};
 use evenkeel_store::{Event, EventKind, Object};
 

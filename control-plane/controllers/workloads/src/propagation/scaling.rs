@@ -10,13 +10,12 @@ use evenkeel_autoscaling::{decision::Obstacle, workload::Pin};
 use evenkeel_control_plane_common::clock;
 use evenkeel_interpreter::{Interpreter, builtin};
 use evenkeel_placement::decision::{Decision, reason};
-use evenkeel_propagation::{
-    binding,
-    overrides::APPLIED_ANNOTATIONS,
-    planner::{dry_run, observe::memory::HANDOVER_ANNOTATION},
-    quota,
-    template::is_template_kind,
+use evenkeel_planner::{
+    dry_run,
+    objects::{binding, quota},
+    observe::memory::HANDOVER_ANNOTATION,
 };
+use evenkeel_render::{overrides::APPLIED_ANNOTATIONS, template::is_template_kind};
 use evenkeel_shared::{
     autoscaling::ObjectReference,
     binding::{ResourceBinding, TargetCluster},

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use evenkeel_propagation::traffic::leaving;
+use evenkeel_planner::input::traffic::leaving;
 use evenkeel_shared::work::Work;
 use evenkeel_store::{Event, Key};
 

@@ -16,10 +16,8 @@ use evenkeel_control_plane_common::{
     credentials,
     status_update::is_status_update,
 };
-use evenkeel_propagation::{
-    overrides::Policy as OverridePolicy, planner::input::failover::GateState, policies::Policy,
-    template::is_template_kind,
-};
+use evenkeel_planner::{input::failover::GateState, objects::policies::Policy};
+use evenkeel_render::{overrides::Policy as OverridePolicy, template::is_template_kind};
 use evenkeel_runtime::{Runtime, WorkQueue};
 use evenkeel_shared::{
     binding::{ResourceBinding, ResourceBindingSpec},

@@ -8,7 +8,7 @@ use evenkeel_api::{
     loopback::{Client, Preconditions},
     status::StatusError,
 };
-use evenkeel_propagation::traffic::reported_status;
+use evenkeel_planner::observe::reports::reported_status;
 use evenkeel_shared::{
     names,
     traffic::{DNSZone, GROUP},

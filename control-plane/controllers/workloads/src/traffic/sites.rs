@@ -7,11 +7,11 @@ use std::{
 };
 
 use evenkeel_control_plane_common::cache::readiness::Ready;
-use evenkeel_propagation::{
-    planner::revise::selectors::selects,
-    traffic::{available_pods, reported_status},
-    work,
+use evenkeel_planner::{
+    observe::{copy::available_pods, reports::reported_status},
+    revise::selectors::selects,
 };
+use evenkeel_render::work;
 use evenkeel_shared::{
     traffic::{GlobalEndpoint, SourceKind},
     work::Work,

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use evenkeel_interpreter::Interpreter;
-use evenkeel_propagation::planner::revise::selectors::selects;
+use evenkeel_planner::revise::selectors::selects;
 use evenkeel_shared::work::Work;
 use evenkeel_store::{Event, EventKind, Key};
 use parking_lot::Mutex;

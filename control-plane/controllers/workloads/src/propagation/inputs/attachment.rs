@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use evenkeel_interpreter::Interpreter;
 use evenkeel_placement::selector::Requirements;
-use evenkeel_propagation::{binding::is_divided, planner::input::Snapshot};
+use evenkeel_planner::{input::Snapshot, objects::binding::is_divided};
 use evenkeel_store::{Event, EventKind, Object};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use parking_lot::RwLock;

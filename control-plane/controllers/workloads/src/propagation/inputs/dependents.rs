@@ -5,12 +5,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use evenkeel_api::status::StatusError;
 use evenkeel_interpreter::Interpreter;
 use evenkeel_placement::fleet::ClusterView;
-use evenkeel_propagation::{
-    binding::{InheritedSettings, is_bound_to, is_suspended, propagates_dependencies, runs_pods},
-    former::is_rolled_out,
-    planner::{input::Snapshot, observe::tasks::clusters_keeping_work},
-    template::TemplateInfo,
+use evenkeel_planner::{
+    input::Snapshot,
+    objects::binding::{
+        InheritedSettings, clusters_keeping_work, is_bound_to, is_suspended,
+        propagates_dependencies, runs_pods,
+    },
+    observe::former::is_rolled_out,
 };
+use evenkeel_render::template::TemplateInfo;
 use evenkeel_shared::{
     binding::{BindingSnapshot, ResourceBinding, TargetCluster},
     delivery::Authorship,
@@ -171,7 +174,7 @@ impl Inputs {
                 &known.name,
             );
             if self.binding(&key)?.is_some_and(|one| {
-                evenkeel_propagation::binding::is_orphaned(&one)
+                evenkeel_planner::objects::binding::is_orphaned(&one)
                     && one.metadata.deletion_timestamp.is_none()
             }) {
                 found.inherited.preserve = true;

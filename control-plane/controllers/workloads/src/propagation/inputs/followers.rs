@@ -3,9 +3,11 @@
 
 use std::{collections::BTreeSet, slice};
 
-use evenkeel_propagation::{
-    binding::is_placed, jobs, planner::observe::policy::is_leader, template::TemplateInfo,
+use evenkeel_planner::{
+    objects::binding::is_placed,
+    observe::{jobs, policy::is_leader},
 };
+use evenkeel_render::template::TemplateInfo;
 use evenkeel_shared::{
     binding::{BindingSnapshot, ResourceBinding, TargetCluster},
     condition,
@@ -276,9 +278,9 @@ impl Inputs {
         let work = self.work_in(workload, cluster);
         let kind = object["kind"].as_str().unwrap_or_default();
         is_used_by(&template)
-            || work
-                .as_ref()
-                .is_some_and(|work| evenkeel_propagation::former::may_name(work, kind, key.name()))
+            || work.as_ref().is_some_and(|work| {
+                evenkeel_planner::observe::former::may_name(work, kind, key.name())
+            })
             || (work.into_iter())
                 .flat_map(|work| work.spec.workload.manifests)
                 .any(|manifest| is_used_by(&in_namespace_of(&template, manifest)))

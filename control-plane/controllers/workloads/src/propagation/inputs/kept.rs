@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use evenkeel_control_plane_common::clock;
-use evenkeel_propagation::{
-    binding::{is_bound_to, is_orphaned},
-    former,
-    planner::input::Snapshot,
-    template::TemplateInfo,
+use evenkeel_planner::{
+    input::Snapshot,
+    objects::binding::{is_bound_to, is_orphaned},
+    observe::former,
 };
+use evenkeel_render::template::TemplateInfo;
 use evenkeel_shared::{
     autoscaling::{FederatedHPA, GROUP, ObjectReference},
     binding::ResourceBinding,

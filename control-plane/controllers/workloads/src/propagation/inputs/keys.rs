@@ -9,7 +9,8 @@ use std::{
 };
 
 use evenkeel_api::{kind::Kind, object::encode::without_managed_fields, status::StatusError};
-use evenkeel_propagation::{binding::binding_annotations, namespaces, template::group_of};
+use evenkeel_planner::deliver::namespaces;
+use evenkeel_render::{binding_marks::binding_annotations, template::group_of};
 use evenkeel_shared::{binding::ResourceBinding, names, work::Work};
 use evenkeel_store::Key;
 

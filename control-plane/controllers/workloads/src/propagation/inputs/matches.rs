@@ -2,7 +2,8 @@
 
 use evenkeel_api::kind::KindScope;
 use evenkeel_placement::{claim::selects_kind, selector::Requirements, topology_spread::Labels};
-use evenkeel_propagation::{binding::Claim, template};
+use evenkeel_planner::objects::binding::Claim;
+use evenkeel_render::template;
 use evenkeel_shared::policy::ResourceSelector;
 use evenkeel_store::{ListQuery, Object, Scope};
 use serde::Deserialize;

@@ -30,14 +30,13 @@ use std::{
 };
 
 use evenkeel_api::kind::{Kind, Registry};
-use evenkeel_control_plane_common::credentials::Credentials;
 use evenkeel_control_plane_common::{
     cache::{fleet::Fleet, interpreters::Interpreters, restrictions::RestrictionCache},
+    credentials::Credentials,
     kinds::Kinds,
 };
 use evenkeel_placement::topology_spread::defaults::Defaults;
-use evenkeel_propagation::lazy::DigestKey;
-use evenkeel_propagation::{policies::Policy, skipped::SkippedNamespaces};
+use evenkeel_planner::objects::{lazy::DigestKey, policies::Policy, skipped::SkippedNamespaces};
 use evenkeel_shared::policy::StatusAggregation;
 use evenkeel_store::{Resource, Store};
 use parking_lot::{Mutex, RwLock};
@@ -77,7 +76,7 @@ pub struct Inputs {
     defaults: Arc<Defaults>,
     status_aggregation: StatusAggregation,
     pub(super) policies: Arc<PolicyCache<Policy>>,
-    pub(super) overrides: Arc<PolicyCache<evenkeel_propagation::overrides::Policy>>,
+    pub(super) overrides: Arc<PolicyCache<evenkeel_render::overrides::Policy>>,
     pub(super) credentials: Arc<Credentials>,
     digest_key: DigestKey,
     restrictions: Arc<RestrictionCache>,

@@ -3,7 +3,11 @@
 use std::collections::BTreeSet;
 
 use evenkeel_api::status::StatusError;
-use evenkeel_propagation::{namespaces, template::TemplateInfo, work::targets};
+use evenkeel_planner::{
+    deliver::namespaces,
+    objects::binding::{self, targets},
+};
+use evenkeel_render::template::TemplateInfo;
 use evenkeel_shared::{binding::ResourceBindingSpec, names};
 use evenkeel_store::{Key, ListQuery, Object, Scope};
 use serde::{Deserialize, de::IgnoredAny};
@@ -79,7 +83,7 @@ impl Inputs {
             let (fleet, _) = self.fleet.views();
             let named = fleet
                 .iter()
-                .filter(|cluster| namespaces::is_placed_in(&claim.spec.placement, cluster));
+                .filter(|cluster| binding::is_placed_in(&claim.spec.placement, cluster));
             clusters.extend(named.map(|cluster| cluster.name.clone()));
         }
         Ok(clusters)

@@ -4,16 +4,18 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use evenkeel_api::{authorship, status::StatusError};
 use evenkeel_control_plane_common::clock;
-use evenkeel_propagation::{
-    binding::{self, Claim},
+use evenkeel_planner::{
     gates,
-    planner::input::{
+    input::{
         Snapshot,
-        order::{Prerequisite, Unmet, order_of},
+        depends_on::{Prerequisite, Unmet, order_of},
     },
-    policies::ClaimState,
-    template::TemplateInfo,
+    objects::{
+        binding::{self, Claim},
+        policies::ClaimState,
+    },
 };
+use evenkeel_render::template::TemplateInfo;
 use evenkeel_shared::{
     binding::ResourceBinding, gates::order::PolicyOrder, job, policy::PropagationPolicy, work::Work,
 };

@@ -7,9 +7,11 @@ use std::{
 
 use evenkeel_api::status::StatusError;
 use evenkeel_interpreter::builtin;
-use evenkeel_propagation::{
-    binding::Claim, overrides::Policy as OverridePolicy, policies::Policy, status::created_replicas,
+use evenkeel_planner::{
+    objects::{binding::Claim, policies::Policy},
+    observe::reports::created_replicas,
 };
+use evenkeel_render::overrides::Policy as OverridePolicy;
 use evenkeel_shared::{
     binding::ResourceBinding,
     condition,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use evenkeel_api::{authorship, status::StatusError};
-use evenkeel_propagation::{overrides, render_inputs::RenderInputs, template::TemplateInfo};
+use evenkeel_render::{overrides, render_inputs::RenderInputs, template::TemplateInfo};
 use evenkeel_shared::delivery::Authorship;
 use serde_json::Value;
 

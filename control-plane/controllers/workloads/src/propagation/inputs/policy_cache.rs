@@ -2,12 +2,11 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use evenkeel_propagation::{
+use evenkeel_planner::objects::{
     binding::Claim,
-    overrides::Policy as OverridePolicy,
     policies::{self, ClaimState},
-    template::TemplateInfo,
 };
+use evenkeel_render::{overrides::Policy as OverridePolicy, template::TemplateInfo};
 use evenkeel_shared::binding::ResourceBinding;
 use evenkeel_store::{Event, EventKind, Object, Resource};
 use parking_lot::RwLock;

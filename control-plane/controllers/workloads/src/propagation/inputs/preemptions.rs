@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use evenkeel_propagation::planner::{
+use evenkeel_planner::{
     input::preemption::{Preemptible, WorkloadName},
     observe::reports::has_pending_pods,
     place::{

@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use evenkeel_propagation::{binding::runs_pods, planner::observe::policy::is_leader};
+use evenkeel_planner::{objects::binding::runs_pods, observe::policy::is_leader};
 use evenkeel_shared::{binding::ResourceBinding, well_known};
 use parking_lot::RwLock;
 

@@ -1,10 +1,10 @@
 //! Resolves the PriorityClass that a policy names, and whether the template's namespace has been given it.
 
-use evenkeel_propagation::{
-    binding::Claim,
-    planner::input::{Priority, preemption::PreemptionInputs},
-    template::TemplateInfo,
+use evenkeel_planner::{
+    input::{Priority, preemption::PreemptionInputs},
+    objects::binding::Claim,
 };
+use evenkeel_render::template::TemplateInfo;
 use evenkeel_store::{Key, Resource};
 
 use super::{Inputs, index::TemplateKey};

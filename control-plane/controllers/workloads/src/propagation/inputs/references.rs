@@ -5,12 +5,11 @@ use std::collections::BTreeSet;
 use evenkeel_api::{kind::KindScope, status::StatusError};
 use evenkeel_interpreter::{Interpreter, builtin::dependencies::Dependency, script::ScriptError};
 use evenkeel_placement::{fleet::ClusterView, selector};
-use evenkeel_propagation::{
-    namespaces::is_placed_in,
-    planner::input::{Snapshot, rollouts::strategy_name},
-    template::{group_of, is_template_kind},
-    work,
+use evenkeel_planner::{
+    input::{Snapshot, rollouts::strategy_name},
+    objects::binding::{self, is_placed_in},
 };
+use evenkeel_render::template::{group_of, is_template_kind};
 use evenkeel_store::{Key, ListQuery, Object, Scope};
 use serde_json::Value;
 
@@ -79,7 +78,7 @@ impl Inputs {
             return Ok(references);
         };
         let (targets, allowed) = (
-            work::targets(&binding.spec),
+            binding::targets(&binding.spec),
             binding.spec.placement.as_ref().filter(|_| is_staged),
         );
         let clusters = snapshot

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use evenkeel_api::{kind::Kind, object::encode::without_managed_fields};
 use evenkeel_control_plane_common::cache::fleet::Views;
 use evenkeel_interpreter::{Interpreter, script::Operation};
-use evenkeel_propagation::planner::{input::Snapshot, steady::News};
+use evenkeel_planner::{input::Snapshot, steady::News};
 use evenkeel_shared::{
     json::parse::{Path, parse},
     work::{Work, WorkStatus},
@@ -120,7 +120,7 @@ impl Inputs {
         })
     }
 
-    /// Reads the snapshot that [`plan_reports`](evenkeel_propagation::planner::steady::plan_reports) needs.
+    /// Reads the snapshot that [`plan_reports`](evenkeel_planner::steady::plan_reports) needs.
     pub(crate) fn reports<'a>(
         &self,
         key: &TemplateKey,

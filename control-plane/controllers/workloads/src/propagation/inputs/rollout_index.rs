@@ -8,7 +8,7 @@ use std::{
 };
 
 use evenkeel_control_plane_common::cache::rollouts::TemplateId;
-use evenkeel_propagation::template::group_of;
+use evenkeel_render::template::group_of;
 use evenkeel_shared::binding::ObjectReference;
 use evenkeel_store::{Event, EventKind};
 use parking_lot::RwLock;

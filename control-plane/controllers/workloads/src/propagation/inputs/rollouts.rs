@@ -8,17 +8,15 @@ use std::{
 use evenkeel_api::{kind::Kind, status::StatusError};
 use evenkeel_control_plane_common::cache::rollouts::{self, TemplateId};
 use evenkeel_placement::fleet::ClusterView;
-use evenkeel_propagation::{
-    planner::{
-        input::{
-            Snapshot,
-            content::Content,
-            rollouts::{
-                Dependency, Dependent, Rollout, is_staged_kind, selects_pods, strategy_name,
-            },
-        },
-        revise::rollout::neighbours,
+use evenkeel_planner::{
+    input::{
+        Snapshot,
+        rollouts::{Dependency, Dependent, Rollout, is_staged_kind, selects_pods, strategy_name},
     },
+    revise::rollout::neighbours,
+};
+use evenkeel_render::{
+    content::Content,
     template::{TemplateInfo, group_of},
 };
 use evenkeel_shared::{

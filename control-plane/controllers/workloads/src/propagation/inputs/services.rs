@@ -3,12 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use evenkeel_interpreter::Interpreter;
-use evenkeel_propagation::{
-    planner::{
-        input::{PodLabels, Snapshot},
-        revise::selectors::selects,
-    },
-    work,
+use evenkeel_planner::{
+    input::{PodLabels, Snapshot},
+    objects::binding,
+    revise::selectors::selects,
 };
 use evenkeel_store::{Key, Resource};
 use serde_json::Value;
@@ -58,7 +56,7 @@ impl Inputs {
         known.extend(snapshot.works.values().filter_map(selector_of));
         known.dedup();
         let is_selected = |labels: &Value| known.iter().any(|one| selects(one, labels));
-        let clusters = work::targets(&binding.spec);
+        let clusters = binding::targets(&binding.spec);
         let read = |key: TemplateKey| {
             let template = self.read_template(&key).ok()??;
             let in_template = labels_of(&template)?;

@@ -9,18 +9,16 @@ use std::{
 use evenkeel_api::{kind::Kind, object::encode::without_managed_fields, status::StatusError};
 use evenkeel_control_plane_common::cache::{fleet::Views, interpreters::stored_kind, quotas};
 use evenkeel_interpreter::Interpreter;
-use evenkeel_propagation::{
-    planner::input::{
+use evenkeel_planner::{
+    input::{
         Snapshot,
-        order::OrderInputs,
+        depends_on::OrderInputs,
         rollouts::{RolloutInputs, strategy_name},
     },
-    policies::ClaimState,
-    quota::Quotas,
-    template::TemplateInfo,
+    objects::{policies::ClaimState, quota::Quotas},
 };
-use evenkeel_shared::binding::ResourceBinding;
-use evenkeel_shared::pause::Confirmation;
+use evenkeel_render::template::TemplateInfo;
+use evenkeel_shared::{binding::ResourceBinding, pause::Confirmation};
 use serde_json::Value;
 
 use super::{

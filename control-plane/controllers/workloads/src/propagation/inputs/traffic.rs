@@ -2,10 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use evenkeel_propagation::{
-    binding::share,
-    planner::input::Snapshot,
-    traffic::{Traffic, TrafficInputs},
+use evenkeel_planner::{
+    input::{
+        Snapshot,
+        traffic::{Traffic, TrafficInputs},
+    },
+    objects::binding::share,
 };
 use evenkeel_shared::traffic::{GlobalEndpoint, Target, TargetReason, parse_template};
 use evenkeel_store::{Event, EventKind, Key, Resource};

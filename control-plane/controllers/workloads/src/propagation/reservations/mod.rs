@@ -16,17 +16,15 @@ use evenkeel_placement::{
     fleet,
     reservations::{OtherWorkloads, REPORT_DELAY_SECONDS, ReservationTracker},
 };
-use evenkeel_propagation::{
-    planner::{
-        input::{Snapshot, failover::GateState},
-        nominate,
-        observe::{
-            Interpreted,
-            memory::waits_for_capacity,
-            order::{AWAITING_OVERRIDES, AWAITING_PRIORITY},
-        },
-        place::{Placed, need::Reports, preemption::Nomination},
+use evenkeel_planner::{
+    input::{Snapshot, failover::GateState},
+    nominate,
+    observe::{
+        Interpreted,
+        intent::{AWAITING_OVERRIDES, AWAITING_PRIORITY},
+        memory::waits_for_capacity,
     },
+    place::{Placed, need::Reports, preemption::Nomination},
     reservation::{
         self, ReservationRequest, Reserve, confirm_and_reserve, lacks_capacity, place_and_reserve,
     },

@@ -4,7 +4,7 @@
 use std::collections::{HashMap, HashSet};
 
 use evenkeel_control_plane_common::cache::quotas;
-use evenkeel_propagation::quota;
+use evenkeel_planner::objects::quota;
 use evenkeel_shared::{binding::ResourceBinding, cluster::ResourceList};
 
 use super::{Reservations, TemplateKey};

@@ -4,17 +4,16 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use evenkeel_api::{kind::Kind, status::StatusError};
 use evenkeel_control_plane_common::cache::{fleet, interpreters, topology};
+use evenkeel_explain::simulation::losses::{self, Nodes};
 use evenkeel_placement::fleet::ClusterView;
-use evenkeel_propagation::{
+use evenkeel_planner::{
     affected::{AffectedTemplates, affected_templates},
-    overrides::Policy as OverridePolicy,
-    policies::Policy,
-    simulation::losses::{self, Nodes},
-    template::is_template_kind,
+    objects::policies::Policy,
 };
-use evenkeel_shared::job;
+use evenkeel_render::{overrides::Policy as OverridePolicy, template::is_template_kind};
 use evenkeel_shared::{
     cluster::Cluster,
+    job,
     simulation::{Losses, SimulatedCluster},
     topology::ClusterTopology,
 };

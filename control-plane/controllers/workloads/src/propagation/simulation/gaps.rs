@@ -10,7 +10,10 @@ use evenkeel_placement::{
     decision::choice::divides_by_capacity,
     fleet::ClusterView,
 };
-use evenkeel_propagation::{binding::share, namespaces::is_placed_in, quota::QUOTA_EXCEEDED};
+use evenkeel_planner::objects::{
+    binding::{is_placed_in, share},
+    quota::QUOTA_EXCEEDED,
+};
 use evenkeel_shared::{
     binding::{ResourceBinding, ResourceBindingSpec, TargetCluster},
     simulation::SimulatedWorkload,

@@ -4,10 +4,8 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use evenkeel_api::{auth::UserInfo, loopback::Client, status::StatusError};
 use evenkeel_control_plane_common::{clock, permission::Permission};
-use evenkeel_propagation::{
-    gates::{self, Manifests, Undeliverable},
-    overrides::Policy as OverridePolicy,
-};
+use evenkeel_planner::gates::{self, Manifests, Undeliverable};
+use evenkeel_render::overrides::Policy as OverridePolicy;
 use evenkeel_runtime::off_worker_thread;
 use evenkeel_store::Key;
 use serde::Deserialize as _;

@@ -29,7 +29,7 @@ use evenkeel_control_plane_common::{
     cache::fleet,
     permission::{Authorizers, Permission},
 };
-use evenkeel_propagation::simulation::{losses, summary};
+use evenkeel_explain::simulation::{losses, summary};
 use evenkeel_runtime::off_worker_thread;
 use evenkeel_shared::{
     field::FieldError,
@@ -46,8 +46,10 @@ use serde::Deserialize as _;
 use serde_json::Value;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use self::assumptions::Assumptions;
-use self::run::{Failure, Limits};
+use self::{
+    assumptions::Assumptions,
+    run::{Failure, Limits},
+};
 use super::{Scheduler, decode, encode, inputs::index::TemplateKey};
 
 const SIMULATION: Limits = Limits {
@@ -399,8 +401,8 @@ impl Simulations {
             .get(&key)
             .and_then(|stored| decode::<Value>(&stored.json).ok());
         if stored.is_some_and(|stored| {
-            evenkeel_propagation::lazy::digest(&stored)
-                == evenkeel_propagation::lazy::digest(object)
+            evenkeel_planner::objects::lazy::digest(&stored)
+                == evenkeel_planner::objects::lazy::digest(object)
         }) {
             return None;
         }

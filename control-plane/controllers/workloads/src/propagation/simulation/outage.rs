@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use evenkeel_propagation::simulation::losses;
+use evenkeel_explain::simulation::losses;
 use evenkeel_shared::{
     simulation::{Losses, SimulatedWorkload},
     well_known::{NO_EXECUTE, TAINT_DRAIN},

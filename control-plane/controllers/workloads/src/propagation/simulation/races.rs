@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use evenkeel_placement::{decision::choice::divides_by_capacity, fleet::ClusterView};
-use evenkeel_propagation::namespaces::is_placed_in;
+use evenkeel_planner::objects::binding::is_placed_in;
 use evenkeel_shared::{
     binding::ResourceBinding, placement::Placement, simulation::SimulatedWorkload,
 };

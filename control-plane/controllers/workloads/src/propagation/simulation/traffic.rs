@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use evenkeel_control_plane_common::clock;
-use evenkeel_propagation::{binding::runs_pods, traffic::available_pods};
+use evenkeel_planner::{objects::binding::runs_pods, observe::copy::available_pods};
 use evenkeel_shared::{
     simulation::SimulatedWorkload,
     traffic::{DNSZone, GROUP, GlobalEndpoint, TrafficEffect},

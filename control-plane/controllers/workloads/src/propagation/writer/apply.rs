@@ -6,12 +6,10 @@ use evenkeel_api::{
     controller_write::Operation, kind::Kind, loopback::Preconditions, status::StatusError,
 };
 use evenkeel_control_plane_common::clock;
-use evenkeel_propagation::{
-    planner::{
-        input::Snapshot,
-        output::{Action, PlannedAction},
-    },
-    work::targets,
+use evenkeel_planner::{
+    input::Snapshot,
+    objects::binding::targets,
+    output::{Action, PlannedAction},
 };
 use evenkeel_shared::{condition, names, work::Work};
 use evenkeel_store::Revision;

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use evenkeel_api::{controller_write::Prepared, kind::Kind, object::encode, status::StatusError};
-use evenkeel_propagation::planner::{
+use evenkeel_planner::{
     input::Snapshot,
     output::{Action, Plan, PlannedAction},
 };

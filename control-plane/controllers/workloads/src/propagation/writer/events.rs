@@ -4,10 +4,11 @@
 use std::sync::Arc;
 
 use evenkeel_control_plane_common::{clock, event::EventRecord};
-use evenkeel_propagation::{
-    events::SchedulingEvent, namespaces::OverrideFailure, planner::output::EvictionEvent,
-    template::TemplateInfo,
+use evenkeel_planner::{
+    deliver::namespaces::OverrideFailure,
+    output::{EvictionEvent, SchedulingEvent},
 };
+use evenkeel_render::template::TemplateInfo;
 use evenkeel_shared::binding::ResourceBinding;
 use evenkeel_store::Key;
 use serde_json::Value;

@@ -2,7 +2,7 @@
 
 use evenkeel_api::authorship::{self, journal::Entry};
 use evenkeel_control_plane_common::clock;
-use evenkeel_propagation::planner::input::Snapshot;
+use evenkeel_planner::input::Snapshot;
 use evenkeel_shared::{condition, delivery::DRIFT_REPAIRED, rollout::RolloutPhase};
 use jiff::Timestamp;
 

@@ -18,13 +18,11 @@ use std::{
 };
 
 use evenkeel_api::{kind::Kind, loopback::Client, status::StatusError};
-use evenkeel_propagation::{
-    overrides,
-    planner::{
-        input::Snapshot,
-        output::{Action, Plan, PlannedAction},
-    },
+use evenkeel_planner::{
+    input::Snapshot,
+    output::{Action, Plan, PlannedAction},
 };
+use evenkeel_render::overrides;
 use evenkeel_store::Revision;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;

@@ -6,10 +6,9 @@ use std::{
 };
 
 use evenkeel_api::{object::encode::without_managed_fields, status::StatusError};
-use evenkeel_propagation::{
-    events::TemplateEvent,
-    namespaces::{self, NamespacePlan},
-    planner::output::{Action, PlannedAction},
+use evenkeel_planner::{
+    deliver::namespaces::{self, NamespacePlan},
+    output::{Action, PlannedAction, TemplateEvent},
 };
 use evenkeel_shared::{delivery::Authorship, names, well_known::APPLIED, work::Work};
 use futures::FutureExt as _;

@@ -8,10 +8,10 @@ use evenkeel_control_plane_common::{
     event::{self, EventRecord},
 };
 use evenkeel_interpreter::{Interpreter, builtin};
-use evenkeel_propagation::{
-    events::TemplateEvent,
-    planner::{input::Snapshot, output::RolloutEvent},
-    skipped,
+use evenkeel_planner::{
+    input::Snapshot,
+    objects::skipped,
+    output::{RolloutEvent, TemplateEvent},
 };
 use evenkeel_shared::{
     names,

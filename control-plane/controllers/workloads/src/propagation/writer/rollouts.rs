@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use evenkeel_api::{kind::Kind, loopback::Preconditions, status::StatusError};
 use evenkeel_control_plane_common::cache::rollouts;
-use evenkeel_propagation::planner::output::Action;
+use evenkeel_planner::output::Action;
 use evenkeel_shared::rollout::StagedRollout;
 use evenkeel_store::Key;
 use serde_json::Value;

@@ -1,4 +1,4 @@
-//! Checks and encodes a new Work once for all its [twins](evenkeel_propagation::planner::deliver::twins).
+//! Checks and encodes a new Work once for all its [twins](evenkeel_planner::deliver::twins).
 //!
 //! The Work is encoded with random placeholders for its namespace, its ID and its UID. No user can know them, so each occurrence in the
 //! JSON is one of ours, and a twin is that JSON with its own values in their places.
@@ -10,7 +10,7 @@ use evenkeel_api::{
     object::encode::metadata,
     status::StatusError,
 };
-use evenkeel_propagation::planner::deliver::twins;
+use evenkeel_planner::deliver::twins;
 use evenkeel_shared::{
     json::limits::{Extent, MAX_DEPTH},
     names,

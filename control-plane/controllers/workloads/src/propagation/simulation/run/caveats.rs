@@ -2,9 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use evenkeel_propagation::{
-    binding::share, namespaces::is_placed_in, planner::input::preemption::WorkloadName,
-    quota::QUOTA_EXCEEDED, simulation::mark_preempted,
+use evenkeel_explain::simulation::mark_preempted;
+use evenkeel_planner::{
+    input::preemption::WorkloadName,
+    objects::{
+        binding::{is_placed_in, share},
+        quota::QUOTA_EXCEEDED,
+    },
 };
 use evenkeel_shared::{
     binding::TargetCluster, placement::Placement, simulation::SimulatedWorkload,

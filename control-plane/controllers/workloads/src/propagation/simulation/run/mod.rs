@@ -14,14 +14,13 @@ use evenkeel_control_plane_common::{
     cache::quotas,
     clock::{self, Stopwatch},
 };
-use evenkeel_propagation::{
-    binding::is_divided,
-    planner::input::{
+use evenkeel_explain::simulation::Simulator;
+use evenkeel_planner::{
+    input::{
         failover::{FailoverRules, FailoverState, GateState},
         preemption::WorkloadName,
     },
-    quota,
-    simulation::Simulator,
+    objects::{binding::is_divided, quota},
 };
 use evenkeel_shared::{
     binding::{BindingSnapshot, ResourceBinding},

@@ -4,13 +4,12 @@ use std::collections::BTreeMap;
 
 use evenkeel_api::status::StatusError;
 use evenkeel_control_plane_common::cache::quotas;
-use evenkeel_propagation::{
-    binding::runs_pods,
-    planner::input::Snapshot,
-    quota,
-    simulation::{SimulatedTemplate, end_preemptions},
-    template::is_template_kind,
+use evenkeel_explain::simulation::{SimulatedTemplate, end_preemptions};
+use evenkeel_planner::{
+    input::Snapshot,
+    objects::{binding::runs_pods, quota},
 };
+use evenkeel_render::template::is_template_kind;
 use evenkeel_shared::{binding::BindingSnapshot, placement::Placement};
 use serde_json::Value;
 

@@ -1,0 +1,277 @@
+//! Says what runs where, from the planner's snapshot of a template.
+//!
+//! [`diff`] says what a rollout changes, as [`fields`] of each object, and [`live`] how the object in a member differs from its manifest.
+
+pub mod diff;
+pub mod fields;
+pub mod live;
+
+use std::collections::BTreeSet;
+
+use evenkeel_interpreter::{Interpreter, builtin};
+use evenkeel_planner::{
+    input::{Snapshot, find_cluster},
+    objects::binding,
+    observe::copy::CopyView,
+};
+use evenkeel_render::{content::digest_in, overrides::APPLIED_ANNOTATIONS, text, work};
+use evenkeel_shared::{
+    delivery::AUTHORSHIP_ANNOTATION,
+    well_known,
+    work::{Health, Work},
+};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+const LAST_APPLIED_ANNOTATION: &str = "kubectl.kubernetes.io/last-applied-configuration";
+const MAX_MESSAGE_CHARS: usize = 1024;
+
+/// A template in one cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct ClusterReport {
+    pub name: String,
+    /// `Healthy`, `Unhealthy`, `Pending` until the manifest is applied, `Leaving`, or `Unknown` while the cluster is not Ready.
+    pub health: String,
+    /// The images in the cluster's manifest, after overrides.
+    pub images: Vec<String>,
+    /// The revision of a staged rollout that the manifest is rendered from.
+    pub revision: Option<i64>,
+    /// The generation of the template that the manifest is rendered from.
+    pub generation: Option<i64>,
+    /// The available replicas, as last reported.
+    pub ready: Option<i64>,
+    /// The replicas that the member wants.
+    pub wanted: Option<i64>,
+    /// The pods that still run an earlier pod template, and so maybe other images.
+    pub outdated: i64,
+    /// The override policies that apply, in order.
+    pub overrides: Vec<String>,
+    /// Why the object is not applied, or why its pods do not run.
+    pub message: String,
+}
+
+/// Returns a report for each cluster that has a template or is to get it, sorted by name.
+pub fn clusters(snapshot: &Snapshot<'_>) -> Vec<ClusterReport> {
+    let targets =
+        (snapshot.binding.as_ref()).map(|binding| binding::desired_clusters(&binding.spec));
+    let targets = targets.unwrap_or_default();
+    let with_works = snapshot.works.keys().map(String::as_str);
+    let names: BTreeSet<_> = with_works.chain(targets.iter().copied()).collect();
+    let report = |name: &str| {
+        let mut report = snapshot.works.get(name).map_or_else(
+            || ClusterReport {
+                health: "Pending".to_owned(),
+                message: "It has not been sent to the cluster.".to_owned(),
+                ..ClusterReport::default()
+            },
+            |work| of_work(snapshot, name, work),
+        );
+        name.clone_into(&mut report.name);
+        if !find_cluster(snapshot.fleet, name).is_some_and(|view| view.ready) {
+            "Unknown".clone_into(&mut report.health);
+            "The cluster is not Ready, so this is its last report.".clone_into(&mut report.message);
+            if (snapshot.works.get(name))
+                .is_some_and(|work| work.metadata.deletion_timestamp.is_some())
+            {
+                report.message += " It is deleted there when the cluster returns.";
+            }
+        } else if !targets.contains(name) {
+            "Leaving".clone_into(&mut report.health);
+        }
+        if let Some(work) = snapshot
+            .works
+            .get(name)
+            .filter(|work| work.spec.suspend_dispatching)
+        {
+            report.message += if report.message.is_empty() { "" } else { " " };
+            report.message += "Dispatching is suspended.";
+            // The manifest is what the cluster is to get.
+            report.images.retain(|_| work.is_applied());
+        }
+        report
+    };
+    names.into_iter().map(report).collect()
+}
+
+fn of_work(snapshot: &Snapshot<'_>, cluster: &str, work: &Work) -> ClusterReport {
+    let copy = CopyView::of(work, true);
+    let failed = [
+        (well_known::APPLIED, "False"),
+        (well_known::DEGRADED, "True"),
+    ]
+    .into_iter()
+    .find_map(|(type_, status)| {
+        work.current_condition(type_)
+            .filter(|one| one.status == status)
+    });
+    let health = match copy.health {
+        _ if failed.is_some() => "Unhealthy",
+        _ if !copy.is_applied => "Pending",
+        Health::Unhealthy => "Unhealthy",
+        _ => "Healthy",
+    };
+    let manifest = work.spec.workload.manifests.first();
+    let reported = work
+        .status
+        .as_ref()
+        .and_then(|status| status.manifest_statuses.first());
+    let status = reported
+        .and_then(|one| one.status.as_ref())
+        .filter(|_| copy.is_applied)
+        .unwrap_or(&Value::Null);
+    let (outdated, remark) = remark(manifest.unwrap_or(&Value::Null), status, &copy);
+    ClusterReport {
+        name: String::new(),
+        health: health.to_owned(),
+        images: manifest.map_or_default(images),
+        revision: revision(snapshot, cluster, work),
+        generation: work::template_generation(work),
+        outdated,
+        ready: copy.has_count.then_some(copy.serving),
+        wanted: copy.has_count.then_some(copy.wanted),
+        overrides: overrides(
+            work,
+            snapshot.binding.as_ref().map_or("", |one| one.namespace()),
+        ),
+        message: format!(
+            "{:.MAX_MESSAGE_CHARS$}",
+            failed.map_or(&remark, |one| &one.message)
+        ),
+    }
+}
+
+/// Returns the number of outdated pods, and what else a member's status says about a copy that has no failed condition.
+fn remark(manifest: &Value, status: &Value, copy: &CopyView) -> (i64, String) {
+    let (kind, count) = (builtin::kind(manifest), |field: &str| {
+        status[field].as_i64().unwrap_or(0)
+    });
+    let (pods, updated) = match kind {
+        Some("Deployment" | "StatefulSet") => (count("replicas"), count("updatedReplicas")),
+        Some("DaemonSet") => (
+            count("currentNumberScheduled"),
+            count("updatedNumberScheduled"),
+        ),
+        _ => (0, 0),
+    };
+    let outdated = (pods - updated).max(0);
+    let (spec, mut conditions) = (
+        &manifest["spec"],
+        status["conditions"].as_array().into_iter().flatten(),
+    );
+    let is_paused = spec["paused"] != true
+        && conditions
+            .clone()
+            .any(|one| one["reason"] == "DeploymentPaused");
+    let remark = if is_paused {
+        "The Deployment is paused in the member.".to_owned()
+    } else if outdated > 0 {
+        let strategy = &spec["updateStrategy"];
+        let cause = if spec["paused"] == true {
+            ", because it is paused"
+        } else if strategy["type"] == "OnDelete" {
+            " until they are deleted"
+        } else if strategy["rollingUpdate"]["partition"].as_i64() > Some(0) {
+            ", and its partition leaves some out"
+        } else {
+            ""
+        };
+        format!("{outdated} of {pods} pods run an earlier version{cause}.")
+    } else if let Some(failed) = conditions.find(|one| {
+        (one["type"] == "Failed" && one["status"] == "True")
+            || (kind.is_none() && one["type"] == "Ready" && one["status"] == "False")
+    }) {
+        ["reason", "message"]
+            .map(|field| failed[field].as_str().unwrap_or_default())
+            .join(": ")
+    } else if kind == Some("Service") && copy.health == Health::Unhealthy {
+        "Its load balancer has no address.".to_owned()
+    } else {
+        String::new()
+    };
+    (outdated, remark)
+}
+
+/// Returns the revision of a Work. A cluster that the workload is leaving takes no part in the rollout, so its content tells.
+fn revision(snapshot: &Snapshot<'_>, cluster: &str, work: &Work) -> Option<i64> {
+    let own = &snapshot.rollout.own;
+    let status = own.stored.as_ref()?.status.as_ref()?;
+    let has_content = |number: &i64| {
+        let content = status
+            .objects(*number)
+            .first()
+            .and_then(|one| own.snapshots.get(&one.snapshot));
+        content.map(|content| &content.digest) == digest_in(work)
+    };
+    let assigned = status.cluster(cluster).map(|one| one.revision);
+    let numbers = status.revisions.iter().map(|revision| revision.number);
+    assigned.into_iter().chain(numbers).find(has_content)
+}
+
+/// Returns the images of a workload's containers, without those of its init containers.
+pub fn images(object: &Value) -> Vec<String> {
+    let pod = match builtin::kind(object) {
+        Some("CronJob") => &object["spec"]["jobTemplate"]["spec"]["template"],
+        Some("Pod") => object,
+        _ => Interpreter::pod_template(object).unwrap_or(&object["spec"]["template"]),
+    };
+    let containers = pod["spec"]["containers"].as_array().into_iter().flatten();
+    containers
+        .filter_map(|container| Some(container["image"].as_str()?.to_owned()))
+        .collect()
+}
+
+fn overrides(work: &Work, namespace: &str) -> Vec<String> {
+    let mut names = Vec::new();
+    for (key, namespace) in APPLIED_ANNOTATIONS.into_iter().zip(["", namespace]) {
+        let text = work
+            .metadata
+            .annotations
+            .as_ref()
+            .and_then(|all| all.get(key));
+        let applied: Value = text
+            .and_then(|text| serde_json::from_str(text).ok())
+            .unwrap_or_default();
+        let items = applied["appliedItems"].as_array().into_iter().flatten();
+        names.extend(
+            items.filter_map(|item| {
+                Some(text::full_name((namespace, item["policyName"].as_str()?)))
+            }),
+        );
+    }
+    names.dedup();
+    names
+}
+
+/// Returns the manifest that a cluster is sent. A Secret has its keys, and no values or annotations.
+pub fn manifest(snapshot: &Snapshot<'_>, cluster: &str) -> Option<Value> {
+    let mut manifest = snapshot
+        .works
+        .get(cluster)?
+        .spec
+        .workload
+        .manifests
+        .first()?
+        .clone();
+    remove_bookkeeping(&mut manifest);
+    if is_secret(&manifest) {
+        for pointer in ["/data", "/stringData", "/metadata/annotations"] {
+            let values = manifest.pointer_mut(pointer).and_then(Value::as_object_mut);
+            for value in values.into_iter().flat_map(|all| all.values_mut()) {
+                *value = fields::HIDDEN.into();
+            }
+        }
+    }
+    Some(manifest)
+}
+
+fn is_secret(object: &Value) -> bool {
+    object["kind"] == "Secret" && object["apiVersion"] == "v1"
+}
+
+/// Removes the annotations that repeat the object, or that only the agent reads.
+fn remove_bookkeeping(object: &mut Value) {
+    if let Some(Value::Object(annotations)) = object.pointer_mut("/metadata/annotations") {
+        annotations.retain(|key, _| key != AUTHORSHIP_ANNOTATION && key != LAST_APPLIED_ANNOTATION);
+    }
+}

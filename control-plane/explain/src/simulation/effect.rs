@@ -1,0 +1,276 @@
+//! Describes what a simulation does to one template.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use evenkeel_placement::decision::reason;
+use evenkeel_planner::{
+    input::{Snapshot, find_cluster},
+    objects::binding::{self, is_divided},
+    observe::policy::{self, application_failover, has},
+    place::Placed,
+    report::shortages::describe_shortages,
+};
+use evenkeel_shared::{
+    binding::{AggregatedStatusItem, ResourceBinding, TargetCluster},
+    moves::{DESIRED_REPLICAS_FIELD, REPLACEMENT_BLOCKED},
+    simulation::SimulatedWorkload,
+};
+
+use super::{Simulator, obstacles::Obstacle};
+
+/// The reason for replicas that the scheduler assigns to a cluster without looking at its capacity, and that do not fit.
+pub(super) const INSUFFICIENT_CAPACITY: &str = "InsufficientCapacity";
+/// The reason for replicas that stay in a lost cluster.
+const CLUSTER_LOST: &str = "ClusterLost";
+/// The reason for replicas that an override takes away from a cluster that replaces another.
+const REPLICAS_OVERRIDDEN: &str = "ReplicasOverridden";
+const MAY_FAIL_OVER: &str =
+    "Application failover moves it again if the new pods are not Ready within its toleration.";
+const MAY_REBALANCE: &str = "Rebalancing moves replicas again if the pods that the members then run violate the topology spread.";
+const STARTS_AUTOSCALED: &str = "A copy that leaves has more replicas than its share. The replacement starts with those that an \
+    autoscaler has added, which are not counted here.";
+const LEAVES_DATA: &str =
+    "Its volume claims stay behind, so the replacement starts without their data.";
+const MAX_MESSAGE_CHARS: usize = 1024;
+
+impl<K> Simulator<K> {
+    /// Compares a template's real binding with its simulated one. `wanted` are the template's replicas, if a policy places them.
+    pub(super) fn effect(
+        &self,
+        snapshot: &Snapshot<'_>,
+        (stored, placed): (Option<&ResourceBinding>, Option<&Placed>),
+        wanted: Option<i32>,
+        is_finished: bool,
+        overflowing: &BTreeMap<String, i32>,
+    ) -> Option<SimulatedWorkload> {
+        let next = placed.map(|placed| &placed.binding);
+        let mut effect = SimulatedWorkload {
+            resource: next.or(stored)?.spec.resource.clone(),
+            before: stored.map_or_default(targets),
+            after: next.map_or_default(targets),
+            ..SimulatedWorkload::default()
+        };
+        effect.resource.uid.clear();
+        let Some(placed @ Placed { binding, .. }) = placed else {
+            return Some(effect);
+        };
+        let stuck = effect
+            .after
+            .iter()
+            .filter(|target| self.lost.contains(&target.name));
+        let stuck: Vec<_> = stuck.map(|target| target.name.clone()).collect();
+        let missing = self.missing(binding, wanted.unwrap_or(binding.spec.replicas), &self.lost);
+        let was_missing = stored.map_or(0, |stored| {
+            self.missing(stored, stored.spec.replicas, &BTreeSet::new())
+        });
+        let overflow: i64 = overflowing.values().copied().map(i64::from).sum();
+        let decision = placed.decision();
+        let is_new_problem =
+            !decision.scheduled && stored.is_none_or(|stored| !has_reason(stored, decision.reason));
+        if effect.before == effect.after
+            && stuck.is_empty()
+            && overflow == 0
+            && !is_new_problem
+            && (is_finished || missing == was_missing)
+        {
+            return None;
+        }
+        effect.unplaced_replicas = if is_finished { 0 } else { missing + overflow };
+        let count = u32::try_from(effect.unplaced_replicas).unwrap_or(u32::MAX);
+        let requests = binding
+            .spec
+            .replica_requirements
+            .iter()
+            .filter(|_| count > 0)
+            .flat_map(|requirements| &requirements.resource_request);
+        effect.unplaced_requests = requests
+            .map(|(name, amount)| (name.clone(), amount.times(count)))
+            .collect();
+        let (reason, message) = if !decision.scheduled {
+            (
+                decision.reason,
+                placed
+                    .problem
+                    .clone()
+                    .unwrap_or_else(|| decision.message.clone()),
+            )
+        } else if overflow > 0 {
+            (
+                INSUFFICIENT_CAPACITY,
+                format!(
+                    "The policy assigns more replicas than fit to {}.{}",
+                    evenkeel_render::text::join_truncated(overflowing.keys().cloned().collect()),
+                    describe_shortages(
+                        snapshot,
+                        binding,
+                        overflowing
+                            .keys()
+                            .filter_map(|name| find_cluster(&self.fleet, name))
+                    )
+                ),
+            )
+        } else if !stuck.is_empty() {
+            (
+                CLUSTER_LOST,
+                format!(
+                    "It stays in {}. {}",
+                    evenkeel_render::text::join_truncated(stuck),
+                    placed.problem.as_ref().unwrap_or(&decision.message)
+                ),
+            )
+        } else if effect.unplaced_replicas > 0 {
+            (reason::UNSCHEDULABLE, decision.message.clone())
+        } else {
+            ("", String::new())
+        };
+        (effect.reason, effect.message) = (
+            reason.to_owned(),
+            message.chars().take(MAX_MESSAGE_CHARS).collect(),
+        );
+        Some(effect)
+    }
+
+    /// Names the moves that may follow a change. Only the members decide how long a pod takes to start, on which node it runs, and
+    /// which pods a scale-down removes.
+    pub(super) fn add_caveats(
+        &self,
+        effect: &mut SimulatedWorkload,
+        binding: &ResourceBinding,
+        (rebalances, has_claims): (bool, bool),
+    ) {
+        let (spec, rules) = (&binding.spec, self.failover.rules);
+        let may_fail_over = rules.enabled && application_failover(spec).is_some();
+        let may_rebalance = rebalances && policy::rebalances(spec);
+        let is_autoscaled = effect.before.iter().any(|target| {
+            let status = report(binding, &target.name).and_then(|item| item.status.as_ref());
+            spec.resource.api_version == "apps/v1"
+                && effect.after.iter().all(|kept| kept.name != target.name)
+                && status.and_then(|status| status[DESIRED_REPLICAS_FIELD].as_i64())
+                    > Some(target.replicas.into())
+        });
+        let is_moved = !effect.after.is_empty()
+            && effect
+                .before
+                .iter()
+                .any(|one| !has(&effect.after, &one.name));
+        for (applies, caveat) in [
+            (is_autoscaled && !effect.after.is_empty(), STARTS_AUTOSCALED),
+            (has_claims && is_moved, LEAVES_DATA),
+            (may_fail_over, MAY_FAIL_OVER),
+            (may_rebalance, MAY_REBALANCE),
+        ] {
+            if applies && effect.before != effect.after {
+                effect
+                    .message
+                    .extend((!effect.message.is_empty()).then_some(' '));
+                effect.message.push_str(caveat);
+            }
+        }
+    }
+
+    /// Returns the replicas of lost clusters that stay down if their replacements do not start. A duplicated workload lacks none while it
+    /// has another copy.
+    pub(super) fn stranded(&self, binding: &ResourceBinding) -> i64 {
+        let spec = &binding.spec;
+        let tasks = spec.graceful_eviction_tasks.iter();
+        let lost = (tasks.filter(|task| self.lost.contains(&task.from_cluster)))
+            .map(|task| i64::from(task.replicas.unwrap_or(spec.replicas).max(1)));
+        let runs = |target: &TargetCluster| {
+            !self.lost.contains(&target.name)
+                && report(binding, &target.name).is_some_and(was_delivered)
+        };
+        if is_divided(spec) {
+            lost.sum()
+        } else {
+            lost.max()
+                .filter(|_| !spec.clusters.iter().any(runs))
+                .unwrap_or(0)
+        }
+    }
+
+    /// Returns how many of `wanted` replicas are in no cluster that is left. A duplicated workload needs one such cluster.
+    fn missing(&self, binding: &ResourceBinding, wanted: i32, lost: &BTreeSet<String>) -> i64 {
+        let left = binding
+            .spec
+            .clusters
+            .iter()
+            .filter(|target| !lost.contains(&target.name));
+        let placed = if binding
+            .spec
+            .clusters
+            .iter()
+            .any(|target| target.replicas != binding.spec.replicas)
+        {
+            left.map(|target| i64::from(target.replicas)).sum()
+        } else {
+            let runs = |target: &&TargetCluster| {
+                self.lost.contains(&target.name)
+                    || (find_cluster(&self.fleet, &target.name)
+                        .is_some_and(|cluster| cluster.ready)
+                        && report(binding, &target.name).is_none_or(was_delivered))
+            };
+            left.filter(runs)
+                .map(|target| i64::from(target.replicas))
+                .max()
+                .unwrap_or(0)
+        };
+        (i64::from(wanted) - placed).max(0)
+    }
+}
+
+fn report<'a>(binding: &'a ResourceBinding, cluster: &str) -> Option<&'a AggregatedStatusItem> {
+    let mut items = binding.status.as_ref()?.aggregated_status.iter();
+    items.find(|item| item.cluster_name == cluster)
+}
+
+/// Returns whether a cluster has any revision of the object.
+fn was_delivered(item: &AggregatedStatusItem) -> bool {
+    item.applied || item.status.is_some()
+}
+
+/// Adds what keeps the replacements of a move from running. `stranded` replicas do not run anywhere without them.
+pub(super) fn add_obstacles(effect: &mut SimulatedWorkload, obstacles: &[Obstacle], stranded: i64) {
+    let Some(worst) = obstacles.iter().max_by_key(|one| one.is_blocking) else {
+        return;
+    };
+    let replicas = match obstacles.iter().map(|one| one.replicas).sum() {
+        0 if obstacles.iter().any(|one| one.keeps_from_starting) => stranded,
+        replicas => replicas,
+    };
+    effect.unplaced_replicas = effect.unplaced_replicas.max(replicas);
+    let reason = if worst.is_blocking {
+        REPLACEMENT_BLOCKED
+    } else {
+        REPLICAS_OVERRIDDEN
+    };
+    reason.clone_into(&mut effect.reason);
+    effect.message = worst.message.chars().take(MAX_MESSAGE_CHARS).collect();
+}
+
+fn has_reason(binding: &ResourceBinding, reason: &str) -> bool {
+    let mut conditions = binding.status.iter().flat_map(|status| &status.conditions);
+    conditions.any(|condition| {
+        condition.type_ == evenkeel_shared::well_known::SCHEDULED && condition.reason == reason
+    })
+}
+
+/// Returns the clusters that are to have a template, sorted by name. Those that only its dependents need have no replicas.
+fn targets(binding: &ResourceBinding) -> Vec<TargetCluster> {
+    let mut targets = binding.spec.clusters.clone();
+    if !binding.spec.required_by.is_empty() {
+        let required = binding::desired_clusters(&binding.spec).into_iter();
+        let required = required.filter(|name| {
+            binding
+                .spec
+                .clusters
+                .iter()
+                .all(|target| target.name != *name)
+        });
+        targets.extend(required.map(|name| TargetCluster {
+            name: name.to_owned(),
+            ..TargetCluster::default()
+        }));
+    }
+    targets.sort_by(|a, b| a.name.cmp(&b.name));
+    targets
+}

@@ -1,0 +1,183 @@
+//! Delivers the dependencies that a user has deleted or created again, while a workload's revision still has their earlier state.
+
+use std::collections::BTreeMap;
+
+use evenkeel_interpreter::builtin;
+use evenkeel_placement::fleet::ClusterView;
+use evenkeel_render::{
+    content::digest_in,
+    renderer::{Renderer, WorkParams},
+    template::TemplateInfo,
+};
+use evenkeel_shared::{
+    binding::ResourceBinding, rollout::DIGEST_ANNOTATION, well_known::TEMPLATE_UID_ANNOTATION,
+    work::Work,
+};
+use serde_json::Value;
+
+use super::removal::{RemovalCause, remove_work};
+use crate::{
+    input::{Snapshot, find_cluster},
+    objects::binding,
+    observe::desired_binding,
+    output::{Action, PlannedAction, step},
+    pace::permit_unbound,
+    revise::WorkNames,
+};
+
+/// Returns whether the `next` revision of a Secret or a ConfigMap changes what a member does not let change. Its user has created the
+/// template again, and a cluster that waits for its stage has got the old content back.
+pub(crate) fn needs_recreation(current: &Work, next: &Work) -> bool {
+    let manifests =
+        (current.spec.workload.manifests.first()).zip(next.spec.workload.manifests.first());
+    let digests = digest_in(current).zip(digest_in(next));
+    digests.is_some_and(|(before, after)| before != after)
+        && manifests.is_some_and(|(before, after)| {
+            let differs = |field: &str| before[field] != after[field];
+            matches!(builtin::kind(before), Some("Secret" | "ConfigMap"))
+                && (differs("type")
+                    || (before["immutable"] == true
+                        && ["data", "binaryData", "immutable"].into_iter().any(differs)))
+        })
+}
+
+/// Returns the next step for a Work that [`needs_recreation`]. It stays as it is while dispatching is suspended, because the member
+/// would not get the object back.
+pub(crate) fn recreate(
+    snapshot: &Snapshot<'_>,
+    cluster: &str,
+    current: &Work,
+    next: &Work,
+    binding: &ResourceBinding,
+) -> Option<PlannedAction> {
+    if !next.spec.suspend_dispatching {
+        return remove_work(
+            snapshot,
+            (cluster, current),
+            RemovalCause::TemplateDeleted,
+            Some(binding),
+            &permit_unbound(current, true)?,
+        );
+    }
+    (!current.spec.suspend_dispatching).then(|| {
+        let mut work = Work {
+            status: None,
+            ..current.clone()
+        };
+        work.spec.suspend_dispatching = true;
+        let cluster = cluster.to_owned();
+        step(
+            Action::UpdateWork { cluster, work },
+            "dispatching is suspended",
+        )
+    })
+}
+
+/// Returns whether a deleted dependency has yet to be delivered to a cluster. Its other Works stay until then, because
+/// [`deliver_deleted`] needs one.
+pub(crate) fn awaits_delivery(snapshot: &Snapshot<'_>) -> bool {
+    let manifest = (snapshot.works.values()).find_map(|work| work.spec.workload.manifests.first());
+    let Some(info) = manifest
+        .filter(|_| snapshot.template.is_none())
+        .map(TemplateInfo::of)
+    else {
+        return false;
+    };
+    let is_delivered = |name: &String| {
+        snapshot.work_name_taken.contains(name)
+            || (snapshot.works.get(name))
+                .is_some_and(|work| work.metadata.deletion_timestamp.is_none())
+    };
+    let dependents = snapshot.rollout.dependents.iter();
+    dependents.filter(|one| one.has_dropped).any(|dependent| {
+        (dependent.clusters.iter())
+            .filter(|name| !is_delivered(name))
+            .filter_map(|name| find_cluster(snapshot.fleet, name))
+            .any(|view| {
+                view.ready
+                    && !view.terminating
+                    && dependent.rollout.content_for(view, &info).is_some()
+            })
+    })
+}
+
+/// Returns the Works that deliver a deleted dependency from its snapshot, to the clusters that a workload has joined with a revision that
+/// still names it. Another Work of the dependency shows that it is propagated, or else `deleted` does.
+pub(crate) fn deliver_deleted(
+    snapshot: &Snapshot<'_>,
+    deleted: Option<&Value>,
+) -> Vec<PlannedAction> {
+    let sibling = snapshot
+        .works
+        .values()
+        .find(|work| work.metadata.deletion_timestamp.is_none());
+    let Some(manifest) = sibling
+        .and_then(|work| work.spec.workload.manifests.first())
+        .or(deleted)
+        .filter(|_| snapshot.template.is_none())
+    else {
+        return Vec::new();
+    };
+    let mut steps = BTreeMap::new();
+    for dependent in snapshot
+        .rollout
+        .dependents
+        .iter()
+        .filter(|dependent| dependent.has_dropped)
+    {
+        let joined = dependent.clusters.iter().filter(|name| {
+            !snapshot.works.contains_key(*name) && !snapshot.work_name_taken.contains(*name)
+        });
+        let render = |view: &ClusterView| {
+            let content = dependent
+                .rollout
+                .content_for(view, &TemplateInfo::of(manifest))?;
+            let mut object = content.object.clone();
+            object["metadata"]["uid"] =
+                manifest["metadata"]["annotations"][TEMPLATE_UID_ANNOTATION].clone();
+            let info = TemplateInfo::of(&object);
+            let mut binding = desired_binding::attached(&info, None);
+            binding.metadata.name.clone_from(&snapshot.binding_name);
+            let names = WorkNames::of(&binding);
+            let params = WorkParams {
+                name: sibling.map_or_else(|| names.for_new_work(snapshot, &view.name), Work::name),
+                share: binding::manifest_share(&binding, &view.name),
+                is_suspended: false,
+                state_labels: BTreeMap::new(),
+                completions: None,
+                generation: Some(content.generation),
+                current: None,
+            };
+            let mut work = Renderer::new(
+                &object,
+                &info,
+                &content.inputs,
+                &snapshot.interpreter,
+                &content.overrides,
+            )
+            .render(&binding, view, params)
+            .ok()?;
+            snapshot.restrictions.limit_conflict_resolution(&mut work);
+            work.metadata
+                .annotations
+                .get_or_insert_default()
+                .insert(DIGEST_ANNOTATION.to_owned(), content.digest.clone());
+            Some((view.name.clone(), work))
+        };
+        steps.extend(
+            joined
+                .filter_map(|name| find_cluster(snapshot.fleet, name))
+                .filter(|view| !view.terminating)
+                .filter_map(render),
+        );
+    }
+    steps
+        .into_iter()
+        .map(|(cluster, work)| {
+            step(
+                Action::CreateWork { cluster, work },
+                "a workload's revision needs it",
+            )
+        })
+        .collect()
+}

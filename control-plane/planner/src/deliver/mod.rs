@@ -1,0 +1,343 @@
+//! Deliver: which writes follow? A changed binding or rollout is stored first, and Works derive only from stored ones, so a crash between
+//! two writes is harmless.
+
+pub mod deleted;
+pub mod namespaces;
+pub mod removal;
+pub mod twins;
+pub mod volumes;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use evenkeel_placement::fleet::ClusterView;
+use evenkeel_render::work;
+use evenkeel_shared::{
+    binding::TargetCluster,
+    moves::{RAISE_ANNOTATION, SERVING_ELSEWHERE_ANNOTATION, raise_to},
+    rollout::StagedRollout,
+    work::Work,
+};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+
+use self::{
+    removal::{RemovalCause, limit_deletion, remove_work},
+    twins::Twins,
+    volumes::Detached,
+};
+use crate::{
+    input::{
+        find_cluster,
+        rollouts::{grant_name, strategy_name},
+    },
+    objects::{binding, quota},
+    observe::{
+        Facts,
+        copy::SUCCESSOR_ANNOTATION,
+        memory::HANDOVER_ANNOTATION,
+        tasks::{self, is_stopped},
+    },
+    output::{Action, PlannedAction, TemplateEvent, step},
+    pace::{Pace, Step},
+    place::Placed,
+    revise::{Keep, Revision, selection::Selection, selectors},
+};
+
+/// The planned writes to a binding's Works, and what keeps others back.
+#[derive(Default)]
+pub struct Writes {
+    pub steps: Vec<PlannedAction>,
+    /// The replicas of each Work that the steps create, by cluster.
+    pub created: BTreeMap<String, Option<i64>>,
+    /// The clusters whose Work is about to change, and those that a rollout keeps from the latest content.
+    pub outdated: BTreeSet<String>,
+    pub staged: BTreeSet<String>,
+    pub kept: BTreeMap<String, Keep>,
+    pub detached: Vec<Detached>,
+    /// The warnings of the overrides.
+    pub events: Vec<TemplateEvent>,
+    /// By cluster, the workload for whose pods a Service keeps an earlier selector.
+    pub earlier_selectors: BTreeMap<String, String>,
+}
+
+struct Writer<'a> {
+    facts: Facts<'a>,
+    revision: &'a Revision<'a>,
+    pace: &'a Pace<'a>,
+    /// The new Works that differ only in their cluster, if all may be abbreviated.
+    twins: Option<Twins<'a>>,
+    writes: Writes,
+}
+
+pub fn works<'a>(facts: Facts<'a>, revision: &'a Revision<'a>, pace: &'a Pace<'a>) -> Writes {
+    let (binding, snapshot) = (revision.binding, facts.snapshot);
+    let has_twins = revision.is_uniform()
+        && binding.spec.graceful_eviction_tasks.is_empty()
+        && pace.handover.clusters.is_empty();
+    let mut writer = Writer {
+        facts,
+        revision,
+        pace,
+        twins: has_twins.then(|| Twins::new(pace.sizes.binding())),
+        writes: Writes::default(),
+    };
+    // The replacement of a finished Job goes before the copy that shows it to be one.
+    let (leaving, others): (Vec<_>, Vec<_>) =
+        (pace.steps.iter()).partition(|(name, _)| tasks::of(&binding.spec, name).is_some());
+    for (&name, next) in others.into_iter().chain(leaving) {
+        let (view, current) = (find_cluster(snapshot.fleet, name), snapshot.works.get(name));
+        let write = match (next, current) {
+            (Step::Run, _) => {
+                if let Some(view) = view {
+                    writer.run(view);
+                }
+                None
+            }
+            (Step::Remove(permit), Some(current)) => {
+                let cause = if view.is_some_and(|view| !view.terminating) {
+                    RemovalCause::ClusterNotChosen
+                } else {
+                    RemovalCause::Unbound
+                };
+                remove_work(snapshot, (name, current), cause, Some(binding), permit)
+            }
+            (Step::Limit(limit, permit), Some(current)) => {
+                limit_deletion(name, current, *limit, permit)
+            }
+            (Step::Revive, Some(current)) => Some(revive(name, current)),
+            (Step::Stop, Some(current)) if !is_stopped(current) => {
+                let mut work = Work {
+                    status: None,
+                    ..current.clone()
+                };
+                work.spec.workload.manifests[0]["spec"]["suspend"] = true.into();
+                Some(update(
+                    name,
+                    work,
+                    "its replacement takes the schedule over",
+                ))
+            }
+            _ => None,
+        };
+        writer.writes.steps.extend(write);
+    }
+    let Writer {
+        twins, mut writes, ..
+    } = writer;
+    writes
+        .steps
+        .extend(twins.into_iter().flat_map(Twins::into_steps));
+    writes
+}
+
+pub(crate) fn update(cluster: &str, work: Work, reason: &'static str) -> PlannedAction {
+    step(
+        Action::UpdateWork {
+            cluster: cluster.to_owned(),
+            work,
+        },
+        reason,
+    )
+}
+
+impl<'a> Writer<'a> {
+    /// Brings the Work of a cluster up to date.
+    fn run(&mut self, view: &'a ClusterView) {
+        let (snapshot, object) = (self.facts.snapshot, self.facts.object);
+        let revision = self.revision;
+        let name = view.name.as_str();
+        let current = snapshot.works.get(name);
+        let selection = revision.selector.select(view);
+        let selector = &revision.selector;
+        let twins = (self.twins.as_mut()).filter(|_| {
+            current.is_none()
+                && matches!(selection, Selection::Unstaged)
+                && !view.terminating
+                && snapshot
+                    .restrictions
+                    .forbidding(view, &revision.binding.spec)
+                    .is_none()
+        });
+        let variant = twins.map(|twins| (twins.variant(name, revision.name_in(name)), twins));
+        if let Some((variant, twins)) = variant {
+            let twin = (twins
+                .abbreviated(variant, name)
+                .map_or_else(|| revision.work(view, self.pace.sizes.binding()), Ok))
+            .map(|mut work| {
+                if !twins::is_abbreviated(&work) {
+                    mark(self.facts, self.pace, &mut work, name);
+                }
+                twins.add(variant, name.to_owned(), work)
+            });
+            match twin {
+                Ok(replicas) => drop(self.writes.created.insert(name.to_owned(), replicas)),
+                Err(keep) => drop(self.writes.kept.insert(name.to_owned(), keep)),
+            }
+            return;
+        }
+        let next = revision.work(view, self.pace.sizes.binding());
+        let held_for = selectors::awaited(
+            &object["spec"]["selector"],
+            name,
+            snapshot.pod_labels.as_deref().unwrap_or_default(),
+        );
+        (self.writes.earlier_selectors)
+            .extend(held_for.map(|one| (name.to_owned(), one.workload.clone())));
+        let is_behind = matches!(selection, Selection::Earlier(_))
+            || held_for.is_some()
+            || snapshot.awaited_dependencies.contains_key(name)
+            || snapshot.order.prerequisites.contains_key(name)
+            || selector.is_behind(name)
+            || selector.is_withheld(view)
+            || (matches!(next, Err(Keep::RolloutUndecided))
+                && (selector.is_left_over(view) || selector.is_frozen(view)));
+        self.writes.staged.extend(
+            (is_behind && !matches!(next, Err(Keep::Terminating))).then(|| name.to_owned()),
+        );
+        match next {
+            Ok(work) => self.write(view, work),
+            Err(keep) => drop(self.writes.kept.insert(name.to_owned(), keep)),
+        }
+    }
+
+    fn write(&mut self, view: &ClusterView, mut work: Work) {
+        let (snapshot, name, writes) = (self.facts.snapshot, view.name.as_str(), &mut self.writes);
+        let current = snapshot.works.get(name);
+        let detached = mark(self.facts, self.pace, &mut work, name);
+        let is_held = |current: &Work| {
+            self.pace.awaits_purge && work::replicas(current) < work::replicas(&work)
+        };
+        if current.is_some_and(|current| {
+            is_held(current) || (current.spec == work.spec && current.metadata == work.metadata)
+        }) {
+            return;
+        }
+        let renderer = self.revision.renderer(self.revision.selector.select(view));
+        let skipped = (renderer
+            .ok()
+            .and_then(|one| one.warn_of_skipped_images(&work, view)))
+        .map(|message| TemplateEvent::warning("ImagesNotOverridden", &message))
+        .filter(|event| !writes.events.contains(event));
+        writes.events.extend(skipped);
+        writes.detached.extend(detached);
+        let Some(current) = current else {
+            writes
+                .created
+                .insert(name.to_owned(), work::replicas(&work));
+            return writes.steps.push(twins::creation(name.to_owned(), work));
+        };
+        writes
+            .outdated
+            .extend((work.spec != current.spec).then(|| name.to_owned()));
+        if deleted::needs_recreation(current, &work) {
+            writes.steps.extend(deleted::recreate(
+                snapshot,
+                name,
+                current,
+                &work,
+                self.revision.binding,
+            ));
+        } else {
+            writes
+                .steps
+                .push(update(name, work, "the template or a policy changed"));
+        }
+    }
+}
+
+/// Tells the agent and later plans how a Work moves. Returns the claims that stay behind.
+fn mark(facts: Facts<'_>, pace: &Pace<'_>, work: &mut Work, cluster: &str) -> Option<Detached> {
+    let (binding, observed) = (&*pace.binding, facts.observed);
+    removal::mark_live(work, binding);
+    let since = pace
+        .handover
+        .clusters
+        .get(cluster)
+        .map(|(_, since)| since.to_string());
+    work::annotate(work, HANDOVER_ANNOTATION, since);
+    // An autoscaler in the member would ignore the count of a manifest that has gained replicas in a move.
+    let is_moving = binding::is_divided(&binding.spec)
+        && (binding.spec.graceful_eviction_tasks.iter())
+            .any(|task| task.suppress_deletion != Some(true));
+    let raised = (observed.work(cluster).filter(|_| is_moving)).and_then(|current| {
+        match work::replicas(work)? - work::replicas(current)? {
+            gain @ 1.. => Some(observed.copy(cluster)?.wanted.saturating_add(gain)),
+            loss => Some(raise_to(current)?.saturating_add(loss)),
+        }
+    });
+    work::annotate(
+        work,
+        RAISE_ANNOTATION,
+        raised.map(|count| count.to_string()),
+    );
+    let Some(current) = observed.works.get(cluster) else {
+        volumes::retain_claims_of_takeover(work, binding.spec.replicas);
+        return None;
+    };
+    // A move may coincide with a scale-down, or with one that a quota holds.
+    let gains = |target: &TargetCluster| {
+        observed.desired_replicas(&target.name) < Some(target.replicas.into())
+    };
+    let may_be_move = || {
+        facts.info.replicas != Some(binding.spec.replicas)
+            || quota::is_held(binding)
+            || binding.spec.clusters.iter().any(gains)
+    };
+    volumes::retain_claims(work, current, (cluster, binding.spec.replicas), may_be_move)
+}
+
+/// Replaces a Work whose deletion was refused with an equal one, which owns its object. Later plans change that like any other.
+fn revive(cluster: &str, current: &Work) -> PlannedAction {
+    let ObjectMeta {
+        name,
+        namespace,
+        labels,
+        annotations,
+        finalizers,
+        ..
+    } = current.metadata.clone();
+    let metadata = ObjectMeta {
+        annotations,
+        finalizers,
+        labels,
+        name,
+        namespace,
+        ..ObjectMeta::default()
+    };
+    let mut work = Work {
+        metadata,
+        status: None,
+        ..current.clone()
+    };
+    work::annotate(&mut work, SERVING_ELSEWHERE_ANNOTATION, None);
+    work::annotate(&mut work, SUCCESSOR_ANNOTATION, Some("true".to_owned()));
+    step(
+        Action::CreateWork {
+            cluster: cluster.to_owned(),
+            work,
+        },
+        "the cluster is chosen again",
+    )
+}
+
+/// Returns the write that keeps the content which a quota has admitted, so that the workload can move while a later one is held.
+pub(crate) fn record_grant(facts: Facts<'_>, placed: &Placed) -> Option<PlannedAction> {
+    let (snapshot, object, info) = (facts.snapshot, facts.object, facts.info);
+    let is_admitted = binding::annotation(&placed.binding, quota::USAGE_ANNOTATION).is_some()
+        && !placed.goal.quota.holds_content
+        && info.error.is_none();
+    let is_needed = is_admitted && strategy_name(&placed.binding).is_none();
+    let content = is_needed.then(|| snapshot.content_of(object))?;
+    (snapshot.rollout.own.granted(&info.uid))
+        .is_none_or(|(_, granted)| granted.digest != content.digest)
+        .then(|| {
+            let snapshots =
+                vec![content.to_snapshot(&grant_name(&info.uid), &placed.binding.spec.resource)];
+            step(
+                Action::WriteRollout {
+                    rollout: StagedRollout::default(),
+                    snapshots,
+                },
+                "a quota has admitted the template",
+            )
+        })
+}

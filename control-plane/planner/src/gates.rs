@@ -1,0 +1,177 @@
+//! Answers the gates' questions about one template, with the planner's own passes.
+
+use std::collections::BTreeMap;
+
+use evenkeel_placement::fleet::ClusterView;
+use evenkeel_render::work;
+use evenkeel_shared::{
+    binding::ResourceBinding, rollout::RevisionObject, well_known::CONFLICT_RESOLUTION_ANNOTATION,
+};
+use jiff::Timestamp;
+use serde_json::Value;
+
+use crate::{
+    input::{Snapshot, depends_on::Unmet, find_cluster, rollouts::selects_pods},
+    objects::{binding, restriction},
+    observe::interpret,
+    place::Hold,
+    revise::{Revision, selection::Selection},
+};
+
+/// Calls `read` with the contents of a binding's Works, unless its template is not to be propagated.
+fn with_revision<T>(
+    (snapshot, binding): (&Snapshot<'_>, &ResourceBinding),
+    now: Timestamp,
+    read: impl FnOnce(&Revision<'_>) -> T,
+) -> Option<T> {
+    let template = interpret(snapshot, now);
+    let facts = template
+        .facts(snapshot)
+        .filter(|_| template.is_schedulable)?;
+    Some(read(&Revision::new(facts, binding, (Hold::Nothing, false))))
+}
+
+/// Returns the clusters whose next content has to wait for the policies in the `dependsOn`.
+pub fn due_clusters(snapshot: &Snapshot<'_>, now: Timestamp) -> Vec<String> {
+    let due = snapshot.binding.as_ref().and_then(|binding| {
+        with_revision((snapshot, binding), now, |revision| {
+            let views = (binding::targets(&binding.spec).into_iter())
+                .filter_map(|name| find_cluster(snapshot.fleet, name));
+            views
+                .filter(|view| revision.is_due_content(view))
+                .map(|view| view.name.clone())
+                .collect()
+        })
+    });
+    due.unwrap_or_default()
+}
+
+/// Returns those of some clusters in which a template has a part, each with why it is not ready there.
+pub fn readiness<'a>(
+    snapshot: &Snapshot<'_>,
+    clusters: &'a [String],
+    now: Timestamp,
+) -> BTreeMap<&'a str, Option<Unmet>> {
+    let names = clusters.iter().map(String::as_str);
+    let is_scheduled = |binding: &&ResourceBinding| {
+        let observed = binding
+            .status
+            .as_ref()
+            .map(|status| status.scheduler_observed_generation);
+        binding::is_placed(binding) || observed == binding.metadata.generation
+    };
+    let found = snapshot
+        .binding
+        .as_ref()
+        .filter(is_scheduled)
+        .and_then(|binding| {
+            with_revision((snapshot, binding), now, |revision| {
+                let in_cluster = |name| {
+                    Some((
+                        name,
+                        revision.readiness(find_cluster(snapshot.fleet, name)?)?,
+                    ))
+                };
+                names.clone().filter_map(in_cluster).collect()
+            })
+        });
+    found.unwrap_or_else(|| names.map(|name| (name, Some(Unmet::NotCurrent))).collect())
+}
+
+/// The manifests that a cluster would get, or why it would get none.
+pub type Manifests = Result<Vec<Value>, Undeliverable>;
+
+pub enum Undeliverable {
+    /// A PlacementRestriction keeps the template out of the cluster, in these words.
+    Forbidden(String),
+    Unrenderable(String),
+}
+
+fn manifests(
+    revision: &Revision<'_>,
+    selection: Selection<'_>,
+    cluster: &ClusterView,
+) -> Manifests {
+    let restrictions = &revision.selector.snapshot.restrictions;
+    if let Some(name) = restrictions.forbidding(cluster, &revision.binding.spec) {
+        return Err(Undeliverable::Forbidden(restriction::forbidden_message(
+            name,
+        )));
+    }
+    let work = revision.render(selection, cluster, revision.binding);
+    work.map(|work| work.spec.workload.manifests)
+        .map_err(|error| Undeliverable::Unrenderable(error.to_string()))
+}
+
+/// Returns the manifest that each cluster of a binding would get from the template as it is.
+pub fn manifests_of_template(
+    snapshot: &Snapshot<'_>,
+    binding: &ResourceBinding,
+    now: Timestamp,
+) -> BTreeMap<String, Manifests> {
+    let rendered = with_revision((snapshot, binding), now, |revision| {
+        let views = (binding::desired_clusters(&binding.spec).into_iter())
+            .filter_map(|name| find_cluster(snapshot.fleet, name));
+        views
+            .map(|view| {
+                (
+                    view.name.clone(),
+                    manifests(revision, Selection::Unstaged, view),
+                )
+            })
+            .collect()
+    });
+    rendered.unwrap_or_default()
+}
+
+/// Returns the manifests that the revision of this `number` would change in each of some clusters.
+pub fn manifests_of_revision(
+    snapshot: &Snapshot<'_>,
+    number: i64,
+    clusters: &[String],
+    now: Timestamp,
+) -> BTreeMap<String, Manifests> {
+    let own = &snapshot.rollout.own;
+    let rendered = snapshot.binding.as_ref().and_then(|binding| {
+        let status = own.status_of(&binding.spec.resource.uid)?;
+        let (template, others) = status.objects(number).split_first()?;
+        let content = own.snapshots.get(&template.snapshot)?;
+        with_revision((snapshot, binding), now, |revision| {
+            let in_cluster = |view: &ClusterView| {
+                let mut all = manifests(revision, Selection::Earlier(content), view)?;
+                let before = status.objects(own.revision_for(status, view));
+                let is_delivered = |object: &&RevisionObject| {
+                    let mut dependencies = snapshot.rollout.dependencies.iter();
+                    (binding.spec.propagate_deps && !selects_pods(&object.group, &object.kind))
+                        || dependencies.any(|one| {
+                            one.reference.is_same_object(object)
+                                && one.works.contains_key(&view.name)
+                        })
+                };
+                let changed = others
+                    .iter()
+                    .filter(|one| !before.contains(one))
+                    .filter(is_delivered);
+                for content in changed.filter_map(|one| own.snapshots.get(&one.snapshot)) {
+                    let Some(mut manifest) = content.overridden(view) else {
+                        continue;
+                    };
+                    let resolution =
+                        all[0]["metadata"]["annotations"][CONFLICT_RESOLUTION_ANNOTATION].clone();
+                    (work::metadata_map(&mut manifest, "annotations")
+                        .entry(CONFLICT_RESOLUTION_ANNOTATION))
+                    .or_insert(resolution);
+                    all.push(manifest);
+                }
+                Ok(all)
+            };
+            let views = clusters
+                .iter()
+                .filter_map(|name| find_cluster(snapshot.fleet, name));
+            views
+                .map(|view| (view.name.clone(), in_cluster(view)))
+                .collect()
+        })
+    });
+    rendered.unwrap_or_default()
+}

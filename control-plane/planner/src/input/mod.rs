@@ -1,0 +1,191 @@
+//! The input of the planner.
+
+pub mod depends_on;
+pub mod failover;
+pub mod preemption;
+pub mod rollouts;
+pub mod traffic;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use evenkeel_interpreter::Interpreter;
+use evenkeel_placement::{
+    fleet::ClusterView, reservations::OtherWorkloads, topology_spread::defaults::Defaults,
+};
+use evenkeel_render::{content::Content, overrides, render_inputs::RenderInputs};
+use evenkeel_shared::{
+    binding::{BindingSnapshot, ResourceBinding},
+    policy::StatusAggregation,
+    rollout::StagedRollout,
+    work::Work,
+};
+use jiff::Timestamp;
+use serde_json::Value;
+
+use self::{
+    depends_on::OrderInputs,
+    failover::{FailoverState, RecentlyReady},
+    preemption::PreemptionInputs,
+    rollouts::RolloutInputs,
+};
+use crate::objects::{
+    binding::{Claim, InheritedSettings},
+    quota::Quotas,
+    restriction::Restrictions,
+    skipped::SkippedNamespaces,
+};
+
+/// The state that the planner reads for one template, at one moment.
+#[derive(Clone, Debug, Default)]
+pub struct Snapshot<'a> {
+    /// The template, or `None` if it was deleted.
+    pub template: Option<&'a Value>,
+    /// What the template's manifests depend on besides itself and its overrides.
+    pub render_inputs: RenderInputs,
+    pub digest_key: crate::objects::lazy::DigestKey,
+    /// Whether the template is a Secret that the control plane itself uses.
+    pub is_credential: bool,
+    /// The interpreter of the template's kind.
+    pub interpreter: Interpreter,
+    /// The dependencies of the template that are not propagated, each with the reason.
+    pub ignored_dependencies: Vec<String>,
+    /// The `statusAggregation` of policies that have none.
+    pub status_aggregation: Option<StatusAggregation>,
+    /// The policy that claims the template.
+    pub claim: Option<Claim>,
+    /// The name of the claiming policy, if that policy cannot be decoded.
+    pub undecodable_policy: Option<String>,
+    /// The bindings of the workloads that depend on the template.
+    pub required_by: Vec<BindingSnapshot>,
+    /// The settings that the template inherits from those bindings.
+    pub inherited: InheritedSettings,
+    /// The clusters of the workloads that needed it and have been deleted.
+    pub dependents_deleted_in: BTreeSet<String>,
+    /// The namespaces that are not propagated.
+    pub skipped: SkippedNamespaces,
+    /// The name for a new binding. `None` selects Karmada's name.
+    pub binding_name: Option<String>,
+    /// The clusters in which another template's Work has the name that Karmada would give to this template's Work.
+    pub work_name_taken: BTreeSet<String>,
+    /// Why the control plane rejected the last write of a Work, by cluster.
+    pub rejected: BTreeMap<String, String>,
+    /// The template's current binding.
+    pub binding: Option<ResourceBinding>,
+    /// The binding's Works, by cluster.
+    pub works: BTreeMap<String, Work>,
+    /// The policy's `dependentOverrides` that do not exist.
+    pub missing_overrides: Vec<String>,
+    /// The override policies that select the template, in the order in which they apply.
+    pub overrides: Vec<Arc<overrides::Policy>>,
+    /// The staged rollouts that concern the template.
+    pub rollout: RolloutInputs,
+    /// The PlacementRestrictions of the template's namespace.
+    pub restrictions: Restrictions,
+    /// The FederatedResourceQuotas of the template's namespace.
+    pub quotas: Quotas,
+    /// All clusters, sorted by name.
+    pub fleet: &'a [Arc<ClusterView>],
+    /// The failover rules and the state of the eviction gate.
+    pub failover: FailoverState,
+    /// The clusters that a template without pods cannot leave yet, because workloads that may use it still run there.
+    pub needed_in: BTreeSet<String>,
+    /// The clusters whose health reports do not count yet.
+    pub recently_ready: RecentlyReady,
+    /// The topology spread constraints of workloads that have none.
+    pub defaults: Arc<Defaults>,
+    /// Whether a Service selects the workload's pods.
+    pub selected_by_service: bool,
+    /// The template's scheduling priority.
+    pub priority: Priority,
+    /// The capacity reservations and affinity groups of the other workloads.
+    pub others: OtherWorkloads,
+    /// Whether the scheduler records an explanation of its decision.
+    pub explain: bool,
+    /// The workloads that any selector of a Service selects, while its selector changes.
+    pub pod_labels: Option<Vec<PodLabels>>,
+    /// The rollouts of other workloads that include a dependency which the template's latest revision changes.
+    pub neighbours: Vec<StagedRollout>,
+    /// By cluster, the kind and name of a dependency whose own rollout gives it no revision there yet.
+    pub awaited_dependencies: BTreeMap<String, String>,
+    /// A deleted template as a workload's revision has it, if it would be propagated and has no Work.
+    pub deleted_dependency: Option<Value>,
+    /// When the hold for a fleet-wide outage last ended.
+    pub hold_ended: Option<Timestamp>,
+    pub preemption: PreemptionInputs,
+    pub order: OrderInputs,
+    /// It is `None` if no GlobalEndpoint leads to the template.
+    pub traffic: Option<traffic::TrafficInputs>,
+    /// The replicas that a simulation predicts to be stuck, by cluster.
+    pub assumed_stuck: BTreeMap<String, i32>,
+    /// Whether a simulation has reached the time at which the pods that others have reserved capacity for have their nodes.
+    pub assumes_pods_have_nodes: bool,
+    /// The clusters in which dispatching of a workload that uses the template is suspended.
+    pub frozen_in: BTreeSet<String>,
+    /// The clusters that keep a template which is no longer propagated, each with a clause that says why.
+    pub kept_in: BTreeMap<String, String>,
+    /// Whether a workload for which the deleted template stays is being orphaned.
+    pub has_orphaned_user: bool,
+    /// A disruption budget for the template's pods whose `minAvailable` is a number: its name and that number.
+    pub counting_budget: Option<(String, i64)>,
+}
+
+impl Snapshot<'_> {
+    /// Returns the present content of the snapshot's `template`.
+    pub fn content_of(&self, template: &Value) -> Content {
+        Content::of(
+            template,
+            &self.render_inputs,
+            &self.interpreter,
+            &self.overrides,
+        )
+    }
+
+    /// Returns whether `propagateDeps` is set in the template's policy or, without a policy, in its binding.
+    pub fn propagates_dependencies(&self) -> bool {
+        crate::objects::binding::propagates_dependencies(self.claim.as_ref(), self.binding.as_ref())
+    }
+}
+
+/// The scheduling priority from a policy's `schedulePriority`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Priority {
+    /// The policy names no PriorityClass.
+    #[default]
+    Unset,
+    /// The value of the PriorityClass.
+    Value(i32),
+    /// The name of a PriorityClass that does not exist.
+    MissingClass(String),
+}
+
+impl Priority {
+    /// Returns the priority, by default 0. Higher priorities are reconciled first.
+    pub fn value(&self) -> i32 {
+        match self {
+            Self::Value(value) => *value,
+            Self::Unset | Self::MissingClass(_) => 0,
+        }
+    }
+}
+
+/// Looks up a cluster in a fleet that is sorted by name.
+pub fn find_cluster<'a>(fleet: &'a [Arc<ClusterView>], name: &str) -> Option<&'a ClusterView> {
+    fleet
+        .binary_search_by(|cluster| cluster.name.as_str().cmp(name))
+        .ok()
+        .map(|index| fleet[index].as_ref())
+}
+
+/// The pod labels of a workload.
+#[derive(Clone, Debug)]
+pub struct PodLabels {
+    /// The workload's kind and name.
+    pub workload: String,
+    pub in_template: Value,
+    pub by_cluster: BTreeMap<String, Value>,
+    /// The clusters whose copy is being deleted, and so never gets other labels.
+    pub deleted_in: BTreeSet<String>,
+}

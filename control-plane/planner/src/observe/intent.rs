@@ -1,0 +1,260 @@
+//! What the template and its policy order: the binding that they ask for, still with the clusters that it has.
+
+use std::collections::BTreeSet;
+
+use evenkeel_shared::{
+    binding::{BindingPriority, ResourceBinding},
+    capacity::PREEMPTIBLE_ANNOTATION,
+    gates::order::ORDER_ANNOTATION,
+    moves::Fencing,
+    names, well_known,
+};
+
+use super::{
+    Facts, desired_binding, imported, inheritance, jobs,
+    memory::{Evacuation, FENCING_ANNOTATION, Memory},
+};
+use crate::{
+    input::{Priority, Snapshot},
+    objects::{
+        binding::{self, Claim},
+        lazy,
+    },
+};
+
+/// The reason of the Scheduled condition while a policy's `dependentOverrides` do not all exist.
+pub const AWAITING_OVERRIDES: &str = "AwaitingOverrides";
+
+/// The reason of the Scheduled condition while a policy's PriorityClass does not exist.
+pub const AWAITING_PRIORITY: &str = "AwaitingPriorityClass";
+
+pub(crate) struct Order {
+    pub binding: ResourceBinding,
+    pub memory: Memory,
+    pub source: Source,
+    pub is_placement_new: bool,
+    /// Whether a rescheduling is requested, and can happen now.
+    pub reschedules: bool,
+}
+
+/// Where the clusters of a binding come from.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Source {
+    Policy,
+    /// The template follows the workloads that depend on it.
+    Dependents,
+    /// In the other cases the workload stays where it is, with its replicas.
+    Unclaimed,
+    UndecodablePolicy(String),
+    /// The binding was imported, and the text says what it waits for.
+    Imported(String),
+    Finished,
+}
+
+/// Returns whether the policy names an object that does not exist. Nothing new is scheduled until it does.
+pub(crate) fn is_incomplete(snapshot: &Snapshot<'_>) -> bool {
+    !snapshot.missing_overrides.is_empty() || matches!(snapshot.priority, Priority::MissingClass(_))
+}
+
+fn source(facts: Facts<'_>) -> Option<Source> {
+    let (snapshot, object, info) = (facts.snapshot, facts.object, facts.info);
+    let bound = snapshot
+        .binding
+        .as_ref()
+        .filter(|current| binding::is_bound_to(current, info));
+    let placed = bound
+        .filter(|current| snapshot.undecodable_policy.is_some() || binding::is_placed(current));
+    let awaited = placed.and_then(|current| imported::awaited(snapshot, current));
+    Some(
+        match (&snapshot.undecodable_policy, awaited, &snapshot.claim) {
+            (Some(policy), ..) if placed.is_some() => Source::UndecodablePolicy(policy.clone()),
+            (_, Some(awaited), _) => Source::Imported(awaited),
+            (.., Some(_)) if placed.is_some() && jobs::is_finished(object) => Source::Finished,
+            (.., Some(_)) => Source::Policy,
+            _ if placed.is_some() => Source::Unclaimed,
+            _ if snapshot.required_by.is_empty() => return None,
+            _ => Source::Dependents,
+        },
+    )
+}
+
+impl Order {
+    /// Returns `None` if the template should have no binding.
+    pub(crate) fn of(facts: Facts<'_>) -> Option<Self> {
+        let (snapshot, source) = (facts.snapshot, source(facts)?);
+        let current = snapshot.binding.as_ref();
+        let mut binding = match (&source, &snapshot.claim) {
+            (Source::Policy, Some(claim)) => claimed(facts, claim),
+            (Source::Dependents, _) => desired_binding::attached(facts.info, current),
+            _ => kept(facts, current?, source != Source::Unclaimed),
+        };
+        if source == Source::Unclaimed && !snapshot.required_by.is_empty() {
+            // The strategy of its former policy would keep a dependency from workloads that have none.
+            binding::annotate(&mut binding, binding::ROLLOUT_STRATEGY_ANNOTATION, None);
+            binding::annotate(&mut binding, ORDER_ANNOTATION, None);
+        }
+        let spec = &binding.spec;
+        let is_placement_new =
+            current.is_none_or(|current| current.spec.placement != spec.placement);
+        let reschedules = matches!(source, Source::Policy | Source::Dependents)
+            && binding::is_reschedule_requested(&binding)
+            && !is_incomplete(snapshot)
+            && spec
+                .suspension
+                .iter()
+                .all(|one| one.scheduling != Some(true));
+        let mut memory = Memory::read(&binding);
+        if is_placement_new || reschedules {
+            memory.evacuation = Evacuation::default();
+        }
+        if is_placement_new
+            || reschedules
+            || current.is_some_and(|current| current.spec.failover != spec.failover)
+        {
+            memory.backoffs.clear();
+        }
+        memory.estimate_shares(&binding.spec, facts.observed);
+        if source != Source::Policy {
+            let Memory {
+                shares_before,
+                departures,
+                surplus,
+                backoffs,
+                ..
+            } = memory;
+            memory = Memory {
+                backoffs,
+                shares_before,
+                departures,
+                surplus,
+                ..Memory::default()
+            };
+        }
+        complete(facts, &mut binding);
+        if !matches!(source, Source::Imported(_)) {
+            binding::annotate(&mut binding, imported::ANNOTATION, None);
+        }
+        Some(Self {
+            binding,
+            memory,
+            source,
+            is_placement_new,
+            reschedules,
+        })
+    }
+}
+
+fn claimed(facts: Facts<'_>, claim: &Claim) -> ResourceBinding {
+    let (snapshot, object, info) = (facts.snapshot, facts.object, facts.info);
+    let mut binding = desired_binding::desired(info, claim, snapshot.binding.as_ref());
+    inheritance::inherit(&mut binding, snapshot);
+    let order = snapshot.order.policy.as_ref();
+    binding::annotate(
+        &mut binding,
+        ORDER_ANNOTATION,
+        order.map(|order| serde_json::json!(order).to_string()),
+    );
+    binding::annotate(
+        &mut binding,
+        FENCING_ANNOTATION,
+        claim
+            .requires_fencing
+            .then(|| Fencing::Required.to_string()),
+    );
+    binding::annotate(
+        &mut binding,
+        lazy::DIGEST_ANNOTATION,
+        lazy::is_lazy(claim).then(|| snapshot.digest_key.apply(&lazy::digest(object))),
+    );
+    let spec = &mut binding.spec;
+    match snapshot.priority {
+        Priority::Unset => spec.schedule_priority = None,
+        Priority::Value(priority) => spec.schedule_priority = Some(BindingPriority { priority }),
+        // The earlier class may no longer be given to the namespace.
+        Priority::MissingClass(_) => drop(
+            spec.schedule_priority
+                .take_if(|class| snapshot.preemption.is_enabled && class.priority > 0),
+        ),
+    }
+    // A victim that this scheduler does not place would get no replacement.
+    let is_preemptible = snapshot.preemption.is_enabled
+        && !is_incomplete(snapshot)
+        && (spec.replicas > 0 || !spec.components.is_empty())
+        && spec
+            .suspension
+            .iter()
+            .all(|one| one.scheduling != Some(true))
+        && spec.scheduler_name == well_known::DEFAULT_SCHEDULER;
+    binding::annotate(
+        &mut binding,
+        PREEMPTIBLE_ANNOTATION,
+        is_preemptible.then(|| "true".to_owned()),
+    );
+    binding
+}
+
+fn kept(facts: Facts<'_>, current: &ResourceBinding, is_claimed: bool) -> ResourceBinding {
+    let mut binding = desired_binding::with_current_placement(facts.info, current, is_claimed);
+    if let Some(claim) = &facts.snapshot.claim {
+        binding.spec.preserve_resources_on_deletion = claim.spec.preserve_resources_on_deletion;
+    }
+    // An edit of a finished Job's parallelism places nothing, and goes to the clusters that have the whole Job.
+    if let Some(count) = (facts.info.replicas).filter(|_| jobs::is_finished(facts.object)) {
+        let before = std::mem::replace(&mut binding.spec.replicas, count);
+        for target in (binding.spec.clusters.iter_mut()).filter(|one| one.replicas == before) {
+            target.replicas = count;
+        }
+    }
+    // A finished Job cannot follow its group, and would keep it from moving.
+    binding
+        .spec
+        .workload_affinity_groups
+        .take_if(|_| jobs::is_finished(facts.object));
+    binding::annotate(&mut binding, PREEMPTIBLE_ANNOTATION, None);
+    binding
+}
+
+/// Adds what a binding has from its dependents and its Works, and its name.
+fn complete(facts: Facts<'_>, binding: &mut ResourceBinding) {
+    let (snapshot, object) = (facts.snapshot, facts.object);
+    binding.spec.required_by.clone_from(&snapshot.required_by);
+    snapshot.inherited.apply(&mut binding.spec);
+    record_preserved(snapshot, binding);
+    binding::annotate(binding, UNNEEDED_ANNOTATION, None);
+    jobs::record(binding, object, &snapshot.works);
+    let resource = &binding.spec.resource;
+    let name = || {
+        (snapshot.binding_name.clone())
+            .unwrap_or_else(|| names::binding_name(&resource.kind, &resource.name))
+    };
+    binding.metadata.name.get_or_insert_with(name);
+}
+
+/// On the binding of a volume that no workload needs: the time since when none does.
+pub(crate) const UNNEEDED_ANNOTATION: &str = "propagation.evenkeel.io/unneeded-since";
+
+pub(crate) fn preserved_in(binding: &ResourceBinding) -> impl Iterator<Item = &str> {
+    let clusters = binding::annotation(binding, PRESERVED_ANNOTATION);
+    clusters.into_iter().flat_map(|names| names.split(','))
+}
+
+/// On the binding of a dependency: the clusters, separated by commas, in which a released workload may still use it.
+const PRESERVED_ANNOTATION: &str = "propagation.evenkeel.io/preserved-in";
+
+/// Records where a preserved workload was deleted while other workloads keep its dependency placed.
+fn record_preserved(snapshot: &Snapshot<'_>, binding: &mut ResourceBinding) {
+    let Some(existing) = &snapshot.binding else {
+        return;
+    };
+    let mut clusters: BTreeSet<&str> = preserved_in(existing).collect();
+    if existing.spec.preserve_resources_on_deletion == Some(true) {
+        clusters.extend(snapshot.dependents_deleted_in.iter().map(String::as_str));
+    }
+    clusters.retain(|cluster| snapshot.works.contains_key(*cluster));
+    let names = Vec::from_iter(clusters).join(",");
+    binding::annotate(
+        binding,
+        PRESERVED_ANNOTATION,
+        (!names.is_empty()).then_some(names),
+    );
+}

@@ -1,0 +1,160 @@
+//! Observe: what is true? This pass alone decodes the status of Works, the messages of members and the planner's [`memory`].
+
+pub mod capacity;
+pub mod copy;
+pub mod desired_binding;
+pub mod former;
+pub mod imported;
+mod inheritance;
+pub mod intent;
+pub mod jobs;
+pub mod memory;
+pub mod overflow;
+pub mod policy;
+pub mod reports;
+pub mod state;
+pub(crate) mod state_preservation;
+pub mod tasks;
+
+use std::collections::BTreeSet;
+
+use evenkeel_render::{renderer::Renderer, template::TemplateInfo};
+use evenkeel_shared::{binding::TargetCluster, condition};
+use jiff::Timestamp;
+use serde_json::Value;
+
+use self::state::ObservedState;
+use crate::{
+    input::{Snapshot, failover::FailoverRules},
+    objects::binding,
+};
+
+/// A resource template at the time of a plan.
+pub struct Interpreted<'a> {
+    /// The template, unless it is deleted, terminating or in a skipped namespace.
+    pub(crate) template: Option<(&'a Value, TemplateInfo)>,
+    /// Whether the template is to be propagated, and no earlier binding has to be deleted first.
+    pub(crate) is_schedulable: bool,
+    pub(crate) now: Timestamp,
+}
+
+/// What every pass reads.
+#[derive(Clone, Copy)]
+pub struct Facts<'a> {
+    pub snapshot: &'a Snapshot<'a>,
+    pub object: &'a Value,
+    pub info: &'a TemplateInfo,
+    pub observed: ObservedState<'a>,
+    pub rules: FailoverRules,
+    /// The time in whole seconds, as it is stored.
+    pub now: Timestamp,
+}
+
+impl<'a> Facts<'a> {
+    pub fn new(
+        snapshot: &'a Snapshot<'a>,
+        (object, info): (&'a Value, &'a TemplateInfo),
+        now: Timestamp,
+    ) -> Self {
+        static NONE: BTreeSet<String> = BTreeSet::new();
+        let observed = ObservedState {
+            works: &snapshot.works,
+            fleet: snapshot.fleet,
+            recently_ready: &snapshot.recently_ready,
+            outdated: &NONE,
+            generation: info.generation,
+            now,
+        };
+        Self {
+            snapshot,
+            object,
+            info,
+            observed,
+            rules: snapshot.failover.rules,
+            now: condition::whole_second(now),
+        }
+    }
+
+    /// Returns the clusters of the stored binding.
+    pub(crate) fn stored_clusters(&self) -> &'a [TargetCluster] {
+        self.snapshot
+            .binding
+            .as_ref()
+            .map_or(&[], |stored| &stored.spec.clusters)
+    }
+
+    pub(crate) fn renderer(&self) -> Renderer<'a> {
+        Renderer::new(
+            self.object,
+            self.info,
+            &self.snapshot.render_inputs,
+            &self.snapshot.interpreter,
+            &self.snapshot.overrides,
+        )
+    }
+
+    /// Returns the seconds that remain of a `delay` which began at `since`.
+    pub(crate) fn remaining(&self, since: Timestamp, delay: i64) -> i64 {
+        delay - (self.now.as_second() - since.as_second()).max(0)
+    }
+}
+
+/// Interprets the template of a snapshot.
+pub fn interpret<'a>(snapshot: &Snapshot<'a>, now: Timestamp) -> Interpreted<'a> {
+    let template = (snapshot.template.zip(snapshot.interpreted_template()))
+        .filter(|(_, info)| !info.terminating && !snapshot.skipped.contains(&info.namespace));
+    let is_schedulable = template.as_ref().is_some_and(|(_, info)| {
+        (snapshot.binding.iter()).all(|current| {
+            current.metadata.deletion_timestamp.is_none()
+                && !binding::has_former_owner(current, info)
+        })
+    });
+    Interpreted {
+        template,
+        is_schedulable,
+        now,
+    }
+}
+
+impl Interpreted<'_> {
+    /// Returns the template's interpreted fields, if it is to be propagated.
+    pub fn info(&self) -> Option<&TemplateInfo> {
+        self.template.as_ref().map(|(_, info)| info)
+    }
+
+    pub fn facts<'a>(&'a self, snapshot: &'a Snapshot<'a>) -> Option<Facts<'a>> {
+        let (object, info) = self.template.as_ref()?;
+        Some(Facts::new(snapshot, (object, info), self.now))
+    }
+}
+
+impl Snapshot<'_> {
+    /// Returns the template with its scheduling inputs. Under a staged rollout its pods are those of the stable revision, so that
+    /// an unproven revision neither moves replicas nor keeps failover from finding capacity.
+    pub fn interpreted_template(&self) -> Option<TemplateInfo> {
+        let mut info = TemplateInfo::interpreted(
+            self.template?,
+            &self.interpreter,
+            self.propagates_dependencies(),
+        );
+        let stable = self.rollout.own.stable_content(&info.uid);
+        if let Some(Ok(stable)) = stable.map(|content| {
+            evenkeel_render::renderer::with_replicas(content, &self.interpreter, info.replicas)
+        }) {
+            let stable = TemplateInfo::interpreted(&stable, &self.interpreter, false);
+            if stable.error.is_none() {
+                (info.requirements, info.pod, info.components) =
+                    (stable.requirements, stable.pod, stable.components);
+            }
+        }
+        Some(info)
+    }
+
+    /// Returns whether the scheduler uses other requests or node constraints than those of the template, which no rollout has proven.
+    pub(crate) fn has_unproven_requirements(&self) -> bool {
+        let latest = |template| TemplateInfo::interpreted(template, &self.interpreter, false);
+        self.rollout.own.stored.is_some()
+            && (self.template.map(latest).zip(self.interpreted_template()))
+                .is_some_and(|(latest, used)| latest.requirements != used.requirements)
+    }
+}

@@ -1,0 +1,264 @@
+//! What one workload counts against the quotas of its namespace: what runs in its clusters, or can still be delivered there.
+//!
+//! Only a ResourceQuota in the member can stop an autoscaler. What that adds counts too, so that no edit takes the same quota.
+
+use std::borrow::Cow;
+
+use evenkeel_render::{renderer::Renderer, work};
+use evenkeel_shared::{
+    binding::{ResourceBinding, ResourceBindingSpec, TargetCluster},
+    cluster::ResourceList,
+};
+
+use super::Hold;
+use crate::{
+    input::{Snapshot, find_cluster},
+    objects::{binding, quota},
+    observe::{Facts, copy::CopyView, jobs, memory::Memory, tasks::inherited_surplus},
+};
+
+pub(super) struct Ledger<'a> {
+    facts: Facts<'a>,
+    binding: &'a ResourceBinding,
+    latest: Renderer<'a>,
+    /// The usage that the workload was last granted, without and with what autoscalers add.
+    granted: ResourceList,
+    running: ResourceList,
+}
+
+pub(super) fn sum(first: &ResourceList, second: &ResourceList) -> ResourceList {
+    let mut sum = first.clone();
+    quota::add(&mut sum, second);
+    sum
+}
+
+/// Returns a divided workload that has only some of its replicas placed, with all of them.
+pub(super) fn with_all_replicas(spec: &ResourceBindingSpec) -> Option<ResourceBindingSpec> {
+    let unplaced = i32::try_from(i64::from(spec.replicas) - binding::total(&spec.clusters)).ok();
+    let unplaced = unplaced.filter(|count| *count > 0 && binding::is_divided(spec))?;
+    let mut whole = spec.clone();
+    whole.clusters.first_mut()?.replicas += unplaced;
+    Some(whole)
+}
+
+impl<'a> Ledger<'a> {
+    pub(super) fn new(facts: Facts<'a>, binding: &'a ResourceBinding) -> Self {
+        let granted = current_usage(facts.snapshot);
+        let mut ledger = Self {
+            facts,
+            binding,
+            latest: facts.renderer(),
+            running: granted.clone(),
+            granted,
+        };
+        if let Some(stored) = &facts.snapshot.binding {
+            ledger.running = sum(&ledger.granted, &ledger.autoscaled(&stored.spec).0);
+        }
+        ledger
+    }
+
+    /// Returns why a placement does not fit. One that grows is judged with all its replicas, or the result would depend on the order in
+    /// which capacity becomes free.
+    pub(super) fn refusal(
+        &self,
+        spec: &ResourceBindingSpec,
+        holds_content: bool,
+    ) -> Option<String> {
+        let exceeded = |spec: &ResourceBindingSpec| {
+            let quotas = &self.facts.snapshot.quotas;
+            let (usage, uncountable) = self.usage(spec, holds_content);
+            // A larger share starts no pod where an autoscaler runs more already, but it outlasts that autoscaler.
+            uncountable
+                .or_else(|| quotas.exceeded(&self.running, &sum(&usage, &self.autoscaled(spec).0)))
+                .or_else(|| quotas.exceeded(&self.granted, &usage))
+        };
+        let grows = binding::total(&spec.clusters) > binding::total(self.facts.stored_clusters());
+        exceeded(spec).or_else(|| exceeded(&with_all_replicas(spec).filter(|_| grows)?))
+    }
+
+    /// Returns the usage to record for a placement.
+    pub(super) fn grant(
+        &self,
+        spec: &ResourceBindingSpec,
+        hold: Hold,
+        holds_content: bool,
+    ) -> ResourceList {
+        let (snapshot, mut usage) = (self.facts.snapshot, self.usage(spec, holds_content).0);
+        // The Works show less than was granted while some are missing.
+        let is_shown = || {
+            spec.clusters
+                .iter()
+                .all(|one| snapshot.works.contains_key(&one.name))
+        };
+        if hold == Hold::Everything && (!is_shown() || quota::grows(&self.granted, &usage)) {
+            usage.clone_from(&self.granted);
+        }
+        if snapshot
+            .works
+            .keys()
+            .any(|cluster| binding::is_suspended(spec, cluster))
+        {
+            // A suspended member goes on running what it had.
+            quota::raise(&mut usage, &self.granted);
+        }
+        usage
+    }
+
+    /// Returns the renderers of the contents that may reach a cluster. The first gives the replicas.
+    fn deliverable(&self, holds_content: bool) -> Vec<Cow<'_, Renderer<'a>>> {
+        let (snapshot, object, info) = (self.facts.snapshot, self.facts.object, self.facts.info);
+        let (own, uid) = (&snapshot.rollout.own, info.uid.as_str());
+        let is_rolled_back = || own.has_rejected(&snapshot.content_of(object));
+        let has_latest = !holds_content && (own.stored.is_none() || !is_rolled_back());
+        let mut earlier = own.deliverable_contents(uid);
+        if holds_content {
+            earlier = Vec::from_iter(own.admitted_content(uid));
+        }
+        let earlier = earlier
+            .into_iter()
+            .filter_map(|content| self.latest.for_content(content).ok());
+        (has_latest
+            .then_some(Cow::Borrowed(&self.latest))
+            .into_iter())
+        .chain(earlier.map(Cow::Owned))
+        .collect()
+    }
+
+    /// Returns the usage of a placement, and why that is too low if a manifest cannot be counted.
+    fn usage(
+        &self,
+        spec: &ResourceBindingSpec,
+        holds_content: bool,
+    ) -> (ResourceList, Option<String>) {
+        let Facts {
+            snapshot, object, ..
+        } = self.facts;
+        let mut usage = ResourceList::new();
+        let mut uncountable = None;
+        let interpreter = &snapshot.interpreter;
+        let binding = ResourceBinding {
+            metadata: self.binding.metadata.clone(),
+            spec: spec.clone(),
+            status: None,
+        };
+        let renderers = self.deliverable(holds_content);
+        let targets = spec.clusters.iter().filter(|_| !jobs::is_finished(object));
+        for view in targets.filter_map(|target| find_cluster(snapshot.fleet, &target.name)) {
+            let mut manifests: Vec<_> = (renderers.iter())
+                .filter_map(|one| {
+                    one.overridden(binding::manifest_share(&binding, &view.name), view)
+                })
+                .collect();
+            // A Work keeps its manifest if its overrides fail, or if it is held back.
+            let sibling = || {
+                snapshot
+                    .works
+                    .values()
+                    .max_by_key(|work| work::template_generation(work))
+            };
+            let kept = (snapshot
+                .works
+                .get(&view.name)
+                .filter(|_| holds_content || manifests.is_empty()))
+            .or_else(|| sibling().filter(|_| holds_content && manifests.is_empty()));
+            if let Some(mut kept) =
+                kept.and_then(|work| work.spec.workload.manifests.first().cloned())
+            {
+                let sized = manifests.first().cloned().or_else(|| {
+                    self.latest
+                        .overridden(binding::manifest_share(&binding, &view.name), view)
+                });
+                if let Some(count) = sized.and_then(|one| interpreter.replicas(&one).ok()?) {
+                    interpreter.revise_replicas(&mut kept, count.count).ok();
+                }
+                manifests.push(kept);
+            }
+            let mut largest = ResourceList::new();
+            for manifest in &manifests {
+                uncountable = uncountable.or_else(|| {
+                    Some(quota::describe_uncountable(
+                        &view.name,
+                        &interpreter.uncountable(manifest)?,
+                    ))
+                });
+                quota::raise(
+                    &mut largest,
+                    &quota::usage_of_manifest(interpreter, manifest),
+                );
+            }
+            quota::add(&mut usage, &largest);
+        }
+        (usage, uncountable)
+    }
+
+    /// Returns what autoscalers want beyond a placement, and in which clusters.
+    pub(super) fn autoscaled(&self, spec: &ResourceBindingSpec) -> (ResourceList, Vec<String>) {
+        let snapshot = self.facts.snapshot;
+        let mut usage = ResourceList::new();
+        let mut clusters = Vec::new();
+        // The manifest of a replacement has what an autoscaler had added to the old copy.
+        let inherited = (snapshot.binding.as_ref()).map(|stored| {
+            inherited_surplus(&stored.spec, &Memory::read(stored), self.facts.observed)
+        });
+        let added_in = |TargetCluster { name, replicas, .. }: &TargetCluster| {
+            let work = snapshot.works.get(name)?;
+            let copy = CopyView::of(work, true);
+            let had = binding::share(self.facts.stored_clusters(), name);
+            let has_inherited = (inherited.as_ref()?.get(name.as_str()))
+                .is_some_and(|added| copy.assigned == i64::from(had) + i64::from(*added));
+            let added = copy.own_count?
+                - (if has_inherited {
+                    had.into()
+                } else {
+                    copy.assigned
+                })
+                .max((*replicas).into());
+            let manifest = work.spec.workload.manifests.first().filter(|_| added > 0)?;
+            let replica = snapshot.interpreter.replicas(manifest).ok()??.requirements;
+            Some(quota::usage_of_replicas(
+                replica.map(|one| one.resource_request).as_ref(),
+                added,
+            ))
+        };
+        for (name, added) in
+            (spec.clusters.iter()).filter_map(|one| Some((&one.name, added_in(one)?)))
+        {
+            quota::add(&mut usage, &added);
+            clusters.push(name.clone());
+        }
+        (usage, clusters)
+    }
+}
+
+/// Returns the usage that the workload was last granted. Without a record, it is that of its Works.
+fn current_usage(snapshot: &Snapshot<'_>) -> ResourceList {
+    let Some(current) = &snapshot.binding else {
+        return ResourceList::new();
+    };
+    quota::recorded_usage(current).unwrap_or_else(|| {
+        let mut usage = ResourceList::new();
+        for target in &current.spec.clusters {
+            quota::add(&mut usage, &usage_of_work(snapshot, &target.name));
+        }
+        // A staged rollout may not have reached a cluster yet, and a move may not have raised it.
+        let is_moving = !current.spec.graceful_eviction_tasks.is_empty();
+        let is_behind = |target: &TargetCluster| {
+            snapshot.works.get(&target.name).is_none_or(|work| {
+                is_moving
+                    && work::replicas(work).is_some_and(|count| count < target.replicas.into())
+            })
+        };
+        if current.spec.clusters.iter().any(is_behind) {
+            quota::raise(&mut usage, &quota::usage_of_binding(current));
+        }
+        usage
+    })
+}
+
+fn usage_of_work(snapshot: &Snapshot<'_>, cluster: &str) -> ResourceList {
+    let manifest = snapshot
+        .works
+        .get(cluster)
+        .and_then(|work| work.spec.workload.manifests.first());
+    manifest.map_or_default(|manifest| quota::usage_of_manifest(&snapshot.interpreter, manifest))
+}

@@ -1,0 +1,161 @@
+//! Judges a placement by the quotas of its namespace. They count the goal, and not the overlap of a move.
+//!
+//! 1. A placement that fits all quotas, or that needs no more than the current one, is taken.
+//! 2. Otherwise the workload is placed as last admitted: with no more replicas and copies, and still divided if it was. It gets an edit
+//!    whose pods fit at that size.
+//! 3. If that fails too, only a scale-down takes effect.
+
+use std::{borrow::Cow, collections::BTreeSet};
+
+use evenkeel_shared::{
+    binding::{ResourceBinding, ResourceBindingSpec},
+    cluster::ResourceList,
+};
+
+use super::{
+    Admission, Hold,
+    ledger::{Ledger, sum, with_all_replicas},
+    solver::{Solver, scale_down},
+    trial::{Trial, settle},
+};
+use crate::{
+    causes::Causes,
+    objects::{binding, lazy, quota},
+    observe::{
+        Facts,
+        intent::{Order, Source},
+        memory::shares_of,
+    },
+};
+
+pub(super) struct Admitted {
+    pub hold: Hold,
+    pub admission: Admission,
+    /// What the workload is granted, and what autoscalers in the members add to that.
+    pub usage: (ResourceList, ResourceList),
+}
+
+/// Returns what is ordered, as far as a hold lets it pass.
+pub(super) fn held_spec<'a>(
+    Facts { snapshot, info, .. }: Facts<'_>,
+    ordered: &'a ResourceBindingSpec,
+    hold: Hold,
+) -> Cow<'a, ResourceBindingSpec> {
+    let mut spec = Cow::Borrowed(ordered);
+    if let Some(stored) = (snapshot.binding.as_ref())
+        .filter(|stored| hold != Hold::Nothing && binding::is_placed(stored))
+    {
+        let (spec, stored) = (spec.to_mut(), &stored.spec);
+        let count = info.replicas.filter(|_| info.error.is_none());
+        spec.replicas = count.map_or(stored.replicas, |count| count.min(stored.replicas));
+        spec.components.clone_from(&stored.components);
+        spec.replica_requirements
+            .clone_from(&stored.replica_requirements);
+        // A Lazy policy takes its placement from the binding, so the edit would be lost.
+        let is_duplicated_anew = binding::is_divided(stored)
+            && !binding::is_divided(spec)
+            && spec.replicas > 0
+            && !snapshot.claim.as_ref().is_some_and(lazy::is_lazy);
+        if let Some((next, last)) = (spec.placement.as_mut().zip(stored.placement.clone()))
+            .filter(|_| is_duplicated_anew && info.error.is_none())
+        {
+            (next.replica_scheduling, next.rebalance) = (last.replica_scheduling, last.rebalance);
+            next.topology_spread_constraints = last.topology_spread_constraints;
+            next.inherit_topology_spread_constraints = last.inherit_topology_spread_constraints;
+        }
+    }
+    spec
+}
+
+/// Replaces a trial that exceeds a quota.
+pub(super) fn admit(
+    solver: &Solver<'_>,
+    order: &Order,
+    causes: &Causes,
+    trial: &mut Trial,
+) -> Admitted {
+    let (facts, ordered) = (solver.facts, &order.binding.spec);
+    let ledger = Ledger::new(facts, &order.binding);
+    let mut admission = Admission {
+        refusal: ledger.refusal(&trial.spec, false),
+        ..Admission::default()
+    };
+    let mut hold = Hold::Nothing;
+    if admission.refusal.is_some() {
+        let mut spec = held_spec(facts, ordered, Hold::Growth).into_owned();
+        let mut running = spec.clone();
+        scale_down(&spec, &mut running.clusters, facts.snapshot.fleet);
+        admission.holds_content = ledger.refusal(&running, false).is_some();
+        // The replicas that were admitted and have had no cluster may have lost their quota since.
+        let placed = i32::try_from(binding::total(&running.clusters)).unwrap_or(i32::MAX);
+        if with_all_replicas(&running)
+            .is_some_and(|whole| ledger.refusal(&whole, admission.holds_content).is_some())
+        {
+            spec.replicas = placed;
+        }
+        let (frozen, is_scheduled) = (spec.clone(), order.source == Source::Policy);
+        if !admission.holds_content {
+            (spec.components, spec.replica_requirements) = (
+                ordered.components.clone(),
+                ordered.replica_requirements.clone(),
+            );
+        }
+        hold = Hold::Everything;
+        if is_scheduled
+            && facts
+                .snapshot
+                .binding
+                .as_ref()
+                .is_some_and(binding::is_placed)
+        {
+            let within = without_further_copies(&spec, &trial.spec);
+            *trial = settle(solver, causes, (&spec, false), within.as_ref());
+            let fits = |holds_content: &bool| ledger.refusal(&trial.spec, *holds_content).is_none();
+            if let Some(holds_content) = [admission.holds_content, true].into_iter().find(fits) {
+                (hold, admission.holds_content) = (Hold::Growth, holds_content);
+            }
+        }
+        admission.holds_content |= hold == Hold::Everything;
+        if is_scheduled && hold == Hold::Everything {
+            *trial = settle(solver, causes, (&frozen, true), None);
+        }
+    }
+    let granted = ledger.grant(&trial.spec, hold, admission.holds_content);
+    let (autoscaled, clusters) = ledger.autoscaled(&trial.spec);
+    let excess = facts
+        .snapshot
+        .quotas
+        .exceeded(&granted, &sum(&granted, &autoscaled));
+    admission.autoscaled_beyond = excess.map(|why| (clusters, why));
+    Admitted {
+        hold,
+        admission,
+        usage: (granted, autoscaled),
+    }
+}
+
+/// For a duplicated workload that would gain copies, returns its current clusters and one new cluster for each that it leaves.
+fn without_further_copies(
+    current: &ResourceBindingSpec,
+    next: &ResourceBindingSpec,
+) -> Option<BTreeSet<String>> {
+    let names = |spec: &ResourceBindingSpec| -> BTreeSet<_> {
+        shares_of(&spec.clusters).into_keys().collect()
+    };
+    let (before, after) = (names(current), names(next));
+    let replacements = (after.difference(&before)).take(before.difference(&after).count());
+    (!binding::is_divided(current) && after.len() > before.len())
+        .then(|| replacements.chain(&before).cloned().collect())
+}
+
+/// Stores [`Admitted::usage`] on a binding, or that no quota has judged it.
+pub(super) fn record(binding: &mut ResourceBinding, usage: Option<(ResourceList, ResourceList)>) {
+    let (granted, autoscaled) = usage.unzip();
+    let granted = granted.and_then(|usage| serde_json::to_string(&usage).ok());
+    binding::annotate(binding, quota::USAGE_ANNOTATION, granted);
+    binding::write_json(
+        binding,
+        quota::AUTOSCALED_ANNOTATION,
+        &autoscaled.unwrap_or_default(),
+    );
+}

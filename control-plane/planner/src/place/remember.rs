@@ -1,0 +1,197 @@
+//! Brings the memory up to date with a placement.
+
+use evenkeel_placement::capacity::estimate::Estimator;
+use evenkeel_shared::{
+    binding::{ResourceBindingSpec, TargetCluster},
+    well_known::TAINT_DRAIN,
+};
+use jiff::SignedDuration;
+use k8s_openapi::api::core::v1::Taint;
+
+use super::{need, offers::lost_clusters, solver::Solver, trial::Trial};
+use crate::{
+    causes::{Cause, Due},
+    input::failover::{DRAIN_FOR_UPGRADE, PREEMPTION_PRODUCER, TAINT_PRODUCER},
+    objects::binding,
+    observe::{
+        Facts,
+        capacity::has_room,
+        memory::{Backoff, Evacuation, Memory},
+        policy::has,
+        reports::refused_by_quota,
+    },
+    output::Requeue,
+};
+
+/// The first backoff. Each further one is twice as long, up to [`LONGEST_BACKOFF`].
+const FIRST_BACKOFF: SignedDuration = SignedDuration::from_mins(30);
+const LONGEST_BACKOFF: SignedDuration = SignedDuration::from_hours(24);
+/// For how long after the end of a drain a workload tries to return to a cluster that has the capacity.
+const PATIENCE: SignedDuration = SignedDuration::from_mins(5);
+
+/// How often it tries in that time, and afterwards.
+const RETRY_SECONDS: (i64, i64) = (15, 60);
+
+/// No event of a victim marks the end of its preemptor's wait, so it looks again this often.
+const RETURN_CHECK_SECONDS: i64 = 10;
+
+pub(super) fn update(solver: &Solver<'_>, trial: &mut Trial) {
+    let facts = solver.facts;
+    backoffs(solver, trial);
+    let Trial {
+        spec,
+        solution,
+        causes,
+        ..
+    } = trial;
+    let memory = &mut causes.memory;
+    let is_ready = |one: &TargetCluster| facts.observed.is_ready(&one.name);
+    displaced(facts, spec, memory, binding::total(&spec.clusters));
+    // A cluster that is not Ready keeps whatever share it has, so the placement may then be the usual one by chance. An eviction that is
+    // yet to be tried needs the record too, or it would start where the replicas do not fit.
+    let is_placed_as_usual = solution.shortfall.is_none()
+        && !solution.is_capped
+        && !causes.gated
+        && causes.held.is_empty()
+        && memory.timers.is_empty()
+        && spec.clusters == facts.stored_clusters()
+        && spec.clusters.iter().all(is_ready)
+        && (spec.graceful_eviction_tasks.iter()).all(|task| task.producer != PREEMPTION_PRODUCER);
+    if is_placed_as_usual {
+        memory.preempted.clear();
+    }
+    causes
+        .requeue
+        .within((!solver.bounds.contested.is_empty()).then_some(RETURN_CHECK_SECONDS));
+    need::record_in_vain(solver, spec, memory);
+    evacuation(facts, spec, &mut memory.evacuation, &mut causes.requeue);
+}
+
+/// Records the `placed` replicas of a strict topology spread during an eviction by a taint, and afterwards while some have no cluster.
+pub(super) fn displaced(
+    facts: Facts<'_>,
+    spec: &ResourceBindingSpec,
+    memory: &mut Memory,
+    placed: i64,
+) {
+    let is_strict = (spec
+        .placement
+        .iter()
+        .flat_map(|one| &one.topology_spread_constraints))
+    .any(|one| one.when_unsatisfiable == "DoNotSchedule");
+    let is_evicted =
+        (spec.graceful_eviction_tasks.iter()).any(|task| task.producer == TAINT_PRODUCER);
+    let is_short =
+        || memory.placed_before > Some(placed) && lost_clusters(facts.snapshot, spec).is_some();
+    let before = (memory.placed_before)
+        .unwrap_or_else(|| memory.shares_before.values().copied().map(i64::from).sum());
+    // A quota may have lowered the binding's replicas for the time being.
+    let most = facts.info.replicas.unwrap_or(0).max(spec.replicas);
+    memory.placed_before =
+        (is_strict && (is_evicted || is_short())).then(|| placed.max(before).min(most.into()));
+}
+
+/// Begins a backoff where the application has failed, or where replicas were stuck although the estimate had room for them.
+fn backoffs(solver: &Solver<'_>, Trial { spec, causes, .. }: &mut Trial) {
+    let (Facts { observed, now, .. }, memory) = (solver.facts, &mut causes.memory);
+    memory.backoffs.retain(|cluster, backoff| {
+        let has_recovered = backoff.until <= now && observed.serves_fully(cluster);
+        observed.cluster(cluster).is_some()
+            && !has_recovered
+            && now.duration_since(backoff.until) < LONGEST_BACKOFF
+    });
+    memory
+        .stuck
+        .retain(|cluster, _| has(&spec.clusters, cluster));
+    for (cluster, record) in &mut memory.stuck {
+        record.is_held = (causes.held.iter()).any(|(due, _)| due.cluster == *cluster)
+            || (record.is_held && (causes.gated || !observed.is_fresh(cluster)));
+    }
+    for Due { cluster, cause, .. } in &causes.due {
+        let is_avoided = match *cause {
+            Cause::Failing(_) => true,
+            Cause::Stuck(count) => {
+                if let Some(record) = memory.stuck.get_mut(cluster) {
+                    record.since = Some(now);
+                }
+                let running = binding::share(solver.facts.stored_clusters(), cluster) - count;
+                // An estimate of zero would not show that a cluster is full, because the pending pods count against it.
+                let is_full = |view| {
+                    Estimator::new(spec, &solver.bounds, None).has_no_node(view, running.into())
+                };
+                observed.work(cluster).and_then(refused_by_quota).is_none()
+                    && !observed.cluster(cluster).is_some_and(is_full)
+            }
+            _ => false,
+        };
+        let known = memory.backoffs.get(cluster);
+        if is_avoided && known.is_none_or(|backoff| backoff.until <= now) {
+            let failures = known.map_or(0, |backoff| backoff.failures);
+            let until =
+                now.checked_add(LONGEST_BACKOFF.min(FIRST_BACKOFF * (1 << failures.min(8))));
+            let backoff = Backoff {
+                until: until.unwrap_or(now),
+                failures: failures.saturating_add(1),
+            };
+            memory.backoffs.insert(cluster.clone(), backoff);
+        }
+    }
+    (causes.requeue).within(
+        memory
+            .avoided(now)
+            .map(|(_, until)| now.duration_until(until).as_secs()),
+    );
+}
+
+/// Records the clusters that a workload leaves for an upgrade, and forgets those that it has returned to or given up.
+fn evacuation(
+    facts: Facts<'_>,
+    spec: &ResourceBindingSpec,
+    record: &mut Evacuation,
+    requeue: &mut Requeue,
+) {
+    let is_drained = |name: &str| {
+        let is_drain = |taint: &Taint| {
+            taint.key == TAINT_DRAIN && taint.value.as_deref() == Some(DRAIN_FOR_UPGRADE)
+        };
+        if has(&spec.clusters, name) {
+            return None;
+        }
+        Some(facts.observed.cluster(name)?.taints.iter().any(is_drain))
+    };
+    // Other built-in objects follow their workloads, and a Job must not start over once more.
+    let can_return = spec.resource.kind != "Job" && !binding::only_serves_pods(spec);
+    let is_leaving = |name: &str| {
+        (facts.observed.cluster(name)).is_some_and(|view| !view.taints.is_empty())
+            && is_drained(name) == Some(true)
+    };
+    for target in (facts.stored_clusters().iter()).filter(|one| can_return && is_leaving(&one.name))
+    {
+        if record.left.is_empty() {
+            record.division = facts.stored_clusters().to_vec();
+        }
+        record
+            .left
+            .extend(has(&record.division, &target.name).then(|| (target.name.clone(), None)));
+    }
+    record.full.clear();
+    record.left.retain(|name, ended| {
+        let Some(false) = is_drained(name) else {
+            *ended = None;
+            return is_drained(name).is_some();
+        };
+        let is_recent = facts.now.duration_since(*ended.get_or_insert(facts.now)) < PATIENCE;
+        let is_full = (record.division.iter())
+            .any(|one| one.name == *name && !has_room(facts.snapshot, spec, one));
+        record.full.extend(is_full.then(|| name.clone()));
+        requeue.within(
+            is_recent
+                .then_some(RETRY_SECONDS.0)
+                .or(is_full.then_some(RETRY_SECONDS.1)),
+        );
+        is_recent || is_full
+    });
+    if record.left.is_empty() {
+        *record = Evacuation::default();
+    }
+}

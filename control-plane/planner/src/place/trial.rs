@@ -1,0 +1,311 @@
+//! Tries causes on a placement. A move begins only together with a placement that covers it.
+
+use std::collections::BTreeSet;
+
+use evenkeel_placement::{
+    affinity,
+    decision::{
+        Decision, FilterCounts,
+        offers::{Limit, Shortfall, Solution},
+        reason,
+    },
+};
+use evenkeel_shared::{
+    binding::{GracefulEvictionTask, ResourceBindingSpec, TargetCluster},
+    placement::ClusterAffinityTerm,
+};
+
+use super::{
+    offers::{Terms, moves_in_part},
+    remember,
+    solver::Solver,
+};
+use crate::{
+    causes::{Cause, Causes, Due, Obstacle},
+    input::failover::PREEMPTION_PRODUCER,
+    objects::binding,
+    observe::{
+        Facts,
+        intent::{Order, Source},
+        memory::{Memory, shares_of},
+        policy::{has, is_force_drained},
+        state::ObservedState,
+        tasks,
+    },
+};
+
+/// A placement with the moves that lead to it.
+pub(super) struct Trial {
+    pub spec: ResourceBindingSpec,
+    pub solution: Solution,
+    /// The causes, with only those moves as `due` that the placement has.
+    pub causes: Causes,
+    /// The division that the evictions have started from.
+    before: Vec<TargetCluster>,
+}
+
+/// Solves with the causes that are due, and holds those that the solution does not cover. With `within`, only those clusters are offered.
+pub(super) fn settle(
+    solver: &Solver<'_>,
+    causes: &Causes,
+    (spec, is_held): (&ResourceBindingSpec, bool),
+    within: Option<&BTreeSet<String>>,
+) -> Trial {
+    let (mut causes, stored) = (causes.clone(), solver.facts.snapshot.binding.as_ref());
+    // A quota may hold the edit back.
+    let has_other_pods =
+        stored.is_some_and(|stored| stored.spec.replica_requirements != spec.replica_requirements);
+    causes
+        .due
+        .retain(|due| has_other_pods || !matches!(due.cause, Cause::Unfit(_)));
+    let mut is_first = true;
+    loop {
+        let trial = Trial::of(solver, &causes, (spec, is_held), within);
+        let mut covered = trial.covered(solver.facts.observed, spec);
+        if !covered.contains(&false) {
+            return trial;
+        }
+        // The most urgent cause may be covered by itself.
+        covered[0] |=
+            std::mem::take(&mut is_first) && covered.len() > 1 && !covered.contains(&true);
+        let Solution {
+            decision,
+            shortfall,
+            ..
+        } = trial.solution;
+        let obstacle = shortfall.map_or(Obstacle::NoGain, |_| {
+            Obstacle::NoRoom(decision.reason, decision.message)
+        });
+        let mut covered = covered.into_iter();
+        let held = causes.due.extract_if(.., |_| covered.next() == Some(false));
+        causes.held.extend(held.map(|due| (due, obstacle.clone())));
+    }
+}
+
+impl Trial {
+    /// Returns the placement of a template that no policy schedules.
+    pub(super) fn kept(facts: Facts<'_>, order: &Order, causes: &Causes) -> Self {
+        let mut spec = order.binding.spec.clone();
+        spec.clusters.retain(|one| {
+            facts
+                .observed
+                .cluster(&one.name)
+                .is_some_and(|view| !view.terminating)
+        });
+        let term =
+            (order.source != Source::Dependents).then(|| binding::affinity_in_use(&order.binding));
+        let decision = Decision {
+            clusters: spec.clusters.clone(),
+            scheduled: true,
+            reason: reason::SUCCESS,
+            message: String::new(),
+            affinity_name: term.unwrap_or_default().to_owned(),
+            tally: FilterCounts::default(),
+            account: None,
+        };
+        Self {
+            spec,
+            solution: Solution {
+                decision,
+                shortfall: None,
+                is_capped: false,
+            },
+            causes: causes.clone(),
+            before: Vec::new(),
+        }
+    }
+
+    fn of(
+        solver: &Solver<'_>,
+        causes: &Causes,
+        (spec, is_held): (&ResourceBindingSpec, bool),
+        within: Option<&BTreeSet<String>>,
+    ) -> Self {
+        let (facts, mut spec, mut causes) = (solver.facts, spec.clone(), causes.clone());
+        let memory = &mut causes.memory;
+        let mut term = binding::affinity_in_use(solver.binding).to_owned();
+        for due in &causes.due {
+            match &due.cause {
+                Cause::Recovered => restore(&mut spec, memory, &due.cluster),
+                Cause::Return(division) => spec.clusters.clone_from(division),
+                _ => continue,
+            }
+            term = term_with(facts, &spec, &due.cluster, term);
+        }
+        spec.clusters.retain(|one| {
+            facts
+                .observed
+                .cluster(&one.name)
+                .is_some_and(|view| !view.terminating)
+        });
+        let before = spec.clusters.clone();
+        for eviction in (causes.due.iter()).filter_map(|due| due.eviction(&solver.binding.spec)) {
+            tasks::start(&mut spec, &eviction, facts.observed);
+            memory.preempted.extend(
+                (eviction.producer == PREEMPTION_PRODUCER)
+                    .then_some((eviction.cluster, eviction.message)),
+            );
+        }
+        remember::displaced(facts, &spec, memory, binding::total(&before));
+        let mut terms = Terms::of(facts, &spec, memory, &causes.due);
+        for view in (facts.snapshot.fleet.iter())
+            .filter(|view| within.is_some_and(|all| !all.contains(&view.name)))
+        {
+            terms.limit(&view.name, 0, 0);
+        }
+        let solution = solver.solve(&spec, &term, &terms, is_held);
+        spec.clusters.clone_from(&solution.decision.clusters);
+        let mut trial = Self {
+            spec,
+            solution,
+            causes,
+            before,
+        };
+        if !trial.causes.due.is_empty() && trial.gain() == 0 && trial.spec.resource.kind != "Job" {
+            // A victim without a replacement has nothing to wait for.
+            let is_new = |task: &&mut GracefulEvictionTask| {
+                task.producer == PREEMPTION_PRODUCER && has(&trial.before, &task.from_cluster)
+            };
+            (trial.spec.graceful_eviction_tasks.iter_mut().filter(is_new))
+                .for_each(|task| task.grace_period_seconds = Some(1));
+        }
+        trial
+    }
+
+    /// Returns the replicas that clusters have gained, or for a duplicated workload the further copies.
+    fn gain(&self) -> i64 {
+        let before = shares_of(&self.before);
+        let gain = |target: &TargetCluster| match before.get(&target.name) {
+            had if binding::is_divided(&self.spec) => {
+                (target.replicas - had.unwrap_or(&0)).max(0).into()
+            }
+            had => i64::from(had.is_none()),
+        };
+        self.spec.clusters.iter().map(gain).sum()
+    }
+
+    /// Returns for each cause whether its move may begin.
+    ///
+    /// 1. A Ready cluster is left only if all its replicas find another, and a lost one if any do. Lost clusters come first.
+    /// 2. A drain needs no cluster that gains, and a forced drain or a preemption no placement at all.
+    /// 3. A cluster that returns displaces none of those that served beside it.
+    fn covered(&self, observed: ObservedState<'_>, ordered: &ResourceBindingSpec) -> Vec<bool> {
+        let (spec, before, after) = (&self.spec, &self.before, &self.spec.clusters);
+        if self.causes.due.is_empty() {
+            return Vec::new();
+        }
+        let lacks_only_copy = self.solution.shortfall
+            == Some(Shortfall {
+                limit: Limit::Capacity,
+                replicas: 0,
+            })
+            && spec
+                .placement
+                .iter()
+                .all(|one| one.spread_constraints.is_empty());
+        let is_scheduled = self.solution.shortfall.is_none();
+        let due = binding::total(before).min(spec.replicas.into());
+        let is_whole = is_scheduled
+            || lacks_only_copy
+            || (binding::is_divided(spec) && due > 0 && binding::total(after) >= due);
+        let (gain, mut spare) = (self.gain(), self.gain());
+        let is_covered = |Due { cluster, cause, .. }: &Due| {
+            let (view, had) = (observed.cluster(cluster), binding::share(before, cluster));
+            let is_order = matches!(cause, Cause::Taint { is_order: true, .. });
+            let size = if binding::is_divided(spec) {
+                had.into()
+            } else {
+                1
+            };
+            match cause {
+                Cause::Recovered => {
+                    let beside = (tasks::of(ordered, cluster).into_iter())
+                        .flat_map(|task| &task.clusters_before_failover);
+                    let is_displaced = |name: &String| {
+                        has(before, name)
+                            && !has(after, name)
+                            && !binding::is_divided(spec)
+                            && observed.copy(name).is_some_and(|copy| copy.serving > 0)
+                    };
+                    has(after, cluster) && !beside.into_iter().any(is_displaced)
+                }
+                Cause::Return(_) => is_scheduled && has(after, cluster),
+                Cause::Stuck(_) | Cause::Unfit(_) if moves_in_part(spec) => {
+                    is_whole && binding::share(after, cluster) < had
+                }
+                Cause::Stuck(_) | Cause::Unfit(_) => {
+                    is_scheduled
+                        && !self.solution.is_capped
+                        && after.iter().any(|one| !has(before, &one.name))
+                }
+                Cause::Preempted(_) | Cause::Taint { .. } | Cause::Failing(_) => {
+                    spare -= size;
+                    let is_forced = matches!(cause, Cause::Preempted(_))
+                        || (is_order && view.is_some_and(is_force_drained));
+                    let is_replaced = is_whole || spare >= 0 || !observed.is_ready(cluster);
+                    is_forced || (!after.is_empty() && is_replaced && (is_order || gain > 0))
+                }
+            }
+        };
+        self.causes.due.iter().map(is_covered).collect()
+    }
+
+    /// Removes the eviction tasks of the clusters that are chosen again, and returns all stored ones that are gone.
+    pub(crate) fn cancel_chosen_again(&mut self, facts: Facts<'_>) -> Vec<GracefulEvictionTask> {
+        let spec = &mut self.spec;
+        // The cluster of a task that a user has added stays in the placement until another is chosen.
+        let is_back = |name: &str| has(&spec.clusters, name) && !has(facts.stored_clusters(), name);
+        (spec.graceful_eviction_tasks).retain(|task| !is_back(&task.from_cluster));
+        let stored =
+            (facts.snapshot.binding.iter()).flat_map(|stored| &stored.spec.graceful_eviction_tasks);
+        stored
+            .filter(|task| is_back(&task.from_cluster))
+            .cloned()
+            .collect()
+    }
+}
+
+/// Cancels an eviction, and takes its replicas from the clusters that had gained them.
+fn restore(spec: &mut ResourceBindingSpec, memory: &mut Memory, cluster: &str) {
+    tasks::cancel(spec, cluster);
+    memory.preempted.remove(cluster);
+
+    if memory.shares_before.is_empty() || !binding::is_divided(spec) {
+        return;
+    }
+    // If a topology spread held some replicas back, only the placed ones remain.
+    let placed = memory
+        .placed_before
+        .unwrap_or(i64::MAX)
+        .min(spec.replicas.into());
+    let mut excess = i32::try_from(binding::total(&spec.clusters) - placed).unwrap_or(i32::MAX);
+    spec.clusters.retain_mut(|target| {
+        let gain = target.replicas - memory.shares_before.get(&target.name).unwrap_or(&0);
+        let taken = gain.min(excess).max(0);
+        (target.replicas, excess) = (target.replicas - taken, excess - taken);
+        taken == 0 || target.replicas > 0
+    });
+}
+
+/// Returns an affinity term that has a cluster: the one `in_use`, or else the first.
+fn term_with(
+    facts: Facts<'_>,
+    spec: &ResourceBindingSpec,
+    cluster: &str,
+    in_use: String,
+) -> String {
+    let has_cluster = |term: &&ClusterAffinityTerm| {
+        let mut tiers = std::iter::once(&term.affinity)
+            .chain(term.overflow_affinities.iter().map(|one| &one.affinity));
+        (facts.observed.cluster(cluster))
+            .is_some_and(|view| tiers.any(|tier| affinity::matches(tier, view)))
+    };
+    let terms = spec
+        .placement
+        .iter()
+        .flat_map(|one| &one.cluster_affinities);
+    (terms
+        .filter(has_cluster)
+        .min_by_key(|term| term.affinity_name != in_use))
+    .map_or(in_use, |term| term.affinity_name.clone())
+}

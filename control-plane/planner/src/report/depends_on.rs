@@ -1,0 +1,45 @@
+//! Words what a template waits for because of its policy's `dependsOn`.
+
+use std::{collections::BTreeMap, fmt};
+
+use evenkeel_render::text::listed;
+use evenkeel_shared::state::WorkloadState;
+
+use crate::input::depends_on::{Prerequisite, Unmet};
+
+impl fmt::Display for Prerequisite {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self {
+            policy,
+            object,
+            why,
+        } = self;
+        write!(f, "waits for the policy {policy}, ")?;
+        match why {
+            Unmet::NoPolicy => write!(f, "which does not exist"),
+            Unmet::NoObject => write!(f, "which places nothing there"),
+            Unmet::NotPlaced => write!(f, "which does not place {object} there"),
+            Unmet::NotCurrent => write!(f, "of which {object} is not current there"),
+            Unmet::NotHealthy => write!(f, "of which {object} is not healthy there"),
+            Unmet::NotComplete => write!(f, "of which {object} is not complete"),
+            Unmet::Soaking => write!(f, "of which {object} has not passed its soak there"),
+            Unmet::JustEdited => write!(f, "in case that changes in the next seconds"),
+        }
+    }
+}
+
+/// Returns the state of a template whose content waits in some clusters. It names the most lasting cause.
+pub(super) fn state(
+    kind: &str,
+    waits: &BTreeMap<String, Prerequisite>,
+) -> Option<(WorkloadState, String)> {
+    let first = waits.values().min_by_key(|one| one.why)?;
+    let clusters = waits.iter().filter(|(_, one)| *one == first);
+    let clusters = listed(clusters.map(|(name, _)| name.as_str()).collect::<Vec<_>>());
+    let state = if first.why <= Unmet::NotPlaced {
+        WorkloadState::RolloutPaused
+    } else {
+        WorkloadState::RollingOut
+    };
+    Some((state, format!("In {clusters} the {kind} {first}.")))
+}

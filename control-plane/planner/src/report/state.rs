@@ -1,0 +1,182 @@
+//! Sums the conditions of a binding up in its `Ready` condition, whose reason is the template's state.
+
+use std::collections::BTreeMap;
+
+use evenkeel_interpreter::rejection;
+use evenkeel_placement::decision::reason;
+use evenkeel_render::text::join_truncated;
+use evenkeel_shared::{
+    binding::{AggregatedStatusItem, ResourceBindingStatus},
+    condition,
+    delivery::IN_SYNC,
+    moves::MOVING,
+    state::WorkloadState as State,
+    well_known::{self, DEGRADED, FULLY_APPLIED, INTERPRETED, READY, SCHEDULED},
+    work::Health,
+};
+use jiff::Timestamp;
+
+use super::{
+    conditions::{Delivery, Problems},
+    problem::{self, Cause},
+};
+use crate::objects::quota::QUOTA_EXCEEDED;
+
+/// What decides on a state, besides the binding's status.
+pub(crate) struct Facts<'a> {
+    pub delivery: &'a Delivery,
+    pub problems: &'a Problems,
+    pub rollout: Option<(State, String)>,
+    /// Whether the template is a Job or a Pod that has ended.
+    pub is_finished: bool,
+    pub is_ready: &'a dyn Fn(&str) -> bool,
+    /// The clusters that a suspension keeps from the latest change.
+    pub suspended: Vec<String>,
+    /// Why the policy is not satisfied, in fewer words than the `Scheduled` condition has.
+    pub unplaced: Option<String>,
+    /// What the move or the failover waits for.
+    pub waits: Option<String>,
+}
+
+/// Sets the `Ready` condition from the other conditions of a binding.
+pub(crate) fn update(status: &mut ResourceBindingStatus, facts: Facts<'_>, now: Timestamp) {
+    let (state, message) = judge(status, facts);
+    set(status, state, &message, now);
+}
+
+/// Sets the `Ready` condition. Its time is that of the last change of the state.
+pub(crate) fn set(status: &mut ResourceBindingStatus, state: State, message: &str, now: Timestamp) {
+    let is_ready = if state == State::Healthy {
+        "True"
+    } else {
+        "False"
+    };
+    let desired = condition::new(READY, is_ready, &state.to_string(), message, now);
+    match status.conditions.iter_mut().find(|one| one.type_ == READY) {
+        Some(current) if current.reason == desired.reason => current.message = desired.message,
+        Some(current) => *current = desired,
+        None => status.conditions.push(desired),
+    }
+}
+
+/// Says why clusters keep the object of a binding that is being deleted, unless a deletion is blocked.
+pub(crate) fn set_kept(
+    status: &mut ResourceBindingStatus,
+    kept_in: &BTreeMap<String, String>,
+    now: Timestamp,
+) {
+    if !kept_in.is_empty() && condition::find(&status.conditions, IN_SYNC).is_none() {
+        let clusters = join_truncated(
+            kept_in
+                .iter()
+                .map(|(cluster, why)| format!("{cluster} ({why})"))
+                .collect(),
+        );
+        set(
+            status,
+            State::Progressing,
+            &format!("It is being deleted, and stays in {clusters}."),
+            now,
+        );
+    }
+}
+
+/// Returns why a member's controller does not get on with an object that it has not rejected.
+fn hindrance(item: &AggregatedStatusItem) -> Option<Cause<'_>> {
+    let mut conditions = item.status.as_ref()?["conditions"].as_array()?.iter();
+    conditions.find_map(|one| match one["reason"].as_str()? {
+        "DeploymentPaused" => Some(Cause::Paused),
+        "InsufficientPods" => Some(Cause::BudgetExhausted),
+        reason if one["type"] == "Ready" && one["status"] == "False" => Some(Cause::SaysUnready(
+            one["message"].as_str().unwrap_or(reason),
+        )),
+        _ => None,
+    })
+}
+
+fn judge(status: &ResourceBindingStatus, facts: Facts<'_>) -> (State, String) {
+    let Facts {
+        delivery,
+        problems,
+        is_ready,
+        is_finished,
+        ..
+    } = facts;
+    let find = |type_: &str, value: &str| {
+        condition::find(&status.conditions, type_).filter(|one| one.status == value)
+    };
+    let because = |state: State, type_: &str, value: &str| {
+        find(type_, value).map(|one| (state, one.message.clone()))
+    };
+    let unapplied =
+        |state: State, holds: bool| because(state, FULLY_APPLIED, "False").filter(|_| holds);
+    let unscheduled = find(SCHEDULED, "False").map(|one| {
+        let state = match one.reason.as_str() {
+            reason::SUSPENDED => State::Suspended,
+            QUOTA_EXCEEDED if !status.aggregated_status.is_empty() => State::QuotaExceeded,
+            _ => State::Unplaced,
+        };
+        (state, facts.unplaced.unwrap_or_else(|| one.message.clone()))
+    });
+    let has_failed_script = find(INTERPRETED, "False")
+        .is_some_and(|one| one.reason == well_known::REASON_SCRIPT_FAILED);
+    let unhealthy = (status.aggregated_status.iter()).filter(|item| {
+        item.health == Some(Health::Unhealthy) && delivery.targets.contains(&item.cluster_name)
+    });
+    let rejections: Vec<_> = (unhealthy.clone().filter(|_| !is_finished))
+        .filter_map(|item| {
+            Some((
+                item.cluster_name.as_str(),
+                rejection(item.status.as_ref()?)?,
+            ))
+        })
+        .collect();
+    let rejected =
+        (rejections.iter()).map(|(cluster, why)| (*cluster, Cause::ControllerFails(why)));
+    let (state, usual) = if is_finished {
+        (State::Degraded, Cause::Failed)
+    } else {
+        (State::Progressing, Cause::Unhealthy)
+    };
+    let unhealthy = unhealthy.map(|item| {
+        (
+            item.cluster_name.as_str(),
+            hindrance(item).filter(|_| !is_finished).unwrap_or(usual),
+        )
+    });
+    let not_ready = (delivery.targets.iter().filter(|name| !is_ready(name)))
+        .map(|name| (name.as_str(), Cause::NotReady));
+    // What a failover waits for matters as much as its cause.
+    let not_ready = problem::describe(not_ready).map(|message| {
+        match facts
+            .waits
+            .as_ref()
+            .or(facts.rollout.as_ref().map(|(_, message)| message))
+        {
+            Some(waits) => format!("{message} {waits}"),
+            None => message,
+        }
+    });
+    let suspended = (facts.suspended.iter()).map(|name| (name.as_str(), Cause::Suspended));
+    let found = [
+        facts.rollout,
+        unscheduled,
+        because(State::ApplyFailed, INTERPRETED, "False").filter(|_| has_failed_script),
+        unapplied(State::ApplyFailed, problems.has_failure),
+        because(State::Degraded, DEGRADED, "True"),
+        Some(State::Degraded).zip(problem::describe(rejected)),
+        because(State::OutOfSync, IN_SYNC, "False"),
+        Some(State::ClusterNotReady).zip(not_ready),
+        because(State::Moving, MOVING, "True")
+            .map(|(state, all)| (state, facts.waits.unwrap_or(all))),
+        unapplied(State::FollowsRollout, !delivery.staged.is_empty()),
+        Some(State::Suspended).zip(problem::describe(suspended)),
+        unapplied(
+            State::Progressing,
+            !delivery.targets.is_empty() || !status.aggregated_status.is_empty(),
+        ),
+        Some(state).zip(problem::describe(unhealthy)),
+    ];
+    let first = found.into_iter().flatten().min_by_key(|(state, _)| *state);
+    first.unwrap_or((State::Healthy, String::new()))
+}

@@ -1,0 +1,156 @@
+//! Computes the status and the claim marks of a template.
+
+use std::collections::BTreeSet;
+
+use evenkeel_interpreter::{Aggregation, script::ScriptError};
+use evenkeel_render::claim_marks;
+use evenkeel_shared::{
+    binding::{AggregatedStatusItem, ResourceBinding},
+    job,
+    policy::StatusAggregation,
+};
+use serde_json::Value;
+
+use super::{Progress, conditions, rollout::RolloutPlan};
+use crate::{
+    objects::binding::{self, clusters_keeping_work},
+    observe::{Facts, jobs, tasks::is_direct},
+    output::{Action, PlannedAction, step},
+};
+
+/// Returns the write of a template, and the error of a script that fails on its status. Both of its writes are conditional on its version, so
+/// one plan makes only one.
+pub(super) fn update(
+    facts: Facts<'_>,
+    current: &ResourceBinding,
+    items: &[AggregatedStatusItem],
+    progress: &Progress,
+) -> (Option<PlannedAction>, Option<ScriptError>) {
+    match aggregate(facts, current, items, progress) {
+        Ok(Some(status)) => {
+            let mut object = facts.object.clone();
+            object["status"] = status;
+            let action = Action::UpdateTemplateStatus(object);
+            (
+                Some(step(action, "the status of a member object changed")),
+                None,
+            )
+        }
+        other => (mark_template(facts.object, current), other.err()),
+    }
+}
+
+/// Returns the template's next status, if that differs.
+fn aggregate(
+    facts: Facts<'_>,
+    current: &ResourceBinding,
+    items: &[AggregatedStatusItem],
+    progress: &Progress,
+) -> Result<Option<Value>, ScriptError> {
+    let (snapshot, object, observed) = (facts.snapshot, facts.object, facts.observed);
+    let Progress {
+        delivery,
+        created,
+        rollout,
+        ..
+    } = progress;
+    let is_job = job::is_job(object);
+    // Clusters that are being evicted from are left out, so that their replicas do not count twice.
+    let leaving: Vec<_> = clusters_keeping_work(&current.spec).collect();
+    let counts = |name: &String| {
+        delivery.job.kept.contains(name)
+            || (delivery.targets.contains(name) && !leaving.contains(&name.as_str()))
+    };
+    let mut staying: Vec<_> = (items.iter().filter(|item| counts(&item.cluster_name)))
+        .cloned()
+        .collect();
+    let has_work = |cluster: &String| items.iter().any(|item| item.cluster_name == *cluster);
+    let is_purging = current.spec.graceful_eviction_tasks.iter().any(is_direct);
+    if is_job {
+        jobs::complete_reports(
+            &mut staying,
+            current,
+            delivery.job.unassigned > 0 || !delivery.targets.iter().all(has_work),
+        );
+    } else {
+        // A cluster whose Work cannot be created must not be left out of a status that says "ready".
+        let blocked = (delivery
+            .errors
+            .keys()
+            .chain(&delivery.held)
+            .chain(&delivery.staged))
+        .chain(delivery.targets.iter().filter(|_| is_purging));
+        let blocked: BTreeSet<_> = blocked.filter(|cluster| !has_work(cluster)).collect();
+        staying.extend(blocked.into_iter().map(|cluster| AggregatedStatusItem {
+            cluster_name: cluster.clone(),
+            applied_message: delivery.errors.get(cluster).cloned().unwrap_or_default(),
+            ..AggregatedStatusItem::default()
+        }));
+    }
+    let mode = binding::status_aggregation(current).or_else(|| snapshot.status_aggregation.clone());
+    let omits_unready = mode
+        .as_ref()
+        .is_some_and(|mode| *mode == StatusAggregation::WorstReady)
+        && !is_job
+        && staying
+            .iter()
+            .any(|item| observed.is_ready(&item.cluster_name));
+    let is_shown = |cluster: &str| !omits_unready || observed.is_ready(cluster);
+    staying.retain(|item| is_shown(&item.cluster_name));
+    let is_held = delivery
+        .held
+        .iter()
+        .chain(&delivery.staged)
+        .any(|cluster| is_shown(cluster));
+    let mut reports = conditions::for_aggregation(staying, &snapshot.works, delivery);
+    for report in &mut reports {
+        if let Some(replicas) = created.get(&report.item.cluster_name) {
+            report.desired_replicas = *replicas;
+        }
+        // No cluster gets more replicas until the old pods have ended, and those are missing.
+        let share = is_purging
+            .then(|| binding::share(&current.spec.clusters, &report.item.cluster_name).into());
+        if share > report.desired_replicas.max(Some(0)) && !is_job {
+            (report.desired_replicas, report.item.health) = (share, None);
+        }
+    }
+    (snapshot.interpreter).aggregate_status(
+        object,
+        reports,
+        &aggregation(current, mode, is_held, rollout),
+    )
+}
+
+/// Returns the step that gives a template the claim marks of its binding, if it lacks them.
+pub(crate) fn mark_template(template: &Value, binding: &ResourceBinding) -> Option<PlannedAction> {
+    let patch = claim_marks::patch(template, binding)?;
+    Some(step(
+        Action::MarkTemplate(patch),
+        "the claim on the template changed",
+    ))
+}
+
+fn aggregation(
+    binding: &ResourceBinding,
+    mode: Option<StatusAggregation>,
+    is_held: bool,
+    rollout: &RolloutPlan,
+) -> Aggregation {
+    let (replicas, clusters) = (binding.spec.replicas, &binding.spec.clusters);
+    let assigned = binding::total(clusters);
+    let is_worst = mode.is_some_and(|mode| {
+        matches!(
+            mode,
+            StatusAggregation::Worst | StatusAggregation::WorstReady
+        )
+    });
+    let runs_all = assigned == i64::from(replicas)
+        || clusters.iter().all(|target| target.replicas == replicas);
+    Aggregation {
+        is_duplicated: assigned > replicas.into(),
+        worst_of: (is_worst && replicas > 0 && runs_all).then_some(replicas.into()),
+        is_held: is_held || rollout.is_unfinished,
+        is_rolling_out: rollout.is_unfinished,
+        rollout_failure: rollout.failure.clone(),
+    }
+}

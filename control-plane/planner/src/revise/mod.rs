@@ -1,0 +1,432 @@
+//! Revise: which content may each cluster have? This pass alone advances rollouts and chooses manifests.
+
+pub mod baseline;
+mod depends_on;
+pub mod paused;
+pub mod replacement;
+pub mod rollout;
+pub mod selection;
+pub mod selectors;
+
+use std::{cell::OnceCell, collections::BTreeMap};
+
+use evenkeel_interpreter::script::ScriptError;
+use evenkeel_placement::fleet::ClusterView;
+use evenkeel_render::{
+    content::Content,
+    overrides::APPLIED_ANNOTATIONS,
+    renderer::{RenderError, Renderer, WorkParams},
+    template::group_of,
+    work,
+};
+use evenkeel_shared::{
+    binding::ResourceBinding, names, rollout::DIGEST_ANNOTATION, topology::REPORT_CELLS_ANNOTATION,
+    work::Work,
+};
+
+use self::selection::{Selection, Selector};
+use crate::{
+    input::Snapshot,
+    objects::{binding, restriction},
+    observe::{
+        Facts,
+        jobs::{self, Assignment},
+        memory::is_stuck_in,
+        policy::is_force_drained,
+        reports::stuck_cause,
+        state_preservation,
+    },
+    place::{Hold, Placed},
+};
+
+/// Why a cluster keeps its Work as it is, or gets none. The first reason that applies counts.
+#[derive(Debug)]
+pub enum Keep {
+    /// 1. A terminating Work is recreated once it is gone, and a terminating cluster gets none.
+    Terminating,
+    /// 2. The rollout that says which revision the cluster gets is not stored yet, or gives it none and it has no Work to scale.
+    ///    A new copy also waits for the rollouts of its dependencies.
+    RolloutUndecided,
+    /// 3. The manifest cannot be rendered, and an outdated one is safer than a wrong one.
+    Unrenderable(RenderError),
+    /// 4. The policies in the `dependsOn` are not ready there, and the cluster has no Work to scale.
+    Prerequisite,
+    /// 5. A workload that uses the object is suspended there.
+    Frozen,
+    /// 6. A PlacementRestriction of this name forbids the cluster, and the Work does not shrink.
+    Restricted(String),
+    /// 7. A quota or a failing script holds the change, and the Work does not shrink.
+    Held,
+}
+
+/// The contents of one binding's Works.
+pub struct Revision<'a> {
+    facts: Facts<'a>,
+    pub binding: &'a ResourceBinding,
+    hold: Hold,
+    holds_content: bool,
+    pub selector: Selector<'a>,
+    pub job: Assignment,
+    names: WorkNames,
+    latest: OnceCell<Renderer<'a>>,
+    /// The renderers of the template's earlier contents, by digest.
+    earlier: OnceCell<BTreeMap<&'a str, Result<Renderer<'a>, ScriptError>>>,
+}
+
+impl<'a> Revision<'a> {
+    pub fn new(
+        facts: Facts<'a>,
+        binding: &'a ResourceBinding,
+        (hold, holds_content): (Hold, bool),
+    ) -> Self {
+        let (snapshot, object, info) = (facts.snapshot, facts.object, facts.info);
+        let observed = facts.observed;
+        let mut job = jobs::assign(object, binding, &snapshot.works);
+        job.give_up(|name| observed.cluster(name).is_some_and(is_force_drained));
+        let selector = Selector::new(snapshot, object, info, binding);
+        Self {
+            facts,
+            binding,
+            hold,
+            holds_content,
+            selector,
+            job,
+            names: WorkNames::of(binding),
+            latest: OnceCell::new(),
+            earlier: OnceCell::new(),
+        }
+    }
+
+    pub fn of(facts: Facts<'a>, placed: &'a Placed) -> Self {
+        Self::new(
+            facts,
+            &placed.binding,
+            (placed.hold, placed.goal.quota.holds_content),
+        )
+    }
+
+    pub(crate) fn renderer(&self, selection: Selection<'_>) -> Result<&Renderer<'a>, RenderError> {
+        let latest = self.latest.get_or_init(|| self.facts.renderer());
+        let rollouts = &self.facts.snapshot.rollout;
+        let content = match selection {
+            Selection::Earlier(content) => content,
+            Selection::Missing => return Err(RenderError::MissingSnapshot),
+            Selection::Unstaged | Selection::Latest(_) | Selection::Undecided(_) => {
+                return Ok(latest);
+            }
+        };
+        let earlier = self.earlier.get_or_init(|| {
+            let all = ([&rollouts.own]
+                .into_iter()
+                .chain(rollouts.dependents.iter().map(|one| &one.rollout)))
+            .flat_map(|one| one.snapshots.values());
+            let is_own = |one: &&Content| {
+                one.object["kind"] == self.facts.object["kind"]
+                    && one.object["metadata"]["name"] == self.facts.info.name.as_str()
+            };
+            all.filter(is_own)
+                .map(|one| (one.digest.as_str(), latest.for_content(one)))
+                .collect()
+        });
+        let renderer = earlier
+            .get(content.digest.as_str())
+            .ok_or(RenderError::MissingSnapshot)?;
+        renderer.as_ref().map_err(|error| error.clone().into())
+    }
+
+    /// Returns a cluster's replicas after overrides, or `None` if it has no overrides or they fail.
+    pub fn overridden_replicas(
+        &self,
+        sized: &ResourceBinding,
+        cluster: &ClusterView,
+    ) -> Option<i64> {
+        let renderer = self
+            .renderer(self.select(cluster).0)
+            .ok()
+            .filter(|one| one.has_overrides())?;
+        renderer.replicas_in(
+            &renderer.overridden(binding::manifest_share(sized, &cluster.name), cluster)?,
+        )
+    }
+
+    /// Returns whether a cluster that gets the workload starts its pods.
+    pub(crate) fn can_start(&self, cluster: &ClusterView) -> bool {
+        !binding::is_suspended(&self.binding.spec, &cluster.name)
+            && !paused::blocks(&self.selector, self.selector.select(cluster), &cluster.name)
+    }
+
+    /// Returns whether all new Works have the same content.
+    pub(crate) fn is_uniform(&self) -> bool {
+        self.hold == Hold::Nothing
+            && self.facts.snapshot.overrides.is_empty()
+            && self.job.completions.is_empty()
+            && self.facts.snapshot.pod_labels.is_none()
+            && self.facts.snapshot.awaited_dependencies.is_empty()
+            && self.facts.snapshot.order.prerequisites.is_empty()
+    }
+
+    pub(crate) fn name_in(&self, cluster: &str) -> &str {
+        let snapshot = self.facts.snapshot;
+        (snapshot.works.get(cluster))
+            .map_or_else(|| self.names.for_new_work(snapshot, cluster), Work::name)
+    }
+
+    /// Returns what a cluster's Work is rendered from, and whether that stands in for a content that a quota holds back.
+    fn select(&self, cluster: &ClusterView) -> (Selection<'_>, bool) {
+        let selection = self.selector.select(cluster);
+        match (
+            selection,
+            self.selector.own().admitted_content(&self.facts.info.uid),
+        ) {
+            _ if !self.holds_content => (selection, false),
+            (Selection::Earlier(content) | Selection::Latest(content), Some(admitted))
+                if content.digest == admitted.digest =>
+            {
+                (selection, false)
+            }
+            (_, admitted) => (admitted.map_or(selection, Selection::Earlier), true),
+        }
+    }
+
+    /// Returns a cluster's next Work with the replicas that `sized` gives it, or the reason against it.
+    pub(crate) fn work(
+        &self,
+        cluster: &ClusterView,
+        sized: &ResourceBinding,
+    ) -> Result<Work, Keep> {
+        let (snapshot, name) = (self.facts.snapshot, cluster.name.as_str());
+        let (current, (selection, is_stand_in)) = (snapshot.works.get(name), self.select(cluster));
+        if cluster.terminating
+            || current.is_some_and(|work| work.metadata.deletion_timestamp.is_some())
+        {
+            return Err(Keep::Terminating);
+        }
+
+        if matches!(selection, Selection::Undecided(content) if current.is_none_or(|current| !content.is_in(current)))
+        {
+            return Err(Keep::RolloutUndecided);
+        }
+        if current.is_none() && self.facts.snapshot.awaited_dependencies.contains_key(name) {
+            return Err(Keep::RolloutUndecided);
+        }
+        let work = if self.selector.is_withheld(cluster) {
+            let scaled = |current| {
+                self.only_scaled(
+                    current,
+                    &self.render(Selection::Unstaged, cluster, sized).ok()?,
+                )
+            };
+            current.and_then(scaled).ok_or(Keep::RolloutUndecided)?
+        } else {
+            self.render(selection, cluster, sized)
+                .map_err(Keep::Unrenderable)?
+        };
+        let work = self.in_order(name, work)?;
+        if !is_stand_in && current.is_some_and(|current| current.spec == work.spec) {
+            return Ok(work);
+        }
+        if current.is_some_and(Work::is_applied)
+            && self.facts.snapshot.frozen_in.contains(name)
+            && !work.spec.suspend_dispatching
+        {
+            return Err(Keep::Frozen);
+        }
+        let scaled_down = || current.and_then(|current| self.scaled_down(current, &work));
+        if let Some(restriction) = snapshot
+            .restrictions
+            .forbidding(cluster, &self.binding.spec)
+        {
+            return scaled_down().ok_or_else(|| Keep::Restricted(restriction.to_owned()));
+        }
+        // A count that cannot be read must not pass for a scale-down to zero.
+        if self.hold != Hold::Nothing && self.is_uncountable(&work) {
+            return Err(Keep::Held);
+        }
+        let grows = current.is_none_or(|current| work::replicas(current) < work::replicas(&work));
+        match current {
+            _ if self.hold == Hold::Everything && grows => Err(Keep::Held),
+            _ if !is_stand_in => Ok(work),
+            Some(current) => {
+                let mut kept = self.resized(current, &work).unwrap_or_else(|| Work {
+                    status: None,
+                    ..current.clone()
+                });
+                kept.spec.suspend_dispatching = work.spec.suspend_dispatching;
+                (kept.spec != current.spec)
+                    .then_some(kept)
+                    .ok_or(Keep::Held)
+            }
+            None if matches!(selection, Selection::Earlier(_)) => Ok(work),
+            None => Err(Keep::Held),
+        }
+    }
+
+    pub(crate) fn render(
+        &self,
+        selection: Selection<'_>,
+        cluster: &ClusterView,
+        sized: &ResourceBinding,
+    ) -> Result<Work, RenderError> {
+        let snapshot = self.facts.snapshot;
+        let info = self.facts.info;
+        let name = cluster.name.as_str();
+        if let Some(error) = &info.error {
+            return Err(error.clone().into());
+        }
+        let current = snapshot.works.get(name);
+        let generation = match selection {
+            // A Work that keeps its content keeps its generation too, so that the member sees no change.
+            Selection::Earlier(content) => (current
+                .filter(|current| content.is_in(current))
+                .and_then(work::template_generation))
+            .or(Some(content.generation)),
+            _ => None,
+        };
+        let params = WorkParams {
+            name: self.name_in(name),
+            share: binding::manifest_share(sized, name),
+            is_suspended: binding::is_suspended(&sized.spec, name),
+            state_labels: state_preservation::labels(&sized.spec, name),
+            completions: self.job.completions.get(name).copied(),
+            generation,
+            current,
+        };
+        let renderer = self.renderer(selection)?;
+        let completions = params.completions.or(renderer.completions());
+        let mut work = renderer.render(sized, cluster, params)?;
+        if let Some(share) = completions {
+            work::annotate(&mut work, jobs::SHARE_ANNOTATION, Some(share.to_string()));
+        }
+        let cells = needs_cells(sized, name, current).then(|| "true".to_owned());
+        work::annotate(&mut work, REPORT_CELLS_ANNOTATION, cells);
+        paused::resume(&mut work, &self.selector, selection, name);
+        snapshot.restrictions.limit_conflict_resolution(&mut work);
+        if let Some(current) = current {
+            paused::mark_unchanged_pods(&mut work, current);
+            baseline::mark(&mut work, current, &self.selector, name);
+            jobs::keep_manifest(&mut work, current);
+            crate::observe::former::record(&mut work, current, &snapshot.interpreter);
+        }
+        selectors::follow_pods(
+            &mut work,
+            name,
+            snapshot,
+            snapshot.pod_labels.as_deref().unwrap_or_default(),
+        );
+        let digest = match selection {
+            Selection::Latest(content)
+            | Selection::Earlier(content)
+            | Selection::Undecided(content) => Some(content.digest.clone()),
+            Selection::Unstaged | Selection::Missing => None,
+        };
+        work::annotate(
+            &mut work,
+            DIGEST_ANNOTATION,
+            digest.filter(|_| self.selector.latest.is_some()),
+        );
+        Ok(work)
+    }
+
+    fn is_uncountable(&self, work: &Work) -> bool {
+        (work.spec.workload.manifests.iter())
+            .any(|one| self.facts.snapshot.interpreter.uncountable(one).is_some())
+    }
+
+    /// Returns the Work of a cluster that may get no revision. Scaling is not staged, but a count that other overrides lead to is part of
+    /// another revision. Only a copy of a revision in use grows, and not from zero, because that revision may never have run there.
+    fn only_scaled(&self, current: &Work, next: &Work) -> Option<Work> {
+        let (before, selector) = (work::replicas(current)?, &self.selector);
+        let may_grow = before > 0
+            && !selector.is_rolled_back()
+            && (selector.own().contents(&selector.info.uid)).any(|one| one.is_in(current));
+        let is_scaling = (may_grow || work::replicas(next) <= Some(before))
+            && !next.spec.suspend_dispatching
+            && has_same_overrides(current, next)
+            && !self.is_uncountable(next);
+        self.resized(current, if is_scaling { next } else { current })
+    }
+
+    /// Returns the `current` Work with the replicas of the `next`, if those are fewer and no suspension holds them.
+    fn scaled_down(&self, current: &Work, next: &Work) -> Option<Work> {
+        let is_suspended = next.spec.suspend_dispatching && !current.spec.suspend_dispatching;
+        (self.resized(current, next))
+            .filter(|_| !is_suspended && work::replicas(next) < work::replicas(current))
+    }
+
+    /// Returns the `current` Work with the replicas of the `next`, and no other change.
+    fn resized(&self, current: &Work, next: &Work) -> Option<Work> {
+        let count = work::replicas(next)?;
+        let mut work = Work {
+            status: None,
+            ..current.clone()
+        };
+        if Some(count) != work::replicas(current) {
+            let manifest = work.spec.workload.manifests.first_mut()?;
+            (self.facts.snapshot.interpreter)
+                .revise_replicas(manifest, count.try_into().ok()?)
+                .ok()?;
+        }
+        work::annotate(
+            &mut work,
+            work::REPLICAS_ANNOTATION,
+            work::annotation(next, work::REPLICAS_ANNOTATION).cloned(),
+        );
+        Some(work)
+    }
+}
+
+/// Returns whether the agent is to report where the pods of a cluster's copy are.
+fn needs_cells(binding: &ResourceBinding, cluster: &str, current: Option<&Work>) -> bool {
+    let spreads = binding.spec.placement.as_ref().is_some_and(|placement| {
+        !placement.topology_spread_constraints.is_empty()
+            || placement.inherit_topology_spread_constraints
+    });
+    // Without the agent's count, pods that it has shown to have a node would count as stuck again.
+    let is_counted = current.is_some_and(|work| {
+        stuck_cause(work).is_some() && work.status.iter().any(|status| !status.cells.is_empty())
+    });
+    spreads || is_counted || is_stuck_in(binding, cluster)
+}
+
+fn has_same_overrides(first: &Work, second: &Work) -> bool {
+    (APPLIED_ANNOTATIONS.iter())
+        .all(|key| work::annotation(first, key) == work::annotation(second, key))
+}
+
+/// The names that the Works of a binding can have.
+pub(crate) struct WorkNames {
+    /// The name that Karmada would give, if it is valid.
+    karmada: Option<String>,
+    unique: String,
+}
+
+impl WorkNames {
+    pub(crate) fn of(binding: &ResourceBinding) -> Self {
+        let resource = &binding.spec.resource;
+        let karmada = names::work_name(&resource.kind, &resource.name, &resource.namespace);
+        let group = group_of(&resource.api_version);
+        Self {
+            karmada: names::is_valid(&karmada).then_some(karmada),
+            unique: names::unique_name(group, &resource.kind, &resource.namespace, &resource.name),
+        }
+    }
+
+    pub(crate) fn for_new_work(&self, snapshot: &Snapshot<'_>, cluster: &str) -> &str {
+        let free = self
+            .karmada
+            .as_ref()
+            .filter(|_| !snapshot.work_name_taken.contains(cluster));
+        free.unwrap_or(&self.unique)
+    }
+}
+
+impl Keep {
+    /// Returns the error that a user has to act on, if the reason is one.
+    pub(crate) fn error(&self) -> Option<String> {
+        match self {
+            Self::Unrenderable(error) => Some(error.to_string()),
+            Self::Restricted(name) => Some(restriction::forbidden_message(name)),
+            _ => None,
+        }
+    }
+}

@@ -1,0 +1,50 @@
+//! Keeps the StagedRollout of a deleted template for a while, so that deleting and creating a template leads round no stage.
+
+use evenkeel_shared::{
+    condition,
+    rollout::{StagedRollout, StagedRolloutStatus},
+};
+use jiff::Timestamp;
+
+use super::notes::Note;
+use crate::output::{Action, Plan, step};
+
+/// On a StagedRollout: when its template was found deleted.
+pub(super) const ANNOTATION: &str = "rollout.evenkeel.io/template-deleted-at";
+/// The seconds for which a template of the same name does not count as new to the fleet.
+const LIFETIME_SECONDS: i64 = 600;
+
+/// Reduces the rollout of a deleted template to its stable revision, and deletes it when its time is up.
+pub(super) fn plan(stored: &StagedRollout, now: Timestamp) -> Plan {
+    let since = stored
+        .metadata
+        .annotations
+        .as_ref()
+        .and_then(|all| all.get(ANNOTATION)?.parse::<Timestamp>().ok());
+    let Some(since) = since else {
+        let (mut rollout, before) = (stored.clone(), stored.status.clone().unwrap_or_default());
+        rollout.metadata.annotations.get_or_insert_default().insert(
+            ANNOTATION.to_owned(),
+            condition::whole_second(now).to_string(),
+        );
+        rollout.status = Some(StagedRolloutStatus {
+            revision: before.revision,
+            stable_revision: before.stable_revision,
+            revisions: before
+                .revisions
+                .into_iter()
+                .filter(|one| one.number == before.stable_revision)
+                .collect(),
+            message: Note::TemplateDeleted.sentence(before.revision),
+            ..StagedRolloutStatus::default()
+        });
+        return Plan::of([super::write_rollout(rollout, Vec::new())]);
+    };
+    match LIFETIME_SECONDS - now.duration_since(since).as_secs() {
+        left @ 1..=LIFETIME_SECONDS => Plan {
+            requeue_after: Some(left),
+            ..Plan::default()
+        },
+        _ => Plan::of([step(Action::DeleteRollout, "the template is gone")]),
+    }
+}

@@ -1,0 +1,122 @@
+//! The stages that may not get the stable revision, for lack of an approval or outside their windows, and what their clusters run instead.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use evenkeel_shared::rollout::{ClusterRolloutState, ClusterRolloutStatus, StagedRolloutStatus};
+use evenkeel_stages::strategy::Strategy;
+use jiff::Timestamp;
+
+use super::notes::{Named, Remark};
+use crate::input::rollouts::{EARLIER_ANNOTATION, Rollout};
+
+#[derive(Default)]
+pub(super) struct Unapproved {
+    /// The stages that require an approval, and have none for the stable revision.
+    pub stages: BTreeSet<String>,
+    /// The stages whose windows are closed now.
+    closed: BTreeSet<String>,
+    /// See [`EARLIER_ANNOTATION`].
+    earlier: BTreeMap<String, i64>,
+}
+
+/// Returns the revision of a cluster's Work, as far as its status tells.
+fn running(cluster: &ClusterRolloutStatus) -> i64 {
+    (cluster.previous_revision.filter(|previous| *previous > 0)).unwrap_or(cluster.revision)
+}
+
+impl Unapproved {
+    /// Reads a stored rollout, whose `status` may have got an approval since.
+    pub(super) fn of(own: &Rollout, status: &StagedRolloutStatus, now: Timestamp) -> Self {
+        let is_gated = |strategy: &Strategy, stage: &str| {
+            (strategy.stages.iter()).any(|one| one.name == stage && one.requires_approval)
+        };
+        let is_approved = |stage: &str| {
+            (own.strategy.as_deref()).is_some_and(|strategy| !is_gated(strategy, stage))
+                || (status.revision == status.stable_revision
+                    && status.approvals.iter().any(|one| one.stage == stage))
+        };
+        let earlier = own.listed(EARLIER_ANNOTATION).filter_map(|entry| {
+            let (cluster, revision) = entry.split_once('=')?;
+            Some((cluster.to_owned(), revision.parse().ok()?))
+        });
+        Self {
+            stages: (own.unapproved().filter(|stage| !is_approved(stage)))
+                .map(str::to_owned)
+                .collect(),
+            closed: (own.strategy.iter().flat_map(|strategy| &strategy.stages))
+                .filter(|stage| !stage.windows().is_open(now))
+                .map(|stage| stage.name.clone())
+                .collect(),
+            earlier: earlier.collect(),
+        }
+    }
+
+    /// Returns whether a cluster has an earlier revision than the `stable` one, or none, and its stage lacks the approval.
+    pub(super) fn withholds(&self, cluster: &ClusterRolloutStatus, stable: i64) -> bool {
+        cluster.revision < stable && self.stages.contains(&cluster.stage)
+    }
+
+    /// Returns the revision that a cluster gets if its rollout returns to the `stable` one. Without an approval, that is the last earlier
+    /// one that it ran. A cluster that ran none keeps what it has, because a rollback deletes no copy. One that has yet to catch up with
+    /// the stable revision does so only in its window.
+    pub(super) fn fallback(&self, cluster: &ClusterRolloutStatus, stable: i64) -> i64 {
+        let is_unapproved = self.stages.contains(&cluster.stage);
+        let earlier = (self.earlier.get(&cluster.name))
+            .filter(|_| is_unapproved && cluster.revision > stable);
+        match earlier {
+            Some(0) => cluster.previous_revision.unwrap_or(cluster.revision),
+            Some(earlier) => *earlier,
+            None if is_unapproved || self.closed.contains(&cluster.stage) => {
+                running(cluster).min(stable)
+            }
+            None => stable,
+        }
+    }
+
+    /// Remembers what a cluster runs without the `stable` revision, before a later one reaches it. One that `is_new` runs nothing.
+    pub(super) fn remember(
+        &mut self,
+        cluster: &mut ClusterRolloutStatus,
+        stable: i64,
+        is_new: bool,
+    ) {
+        if is_new {
+            self.earlier.insert(cluster.name.clone(), 0);
+            if cluster.revision > stable && self.stages.contains(&cluster.stage) {
+                cluster.previous_revision = Some(0);
+            }
+        } else if cluster.revision < stable {
+            self.earlier.insert(cluster.name.clone(), running(cluster));
+        }
+    }
+
+    /// Names the clusters that a rollback has passed by, each with the approval that it needs.
+    pub(crate) fn passed_by(&self, status: &StagedRolloutStatus) -> Vec<Named> {
+        let stable = status.stable_revision;
+        (status.clusters.iter())
+            .filter(|one| one.revision != stable && self.stages.contains(&one.stage))
+            .filter(|one| one.state != Some(ClusterRolloutState::Unchanged))
+            .map(|one| Named::new(&one.name, &Remark::Approve(&one.stage, stable)))
+            .collect()
+    }
+
+    /// Forgets the clusters that have no later revision than the stable one. The others may still be relabelled into any stage.
+    pub(super) fn prune(&mut self, status: &StagedRolloutStatus) {
+        self.earlier.retain(|name, _| {
+            !self.stages.is_empty()
+                && (status.cluster(name)).is_some_and(|one| one.revision > status.stable_revision)
+        });
+    }
+
+    /// Returns whether a rollback would give a revision to a cluster in place of the stable one.
+    pub(crate) fn falls_back_to(&self, revision: i64) -> bool {
+        self.earlier.values().any(|earlier| *earlier == revision)
+    }
+
+    /// Returns the entries of [`EARLIER_ANNOTATION`].
+    pub(crate) fn earlier_entries(&self) -> BTreeSet<String> {
+        (self.earlier.iter())
+            .map(|(cluster, revision)| format!("{cluster}={revision}"))
+            .collect()
+    }
+}

@@ -1,0 +1,221 @@
+//! Steady templates.
+//!
+//! A template is steady if it is placed, its Works are current, and no rule reads the progress that its members report. Such a report
+//! changes only the status, which [`plan_reports`] computes without scheduling or rendering.
+
+use std::collections::BTreeSet;
+
+use evenkeel_placement::decision::{Decision, FilterCounts, reason};
+use evenkeel_render::{claim_marks, template::TemplateInfo};
+use evenkeel_shared::{
+    binding::ResourceBinding,
+    capacity::PREEMPTIBLE_ANNOTATION,
+    condition,
+    delivery::{FORMER_UID_ANNOTATION, IN_SYNC},
+    job,
+    moves::MOVING,
+    state::WorkloadState,
+    well_known::{APPLIED, DEGRADED, INTERPRETED, READY, RESCHEDULED_ANNOTATION, SCHEDULED},
+    work::{Health, Work},
+};
+use jiff::Timestamp;
+
+use crate::{
+    deliver::volumes,
+    input::Snapshot,
+    objects::binding,
+    observe::{
+        Facts,
+        memory::{FENCING_ANNOTATION, HANDOVER_ANNOTATION},
+        policy::application_failover,
+    },
+    output::{Action, Plan},
+    report::{Progress, conditions::Delivery, placements},
+    revise::paused,
+};
+
+/// The annotations of a binding that belong to scheduling and failover, and that no report can change. Any other one is the state of
+/// a move, of a timer or of a backoff.
+const CONSTANT_ANNOTATIONS: [&str; 6] = [
+    binding::AFFINITY_ANNOTATION,
+    placements::ANNOTATION,
+    FENCING_ANNOTATION,
+    FORMER_UID_ANNOTATION,
+    PREEMPTIBLE_ANNOTATION,
+    RESCHEDULED_ANNOTATION,
+];
+
+/// Returns the binding as the writes of a plan leave it, if the template is steady then. The next plan is empty in that case.
+pub fn binding_after<'a>(
+    snapshot: &'a Snapshot<'_>,
+    plan: &'a Plan,
+) -> Option<&'a ResourceBinding> {
+    let (template, mut binding) = snapshot.template.zip(snapshot.binding.as_ref())?;
+    let mut clusters: BTreeSet<&str> = snapshot.works.keys().map(String::as_str).collect();
+    for step in &plan.steps {
+        match &step.action {
+            Action::CreateWork { cluster, .. } => drop(clusters.insert(cluster)),
+            Action::UpdateBindingStatus(updated) => binding = updated,
+            Action::UpdateTemplateStatus(_) => {}
+            _ => return None,
+        }
+    }
+    let rollout = &snapshot.rollout;
+    let is_steady = plan.outcome.is_some()
+        && plan.requeue_after.is_none()
+        && !plan.gated
+        && snapshot.quotas.quotas.is_empty()
+        && snapshot.rejected.is_empty()
+        && rollout.own.stored.is_none()
+        && rollout.dependents.is_empty()
+        && !job::is_job(template)
+        && !paused::is_paused(template)
+        && !volumes::may_delete_claims(template, &snapshot.overrides)
+        && claim_marks::patch(template, binding).is_none()
+        && ignores_progress(binding)
+        && is_untroubled(binding)
+        && clusters == binding::targets(&binding.spec)
+        && snapshot.works.values().all(reports_only_progress);
+    is_steady.then_some(binding)
+}
+
+/// Plans the status of a steady template. Returns `None` if a report needs the whole planner.
+///
+/// It reads the snapshot's template, interpreter, binding, Works, fleet and `status_aggregation`. Of a manifest it reads only the type
+/// and the replicas.
+pub fn plan_reports(snapshot: &Snapshot<'_>, now: Timestamp) -> Option<Plan> {
+    let (template, current) = snapshot.template.zip(snapshot.binding.as_ref())?;
+    let (status, info) = (current.status.as_ref()?, TemplateInfo::of(template));
+    let targets = binding::targets(&current.spec);
+    let is_unchanged = !info.terminating
+        && binding::is_bound_to(current, &info)
+        && current.metadata.deletion_timestamp.is_none()
+        && current.metadata.generation == Some(status.scheduler_observed_generation)
+        && snapshot.works.keys().eq(&targets)
+        && snapshot.works.values().all(reports_only_progress);
+    if !is_unchanged {
+        return None;
+    }
+    let decision = Decision {
+        clusters: Vec::new(),
+        scheduled: true,
+        reason: reason::SUCCESS,
+        message: condition::find(&status.conditions, SCHEDULED)?
+            .message
+            .clone(),
+        affinity_name: status.scheduler_observed_affinity_name.clone(),
+        tally: FilterCounts::default(),
+        account: None,
+    };
+    let delivery = Delivery {
+        targets: targets.into_iter().map(str::to_owned).collect(),
+        ..Delivery::default()
+    };
+    let mut plan = Plan {
+        outcome: Some(decision.reason),
+        ..Plan::default()
+    };
+    let progress = Progress {
+        delivery,
+        ..Progress::default()
+    };
+    crate::report::status::update(
+        Facts::new(snapshot, (template, &info), now),
+        current,
+        &decision,
+        progress,
+        &mut plan,
+    );
+    binding_after(snapshot, &plan).is_some().then_some(plan)
+}
+
+/// Returns whether no rule of a binding's policy, and nothing that is under way, waits for its replicas.
+fn ignores_progress(binding: &ResourceBinding) -> bool {
+    let spec = &binding.spec;
+    let is_state = |key: &String| {
+        (key.starts_with("placement.evenkeel.io/") || key.starts_with("failover.evenkeel.io/"))
+            && !CONSTANT_ANNOTATIONS.contains(&key.as_str())
+    };
+    let spreads = spec.placement.as_ref().is_some_and(|placement| {
+        !placement.topology_spread_constraints.is_empty()
+            || placement.inherit_topology_spread_constraints
+    });
+    !spreads
+        && spec.graceful_eviction_tasks.is_empty()
+        && application_failover(spec).is_none()
+        && binding::rollout_strategy(binding).is_none()
+        && !(binding.metadata.annotations.iter()).any(|all| all.keys().any(is_state))
+}
+
+/// Returns whether a binding is scheduled, and its status shows no problem but a cluster that is not Ready.
+fn is_untroubled(binding: &ResourceBinding) -> bool {
+    let conditions = (binding.status.as_ref()).map_or(&[][..], |status| &status.conditions);
+    let reason_of = |type_| condition::find(conditions, type_).map(|one| one.reason.as_str());
+    reason_of(SCHEDULED) == Some(reason::SUCCESS)
+        && [MOVING, DEGRADED, IN_SYNC, INTERPRETED]
+            .into_iter()
+            .all(|type_| reason_of(type_).is_none())
+        && reason_of(READY).is_some_and(|state| {
+            matches!(
+                WorkloadState::of_binding(state, false),
+                WorkloadState::Healthy
+                    | WorkloadState::Progressing
+                    | WorkloadState::ClusterNotReady
+            )
+        })
+}
+
+/// Returns whether a Work stays, hands no replicas over, and reports neither a problem nor the places of its pods.
+fn reports_only_progress(work: &Work) -> bool {
+    work.metadata.deletion_timestamp.is_none()
+        && !(work.metadata.annotations.iter()).any(|all| all.contains_key(HANDOVER_ANNOTATION))
+        && (work.status.as_ref()).is_none_or(|status| status.cells.is_empty())
+        && News::of(work) != News::Problem
+}
+
+/// What the status of a Work tells.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum News {
+    Progress,
+    /// Its objects are as the Work asks.
+    Final,
+    Problem,
+}
+
+impl News {
+    pub fn of(work: &Work) -> Self {
+        let Some(status) = &work.status else {
+            return Self::Progress;
+        };
+        let is_problem = |(type_, status): (&str, &str)| {
+            [DEGRADED, IN_SYNC, INTERPRETED].contains(&type_)
+                || (type_ == APPLIED && status != "True")
+        };
+        let objects = &status.manifest_statuses;
+        if (status.conditions.iter()).any(|one| is_problem((&one.type_, &one.status))) {
+            Self::Problem
+        } else if !work.is_applied()
+            || objects
+                .iter()
+                .any(|one| one.health == Some(Health::Unhealthy))
+        {
+            Self::Progress
+        } else {
+            Self::Final
+        }
+    }
+}
+
+/// Returns the number of Works whose final state is still to come once a plan is written.
+pub fn awaited_reports(snapshot: &Snapshot<'_>, plan: &Plan) -> usize {
+    let written = plan.steps.iter().filter_map(|step| match &step.action {
+        Action::CreateWork { cluster, .. } | Action::UpdateWork { cluster, .. } => Some(cluster),
+        _ => None,
+    });
+    let unfinished = snapshot
+        .works
+        .iter()
+        .filter(|(_, work)| News::of(work) != News::Final);
+    let clusters = unfinished.map(|(cluster, _)| cluster).chain(written);
+    clusters.collect::<BTreeSet<_>>().len()
+}

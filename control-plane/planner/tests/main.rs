@@ -1,0 +1,3 @@
+//! The tests of the planner, in one binary.
+
+mod plan;

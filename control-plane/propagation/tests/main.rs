@@ -1,5 +1,0 @@
-//! The tests of the planner, in one binary.
-
-mod documents;
-mod override_vectors;
-mod plan;
