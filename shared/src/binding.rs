@@ -206,6 +206,20 @@ wire! {
         pub conditions: Vec<Condition>,
         /// The status of the resource in each member cluster, sorted by cluster name.
         pub aggregated_status: Vec<AggregatedStatusItem>,
+        /// What the moves of the resource wait for. Karmada does not have this field.
+        pub waits: Vec<BindingWait>,
+    }
+
+    /// One thing that a move waits for.
+    pub struct BindingWait {
+        /// The name of the cluster.
+        pub cluster_name: String,
+        /// What waits in that cluster.
+        pub step: Option<crate::moves::MoveStep>,
+        /// The cause, in CamelCase.
+        pub reason: String,
+        /// The cause in words.
+        pub message: String,
     }
 
     /// The status of the resource in one member cluster.

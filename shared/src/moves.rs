@@ -95,3 +95,20 @@ wire! {
         pub user: String,
     }
 }
+
+words! {
+    /// The step of a move that waits in one cluster.
+    pub enum MoveStep {
+        /// The eviction from the cluster cannot begin.
+        Eviction = "Eviction",
+        /// The cluster cannot take the replicas that it is to get.
+        Replacement = "Replacement",
+        /// The object cannot leave the cluster yet.
+        Departure = "Departure",
+    }
+}
+
+/// The reason of a wait for the workloads that use an object.
+pub const AWAITS_DEPENDENTS: &str = "Dependents";
+/// The reason of a wait that only the return of a cluster, or its out-of-service taint, ends.
+pub const AWAITS_FENCE: &str = "Fence";

@@ -24,6 +24,21 @@ pub const CONFIRMATION_CAUSE_ANNOTATION: &str = "delivery.evenkeel.io/confirmati
 /// The reason of a Work's `InSync` condition while its object differs from it, and may not be changed.
 pub const CHANGES_PAUSED: &str = "ChangesPaused";
 
+/// The condition of a Work with a [`Confirmation`]. Its reason is a [`Comparison`].
+pub const COMPARED: &str = "Compared";
+
+crate::wire::words! {
+    /// What a member has of a Work that its agent may not apply.
+    pub enum Comparison {
+        /// The member runs the manifest already.
+        Same = "Same",
+        /// The member has another object of that name.
+        Different = "Different",
+        /// The member has no object of that name.
+        Missing = "Missing",
+    }
+}
+
 /// An administrator's order to change nothing in a cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -82,7 +97,7 @@ pub fn backup_revision(restored: &str) -> u64 {
 /// How far a Work has come that would take its member back to a backup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Confirmation {
-    /// No Work of the template is written, applied or deleted.
+    /// No Work of the template is applied or deleted.
     Awaited,
     /// A user has edited the template since the restore. The Work is applied once it has that edit.
     Edited,

@@ -80,6 +80,8 @@ wire! {
         pub reason: String,
         /// The same in words.
         pub message: String,
+        /// Whether only a user can end the move's wait, so that a forced drain would wait too.
+        pub needs_user: bool,
     }
 
     /// The effect on one cluster.

@@ -159,6 +159,3 @@ pub const DEFAULT_SCHEDULER: &str = "default-scheduler";
 pub const AGENT_MANAGER: &str = "evenkeel-agent";
 /// The field manager name of the control plane's controllers.
 pub const CONTROL_PLANE_MANAGER: &str = "evenkeel-control-plane";
-
-/// On a binding: the `rescheduleTriggeredAt` value that the scheduler last handled.
-pub const RESCHEDULED_ANNOTATION: &str = "placement.evenkeel.io/rescheduled-at";

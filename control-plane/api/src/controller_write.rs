@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use evenkeel_shared::json::parse::Path;
-use evenkeel_store::{Body, Change, Key, Precondition, Revision, Write};
+use evenkeel_store::{Body, Change, Precondition, Revision, Write};
 use serde_json::{Value, value::RawValue};
 
 use crate::{
@@ -36,31 +36,7 @@ pub enum Operation<'a> {
     },
 }
 
-/// A new object, with a body of [`Client::prepare`].
-pub struct Prepared {
-    pub kind: Arc<Kind>,
-    pub key: Key,
-    pub body: Body,
-}
-
 impl Client {
-    /// Creates all objects in one transaction, and returns their revisions.
-    pub async fn create_all(&self, objects: Vec<Prepared>) -> Result<Vec<Revision>, StatusError> {
-        let mut writes = Vec::with_capacity(objects.len());
-        for Prepared { kind, key, body } in objects {
-            let request = self.request(&kind, "create", key.namespace(), "", None);
-            write::check_namespace(self.server(), &request, key.name())?;
-            writes.push(Write {
-                key,
-                precondition: Precondition::Absent,
-                change: Change::Put(body),
-            });
-        }
-        let committed = self.server().store().commit_as(self.leader(), writes).await;
-        let objects = committed.map_err(write::commit_error)?;
-        Ok(objects.iter().map(|object| object.revision).collect())
-    }
-
     /// Makes a write, and returns the object's revision unless the write has ended its deletion.
     pub async fn write(
         &self,

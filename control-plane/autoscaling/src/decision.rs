@@ -21,7 +21,7 @@ pub const ABLE_TO_SCALE: &str = "AbleToScale";
 pub const SCALING_ACTIVE: &str = "ScalingActive";
 pub(crate) const SCALING_LIMITED: &str = "ScalingLimited";
 /// Whether every cluster that has replicas reports every metric.
-pub(crate) const METRICS_COMPLETE: &str = "MetricsComplete";
+pub const METRICS_COMPLETE: &str = "MetricsComplete";
 /// Whether a HorizontalPodAutoscaler in a member scales the same workload.
 pub(crate) const MEMBER_AUTOSCALER: &str = "MemberAutoscaler";
 

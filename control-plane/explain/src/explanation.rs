@@ -11,13 +11,14 @@ use evenkeel_placement::{
 };
 use evenkeel_planner::{
     input::{Snapshot, find_cluster},
+    memory::TrackedBinding,
     objects::binding::{claiming_policy, targets},
-    observe::{memory::Memory, policy::format_taint, reports},
+    observe::{policy::format_taint, reports},
     report::{conditions, shortages::shortages},
 };
 use evenkeel_render::text::full_name;
 use evenkeel_shared::{
-    binding::{AggregatedStatusItem, ResourceBinding},
+    binding::AggregatedStatusItem,
     explanation::{
         ClusterExplanation, ClusterGroup, DomainExplanation, ExplanationSpec, ExplanationStatus,
         Skew, SpreadExplanation, TermExplanation,
@@ -30,7 +31,7 @@ use jiff::Timestamp;
 const MAX_NAMED_CLUSTERS: usize = 1000;
 
 /// Returns the spec of a binding's explanation.
-pub fn spec(binding: &ResourceBinding) -> ExplanationSpec {
+pub fn spec(binding: &TrackedBinding) -> ExplanationSpec {
     ExplanationSpec {
         resource: binding.spec.resource.clone(),
         policy: claiming_policy(binding).map_or_default(full_name),
@@ -40,8 +41,8 @@ pub fn spec(binding: &ResourceBinding) -> ExplanationSpec {
 
 /// Returns the explanation of a decision. `current` is the stored binding, and `desired` is the binding after the decision.
 pub fn status(
-    current: &ResourceBinding,
-    desired: &ResourceBinding,
+    current: &TrackedBinding,
+    desired: &TrackedBinding,
     decision: &Decision,
     fleet: usize,
 ) -> ExplanationStatus {
@@ -115,8 +116,8 @@ fn groups<'a>(results: impl Iterator<Item = &'a ClusterResult>) -> Vec<ClusterGr
 
 /// Explains each cluster that is chosen, still has the workload, or is being evicted from.
 fn clusters(
-    current: &ResourceBinding,
-    desired: &ResourceBinding,
+    current: &TrackedBinding,
+    desired: &TrackedBinding,
     term: Option<&TermResult>,
 ) -> Vec<ClusterExplanation> {
     let items = current
@@ -188,7 +189,7 @@ fn clusters(
 pub fn add_restrictions(
     status: &mut ExplanationStatus,
     snapshot: &Snapshot<'_>,
-    binding: &ResourceBinding,
+    binding: &TrackedBinding,
 ) {
     for (restriction, mut names) in snapshot
         .restrictions
@@ -222,7 +223,7 @@ pub fn add_restrictions(
 pub fn add_unconsidered(
     status: &mut ExplanationStatus,
     snapshot: &Snapshot<'_>,
-    binding: &ResourceBinding,
+    binding: &TrackedBinding,
     now: Timestamp,
 ) {
     if status
@@ -239,7 +240,9 @@ pub fn add_unconsidered(
         .chain(status.clusters.iter().map(|one| &one.name));
     let (listed, avoided): (BTreeSet<_>, _) = (
         listed.collect(),
-        Memory::read(binding)
+        binding
+            .memory
+            .moves
             .avoided(now)
             .map(|(name, until)| (name.clone(), until))
             .collect::<BTreeMap<_, _>>(),
@@ -280,7 +283,7 @@ pub fn add_unconsidered(
 pub fn add_shortages(
     status: &mut ExplanationStatus,
     snapshot: &Snapshot<'_>,
-    binding: &ResourceBinding,
+    binding: &TrackedBinding,
 ) {
     let full = outcome_reason(&ClusterOutcome::Full);
     let tried = status.tried.iter_mut().map(|term| &mut term.clusters);

@@ -1,19 +1,19 @@
-//! Says what would change in members if no write were [withheld](evenkeel_planner::brakes::withhold).
+//! Says what would change in members if their holds ended.
 
 use evenkeel_planner::{
-    deliver::{self, removal},
+    deliver,
     input::Snapshot,
+    memory::TrackedWork,
     objects::{binding, quota},
     observe::Facts,
     output::Action,
     pace,
-    place::Hold,
+    place::ChangeLimit,
     revise::Revision,
 };
 use evenkeel_render::work;
-use evenkeel_shared::{
-    delivery::IN_SYNC, moves::DESIRED_REPLICAS_FIELD, pause::CHANGES_PAUSED, work::Work,
-};
+use evenkeel_shared::work::Work;
+use evenkeel_shared::{delivery::IN_SYNC, moves::DESIRED_REPLICAS_FIELD, pause::CHANGES_PAUSED};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -64,7 +64,7 @@ impl Change {
         }
     }
 
-    fn removal(cluster: &str, work: &Work, detail: &str) -> Self {
+    fn removal(cluster: &str, work: &TrackedWork, detail: &str) -> Self {
         let effect = if work.spec.preserve_resources_on_deletion {
             Effect::Orphan
         } else {
@@ -74,7 +74,7 @@ impl Change {
     }
 
     /// Describes the step from what the member has of the `current` Work to the `next`.
-    fn update(cluster: &str, current: &Work, next: &Work) -> Self {
+    fn update(cluster: &str, current: &TrackedWork, next: &TrackedWork) -> Self {
         let reported = (current.status.as_ref()).and_then(|one| one.manifest_statuses.first());
         let running =
             reported.and_then(|one| one.status.as_ref()?[DESIRED_REPLICAS_FIELD].as_i64());
@@ -82,7 +82,13 @@ impl Change {
         let counts = counts.filter(|(from, to)| from != to);
         let mut details =
             Vec::from_iter(counts.map(|(from, to)| format!("replicas {from} -> {to}")));
-        match (images(current), images(next)) {
+        let held = current
+            .memory
+            .held
+            .as_ref()
+            .and_then(|held| held.images_before.as_ref());
+        let running = held.map_or_else(|| images(current), |before| before.join(","));
+        match (running, images(next)) {
             (from, to) if from != to => details.push(format!("image {from} -> {to}")),
             (_, to) if is_unapplied(current) && !to.is_empty() => {
                 details.push(format!("image {to}"));
@@ -100,24 +106,25 @@ impl Change {
     }
 }
 
-fn is_unapplied(work: &Work) -> bool {
+fn is_unapplied(work: &TrackedWork) -> bool {
     (work.current_condition(IN_SYNC)).is_some_and(|one| one.reason == CHANGES_PAUSED)
 }
 
-fn images(work: &Work) -> String {
-    let manifest = work.spec.workload.manifests.first().unwrap_or(&Value::Null);
-    let containers = manifest["spec"]["template"]["spec"]["containers"].as_array();
-    let images = (containers.into_iter().flatten()).filter_map(|one| one["image"].as_str());
-    images.collect::<Vec<_>>().join(",")
+fn images(work: &TrackedWork) -> String {
+    work::images(work).join(",")
 }
 
 /// Returns the change that a stored Work has yet to make.
-pub fn of_work(cluster: &str, work: &Work) -> Option<Change> {
+pub fn of_work(cluster: &str, work: &TrackedWork) -> Option<Change> {
     if work.metadata.deletion_timestamp.is_some() {
         return Some(Change::removal(cluster, work, ""));
     }
     let reported = (work.status.as_ref()).and_then(|one| one.manifest_statuses.first());
-    if work.spec.suspend_dispatching || (work.is_applied() && !is_unapplied(work)) {
+    // What a held Work would change depends on its binding, which [`of_template`] reads.
+    if work.spec.suspend_dispatching
+        || work.memory.held.is_some()
+        || (work.is_applied() && !is_unapplied(work))
+    {
         None
     } else if reported.is_none_or(|one| one.status.is_none() && work::replicas(work).is_some()) {
         Some(Change::new(Effect::Create, cluster, work, String::new()))
@@ -138,18 +145,25 @@ pub fn of_template(snapshot: &Snapshot<'_>, now: Timestamp) -> Vec<Change> {
             let revision = Revision::new(
                 facts,
                 binding,
-                (if is_held { Hold::Growth } else { Hold::Nothing }, is_held),
+                (
+                    if is_held {
+                        ChangeLimit::Growth
+                    } else {
+                        ChangeLimit::Nothing
+                    },
+                    is_held,
+                ),
             );
             deliver::works(facts, &revision, &pace::pace(facts, None, &revision)).steps
         }
-        None => removal::remove_works(snapshot),
+        None => deliver::unbound::remove_works(snapshot).steps,
     };
     let wanted = live.map_or_default(|one| binding::desired_clusters(&one.spec));
     let changes = steps.iter().filter_map(|step| match &step.action {
         Action::CreateWork { cluster, work } => {
             Some(Change::new(Effect::Create, cluster, work, images(work)))
         }
-        Action::DeleteWork { cluster } => {
+        Action::DeleteWork { cluster, .. } => {
             Some(Change::removal(cluster, snapshot.works.get(cluster)?, ""))
         }
         Action::UpdateWork { cluster, work } if !wanted.contains(cluster.as_str()) => {
@@ -157,7 +171,13 @@ pub fn of_template(snapshot: &Snapshot<'_>, now: Timestamp) -> Vec<Change> {
         }
         Action::UpdateWork { cluster, work } => {
             let current = snapshot.works.get(cluster)?;
-            (current.spec != work.spec).then(|| Change::update(cluster, current, work))
+            match &current.memory.held {
+                Some(held) if held.images_before.is_none() => {
+                    Some(Change::new(Effect::Create, cluster, work, images(work)))
+                }
+                None if current.spec == work.spec => None,
+                _ => Some(Change::update(cluster, current, work)),
+            }
         }
         _ => None,
     });

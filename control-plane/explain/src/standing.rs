@@ -1,17 +1,16 @@
 //! How a workload stands in one cluster, as a FleetUpgrade judges it before and after.
 
 use evenkeel_planner::{
+    memory::{TrackedBinding, TrackedWork},
     objects::binding,
-    observe::{copy::CopyView, memory::Memory},
+    observe::copy::CopyView,
     report::remarks::why_unhealthy,
 };
-use evenkeel_shared::{
-    binding::ResourceBinding, condition, moves::MOVING, well_known::SCHEDULED, work::Work,
-};
+use evenkeel_shared::{condition, moves::MOVING, well_known::SCHEDULED};
 use evenkeel_stages::clock::Health;
 
 /// Returns whether a Work's object has a health of its own, which an upgrade could harm. A Job ends by itself.
-pub fn is_workload(binding: &ResourceBinding, work: &Work) -> bool {
+pub fn is_workload(binding: &TrackedBinding, work: &TrackedWork) -> bool {
     let spec = &binding.spec;
     spec.resource.kind != "Job"
         && spec.placement.is_some()
@@ -19,7 +18,7 @@ pub fn is_workload(binding: &ResourceBinding, work: &Work) -> bool {
 }
 
 /// Returns the health of a workload in a cluster that has or had it. One that has left for a reason of its own counts as healthy.
-pub fn health(binding: &ResourceBinding, work: Option<&Work>, cluster: &str) -> Health {
+pub fn health(binding: &TrackedBinding, work: Option<&TrackedWork>, cluster: &str) -> Health {
     let is_target = binding
         .spec
         .clusters
@@ -27,18 +26,19 @@ pub fn health(binding: &ResourceBinding, work: Option<&Work>, cluster: &str) -> 
         .any(|target| target.name == cluster);
     let scheduled =
         (binding.status.as_ref()).and_then(|status| condition::find(&status.conditions, SCHEDULED));
-    let is_available = |work: &Work| work.is_applied() && CopyView::of(work, true).is_available();
+    let is_available =
+        |work: &TrackedWork| work.is_applied() && CopyView::of(work, true).is_available();
     if binding.metadata.deletion_timestamp.is_some()
         || (is_target && work.is_some_and(is_available))
     {
         Health::Healthy
     } else if is_target {
         Health::Unhealthy(why_unhealthy(work, "the manifest"))
-    } else if Memory::read(binding).backoffs.contains_key(cluster) {
+    } else if binding.memory.moves.backoffs.contains_key(cluster) {
         Health::Unhealthy("application failover has moved it away".to_owned())
-    } else if Memory::read(binding).evacuation.full.contains(cluster) {
+    } else if binding.memory.moves.evacuation.full.contains(cluster) {
         Health::Unhealthy("it no longer fits into the cluster".to_owned())
-    } else if Memory::read(binding).evacuation.is_due_in(cluster) {
+    } else if binding.memory.moves.evacuation.is_due_in(cluster) {
         Health::Waiting("it has yet to return".to_owned())
     } else if let Some(unscheduled) = scheduled.filter(|one| one.status != "True") {
         Health::Unhealthy(unscheduled.message.clone())
@@ -48,7 +48,7 @@ pub fn health(binding: &ResourceBinding, work: Option<&Work>, cluster: &str) -> 
 }
 
 /// Returns what a workload's move waits for, or why none begins.
-pub fn moving(binding: &ResourceBinding) -> Option<String> {
+pub fn moving(binding: &TrackedBinding) -> Option<String> {
     let conditions = &binding.status.as_ref()?.conditions;
     let held = condition::find(conditions, SCHEDULED).filter(|one| one.status != "True");
     Some(

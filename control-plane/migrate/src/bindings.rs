@@ -1,8 +1,8 @@
 //! Converts what the planner keeps on bindings.
 
 use evenkeel_planner::{
+    memory::ANNOTATION as MEMORY,
     objects::lazy::{DIGEST_ANNOTATION, DigestKey},
-    observe::memory::is_readable,
 };
 use evenkeel_store::{Key, Resource};
 use serde_json::{Map, Value, json};
@@ -12,8 +12,7 @@ use crate::{
     objects::{Objects, annotation, decode, items, take},
 };
 
-const MEMORY: &str = "placement.evenkeel.io/memory";
-/// The annotations in which releases up to 0.4.0 kept the memory, each with its field in the record.
+/// The annotations in which releases up to 0.4.0 kept the memory, each with its field in version 1 of the record.
 const PARTS: [(&str, &str); 12] = [
     ("failover.evenkeel.io/unhealthy", "timers"),
     ("failover.evenkeel.io/most-serving", "mostServing"),
@@ -57,15 +56,15 @@ fn gather_memory(binding: &mut Value) {
     let mut memory = json!({});
     for (key, field) in PARTS {
         let text = take(binding, "/metadata/annotations", key).unwrap_or_default();
-        // Every release has read a malformed part as an empty one.
-        if let Ok(part) = serde_json::from_str::<Value>(text.as_str().unwrap_or_default())
-            && is_readable(&json!({field: part}))
-        {
+        if let Ok(part) = serde_json::from_str::<Value>(text.as_str().unwrap_or_default()) {
             memory[field] = part;
         }
     }
     if memory == json!({}) {
         return;
+    }
+    if memory.get("backoffs").is_some_and(|part| !part.is_object()) {
+        take(&mut memory, "", "backoffs");
     }
     move_backoffs(&mut memory);
     if let Value::Object(shares) = &memory["rebalance"]["moving"]["to"] {

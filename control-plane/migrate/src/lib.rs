@@ -3,7 +3,7 @@
 //! [`run`] is called at every start, before anything is served, and so also after a restore. Each conversion leaves a converted object
 //! as it is, and the mark that ends the migration is written last. After a kill, the next start therefore goes on.
 //!
-//! No Work is changed, so nothing changes in a member. The objects keep the order of their revisions, which says whether a `Lazy`
+//! No manifest is changed, so nothing changes in a member. The objects keep the order of their revisions, which says whether a `Lazy`
 //! policy has taken effect.
 
 #![warn(unreachable_pub)]
@@ -11,6 +11,7 @@
 mod access;
 mod bindings;
 mod hosted;
+mod memory;
 mod objects;
 mod quotas;
 mod rollouts;
@@ -118,6 +119,7 @@ async fn convert(
         rollouts::convert(&objects).await?;
         quotas::convert(&objects).await?;
         hosted::convert(&objects).await?;
+        memory::convert(&objects).await?;
     }
     store
         .set_state_as(fence, CONVERTED, FORMAT.to_string().into())

@@ -4,10 +4,7 @@
 use std::{collections::HashMap, sync::Arc};
 
 use evenkeel_interpreter::Interpreter;
-use evenkeel_planner::{
-    input::rollouts::grant_name,
-    objects::{binding, quota::USAGE_ANNOTATION},
-};
+use evenkeel_planner::{input::rollouts::grant_name, objects::binding};
 use evenkeel_render::{
     content::Content,
     overrides::{self, APPLIED_ANNOTATIONS},
@@ -74,7 +71,7 @@ fn bindings_without_content(objects: &Objects<'_>) -> HashMap<String, ResourceBi
         let Ok(binding) = serde_json::from_slice::<ResourceBinding>(&handle.object().json) else {
             continue;
         };
-        let is_under_quota = binding::annotation(&binding, USAGE_ANNOTATION).is_some();
+        let is_under_quota = binding::annotation(&binding, crate::memory::GRANTED_USAGE).is_some();
         if is_under_quota
             && binding::rollout_strategy(&binding).is_none()
             && objects.get(&grant_key(&binding)).is_none()

@@ -10,10 +10,9 @@ use serde_json::{Value, json};
 
 use crate::{
     MigrationError,
+    memory::{FAILURE, record_of},
     objects::{Objects, annotation, items, items_mut, take},
 };
-
-const FAILURE: &str = "rollout.evenkeel.io/failure";
 
 pub(crate) fn snapshots() -> Resource {
     Resource::new(GROUP, "rolloutsnapshots")
@@ -67,7 +66,7 @@ fn record_failure(rollout: &mut Value) {
     let recorded: Value =
         serde_json::from_str(annotation(rollout, FAILURE).unwrap_or_default()).unwrap_or_default();
     let is_recorded = recorded["revision"] == status["revision"] && recorded["blame"].is_object();
-    if status["phase"] != "RolledBack" || is_recorded {
+    if status["phase"] != "RolledBack" || is_recorded || record_of(rollout).is_object() {
         return;
     }
     let rejection = StagedRollout::deserialize(&*rollout)

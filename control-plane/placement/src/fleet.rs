@@ -101,6 +101,8 @@ pub struct ClusterView {
     pub ready: bool,
     /// Whether the cluster is being deleted.
     pub terminating: bool,
+    /// Why nothing may be changed in the cluster.
+    pub pause: Option<evenkeel_shared::pause::Pause>,
     /// The kinds that the cluster serves.
     pub apis: Arc<Apis>,
     /// Whether `apis` is known to be complete.
@@ -141,6 +143,14 @@ impl ClusterView {
             provider: cluster.spec.provider.clone(),
             region: cluster.spec.region.clone(),
             zones,
+            pause: evenkeel_shared::pause::Pause::of(
+                cluster
+                    .metadata
+                    .annotations
+                    .as_ref()
+                    .unwrap_or(&BTreeMap::new()),
+                &taints,
+            ),
             taints,
             ready: ready == Some("True"),
             terminating: cluster.metadata.deletion_timestamp.is_some(),
@@ -164,6 +174,7 @@ impl ClusterView {
             taints,
             ready,
             terminating,
+            pause,
             apis,
             apis_complete,
             resources: _,
@@ -177,6 +188,7 @@ impl ClusterView {
             && *taints == other.taints
             && *ready == other.ready
             && *terminating == other.terminating
+            && *pause == other.pause
             && *apis_complete == other.apis_complete
             && (Arc::ptr_eq(apis, &other.apis) || *apis == other.apis)
             && match (topology, &other.topology) {

@@ -25,6 +25,7 @@ pub fn affected_templates(
     };
     let is_no_more_eligible = before.ready >= after.ready
         && before.terminating <= after.terminating
+        && before.pause.is_some() <= after.pause.is_some()
         && before.taints.iter().all(|taint| {
             let mut taints = after.taints.iter();
             taints.any(|other| {
@@ -36,6 +37,7 @@ pub fn affected_templates(
     let rest = ClusterView {
         ready: before.ready,
         terminating: before.terminating,
+        pause: before.pause.clone(),
         taints: before.taints.clone(),
         ..after.clone()
     };

@@ -4,23 +4,22 @@ use std::collections::BTreeMap;
 
 use evenkeel_placement::fleet::ClusterView;
 use evenkeel_render::work;
-use evenkeel_shared::{
-    binding::ResourceBinding, rollout::RevisionObject, well_known::CONFLICT_RESOLUTION_ANNOTATION,
-};
+use evenkeel_shared::{rollout::RevisionObject, well_known::CONFLICT_RESOLUTION_ANNOTATION};
 use jiff::Timestamp;
 use serde_json::Value;
 
 use crate::{
     input::{Snapshot, depends_on::Unmet, find_cluster, rollouts::selects_pods},
+    memory::TrackedBinding,
     objects::{binding, restriction},
     observe::interpret,
-    place::Hold,
+    place::ChangeLimit,
     revise::{Revision, selection::Selection},
 };
 
 /// Calls `read` with the contents of a binding's Works, unless its template is not to be propagated.
 fn with_revision<T>(
-    (snapshot, binding): (&Snapshot<'_>, &ResourceBinding),
+    (snapshot, binding): (&Snapshot<'_>, &TrackedBinding),
     now: Timestamp,
     read: impl FnOnce(&Revision<'_>) -> T,
 ) -> Option<T> {
@@ -28,7 +27,11 @@ fn with_revision<T>(
     let facts = template
         .facts(snapshot)
         .filter(|_| template.is_schedulable)?;
-    Some(read(&Revision::new(facts, binding, (Hold::Nothing, false))))
+    Some(read(&Revision::new(
+        facts,
+        binding,
+        (ChangeLimit::Nothing, false),
+    )))
 }
 
 /// Returns the clusters whose next content has to wait for the policies in the `dependsOn`.
@@ -53,7 +56,7 @@ pub fn readiness<'a>(
     now: Timestamp,
 ) -> BTreeMap<&'a str, Option<Unmet>> {
     let names = clusters.iter().map(String::as_str);
-    let is_scheduled = |binding: &&ResourceBinding| {
+    let is_scheduled = |binding: &&TrackedBinding| {
         let observed = binding
             .status
             .as_ref()
@@ -99,14 +102,14 @@ fn manifests(
         )));
     }
     let work = revision.render(selection, cluster, revision.binding);
-    work.map(|work| work.spec.workload.manifests)
+    work.map(|work| work.object.spec.workload.manifests)
         .map_err(|error| Undeliverable::Unrenderable(error.to_string()))
 }
 
 /// Returns the manifest that each cluster of a binding would get from the template as it is.
 pub fn manifests_of_template(
     snapshot: &Snapshot<'_>,
-    binding: &ResourceBinding,
+    binding: &TrackedBinding,
     now: Timestamp,
 ) -> BTreeMap<String, Manifests> {
     let rendered = with_revision((snapshot, binding), now, |revision| {

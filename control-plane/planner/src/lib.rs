@@ -14,12 +14,13 @@
 #![warn(unreachable_pub)]
 
 pub mod affected;
-pub mod brakes;
 pub mod causes;
+pub mod clock_step;
 pub mod deliver;
 pub mod eviction_limiter;
 pub mod gates;
 pub mod input;
+pub mod memory;
 pub mod objects;
 pub mod observe;
 pub mod output;
@@ -30,5 +31,6 @@ pub mod report;
 pub mod reservation;
 pub mod revise;
 pub mod steady;
+pub mod wait;
 
 pub use plan::{decide, dry_run, nominate, plan, with_departures};

@@ -1,11 +1,11 @@
 //! The output of the planner.
 
-use evenkeel_shared::{
-    binding::ResourceBinding,
-    rollout::{RolloutSnapshot, StagedRollout},
-    work::Work,
-};
+use evenkeel_shared::rollout::RolloutSnapshot;
 use serde_json::Value;
+
+use crate::pace::permit::Permit;
+
+use crate::memory::{TrackedBinding, TrackedWork};
 
 /// The result of planning one template.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -43,21 +43,22 @@ impl Plan {
 /// One write, made against the revision that the snapshot saw.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Action {
-    CreateBinding(ResourceBinding),
-    UpdateBinding(ResourceBinding),
-    UpdateBindingStatus(ResourceBinding),
+    CreateBinding(TrackedBinding),
+    UpdateBinding(TrackedBinding),
+    UpdateBindingStatus(TrackedBinding),
     DeleteBinding,
     /// If the cluster has a terminating Work, the writer first removes its finalizer, so that its object passes to the new one.
     CreateWork {
         cluster: String,
-        work: Work,
+        work: TrackedWork,
     },
     UpdateWork {
         cluster: String,
-        work: Work,
+        work: TrackedWork,
     },
     DeleteWork {
         cluster: String,
+        permit: Permit,
     },
     /// The template with its new status.
     UpdateTemplateStatus(Value),
@@ -65,7 +66,7 @@ pub enum Action {
     MarkTemplate(Value),
     /// Writes the snapshots, and after them the rollout that refers to them.
     WriteRollout {
-        rollout: StagedRollout,
+        rollout: crate::memory::TrackedRollout,
         snapshots: Vec<RolloutSnapshot>,
     },
     DeleteRollout,

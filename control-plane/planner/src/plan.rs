@@ -3,25 +3,22 @@
 use std::borrow::{Borrow, Cow};
 
 use evenkeel_placement::decision::Decision;
-use evenkeel_shared::binding::ResourceBinding;
 use jiff::Timestamp;
 
 use crate::{
-    causes, deliver,
-    deliver::{deleted::deliver_deleted, removal},
+    causes,
+    deliver::{self, deleted::deliver_deleted, removal, unbound},
     input::Snapshot,
-    observe::{Facts, Interpreted, intent::Order, interpret, jobs},
+    memory::TrackedBinding,
+    observe::{Facts, Interpreted, intent::Intent, interpret, jobs},
     output::{Action, Plan, Transition, step},
-    pace,
-    pace::Pace,
-    place,
+    pace::{self, Pace},
     place::{
-        Placed,
+        self, Placed,
         need::Reports,
         preemption::{self, Nomination, Owner, needs_victims},
     },
-    report,
-    report::{Progress, placements, template::mark_template},
+    report::{self, Progress, placements, template::mark_template},
     revise::{Revision, rollout},
 };
 
@@ -34,6 +31,9 @@ pub fn plan<'a, S: Borrow<Snapshot<'a>>, E>(
     now: Timestamp,
     place: impl FnOnce(&mut S, &Interpreted<'a>) -> Result<Option<Placed>, E>,
 ) -> Result<Plan, E> {
+    if let Some(object) = crate::observe::unreadable_record(snapshot.borrow()) {
+        return Ok(report::holds::unreadable(snapshot.borrow(), &object, now));
+    }
     let template = interpret(snapshot.borrow(), now);
     let placed = place(&mut snapshot, &template)?;
     Ok(render_and_aggregate(
@@ -48,9 +48,9 @@ pub fn decide(snapshot: &Snapshot<'_>, template: &Interpreted<'_>) -> Option<Pla
     let facts = template
         .facts(snapshot)
         .filter(|_| template.is_schedulable)?;
-    let order = Order::of(facts)?;
-    let causes = causes::find(facts, &order);
-    let mut placed = place::place(facts, order, &causes, 0);
+    let intent = Intent::of(facts)?;
+    let causes = causes::find(facts, &intent);
+    let mut placed = place::place(facts, intent, &causes);
     report::decision::describe(facts, &mut placed);
     Some(placed)
 }
@@ -97,10 +97,11 @@ fn render_and_aggregate(
     template: &Interpreted<'_>,
     placed: Option<&Placed>,
 ) -> Plan {
-    let mut plan = match (template.facts(snapshot), placed, &snapshot.binding) {
-        (Some(facts), Some(placed), _) => plan_placed(facts, placed),
-        (.., None) => removal::without_binding(snapshot, template.now),
-        (.., Some(current)) => removal::unplaced(snapshot, current, template.info(), template.now),
+    let mut plan = if let Some((facts, placed)) = template.facts(snapshot).zip(placed) {
+        plan_placed(facts, placed)
+    } else {
+        let teardown = unbound::plan(snapshot, template.info(), template.now);
+        report::holds::teardown(snapshot, teardown, template.now)
     };
     let clean_up = rollout::clean_up(snapshot, &plan.steps, template.now);
     plan.steps.extend(clean_up.steps);
@@ -127,9 +128,7 @@ fn plan_placed(facts: Facts<'_>, placed: &Placed) -> Plan {
     let pace = pace::pace(facts, Some(&placed.goal), &revision);
     let mut plan = report::begin(facts, placed, &pace);
     let stored = snapshot.binding.as_ref();
-    let Some(current) =
-        stored.filter(|one| one.metadata == pace.binding.metadata && one.spec == pace.binding.spec)
-    else {
+    let Some(current) = stored.filter(|one| one.is_same_as(&pace.binding)) else {
         let mut binding = pace.binding.into_owned();
         // Held evictions are reported together with the status.
         plan.evictions
@@ -178,7 +177,7 @@ pub fn dry_run<K: Clone>(
     snapshot: &Snapshot<'_>,
     now: Timestamp,
     owner: impl Fn(&str, &str) -> Owner<K>,
-) -> Option<(ResourceBinding, Decision)> {
+) -> Option<(TrackedBinding, Decision)> {
     let (object, _) = snapshot.template.zip(snapshot.binding.as_ref())?;
     let template = Interpreted {
         template: Some((object, snapshot.interpreted_template()?)),

@@ -9,12 +9,13 @@ use evenkeel_placement::{
         WorkloadPlacement, WorkloadReservations,
     },
 };
-use evenkeel_shared::binding::{ReplicaRequirements, ResourceBinding};
+use evenkeel_shared::binding::ReplicaRequirements;
 use jiff::Timestamp;
 
 use crate::{
     decide,
     input::{Snapshot, find_cluster},
+    memory::TrackedBinding,
     objects::binding,
     observe::{
         Interpreted,
@@ -43,9 +44,9 @@ pub enum Reserve {
     Placed,
     Current,
     /// The binding that a preemptor will have once its victims have left, beside the one that it has until then.
-    Nominated(Box<ResourceBinding>),
+    Nominated(Box<TrackedBinding>),
     /// The placed binding without the replicas that will find no node.
-    Fitting(Box<ResourceBinding>),
+    Fitting(Box<TrackedBinding>),
 }
 
 /// Withdraws a template's reservation, places the template beside the reservations of all others, and reserves for the binding that
@@ -74,8 +75,7 @@ pub fn confirm_and_reserve<'a, K: Clone + Eq + Hash + Ord>(
 ) -> (Option<Placed>, Vec<K>) {
     with_others(tracker, request, snapshot, template, |snapshot, tracker| {
         snapshot.others.taken = tracker.unobserved();
-        *nomination =
-            (nomination.take()).and_then(|one| one.confirm(template.facts(snapshot)?, &placed));
+        *nomination = (nomination.take()).and_then(|one| one.confirm(template.facts(snapshot)?));
         (
             Some(placed),
             (nomination.as_ref()).map_or(Reserve::Placed, |one| {
@@ -163,7 +163,7 @@ fn with_others<'a, K: Clone + Eq + Hash + Ord>(
 }
 
 /// Raises the shares of a `nominated` binding to those of the `placed` one, whose pods may not be in any report yet.
-fn add_shares(nominated: &mut ResourceBinding, placed: &ResourceBinding) {
+fn add_shares(nominated: &mut TrackedBinding, placed: &TrackedBinding) {
     let targets = &mut nominated.spec.clusters;
     for own in &placed.spec.clusters {
         match targets.iter_mut().find(|target| target.name == own.name) {
@@ -178,7 +178,7 @@ fn add_shares(nominated: &mut ResourceBinding, placed: &ResourceBinding) {
 pub fn observe<K: Clone + Eq + Hash + Ord>(
     tracker: &mut ReservationTracker<K>,
     request: &ReservationRequest<'_, K>,
-    binding: &ResourceBinding,
+    binding: &TrackedBinding,
     snapshot: &Snapshot<'_>,
 ) -> Vec<K> {
     let held = tracker.withdraw(request.key);
@@ -189,7 +189,7 @@ pub fn observe<K: Clone + Eq + Hash + Ord>(
 pub fn set<K: Clone + Eq + Hash + Ord>(
     tracker: &mut ReservationTracker<K>,
     key: &K,
-    binding: &ResourceBinding,
+    binding: &TrackedBinding,
     moment: i64,
 ) {
     let mut held = tracker.withdraw(key);
@@ -204,23 +204,21 @@ pub fn set<K: Clone + Eq + Hash + Ord>(
 pub fn restore<K: Clone + Eq + Hash + Ord>(
     tracker: &mut ReservationTracker<K>,
     key: &K,
-    binding: &ResourceBinding,
+    binding: &TrackedBinding,
     (moment, now): (i64, Timestamp),
 ) {
     let scheduled =
         (binding.status.as_ref()).and_then(|status| status.last_scheduled_time.as_ref());
     if scheduled.is_some_and(|at| now.as_second() - at.0.as_second() < 2 * REPORT_DELAY_SECONDS) {
-        let unseen = ResourceBinding {
-            status: None,
-            ..binding.clone()
-        };
+        let mut unseen = binding.clone();
+        unseen.status = None;
         set(tracker, key, &unseen, moment);
     }
     set(tracker, key, binding, moment);
 }
 
 /// Returns whether an object follows the workloads of its affinity group. A volume does not, because its data would stay behind.
-fn follows_group(binding: &ResourceBinding) -> bool {
+fn follows_group(binding: &TrackedBinding) -> bool {
     let resource = &binding.spec.resource;
     binding::only_serves_pods(&binding.spec)
         && !evenkeel_render::template::is_volume(&resource.api_version, &resource.kind)
@@ -230,7 +228,7 @@ fn reserve<K: Clone + Eq + Hash + Ord>(
     tracker: &mut ReservationTracker<K>,
     request: &ReservationRequest<'_, K>,
     held: WorkloadReservations,
-    binding: &ResourceBinding,
+    binding: &TrackedBinding,
     snapshot: &Snapshot<'_>,
 ) -> Vec<K> {
     with_placement(binding, |placement| {
@@ -274,7 +272,7 @@ fn to_be_created<'a>(copy: ClusterReplicas<'a>, snapshot: &Snapshot<'_>) -> Clus
 
 /// Calls `record` with the replicas and requirements for which a binding reserves capacity.
 pub fn with_placement<T>(
-    binding: &ResourceBinding,
+    binding: &TrackedBinding,
     record: impl FnOnce(&WorkloadPlacement<'_>) -> T,
 ) -> T {
     let spec = &binding.spec;

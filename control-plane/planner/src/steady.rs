@@ -8,48 +8,29 @@ use std::collections::BTreeSet;
 use evenkeel_placement::decision::{Decision, FilterCounts, reason};
 use evenkeel_render::{claim_marks, template::TemplateInfo};
 use evenkeel_shared::{
-    binding::ResourceBinding,
-    capacity::PREEMPTIBLE_ANNOTATION,
     condition,
-    delivery::{FORMER_UID_ANNOTATION, IN_SYNC},
+    delivery::IN_SYNC,
     job,
     moves::MOVING,
     state::WorkloadState,
-    well_known::{APPLIED, DEGRADED, INTERPRETED, READY, RESCHEDULED_ANNOTATION, SCHEDULED},
-    work::{Health, Work},
+    well_known::{APPLIED, DEGRADED, INTERPRETED, READY, SCHEDULED},
+    work::Health,
 };
 use jiff::Timestamp;
 
 use crate::{
     deliver::volumes,
     input::Snapshot,
+    memory::{TrackedBinding, TrackedWork},
     objects::binding,
-    observe::{
-        Facts,
-        memory::{FENCING_ANNOTATION, HANDOVER_ANNOTATION},
-        policy::application_failover,
-    },
+    observe::{Facts, policy::application_failover},
     output::{Action, Plan},
-    report::{Progress, conditions::Delivery, placements},
+    report::{Progress, conditions::Delivery},
     revise::paused,
 };
 
-/// The annotations of a binding that belong to scheduling and failover, and that no report can change. Any other one is the state of
-/// a move, of a timer or of a backoff.
-const CONSTANT_ANNOTATIONS: [&str; 6] = [
-    binding::AFFINITY_ANNOTATION,
-    placements::ANNOTATION,
-    FENCING_ANNOTATION,
-    FORMER_UID_ANNOTATION,
-    PREEMPTIBLE_ANNOTATION,
-    RESCHEDULED_ANNOTATION,
-];
-
 /// Returns the binding as the writes of a plan leave it, if the template is steady then. The next plan is empty in that case.
-pub fn binding_after<'a>(
-    snapshot: &'a Snapshot<'_>,
-    plan: &'a Plan,
-) -> Option<&'a ResourceBinding> {
+pub fn binding_after<'a>(snapshot: &'a Snapshot<'_>, plan: &'a Plan) -> Option<&'a TrackedBinding> {
     let (template, mut binding) = snapshot.template.zip(snapshot.binding.as_ref())?;
     let mut clusters: BTreeSet<&str> = snapshot.works.keys().map(String::as_str).collect();
     for step in &plan.steps {
@@ -130,12 +111,8 @@ pub fn plan_reports(snapshot: &Snapshot<'_>, now: Timestamp) -> Option<Plan> {
 }
 
 /// Returns whether no rule of a binding's policy, and nothing that is under way, waits for its replicas.
-fn ignores_progress(binding: &ResourceBinding) -> bool {
+fn ignores_progress(binding: &TrackedBinding) -> bool {
     let spec = &binding.spec;
-    let is_state = |key: &String| {
-        (key.starts_with("placement.evenkeel.io/") || key.starts_with("failover.evenkeel.io/"))
-            && !CONSTANT_ANNOTATIONS.contains(&key.as_str())
-    };
     let spreads = spec.placement.as_ref().is_some_and(|placement| {
         !placement.topology_spread_constraints.is_empty()
             || placement.inherit_topology_spread_constraints
@@ -144,11 +121,11 @@ fn ignores_progress(binding: &ResourceBinding) -> bool {
         && spec.graceful_eviction_tasks.is_empty()
         && application_failover(spec).is_none()
         && binding::rollout_strategy(binding).is_none()
-        && !(binding.metadata.annotations.iter()).any(|all| all.keys().any(is_state))
+        && binding.memory.moves == crate::memory::moves::MoveMemory::default()
 }
 
 /// Returns whether a binding is scheduled, and its status shows no problem but a cluster that is not Ready.
-fn is_untroubled(binding: &ResourceBinding) -> bool {
+fn is_untroubled(binding: &TrackedBinding) -> bool {
     let conditions = (binding.status.as_ref()).map_or(&[][..], |status| &status.conditions);
     let reason_of = |type_| condition::find(conditions, type_).map(|one| one.reason.as_str());
     reason_of(SCHEDULED) == Some(reason::SUCCESS)
@@ -166,9 +143,12 @@ fn is_untroubled(binding: &ResourceBinding) -> bool {
 }
 
 /// Returns whether a Work stays, hands no replicas over, and reports neither a problem nor the places of its pods.
-fn reports_only_progress(work: &Work) -> bool {
+fn reports_only_progress(work: &TrackedWork) -> bool {
     work.metadata.deletion_timestamp.is_none()
-        && !(work.metadata.annotations.iter()).any(|all| all.contains_key(HANDOVER_ANNOTATION))
+        && work.memory.handover_since.is_none()
+        && work.unreadable.is_none()
+        && work.memory.held.is_none()
+        && evenkeel_shared::pause::Confirmation::of(work).is_none()
         && (work.status.as_ref()).is_none_or(|status| status.cells.is_empty())
         && News::of(work) != News::Problem
 }
@@ -183,7 +163,7 @@ pub enum News {
 }
 
 impl News {
-    pub fn of(work: &Work) -> Self {
+    pub fn of(work: &TrackedWork) -> Self {
         let Some(status) = &work.status else {
             return Self::Progress;
         };

@@ -55,7 +55,7 @@ pub struct WorkParams<'a> {
 }
 
 /// The reason why a Work cannot be rendered. None is rendered then, rather than a wrong one.
-#[derive(Debug, thiserror::Error)]
+#[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum RenderError {
     #[error(transparent)]
     Override(#[from] OverrideError),

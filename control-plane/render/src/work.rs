@@ -47,6 +47,18 @@ pub fn template_generation(work: &Work) -> Option<i64> {
         .ok()
 }
 
+/// Returns the images of the containers in a Work's pod template.
+pub fn images(work: &Work) -> Vec<String> {
+    let manifest = work.spec.workload.manifests.first().unwrap_or(&Value::Null);
+    let containers = manifest["spec"]["template"]["spec"]["containers"].as_array();
+    containers
+        .into_iter()
+        .flatten()
+        .filter_map(|container| container["image"].as_str())
+        .map(str::to_owned)
+        .collect()
+}
+
 /// Removes from a template what must not reach a member.
 pub fn prune(template: &mut Value) {
     builtin::prune::prune(template);

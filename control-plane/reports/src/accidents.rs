@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use evenkeel_api::status::StatusError;
 use evenkeel_explain::pending;
-use evenkeel_planner::objects::binding;
+use evenkeel_planner::{memory::TrackedWork, objects::binding};
 use evenkeel_shared::{
     delivery::DUPLICATE_ANNOTATION,
     holdings::{self, Holdings, Leftover},
@@ -13,7 +13,6 @@ use evenkeel_shared::{
     names::{self, execution_namespace},
     pause::{CONFIRMATION_CAUSE_ANNOTATION, CONFIRMATION_LABEL, Confirmation, Pause},
     well_known::{BINDING_NAME_ANNOTATION, CLUSTER_BINDING_NAME_ANNOTATION},
-    work::Work,
 };
 use evenkeel_store::{Key, ListQuery, Object, Resource, Scope, Store};
 use jiff::Timestamp;
@@ -199,7 +198,7 @@ fn of_leftover(store: &Store, cluster: &str, leftover: &Leftover) -> Option<Prob
             Some(&execution_namespace(cluster)),
             &leftover.work,
         ))?;
-        serde_json::from_slice::<Work>(&object.json).ok()
+        serde_json::from_slice::<TrackedWork>(&object.json).ok()
     };
     if work_in(cluster).is_some() {
         return None;
@@ -212,16 +211,16 @@ fn of_leftover(store: &Store, cluster: &str, leftover: &Leftover) -> Option<Prob
         &name,
     )))
     .and_then(|object| {
-        serde_json::from_slice::<evenkeel_shared::binding::ResourceBinding>(&object.json).ok()
+        serde_json::from_slice::<evenkeel_planner::memory::TrackedBinding>(&object.json).ok()
     });
-    let is_direct = |work: Work| {
+    let is_direct = |work: TrackedWork| {
         (work.metadata.annotations.iter().flatten())
             .any(|(key, how)| key == DELETION_ANNOTATION && how == Deletion::Foreground.as_str())
     };
     let rival = bound
         .filter(|one| binding::runs_pods(&one.spec))
         .and_then(|one| {
-            (one.spec.clusters.into_iter()).find(|target| {
+            (one.object.spec.clusters.into_iter()).find(|target| {
                 target.name != cluster
                     && (leftover.kind == "StatefulSet"
                         || work_in(&target.name).is_some_and(is_direct))
@@ -258,7 +257,10 @@ fn of_leftover(store: &Store, cluster: &str, leftover: &Leftover) -> Option<Prob
     })
 }
 
-fn list_works(store: &Store, is_wanted: &(dyn Fn(&Object) -> bool + Sync)) -> Vec<(String, Work)> {
+fn list_works(
+    store: &Store,
+    is_wanted: &(dyn Fn(&Object) -> bool + Sync),
+) -> Vec<(String, TrackedWork)> {
     let listing = store.list(&Scope::all(works()), &ListQuery::default(), &is_wanted);
     let decode = |object: &Object| {
         let cluster = names::cluster_of_namespace(object.key.namespace()?)?;
@@ -279,7 +281,7 @@ fn has_confirmation(work: &Object) -> bool {
 /// Returns the Works that await a confirmation, and that no binding shows: those of Namespaces, quotas and users, and deleted ones.
 fn unbound_confirmations(store: &Store) -> Vec<Problem> {
     let mut seen = BTreeSet::new();
-    let of_work = |(cluster, work): (String, Work)| {
+    let of_work = |(cluster, work): (String, TrackedWork)| {
         let annotations = work.metadata.annotations.as_ref()?;
         let is_bound = [BINDING_NAME_ANNOTATION, CLUSTER_BINDING_NAME_ANNOTATION]
             .iter()

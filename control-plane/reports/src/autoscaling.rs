@@ -46,29 +46,25 @@ impl AutoscalerReport {
                 }),
             last_scale_time: status.and_then(|status| Some(status.last_scale_time.as_ref()?.0)),
             problems: distinct(
-                conditions
-                    .filter(|one| decision::is_problem(one))
-                    .map(|one| &*one.message),
+                &conditions
+                    .filter(|condition| decision::is_problem(condition))
+                    .collect::<Vec<_>>(),
             ),
         }
     }
 }
 
-/// Returns the messages whose cause no earlier one has. A cluster that cannot read a metric shows in two conditions.
-fn distinct<'a>(messages: impl Iterator<Item = &'a str>) -> Vec<String> {
-    let messages: Vec<_> = messages.collect();
-    let is_repeated = |message: &&&str| {
-        let silent = message.strip_prefix("The workload is not scaled down while ");
-        silent.is_some_and(|cause| {
-            messages
-                .iter()
-                .any(|other| other != *message && other.ends_with(cause))
-        })
-    };
-    messages
+/// Returns the message of each problem. If no cluster can read a metric, two conditions say so, and one is enough.
+fn distinct(
+    problems: &[&k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition],
+) -> Vec<String> {
+    let is_inactive = problems
         .iter()
-        .filter(|one| !is_repeated(one))
-        .map(ToString::to_string)
+        .any(|problem| problem.type_ == decision::SCALING_ACTIVE);
+    problems
+        .iter()
+        .filter(|problem| !(is_inactive && problem.type_ == decision::METRICS_COMPLETE))
+        .map(|problem| problem.message.clone())
         .collect()
 }
 

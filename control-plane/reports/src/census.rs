@@ -70,6 +70,9 @@ pub struct Summary {
     /// Whether it is a workload that stays placed although no policy claims it any longer.
     #[serde(skip)]
     pub has_lost_policy: bool,
+    /// Whether its move goes on only when a silent cluster returns, or is declared out of service.
+    #[serde(skip)]
+    pub awaits_fence: bool,
 }
 
 impl Summary {
@@ -97,6 +100,10 @@ impl Summary {
             state,
             message: ready.map_or_default(|ready| ready.message.clone()),
             since: since.map(|time| time.0),
+            awaits_fence: status
+                .iter()
+                .flat_map(|status| &status.waits)
+                .any(|wait| wait.reason == evenkeel_shared::moves::AWAITS_FENCE),
             has_lost_policy: binding::claiming_policy(binding).is_none()
                 && binding.spec.placement.is_some()
                 && binding::runs_pods(&binding.spec),

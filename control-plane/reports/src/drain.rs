@@ -16,7 +16,7 @@ use evenkeel_planner::{
 use evenkeel_render::{template::group_of, text::full_name};
 use evenkeel_shared::{
     binding::{ResourceBinding, TargetCluster},
-    moves::{DRAIN_FORCE, REPLACEMENT_BLOCKED, TAINT_OUT_OF_SERVICE},
+    moves::{DRAIN_FORCE, REPLACEMENT_BLOCKED},
     policy::PurgeMode,
     simulation::{PlacementSimulationStatus, SimulatedWorkload},
     traffic::TrafficEffect,
@@ -68,9 +68,7 @@ fn describe(effect: &SimulatedWorkload, cluster: &str, is_forced: bool, is_direc
     if stays && effect.reason.is_empty() && message.is_empty() {
         return "would leave after the objects that need it".to_owned();
     }
-    let resists_force =
-        message.contains("purgeMode Never") || message.contains(TAINT_OUT_OF_SERVICE);
-    if stays || (is_blocked && (!is_forced || resists_force)) {
+    if stays || (is_blocked && (!is_forced || effect.needs_user)) {
         return format!("would block the drain: {message}");
     }
     if is_blocked {

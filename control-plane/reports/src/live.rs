@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use evenkeel_api::{Server, status::StatusError};
 use evenkeel_control_plane_proxy::escaped;
 use evenkeel_explain::copies::live::{self, Difference};
-use evenkeel_shared::work::Work;
+use evenkeel_planner::memory::TrackedWork;
 use futures::StreamExt as _;
 use http::StatusCode;
 use serde::{Deserialize, Serialize};
@@ -37,7 +37,7 @@ pub struct LiveGroup {
 }
 
 /// Returns the path of a Work's object in its member. An override may have changed its kind, and then the agent has reported the resource.
-fn path_of(work: &Work, plural: &str) -> Option<String> {
+fn path_of(work: &TrackedWork, plural: &str) -> Option<String> {
     let manifest = work.spec.workload.manifests.first()?;
     let (version, metadata) = (manifest["apiVersion"].as_str()?, &manifest["metadata"]);
     let reported = (work
@@ -81,7 +81,7 @@ pub(super) async fn diff(
         )));
     }
     let (reader, omitted) = (workload.reader, total - works.len());
-    let compare = |(cluster, work): (String, Work)| async move {
+    let compare = |(cluster, work): (String, TrackedWork)| async move {
         let path = path_of(&work, workload.kind.plural).unwrap_or_default();
         let result = match reader
             .reports

@@ -13,9 +13,13 @@ use evenkeel_explain::{
     },
     history,
 };
-use evenkeel_planner::{input::Snapshot, objects::binding, report::placements};
+use evenkeel_planner::{
+    input::Snapshot,
+    memory::{TrackedBinding, binding::Entry},
+    objects::binding,
+};
 use evenkeel_render::template::group_of;
-use evenkeel_shared::{binding::ResourceBinding, rollout::RevisionObject};
+use evenkeel_shared::rollout::RevisionObject;
 use evenkeel_store::{Key, ListQuery, Resource, Scope};
 use jiff::Timestamp;
 use serde_json::{Value, json};
@@ -136,13 +140,13 @@ pub(super) fn diff(workload: &Workload<'_>) -> Result<Diff, StatusError> {
 }
 
 /// Returns the recorded placements of a binding. One that has never changed has no record, and is still the first.
-fn placements_of(binding: &ResourceBinding) -> Vec<placements::Entry> {
-    let mut entries = placements::read(binding);
+fn placements_of(binding: &TrackedBinding) -> Vec<Entry> {
+    let mut entries = binding.memory.history.clone();
     let clusters = binding::desired_clusters(&binding.spec);
     if let Some(created) = (binding.metadata.creation_timestamp.as_ref())
         .filter(|_| entries.is_empty() && !clusters.is_empty())
     {
-        entries.push(placements::Entry {
+        entries.push(Entry {
             time: created.0,
             cause: "Placed".to_owned(),
             change: String::new(),
@@ -157,7 +161,7 @@ const MAX_MEASUREMENTS: usize = 20;
 
 impl Workload<'_> {
     /// Returns the last measurements of the rollout's latest revision, if the user may read the rollout.
-    fn measurements(&self, snapshot: &Snapshot<'_>) -> Vec<placements::Entry> {
+    fn measurements(&self, snapshot: &Snapshot<'_>) -> Vec<Entry> {
         let readable = snapshot.rollout.own.stored.as_ref().filter(|rollout| {
             let resource = rollouts::rollouts(rollout.metadata.namespace.is_some());
             self.reader
@@ -167,7 +171,7 @@ impl Workload<'_> {
         let mut entries = Vec::new();
         for check in status.iter().flat_map(|status| &status.checks) {
             entries.extend(check.measurements.iter().filter_map(|one| {
-                Some(placements::Entry {
+                Some(Entry {
                     time: one.time.as_ref()?.0,
                     cause: "Measured".to_owned(),
                     change: format!("revision {}", check.revision),
@@ -188,7 +192,7 @@ impl Workload<'_> {
     }
 
     /// Returns the journal of the template, and the edits of its policy and of its dependencies as far as the user may read those.
-    fn journals(&self, snapshot: &Snapshot<'_>, summary: &Summary) -> Vec<placements::Entry> {
+    fn journals(&self, snapshot: &Snapshot<'_>, summary: &Summary) -> Vec<Entry> {
         let Some(template) = snapshot.template.filter(|_| self.is_readable) else {
             return Vec::new();
         };
@@ -233,7 +237,7 @@ impl Workload<'_> {
                 &one.name,
             )
         });
-        let entry = |one: authorship::journal::Entry| placements::Entry {
+        let entry = |one: authorship::journal::Entry| Entry {
             time: one.time,
             cause: one.cause,
             change: one.change,
@@ -248,15 +252,12 @@ impl Workload<'_> {
                 .key_of(&object)
                 .and_then(|key| serde_json::from_slice(&store.get(&key)?.json).ok());
             let entries = stored.map_or_default(|stored| authorship::journal_of(store, &stored));
-            entries
-                .into_iter()
-                .map(entry)
-                .map(move |one| placements::Entry {
-                    change: format!("{} {}: {}", object.kind, object.name, one.change)
-                        .trim_end_matches([':', ' '])
-                        .to_owned(),
-                    ..one
-                })
+            entries.into_iter().map(entry).map(move |one| Entry {
+                change: format!("{} {}: {}", object.kind, object.name, one.change)
+                    .trim_end_matches([':', ' '])
+                    .to_owned(),
+                ..one
+            })
         });
         (authorship::journal_of(store, template)
             .into_iter()
@@ -284,7 +285,7 @@ pub(super) fn template(workload: &Workload<'_>) -> Result<Value, StatusError> {
 }
 
 /// Returns the last edits, decisions, repairs, pod templates and placements, oldest first.
-pub(super) fn history(workload: &Workload<'_>) -> Result<Vec<placements::Entry>, StatusError> {
+pub(super) fn history(workload: &Workload<'_>) -> Result<Vec<Entry>, StatusError> {
     workload.inspect(|snapshot, summary| {
         let records = snapshot
             .template
@@ -306,7 +307,7 @@ pub(super) fn history(workload: &Workload<'_>) -> Result<Vec<placements::Entry>,
                 None => [(created, number), (None, String::new())],
             };
             uses.into_iter().filter_map(|(time, message)| {
-                Some(placements::Entry {
+                Some(Entry {
                     time: time?,
                     cause: "PodTemplate".to_owned(),
                     change: copies::images(&recorded(record)).join(", "),

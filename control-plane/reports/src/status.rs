@@ -157,16 +157,7 @@ pub(super) fn next_step(one: &Summary, now: Timestamp) -> Option<String> {
     let is_stuck = one
         .since
         .is_some_and(|since| now.as_second() - since.as_second() >= STUCK_SECONDS);
-    let service = (one.message.strip_prefix("Service "))
-        .and_then(|rest| rest.split_once(" has no approval"))
-        .filter(|_| one.state == State::NeedsApproval);
-    if let Some((name, _)) = service {
-        return Some(format!(
-            "kubectl evenkeel approve service/{name} -n {}",
-            one.namespace
-        ));
-    }
-    if one.state == State::Moving && one.message.ends_with(&format!("{TAINT_OUT_OF_SERVICE}.")) {
+    if one.state == State::Moving && one.awaits_fence {
         return Some(format!(
             "Make sure that the old pods have stopped, and then give their cluster the taint {TAINT_OUT_OF_SERVICE}:NoExecute"
         ));

@@ -188,7 +188,10 @@ impl<'a> Workload<'a> {
             });
         };
         let bound = reader.scheduler()?.inspect(&kind, &key, |snapshot, _| {
-            snapshot.binding.as_ref().map(Summary::of)
+            snapshot
+                .binding
+                .as_ref()
+                .map(|binding| Summary::of(binding))
         })?;
         let is_readable = bound.as_ref().is_some_and(|one| is_approver(reader, one));
         if is_readable
@@ -233,8 +236,11 @@ impl<'a> Workload<'a> {
                         },
                         ..Summary::default()
                     };
-                    let summary = (snapshot.binding.as_ref().map(Summary::of))
-                        .or_else(|| snapshot.template.map(|_| unbound()))?;
+                    let summary = (snapshot
+                        .binding
+                        .as_ref()
+                        .map(|binding| Summary::of(binding)))
+                    .or_else(|| snapshot.template.map(|_| unbound()))?;
                     Some(read(snapshot, summary))
                 })?;
         let place = if namespace.is_empty() {
@@ -292,8 +298,7 @@ impl<'a> Workload<'a> {
                 .find(|stage| stages.split(',').any(|one| one == *stage))
                 .cloned()
         };
-        let awaited =
-            status.filter(|status| status.message.starts_with("Waiting for the approval"));
+        let awaited = status.filter(|status| snapshot.rollout.own.awaits_approval(status));
         let mut clusters = copies::clusters(snapshot);
         for cluster in clusters.iter_mut().filter(|_| !self.is_readable) {
             (cluster.images, cluster.overrides) = (Vec::new(), Vec::new());

@@ -1,6 +1,5 @@
 //! What a move waits for, and how the scheduler works round a lost cluster.
 
-use evenkeel_planner::observe::memory;
 use serde_json::{Value, json};
 
 use crate::failover::world::{GRACE, RULES, World, name};
@@ -214,12 +213,10 @@ fn a_move_without_a_record_waits_for_a_receiver_that_dies() {
     world.members[1].broken_until = FOREVER;
     drain(&mut world, 0);
     world.run(10);
-    let binding = world.binding.as_mut().unwrap();
-    let metadata =
-        (world.works.values_mut().map(|work| &mut work.metadata)).chain([&mut binding.metadata]);
-    for annotations in metadata.flat_map(|metadata| &mut metadata.annotations) {
-        annotations.remove(memory::ANNOTATION);
-        annotations.remove(evenkeel_shared::moves::RAISE_ANNOTATION);
+    world.binding.as_mut().unwrap().memory.moves =
+        evenkeel_planner::memory::moves::MoveMemory::default();
+    for work in world.works.values_mut() {
+        evenkeel_render::work::annotate(work, evenkeel_shared::moves::RAISE_ANNOTATION, None);
     }
     world.members[1].dead_until = FOREVER;
     world.run(GRACE + 60);
@@ -381,12 +378,8 @@ fn a_restart_does_not_move_a_victim_of_preemption_to_where_it_does_not_fit() {
             world.members[1].broken_until = FOREVER;
             world.run(10);
         }
-        let mut remembered = world.memory();
-        remembered["preempted"] = json!({"m2": "preempted by Deployment urgent"});
-        let annotations = &mut world.binding.as_mut().unwrap().metadata.annotations;
-        annotations
-            .get_or_insert_default()
-            .insert(memory::ANNOTATION.to_owned(), remembered.to_string());
+        let preempted = &mut world.binding.as_mut().unwrap().memory.moves.preempted;
+        preempted.insert("m2".into(), "preempted by Deployment urgent".into());
         for _ in 0..2 {
             world.run(120);
             assert_eq!(world.shares(), [600, 600], "{is_drained}");

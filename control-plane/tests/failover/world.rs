@@ -16,16 +16,15 @@ use evenkeel_planner::{
         Snapshot,
         failover::{FailoverRules, FailoverState, GateState, RecentlyReady},
     },
+    memory::{self, TrackedBinding, TrackedWork},
     objects::binding::Claim,
-    observe::memory::{self, HANDOVER_ANNOTATION},
     output::{Action, EvictionEvent, Plan, Transition},
 };
 use evenkeel_shared::{
-    binding::ResourceBinding,
     cluster::ResourceSummary,
     policy::{PropagationSpec, PurgeMode},
     well_known,
-    work::{Work, WorkStatus},
+    work::WorkStatus,
 };
 use jiff::Timestamp;
 use k8s_openapi::{api::core::v1::Taint, apimachinery::pkg::apis::meta::v1::Time};
@@ -90,8 +89,8 @@ pub struct World {
     pub members: Vec<Member>,
     pub template: Value,
     pub claim: Claim,
-    pub binding: Option<ResourceBinding>,
-    pub works: BTreeMap<String, Work>,
+    pub binding: Option<TrackedBinding>,
+    pub works: BTreeMap<String, TrackedWork>,
     pub moves: Vec<EvictionEvent>,
     pub rules: FailoverRules,
     /// The delay of the agents' reports, in seconds.
@@ -575,7 +574,7 @@ impl World {
                 self.binding = Some(binding);
             }
             Action::UpdateBindingStatus(binding) => {
-                self.binding.as_mut().unwrap().status = binding.status;
+                self.binding.as_mut().unwrap().status = binding.object.status;
             }
             Action::DeleteBinding => self.panic("a claimed template lost its binding"),
             Action::CreateWork { cluster, work } => {
@@ -585,7 +584,7 @@ impl World {
                 work.status.clone_from(&self.works[&cluster].status);
                 self.works.insert(cluster, work);
             }
-            Action::DeleteWork { cluster } => self.delete(&cluster),
+            Action::DeleteWork { cluster, .. } => self.delete(&cluster),
             Action::UpdateTemplateStatus(template) => self.template = template,
             Action::WriteRollout { .. } | Action::DeleteRollout | Action::DeleteSnapshot(_) => {
                 self.panic("a rollout without a strategy")
@@ -648,7 +647,8 @@ impl World {
         if !self.up() || self.divided().is_none() {
             return;
         }
-        let given = |work: &Work| work.spec.workload.manifests[0]["spec"]["replicas"].as_i64();
+        let given =
+            |work: &TrackedWork| work.spec.workload.manifests[0]["spec"]["replicas"].as_i64();
         let mut total = 0;
         let mut surge = if self.rebalances() {
             (self.replicas() / 10).clamp(1, 20)
@@ -663,9 +663,7 @@ impl World {
             if leaving.contains(cluster) {
                 surge += replicas;
             }
-            let annotations = work.metadata.annotations.as_ref();
-            if annotations.is_some_and(|annotations| annotations.contains_key(HANDOVER_ANNOTATION))
-            {
+            if work.memory.handover_since.is_some() {
                 let placed = clusters.iter().find(|target| target.name == *cluster);
                 surge += replicas - placed.map_or(0, |target| i64::from(target.replicas));
             }
@@ -699,11 +697,8 @@ impl World {
 
     /// Returns what the planner remembers on the binding.
     pub fn memory(&self) -> Value {
-        let annotations = self
-            .binding
-            .as_ref()
-            .and_then(|binding| binding.metadata.annotations.as_ref());
-        let text = annotations.and_then(|annotations| annotations.get(memory::ANNOTATION));
+        let binding = json!(self.binding);
+        let text = binding["metadata"]["annotations"][memory::ANNOTATION].as_str();
         text.map_or(Value::Null, |text| serde_json::from_str(text).unwrap())
     }
 

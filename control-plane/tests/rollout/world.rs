@@ -15,6 +15,8 @@ use evenkeel_planner::{
         failover::{FailoverRules, FailoverState, GateState, RecentlyReady},
         rollouts::{Dependency, Dependent, Rollout, RolloutInputs},
     },
+    memory::TrackedRollout,
+    memory::{TrackedBinding, TrackedWork},
     objects::{
         binding::{Claim, targets},
         quota::Quotas,
@@ -24,10 +26,10 @@ use evenkeel_planner::{
 };
 use evenkeel_render::{content::Content, overrides, render_inputs::RenderInputs};
 use evenkeel_shared::{
-    binding::{BindingSnapshot, ResourceBinding, TargetCluster},
-    rollout::{RevisionObject, RolloutSnapshot, StageApproval, StagedRollout, StagedRolloutStatus},
+    binding::{BindingSnapshot, TargetCluster},
+    rollout::{RevisionObject, RolloutSnapshot, StageApproval, StagedRolloutStatus},
     well_known,
-    work::{Health, Work, WorkStatus},
+    work::{Health, WorkStatus},
 };
 use evenkeel_stages::strategy::Strategy;
 use jiff::Timestamp;
@@ -51,9 +53,9 @@ pub struct Template {
     pub object: Value,
     pub claim: Option<Claim>,
     pub overrides: Vec<Arc<overrides::Policy>>,
-    pub binding: Option<ResourceBinding>,
-    pub works: BTreeMap<String, Work>,
-    pub rollout: Option<StagedRollout>,
+    pub binding: Option<TrackedBinding>,
+    pub works: BTreeMap<String, TrackedWork>,
+    pub rollout: Option<TrackedRollout>,
     pub snapshots: BTreeMap<String, RolloutSnapshot>,
 }
 
@@ -105,7 +107,7 @@ pub fn version(manifest: &Value) -> &str {
     image.or(manifest["data"]["value"].as_str()).unwrap()
 }
 
-fn manifest(work: &Work) -> &Value {
+fn manifest(work: &TrackedWork) -> &Value {
     &work.spec.workload.manifests[0]
 }
 
@@ -607,7 +609,9 @@ impl World {
             ..Snapshot::default()
         };
         let others = self.templates.iter().filter(|(other, _)| *other != name);
-        snapshot.neighbours = others.filter_map(|(_, one)| one.rollout.clone()).collect();
+        snapshot.neighbours = others
+            .filter_map(|(_, other)| Some(other.rollout.clone()?.object))
+            .collect();
         let plan = plan(&snapshot, self.wall());
         let next = plan
             .requeue_after
@@ -645,7 +649,7 @@ impl World {
                 template.binding = Some(binding);
             }
             Action::UpdateBindingStatus(binding) => {
-                template.binding.as_mut().unwrap().status = binding.status;
+                template.binding.as_mut().unwrap().status = binding.object.status;
             }
             Action::DeleteBinding => template.binding = None,
             Action::CreateWork { cluster, mut work } | Action::UpdateWork { cluster, mut work } => {
@@ -664,7 +668,7 @@ impl World {
                     self.deliveries.push(Delivery { cluster, from, to });
                 }
             }
-            Action::DeleteWork { cluster } => {
+            Action::DeleteWork { cluster, .. } => {
                 template
                     .works
                     .get_mut(&cluster)

@@ -5,8 +5,6 @@ use crate::wire::wire;
 /// On a binding whose policy has `dependsOn` or is named in one: a [`PolicyOrder`] as JSON. It outlives the policy, so that objects
 /// which are deleted together with their policies still leave in order.
 pub const ORDER_ANNOTATION: &str = "policy.evenkeel.io/order";
-/// On a Work whose policy has `dependsOn`: the digests of its earlier contents, oldest first and separated by commas.
-pub const EARLIER_CONTENTS_ANNOTATION: &str = "work.evenkeel.io/earlier-contents";
 
 wire! {
     /// Names a propagation policy.

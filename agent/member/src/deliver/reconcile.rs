@@ -281,6 +281,9 @@ impl Reconciler {
         }
         let pods = self.check_pods(&work, &mut reconciled).await;
         let mut status = status::after_apply(&work, &results, &pods, clock::now());
+        status
+            .conditions
+            .retain(|known| known.type_ != evenkeel_shared::pause::COMPARED);
         let differences = [
             (DELETION_BLOCKED, reconciled.blocked_deletion.as_deref()),
             ("FieldContested", self.fight.as_deref()),

@@ -149,6 +149,26 @@ pub(crate) fn set_difference(
     }
 }
 
+/// Reports what the member has of a Work that awaits a confirmation.
+pub(super) fn set_comparison(
+    status: &mut WorkStatus,
+    work: &Work,
+    comparison: &evenkeel_shared::pause::Comparison,
+    now: Timestamp,
+) {
+    let type_ = evenkeel_shared::pause::COMPARED;
+    let mut compared = observed(work, (type_, "True", comparison.as_str()), "", now);
+    // The same report must not be written again only for its time.
+    let earlier = work
+        .status
+        .as_ref()
+        .and_then(|known| condition::find(&known.conditions, type_));
+    if let Some(earlier) = earlier {
+        compared.last_transition_time = earlier.last_transition_time.clone();
+    }
+    condition::set(&mut status.conditions, compared);
+}
+
 /// Returns the status of a suspended Work. If its manifests are `unchanged` since the last apply, that result remains valid.
 pub(super) fn suspended(work: &Work, unchanged: bool, now: Timestamp) -> WorkStatus {
     let mut status = work.status.clone().unwrap_or_default();

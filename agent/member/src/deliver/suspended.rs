@@ -3,8 +3,8 @@
 use evenkeel_interpreter::builtin::retention::drift_checked_fields;
 use evenkeel_shared::{
     condition,
-    pause::CHANGES_PAUSED,
-    well_known::{DEGRADED, DISPATCHING},
+    pause::{CHANGES_PAUSED, COMPARED, Comparison, Confirmation},
+    well_known::{DEGRADED, DISPATCHING, TEMPLATE_GENERATION_ANNOTATION},
     work::{Health, ManifestStatus, Work, WorkStatus},
 };
 use serde_json::Value;
@@ -29,7 +29,9 @@ impl Reconciler {
         cached: AppliedObjects,
     ) -> ReconcileOutcome {
         let (mut reconciled, mut status, _) = self.observe(work, cached).await;
-        status.conditions.retain(|one| one.reason != CHANGES_PAUSED);
+        status
+            .conditions
+            .retain(|one| one.reason != CHANGES_PAUSED && one.type_ != COMPARED);
         self.write_status(work, &status, &mut reconciled).await;
         reconciled
     }
@@ -68,12 +70,54 @@ impl Reconciler {
                 now.clone_from(before);
             }
         }
+        status.conditions.retain(|known| known.type_ != COMPARED);
+        if Confirmation::of(work).is_some() {
+            match self.compare(work).await {
+                Ok(comparison) => {
+                    status::set_comparison(&mut status, work, &comparison, clock::now());
+                }
+                Err(failure) => reconciled.fail(format!(
+                    "failed to compare a Work with its object: {failure}"
+                )),
+            }
+        }
         if reconciled.error.is_none() {
             let difference = difference.as_deref().map(|text| (CHANGES_PAUSED, text));
             status::set_difference(&mut status, work, difference, clock::now());
         }
         self.write_status(work, &status, &mut reconciled).await;
         reconciled
+    }
+
+    /// Says whether the member runs a Work's manifest already. The control plane then needs no confirmation for it.
+    async fn compare(&self, work: &Work) -> Result<Comparison, RequestError> {
+        let [manifest] = work.spec.workload.manifests.as_slice() else {
+            return Ok(Comparison::Different);
+        };
+        let mut desired = with_tracking_metadata(manifest, work);
+        let Ok(key) = ObjectKey::of(&desired) else {
+            return Ok(Comparison::Different);
+        };
+        let key = with_effective_namespace(&self.catalogue, key);
+        let Some(mapping) = RestMapping::find(&self.catalogue, &key) else {
+            return Ok(Comparison::Different);
+        };
+        let Some(live) = member::read(&self.member, &mapping, &key).await? else {
+            return Ok(Comparison::Missing);
+        };
+        // The restored template has had other edits than the lost one, so the same content has another generation.
+        if let Some(generation) =
+            live["metadata"]["annotations"].get(TEMPLATE_GENERATION_ANNOTATION)
+        {
+            desired["metadata"]["annotations"][TEMPLATE_GENERATION_ANNOTATION] = generation.clone();
+        }
+        let was_applied = Record::of(&live).is_some_and(|record| record.is_of(work, &desired));
+        let has_drifted = LostField::find(&drift_checked_fields(&desired, &live), &live).is_some();
+        if was_applied && !has_drifted {
+            Ok(Comparison::Same)
+        } else {
+            Ok(Comparison::Different)
+        }
     }
 
     /// Reads the objects of a Work. Also returns how the first one differs from its manifest.

@@ -6,10 +6,7 @@ use std::{
 };
 
 use evenkeel_interpreter::builtin;
-use evenkeel_planner::{
-    objects::{binding::AFFINITY_ANNOTATION, skipped::SkippedNamespaces},
-    observe::imported,
-};
+use evenkeel_planner::{objects::skipped::SkippedNamespaces, observe::imported};
 use evenkeel_render::{overrides::qualified_kind, template::group_of};
 use evenkeel_shared::{job, well_known};
 use serde_json::{Value, json};
@@ -308,10 +305,7 @@ impl Plan {
                 imported::FORMER_UID_ANNOTATION,
                 binding["spec"]["resource"]["uid"].clone(),
             ),
-            (
-                AFFINITY_ANNOTATION,
-                binding["status"]["schedulerObservingAffinityName"].clone(),
-            ),
+            (evenkeel_planner::memory::ANNOTATION, record_of(binding)),
         ];
         for (key, value) in added.into_iter().filter(|(_, value)| value.is_string()) {
             binding["metadata"]["annotations"][key] = value;
@@ -436,6 +430,15 @@ pub(super) fn plan(mut objects: BTreeMap<Resource, Vec<Value>>, served: &[Resour
     }
     plan.items.sort_by_key(|item| item.stage);
     plan
+}
+
+/// Returns the planner's record for an imported binding, or `null` if it needs none. The import leaves the status out.
+fn record_of(binding: &Value) -> Value {
+    let mut tracked = evenkeel_planner::memory::TrackedBinding::default();
+    tracked.memory.affinity = binding["status"]["schedulerObservingAffinityName"]
+        .as_str()
+        .map(str::to_owned);
+    json!(tracked)["metadata"]["annotations"][evenkeel_planner::memory::ANNOTATION].take()
 }
 
 #[cfg(test)]

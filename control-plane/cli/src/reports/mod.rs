@@ -13,7 +13,7 @@ use evenkeel_control_plane_reports::{
 };
 use evenkeel_explain::copies::diff::Diff;
 use evenkeel_member::watcher::escape;
-use evenkeel_planner::report::placements::Entry;
+use evenkeel_planner::memory::binding::Entry;
 use evenkeel_shared::state::WorkloadState;
 use http::StatusCode;
 use serde::de::DeserializeOwned;

@@ -14,7 +14,7 @@ use evenkeel_explain::{
     copies::{ClusterReport, diff::Diff, fields::FieldChange},
     pending::Change,
 };
-use evenkeel_planner::report::placements::Entry;
+use evenkeel_planner::memory::binding::Entry;
 use evenkeel_render::text::full_name;
 use evenkeel_shared::{traffic::Target, upgrade::FleetUpgrade};
 use evenkeel_traffic::report::describe_shares;

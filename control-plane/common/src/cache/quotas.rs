@@ -55,6 +55,6 @@ pub fn usage_by_binding(
         .into_iter()
         .filter_map(|object| {
             let binding: ResourceBinding = serde_json::from_slice(&object.json).ok()?;
-            Some((object, usage_of_binding(&binding)))
+            Some((object, usage_of_binding(&binding.into())))
         })
 }

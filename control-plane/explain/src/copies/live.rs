@@ -1,12 +1,12 @@
 //! Compares the object in a member with the manifest of its Work. The object's managedFields tell edits from defaults.
 
+use evenkeel_planner::memory::TrackedWork;
 use evenkeel_shared::{
     delivery::reduce_to_written,
     quantity::Quantity,
     well_known::{
         AGENT_MANAGER, RETAIN_REPLICAS_LABEL, WORK_NAME_ANNOTATION, WORK_NAMESPACE_ANNOTATION,
     },
-    work::Work,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -38,7 +38,7 @@ impl Difference {
 }
 
 /// Returns `None` if the object is not that of the Work, because the reader may then have no right to see it.
-pub fn compare(work: &Work, live: &Value) -> Option<Difference> {
+pub fn compare(work: &TrackedWork, live: &Value) -> Option<Difference> {
     let annotations = &live["metadata"]["annotations"];
     if annotations[WORK_NAME_ANNOTATION] != work.name()
         || annotations[WORK_NAMESPACE_ANNOTATION] != work.namespace()
@@ -211,7 +211,7 @@ mod tests {
         let container = json!({"name": "web", "image": "a", "args": [], "resources": {"requests": {"cpu": "0.5"}}});
         let manifest = json!({"metadata": {"name": "web"}, "spec": {"replicas": 2, "token": false, "from": [{"pods": {}}], "containers": [container]}});
         let work = json!({"metadata": {"name": "w", "namespace": "n"}, "spec": {"workload": {"manifests": [manifest]}}});
-        let work: Work = serde_json::from_value(work).unwrap();
+        let work: TrackedWork = serde_json::from_value(work).unwrap();
         let of_container = |fields| json!({"f:metadata": {"f:labels": {"f:a": {}}}, "f:spec": {"f:containers": {r#"k:{"name":"web"}"#: fields}}});
         let mut live = json!({
             "metadata": {

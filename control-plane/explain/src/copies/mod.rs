@@ -11,15 +11,12 @@ use std::collections::BTreeSet;
 use evenkeel_interpreter::{Interpreter, builtin};
 use evenkeel_planner::{
     input::{Snapshot, find_cluster},
+    memory::TrackedWork,
     objects::binding,
     observe::copy::CopyView,
 };
 use evenkeel_render::{content::digest_in, overrides::APPLIED_ANNOTATIONS, text, work};
-use evenkeel_shared::{
-    delivery::AUTHORSHIP_ANNOTATION,
-    well_known,
-    work::{Health, Work},
-};
+use evenkeel_shared::{delivery::AUTHORSHIP_ANNOTATION, well_known, work::Health};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -94,7 +91,7 @@ pub fn clusters(snapshot: &Snapshot<'_>) -> Vec<ClusterReport> {
     names.into_iter().map(report).collect()
 }
 
-fn of_work(snapshot: &Snapshot<'_>, cluster: &str, work: &Work) -> ClusterReport {
+fn of_work(snapshot: &Snapshot<'_>, cluster: &str, work: &TrackedWork) -> ClusterReport {
     let copy = CopyView::of(work, true);
     let failed = [
         (well_known::APPLIED, "False"),
@@ -193,7 +190,7 @@ fn remark(manifest: &Value, status: &Value, copy: &CopyView) -> (i64, String) {
 }
 
 /// Returns the revision of a Work. A cluster that the workload is leaving takes no part in the rollout, so its content tells.
-fn revision(snapshot: &Snapshot<'_>, cluster: &str, work: &Work) -> Option<i64> {
+fn revision(snapshot: &Snapshot<'_>, cluster: &str, work: &TrackedWork) -> Option<i64> {
     let own = &snapshot.rollout.own;
     let status = own.stored.as_ref()?.status.as_ref()?;
     let has_content = |number: &i64| {
@@ -221,7 +218,7 @@ pub fn images(object: &Value) -> Vec<String> {
         .collect()
 }
 
-fn overrides(work: &Work, namespace: &str) -> Vec<String> {
+fn overrides(work: &TrackedWork, namespace: &str) -> Vec<String> {
     let mut names = Vec::new();
     for (key, namespace) in APPLIED_ANNOTATIONS.into_iter().zip(["", namespace]) {
         let text = work

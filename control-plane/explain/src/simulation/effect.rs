@@ -5,13 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use evenkeel_placement::decision::reason;
 use evenkeel_planner::{
     input::{Snapshot, find_cluster},
-    objects::binding::{self, is_divided},
-    observe::policy::{self, application_failover, has},
+    memory::TrackedBinding,
+    objects::binding::{self, has, is_divided},
+    observe::policy::{self, application_failover},
     place::Placed,
     report::shortages::describe_shortages,
 };
 use evenkeel_shared::{
-    binding::{AggregatedStatusItem, ResourceBinding, TargetCluster},
+    binding::{AggregatedStatusItem, TargetCluster},
     moves::{DESIRED_REPLICAS_FIELD, REPLACEMENT_BLOCKED},
     simulation::SimulatedWorkload,
 };
@@ -38,7 +39,7 @@ impl<K> Simulator<K> {
     pub(super) fn effect(
         &self,
         snapshot: &Snapshot<'_>,
-        (stored, placed): (Option<&ResourceBinding>, Option<&Placed>),
+        (stored, placed): (Option<&TrackedBinding>, Option<&Placed>),
         wanted: Option<i32>,
         is_finished: bool,
         overflowing: &BTreeMap<String, i32>,
@@ -135,7 +136,7 @@ impl<K> Simulator<K> {
     pub(super) fn add_caveats(
         &self,
         effect: &mut SimulatedWorkload,
-        binding: &ResourceBinding,
+        binding: &TrackedBinding,
         (rebalances, has_claims): (bool, bool),
     ) {
         let (spec, rules) = (&binding.spec, self.failover.rules);
@@ -170,7 +171,7 @@ impl<K> Simulator<K> {
 
     /// Returns the replicas of lost clusters that stay down if their replacements do not start. A duplicated workload lacks none while it
     /// has another copy.
-    pub(super) fn stranded(&self, binding: &ResourceBinding) -> i64 {
+    pub(super) fn stranded(&self, binding: &TrackedBinding) -> i64 {
         let spec = &binding.spec;
         let tasks = spec.graceful_eviction_tasks.iter();
         let lost = (tasks.filter(|task| self.lost.contains(&task.from_cluster)))
@@ -189,7 +190,7 @@ impl<K> Simulator<K> {
     }
 
     /// Returns how many of `wanted` replicas are in no cluster that is left. A duplicated workload needs one such cluster.
-    fn missing(&self, binding: &ResourceBinding, wanted: i32, lost: &BTreeSet<String>) -> i64 {
+    fn missing(&self, binding: &TrackedBinding, wanted: i32, lost: &BTreeSet<String>) -> i64 {
         let left = binding
             .spec
             .clusters
@@ -218,7 +219,7 @@ impl<K> Simulator<K> {
     }
 }
 
-fn report<'a>(binding: &'a ResourceBinding, cluster: &str) -> Option<&'a AggregatedStatusItem> {
+fn report<'a>(binding: &'a TrackedBinding, cluster: &str) -> Option<&'a AggregatedStatusItem> {
     let mut items = binding.status.as_ref()?.aggregated_status.iter();
     items.find(|item| item.cluster_name == cluster)
 }
@@ -243,11 +244,12 @@ pub(super) fn add_obstacles(effect: &mut SimulatedWorkload, obstacles: &[Obstacl
     } else {
         REPLICAS_OVERRIDDEN
     };
+    effect.needs_user = worst.needs_user;
     reason.clone_into(&mut effect.reason);
     effect.message = worst.message.chars().take(MAX_MESSAGE_CHARS).collect();
 }
 
-fn has_reason(binding: &ResourceBinding, reason: &str) -> bool {
+fn has_reason(binding: &TrackedBinding, reason: &str) -> bool {
     let mut conditions = binding.status.iter().flat_map(|status| &status.conditions);
     conditions.any(|condition| {
         condition.type_ == evenkeel_shared::well_known::SCHEDULED && condition.reason == reason
@@ -255,7 +257,7 @@ fn has_reason(binding: &ResourceBinding, reason: &str) -> bool {
 }
 
 /// Returns the clusters that are to have a template, sorted by name. Those that only its dependents need have no replicas.
-fn targets(binding: &ResourceBinding) -> Vec<TargetCluster> {
+fn targets(binding: &TrackedBinding) -> Vec<TargetCluster> {
     let mut targets = binding.spec.clusters.clone();
     if !binding.spec.required_by.is_empty() {
         let required = binding::desired_clusters(&binding.spec).into_iter();

@@ -28,12 +28,13 @@ use evenkeel_planner::{
         failover::{FailoverState, PREEMPTION_PRODUCER},
         preemption::PREEMPTED,
     },
+    memory::TrackedBinding,
     nominate,
-    objects::binding::{is_divided, total},
+    objects::binding::{has, is_divided, total},
     observe::{
         interpret, jobs,
         overflow::{forget_pending, overflow},
-        policy::{has, has_claims, purge_mode},
+        policy::{has_claims, purge_mode},
     },
     place::{
         need::Reports,
@@ -43,9 +44,7 @@ use evenkeel_planner::{
     with_departures,
 };
 use evenkeel_shared::{
-    binding::{ReplicaRequirements, ResourceBinding},
-    policy::PurgeMode,
-    simulation::SimulatedWorkload,
+    binding::ReplicaRequirements, policy::PurgeMode, simulation::SimulatedWorkload,
 };
 use jiff::Timestamp;
 
@@ -72,7 +71,7 @@ pub struct Simulator<K> {
 /// What became of one template.
 pub struct Outcome<K> {
     /// Its binding afterwards, if it has one.
-    pub binding: Option<ResourceBinding>,
+    pub binding: Option<TrackedBinding>,
     /// Its effect, if there is any.
     pub effect: Option<SimulatedWorkload>,
     /// Whether it waits for capacity or quota, which other templates may release.
@@ -85,7 +84,7 @@ pub struct Outcome<K> {
 pub struct SimulatedTemplate<'a, K> {
     pub key: &'a K,
     /// Its real binding.
-    pub stored: Option<&'a ResourceBinding>,
+    pub stored: Option<&'a TrackedBinding>,
     pub is_retry: bool,
     /// Whether the control plane moves stuck replicas.
     pub moves_stuck: bool,
@@ -293,8 +292,8 @@ impl<K: Clone + Eq + Hash + Ord> Simulator<K> {
 
 /// Returns the replicas that run under one binding and are not in the next.
 fn released(
-    before: &ResourceBinding,
-    next: Option<&ResourceBinding>,
+    before: &TrackedBinding,
+    next: Option<&TrackedBinding>,
 ) -> Vec<(Arc<str>, Option<ReplicaRequirements>, i64)> {
     let kept: std::collections::HashMap<&str, i32> = next
         .iter()
@@ -325,11 +324,14 @@ fn released(
 }
 
 /// Changes a simulated binding as if its preempted copies were gone.
-pub fn end_preemptions(binding: &mut ResourceBinding) {
-    for task in (binding.spec.graceful_eviction_tasks)
+pub fn end_preemptions(binding: &mut TrackedBinding) {
+    for task in binding
+        .object
+        .spec
+        .graceful_eviction_tasks
         .extract_if(.., |task| task.producer == PREEMPTION_PRODUCER)
     {
-        if let Some(status) = &mut binding.status {
+        if let Some(status) = &mut binding.object.status {
             status
                 .aggregated_status
                 .retain(|item| item.cluster_name != task.from_cluster);

@@ -2,16 +2,15 @@
 
 use evenkeel_planner::{
     input::{Snapshot, find_cluster},
+    memory::TrackedBinding,
     objects::binding,
-    observe::{Interpreted, copy::awaits_pods, memory::Memory, tasks::awaits_fence},
+    observe::{Interpreted, copy::awaits_pods, tasks::awaits_fence},
     place::Placed,
-    revise::{Revision, replacement::Blocked},
+    revise::Revision,
+    wait::Wait,
 };
 use evenkeel_shared::{
-    binding::{ResourceBinding, TargetCluster},
-    moves::TAINT_OUT_OF_SERVICE,
-    policy::PurgeMode,
-    well_known,
+    binding::TargetCluster, moves::TAINT_OUT_OF_SERVICE, policy::PurgeMode, well_known,
     work::Health,
 };
 
@@ -19,6 +18,8 @@ use evenkeel_shared::{
 pub(crate) struct Obstacle {
     /// Whether the move waits for it.
     pub is_blocking: bool,
+    /// Whether only a user can end the wait.
+    pub needs_user: bool,
     /// Whether a replacement does not even start.
     pub keeps_from_starting: bool,
     /// The replicas that will not run.
@@ -41,25 +42,27 @@ pub(super) fn obstacles_of(
     };
     let (revision, memory, is_divided) = (
         Revision::of(facts, placed),
-        Memory::read(binding),
+        binding.memory.moves.clone(),
         binding::is_divided(spec),
     );
     let blocked = revision.blocked_replacements().into_iter().map(
         |(TargetCluster { name, replicas, .. }, why)| Obstacle {
             is_blocking: true,
-            keeps_from_starting: matches!(why, Blocked::JobPart)
+            needs_user: false,
+            keeps_from_starting: matches!(why, Wait::JobPart)
                 || !is_divided
                 || memory
-                    .shares_before
+                    .before
+                    .shares
                     .get(name)
                     .is_none_or(|before| before < replicas),
             replicas: match why {
-                Blocked::Rollout | Blocked::JobPart => 0,
-                Blocked::Paused => (*replicas).into(),
+                Wait::Rollout | Wait::Dependency(_) | Wait::JobPart => 0,
+                Wait::PausedDeployment => (*replicas).into(),
                 _ => (i64::from(*replicas) - facts.observed.desired_replicas(name).unwrap_or(0))
                     .max(0),
             },
-            message: why.describe(name),
+            message: evenkeel_planner::report::waits::describe_replacement(name, &why),
         },
     );
     let lowered = (spec.clusters.iter().filter(|_| is_divided)).filter_map(
@@ -72,6 +75,7 @@ pub(super) fn obstacles_of(
                 format!("An override lowers the replicas in {name} from {share} to {runs}.");
             (runs < share).then_some(Obstacle {
                 is_blocking: false,
+                needs_user: false,
                 keeps_from_starting: false,
                 replicas: share - runs,
                 message,
@@ -80,6 +84,7 @@ pub(super) fn obstacles_of(
     );
     let fence = awaits_fence(snapshot, binding).then(|| Obstacle {
         is_blocking: true,
+        needs_user: true,
         keeps_from_starting: true,
         replicas: 0,
         message: format!("With fencing: Required, the replacement waits for the cluster to return, or for its taint {TAINT_OUT_OF_SERVICE}."),
@@ -93,7 +98,7 @@ pub(super) fn obstacles_of(
 }
 
 /// Returns what a drain would wait for: a user, or a copy that exists and does not serve. New copies are expected to serve.
-fn unserving(snapshot: &Snapshot<'_>, binding: &ResourceBinding) -> Option<Obstacle> {
+fn unserving(snapshot: &Snapshot<'_>, binding: &TrackedBinding) -> Option<Obstacle> {
     let spec = &binding.spec;
     let task = spec.graceful_eviction_tasks.iter().find(|task| {
         let mut taints = find_cluster(snapshot.fleet, &task.from_cluster)
@@ -105,6 +110,7 @@ fn unserving(snapshot: &Snapshot<'_>, binding: &ResourceBinding) -> Option<Obsta
     if task.suppress_deletion == Some(true) {
         return Some(Obstacle {
             is_blocking: true,
+            needs_user: true,
             keeps_from_starting: false, replicas: 0,
             message: "With purgeMode Never, the workload stays until you set suppressDeletion: false in the binding.".to_owned(),
         });
@@ -147,6 +153,7 @@ fn unserving(snapshot: &Snapshot<'_>, binding: &ResourceBinding) -> Option<Obsta
         .filter(|_| is_blocked && is_leaving)
         .map(|message| Obstacle {
             is_blocking: true,
+            needs_user: false,
             keeps_from_starting: false,
             replicas: 0,
             message,

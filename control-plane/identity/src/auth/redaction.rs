@@ -29,7 +29,7 @@ impl Conversion for WithoutSecretData {
         // A short password could be guessed from its digest.
         if let Some(Value::Object(annotations)) = work.pointer_mut("/metadata/annotations") {
             annotations.remove(evenkeel_shared::rollout::DIGEST_ANNOTATION);
-            annotations.remove(evenkeel_shared::gates::order::EARLIER_CONTENTS_ANNOTATION);
+            annotations.remove(evenkeel_planner::memory::ANNOTATION);
         }
         if work["spec"]["workload"]["manifests"][0]["kind"] == "Secret" {
             secret_values::remove_from_work(work);

@@ -18,8 +18,51 @@ pub struct Offer {
     pub last_resort: i64,
     /// Whether the cluster could not be chosen again. Lack of capacity then does not deselect it, and a topology spread ignores it.
     pub is_closed: bool,
-    /// Orders the clusters if the spread constraints allow only some. A current cluster has 100 more.
-    pub preference: i64,
+    pub rank: Rank,
+    pub standing: Standing,
+}
+
+/// Orders the clusters if the spread constraints allow only some.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Rank {
+    /// It comes before every other cluster, also one that has the workload.
+    Preferred,
+    #[default]
+    Open,
+    /// It comes after every open cluster, unless it has the workload and that one does not.
+    LastResort,
+}
+
+/// Breaks ties between clusters of one rank while a move is undone. An earlier field outweighs the later ones.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Standing {
+    /// The workload was leaving the cluster, and may stay.
+    pub is_returning: bool,
+    /// The cluster had the workload before the move, and is no replacement.
+    pub is_original: bool,
+    pub is_serving: bool,
+}
+
+impl Offer {
+    /// Returns what the offer adds to a cluster's score. Groups of clusters are compared by their mean score, as in Karmada, so the
+    /// order has to be a number. `locality` is the score for having the workload.
+    pub(super) fn score(self, locality: i64) -> i64 {
+        let of_rank = match self.rank {
+            Rank::Preferred => locality * 2,
+            Rank::Open => 0,
+            Rank::LastResort => -locality / 2,
+        };
+        let Standing {
+            is_returning,
+            is_original,
+            is_serving,
+        } = self.standing;
+        let digits = [is_returning, is_original, is_serving];
+        of_rank
+            + digits
+                .into_iter()
+                .fold(0, |higher, digit| higher * 2 + i64::from(digit))
+    }
 }
 
 impl Default for Offer {
@@ -28,7 +71,8 @@ impl Default for Offer {
             max: i64::MAX,
             last_resort: i64::MAX,
             is_closed: false,
-            preference: 0,
+            rank: Rank::Open,
+            standing: Standing::default(),
         }
     }
 }

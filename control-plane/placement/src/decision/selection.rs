@@ -79,7 +79,7 @@ impl Assessor<'_> {
         Candidate {
             cluster,
             score: i64::from(is_current) * CURRENT_CLUSTER_SCORE
-                + self.round.offers.of(name).preference,
+                + self.round.offers.of(name).score(CURRENT_CLUSTER_SCORE),
             available: capacity.saturating_add(had).min(self.round.max(name)),
             tier,
         }

@@ -13,11 +13,9 @@ use jiff::Timestamp;
 use super::{Cause, Due};
 use crate::{
     input::failover::APPLICATION_PRODUCER,
-    observe::{
-        memory::{Memory, Timer, Timers},
-        policy::{application_failover, has},
-        state::ObservedState,
-    },
+    memory::moves::{MoveMemory, Timer, Timers},
+    objects::binding::has,
+    observe::{policy::application_failover, state::ObservedState},
     output::Requeue,
 };
 
@@ -101,11 +99,11 @@ pub(crate) fn observe(
 
 /// Starts a timer anew whenever more replicas serve than at any time since it began. A StatefulSet starts its pods one by one.
 pub(super) fn credit_progress(
-    Memory {
+    MoveMemory {
         timers,
         most_serving,
         ..
-    }: &mut Memory,
+    }: &mut MoveMemory,
     observed: ObservedState<'_>,
 ) {
     most_serving.retain(|cluster, _| timers.contains_key(cluster));

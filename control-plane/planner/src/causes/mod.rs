@@ -8,13 +8,14 @@ pub mod taints;
 use std::collections::BTreeMap;
 
 use evenkeel_shared::{
-    binding::{ResourceBinding, ResourceBindingSpec, TargetCluster},
+    binding::{ResourceBindingSpec, TargetCluster},
     capacity::PREEMPTIBLE_ANNOTATION,
     policy::PurgeMode,
     rollout::{ClusterRolloutState as State, RolloutPhase},
 };
 use k8s_openapi::api::core::v1::Taint;
 
+use crate::wait::Wait;
 use crate::{
     input::{
         Snapshot,
@@ -25,15 +26,15 @@ use crate::{
         find_cluster,
         preemption::PREEMPTED,
     },
+    memory::{TrackedBinding, moves::MoveMemory},
     objects::binding,
     observe::{
         Facts,
-        intent::{Order, Source},
-        memory::Memory,
+        intent::{Intent, Source},
         policy::{
             application_failover, is_drained, is_force_drained, is_out_of_service, purge_mode,
         },
-        state_preservation::{StateError, read_state},
+        state_preservation::read_state,
         tasks::DueEviction,
     },
     output::Requeue,
@@ -66,27 +67,13 @@ pub struct Due {
     pub state: BTreeMap<String, String>,
 }
 
-/// Why a move that is due does not begin.
-#[derive(Clone, Debug)]
-pub enum Obstacle {
-    /// Too many clusters are not Ready at once.
-    Partition,
-    /// The first revision has yet to pass its stage there.
-    FirstRevision,
-    State(StateError),
-    /// No other cluster would gain anything.
-    NoGain,
-    /// The replicas do not fit elsewhere, for this reason and in the scheduler's words.
-    NoRoom(&'static str, String),
-}
-
 #[derive(Clone, Default)]
 pub struct Causes {
     /// The moves that may begin, the most urgent first.
     pub due: Vec<Due>,
-    pub held: Vec<(Due, Obstacle)>,
+    pub held: Vec<(Due, Wait)>,
     /// The memory with its timers advanced.
-    pub memory: Memory,
+    pub memory: MoveMemory,
     pub requeue: Requeue,
     /// Whether the eviction gate holds something back.
     pub gated: bool,
@@ -146,19 +133,19 @@ impl Due {
     }
 }
 
-pub(crate) fn find(facts: Facts<'_>, order: &Order) -> Causes {
+pub(crate) fn find(facts: Facts<'_>, intent: &Intent) -> Causes {
     let mut causes = Causes {
-        memory: order.memory.clone(),
+        memory: intent.memory.clone(),
         ..Causes::default()
     };
-    if order.source != Source::Policy {
+    if intent.source != Source::Policy {
         return causes;
     }
-    let (spec, observed) = (&order.binding.spec, facts.observed);
+    let (spec, observed) = (&intent.binding.spec, facts.observed);
     let timers = facts
         .rules
         .enabled
-        .then(|| application::observe(&order.memory.timers, spec, observed));
+        .then(|| application::observe(&intent.memory.timers, spec, observed));
     causes.memory.timers = timers.unwrap_or_default();
     application::credit_progress(&mut causes.memory, observed);
     causes.due = returns::due(facts, spec, &causes.memory);
@@ -179,21 +166,21 @@ pub(crate) fn find(facts: Facts<'_>, order: &Order) -> Causes {
         tainted.retain(is_ordered);
     }
     let failing = application::due(&causes.memory.timers, spec, observed, &mut causes.requeue);
-    let stuck = stuck::due(facts, order, &mut causes.memory, &mut causes.requeue);
-    for due in (preempted(facts, &order.binding).into_iter())
+    let stuck = stuck::due(facts, intent, &mut causes.memory, &mut causes.requeue);
+    for due in (preempted(facts, &intent.binding).into_iter())
         .chain(tainted)
         .chain(failing)
         .chain(stuck)
     {
         if causes.due.iter().all(|other| other.cluster != due.cluster) {
-            causes.admit(facts, order, due);
+            causes.admit(facts, intent, due);
         }
     }
     causes
 }
 
 /// Returns the evictions that preemptors ask for.
-fn preempted(facts: Facts<'_>, binding: &ResourceBinding) -> Vec<Due> {
+fn preempted(facts: Facts<'_>, binding: &TrackedBinding) -> Vec<Due> {
     let (spec, preemptors) = (&binding.spec, &facts.snapshot.preemption.preemptors);
     if preemptors.is_empty() || binding::annotation(binding, PREEMPTIBLE_ANNOTATION).is_none() {
         return Vec::new();
@@ -214,8 +201,8 @@ fn preempted(facts: Facts<'_>, binding: &ResourceBinding) -> Vec<Due> {
 
 impl Causes {
     /// Passes a cause through the eviction gate, and reads the state that its replacement needs.
-    fn admit(&mut self, facts: Facts<'_>, order: &Order, mut due: Due) {
-        let spec = &order.binding.spec;
+    fn admit(&mut self, facts: Facts<'_>, intent: &Intent, mut due: Due) {
+        let spec = &intent.binding.spec;
         let gate = facts.snapshot.failover.gate;
         let view = facts.observed.cluster(&due.cluster);
         let is_preempted = matches!(due.cause, Cause::Preempted(_));
@@ -230,14 +217,14 @@ impl Causes {
             // A victim could otherwise leave as if it were none, and its preemptor could not count on its capacity.
             GateState::RateLimited => {
                 !(is_preempted
-                    && (order.is_placement_new || spec.workload_affinity_groups.is_some()))
+                    && (intent.is_placement_new || spec.workload_affinity_groups.is_some()))
             }
         };
         self.gated |= is_gated;
         if is_gated {
             return self
                 .held
-                .extend((gate == GateState::FleetUnhealthy).then_some((due, Obstacle::Partition)));
+                .extend((gate == GateState::FleetUnhealthy).then_some((due, Wait::Partition)));
         }
         let has_no_revision = facts
             .snapshot
@@ -252,7 +239,7 @@ impl Causes {
             _ => false,
         };
         if is_needed_there {
-            return self.held.push((due, Obstacle::FirstRevision));
+            return self.held.push((due, Wait::FirstRevision));
         }
         let eviction = due
             .eviction(spec)
@@ -261,7 +248,7 @@ impl Causes {
             Some(Ok(state)) => due.state = state,
             // A victim must not be able to keep its preemptor waiting.
             Some(Err(error)) if !is_preempted => {
-                return self.held.push((due, Obstacle::State(error)));
+                return self.held.push((due, Wait::State(error)));
             }
             _ => {}
         }

@@ -14,18 +14,18 @@ use crate::{
         APPLICATION_PRODUCER, FailoverRules, GateState, PLACEMENT_PRODUCER, PREEMPTION_PRODUCER,
         TAINT_PRODUCER,
     },
-    objects::binding,
+    memory::moves::MoveMemory,
+    objects::binding::{self, has},
     observe::{
         Facts,
         capacity::has_room,
-        memory::{Evacuation, Memory},
-        policy::{has, is_allowed, is_closed, tolerates},
+        policy::{is_allowed, is_closed, tolerates},
         state::ObservedState,
         tasks::{self, has_handed_over, has_joined, remaining_seconds},
     },
 };
 
-pub(super) fn due(facts: Facts<'_>, spec: &ResourceBindingSpec, memory: &Memory) -> Vec<Due> {
+pub(super) fn due(facts: Facts<'_>, spec: &ResourceBindingSpec, memory: &MoveMemory) -> Vec<Due> {
     let (preemption, observed) = (&facts.snapshot.preemption, facts.observed);
     let is_over = |task: &&GracefulEvictionTask| {
         let (from, view) = (&task.from_cluster, observed.cluster(&task.from_cluster));
@@ -54,7 +54,7 @@ pub(super) fn due(facts: Facts<'_>, spec: &ResourceBindingSpec, memory: &Memory)
     // The latest eviction is undone first.
     let recovered = spec.graceful_eviction_tasks.iter().rev().filter(is_over);
     (recovered.map(|task| Due::new(&task.from_cluster, Cause::Recovered)))
-        .chain(after_upgrade(facts, spec, &memory.evacuation))
+        .chain(after_upgrade(facts, spec, memory))
         .collect()
 }
 
@@ -64,7 +64,7 @@ pub(crate) fn can_stay(
     task: &GracefulEvictionTask,
     (observed, rules): (ObservedState<'_>, FailoverRules),
     is_trusted: bool,
-    memory: &Memory,
+    memory: &MoveMemory,
 ) -> bool {
     let from = task.from_cluster.as_str();
     let is_late = remaining_seconds(task, observed, rules) <= 0;
@@ -90,11 +90,11 @@ pub(crate) fn can_stay(
         && !has_handed_over(spec, task, observed)
 }
 
-fn after_upgrade(
-    facts: Facts<'_>,
-    spec: &ResourceBindingSpec,
-    evacuation: &Evacuation,
-) -> Option<Due> {
+fn after_upgrade(facts: Facts<'_>, spec: &ResourceBindingSpec, memory: &MoveMemory) -> Option<Due> {
+    let evacuation = &memory.evacuation;
+    if evacuation.left.is_empty() {
+        return None;
+    }
     let (snapshot, observed) = (facts.snapshot, facts.observed);
     let is_open = |name: &str| {
         tasks::of(spec, name).is_none_or(|task| task.producer == PLACEMENT_PRODUCER && !has_handed_over(spec, task, observed))
@@ -102,7 +102,7 @@ fn after_upgrade(
             && !snapshot.others.away.contains(name)
             && observed.cluster(name).is_some_and(|view| view.ready && !is_closed(spec, view))
     };
-    let mut division = evacuation.division.clone();
+    let mut division = binding::targets_of(&memory.before.shares);
     // The scheduler takes the replicas of a division to have their capacity.
     division.retain_mut(|target| {
         let name = target.name.as_str();

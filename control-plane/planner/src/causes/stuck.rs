@@ -5,7 +5,7 @@
 
 use evenkeel_render::overrides;
 use evenkeel_shared::{
-    binding::{ResourceBinding, ResourceBindingSpec, TargetCluster},
+    binding::{ResourceBindingSpec, TargetCluster},
     placement::Rebalance,
     rollout::RolloutPhase,
 };
@@ -14,11 +14,11 @@ use serde_json::Value;
 use super::{Cause, Due};
 use crate::{
     input::rollouts::strategy_name,
+    memory::{TrackedBinding, moves::MoveMemory},
     objects::{binding, quota},
     observe::{
         Facts,
-        intent::Order,
-        memory::Memory,
+        intent::Intent,
         overflow::overflow,
         policy::{has_claims, is_by_capacity},
         reports::{has_unproven_pods, located_pods, reported_status, stuck_cause},
@@ -28,11 +28,11 @@ use crate::{
 
 pub(super) fn due(
     facts: Facts<'_>,
-    order: &Order,
-    memory: &mut Memory,
+    intent: &Intent,
+    memory: &mut MoveMemory,
     requeue: &mut Requeue,
 ) -> Vec<Due> {
-    let binding = &order.binding;
+    let binding = &intent.binding;
     let assumed = &facts.snapshot.assumed_stuck;
     let observed = facts.observed;
     let mut known = std::mem::take(&mut memory.stuck);
@@ -45,7 +45,7 @@ pub(super) fn due(
     });
     // A rollout judges the pods of its revision itself, and those of a Job cannot change.
     if has_other_pods
-        && !stored.is_some_and(quota::is_held)
+        && !stored.is_some_and(|binding| quota::is_held(binding))
         && strategy_name(binding).is_none()
         && binding.spec.resource.kind != "Job"
     {
@@ -66,7 +66,7 @@ pub(super) fn due(
     let Some(delay) = facts.rules.rebalance.or((!assumed.is_empty()).then_some(0)) else {
         return Vec::new();
     };
-    known.retain(|_, _| !order.is_placement_new && !order.reschedules);
+    known.retain(|_, _| !intent.is_placement_new && !intent.reschedules);
     let mut due = Vec::new();
     for target @ TargetCluster { name, .. } in &binding.spec.clusters {
         let count = (assumed.get(name).map(|count| target.replicas.min(*count)))
@@ -96,7 +96,7 @@ pub(super) fn due(
 }
 
 /// Returns how many of a cluster's replicas are stuck.
-fn count(facts: Facts<'_>, binding: &ResourceBinding, target: &TargetCluster) -> Option<i32> {
+fn count(facts: Facts<'_>, binding: &TrackedBinding, target: &TargetCluster) -> Option<i32> {
     let (snapshot, observed) = (facts.snapshot, facts.observed);
     let work = observed.works.get(&target.name)?;
     let message = stuck_cause(work)?;

@@ -9,25 +9,23 @@ use evenkeel_render::{
     renderer::{Renderer, WorkParams},
     template::TemplateInfo,
 };
-use evenkeel_shared::{
-    binding::ResourceBinding, rollout::DIGEST_ANNOTATION, well_known::TEMPLATE_UID_ANNOTATION,
-    work::Work,
-};
+use evenkeel_shared::{rollout::DIGEST_ANNOTATION, well_known::TEMPLATE_UID_ANNOTATION};
 use serde_json::Value;
 
 use super::removal::{RemovalCause, remove_work};
 use crate::{
     input::{Snapshot, find_cluster},
+    memory::{TrackedBinding, TrackedWork},
     objects::binding,
     observe::desired_binding,
     output::{Action, PlannedAction, step},
-    pace::permit_unbound,
+    pace::permit::{self, Removal},
     revise::WorkNames,
 };
 
 /// Returns whether the `next` revision of a Secret or a ConfigMap changes what a member does not let change. Its user has created the
 /// template again, and a cluster that waits for its stage has got the old content back.
-pub(crate) fn needs_recreation(current: &Work, next: &Work) -> bool {
+pub(crate) fn needs_recreation(current: &TrackedWork, next: &TrackedWork) -> bool {
     let manifests =
         (current.spec.workload.manifests.first()).zip(next.spec.workload.manifests.first());
     let digests = digest_in(current).zip(digest_in(next));
@@ -44,26 +42,23 @@ pub(crate) fn needs_recreation(current: &Work, next: &Work) -> bool {
 /// Returns the next step for a Work that [`needs_recreation`]. It stays as it is while dispatching is suspended, because the member
 /// would not get the object back.
 pub(crate) fn recreate(
-    snapshot: &Snapshot<'_>,
+    facts: crate::observe::Facts<'_>,
     cluster: &str,
-    current: &Work,
-    next: &Work,
-    binding: &ResourceBinding,
+    current: &TrackedWork,
+    next: &TrackedWork,
+    binding: &TrackedBinding,
 ) -> Option<PlannedAction> {
     if !next.spec.suspend_dispatching {
         return remove_work(
-            snapshot,
+            facts.snapshot,
             (cluster, current),
             RemovalCause::TemplateDeleted,
             Some(binding),
-            &permit_unbound(current, true)?,
+            permit::for_work(facts.holds, cluster, current, Removal::TemplateDeleted).ok()?,
         );
     }
     (!current.spec.suspend_dispatching).then(|| {
-        let mut work = Work {
-            status: None,
-            ..current.clone()
-        };
+        let mut work = current.without_status();
         work.spec.suspend_dispatching = true;
         let cluster = cluster.to_owned();
         step(
@@ -140,7 +135,10 @@ pub(crate) fn deliver_deleted(
             binding.metadata.name.clone_from(&snapshot.binding_name);
             let names = WorkNames::of(&binding);
             let params = WorkParams {
-                name: sibling.map_or_else(|| names.for_new_work(snapshot, &view.name), Work::name),
+                name: sibling.map_or_else(
+                    || names.for_new_work(snapshot, &view.name),
+                    |work| work.name(),
+                ),
                 share: binding::manifest_share(&binding, &view.name),
                 is_suspended: false,
                 state_labels: BTreeMap::new(),
@@ -156,6 +154,7 @@ pub(crate) fn deliver_deleted(
                 &content.overrides,
             )
             .render(&binding, view, params)
+            .map(TrackedWork::from)
             .ok()?;
             snapshot.restrictions.limit_conflict_resolution(&mut work);
             work.metadata
@@ -167,7 +166,7 @@ pub(crate) fn deliver_deleted(
         steps.extend(
             joined
                 .filter_map(|name| find_cluster(snapshot.fleet, name))
-                .filter(|view| !view.terminating)
+                .filter(|view| crate::observe::holds::of_cluster(view).is_none())
                 .filter_map(render),
         );
     }

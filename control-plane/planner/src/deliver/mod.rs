@@ -2,9 +2,12 @@
 //! two writes is harmless.
 
 pub mod deleted;
+mod encode;
+mod holds;
 pub mod namespaces;
 pub mod removal;
 pub mod twins;
+pub mod unbound;
 pub mod volumes;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,8 +17,6 @@ use evenkeel_render::work;
 use evenkeel_shared::{
     binding::TargetCluster,
     moves::{RAISE_ANNOTATION, SERVING_ELSEWHERE_ANNOTATION, raise_to},
-    rollout::StagedRollout,
-    work::Work,
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
@@ -24,22 +25,22 @@ use self::{
     twins::Twins,
     volumes::Detached,
 };
+use crate::wait::Wait;
 use crate::{
     input::{
         find_cluster,
         rollouts::{grant_name, strategy_name},
     },
+    memory::TrackedWork,
     objects::{binding, quota},
     observe::{
         Facts,
-        copy::SUCCESSOR_ANNOTATION,
-        memory::HANDOVER_ANNOTATION,
         tasks::{self, is_stopped},
     },
     output::{Action, PlannedAction, TemplateEvent, step},
     pace::{Pace, Step},
     place::Placed,
-    revise::{Keep, Revision, selection::Selection, selectors},
+    revise::{Revision, selection::Selection, selectors},
 };
 
 /// The planned writes to a binding's Works, and what keeps others back.
@@ -51,7 +52,7 @@ pub struct Writes {
     /// The clusters whose Work is about to change, and those that a rollout keeps from the latest content.
     pub outdated: BTreeSet<String>,
     pub staged: BTreeSet<String>,
-    pub kept: BTreeMap<String, Keep>,
+    pub kept: BTreeMap<String, Wait>,
     pub detached: Vec<Detached>,
     /// The warnings of the overrides.
     pub events: Vec<TemplateEvent>,
@@ -98,18 +99,24 @@ pub fn works<'a>(facts: Facts<'a>, revision: &'a Revision<'a>, pace: &'a Pace<'a
                 } else {
                     RemovalCause::Unbound
                 };
-                remove_work(snapshot, (name, current), cause, Some(binding), permit)
+                remove_work(snapshot, (name, current), cause, Some(binding), *permit)
             }
             (Step::Limit(limit, permit), Some(current)) => {
-                limit_deletion(name, current, *limit, permit)
+                limit_deletion(name, current, *limit, *permit)
             }
-            (Step::Revive, Some(current)) => Some(revive(name, current)),
+            (Step::Revive, Some(current)) => {
+                let mut work = revived(current);
+                holds::mark(facts, pace, name, &mut work);
+                let cluster = name.to_owned();
+                Some(step(
+                    Action::CreateWork { cluster, work },
+                    "the cluster is chosen again",
+                ))
+            }
             (Step::Stop, Some(current)) if !is_stopped(current) => {
-                let mut work = Work {
-                    status: None,
-                    ..current.clone()
-                };
+                let mut work = current.without_status();
                 work.spec.workload.manifests[0]["spec"]["suspend"] = true.into();
+                holds::mark(facts, pace, name, &mut work);
                 Some(update(
                     name,
                     work,
@@ -126,10 +133,12 @@ pub fn works<'a>(facts: Facts<'a>, revision: &'a Revision<'a>, pace: &'a Pace<'a
     writes
         .steps
         .extend(twins.into_iter().flat_map(Twins::into_steps));
+    let released = holds::release_unwritten(facts, pace, &writes);
+    writes.steps.extend(released);
     writes
 }
 
-pub(crate) fn update(cluster: &str, work: Work, reason: &'static str) -> PlannedAction {
+pub(crate) fn update(cluster: &str, work: TrackedWork, reason: &'static str) -> PlannedAction {
     step(
         Action::UpdateWork {
             cluster: cluster.to_owned(),
@@ -151,7 +160,7 @@ impl<'a> Writer<'a> {
         let twins = (self.twins.as_mut()).filter(|_| {
             current.is_none()
                 && matches!(selection, Selection::Unstaged)
-                && !view.terminating
+                && self.facts.holds.imposed(name).is_none()
                 && snapshot
                     .restrictions
                     .forbidding(view, &revision.binding.spec)
@@ -188,10 +197,10 @@ impl<'a> Writer<'a> {
             || snapshot.order.prerequisites.contains_key(name)
             || selector.is_behind(name)
             || selector.is_withheld(view)
-            || (matches!(next, Err(Keep::RolloutUndecided))
+            || (matches!(next, Err(Wait::Rollout))
                 && (selector.is_left_over(view) || selector.is_frozen(view)));
         self.writes.staged.extend(
-            (is_behind && !matches!(next, Err(Keep::Terminating))).then(|| name.to_owned()),
+            (is_behind && !matches!(next, Err(Wait::Terminating))).then(|| name.to_owned()),
         );
         match next {
             Ok(work) => self.write(view, work),
@@ -199,16 +208,17 @@ impl<'a> Writer<'a> {
         }
     }
 
-    fn write(&mut self, view: &ClusterView, mut work: Work) {
+    fn write(&mut self, view: &ClusterView, mut work: TrackedWork) {
         let (snapshot, name, writes) = (self.facts.snapshot, view.name.as_str(), &mut self.writes);
         let current = snapshot.works.get(name);
         let detached = mark(self.facts, self.pace, &mut work, name);
-        let is_held = |current: &Work| {
+        holds::mark(self.facts, self.pace, name, &mut work);
+        holds::advance_confirmation(self.facts, self.pace, name, &mut work);
+        // A cluster that has the workload must not grow before the old pods have ended either.
+        let is_held = |current: &TrackedWork| {
             self.pace.awaits_purge && work::replicas(current) < work::replicas(&work)
         };
-        if current.is_some_and(|current| {
-            is_held(current) || (current.spec == work.spec && current.metadata == work.metadata)
-        }) {
+        if current.is_some_and(|current| is_held(current) || current.is_same_as(&work)) {
             return;
         }
         let renderer = self.revision.renderer(self.revision.selector.select(view));
@@ -230,7 +240,7 @@ impl<'a> Writer<'a> {
             .extend((work.spec != current.spec).then(|| name.to_owned()));
         if deleted::needs_recreation(current, &work) {
             writes.steps.extend(deleted::recreate(
-                snapshot,
+                self.facts,
                 name,
                 current,
                 &work,
@@ -245,15 +255,15 @@ impl<'a> Writer<'a> {
 }
 
 /// Tells the agent and later plans how a Work moves. Returns the claims that stay behind.
-fn mark(facts: Facts<'_>, pace: &Pace<'_>, work: &mut Work, cluster: &str) -> Option<Detached> {
+fn mark(
+    facts: Facts<'_>,
+    pace: &Pace<'_>,
+    work: &mut TrackedWork,
+    cluster: &str,
+) -> Option<Detached> {
     let (binding, observed) = (&*pace.binding, facts.observed);
     removal::mark_live(work, binding);
-    let since = pace
-        .handover
-        .clusters
-        .get(cluster)
-        .map(|(_, since)| since.to_string());
-    work::annotate(work, HANDOVER_ANNOTATION, since);
+    work.memory.handover_since = pace.handover.clusters.get(cluster).map(|(_, since)| *since);
     // An autoscaler in the member would ignore the count of a manifest that has gained replicas in a move.
     let is_moving = binding::is_divided(&binding.spec)
         && (binding.spec.graceful_eviction_tasks.iter())
@@ -285,8 +295,8 @@ fn mark(facts: Facts<'_>, pace: &Pace<'_>, work: &mut Work, cluster: &str) -> Op
     volumes::retain_claims(work, current, (cluster, binding.spec.replicas), may_be_move)
 }
 
-/// Replaces a Work whose deletion was refused with an equal one, which owns its object. Later plans change that like any other.
-fn revive(cluster: &str, current: &Work) -> PlannedAction {
+/// Returns the successor of a Work whose deletion was refused: an equal one, which owns its object. Later plans change that like any other.
+fn revived(current: &TrackedWork) -> TrackedWork {
     let ObjectMeta {
         name,
         namespace,
@@ -303,26 +313,17 @@ fn revive(cluster: &str, current: &Work) -> PlannedAction {
         namespace,
         ..ObjectMeta::default()
     };
-    let mut work = Work {
-        metadata,
-        status: None,
-        ..current.clone()
-    };
+    let mut work = current.without_status();
+    work.metadata = metadata;
     work::annotate(&mut work, SERVING_ELSEWHERE_ANNOTATION, None);
-    work::annotate(&mut work, SUCCESSOR_ANNOTATION, Some("true".to_owned()));
-    step(
-        Action::CreateWork {
-            cluster: cluster.to_owned(),
-            work,
-        },
-        "the cluster is chosen again",
-    )
+    work.memory.is_successor = true;
+    work
 }
 
 /// Returns the write that keeps the content which a quota has admitted, so that the workload can move while a later one is held.
 pub(crate) fn record_grant(facts: Facts<'_>, placed: &Placed) -> Option<PlannedAction> {
     let (snapshot, object, info) = (facts.snapshot, facts.object, facts.info);
-    let is_admitted = binding::annotation(&placed.binding, quota::USAGE_ANNOTATION).is_some()
+    let is_admitted = placed.binding.memory.granted_usage.is_some()
         && !placed.goal.quota.holds_content
         && info.error.is_none();
     let is_needed = is_admitted && strategy_name(&placed.binding).is_none();
@@ -334,7 +335,7 @@ pub(crate) fn record_grant(facts: Facts<'_>, placed: &Placed) -> Option<PlannedA
                 vec![content.to_snapshot(&grant_name(&info.uid), &placed.binding.spec.resource)];
             step(
                 Action::WriteRollout {
-                    rollout: StagedRollout::default(),
+                    rollout: crate::memory::TrackedRollout::default(),
                     snapshots,
                 },
                 "a quota has admitted the template",

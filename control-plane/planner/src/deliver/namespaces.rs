@@ -14,11 +14,12 @@ use evenkeel_render::{
 };
 use evenkeel_shared::{
     names, well_known,
-    work::{Work, WorkSpec, WorkloadTemplate},
+    work::{WorkSpec, WorkloadTemplate},
 };
 use serde_json::Value;
 
 use crate::{
+    memory::TrackedWork,
     objects::skipped::SkippedNamespaces,
     output::{Action, PlannedAction},
 };
@@ -32,7 +33,7 @@ pub fn is_propagated(name: &str, skipped: &SkippedNamespaces) -> bool {
 }
 
 /// Returns whether a Work delivers this Namespace.
-pub fn delivers(work: &Work, namespace: &str) -> bool {
+pub fn delivers(work: &TrackedWork, namespace: &str) -> bool {
     work.metadata
         .annotations
         .as_ref()
@@ -54,6 +55,8 @@ pub struct OverrideFailure {
 pub struct NamespacePlan {
     pub steps: Vec<PlannedAction>,
     pub failures: Vec<OverrideFailure>,
+    /// Whether a hold keeps a Work that is no longer needed.
+    pub is_held: bool,
 }
 
 /// Plans the Works of one Namespace. `targets` are the clusters that need it, `works` are its current Works by cluster, and
@@ -61,17 +64,26 @@ pub struct NamespacePlan {
 pub fn plan_namespace(
     namespace: Option<&Value>,
     targets: &BTreeMap<String, Arc<ClusterView>>,
-    works: &BTreeMap<String, Work>,
+    works: &BTreeMap<String, TrackedWork>,
     overrides: &[Arc<overrides::Policy>],
     inputs: &RenderInputs,
+    fleet: &[Arc<ClusterView>],
 ) -> NamespacePlan {
+    let mut is_held = false;
     let live = namespace.filter(|object| object.pointer("/metadata/deletionTimestamp").is_none());
     let (mut steps, mut failures) = (Vec::new(), Vec::new());
     for (cluster, work) in works {
         let needed = live.is_some() && targets.contains_key(cluster);
         if !needed && work.metadata.deletion_timestamp.is_none() {
+            let Ok(permit) =
+                crate::pace::permit::for_namespace(crate::input::find_cluster(fleet, cluster))
+            else {
+                is_held = true;
+                continue;
+            };
             let action = Action::DeleteWork {
                 cluster: cluster.clone(),
+                permit,
             };
             steps.push(PlannedAction {
                 action,
@@ -80,7 +92,11 @@ pub fn plan_namespace(
         }
     }
     let Some(object) = live else {
-        return NamespacePlan { steps, failures };
+        return NamespacePlan {
+            steps,
+            failures,
+            is_held,
+        };
     };
     for (cluster, view) in targets {
         let current = works.get(cluster);
@@ -106,7 +122,11 @@ pub fn plan_namespace(
             reason: "the cluster needs the namespace",
         });
     }
-    NamespacePlan { steps, failures }
+    NamespacePlan {
+        steps,
+        failures,
+        is_held,
+    }
 }
 
 /// Returns the Namespace as overridden for a cluster, and the overrides that were applied.
@@ -148,8 +168,8 @@ fn render_work(
     copy: Value,
     applied: &AppliedOverrides,
     cluster: &str,
-    current: Option<&Work>,
-) -> Work {
+    current: Option<&TrackedWork>,
+) -> TrackedWork {
     let name = object["metadata"]["name"].as_str().unwrap_or_default();
     let namespace = names::execution_namespace(cluster);
     let work_name = names::work_name("Namespace", name, "");
@@ -182,7 +202,7 @@ fn render_work(
     }
     manifest_annotations.insert(well_known::WORK_NAMESPACE_ANNOTATION.to_owned(), namespace);
     manifest_annotations.insert(well_known::WORK_NAME_ANNOTATION.to_owned(), work_name);
-    work.spec = WorkSpec {
+    work.object.spec = WorkSpec {
         workload: WorkloadTemplate {
             manifests: vec![with_tracking_metadata(
                 copy,
@@ -268,6 +288,7 @@ mod tests {
                 &BTreeMap::new(),
                 &overrides,
                 &RenderInputs::default(),
+                &[],
             );
             let teams: Vec<_> = wanted.steps.iter().map(team).collect();
             assert_eq!(teams, expected, "{operator} {selectors}");
@@ -286,16 +307,18 @@ mod tests {
     #[test]
     fn a_namespace_follows_its_objects_and_is_preserved() {
         let mut works = BTreeMap::new();
-        let steps = |namespace: Option<&Value>, names: &[&str], works: &BTreeMap<String, Work>| {
-            plan_namespace(
-                namespace,
-                &clusters(names),
-                works,
-                &[],
-                &RenderInputs::default(),
-            )
-            .steps
-        };
+        let steps =
+            |namespace: Option<&Value>, names: &[&str], works: &BTreeMap<String, TrackedWork>| {
+                plan_namespace(
+                    namespace,
+                    &clusters(names),
+                    works,
+                    &[],
+                    &RenderInputs::default(),
+                    &[],
+                )
+                .steps
+            };
         for step in steps(Some(&shop()), &["a", "b"], &works) {
             let Action::CreateWork { cluster, work } = step.action else {
                 panic!("{step:?}");
@@ -313,12 +336,7 @@ mod tests {
 
         let fewer = steps(Some(&shop()), &["a"], &works);
         assert_eq!(fewer.len(), 1);
-        assert_eq!(
-            fewer[0].action,
-            Action::DeleteWork {
-                cluster: "b".into()
-            }
-        );
+        assert!(matches!(&fewer[0].action, Action::DeleteWork { cluster, .. } if cluster == "b"));
         assert_eq!(steps(None, &["a", "b"], &works).len(), 2);
     }
 

@@ -7,33 +7,32 @@ use std::collections::{BTreeMap, HashMap};
 
 use evenkeel_render::{binding_marks, work};
 use evenkeel_shared::{
-    binding::ResourceBinding,
     names,
     well_known::{WORK_ID_LABEL, WORK_NAMESPACE_ANNOTATION},
-    work::Work,
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
 use crate::{
+    memory::{TrackedBinding, TrackedWork},
     objects::binding,
     observe::memory::is_stuck_in,
     output::{Action, PlannedAction, step},
 };
 
 /// Returns whether a planned Work stands for a twin of the last whole one.
-pub fn is_abbreviated(work: &Work) -> bool {
+pub fn is_abbreviated(work: &TrackedWork) -> bool {
     work.spec.workload.manifests.is_empty()
 }
 
 /// Returns the permanent ID of a Work.
-pub fn id(work: &Work) -> &str {
+pub fn id(work: &TrackedWork) -> &str {
     (work.metadata.labels.as_ref())
         .and_then(|labels| labels.get(WORK_ID_LABEL))
         .map_or("", String::as_str)
 }
 
 /// Turns a whole Work into its twin with another namespace and ID.
-pub fn set_identity(work: &mut Work, namespace: &str, id: &str) {
+pub fn set_identity(work: &mut evenkeel_shared::work::Work, namespace: &str, id: &str) {
     work.metadata.namespace = Some(namespace.to_owned());
     if let Some(own) = (work.metadata.labels.as_mut()).and_then(|all| all.get_mut(WORK_ID_LABEL)) {
         id.clone_into(own);
@@ -62,14 +61,14 @@ pub(super) struct Variant<'a> {
 
 /// The new Works of one plan, grouped by their variant.
 pub(super) struct Twins<'a> {
-    binding: &'a ResourceBinding,
+    binding: &'a TrackedBinding,
     shares: HashMap<&'a str, i32>,
     /// The replicas in each variant's manifest, and its steps.
     groups: BTreeMap<Variant<'a>, (Option<i64>, Vec<PlannedAction>)>,
 }
 
 impl<'a> Twins<'a> {
-    pub(super) fn new(binding: &'a ResourceBinding) -> Self {
+    pub(super) fn new(binding: &'a TrackedBinding) -> Self {
         let targets = binding.spec.clusters.iter().rev();
         Self {
             binding,
@@ -88,23 +87,27 @@ impl<'a> Twins<'a> {
     }
 
     /// Returns a cluster's abbreviated Work, if a whole one of its variant has been added.
-    pub(crate) fn abbreviated(&self, variant: Variant<'_>, cluster: &str) -> Option<Work> {
+    pub(crate) fn abbreviated(&self, variant: Variant<'_>, cluster: &str) -> Option<TrackedWork> {
         self.groups.contains_key(&variant).then(|| {
             let id = work::derived_id(binding_marks::permanent_id(self.binding), cluster);
-            Work {
-                metadata: ObjectMeta {
-                    name: Some(variant.name.to_owned()),
-                    namespace: Some(names::execution_namespace(cluster)),
-                    labels: Some([(WORK_ID_LABEL.to_owned(), id)].into()),
-                    ..ObjectMeta::default()
-                },
-                ..Work::default()
-            }
+            let mut work = TrackedWork::default();
+            work.object.metadata = ObjectMeta {
+                name: Some(variant.name.to_owned()),
+                namespace: Some(names::execution_namespace(cluster)),
+                labels: Some([(WORK_ID_LABEL.to_owned(), id)].into()),
+                ..ObjectMeta::default()
+            };
+            work
         })
     }
 
     /// Adds the creation of a Work, and returns the replicas in its manifest.
-    pub(super) fn add(&mut self, variant: Variant<'a>, cluster: String, work: Work) -> Option<i64> {
+    pub(super) fn add(
+        &mut self,
+        variant: Variant<'a>,
+        cluster: String,
+        work: TrackedWork,
+    ) -> Option<i64> {
         let group = self.groups.entry(variant);
         let (replicas, steps) = group.or_insert_with(|| (work::replicas(&work), Vec::new()));
         steps.push(creation(cluster, work));
@@ -116,7 +119,7 @@ impl<'a> Twins<'a> {
     }
 }
 
-pub(super) fn creation(cluster: String, work: Work) -> PlannedAction {
+pub(super) fn creation(cluster: String, work: TrackedWork) -> PlannedAction {
     step(
         Action::CreateWork { cluster, work },
         "the cluster was chosen",

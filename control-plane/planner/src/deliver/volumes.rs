@@ -5,15 +5,12 @@ use evenkeel_render::work;
 use evenkeel_shared::{
     moves::{MOVED_ANNOTATION, SCALED_FROM_ANNOTATION},
     well_known::{CONFLICT_OVERWRITE, CONFLICT_RESOLUTION_ANNOTATION},
-    work::Work,
 };
 use serde_json::Value;
 
-use crate::observe::memory::HANDOVER_ANNOTATION;
+use crate::memory::TrackedWork;
 
 const WHEN_SCALED: &str = "/spec/persistentVolumeClaimRetentionPolicy/whenScaled";
-/// On the Work of a StatefulSet: the replicas of its template. A shrink beyond their decrease is a move.
-const TOTAL_ANNOTATION: &str = "work.evenkeel.io/template-replicas";
 /// The most replicas whose claims an event counts.
 const MAX_COUNTED_REPLICAS: usize = 10_000;
 
@@ -30,27 +27,23 @@ pub(crate) fn may_delete_claims<T>(template: &Value, overrides: &[T]) -> bool {
 }
 
 /// Returns the replicas that a template with `total` of them has lost since the Work of a StatefulSet was written.
-fn ordered(work: &Work, total: i32) -> i64 {
-    work::annotation(work, TOTAL_ANNOTATION)
-        .and_then(|earlier| earlier.parse::<i64>().ok())
-        .map_or(0, |earlier| earlier.saturating_sub(total.into()))
+fn ordered(work: &TrackedWork, total: i32) -> i64 {
+    let earlier = work.memory.template_replicas.unwrap_or(total);
+    i64::from(earlier) - i64::from(total)
 }
 
 /// Records the template's replicas in the Work of a StatefulSet, and whether the agent is to keep the claims of a shrink.
-fn mark(work: &mut Work, total: i32, is_moved: bool, scaled_from: Option<String>) {
+fn mark(work: &mut TrackedWork, total: i32, is_moved: bool, scaled_from: Option<String>) {
     if work.spec.workload.manifests.first().and_then(builtin::kind) == Some("StatefulSet") {
-        let annotations = work.metadata.annotations.get_or_insert_default();
-        annotations.insert(TOTAL_ANNOTATION.to_owned(), total.to_string());
-        annotations.remove(SCALED_FROM_ANNOTATION);
-        annotations.extend(scaled_from.map(|count| (SCALED_FROM_ANNOTATION.to_owned(), count)));
-        annotations.remove(MOVED_ANNOTATION);
-        annotations.extend(is_moved.then(|| (MOVED_ANNOTATION.to_owned(), "true".to_owned())));
+        work.memory.template_replicas = Some(total);
+        work::annotate(work, SCALED_FROM_ANNOTATION, scaled_from);
+        work::annotate(work, MOVED_ANNOTATION, is_moved.then(|| "true".to_owned()));
     }
 }
 
 /// Marks the first Work of a divided StatefulSet, because it may adopt an object that has more replicas. For Karmada's agent, which
 /// ignores the mark, a takeover also gets `whenScaled: Retain`.
-pub(super) fn retain_claims_of_takeover(first: &mut Work, total: i32) {
+pub(super) fn retain_claims_of_takeover(first: &mut TrackedWork, total: i32) {
     let is_part = work::replicas(first) < Some(total.into());
     mark(first, total, is_part, None);
     if let Some(manifest) = first
@@ -69,12 +62,12 @@ pub(super) fn retain_claims_of_takeover(first: &mut Work, total: i32) {
 /// Replaces `whenScaled: Delete` with `Retain` while a move shrinks a StatefulSet, and returns the claims.
 /// `may_be_move` is asked about a shrink that the two Works do not show to be one. Only a user's scale-down deletes claims.
 pub(super) fn retain_claims(
-    next: &mut Work,
-    current: &Work,
+    next: &mut TrackedWork,
+    current: &TrackedWork,
     (cluster, total): (&str, i32),
     may_be_move: impl FnOnce() -> bool,
 ) -> Option<Detached> {
-    let policy = |work: &Work| {
+    let policy = |work: &TrackedWork| {
         work.spec
             .workload
             .manifests
@@ -85,7 +78,7 @@ pub(super) fn retain_claims(
     let (before, after) = (work::replicas(current)?, work::replicas(next)?);
     let is_moved = after < before
         && (before - after > ordered(current, total)
-            || work::annotation(current, HANDOVER_ANNOTATION).is_some()
+            || current.memory.handover_since.is_some()
             || may_be_move());
     let stays_marked = work::annotation(current, MOVED_ANNOTATION).is_some()
         && (after == before || !current.is_applied());

@@ -3,6 +3,7 @@
 pub mod depends_on;
 pub mod failover;
 pub mod preemption;
+pub mod restore;
 pub mod rollouts;
 pub mod traffic;
 
@@ -17,10 +18,7 @@ use evenkeel_placement::{
 };
 use evenkeel_render::{content::Content, overrides, render_inputs::RenderInputs};
 use evenkeel_shared::{
-    binding::{BindingSnapshot, ResourceBinding},
-    policy::StatusAggregation,
-    rollout::StagedRollout,
-    work::Work,
+    binding::BindingSnapshot, policy::StatusAggregation, rollout::StagedRollout,
 };
 use jiff::Timestamp;
 use serde_json::Value;
@@ -31,11 +29,14 @@ use self::{
     preemption::PreemptionInputs,
     rollouts::RolloutInputs,
 };
-use crate::objects::{
-    binding::{Claim, InheritedSettings},
-    quota::Quotas,
-    restriction::Restrictions,
-    skipped::SkippedNamespaces,
+use crate::{
+    memory::{TrackedBinding, TrackedWork},
+    objects::{
+        binding::{Claim, InheritedSettings},
+        quota::Quotas,
+        restriction::Restrictions,
+        skipped::SkippedNamespaces,
+    },
 };
 
 /// The state that the planner reads for one template, at one moment.
@@ -73,9 +74,9 @@ pub struct Snapshot<'a> {
     /// Why the control plane rejected the last write of a Work, by cluster.
     pub rejected: BTreeMap<String, String>,
     /// The template's current binding.
-    pub binding: Option<ResourceBinding>,
+    pub binding: Option<TrackedBinding>,
     /// The binding's Works, by cluster.
-    pub works: BTreeMap<String, Work>,
+    pub works: BTreeMap<String, TrackedWork>,
     /// The policy's `dependentOverrides` that do not exist.
     pub missing_overrides: Vec<String>,
     /// The override policies that select the template, in the order in which they apply.
@@ -114,6 +115,11 @@ pub struct Snapshot<'a> {
     pub deleted_dependency: Option<Value>,
     /// When the hold for a fleet-wide outage last ended.
     pub hold_ended: Option<Timestamp>,
+    pub restore: restore::RestoreInputs,
+    /// Whether to plan as if all pauses had ended, and every restore were confirmed.
+    pub assumes_no_holds: bool,
+    /// Whether the template is orphaned, and one of its dependencies has yet to learn that it stays too.
+    pub has_unaware_dependency: bool,
     pub preemption: PreemptionInputs,
     pub order: OrderInputs,
     /// It is `None` if no GlobalEndpoint leads to the template.
@@ -145,7 +151,10 @@ impl Snapshot<'_> {
 
     /// Returns whether `propagateDeps` is set in the template's policy or, without a policy, in its binding.
     pub fn propagates_dependencies(&self) -> bool {
-        crate::objects::binding::propagates_dependencies(self.claim.as_ref(), self.binding.as_ref())
+        crate::objects::binding::propagates_dependencies(
+            self.claim.as_ref(),
+            self.binding.as_deref(),
+        )
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::Arc,
+    sync::{Arc, LazyLock},
 };
 
 use evenkeel_placement::fleet::ClusterView;
@@ -11,21 +11,22 @@ use evenkeel_render::{
     template::{TemplateInfo, group_of},
 };
 use evenkeel_shared::{
-    binding::ResourceBinding,
     moves::UNAPPROVED_ANNOTATION,
     names,
     placement::Placement,
-    rollout::{RevisionObject, RolloutPhase, StagedRollout, StagedRolloutStatus},
-    work::Work,
+    rollout::{RevisionObject, RolloutPhase, StagedRolloutStatus},
 };
 use evenkeel_stages::strategy::{Stage, Strategy};
 
-use crate::objects::binding;
+use crate::{
+    memory::{TrackedBinding, TrackedWork, rollout::RolloutMemory},
+    objects::binding,
+};
 
 /// A template's StagedRollout, with the objects that it refers to.
 #[derive(Clone, Debug, Default)]
 pub struct Rollout {
-    pub stored: Option<StagedRollout>,
+    pub stored: Option<crate::memory::TrackedRollout>,
     /// The strategy that the template's binding names, if it exists.
     pub strategy: Option<Arc<Strategy>>,
     /// The template's RolloutSnapshots, by name.
@@ -51,7 +52,7 @@ pub struct Dependency {
     /// Its present content, or `None` if it does not exist.
     pub content: Option<Content>,
     /// Its Works by cluster. They are needed only while [`Rollout::is_in_motion`], or while another rollout may have set it back.
-    pub works: BTreeMap<String, Work>,
+    pub works: BTreeMap<String, TrackedWork>,
     /// Whether the rollout of another workload includes it too.
     pub is_shared: bool,
 }
@@ -111,7 +112,7 @@ impl Rollout {
                     .any(|one| one.snapshot == name)
             })
         };
-        (self.listed(ROLLED_BACK_ANNOTATION)).any(|name| {
+        self.memory().rolled_back_contents.iter().any(|name| {
             !is_stable(name)
                 && self
                     .snapshots
@@ -147,25 +148,36 @@ impl Rollout {
             .or_else(|| Some(self.granted(uid)?.1))
     }
 
-    /// Returns the names in an annotation of the StagedRollout.
-    pub(crate) fn listed(&self, annotation: &str) -> impl Iterator<Item = &str> + use<'_> {
-        let names = (self.stored.as_ref())
-            .and_then(|stored| stored.metadata.annotations.as_ref()?.get(annotation));
-        names.into_iter().flat_map(|names| names.split(','))
+    /// Returns the record of the stored rollout, or an empty one.
+    pub(crate) fn memory(&self) -> &RolloutMemory {
+        static EMPTY: LazyLock<RolloutMemory> = LazyLock::new(RolloutMemory::default);
+        self.stored.as_ref().map_or(&EMPTY, |stored| &stored.memory)
     }
 
     pub(crate) fn had_replicas(&self, revision: i64) -> bool {
-        (self.listed(WITH_REPLICAS_ANNOTATION)).any(|number| number.parse() == Ok(revision))
+        self.memory().revision_with_replicas == Some(revision)
+    }
+
+    fn listed_as_unapproved(&self) -> impl Iterator<Item = &str> {
+        let annotations = self
+            .stored
+            .iter()
+            .flat_map(|stored| &stored.metadata.annotations);
+        annotations
+            .filter_map(|all| all.get(UNAPPROVED_ANNOTATION))
+            .flat_map(|names| names.split(','))
     }
 
     /// Returns the stages that require an approval, and have none for the stable revision. One that the strategy has lost may have been
     /// renamed, so it stands for every stage with a gate.
     pub(crate) fn unapproved(&self) -> impl Iterator<Item = &str> {
         let stages = || self.strategy.iter().flat_map(|strategy| &strategy.stages);
-        let is_lost = (self.listed(UNAPPROVED_ANNOTATION))
+        let is_lost = self
+            .listed_as_unapproved()
             .any(|name| stages().all(|stage| stage.name != name));
         let gated = stages().filter(move |stage| is_lost && stage.requires_approval);
-        (self.listed(UNAPPROVED_ANNOTATION)).chain(gated.map(|stage| stage.name.as_str()))
+        self.listed_as_unapproved()
+            .chain(gated.map(|stage| stage.name.as_str()))
     }
 
     /// Returns the revision that a cluster is to run according to `status`.
@@ -183,12 +195,7 @@ impl Rollout {
             Some(stage) if status.phase == Some(RolloutPhase::Progressing) && is_open(stage) => {
                 status.revision
             }
-            _ if self
-                .listed(UNCHANGED_ANNOTATION)
-                .any(|name| name == cluster.name) =>
-            {
-                status.stable_revision
-            }
+            _ if self.memory().unchanged_clusters.contains(&cluster.name) => status.stable_revision,
             Some(stage) if self.unapproved().any(|name| name == stage.name) => 0,
             None if self.unapproved().next().is_some() => 0,
             _ => status.stable_revision,
@@ -205,8 +212,7 @@ impl Rollout {
         let status = self.stored.as_ref()?.status.as_ref()?;
         let is_withheld = (status.cluster(&cluster.name)).is_some_and(|one| {
             let never_had_stable = one.revision < status.stable_revision
-                || (self.listed(EARLIER_ANNOTATION))
-                    .any(|entry| entry.split('=').next() == Some(&one.name));
+                || self.memory().earlier_revisions.contains_key(&one.name);
             never_had_stable && self.unapproved().any(|name| name == one.stage)
         });
         let stable = if is_withheld {
@@ -249,6 +255,21 @@ impl Rollout {
             .any(|status| self.revision_for(status, cluster) == 0)
     }
 
+    /// Returns whether the latest revision waits before a stage that requires an approval, and has none.
+    pub fn awaits_approval(&self, status: &StagedRolloutStatus) -> bool {
+        let mut stages = self.strategy.iter().flat_map(|strategy| &strategy.stages);
+        status.phase == Some(RolloutPhase::Progressing)
+            && stages.any(|stage| stage.name == status.stage && stage.requires_approval)
+            && status
+                .stages
+                .iter()
+                .all(|entered| entered.name != status.stage)
+            && status
+                .approvals
+                .iter()
+                .all(|approval| approval.stage != status.stage)
+    }
+
     /// Returns whether a cluster may be waiting for a dependency.
     pub fn is_in_motion(&self) -> bool {
         let status = self
@@ -265,16 +286,6 @@ impl Rollout {
     }
 }
 
-/// On a StagedRollout: the clusters, separated by commas, whose stage is unapproved, and in which the stable revision changed nothing.
-pub(crate) const UNCHANGED_ANNOTATION: &str = "rollout.evenkeel.io/unchanged-clusters";
-
-/// On a StagedRollout: the running revision, if the template has had replicas since that began.
-pub(crate) const WITH_REPLICAS_ANNOTATION: &str = "rollout.evenkeel.io/revision-with-replicas";
-
-/// On a StagedRollout: `cluster=revision`, separated by commas, for the clusters that have got a later revision without ever having the
-/// stable one. It is the revision that they ran before, or 0.
-pub(crate) const EARLIER_ANNOTATION: &str = "rollout.evenkeel.io/earlier-revisions";
-
 /// Returns whether changes of a kind can be staged. A Job cannot change, and a volume cannot shrink again.
 pub fn is_staged_kind(api_version: &str, kind: &str) -> bool {
     (api_version, kind) != ("batch/v1", "Job")
@@ -282,7 +293,7 @@ pub fn is_staged_kind(api_version: &str, kind: &str) -> bool {
 }
 
 /// Returns the name of the strategy that applies to a binding.
-pub fn strategy_name(binding: &ResourceBinding) -> Option<&str> {
+pub fn strategy_name(binding: &TrackedBinding) -> Option<&str> {
     let resource = &binding.spec.resource;
     binding::rollout_strategy(binding)
         .filter(|_| is_staged_kind(&resource.api_version, &resource.kind))
@@ -292,11 +303,6 @@ pub fn strategy_name(binding: &ResourceBinding) -> Option<&str> {
 pub fn grant_name(uid: &str) -> String {
     format!("{}-granted", names::sanitized(uid))
 }
-
-/// On a StagedRollout: the snapshots of what was rolled back, separated by commas. The first is that of the template at the time.
-pub(crate) const ROLLED_BACK_ANNOTATION: &str = "rollout.evenkeel.io/rolled-back-contents";
-/// On a StagedRollout whose stable revision no pod has run: the last revision that pods have.
-pub(crate) const PROVEN_ANNOTATION: &str = "rollout.evenkeel.io/proven-revision";
 
 /// Returns whether objects of a kind select pods, and are part of the revisions of those pods' workload.
 pub fn selects_pods(group: &str, kind: &str) -> bool {

@@ -13,7 +13,8 @@ use evenkeel_shared::{
     policy::{ConflictResolution, PropagationSpec, PurgeMode, StatusAggregation},
     well_known,
 };
-use serde::{Serialize, de::DeserializeOwned};
+
+use crate::memory::TrackedBinding;
 
 /// The policy that claims a template.
 #[derive(Clone, Debug, PartialEq)]
@@ -69,6 +70,9 @@ pub(crate) fn status_aggregation(binding: &ResourceBinding) -> Option<StatusAggr
 
 /// On a binding: its policy's `rolloutStrategyName`. It outlives the policy, so that deleting that releases no change.
 pub(crate) const ROLLOUT_STRATEGY_ANNOTATION: &str = "policy.evenkeel.io/rollout-strategy";
+
+/// On a binding: its policy has `fencing: Required`.
+pub(crate) const FENCING_ANNOTATION: &str = "failover.evenkeel.io/fencing";
 
 /// Returns the `rolloutStrategyName` that a binding has from its policy.
 pub fn rollout_strategy(binding: &ResourceBinding) -> Option<&str> {
@@ -131,10 +135,6 @@ pub fn propagates_dependencies(claim: Option<&Claim>, current: Option<&ResourceB
     claim.map_or(from_binding, |claim| claim.spec.propagate_deps)
 }
 
-/// On the binding of a custom resource: the scheduler assigned it no replicas. Without this annotation, clusters that all have
-/// zero were assigned while its replicas were unknown, and they keep running the template's number.
-const SCALED_TO_ZERO_ANNOTATION: &str = "propagation.evenkeel.io/scaled-to-zero";
-
 fn has_replicas(binding: &ResourceBinding) -> bool {
     binding
         .spec
@@ -144,22 +144,17 @@ fn has_replicas(binding: &ResourceBinding) -> bool {
 }
 
 /// Records that the scheduler has assigned the replicas of a custom resource, or has found them unknown.
-pub(crate) fn record_assignment(binding: &mut ResourceBinding, is_known: bool) {
-    let is_zero = is_known && !has_replicas(binding);
-    annotate(
-        binding,
-        SCALED_TO_ZERO_ANNOTATION,
-        is_zero.then(|| "true".to_owned()),
-    );
+pub(crate) fn record_assignment(binding: &mut TrackedBinding, is_known: bool) {
+    binding.memory.is_scaled_to_zero = is_known && !has_replicas(binding);
 }
 
 /// Returns whether the replicas of a custom resource's clusters are the scheduler's decision.
-pub(crate) fn is_assigned(binding: &ResourceBinding) -> bool {
-    has_replicas(binding) || annotation(binding, SCALED_TO_ZERO_ANNOTATION).is_some()
+pub(crate) fn is_assigned(binding: &TrackedBinding) -> bool {
+    has_replicas(binding) || binding.memory.is_scaled_to_zero
 }
 
 /// Returns what the manifest for a cluster gets of a binding's replicas.
-pub fn manifest_share(binding: &ResourceBinding, cluster: &str) -> Share {
+pub fn manifest_share(binding: &TrackedBinding, cluster: &str) -> Share {
     let target = binding
         .spec
         .clusters
@@ -256,24 +251,13 @@ pub fn groups(template: &TemplateInfo, placement: &Placement) -> Option<Workload
     (groups != WorkloadAffinityGroups::default()).then_some(groups)
 }
 
-/// On a binding: the affinity term that selected its clusters. It is written together with the clusters, because the status
-/// follows in a later write, and a reconcile in between would fall back to the previous term.
-pub const AFFINITY_ANNOTATION: &str = "placement.evenkeel.io/affinity";
-
 /// Returns the name of the affinity term that selected a binding's clusters, or an empty string.
-pub(crate) fn affinity_in_use(binding: &ResourceBinding) -> &str {
-    let annotations = binding.metadata.annotations.as_ref();
-    let recorded = annotations.and_then(|annotations| annotations.get(AFFINITY_ANNOTATION));
-    let status = binding.status.as_ref();
-    recorded
-        .or(status.map(|status| &status.scheduler_observed_affinity_name))
-        .map_or("", String::as_str)
-}
-
-/// Records the affinity term that selected a binding's clusters. An empty name removes the record.
-pub(crate) fn set_affinity_in_use(binding: &mut ResourceBinding, affinity: &str) {
-    let affinity = (!affinity.is_empty()).then(|| affinity.to_owned());
-    annotate(binding, AFFINITY_ANNOTATION, affinity);
+pub(crate) fn affinity_in_use(binding: &TrackedBinding) -> &str {
+    match (&binding.memory.affinity, &binding.status) {
+        (Some(recorded), _) => recorded,
+        (None, Some(status)) => &status.scheduler_observed_affinity_name,
+        (None, None) => "",
+    }
 }
 
 /// Returns an annotation of a binding.
@@ -293,49 +277,10 @@ pub(crate) fn annotate(binding: &mut ResourceBinding, key: &str, value: Option<S
     binding.metadata.annotations = (!annotations.is_empty()).then_some(annotations);
 }
 
-/// Reads a map by cluster from an annotation. A missing or malformed one is empty.
-pub(crate) fn read_json<T: DeserializeOwned>(
-    binding: &ResourceBinding,
-    key: &str,
-) -> BTreeMap<String, T> {
-    annotation(binding, key)
-        .and_then(|text| serde_json::from_str(text).ok())
-        .unwrap_or_default()
-}
-
-/// Stores a map by cluster in an annotation, or removes that if the map is empty.
-pub(crate) fn write_json<T: Serialize>(
-    binding: &mut ResourceBinding,
-    key: &str,
-    map: &BTreeMap<String, T>,
-) {
-    annotate(
-        binding,
-        key,
-        (!map.is_empty())
-            .then(|| serde_json::to_string(map).ok())
-            .flatten(),
-    );
-}
-
 /// Returns whether `rescheduleTriggeredAt` requests a rescheduling that has not happened yet.
-pub fn is_reschedule_requested(binding: &ResourceBinding) -> bool {
+pub fn is_reschedule_requested(binding: &TrackedBinding) -> bool {
     let requested = binding.spec.reschedule_triggered_at.as_ref();
-    requested.is_some_and(|requested| {
-        let handled = binding.metadata.annotations.as_ref();
-        let handled =
-            handled.and_then(|annotations| annotations.get(well_known::RESCHEDULED_ANNOTATION));
-        handled != Some(&requested.0.to_string())
-    })
-}
-
-/// Records that the rescheduling requested by `rescheduleTriggeredAt`, if any, has happened.
-pub(crate) fn mark_rescheduled(binding: &mut ResourceBinding) {
-    if let Some(requested) = &binding.spec.reschedule_triggered_at {
-        let requested = requested.0.to_string();
-        let annotations = binding.metadata.annotations.get_or_insert_default();
-        annotations.insert(well_known::RESCHEDULED_ANNOTATION.to_owned(), requested);
-    }
+    requested.is_some_and(|time| Some(time.0) != binding.memory.rescheduled_at)
 }
 
 /// Returns whether dispatching to a cluster is suspended.
@@ -387,4 +332,31 @@ pub fn is_placed_in(placement: &Placement, cluster: &ClusterView) -> bool {
     });
     let mut all = placement.cluster_affinity.iter().chain(terms).peekable();
     all.peek().is_none() || all.any(|one| affinity::matches(one, cluster))
+}
+
+/// Returns the clusters of a division.
+pub(crate) fn targets_of(shares: &BTreeMap<String, i32>) -> Vec<TargetCluster> {
+    shares
+        .iter()
+        .map(|(name, replicas)| target(name, *replicas))
+        .collect()
+}
+
+pub(crate) fn shares_of(clusters: &[TargetCluster]) -> BTreeMap<String, i32> {
+    clusters
+        .iter()
+        .map(|target| (target.name.clone(), target.replicas))
+        .collect()
+}
+
+pub fn has(clusters: &[TargetCluster], name: &str) -> bool {
+    clusters.iter().any(|target| target.name == name)
+}
+
+pub(crate) fn target(name: &str, replicas: i32) -> TargetCluster {
+    TargetCluster {
+        name: name.to_owned(),
+        replicas,
+        ..TargetCluster::default()
+    }
 }

@@ -12,14 +12,10 @@ use evenkeel_shared::{
 };
 use serde_json::Value;
 
-use super::binding::{annotation, read_json};
+use crate::memory::TrackedBinding;
 
 /// The reason of the Scheduled condition while a change does not fit a quota. Karmada uses the same reason.
 pub const QUOTA_EXCEEDED: &str = "QuotaExceeded";
-/// On the binding of a workload in a namespace with a quota: its usage, as a JSON resource list.
-pub const USAGE_ANNOTATION: &str = "quota.evenkeel.io/usage";
-/// On the same binding: what autoscalers in the members add to that usage.
-pub(crate) const AUTOSCALED_ANNOTATION: &str = "quota.evenkeel.io/autoscaled";
 
 /// Adds `amounts` to `sum`.
 pub fn add(sum: &mut ResourceList, amounts: &ResourceList) {
@@ -107,15 +103,10 @@ pub(crate) fn usage_of_manifest(interpreter: &Interpreter, manifest: &Value) -> 
     sum
 }
 
-/// Returns the usage that was recorded on a binding.
-pub(crate) fn recorded_usage(binding: &ResourceBinding) -> Option<ResourceList> {
-    serde_json::from_str(annotation(binding, USAGE_ANNOTATION)?).ok()
-}
-
 /// Returns the recorded usage of a binding, with what autoscalers add. Until it is reconciled under a new quota, its spec gives an
 /// estimate.
-pub fn usage_of_binding(binding: &ResourceBinding) -> ResourceList {
-    let mut usage = recorded_usage(binding).unwrap_or_else(|| {
+pub fn usage_of_binding(binding: &TrackedBinding) -> ResourceList {
+    let mut usage = binding.memory.granted_usage.clone().unwrap_or_else(|| {
         let replicas = binding
             .spec
             .clusters
@@ -127,7 +118,7 @@ pub fn usage_of_binding(binding: &ResourceBinding) -> ResourceList {
             replicas.sum(),
         )
     });
-    add(&mut usage, &read_json(binding, AUTOSCALED_ANNOTATION));
+    add(&mut usage, &binding.memory.autoscaled_usage);
     usage
 }
 

@@ -8,10 +8,9 @@ use evenkeel_placement::{
     selector,
 };
 use evenkeel_shared::{
-    binding::{ResourceBinding, ResourceBindingSpec, TargetCluster},
+    binding::{ResourceBindingSpec, TargetCluster},
     capacity::{HOSTNAME_LABEL, QuotaReport},
     delivery::IN_SYNC,
-    work::Work,
 };
 use serde::Deserialize;
 use serde_json::Value;
@@ -23,6 +22,7 @@ use super::{
 };
 use crate::{
     input::{Snapshot, failover::GateState, find_cluster},
+    memory::{TrackedBinding, TrackedWork},
     objects::{binding, quota},
 };
 
@@ -122,7 +122,7 @@ pub(crate) fn bounds(snapshot: &Snapshot<'_>) -> Bounds {
 }
 
 /// Returns the replicas that each cluster has last reported.
-pub(crate) fn seen_replicas(binding: &ResourceBinding) -> BTreeMap<&str, i64> {
+pub(crate) fn seen_replicas(binding: &TrackedBinding) -> BTreeMap<&str, i64> {
     binding
         .status
         .iter()
@@ -135,7 +135,7 @@ fn kept_pods(snapshot: &Snapshot<'_>) -> BTreeMap<String, i64> {
     let Some(stored) = &snapshot.binding else {
         return BTreeMap::new();
     };
-    let is_kept = |(cluster, work): &(&String, &Work)| {
+    let is_kept = |(cluster, work): &(&String, &TrackedWork)| {
         // After a start, the preemptor may not have been reconciled yet.
         let may_be_awaited = || {
             snapshot.failover.gate == GateState::WarmingUp

@@ -6,15 +6,14 @@ use evenkeel_shared::{
     condition,
     moves::{AUTOSCALED_FIELD, DESIRED_REPLICAS_FIELD, raise_to},
     well_known,
-    work::{Health, Work},
+    work::Health,
 };
 use jiff::Timestamp;
 use serde_json::Value;
 
 use super::{reports::reported_status, state::ObservedState};
+use crate::memory::TrackedWork;
 
-/// On a Work: it replaces one whose deletion was cancelled, so its object may serve before the agent has first reported.
-pub(crate) const SUCCESSOR_ANNOTATION: &str = "work.evenkeel.io/successor";
 /// Of how many copies the reports are searched for a counter that another one lacks.
 const COMPARED_COPIES: usize = 32;
 
@@ -99,7 +98,7 @@ fn keeps_old_pods(manifest: &Value, status: &Value) -> bool {
 }
 
 /// Returns whether no script and no condition decides on the health of a custom resource.
-pub(super) fn is_judged_by_counters(work: &Work) -> bool {
+pub(super) fn is_judged_by_counters(work: &TrackedWork) -> bool {
     let rules = (work.metadata.annotations.as_ref()).and_then(|all| all.get(RULES_ANNOTATION));
     let conditions = reported_status(work).and_then(|status| status["conditions"].as_array());
     (conditions.into_iter().flatten())
@@ -109,7 +108,7 @@ pub(super) fn is_judged_by_counters(work: &Work) -> bool {
 }
 
 impl CopyView {
-    pub fn of(work: &Work, is_fresh: bool) -> Self {
+    pub fn of(work: &TrackedWork, is_fresh: bool) -> Self {
         let reported = work
             .status
             .as_ref()
@@ -153,8 +152,7 @@ impl CopyView {
             has_old_pods,
             is_updating: has_old_pods && !keeps_old_pods(manifest, status),
             is_updating_safely: false,
-            is_fresh: is_fresh
-                && (is_reported || work::annotation(work, SUCCESSOR_ANNOTATION).is_none()),
+            is_fresh: is_fresh && (is_reported || !work.memory.is_successor),
             is_applied,
             is_builtin: kind.is_some() && work::annotation(work, RULES_ANNOTATION).is_none(),
             health,
@@ -179,7 +177,7 @@ impl CopyView {
     /// Returns [`Self::wanted`] and [`Self::own_count`].
     fn members_count(
         &self,
-        work: &Work,
+        work: &TrackedWork,
         (manifest, status): (&Value, &Value),
         is_healthy: bool,
     ) -> (i64, Option<i64>) {
@@ -260,7 +258,7 @@ impl ObservedState<'_> {
 
     /// Returns whether a custom resource has pods, and lacks the count of Ready ones that another copy has. Many controllers leave a
     /// counter out while it is zero.
-    pub(super) fn omits_zero(&self, work: &Work) -> bool {
+    pub(super) fn omits_zero(&self, work: &TrackedWork) -> bool {
         let status = reported_status(work);
         (work.spec.workload.manifests.first().and_then(builtin::kind)).is_none()
             && ready_count(status).is_none()
@@ -301,6 +299,6 @@ impl ObservedState<'_> {
 }
 
 /// Returns the available pods of a workload's Work, as moves count them.
-pub fn available_pods(work: &Work) -> i64 {
+pub fn available_pods(work: &TrackedWork) -> i64 {
     CopyView::of(work, true).serving
 }

@@ -2,18 +2,21 @@
 
 use evenkeel_render::{binding_marks::id_label, claim_marks, template::TemplateInfo};
 use evenkeel_shared::{
-    binding::{BindingSuspension, ObjectReference, ResourceBinding, ResourceBindingSpec},
+    binding::{BindingSuspension, ObjectReference, ResourceBindingSpec},
     policy::{ConflictResolution, PropagationSpec},
     well_known,
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 
-use crate::objects::{
-    binding::{
-        Claim, ROLLOUT_STRATEGY_ANNOTATION, STATUS_AGGREGATION_ANNOTATION, annotate, finalizer,
-        groups,
+use crate::{
+    memory::TrackedBinding,
+    objects::{
+        binding::{
+            Claim, ROLLOUT_STRATEGY_ANNOTATION, STATUS_AGGREGATION_ANNOTATION, annotate, finalizer,
+            groups,
+        },
+        lazy,
     },
-    lazy,
 };
 
 /// Returns the desired binding. Its clusters are still those of `current`, if that exists.
@@ -23,8 +26,8 @@ use crate::objects::{
 pub(crate) fn desired(
     template: &TemplateInfo,
     claim: &Claim,
-    current: Option<&ResourceBinding>,
-) -> ResourceBinding {
+    current: Option<&TrackedBinding>,
+) -> TrackedBinding {
     let mut binding = current.cloned().unwrap_or_default();
     metadata(&mut binding.metadata, template, Some(claim));
     spec(&mut binding.spec, template, &claim.spec);
@@ -48,8 +51,8 @@ pub(crate) fn desired(
 /// Returns the attached binding of a dependency that no policy claims. It follows the workloads that depend on it.
 pub(crate) fn attached(
     template: &TemplateInfo,
-    current: Option<&ResourceBinding>,
-) -> ResourceBinding {
+    current: Option<&TrackedBinding>,
+) -> TrackedBinding {
     let mut binding = current.cloned().unwrap_or_default();
     metadata(&mut binding.metadata, template, None);
     spec(&mut binding.spec, template, &PropagationSpec::default());
@@ -69,9 +72,9 @@ pub(crate) fn attached(
 /// binding keeps its policy's labels and annotations, so that no other policy can claim the template.
 pub(crate) fn with_current_placement(
     template: &TemplateInfo,
-    current: &ResourceBinding,
+    current: &TrackedBinding,
     claimed: bool,
-) -> ResourceBinding {
+) -> TrackedBinding {
     let mut binding = current.clone();
     if !claimed {
         unclaim(&mut binding.metadata);

@@ -3,26 +3,28 @@
 use std::collections::BTreeSet;
 
 use evenkeel_interpreter::Interpreter;
-use evenkeel_render::work::{annotate, annotation};
-use evenkeel_shared::work::{Health, Work};
+use evenkeel_shared::work::Health;
 use serde_json::Value;
 
-/// On a Work: `Kind/name` of those dependencies, separated by commas and oldest first.
-const ANNOTATION: &str = "propagation.evenkeel.io/former-dependencies";
+use crate::memory::TrackedWork;
+
 /// More would not fit into an annotation.
 const MAX_LISTED: usize = 200;
 
-fn listed(work: &Work) -> impl Iterator<Item = &str> {
-    let text = annotation(work, ANNOTATION).filter(|_| !is_rolled_out(work));
-    text.into_iter().flat_map(|text| text.split(','))
+fn listed(work: &TrackedWork) -> impl Iterator<Item = &str> {
+    let mut former = work.memory.former_dependencies.as_slice();
+    if !former.is_empty() && is_rolled_out(work) {
+        former = &[];
+    }
+    former.iter().map(String::as_str)
 }
 
 /// Records in the `next` Work what its manifest drops.
-pub(crate) fn record(next: &mut Work, current: &Work, interpreter: &Interpreter) {
+pub(crate) fn record(next: &mut TrackedWork, current: &TrackedWork, interpreter: &Interpreter) {
     if next.spec.workload == current.spec.workload {
         return;
     }
-    let named = |work: &Work| -> BTreeSet<_> {
+    let named = |work: &TrackedWork| -> BTreeSet<_> {
         let manifests = work.spec.workload.manifests.iter();
         let all = manifests
             .filter_map(|manifest| interpreter.dependencies(manifest).ok())
@@ -32,25 +34,21 @@ pub(crate) fn record(next: &mut Work, current: &Work, interpreter: &Interpreter)
     };
     let (before, after) = (named(current), named(next));
     let former = listed(current).chain(before.iter().map(String::as_str));
-    let former: Vec<_> = former
-        .filter(|one| !after.contains(*one))
+    next.memory.former_dependencies = former
+        .filter(|name| !after.contains(*name))
         .take(MAX_LISTED)
+        .map(str::to_owned)
         .collect();
-    annotate(
-        next,
-        ANNOTATION,
-        (!former.is_empty()).then(|| former.join(",")),
-    );
 }
 
 /// Returns whether the member may still have an object or pods that name a dependency which the Work's manifest has dropped.
-pub fn may_name(work: &Work, kind: &str, name: &str) -> bool {
+pub fn may_name(work: &TrackedWork, kind: &str, name: &str) -> bool {
     listed(work).any(|one| one.split_once('/') == Some((kind, name)))
 }
 
 /// Returns whether the current manifest of a Work is healthy and has replaced all older pods. A partition or `OnDelete` leaves
 /// old pods in a healthy workload.
-pub fn is_rolled_out(work: &Work) -> bool {
+pub fn is_rolled_out(work: &TrackedWork) -> bool {
     let reported = (work.status.as_ref()).and_then(|status| status.manifest_statuses.first());
     let Some((reported, manifest)) = reported.zip(work.spec.workload.manifests.first()) else {
         return false;

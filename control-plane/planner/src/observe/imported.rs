@@ -4,10 +4,10 @@
 //! the clusters that happen to have joined first.
 
 use evenkeel_render::text::{full_name, join_truncated};
-use evenkeel_shared::binding::ResourceBinding;
 
 use crate::{
     input::Snapshot,
+    memory::TrackedBinding,
     objects::binding::{annotation, claiming_policy},
 };
 
@@ -19,12 +19,12 @@ pub const FORMER_UID_ANNOTATION: &str = evenkeel_shared::delivery::FORMER_UID_AN
 pub(crate) const AWAITING_TAKEOVER: &str = "AwaitingTakeover";
 
 /// Returns whether a binding was imported ahead of its template.
-pub(crate) fn awaits_template(binding: &ResourceBinding) -> bool {
+pub(crate) fn awaits_template(binding: &TrackedBinding) -> bool {
     annotation(binding, ANNOTATION).is_some() && binding.spec.resource.uid.is_empty()
 }
 
 /// Returns the message that says what an imported binding waits for, or `None` if it can be scheduled.
-pub(crate) fn awaited(snapshot: &Snapshot<'_>, binding: &ResourceBinding) -> Option<String> {
+pub(crate) fn awaited(snapshot: &Snapshot<'_>, binding: &TrackedBinding) -> Option<String> {
     annotation(binding, ANNOTATION)?;
     let claim = snapshot
         .claim

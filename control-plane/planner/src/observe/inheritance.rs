@@ -4,23 +4,21 @@
 use std::sync::Arc;
 
 use evenkeel_placement::fleet::ClusterView;
-use evenkeel_shared::{binding::ResourceBinding, well_known};
+use evenkeel_shared::well_known;
 
 use crate::{
     input::Snapshot,
+    memory::TrackedBinding,
     objects::binding::{self, is_placed_in},
 };
 
-/// On a binding: its strategy is that of an earlier policy.
-const ANNOTATION: &str = "rollout.evenkeel.io/inherited-strategy";
-
-fn policy_of(binding: &ResourceBinding) -> Option<&String> {
+fn policy_of(binding: &TrackedBinding) -> Option<&String> {
     let labels = binding.metadata.labels.as_ref()?;
     (labels.get(well_known::POLICY_ID_LABEL)).or(labels.get(well_known::CLUSTER_POLICY_ID_LABEL))
 }
 
 /// Returns whether a template's rollout keeps a revision from a stage that a binding may use.
-fn is_unfinished(binding: &ResourceBinding, snapshot: &Snapshot<'_>) -> bool {
+fn is_unfinished(binding: &TrackedBinding, snapshot: &Snapshot<'_>) -> bool {
     let rollout = &snapshot.rollout.own;
     let is_gated = |view: &Arc<ClusterView>| {
         let stage = rollout
@@ -38,17 +36,20 @@ fn is_unfinished(binding: &ResourceBinding, snapshot: &Snapshot<'_>) -> bool {
 }
 
 /// Gives `next` the strategy of the stored binding, if that belongs to another policy and its rollout is unfinished.
-pub(crate) fn inherit(next: &mut ResourceBinding, snapshot: &Snapshot<'_>) {
+pub(crate) fn inherit(next: &mut TrackedBinding, snapshot: &Snapshot<'_>) {
     let Some(current) = &snapshot.binding else {
         return;
     };
-    let strategy = binding::rollout_strategy(current).filter(|_| {
-        binding::rollout_strategy(next).is_none()
-            && (policy_of(next) != policy_of(current)
-                || binding::annotation(current, ANNOTATION).is_some())
-            && is_unfinished(next, snapshot)
-    });
-    binding::annotate(next, ANNOTATION, strategy.map(|_| "true".to_owned()));
+    let is_of_earlier_policy =
+        policy_of(next) != policy_of(current) || current.memory.inherits_strategy;
+    let mut strategy = None;
+    if is_of_earlier_policy
+        && binding::rollout_strategy(next).is_none()
+        && is_unfinished(next, snapshot)
+    {
+        strategy = binding::rollout_strategy(current);
+    }
+    next.memory.inherits_strategy = strategy.is_some();
     if let Some(strategy) = strategy {
         binding::annotate(
             next,

@@ -1,23 +1,19 @@
 //! What the template and its policy order: the binding that they ask for, still with the clusters that it has.
 
-use std::collections::BTreeSet;
-
 use evenkeel_shared::{
-    binding::{BindingPriority, ResourceBinding},
-    capacity::PREEMPTIBLE_ANNOTATION,
-    gates::order::ORDER_ANNOTATION,
-    moves::Fencing,
-    names, well_known,
+    binding::BindingPriority, capacity::PREEMPTIBLE_ANNOTATION, gates::order::ORDER_ANNOTATION,
+    moves::Fencing, names, well_known,
 };
 
-use super::{
-    Facts, desired_binding, imported, inheritance, jobs,
-    memory::{Evacuation, FENCING_ANNOTATION, Memory},
-};
+use super::{Facts, desired_binding, imported, inheritance, jobs, memory::estimate_shares};
 use crate::{
     input::{Priority, Snapshot},
+    memory::{
+        TrackedBinding,
+        moves::{Evacuation, MoveMemory},
+    },
     objects::{
-        binding::{self, Claim},
+        binding::{self, Claim, FENCING_ANNOTATION},
         lazy,
     },
 };
@@ -28,9 +24,9 @@ pub const AWAITING_OVERRIDES: &str = "AwaitingOverrides";
 /// The reason of the Scheduled condition while a policy's PriorityClass does not exist.
 pub const AWAITING_PRIORITY: &str = "AwaitingPriorityClass";
 
-pub(crate) struct Order {
-    pub binding: ResourceBinding,
-    pub memory: Memory,
+pub(crate) struct Intent {
+    pub binding: TrackedBinding,
+    pub memory: MoveMemory,
     pub source: Source,
     pub is_placement_new: bool,
     /// Whether a rescheduling is requested, and can happen now.
@@ -78,7 +74,7 @@ fn source(facts: Facts<'_>) -> Option<Source> {
     )
 }
 
-impl Order {
+impl Intent {
     /// Returns `None` if the template should have no binding.
     pub(crate) fn of(facts: Facts<'_>) -> Option<Self> {
         let (snapshot, source) = (facts.snapshot, source(facts)?);
@@ -103,9 +99,11 @@ impl Order {
                 .suspension
                 .iter()
                 .all(|one| one.scheduling != Some(true));
-        let mut memory = Memory::read(&binding);
+        let mut memory = binding.memory.moves.clone();
+        memory.stuck.retain(|_, stuck| stuck.since.is_some());
         if is_placement_new || reschedules {
             memory.evacuation = Evacuation::default();
+            memory.forget_unused_shares(!spec.graceful_eviction_tasks.is_empty());
         }
         if is_placement_new
             || reschedules
@@ -113,21 +111,18 @@ impl Order {
         {
             memory.backoffs.clear();
         }
-        memory.estimate_shares(&binding.spec, facts.observed);
+        estimate_shares(&mut memory, &binding.spec, facts.observed);
         if source != Source::Policy {
-            let Memory {
-                shares_before,
-                departures,
-                surplus,
-                backoffs,
-                ..
-            } = memory;
-            memory = Memory {
-                backoffs,
-                shares_before,
-                departures,
-                surplus,
-                ..Memory::default()
+            // Only the evictions that have begun go on.
+            memory = MoveMemory {
+                backoffs: memory.backoffs,
+                before: crate::memory::moves::DivisionBefore {
+                    shares: memory.before.shares,
+                    placed: None,
+                },
+                departures: memory.departures,
+                surplus: memory.surplus,
+                ..MoveMemory::default()
             };
         }
         complete(facts, &mut binding);
@@ -144,7 +139,7 @@ impl Order {
     }
 }
 
-fn claimed(facts: Facts<'_>, claim: &Claim) -> ResourceBinding {
+fn claimed(facts: Facts<'_>, claim: &Claim) -> TrackedBinding {
     let (snapshot, object, info) = (facts.snapshot, facts.object, facts.info);
     let mut binding = desired_binding::desired(info, claim, snapshot.binding.as_ref());
     inheritance::inherit(&mut binding, snapshot);
@@ -193,7 +188,7 @@ fn claimed(facts: Facts<'_>, claim: &Claim) -> ResourceBinding {
     binding
 }
 
-fn kept(facts: Facts<'_>, current: &ResourceBinding, is_claimed: bool) -> ResourceBinding {
+fn kept(facts: Facts<'_>, current: &TrackedBinding, is_claimed: bool) -> TrackedBinding {
     let mut binding = desired_binding::with_current_placement(facts.info, current, is_claimed);
     if let Some(claim) = &facts.snapshot.claim {
         binding.spec.preserve_resources_on_deletion = claim.spec.preserve_resources_on_deletion;
@@ -215,46 +210,30 @@ fn kept(facts: Facts<'_>, current: &ResourceBinding, is_claimed: bool) -> Resour
 }
 
 /// Adds what a binding has from its dependents and its Works, and its name.
-fn complete(facts: Facts<'_>, binding: &mut ResourceBinding) {
+fn complete(facts: Facts<'_>, binding: &mut TrackedBinding) {
     let (snapshot, object) = (facts.snapshot, facts.object);
     binding.spec.required_by.clone_from(&snapshot.required_by);
     snapshot.inherited.apply(&mut binding.spec);
     record_preserved(snapshot, binding);
-    binding::annotate(binding, UNNEEDED_ANNOTATION, None);
+    binding.memory.unneeded_since = None;
     jobs::record(binding, object, &snapshot.works);
-    let resource = &binding.spec.resource;
+    let resource = &binding.object.spec.resource;
     let name = || {
         (snapshot.binding_name.clone())
             .unwrap_or_else(|| names::binding_name(&resource.kind, &resource.name))
     };
-    binding.metadata.name.get_or_insert_with(name);
+    binding.object.metadata.name.get_or_insert_with(name);
 }
-
-/// On the binding of a volume that no workload needs: the time since when none does.
-pub(crate) const UNNEEDED_ANNOTATION: &str = "propagation.evenkeel.io/unneeded-since";
-
-pub(crate) fn preserved_in(binding: &ResourceBinding) -> impl Iterator<Item = &str> {
-    let clusters = binding::annotation(binding, PRESERVED_ANNOTATION);
-    clusters.into_iter().flat_map(|names| names.split(','))
-}
-
-/// On the binding of a dependency: the clusters, separated by commas, in which a released workload may still use it.
-const PRESERVED_ANNOTATION: &str = "propagation.evenkeel.io/preserved-in";
 
 /// Records where a preserved workload was deleted while other workloads keep its dependency placed.
-fn record_preserved(snapshot: &Snapshot<'_>, binding: &mut ResourceBinding) {
+fn record_preserved(snapshot: &Snapshot<'_>, binding: &mut TrackedBinding) {
     let Some(existing) = &snapshot.binding else {
         return;
     };
-    let mut clusters: BTreeSet<&str> = preserved_in(existing).collect();
+    let mut clusters = existing.memory.preserved_in.clone();
     if existing.spec.preserve_resources_on_deletion == Some(true) {
-        clusters.extend(snapshot.dependents_deleted_in.iter().map(String::as_str));
+        clusters.extend(snapshot.dependents_deleted_in.iter().cloned());
     }
-    clusters.retain(|cluster| snapshot.works.contains_key(*cluster));
-    let names = Vec::from_iter(clusters).join(",");
-    binding::annotate(
-        binding,
-        PRESERVED_ANNOTATION,
-        (!names.is_empty()).then_some(names),
-    );
+    clusters.retain(|cluster| snapshot.works.contains_key(cluster));
+    binding.memory.preserved_in = clusters;
 }

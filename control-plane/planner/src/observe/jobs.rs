@@ -10,44 +10,27 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::{memory::is_preempted_in, tasks::has_joined};
+use crate::{
+    memory::{TrackedBinding, TrackedWork, binding::JobOutcome},
+    objects::binding::desired_clusters,
+};
 use evenkeel_interpreter::builtin;
 use evenkeel_placement::{decision::Decision, division::completions};
 use evenkeel_render::work::prune;
 use evenkeel_shared::{
-    binding::{AggregatedStatusItem, ResourceBinding, ResourceBindingSpec, TargetCluster},
+    binding::{AggregatedStatusItem, ResourceBindingSpec, TargetCluster},
     job::{final_condition, is_job},
     well_known,
-    work::Work,
 };
 use jiff::Timestamp;
-use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::{memory::is_preempted_in, tasks::has_joined};
-use crate::objects::binding::{annotate, annotation, desired_clusters};
-
-/// On a binding, until the whole Job has finished: the [`Outcome`] by cluster, as JSON.
-const FINISHED_ANNOTATION: &str = "propagation.evenkeel.io/finished-in";
-/// On a Work: its share of the completions before overrides.
-pub(crate) const SHARE_ANNOTATION: &str = "propagation.evenkeel.io/completions";
 /// More outcomes would not fit into an annotation. The Works still hold the others.
 const MAX_OUTCOMES: usize = 1000;
 
-/// How a Job ended in one cluster.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
-struct Outcome {
-    /// `Complete` or `Failed`.
-    condition: String,
-    share: i64,
-    succeeded: i64,
-    failed: i64,
-    started: Option<String>,
-    completed: Option<String>,
-}
-
-impl Outcome {
-    fn of(work: &Work) -> Option<Self> {
+impl JobOutcome {
+    fn of(work: &TrackedWork) -> Option<Self> {
         let status = work
             .status
             .as_ref()?
@@ -76,16 +59,9 @@ impl Outcome {
     }
 }
 
-fn outcomes(binding: &ResourceBinding) -> BTreeMap<String, Outcome> {
-    let text = annotation(binding, FINISHED_ANNOTATION);
-    text.and_then(|text| serde_json::from_str(text).ok())
-        .unwrap_or_default()
-}
-
-fn share(work: &Work) -> Option<i64> {
-    let annotations = work.metadata.annotations.as_ref();
-    let recorded = annotations.and_then(|all| all.get(SHARE_ANNOTATION)?.parse().ok());
-    recorded
+fn share(work: &TrackedWork) -> Option<i64> {
+    work.memory
+        .completions
         .or_else(|| completions::desired_completions(work.spec.workload.manifests.first()?).ok()?)
 }
 
@@ -115,34 +91,34 @@ pub(crate) fn time_to_live(template: &Value, now: Timestamp) -> Option<i64> {
 
 /// Records on a Job's binding the clusters in which it has finished.
 pub(crate) fn record(
-    binding: &mut ResourceBinding,
+    binding: &mut TrackedBinding,
     template: &Value,
-    works: &BTreeMap<String, Work>,
+    works: &BTreeMap<String, TrackedWork>,
 ) {
     if !is_job(template) {
         return;
     }
-    let mut outcomes = outcomes(binding);
+    let outcomes = &mut binding.memory.finished_in;
     // An unreachable cluster may still have the Work of a deleted Job of the same name.
-    let is_of_this_job = |work: &Work| {
+    let is_of_this_job = |work: &TrackedWork| {
         work.spec.workload.manifests.iter().any(|manifest| {
             manifest["metadata"]["annotations"][well_known::TEMPLATE_UID_ANNOTATION]
                 == template["metadata"]["uid"]
         })
     };
     for (cluster, work) in works.iter().filter(|(_, work)| is_of_this_job(work)) {
-        if let Some(outcome) = Outcome::of(work).filter(|_| outcomes.len() < MAX_OUTCOMES) {
+        if let Some(outcome) = JobOutcome::of(work).filter(|_| outcomes.len() < MAX_OUTCOMES) {
             outcomes.entry(cluster.clone()).or_insert(outcome);
         }
     }
-    let is_needed = !outcomes.is_empty() && !is_finished(template);
-    let text = is_needed.then(|| json!(outcomes).to_string());
-    annotate(binding, FINISHED_ANNOTATION, text);
+    if is_finished(template) {
+        outcomes.clear();
+    }
 }
 
 /// Keeps the manifest of a Job's Work in two cases. A finished Job would run again under another name. And a manifest that
 /// differs only in what is pruned is not worth an apply, which could touch the immutable selector of the member's Job.
-pub(crate) fn keep_manifest(work: &mut Work, current: &Work) {
+pub(crate) fn keep_manifest(work: &mut TrackedWork, current: &TrackedWork) {
     let desired = work.spec.workload.manifests.first_mut();
     let Some((desired, existing)) = desired.zip(current.spec.workload.manifests.first()) else {
         return;
@@ -165,7 +141,7 @@ pub(crate) fn keep_manifest(work: &mut Work, current: &Work) {
             desired["metadata"]["annotations"][listed].clone(),
         );
     }
-    if pruned == *desired || (is_renamed && Outcome::of(current).is_some()) {
+    if pruned == *desired || (is_renamed && JobOutcome::of(current).is_some()) {
         desired.clone_from(existing);
     }
 }
@@ -220,24 +196,24 @@ impl Assignment {
 }
 
 /// Returns whether the part of a Job in a cluster is recorded as finished.
-pub(crate) fn has_finished_in(binding: &ResourceBinding, cluster: &str) -> bool {
-    outcomes(binding).contains_key(cluster)
+pub(crate) fn has_finished_in(binding: &TrackedBinding, cluster: &str) -> bool {
+    binding.memory.finished_in.contains_key(cluster)
 }
 
 /// Assigns the parts of a Job to clusters. `works` are the binding's, by cluster.
 pub(crate) fn assign(
     template: &Value,
-    binding: &ResourceBinding,
-    works: &BTreeMap<String, Work>,
+    binding: &TrackedBinding,
+    works: &BTreeMap<String, TrackedWork>,
 ) -> Assignment {
     let mut assignment = Assignment::default();
     if !is_job(template) {
         return assignment;
     }
-    let (spec, outcomes) = (&binding.spec, outcomes(binding));
+    let (spec, outcomes) = (&binding.spec, binding.memory.finished_in.clone());
     let desired = desired_clusters(spec);
     let live = works.iter();
-    let live: BTreeMap<&str, &Work> = live
+    let live: BTreeMap<&str, &TrackedWork> = live
         .filter(|(_, work)| work.metadata.deletion_timestamp.is_none())
         .map(|(cluster, work)| (cluster.as_str(), work))
         .collect();
@@ -328,10 +304,10 @@ pub(crate) fn assign(
 /// part that has not been delivered keeps the Job from counting as complete.
 pub(crate) fn complete_reports(
     items: &mut Vec<AggregatedStatusItem>,
-    binding: &ResourceBinding,
+    binding: &TrackedBinding,
     is_undelivered: bool,
 ) {
-    for (cluster, outcome) in outcomes(binding) {
+    for (cluster, outcome) in binding.memory.finished_in.clone() {
         let is_reported = |item: &AggregatedStatusItem| {
             item.cluster_name == cluster && item.status.as_ref().and_then(final_condition).is_some()
         };

@@ -2,8 +2,10 @@
 
 pub mod capacity;
 pub mod copy;
+mod decode;
 pub mod desired_binding;
 pub mod former;
+pub mod holds;
 pub mod imported;
 mod inheritance;
 pub mod intent;
@@ -45,6 +47,7 @@ pub struct Facts<'a> {
     pub object: &'a Value,
     pub info: &'a TemplateInfo,
     pub observed: ObservedState<'a>,
+    pub holds: holds::Holds<'a>,
     pub rules: FailoverRules,
     /// The time in whole seconds, as it is stored.
     pub now: Timestamp,
@@ -70,6 +73,7 @@ impl<'a> Facts<'a> {
             object,
             info,
             observed,
+            holds: holds::Holds::of(snapshot),
             rules: snapshot.failover.rules,
             now: condition::whole_second(now),
         }
@@ -97,6 +101,25 @@ impl<'a> Facts<'a> {
     pub(crate) fn remaining(&self, since: Timestamp, delay: i64) -> i64 {
         delay - (self.now.as_second() - since.as_second()).max(0)
     }
+}
+
+/// Names the first object of a template whose record cannot be decoded.
+pub(crate) fn unreadable_record(snapshot: &Snapshot<'_>) -> Option<String> {
+    if let Some(binding) = &snapshot.binding
+        && binding.unreadable.is_some()
+    {
+        return Some(format!("the binding {}", binding.name()));
+    }
+    if let Some(rollout) = &snapshot.rollout.own.stored
+        && rollout.unreadable.is_some()
+    {
+        return Some(format!("the StagedRollout {}", rollout.name()));
+    }
+    let work = snapshot
+        .works
+        .values()
+        .find(|work| work.unreadable.is_some())?;
+    Some(format!("the Work {}/{}", work.namespace(), work.name()))
 }
 
 /// Interprets the template of a snapshot.

@@ -4,7 +4,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use evenkeel_placement::capacity::{ReplicaRequests, estimate::Estimator};
-use evenkeel_shared::{binding::ResourceBinding, capacity::QuotaReport};
+use evenkeel_shared::capacity::QuotaReport;
 
 use super::{
     capacity::{self, seen_replicas},
@@ -13,6 +13,7 @@ use super::{
 };
 use crate::{
     input::{Snapshot, find_cluster},
+    memory::TrackedBinding,
     objects::binding::share,
     reservation::with_placement,
 };
@@ -20,8 +21,8 @@ use crate::{
 /// Returns the replicas that do not fit, for each cluster that gets added or changed ones.
 pub fn overflow(
     snapshot: &Snapshot<'_>,
-    stored: Option<&ResourceBinding>,
-    next: &ResourceBinding,
+    stored: Option<&TrackedBinding>,
+    next: &TrackedBinding,
 ) -> BTreeMap<String, i32> {
     let old = stored.and_then(|stored| stored.spec.replica_requirements.as_ref());
     let is_changed = old != next.spec.replica_requirements.as_ref();

@@ -5,19 +5,17 @@ use std::{borrow::Cow, collections::BTreeSet, sync::Arc};
 use evenkeel_interpreter::Interpreter;
 use evenkeel_placement::{decision::choice::divides_by_capacity, fleet::ClusterView};
 use evenkeel_shared::{
-    binding::{ResourceBindingSpec, TargetCluster},
+    binding::ResourceBindingSpec,
     moves::{DRAIN_FORCE, TAINT_OUT_OF_SERVICE},
     placement::{Rebalance, ReplicaSchedulingType},
     policy::{ApplicationFailoverBehavior, PurgeMode},
     taint::{self, Eviction},
     well_known,
-    work::Work,
 };
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Taint, Toleration};
 use serde_json::Value;
 
-use super::state::ObservedState;
 use crate::{
     input::{Snapshot, failover::FailoverRules},
     objects::binding::{self, is_placed_in},
@@ -204,38 +202,10 @@ pub(crate) fn open_clusters<'a>(
     })
 }
 
-pub fn has(clusters: &[TargetCluster], name: &str) -> bool {
-    clusters.iter().any(|target| target.name == name)
-}
-
-pub(crate) fn target(name: &str, replicas: i32) -> TargetCluster {
-    TargetCluster {
-        name: name.to_owned(),
-        replicas,
-        ..TargetCluster::default()
-    }
-}
-
 /// Returns whether a template's pods have volume claims, whose data stays in a cluster.
 pub fn has_claims(template: &Value) -> bool {
     let volumes =
         Interpreter::pod_template(template).and_then(|pod| pod["spec"]["volumes"].as_array());
     (template["spec"]["volumeClaimTemplates"].as_array()).is_some_and(|claims| !claims.is_empty())
         || (volumes.into_iter().flatten()).any(|volume| !volume["persistentVolumeClaim"].is_null())
-}
-
-/// Returns whether dispatching is suspended in a cluster that has a copy. A Work that has been suspended all along has made none.
-pub(crate) fn is_frozen(
-    spec: &ResourceBindingSpec,
-    observed: ObservedState<'_>,
-    cluster: &str,
-) -> bool {
-    let has_copy = |work: &Work| {
-        !work.spec.suspend_dispatching
-            || (work.status.iter().flat_map(|one| &one.manifest_statuses))
-                .any(|one| one.status.is_some() || one.health.is_some())
-    };
-    binding::is_suspended(spec, cluster)
-        && observed.has_live_work(cluster)
-        && observed.work(cluster).is_some_and(has_copy)
 }

@@ -4,27 +4,30 @@ use std::collections::BTreeMap;
 
 use evenkeel_interpreter::builtin;
 use evenkeel_shared::{
-    binding::{ResourceBinding, ResourceBindingStatus},
+    binding::ResourceBindingStatus,
     condition,
     delivery::{BEING_DELETED, DELETION_BLOCKED, IN_SYNC},
     moves::{DELETION_ANNOTATION, Deletion},
     rollout::StagedRolloutStatus,
     well_known::{self, DEGRADED, TEMPLATE_UID_ANNOTATION},
-    work::{Health, Work},
+    work::Health,
 };
 use jiff::Timestamp;
 use serde_json::Value;
 
 use super::copy::CopyView;
-use crate::input::Snapshot;
+use crate::{
+    input::Snapshot,
+    memory::{TrackedBinding, TrackedWork},
+};
 
 /// Returns the message of a Work's `Degraded` condition, if that says that the member finds no node for a pod.
-pub(crate) fn unschedulable(work: &Work) -> Option<&str> {
+pub(crate) fn unschedulable(work: &TrackedWork) -> Option<&str> {
     let degraded = work.current_condition(well_known::DEGRADED)?;
     (degraded.status == "True" && degraded.reason == "Unschedulable").then_some(&degraded.message)
 }
 
-pub(crate) fn refused_by_quota(work: &Work) -> Option<&str> {
+pub(crate) fn refused_by_quota(work: &TrackedWork) -> Option<&str> {
     let degraded = work.current_condition(well_known::DEGRADED)?;
     (degraded.status == "True"
         && degraded.reason == "FailedCreate"
@@ -33,19 +36,19 @@ pub(crate) fn refused_by_quota(work: &Work) -> Option<&str> {
 }
 
 /// Returns why a pod of a Work is stuck, in the member's words.
-pub(crate) fn stuck_cause(work: &Work) -> Option<&str> {
+pub(crate) fn stuck_cause(work: &TrackedWork) -> Option<&str> {
     unschedulable(work).or_else(|| refused_by_quota(work))
 }
 
 /// Returns whether a pod of a Work has a node, and fails there.
-pub(crate) fn has_failing_pod(work: &Work) -> bool {
+pub(crate) fn has_failing_pod(work: &TrackedWork) -> bool {
     (work.current_condition(well_known::DEGRADED)).is_some_and(|degraded| {
         degraded.status == "True" && !["Unschedulable", "FailedCreate"].contains(&&*degraded.reason)
     })
 }
 
 /// Returns the reported status of a Work's object.
-pub fn reported_status(work: &Work) -> Option<&Value> {
+pub fn reported_status(work: &TrackedWork) -> Option<&Value> {
     work.status
         .as_ref()?
         .manifest_statuses
@@ -54,30 +57,30 @@ pub fn reported_status(work: &Work) -> Option<&Value> {
         .as_ref()
 }
 
-/// On a Work: the reason for which its pods did not run when it last had the stable revision.
-pub(crate) const WAS_DEGRADED_ANNOTATION: &str = "rollout.evenkeel.io/was-degraded";
-
-pub(crate) fn degraded_cause(work: &Work) -> Option<&String> {
+pub(crate) fn degraded_cause(work: &TrackedWork) -> Option<&String> {
     Some(&work.current_condition(DEGRADED)?.reason)
 }
 
 /// Returns whether the pods of a Work do not run for the cause for which those of the stable revision did not.
-pub(crate) fn was_degraded_before(work: &Work) -> bool {
-    degraded_cause(work).is_some_and(|cause| {
-        evenkeel_render::work::annotation(work, WAS_DEGRADED_ANNOTATION) == Some(cause)
-    })
+pub(crate) fn was_degraded_before(work: &TrackedWork) -> bool {
+    degraded_cause(work)
+        .is_some_and(|cause| work.memory.baseline.was_degraded.as_ref() == Some(cause))
 }
 
 /// Returns whether a copy is being updated, or has only some pods of a revision that is passing its stages. Pods that did not run
 /// before say nothing about a revision.
-pub(crate) fn has_unproven_pods(work: &Work, copy: &CopyView, snapshot: &Snapshot<'_>) -> bool {
+pub(crate) fn has_unproven_pods(
+    work: &TrackedWork,
+    copy: &CopyView,
+    snapshot: &Snapshot<'_>,
+) -> bool {
     let mut rollout = (snapshot.rollout.own.stored.iter()).flat_map(|stored| &stored.status);
     !was_degraded_before(work)
         && (copy.is_updating || (copy.has_old_pods && rollout.any(StagedRolloutStatus::is_running)))
 }
 
 /// Returns whether the agent is to delete a Work's object only after the workloads of its namespace.
-pub(crate) fn awaits_workloads(work: &Work) -> bool {
+pub(crate) fn awaits_workloads(work: &TrackedWork) -> bool {
     (work.metadata.annotations.as_ref())
         .and_then(|all| all.get(DELETION_ANNOTATION))
         .is_some_and(|how| how == Deletion::AfterWorkloads.as_str())
@@ -85,7 +88,7 @@ pub(crate) fn awaits_workloads(work: &Work) -> bool {
 
 /// Returns whether a Work of the binding's template is terminating, and its agent reports that the object cannot be deleted or is to
 /// delete it after the workloads. A Job does not count, because it can neither serve nor take another share.
-pub(crate) fn is_refused(binding: &ResourceBinding, work: &Work) -> bool {
+pub(crate) fn is_refused(binding: &TrackedBinding, work: &TrackedWork) -> bool {
     let resource = &binding.spec.resource;
     work.metadata.deletion_timestamp.is_some()
         && resource.kind != "Job"
@@ -97,19 +100,19 @@ pub(crate) fn is_refused(binding: &ResourceBinding, work: &Work) -> bool {
 }
 
 /// Returns whether a pod of a Work waits for a node.
-pub fn has_pending_pods(work: &Work) -> bool {
+pub fn has_pending_pods(work: &TrackedWork) -> bool {
     unschedulable(work).is_some()
 }
 
 /// Returns the pods of a Work whose nodes its agent has reported.
-pub(crate) fn located_pods(work: &Work) -> i64 {
+pub(crate) fn located_pods(work: &TrackedWork) -> i64 {
     (work.status.iter().flat_map(|status| &status.cells))
         .map(|cell| i64::from(cell.pods))
         .sum()
 }
 
 /// Returns the pods with a node that a copy would bring along if its cluster were chosen again.
-pub(crate) fn reusable_pods(work: &Work) -> Option<i64> {
+pub(crate) fn reusable_pods(work: &TrackedWork) -> Option<i64> {
     let is_ending = work
         .current_condition(IN_SYNC)
         .is_some_and(|one| one.message.contains(BEING_DELETED));
@@ -129,7 +132,7 @@ pub(crate) fn reusable_pods(work: &Work) -> Option<i64> {
 }
 
 /// Returns whether a healthy Work has pods of its own pod template. A CronJob needs a run that began after `since`, and has succeeded.
-pub(crate) fn has_run_manifest(work: &Work, since: Option<Timestamp>) -> bool {
+pub(crate) fn has_run_manifest(work: &TrackedWork, since: Option<Timestamp>) -> bool {
     let status = reported_status(work).unwrap_or(&Value::Null);
     let copy = CopyView::of(work, true);
     let time = |field: &str| status[field].as_str()?.parse::<Timestamp>().ok();

@@ -9,19 +9,19 @@ use evenkeel_placement::fleet::ClusterView;
 use evenkeel_render::content::digest_in;
 use evenkeel_shared::{
     condition, well_known,
-    work::{Health, ManifestStatus, Work},
+    work::{Health, ManifestStatus},
 };
 use jiff::Timestamp;
 use serde_json::Value;
 
 use super::copy::is_judged_by_counters;
-use crate::input::failover::RecentlyReady;
+use crate::{input::failover::RecentlyReady, memory::TrackedWork};
 
 /// The Works of one template and the clusters of the fleet, at one moment.
 #[derive(Clone, Copy, Debug)]
 pub struct ObservedState<'a> {
     /// The template's Works, by cluster.
-    pub works: &'a BTreeMap<String, Work>,
+    pub works: &'a BTreeMap<String, TrackedWork>,
     /// All clusters, sorted by name.
     pub fleet: &'a [Arc<ClusterView>],
     pub recently_ready: &'a RecentlyReady,
@@ -42,7 +42,7 @@ impl<'a> ObservedState<'a> {
     }
 
     /// Returns the Work in a cluster, unless it is terminating.
-    pub(crate) fn work(&self, cluster: &str) -> Option<&'a Work> {
+    pub(crate) fn work(&self, cluster: &str) -> Option<&'a TrackedWork> {
         let work = self.works.get(cluster)?;
         work.metadata.deletion_timestamp.is_none().then_some(work)
     }
@@ -65,11 +65,13 @@ impl<'a> ObservedState<'a> {
     }
 
     /// Returns an applied Work and its reported status, if the cluster is Ready and its reports count.
-    fn reported(&self, cluster: &str) -> Option<(&'a Work, &'a ManifestStatus)> {
+    fn reported(&self, cluster: &str) -> Option<(&'a TrackedWork, &'a ManifestStatus)> {
         let work = self.work(cluster)?;
         let status = work.status.as_ref()?;
         let applied = condition::find(&status.conditions, well_known::APPLIED)?;
-        let is_trusted = self.is_fresh(cluster) && applied.status == "True";
+        // A member that is ahead of a restored store must not count against a rollout or an application.
+        let is_trusted =
+            self.is_fresh(cluster) && applied.status == "True" && !super::holds::is_awaited(work);
         is_trusted.then_some((work, status.manifest_statuses.first()?))
     }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use evenkeel_shared::{
     binding::ResourceBindingSpec,
-    json::path::{JsonPath, PathError},
+    json::path::JsonPath,
     policy::{PurgeMode, StatePreservation},
     validate::names,
 };
@@ -12,17 +12,7 @@ use serde_json::Value;
 
 use super::{state::ObservedState, tasks::DueEviction};
 use crate::input::failover::APPLICATION_PRODUCER;
-
-/// A failure to read the state. The eviction is then held, because the replacement would start without its state.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum StateError {
-    #[error("statePreservation has an invalid jsonPath {path:?}: {error}")]
-    Path { path: String, error: PathError },
-    #[error("statePreservation found no value at {0:?} in the member object's status")]
-    Missing(String),
-    #[error("statePreservation found an invalid label value at {path:?}: {why}")]
-    Value { path: String, why: String },
-}
+use crate::wait::StateError;
 
 fn rules<'a>(spec: &'a ResourceBindingSpec, due: &DueEviction) -> Option<&'a StatePreservation> {
     let failover = spec.failover.as_ref()?;

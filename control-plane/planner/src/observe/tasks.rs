@@ -3,26 +3,23 @@
 use std::collections::BTreeMap;
 
 use evenkeel_shared::{
-    binding::{GracefulEvictionTask, ResourceBinding, ResourceBindingSpec, TargetCluster},
+    binding::{GracefulEvictionTask, ResourceBindingSpec, TargetCluster},
     condition,
     policy::PurgeMode,
-    work::Work,
 };
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
-use super::{
-    memory::{FENCING_ANNOTATION, Memory},
-    policy::{has, is_out_of_service},
-    state::ObservedState,
-};
+use super::{policy::is_out_of_service, state::ObservedState};
+use crate::wait::Purge;
 use crate::{
     input::{
         Snapshot,
         failover::{FailoverRules, PREEMPTION_PRODUCER},
         find_cluster,
     },
-    objects::binding,
+    memory::{TrackedBinding, TrackedWork, moves::MoveMemory},
+    objects::binding::{self, FENCING_ANNOTATION, has},
 };
 
 /// The maximum length of a task's message.
@@ -186,7 +183,7 @@ pub(crate) fn has_joined(task: &GracefulEvictionTask, cluster: &str) -> bool {
 }
 
 /// Returns whether a Work has a suspended CronJob.
-pub(crate) fn is_stopped(work: &Work) -> bool {
+pub(crate) fn is_stopped(work: &TrackedWork) -> bool {
     (work.spec.workload.manifests.iter())
         .any(|one| one["kind"] == "CronJob" && one["spec"]["suspend"] == true)
 }
@@ -205,18 +202,6 @@ pub(crate) fn has_handed_over(
     };
     observed.work(&task.from_cluster).is_some_and(is_stopped)
         && spec.clusters.iter().any(|one| runs(&one.name))
-}
-
-/// What keeps the replacement of a copy with `purgeMode: Directly` from starting.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Purge {
-    /// The workloads that depend on the copy have to leave first.
-    Dependents,
-    OldPods,
-    /// The cluster is not Ready. With `has_timeout`, the eviction timeout ends the wait.
-    Fence {
-        has_timeout: bool,
-    },
 }
 
 /// Returns what the purge of a task's copy waits for. `is_fenced` says that the policy has `fencing: Required`.
@@ -248,13 +233,13 @@ pub(crate) fn awaited_purge(
         })
 }
 
-pub(crate) fn is_fenced(binding: &ResourceBinding) -> bool {
+pub(crate) fn is_fenced(binding: &TrackedBinding) -> bool {
     binding::annotation(binding, FENCING_ANNOTATION).is_some()
 }
 
 /// Returns whether no replica may start, because an old copy has to end first.
 pub(crate) fn awaits_purge(
-    binding: &ResourceBinding,
+    binding: &TrackedBinding,
     observed: ObservedState<'_>,
     rules: FailoverRules,
 ) -> bool {
@@ -266,7 +251,7 @@ pub(crate) fn awaits_purge(
 /// Returns the replicas that each target cluster runs beyond its share while it replaces a copy.
 pub(crate) fn inherited_surplus<'a>(
     spec: &'a ResourceBindingSpec,
-    Memory { surplus, .. }: &Memory,
+    MoveMemory { surplus, .. }: &MoveMemory,
     observed: ObservedState<'_>,
 ) -> BTreeMap<&'a str, i32> {
     let mut added = BTreeMap::<_, i32>::new();
@@ -298,7 +283,7 @@ pub(crate) fn inherited_surplus<'a>(
 }
 
 /// Returns whether a move with `fencing: Required` leaves a cluster that is not Ready. Unlike [`awaits_purge`], it reads no Works.
-pub fn awaits_fence(snapshot: &Snapshot<'_>, binding: &ResourceBinding) -> bool {
+pub fn awaits_fence(snapshot: &Snapshot<'_>, binding: &TrackedBinding) -> bool {
     let is_unfenced = |name: &str| {
         find_cluster(snapshot.fleet, name)
             .is_some_and(|view| !view.ready && !is_out_of_service(view))

@@ -9,28 +9,31 @@ use evenkeel_shared::{
     moves::{DELETION_ANNOTATION, Deletion},
     policy::PurgeMode,
     well_known::{TAINT_DRAIN, TEMPLATE_UID_ANNOTATION},
-    work::Work,
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use super::{
-    Pace, Wait,
+    Pace,
     exit::Exits,
     floor::{Floor, last_reported, serving_beside},
 };
+use crate::wait::{StateError, Wait};
 use crate::{
     causes::Cause,
     input::failover::{
         PLACEMENT_PRODUCER, PLACEMENT_REASON, RELABELLED_REASON, RELABELLED_SECONDS,
     },
-    objects::binding::{self, is_placed_in},
+    memory::{
+        TrackedWork,
+        moves::{Departure, MoveMemory},
+    },
+    objects::binding::{self, has, is_placed_in, shares_of},
     observe::{
         Facts,
         intent::Source,
-        memory::{Departure, Memory, shares_of},
-        policy::{has, is_frozen, is_leader, purge_mode},
+        policy::{is_leader, purge_mode},
         state::ObservedState,
-        state_preservation::{StateError, read_state},
+        state_preservation::read_state,
         tasks::{DueEviction, remaining_seconds},
     },
     output::EndReason,
@@ -100,7 +103,7 @@ pub(super) fn begin(
         ..eviction.task(facts.now)
     };
     let is_spare = if is_purged {
-        is_dropped && !is_replaced && !exits.is_blocked && !is_frozen(spec, observed, cluster)
+        is_dropped && !is_replaced && !exits.is_blocked && exits.permit(cluster).is_ok()
     } else {
         exits.verdict(&task) == Ok(EndReason::Replaced)
     };
@@ -120,7 +123,7 @@ fn needs_task(
     facts: Facts<'_>,
     spec: &ResourceBindingSpec,
     view: &ClusterView,
-    work: &Work,
+    work: &TrackedWork,
 ) -> bool {
     let (cluster, is_purged) = (view.name.as_str(), purge_mode(spec) == PurgeMode::Directly);
     let is_dropped = has(facts.stored_clusters(), cluster);
@@ -166,10 +169,10 @@ pub(super) fn record(
     facts: Facts<'_>,
     pace: &mut Pace<'_>,
     begun: &[DueEviction],
-    mut memory: Memory,
+    mut memory: MoveMemory,
 ) {
     let has_records = !(memory.departures.is_empty()
-        && memory.shares_before.is_empty()
+        && memory.before.shares.is_empty()
         && memory.surplus.is_empty());
     if begun.is_empty() && pace.binding.spec.graceful_eviction_tasks.is_empty() && !has_records {
         return;
@@ -204,10 +207,11 @@ pub(super) fn record(
             task.creation_timestamp = Some(Time(facts.now));
         }
     }
-    if spec.graceful_eviction_tasks.is_empty() || !binding::is_divided(spec) {
-        memory.shares_before.clear();
-    } else if memory.shares_before.is_empty() && spec.clusters != before {
-        memory.shares_before = shares_of(before);
+    let has_shares_to_restore =
+        !spec.graceful_eviction_tasks.is_empty() && binding::is_divided(spec);
+    memory.forget_unused_shares(has_shares_to_restore);
+    if has_shares_to_restore && memory.before.shares.is_empty() && spec.clusters != before {
+        memory.before.shares = shares_of(before);
     }
     let has_returned =
         (observed.works.keys()).any(|name| observed.recently_ready.clusters.contains_key(name));
@@ -247,13 +251,13 @@ pub(super) fn record(
         .iter()
         .filter_map(surplus)
         .collect();
-    memory.write(binding);
+    binding.memory.moves = memory;
 }
 
 fn depart(
     facts: Facts<'_>,
     spec: &ResourceBindingSpec,
-    memory: &Memory,
+    memory: &MoveMemory,
     task: &GracefulEvictionTask,
 ) -> Departure {
     let (observed, before, from) = (facts.observed, facts.stored_clusters(), &task.from_cluster);
@@ -292,7 +296,7 @@ fn depart(
 fn surplus(
     observed: ObservedState<'_>,
     spec: &ResourceBindingSpec,
-    memory: &Memory,
+    memory: &MoveMemory,
     task: &GracefulEvictionTask,
 ) -> Option<i32> {
     let from = &task.from_cluster;

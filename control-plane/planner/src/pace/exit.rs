@@ -4,31 +4,30 @@
 use std::collections::BTreeSet;
 
 use evenkeel_placement::fleet::ClusterView;
-use evenkeel_shared::{
-    binding::{GracefulEvictionTask, ResourceBinding},
-    well_known,
-    work::{Health, Work},
-};
+use evenkeel_shared::{binding::GracefulEvictionTask, well_known, work::Health};
 
 use super::{
-    Wait,
     floor::{Floor, Replacements},
+    permit::{self, Permit, Removal},
 };
+use crate::wait::{Hold, Purge, Wait};
 use crate::{
     input::failover::{FailoverRules, PREEMPTION_PRODUCER, RELABELLED_REASON, TAINT_PRODUCER},
-    objects::binding,
+    memory::{TrackedBinding, TrackedWork},
+    objects::binding::{self, has},
     observe::{
         copy::CopyView,
         jobs::{self, Assignment},
-        policy::{has, is_force_drained, is_frozen, tolerates},
+        policy::{is_force_drained, tolerates},
         reports::stuck_cause,
-        tasks::{Purge, awaited_purge, has_joined, is_direct, remaining_seconds},
+        tasks::{awaited_purge, has_joined, is_direct, remaining_seconds},
     },
     output::EndReason,
 };
 
 pub(crate) struct Exits<'f, 'a> {
     pub floor: Floor<'f, 'a>,
+    pub holds: crate::observe::holds::Holds<'a>,
     pub rules: FailoverRules,
     /// The clusters in which workloads may still use the object.
     pub needed_in: &'a BTreeSet<String>,
@@ -38,7 +37,7 @@ pub(crate) struct Exits<'f, 'a> {
     /// Whether a replacement cannot come.
     pub is_blocked: bool,
     /// The binding, and which cluster runs which part if it is that of a Job.
-    pub job: Option<(&'a ResourceBinding, &'a Assignment)>,
+    pub job: Option<(&'a TrackedBinding, &'a Assignment)>,
     /// The copies that have been allowed to go. They no longer count towards the floor.
     pub going: BTreeSet<&'a str>,
 }
@@ -59,41 +58,15 @@ impl Exits<'_, '_> {
 
     /// Returns why the copy of an eviction task may go, or else what it waits for.
     pub(crate) fn verdict(&self, task: &GracefulEvictionTask) -> Result<EndReason, Wait> {
-        let (Floor { spec, observed, .. }, from) = (&self.floor, task.from_cluster.as_str());
+        let observed = self.floor.observed;
+        let from = task.from_cluster.as_str();
         let Some(cluster) = observed
             .cluster(from)
             .filter(|one| !one.terminating || self.awaited_purge(task).is_some())
         else {
             return Ok(EndReason::ClusterGone);
         };
-        let has_returned = cluster.ready
-            && !observed.is_fresh(from)
-            && task.producer == TAINT_PRODUCER
-            && tolerates(spec, cluster, self.rules, observed.now);
-        let is_needed = self.needed_in.contains(from)
-            || (self.dependents_in.contains(from)
-                && task.producer != PREEMPTION_PRODUCER
-                && !is_force_drained(cluster));
-        let waits = [
-            (task.suppress_deletion == Some(true), Wait::Release),
-            (
-                task.creation_timestamp.is_none() || has(&spec.clusters, from),
-                Wait::Choice,
-            ),
-            (is_frozen(spec, *observed, from), Wait::Suspension),
-            (
-                self.job.is_some_and(|(_, job)| job.kept.contains(from)),
-                Wait::Replacement(Vec::new()),
-            ),
-            (is_needed && !is_direct(task), Wait::Dependents),
-            (
-                task.reason == RELABELLED_REASON && !self.is_late(task),
-                Wait::Labels,
-            ),
-            // The eviction may be cancelled.
-            (has_returned && !is_direct(task), Wait::FreshReport),
-        ];
-        if let Some((_, wait)) = waits.into_iter().find(|(applies, _)| *applies) {
+        if let Some(wait) = self.reason_to_stay(task, cluster) {
             return Err(wait);
         }
         if is_direct(task) {
@@ -109,6 +82,53 @@ impl Exits<'_, '_> {
             }
             reason => Ok(reason),
         }
+    }
+
+    /// Asks for the permit to delete the Work of a cluster that the placement has left.
+    pub(crate) fn permit(&self, cluster: &str) -> Result<Permit, Hold> {
+        let none = crate::memory::TrackedWork::default();
+        let work = self.floor.observed.works.get(cluster).unwrap_or(&none);
+        permit::for_work(self.holds, cluster, work, Removal::Move(self.floor.spec))
+    }
+
+    /// Returns what keeps a copy however well its replacements do.
+    fn reason_to_stay(&self, task: &GracefulEvictionTask, cluster: &ClusterView) -> Option<Wait> {
+        let Floor { spec, observed, .. } = self.floor;
+        let from = task.from_cluster.as_str();
+        if task.suppress_deletion == Some(true) {
+            return Some(Wait::Release);
+        }
+        if task.creation_timestamp.is_none() || has(&spec.clusters, from) {
+            return Some(Wait::Choice);
+        }
+        if observed.has_live_work(from)
+            && let Err(hold) = self.permit(from)
+        {
+            return Some(Wait::Hold(hold));
+        }
+        // No other cluster takes this part of the Job over, so it would never run.
+        if self.job.is_some_and(|(_, job)| job.kept.contains(from)) {
+            return Some(Wait::Replacement(Vec::new()));
+        }
+        // A victim and a forced drain do not wait for the workloads of other policies.
+        let has_dependents = self.dependents_in.contains(from)
+            && task.producer != PREEMPTION_PRODUCER
+            && !is_force_drained(cluster);
+        if (self.needed_in.contains(from) || has_dependents) && !is_direct(task) {
+            return Some(Wait::Dependents);
+        }
+        if task.reason == RELABELLED_REASON && !self.is_late(task) {
+            return Some(Wait::Labels);
+        }
+        // The cluster is back, so the eviction may be cancelled once its reports count.
+        let has_returned = cluster.ready
+            && !observed.is_fresh(from)
+            && task.producer == TAINT_PRODUCER
+            && tolerates(spec, cluster, self.rules, observed.now);
+        if has_returned && !is_direct(task) {
+            return Some(Wait::FreshReport);
+        }
+        None
     }
 
     /// With `Directly` a copy goes first. If its replacement cannot come, it goes only after the timeout, and only if it serves nothing or
@@ -242,7 +262,7 @@ impl Exits<'_, '_> {
     /// Returns whether a CronJob's old copy is suspended, so that no run happens in two clusters. It goes on while its replacement cannot.
     pub(crate) fn stops_schedule(&self, task: &GracefulEvictionTask, wait: &Wait) -> bool {
         let Floor { spec, observed, .. } = &self.floor;
-        let has_failed = |work: &Work| {
+        let has_failed = |work: &TrackedWork| {
             work.current_condition(well_known::APPLIED)
                 .is_some_and(|one| one.status == "False")
         };

@@ -14,20 +14,15 @@ use evenkeel_shared::{
 };
 
 use crate::{
-    objects::binding,
-    observe::{
-        copy::CopyView,
-        memory::{Departure, Memory},
-        policy::has,
-        state::ObservedState,
-        tasks::has_joined,
-    },
+    memory::moves::{Departure, MoveMemory},
+    objects::binding::{self, has},
+    observe::{copy::CopyView, state::ObservedState, tasks::has_joined},
 };
 
 pub(crate) struct Floor<'f, 'a> {
     pub spec: &'a ResourceBindingSpec,
     pub observed: ObservedState<'a>,
-    pub memory: &'f Memory,
+    pub memory: &'f MoveMemory,
     /// Returns the replicas that a target cluster is due, after overrides and with an inherited surplus.
     pub due: &'f dyn Fn(&TargetCluster) -> i64,
     lacking: OnceCell<BTreeMap<&'a str, i64>>,
@@ -47,7 +42,7 @@ impl<'f, 'a> Floor<'f, 'a> {
     pub(crate) fn new(
         spec: &'a ResourceBindingSpec,
         observed: ObservedState<'a>,
-        memory: &'f Memory,
+        memory: &'f MoveMemory,
         due: &'f dyn Fn(&TargetCluster) -> i64,
     ) -> Self {
         Self {
@@ -94,7 +89,8 @@ impl<'f, 'a> Floor<'f, 'a> {
                 .filter_map(|name| Some(observed.copy(name)?.serving));
             let placed = self
                 .memory
-                .shares_before
+                .before
+                .shares
                 .values()
                 .copied()
                 .map(i64::from)
@@ -153,7 +149,8 @@ impl<'f, 'a> Floor<'f, 'a> {
         let had = |one: &TargetCluster| {
             i64::from(
                 self.memory
-                    .shares_before
+                    .before
+                    .shares
                     .get(&one.name)
                     .map_or(0, |before| one.replicas.min(*before)),
             )
@@ -223,7 +220,11 @@ pub(super) fn lacking(
         return due.max(1);
     };
     let due = if due == 0 { copy.assigned } else { due };
-    if observed.work(cluster).and_then(raise_to).is_none() {
+    if observed
+        .work(cluster)
+        .and_then(|work| raise_to(work))
+        .is_none()
+    {
         copy.wanted = copy.wanted.min(due.max(copy.assigned));
     }
     let is_unreported =

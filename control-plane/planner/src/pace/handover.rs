@@ -3,16 +3,12 @@
 
 use std::collections::BTreeMap;
 
-use evenkeel_render::work;
 use evenkeel_shared::{binding::TargetCluster, condition, policy::PurgeMode};
 use jiff::Timestamp;
 
 use super::floor::{Floor, lacking};
 use crate::{
-    input::failover::FailoverRules,
-    objects::binding,
-    observe::{memory::HANDOVER_ANNOTATION, policy::purge_mode},
-    output::Requeue,
+    input::failover::FailoverRules, objects::binding, observe::policy::purge_mode, output::Requeue,
 };
 
 /// The clusters that temporarily run more replicas than the binding assigns to them.
@@ -71,10 +67,9 @@ pub(crate) fn plan(floor: &Floor<'_, '_>, rules: FailoverRules) -> Handover {
     let is_move = others.iter().any(|one| size(one) < (floor.due)(one));
     let now = condition::whole_second(observed.now);
     for target @ TargetCluster { name, replicas, .. } in sources {
-        let begun = (observed
+        let begun = observed
             .work(name)
-            .and_then(|work| work::annotation(work, HANDOVER_ANNOTATION)))
-        .and_then(|text| text.parse::<Timestamp>().ok());
+            .and_then(|work| work.memory.handover_since);
         let may_serve = observed.is_ready(name)
             && observed
                 .copy(name)

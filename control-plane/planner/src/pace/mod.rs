@@ -5,12 +5,13 @@
 //! 2. Serving replicas go only as far as the [`floor`] allows.
 //! 3. A copy that the goal does not want has an eviction task for as long as it stays. The task ends after the deletion of its Work.
 //! 4. The last thing that a copy waits for is its [`traffic`].
-//! 5. A suspended cluster loses nothing but the objects of deleted templates.
+//! 5. A held cluster loses nothing. Only a [`permit`] says otherwise.
 
 pub(crate) mod departures;
 pub(crate) mod exit;
 pub(crate) mod floor;
 pub(crate) mod handover;
+pub mod permit;
 mod refused;
 mod sizes;
 mod traffic;
@@ -21,42 +22,36 @@ use std::{
 };
 
 use evenkeel_shared::{
-    binding::{GracefulEvictionTask, ResourceBinding, TargetCluster},
+    binding::{GracefulEvictionTask, TargetCluster},
     policy::PurgeMode,
-    work::Work,
 };
 
+use self::permit::Permit;
 use self::{exit::Exits, floor::Floor, handover::Handover};
+use crate::wait::{Hold, Wait};
 use crate::{
-    input::{failover::FailoverRules, traffic::Traffic},
-    objects::binding,
+    memory::TrackedBinding,
+    objects::binding::{self, has},
     observe::{
         Facts,
-        memory::Memory,
-        policy::{has, is_frozen},
         reports::is_refused,
-        state::ObservedState,
         tasks::{
-            self, DueEviction, Purge, awaits_purge, is_fenced, is_stopped, next_expiry,
-            remaining_seconds,
+            self, DueEviction, awaits_purge, is_fenced, is_stopped, next_expiry, remaining_seconds,
         },
     },
     output::{EndReason, Requeue},
     place::Goal,
-    revise::{Revision, replacement::Blocked},
+    revise::Revision,
 };
 
 /// No event of a template marks the end of another's suspension or stage, so one that waits for that looks again this often.
 const OTHERS_CHECK_SECONDS: i64 = 5;
 
-/// Allows the deletion of one Work.
-pub struct Permit(());
-
 /// The binding with the replicas that each cluster may have now.
-pub struct Sizes<'a>(Cow<'a, ResourceBinding>);
+pub struct Sizes<'a>(Cow<'a, TrackedBinding>);
 
 impl Sizes<'_> {
-    pub(crate) fn binding(&self) -> &ResourceBinding {
+    pub(crate) fn binding(&self) -> &TrackedBinding {
         &self.0
     }
 }
@@ -75,53 +70,33 @@ pub enum Step {
     Limit(Option<i64>, Permit),
 }
 
-/// What a copy waits for before it goes.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Wait {
-    /// The replacements in these clusters have to serve.
-    Replacement(Vec<String>),
-    Purge(Purge),
-    /// Workloads may still use the object.
-    Dependents,
-    /// A user has to allow the deletion.
-    Release,
-    /// A user has written the task, and the scheduler has not replaced the cluster.
-    Choice,
-    Labels,
-    FreshReport,
-    ActiveJobs,
-    Suspension,
-    Traffic(Traffic),
-}
-
 pub struct Pace<'a> {
     /// The placed binding with its eviction tasks, and the memory of their copies.
-    pub binding: Cow<'a, ResourceBinding>,
+    pub binding: Cow<'a, TrackedBinding>,
     pub sizes: Sizes<'a>,
     pub steps: BTreeMap<&'a str, Step>,
     /// The clusters that are to have a Work.
     pub targets: BTreeSet<&'a str>,
     /// Whether no copy may grow, because an old one has to end first.
     pub awaits_purge: bool,
+    /// Whether a cluster that does not have the object yet may start it.
+    pub may_start: bool,
+    /// The cluster whose leftover keeps a single writer from starting.
+    pub rival: Option<&'a String>,
     pub handover: Handover,
     pub waits: Vec<(&'a str, Wait)>,
-    pub blocked: Vec<(&'a TargetCluster, Blocked)>,
+    pub blocked: Vec<(&'a TargetCluster, Wait)>,
     pub ended: Vec<(&'a GracefulEvictionTask, EndReason)>,
     pub requeue: Requeue,
-}
-
-/// Permits the deletion of a Work that no goal covers, because its template, its binding or what needed it is gone.
-pub(crate) fn permit_unbound(work: &Work, is_template_deleted: bool) -> Option<Permit> {
-    (is_template_deleted
-        || !work.spec.suspend_dispatching
-        || work.metadata.deletion_timestamp.is_some())
-    .then_some(Permit(()))
 }
 
 /// `goal` is `None` for a binding that is taken as it is stored.
 pub fn pace<'a>(facts: Facts<'a>, goal: Option<&Goal>, revision: &'a Revision<'a>) -> Pace<'a> {
     let (binding, observed) = (revision.binding, facts.observed);
-    let (memory, blocked) = (Memory::read(binding), revision.blocked_replacements());
+    let (memory, blocked) = (
+        binding.memory.moves.clone(),
+        revision.blocked_replacements(),
+    );
     let mut targets = binding::targets(&binding.spec);
     targets.extend(revision.job.kept.iter().map(String::as_str));
     targets.retain(|name| !revision.job.idle.contains(*name));
@@ -134,6 +109,7 @@ pub fn pace<'a>(facts: Facts<'a>, goal: Option<&Goal>, revision: &'a Revision<'a
     };
     let mut exits = Exits {
         floor: Floor::new(&binding.spec, observed, &memory, &due),
+        holds: facts.holds,
         rules: facts.rules,
         needed_in: &facts.snapshot.needed_in,
         dependents_in: &facts.snapshot.order.dependents_in,
@@ -149,6 +125,8 @@ pub fn pace<'a>(facts: Facts<'a>, goal: Option<&Goal>, revision: &'a Revision<'a
         steps: BTreeMap::new(),
         targets,
         awaits_purge: awaits_purge(binding, observed, facts.rules),
+        may_start: true,
+        rival: crate::observe::holds::rival_writer(facts.snapshot, &binding.spec),
         handover: handover::plan(&exits.floor, facts.rules),
         waits: Vec::new(),
         blocked,
@@ -160,7 +138,8 @@ pub fn pace<'a>(facts: Facts<'a>, goal: Option<&Goal>, revision: &'a Revision<'a
     departures::record(facts, &mut pace, &begun, memory.clone());
     let emptied = traffic::hold_emptied(facts, &binding.spec, &due, &mut pace);
     traffic::record(facts, &mut pace, &emptied);
-    pace.step_targets(observed, facts.rules);
+    pace.step_targets(facts);
+    pace.keep_compared_works(facts);
     sizes::adjust(facts, &mut sized, &pace);
     pace.sizes = Sizes(sized);
     pace.request_checks(facts);
@@ -192,7 +171,7 @@ impl<'a> Pace<'a> {
                 verdict.and_then(|reason| traffic::wait(facts, from).map_or(Ok(reason), Err));
             let step = match &verdict {
                 _ if desired.contains(from) => Step::Run,
-                Ok(_) => Step::Remove(Permit(())),
+                Ok(_) => exits.permit(from).map_or(Step::Hold, Step::Remove),
                 Err(wait) if exits.stops_schedule(task, wait) => Step::Stop,
                 Err(_) if revision.job.kept.contains(from) || gets_edits(revision, task) => {
                     Step::Run
@@ -232,23 +211,26 @@ impl<'a> Pace<'a> {
                 let eviction = (!has_task && !revision.job.idle.contains(name))
                     .then(|| departures::begin(facts, goal, exits, name))
                     .flatten();
-                let is_frozen = is_frozen(&binding.spec, facts.observed, name)
-                    || (facts.observed.has_live_work(name)
-                        && facts.snapshot.frozen_in.contains(name));
-                let wait = if is_frozen {
-                    Some(Wait::Suspension)
-                } else {
-                    traffic::wait(facts, name)
+                let permit = exits.permit(name);
+                let has_suspended_user =
+                    facts.observed.has_live_work(name) && facts.snapshot.frozen_in.contains(name);
+                let wait = match permit {
+                    // The controller of the Cluster reports on that.
+                    Err(Hold::ClusterDeletion) => None,
+                    Err(hold) => Some(Wait::Hold(hold)),
+                    Ok(_) if has_suspended_user => Some(Wait::Hold(Hold::Suspension)),
+                    Ok(_) => traffic::wait(facts, name),
                 };
-                let step = if wait.is_some() || eviction.is_some() {
-                    Step::Hold
-                } else {
-                    Step::Remove(Permit(()))
+                let step = match permit {
+                    Ok(permit) if wait.is_none() && eviction.is_none() => Step::Remove(permit),
+                    _ => Step::Hold,
                 };
-                self.waits.extend(
-                    wait.filter(|_| eviction.is_none())
-                        .map(|wait| (name.as_str(), wait)),
-                );
+                // An eviction that begins says itself what it waits for, in the next plan.
+                if let Some(wait) = wait
+                    && eviction.is_none()
+                {
+                    self.waits.push((name, wait));
+                }
                 self.steps.insert(name, step);
                 begun.extend(eviction);
             }
@@ -257,24 +239,40 @@ impl<'a> Pace<'a> {
     }
 
     /// Lets the wanted copies run. A new one waits for a purge, and a new CronJob until the old one has stopped.
-    fn step_targets(&mut self, observed: ObservedState<'a>, rules: FailoverRules) {
+    fn step_targets(&mut self, facts: Facts<'a>) {
+        let observed = facts.observed;
         let spec = &self.sizes.0.spec;
         let still_schedules = |task: &GracefulEvictionTask| {
             matches!(self.steps.get(task.from_cluster.as_str()), Some(Step::Stop))
-                && remaining_seconds(task, observed, rules) > 0
+                && remaining_seconds(task, observed, facts.rules) > 0
                 && observed
                     .work(&task.from_cluster)
                     .is_some_and(|work| !(is_stopped(work) && work.is_applied()))
         };
-        let may_start =
-            !self.awaits_purge && !spec.graceful_eviction_tasks.iter().any(still_schedules);
+        let is_schedule_taken = spec.graceful_eviction_tasks.iter().any(still_schedules);
+        self.may_start = !self.awaits_purge && !is_schedule_taken && self.rival.is_none();
+        // A Work that awaits a confirmation starts nothing, and only with it can the agent say whether its member has the object.
+        let may_create = self.may_start || facts.holds.awaits_confirmation;
         let desired = binding::desired_clusters(spec);
         for name in &self.targets {
             let is_wanted = desired.contains(name) || tasks::of(spec, name).is_none();
-            let runs = is_wanted && (may_start || observed.works.contains_key(*name));
+            let runs = is_wanted && (may_create || observed.works.contains_key(*name));
             self.steps
                 .entry(name)
                 .or_insert(if runs { Step::Run } else { Step::Hold });
+        }
+    }
+
+    /// Leaves a Work as it is while its hold needs that, or its cluster is being deleted.
+    fn keep_compared_works(&mut self, facts: Facts<'_>) {
+        for (name, step) in &mut self.steps {
+            let is_kept = facts
+                .holds
+                .imposed(name)
+                .is_some_and(|hold| !hold.keeps_work_current());
+            if is_kept && matches!(step, Step::Run | Step::Stop | Step::Revive) {
+                *step = Step::Hold;
+            }
         }
     }
 
@@ -285,7 +283,8 @@ impl<'a> Pace<'a> {
         let rules = facts.rules;
         let waits_for_others = !snapshot.frozen_in.is_empty()
             || !snapshot.awaited_dependencies.is_empty()
-            || !snapshot.order.prerequisites.is_empty();
+            || !snapshot.order.prerequisites.is_empty()
+            || self.rival.is_some();
         self.requeue
             .within(waits_for_others.then_some(OTHERS_CHECK_SECONDS));
         let spec = &self.binding.spec;

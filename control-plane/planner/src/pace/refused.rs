@@ -3,15 +3,15 @@
 use evenkeel_render::work;
 use evenkeel_shared::{
     moves::SERVING_ELSEWHERE_ANNOTATION, policy::PurgeMode, well_known::EXECUTION_FINALIZER,
-    work::Work,
 };
 
 use super::{
-    Permit, Step,
+    Step,
     exit::Exits,
     floor::{Floor, last_reported},
 };
 use crate::{
+    memory::TrackedWork,
     objects::binding,
     observe::{
         policy::{is_force_drained, purge_mode},
@@ -31,7 +31,12 @@ pub(super) fn reports_count_in(observed: ObservedState<'_>) -> Option<i64> {
 ///    and the Work would start new pods.
 /// 2. Otherwise the agent is told how many replicas serve elsewhere, if those are below the floor. That number is not revised while some
 ///    report may be out of date.
-pub(super) fn step(exits: &Exits<'_, '_>, cluster: &str, work: &Work, awaits_purge: bool) -> Step {
+pub(super) fn step(
+    exits: &Exits<'_, '_>,
+    cluster: &str,
+    work: &TrackedWork,
+    awaits_purge: bool,
+) -> Step {
     let Floor {
         spec,
         observed,
@@ -70,8 +75,9 @@ pub(super) fn step(exits: &Exits<'_, '_>, cluster: &str, work: &Work, awaits_pur
     let floor = spec
         .replicas
         .max((spec.resource.kind == "DaemonSet").into());
-    Step::Limit(
-        (!is_ordered && !is_complete && serving < floor.into()).then_some(serving),
-        Permit(()),
-    )
+    let is_below_floor = !is_ordered && !is_complete && serving < floor.into();
+    let limit = is_below_floor.then_some(serving);
+    exits
+        .permit(cluster)
+        .map_or(Step::Hold, |permit| Step::Limit(limit, permit))
 }

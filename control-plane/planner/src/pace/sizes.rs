@@ -3,36 +3,29 @@
 use std::borrow::Cow;
 
 use evenkeel_render::{overrides, work};
-use evenkeel_shared::{
-    binding::{GracefulEvictionTask, ResourceBinding, TargetCluster},
-    work::Work,
-};
+use evenkeel_shared::binding::{GracefulEvictionTask, TargetCluster};
 
 use super::{Pace, Step};
 use crate::{
-    objects::binding,
-    observe::{
-        Facts,
-        memory::Memory,
-        policy::{has, is_closed, target},
-        tasks::inherited_surplus,
-    },
+    memory::{TrackedBinding, TrackedWork, moves::MoveMemory},
+    objects::binding::{self, has, target},
+    observe::{Facts, policy::is_closed, tasks::inherited_surplus},
 };
 
 /// Returns the binding with the replicas that its clusters are due: their shares, and what they inherit from an autoscaled copy. The part
 /// of a Job keeps its parallelism until the template is edited, because its completions are divided only once.
 pub(super) fn due<'a>(
     Facts { observed, info, .. }: Facts<'_>,
-    binding: &'a ResourceBinding,
-    memory: &Memory,
-) -> Cow<'a, ResourceBinding> {
+    binding: &'a TrackedBinding,
+    memory: &MoveMemory,
+) -> Cow<'a, TrackedBinding> {
     let added = inherited_surplus(&binding.spec, memory, observed);
     let mut sized = Cow::Borrowed(binding);
     if added.is_empty() && info.kind != "Job" {
         return sized;
     }
     for TargetCluster { name, replicas, .. } in &mut sized.to_mut().spec.clusters {
-        let is_running = |work: &&Work| {
+        let is_running = |work: &&TrackedWork| {
             info.kind == "Job"
                 && work::template_generation(work) == Some(info.generation)
                 && !overrides::has_overrides(work)
@@ -40,7 +33,7 @@ pub(super) fn due<'a>(
         let part = (observed
             .work(name)
             .filter(is_running)
-            .and_then(work::replicas))
+            .and_then(|work| work::replicas(work)))
         .and_then(|count| i32::try_from(count).ok());
         let share = replicas.saturating_add(added.get(name.as_str()).copied().unwrap_or(0));
         *replicas = part
@@ -55,7 +48,7 @@ pub(super) fn due<'a>(
 /// Applies the handover and a purge to the sizes, and adds those of the leaving copies that get the user's edits.
 pub(super) fn adjust(
     Facts { observed, .. }: Facts<'_>,
-    sized: &mut Cow<'_, ResourceBinding>,
+    sized: &mut Cow<'_, TrackedBinding>,
     pace: &Pace<'_>,
 ) {
     if pace.handover.clusters.is_empty() && sized.spec.graceful_eviction_tasks.is_empty() {

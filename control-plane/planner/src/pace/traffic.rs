@@ -7,7 +7,8 @@ use evenkeel_shared::{
     traffic::LEAVING_ANNOTATION,
 };
 
-use super::{Pace, Step, Wait};
+use super::{Pace, Step};
+use crate::wait::Wait;
 use crate::{
     input::traffic::leaving,
     objects::binding,

@@ -6,20 +6,21 @@ use std::borrow::Cow;
 
 use evenkeel_render::{renderer::Renderer, work};
 use evenkeel_shared::{
-    binding::{ResourceBinding, ResourceBindingSpec, TargetCluster},
+    binding::{ResourceBindingSpec, TargetCluster},
     cluster::ResourceList,
 };
 
-use super::Hold;
+use super::ChangeLimit;
 use crate::{
     input::{Snapshot, find_cluster},
+    memory::TrackedBinding,
     objects::{binding, quota},
-    observe::{Facts, copy::CopyView, jobs, memory::Memory, tasks::inherited_surplus},
+    observe::{Facts, copy::CopyView, jobs, tasks::inherited_surplus},
 };
 
 pub(super) struct Ledger<'a> {
     facts: Facts<'a>,
-    binding: &'a ResourceBinding,
+    binding: &'a TrackedBinding,
     latest: Renderer<'a>,
     /// The usage that the workload was last granted, without and with what autoscalers add.
     granted: ResourceList,
@@ -42,7 +43,7 @@ pub(super) fn with_all_replicas(spec: &ResourceBindingSpec) -> Option<ResourceBi
 }
 
 impl<'a> Ledger<'a> {
-    pub(super) fn new(facts: Facts<'a>, binding: &'a ResourceBinding) -> Self {
+    pub(super) fn new(facts: Facts<'a>, binding: &'a TrackedBinding) -> Self {
         let granted = current_usage(facts.snapshot);
         let mut ledger = Self {
             facts,
@@ -80,7 +81,7 @@ impl<'a> Ledger<'a> {
     pub(super) fn grant(
         &self,
         spec: &ResourceBindingSpec,
-        hold: Hold,
+        hold: ChangeLimit,
         holds_content: bool,
     ) -> ResourceList {
         let (snapshot, mut usage) = (self.facts.snapshot, self.usage(spec, holds_content).0);
@@ -90,7 +91,7 @@ impl<'a> Ledger<'a> {
                 .iter()
                 .all(|one| snapshot.works.contains_key(&one.name))
         };
-        if hold == Hold::Everything && (!is_shown() || quota::grows(&self.granted, &usage)) {
+        if hold == ChangeLimit::Everything && (!is_shown() || quota::grows(&self.granted, &usage)) {
             usage.clone_from(&self.granted);
         }
         if snapshot
@@ -136,11 +137,9 @@ impl<'a> Ledger<'a> {
         let mut usage = ResourceList::new();
         let mut uncountable = None;
         let interpreter = &snapshot.interpreter;
-        let binding = ResourceBinding {
-            metadata: self.binding.metadata.clone(),
-            spec: spec.clone(),
-            status: None,
-        };
+        let mut binding = TrackedBinding::default();
+        binding.spec.clone_from(spec);
+        binding.memory.is_scaled_to_zero = self.binding.memory.is_scaled_to_zero;
         let renderers = self.deliverable(holds_content);
         let targets = spec.clusters.iter().filter(|_| !jobs::is_finished(object));
         for view in targets.filter_map(|target| find_cluster(snapshot.fleet, &target.name)) {
@@ -198,7 +197,7 @@ impl<'a> Ledger<'a> {
         let mut clusters = Vec::new();
         // The manifest of a replacement has what an autoscaler had added to the old copy.
         let inherited = (snapshot.binding.as_ref()).map(|stored| {
-            inherited_surplus(&stored.spec, &Memory::read(stored), self.facts.observed)
+            inherited_surplus(&stored.spec, &stored.memory.moves, self.facts.observed)
         });
         let added_in = |TargetCluster { name, replicas, .. }: &TargetCluster| {
             let work = snapshot.works.get(name)?;
@@ -235,7 +234,7 @@ fn current_usage(snapshot: &Snapshot<'_>) -> ResourceList {
     let Some(current) = &snapshot.binding else {
         return ResourceList::new();
     };
-    quota::recorded_usage(current).unwrap_or_else(|| {
+    current.memory.granted_usage.clone().unwrap_or_else(|| {
         let mut usage = ResourceList::new();
         for target in &current.spec.clusters {
             quota::add(&mut usage, &usage_of_work(snapshot, &target.name));

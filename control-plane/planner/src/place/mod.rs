@@ -1,7 +1,6 @@
 //! Place: where should the replicas end up? This pass alone calls the solver and judges quotas.
 //!
-//! It solves with all causes that are due, and again without those that the solution does not cover. If a quota rejects the result, it
-//! does the same for what was last admitted. One decision has at most [`MAX_SOLVES`] solves.
+//! [`place`] has the steps in their order.
 
 mod ledger;
 pub mod need;
@@ -16,27 +15,26 @@ mod trial;
 use evenkeel_interpreter::builtin;
 use evenkeel_placement::decision::{Decision, offers::Solution};
 use evenkeel_render::work;
-use evenkeel_shared::binding::{GracefulEvictionTask, ResourceBinding, ResourceBindingSpec};
+use evenkeel_shared::binding::{GracefulEvictionTask, ResourceBindingSpec};
 
 use self::{
     skew::{SkewEvent, SkewStep},
     solver::Solver,
-    trial::Trial,
+    trial::{Request, Trial},
 };
 use crate::{
     causes::{Cause, Causes, Due},
-    objects::{binding, quota},
+    memory::{TrackedBinding, moves::RebalanceState},
+    objects::binding::{self, has},
     observe::{
         Facts,
-        intent::{Order, Source},
-        memory::RebalanceState,
-        policy::has,
+        intent::{Intent, Source},
     },
 };
 
 /// How much of a template's change is held back, because it does not fit a quota or a script fails on it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Hold {
+pub enum ChangeLimit {
     Nothing,
     /// The workload gets no more replicas or requests, but can still move, for example off a failed cluster.
     Growth,
@@ -46,8 +44,8 @@ pub enum Hold {
 
 /// A binding in its desired state, with the decision and the evictions that led to it.
 pub struct Placed {
-    pub binding: ResourceBinding,
-    pub hold: Hold,
+    pub binding: TrackedBinding,
+    pub hold: ChangeLimit,
     pub(crate) goal: Goal,
     /// Why the policy is not satisfied, in short. Report writes it.
     pub problem: Option<String>,
@@ -64,8 +62,6 @@ pub struct Goal {
     pub skew: Option<SkewEvent>,
     pub quota: Admission,
     pub is_placement_new: bool,
-    /// The solves that the decision has used.
-    pub solves: u8,
 }
 
 /// What the quotas of a namespace make of a placement.
@@ -92,8 +88,7 @@ impl Placed {
 
     /// Returns whether the placement or its message may change when other workloads free quota.
     pub fn watches_quota(&self) -> bool {
-        self.hold != Hold::Nothing
-            || binding::annotation(&self.binding, quota::AUTOSCALED_ANNOTATION).is_some()
+        self.hold != ChangeLimit::Nothing || !self.binding.memory.autoscaled_usage.is_empty()
     }
 }
 
@@ -114,80 +109,122 @@ impl Goal {
     }
 }
 
-/// Places an order. `solves` have been used already.
-pub(crate) fn place(facts: Facts<'_>, mut order: Order, causes: &Causes, solves: u8) -> Placed {
-    let solver = Solver::new(facts, &order.binding, solves);
-    let mut quota = Admission::default();
-    let mut skew = None;
-    let mut usage = None;
-    let mut hold = None;
-    let mut trial;
-    let mut is_counted = facts.info.replicas.is_some();
-    if order.source == Source::Policy {
-        hold = facts.info.error.as_ref().map(|_| Hold::Everything);
-        let spec = quotas::held_spec(facts, &order.binding.spec, hold.unwrap_or(Hold::Nothing));
-        let is_held = hold == Some(Hold::Everything);
-        trial = trial::settle(&solver, causes, (&spec, is_held), None);
-        if hold.is_none() && must_stay_whole(facts, &trial.spec) {
-            let whole = ResourceBindingSpec {
-                replicas: 0,
-                replica_requirements: None,
-                ..order.binding.spec.clone()
-            };
-            (trial, is_counted) = (trial::settle(&solver, causes, (&whole, false), None), false);
-        }
-        skew = skew::advance(&solver, &order, &mut trial);
+/// Places what a template and its policy ask for.
+///
+/// 1. Solve with the causes that are due.
+/// 2. Rebalance, if the workload is at rest and violates its spread.
+/// 3. Judge the quotas. If they refuse, solve again for what was last admitted.
+/// 4. Remember what later decisions need.
+pub(crate) fn place(facts: Facts<'_>, intent: Intent, causes: &Causes) -> Placed {
+    let solver = Solver::new(facts, &intent.binding);
+    let is_scheduled = intent.source == Source::Policy;
+    // Without its script, neither the replicas nor the requests of a template are known.
+    let has_failed_script = is_scheduled && facts.info.error.is_some();
+
+    let (mut trial, mut is_counted) = if is_scheduled {
+        solve(&solver, &intent, causes)
     } else {
-        trial = Trial::kept(facts, &order, causes);
+        (
+            Trial::kept(facts, &intent, causes),
+            facts.info.replicas.is_some(),
+        )
+    };
+
+    let mut skew = None;
+    if is_scheduled {
+        skew = skew::advance(&solver, &intent, &mut trial);
     }
+
+    let mut hold = if has_failed_script {
+        ChangeLimit::Everything
+    } else {
+        ChangeLimit::Nothing
+    };
+    let mut quota = Admission::default();
+    let mut usage = None;
     let is_workload = is_counted || !facts.info.components.is_empty();
-    if hold.is_none() && is_workload && !facts.snapshot.quotas.quotas.is_empty() {
-        let admitted = quotas::admit(&solver, &order, causes, &mut trial);
-        (hold, usage) = (Some(admitted.hold), Some(admitted.usage));
+    if is_workload && !has_failed_script && !facts.snapshot.quotas.quotas.is_empty() {
+        let admitted = quotas::admit(&solver, &intent, causes, &mut trial);
+        hold = admitted.hold;
+        usage = Some(admitted.usage);
         quota = admitted.admission;
     }
     if quota.refusal.is_some() {
-        (skew, trial.causes.memory.rebalance) = (None, RebalanceState::default());
+        skew = None;
+        trial.causes.memory.rebalance = RebalanceState::default();
     }
-    if order.source == Source::Policy {
+
+    if is_scheduled {
         remember::update(&solver, &mut trial);
     }
-    let (solves, hold) = (solver.solves(), hold.unwrap_or(Hold::Nothing));
-    let binding = &mut order.binding;
     let cancelled = trial.cancel_chosen_again(facts);
+    let mut binding = intent.binding;
     if facts.info.error.is_none() {
-        quotas::record(binding, usage);
+        let (granted, autoscaled) = usage.unzip();
+        binding.memory.granted_usage = granted;
+        binding.memory.autoscaled_usage = autoscaled.unwrap_or_default();
     }
     // A held workload is scheduled with the binding's replicas, which are zero if they were unknown.
-    is_counted &= hold == Hold::Nothing || binding::is_assigned(binding);
+    if hold != ChangeLimit::Nothing && !binding::is_assigned(&binding) {
+        is_counted = false;
+    }
     binding.spec = trial.spec;
-    if order.source == Source::Policy && trial.solution.shortfall.is_none() {
-        binding::record_assignment(
-            binding,
-            is_counted && builtin::replicas::replicas(facts.object).is_none(),
-        );
+    if is_scheduled && trial.solution.shortfall.is_none() {
+        let is_custom = builtin::replicas::replicas(facts.object).is_none();
+        binding::record_assignment(&mut binding, is_counted && is_custom);
     }
-    binding::set_affinity_in_use(binding, &trial.solution.decision.affinity_name);
-    if order.reschedules {
-        binding::mark_rescheduled(binding);
+    let affinity = &trial.solution.decision.affinity_name;
+    binding.memory.affinity = (!affinity.is_empty()).then(|| affinity.clone());
+    if intent.reschedules {
+        binding.memory.rescheduled_at = binding
+            .spec
+            .reschedule_triggered_at
+            .as_ref()
+            .map(|time| time.0);
     }
-    trial.causes.memory.write(binding);
+    let has_evictions = !binding.spec.graceful_eviction_tasks.is_empty();
+    trial.causes.memory.forget_unused_shares(has_evictions);
+    binding.memory.moves.clone_from(&trial.causes.memory);
     let goal = Goal {
-        source: order.source,
+        source: intent.source,
         solution: trial.solution,
         causes: trial.causes,
         cancelled,
         skew,
         quota,
-        is_placement_new: order.is_placement_new,
-        solves,
+        is_placement_new: intent.is_placement_new,
     };
     Placed {
-        binding: order.binding,
+        binding,
         hold,
         goal,
         problem: None,
     }
+}
+
+/// Returns the placement for a policy, and whether it assigns the template's replicas.
+fn solve(solver: &Solver<'_>, intent: &Intent, causes: &Causes) -> (Trial, bool) {
+    let facts = solver.facts;
+    let spec = &intent.binding.spec;
+    let is_counted = facts.info.replicas.is_some();
+    if facts.info.error.is_some() {
+        let last = quotas::held_spec(facts, spec, ChangeLimit::Everything);
+        let request = Request {
+            is_frozen: true,
+            ..Request::of(&last)
+        };
+        return (trial::settle(solver, causes, request), is_counted);
+    }
+    let trial = trial::settle(solver, causes, Request::of(spec));
+    if !must_stay_whole(facts, &trial.spec) {
+        return (trial, is_counted);
+    }
+    let whole = ResourceBindingSpec {
+        replicas: 0,
+        replica_requirements: None,
+        ..spec.clone()
+    };
+    (trial::settle(solver, causes, Request::of(&whole)), false)
 }
 
 /// Returns whether the replicas of a custom resource have become known, and dividing them would delete it from a cluster. An upgrade or

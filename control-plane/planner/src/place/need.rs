@@ -8,23 +8,23 @@ use evenkeel_placement::{
     decision::{offers::Limit, reason},
 };
 use evenkeel_shared::{
-    binding::{ResourceBinding, ResourceBindingSpec, TargetCluster},
+    binding::{ResourceBindingSpec, TargetCluster},
     capacity::PREEMPTIBLE_ANNOTATION,
-    work::Work,
 };
 
-use super::{Hold, Placed, solver::Solver};
+use super::{ChangeLimit, Placed, solver::Solver};
+use crate::wait::Wait;
 use crate::{
-    causes::{Cause, Due, Obstacle},
+    causes::{Cause, Due},
     input::find_cluster,
-    objects::binding,
+    memory::{TrackedBinding, TrackedWork, moves::MoveMemory},
+    objects::binding::{self, has},
     observe::{
         Facts, capacity,
         copy::CopyView,
         intent::Source,
-        memory::Memory,
         overflow::overflow,
-        policy::{has, is_closed},
+        policy::is_closed,
         reports::{has_failing_pod, has_unproven_pods, reported_status, unschedulable},
         tasks::awaits_fence,
     },
@@ -36,14 +36,14 @@ pub enum Reports<'a> {
     /// Agents report them.
     Real,
     /// A simulation has to predict the further pending ones. This is the preemptor's real binding.
-    Simulated(Option<&'a ResourceBinding>),
+    Simulated(Option<&'a TrackedBinding>),
 }
 
 /// Returns whether victims could help a workload at all.
 pub(super) fn can_be_helped(facts: Facts<'_>, placed: &Placed) -> bool {
     facts.snapshot.preemption.may_preempt
         && placed.goal.source == Source::Policy
-        && placed.hold == Hold::Nothing
+        && placed.hold == ChangeLimit::Nothing
         && binding::annotation(&placed.binding, PREEMPTIBLE_ANNOTATION).is_some()
         && (placed.goal.solution.shortfall)
             .is_none_or(|short| ![Limit::Postponed, Limit::NoCluster].contains(&short.limit))
@@ -71,14 +71,14 @@ pub(super) fn is_served(
         .map(|one| i64::from(one.replicas))
         .sum();
     // The pods of a failing application may only lack a node, so they can preempt where they are if the policy allows no other cluster.
-    let lacks_room = |(due, obstacle): &(Due, Obstacle)| match (&due.cause, obstacle) {
-        (Cause::Taint { .. } | Cause::Failing(_), Obstacle::NoRoom(reason, _)) => {
+    let lacks_room = |(due, obstacle): &(Due, Wait)| match (&due.cause, obstacle) {
+        (Cause::Taint { .. } | Cause::Failing(_), Wait::NoRoom(reason, _)) => {
             *reason == reason::UNSCHEDULABLE
         }
         _ => false,
     };
     let is_placed = placed.goal.solution.shortfall.is_none() && !causes.held.iter().any(lacks_room);
-    if placed.hold != Hold::Nothing
+    if placed.hold != ChangeLimit::Nothing
         || !(is_placed || (binding::is_divided(spec) && open >= spec.replicas.into()))
     {
         return false;
@@ -89,7 +89,7 @@ pub(super) fn is_served(
             return true;
         }
         if (overflow(snapshot, stored, &placed.binding).keys())
-            .any(|name| !binding::is_suspended(spec, name))
+            .any(|name| facts.holds.in_cluster(spec, name).is_none())
         {
             return false;
         }
@@ -112,7 +112,7 @@ pub(super) fn is_served(
                     .is_some_and(|one| !one.is_held);
             may_move
                 || is_in_vain(facts, spec, name)
-                || binding::is_suspended(spec, name)
+                || facts.holds.in_cluster(spec, name).is_some()
                 || pending_pods_fit((facts, &bounds), spec, target, counts_surge) != Some(false)
         })
 }
@@ -171,14 +171,14 @@ fn is_in_vain(
         .is_some()
         && (snapshot.binding.iter()).any(|stored| {
             stored.spec.replica_requirements == spec.replica_requirements
-                && Memory::read(stored).in_vain.contains_key(cluster)
+                && stored.memory.moves.in_vain.contains_key(cluster)
         })
 }
 
 pub(super) fn record_in_vain(
     Solver { facts, bounds, .. }: &Solver<'_>,
     spec: &ResourceBindingSpec,
-    memory: &mut Memory,
+    memory: &mut MoveMemory,
 ) {
     let targets = (spec
         .clusters
@@ -192,11 +192,11 @@ pub(super) fn record_in_vain(
 }
 
 /// Returns whether a preemptor has pods that are yet to get their nodes in a cluster. Its victims would be evicted again if they returned.
-pub fn awaits_nodes(binding: &ResourceBinding, cluster: &str, work: Option<&Work>) -> bool {
-    let is_starting = |work: &Work| {
+pub fn awaits_nodes(binding: &TrackedBinding, cluster: &str, work: Option<&TrackedWork>) -> bool {
+    let is_starting = |work: &TrackedWork| {
         let is_updating = CopyView::of(work, true).is_updating && !has_failing_pod(work);
         let is_pending =
-            unschedulable(work).is_some() && !Memory::read(binding).in_vain.contains_key(cluster);
+            unschedulable(work).is_some() && !binding.memory.moves.in_vain.contains_key(cluster);
         is_updating || is_pending || !work.is_applied()
     };
     has(&binding.spec.clusters, cluster) && work.is_none_or(is_starting)

@@ -1,7 +1,7 @@
 //! Turns facts and causes into one offer for each cluster.
 //!
 //! 1. A cluster with an untolerated taint, or without the workload's API version, keeps what it has, gains nothing, and shrinks first.
-//! 2. A cluster in which the workload has failed or is stuck gains replicas only as a last resort.
+//! 2. A cluster in which the workload has failed or is stuck, or that is held, gains replicas only as a last resort.
 //! 3. Stuck replicas leave as far as they fit elsewhere. If the policy does not divide by capacity, the whole copy does.
 //! 4. A victim of preemption goes only where it fits, so it cannot take the capacity back.
 //! 5. The first member of an affinity group that has to leave chooses freely, and the others follow it.
@@ -9,7 +9,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use evenkeel_placement::{
-    decision::offers::{Fit, Offers},
+    decision::offers::{Fit, Offers, Rank},
     fleet::ClusterView,
 };
 use evenkeel_render::text::join_truncated;
@@ -25,33 +25,26 @@ use crate::{
         Snapshot,
         failover::{APPLICATION_PRODUCER, PLACEMENT_PRODUCER, PREEMPTION_PRODUCER},
     },
-    objects::binding,
+    memory::moves::MoveMemory,
+    objects::binding::{self, has},
     observe::{
         Facts,
-        memory::Memory,
-        policy::{has, is_allowed, is_by_capacity, is_closed, is_force_drained, is_indivisible},
+        policy::{
+            is_allowed, is_by_capacity, is_closed, is_force_drained, is_indivisible, open_clusters,
+        },
         reports::stuck_cause,
         state::ObservedState,
         tasks::{self, has_handed_over, has_joined},
     },
 };
 
-/// What the solver is asked.
+/// What the solver is offered.
 #[derive(Default)]
-pub(crate) struct Terms {
+pub(crate) struct Offered {
     pub offers: Offers,
     /// The clusters that may be chosen although they have an eviction task, which is then cancelled.
     pub reopened: BTreeSet<String>,
     pub leads_group: bool,
-}
-
-/// The preferences among clusters, of which the spread constraints allow only some. They add up.
-mod preference {
-    pub(crate) const OF_GROUP: i64 = 200;
-    pub(crate) const RETURNING: i64 = 4;
-    pub(crate) const NO_REPLACEMENT: i64 = 2;
-    pub(crate) const SERVING: i64 = 1;
-    pub(crate) const AVOIDED: i64 = -50;
 }
 
 /// Returns whether stuck replicas leave one by one, and not as a whole copy.
@@ -79,12 +72,12 @@ pub(super) fn lost_clusters(snapshot: &Snapshot<'_>, spec: &ResourceBindingSpec)
     (!lost.is_empty()).then(|| join_truncated(lost))
 }
 
-impl Terms {
+impl Offered {
     /// `spec` has the eviction tasks of the causes that are `due`, and `memory` their records.
     pub(crate) fn of(
         facts: Facts<'_>,
         spec: &ResourceBindingSpec,
-        memory: &Memory,
+        memory: &MoveMemory,
         due: &[Due],
     ) -> Self {
         let lost = lost_clusters(facts.snapshot, spec);
@@ -94,7 +87,7 @@ impl Terms {
             fit: fit(facts, spec, memory, due),
             // A Job is placed in part only to make up for a lost cluster.
             is_divisible: !is_indivisible(spec) || (lost.is_some() && !is_victim),
-            displaced: memory.placed_before.unwrap_or(0),
+            displaced: memory.before.placed.unwrap_or(0),
             lost,
             ..Offers::default()
         };
@@ -105,6 +98,7 @@ impl Terms {
         terms.close(facts, spec);
         terms.reopen(facts, spec);
         terms.avoid(facts, spec, memory, due);
+        terms.avoid_holds(facts, spec);
         terms.prefer(facts.observed, spec, due);
         terms.follow_group(facts, spec);
         terms
@@ -172,7 +166,7 @@ impl Terms {
         &mut self,
         facts: Facts<'_>,
         spec: &ResourceBindingSpec,
-        memory: &Memory,
+        memory: &MoveMemory,
         due: &[Due],
     ) {
         let share = |name: &str| i64::from(binding::share(&spec.clusters, name));
@@ -207,7 +201,7 @@ impl Terms {
                 share(name),
                 if is_flight { share(name) } else { i64::MAX },
             );
-            self.offers.entry(name).preference += preference::AVOIDED;
+            self.offers.entry(name).rank = Rank::LastResort;
         }
         for Due { cluster, cause, .. } in due {
             match *cause {
@@ -228,15 +222,50 @@ impl Terms {
             .map(|one| &one.cluster)
             .collect();
         for name in returning.iter().copied().chain(&self.reopened) {
-            self.offers.entry(name).preference += preference::RETURNING;
+            self.offers.entry(name).standing.is_returning = true;
         }
-        for name in observed.works.keys().take_while(|_| !returning.is_empty()) {
-            let is_original =
-                (spec.graceful_eviction_tasks.first()).is_none_or(|task| !has_joined(task, name));
-            let may_serve = observed.copy(name).is_some_and(|copy| copy.serving > 0);
-            self.offers.entry(name).preference += i64::from(is_original)
-                * preference::NO_REPLACEMENT
-                + i64::from(may_serve) * preference::SERVING;
+        if returning.is_empty() {
+            return;
+        }
+        let first_task = spec.graceful_eviction_tasks.first();
+        for name in observed.works.keys() {
+            let standing = &mut self.offers.entry(name).standing;
+            standing.is_original = first_task.is_none_or(|task| !has_joined(task, name));
+            standing.is_serving = observed.copy(name).is_some_and(|copy| copy.serving > 0);
+        }
+    }
+
+    /// Replicas that go to a held cluster would not start, as new pods avoid a cordoned node. They go there only if no other takes them.
+    fn avoid_holds(&mut self, facts: Facts<'_>, spec: &ResourceBindingSpec) {
+        let is_divided = binding::is_divided(spec);
+        let has_groups = spec
+            .placement
+            .iter()
+            .any(|placement| !placement.spread_constraints.is_empty());
+        // Each cluster gets a copy anyway, and starts it when its hold ends.
+        if !is_divided && !has_groups {
+            return;
+        }
+        let is_held = |view: &ClusterView| {
+            !view.terminating && facts.holds.in_cluster(spec, &view.name).is_some()
+        };
+        let held: Vec<_> = facts
+            .snapshot
+            .fleet
+            .iter()
+            .filter(|view| is_held(view))
+            .collect();
+        // If all are held, the placement stays what it will be afterwards, so that `resume --dry-run` can show it.
+        if held.is_empty()
+            || !open_clusters(facts.snapshot, spec).any(|view| view.ready && !is_held(view))
+        {
+            return;
+        }
+        for view in held {
+            if is_divided || !has(&spec.clusters, &view.name) {
+                let share = binding::share(&spec.clusters, &view.name);
+                self.limit(&view.name, share.into(), i64::MAX);
+            }
         }
     }
 
@@ -260,7 +289,7 @@ impl Terms {
             return;
         }
         for view in views().filter(|view| view.ready && !is_closed(spec, view)) {
-            self.offers.entry(&view.name).preference += preference::OF_GROUP;
+            self.offers.entry(&view.name).rank = Rank::Preferred;
         }
         let is_unchanged =
             (snapshot.binding.iter()).any(|stored| stored.spec.clusters == spec.clusters);
@@ -277,7 +306,7 @@ impl Terms {
 fn fit(
     Facts { snapshot, .. }: Facts<'_>,
     spec: &ResourceBindingSpec,
-    memory: &Memory,
+    memory: &MoveMemory,
     due: &[Due],
 ) -> Fit {
     let (is_victim, is_nowhere) = (!memory.preempted.is_empty(), spec.clusters.is_empty());

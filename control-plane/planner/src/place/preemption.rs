@@ -10,7 +10,6 @@
 use std::{cell::Cell, sync::Arc};
 
 use evenkeel_placement::fleet::ClusterView;
-use evenkeel_shared::binding::ResourceBinding;
 
 use super::{
     Placed,
@@ -23,7 +22,8 @@ use crate::{
         Snapshot,
         preemption::{Preemptible, WorkloadName},
     },
-    observe::{Facts, intent::Order, policy::open_clusters},
+    memory::TrackedBinding,
+    observe::{Facts, intent::Intent, policy::open_clusters},
 };
 
 /// The trials that one search may spend on sparing are this number divided by the size of the fleet.
@@ -48,7 +48,7 @@ pub struct Nomination<K> {
     pub preemptor: WorkloadName,
     pub priority: i32,
     /// The preemptor's binding afterwards.
-    pub binding: ResourceBinding,
+    pub binding: TrackedBinding,
     /// The fleet without the victims' pods.
     pub fleet: Vec<Arc<ClusterView>>,
     /// Each victim as the preemptor's readers may know it, with its cluster.
@@ -84,7 +84,6 @@ fn place_in(
     facts: Facts<'_>,
     fleet: &[Arc<ClusterView>],
     (reports, counts_surge): (Reports<'_>, bool),
-    solves: u8,
 ) -> Option<Placed> {
     let snapshot = Snapshot {
         fleet,
@@ -92,9 +91,9 @@ fn place_in(
         ..facts.snapshot.clone()
     };
     let facts = Facts::new(&snapshot, (facts.object, facts.info), facts.observed.now);
-    let order = Order::of(facts)?;
-    let causes = causes::find(facts, &order);
-    Some(place(facts, order, &causes, solves))
+    let intent = Intent::of(facts)?;
+    let causes = causes::find(facts, &intent);
+    Some(place(facts, intent, &causes))
         .filter(|placed| is_served(facts, placed, reports, counts_surge))
 }
 
@@ -137,22 +136,16 @@ pub(crate) fn search<K: Clone>(
             .collect(),
         preemptor: WorkloadName::of(spec),
         priority: facts.snapshot.priority.value(),
-        binding: place_in(facts, &emptied, (reports, search.counts_surge), 0)?.binding,
+        binding: place_in(facts, &emptied, (reports, search.counts_surge))?.binding,
         fleet: emptied,
         counts_surge: search.counts_surge,
     })
 }
 
 impl<K> Nomination<K> {
-    /// Places the preemptor once more, beside what others have reserved during the search. It uses the solves that `placed` has left.
-    pub(crate) fn confirm(self, facts: Facts<'_>, placed: &Placed) -> Option<Self> {
-        let binding = place_in(
-            facts,
-            &self.fleet,
-            (Reports::Real, self.counts_surge),
-            placed.goal.solves,
-        )?
-        .binding;
+    /// Places the preemptor once more, beside what others have reserved during the search.
+    pub(crate) fn confirm(self, facts: Facts<'_>) -> Option<Self> {
+        let binding = place_in(facts, &self.fleet, (Reports::Real, self.counts_surge))?.binding;
         Some(Self { binding, ..self })
     }
 }
@@ -168,7 +161,7 @@ impl<'a, K> Search<'a, K> {
     /// Finds the candidates in the clusters in which the preemptor can start pods.
     fn new(
         facts: Facts<'a>,
-        binding: &ResourceBinding,
+        binding: &TrackedBinding,
         reports: Reports<'a>,
         can_start: &dyn Fn(&ClusterView) -> bool,
         owner: impl Fn(&str, &str) -> Owner<K>,
@@ -251,7 +244,6 @@ impl<'a, K> Search<'a, K> {
             self.facts,
             &self.without(victims),
             (self.reports, self.counts_surge),
-            0,
         )
         .is_some()
     }

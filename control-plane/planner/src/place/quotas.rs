@@ -7,29 +7,28 @@
 
 use std::{borrow::Cow, collections::BTreeSet};
 
-use evenkeel_shared::{
-    binding::{ResourceBinding, ResourceBindingSpec},
-    cluster::ResourceList,
-};
+use evenkeel_shared::{binding::ResourceBindingSpec, cluster::ResourceList};
 
 use super::{
-    Admission, Hold,
+    Admission, ChangeLimit,
     ledger::{Ledger, sum, with_all_replicas},
     solver::{Solver, scale_down},
-    trial::{Trial, settle},
+    trial::{Request, Trial, settle},
 };
 use crate::{
     causes::Causes,
-    objects::{binding, lazy, quota},
+    objects::{
+        binding::{self, shares_of},
+        lazy,
+    },
     observe::{
         Facts,
-        intent::{Order, Source},
-        memory::shares_of,
+        intent::{Intent, Source},
     },
 };
 
 pub(super) struct Admitted {
-    pub hold: Hold,
+    pub hold: ChangeLimit,
     pub admission: Admission,
     /// What the workload is granted, and what autoscalers in the members add to that.
     pub usage: (ResourceList, ResourceList),
@@ -39,11 +38,11 @@ pub(super) struct Admitted {
 pub(super) fn held_spec<'a>(
     Facts { snapshot, info, .. }: Facts<'_>,
     ordered: &'a ResourceBindingSpec,
-    hold: Hold,
+    hold: ChangeLimit,
 ) -> Cow<'a, ResourceBindingSpec> {
     let mut spec = Cow::Borrowed(ordered);
     if let Some(stored) = (snapshot.binding.as_ref())
-        .filter(|stored| hold != Hold::Nothing && binding::is_placed(stored))
+        .filter(|stored| hold != ChangeLimit::Nothing && binding::is_placed(stored))
     {
         let (spec, stored) = (spec.to_mut(), &stored.spec);
         let count = info.replicas.filter(|_| info.error.is_none());
@@ -70,19 +69,19 @@ pub(super) fn held_spec<'a>(
 /// Replaces a trial that exceeds a quota.
 pub(super) fn admit(
     solver: &Solver<'_>,
-    order: &Order,
+    intent: &Intent,
     causes: &Causes,
     trial: &mut Trial,
 ) -> Admitted {
-    let (facts, ordered) = (solver.facts, &order.binding.spec);
-    let ledger = Ledger::new(facts, &order.binding);
+    let (facts, ordered) = (solver.facts, &intent.binding.spec);
+    let ledger = Ledger::new(facts, &intent.binding);
     let mut admission = Admission {
         refusal: ledger.refusal(&trial.spec, false),
         ..Admission::default()
     };
-    let mut hold = Hold::Nothing;
+    let mut hold = ChangeLimit::Nothing;
     if admission.refusal.is_some() {
-        let mut spec = held_spec(facts, ordered, Hold::Growth).into_owned();
+        let mut spec = held_spec(facts, ordered, ChangeLimit::Growth).into_owned();
         let mut running = spec.clone();
         scale_down(&spec, &mut running.clusters, facts.snapshot.fleet);
         admission.holds_content = ledger.refusal(&running, false).is_some();
@@ -93,31 +92,45 @@ pub(super) fn admit(
         {
             spec.replicas = placed;
         }
-        let (frozen, is_scheduled) = (spec.clone(), order.source == Source::Policy);
+        let (frozen, is_scheduled) = (spec.clone(), intent.source == Source::Policy);
         if !admission.holds_content {
             (spec.components, spec.replica_requirements) = (
                 ordered.components.clone(),
                 ordered.replica_requirements.clone(),
             );
         }
-        hold = Hold::Everything;
+        hold = ChangeLimit::Everything;
         if is_scheduled
             && facts
                 .snapshot
                 .binding
                 .as_ref()
-                .is_some_and(binding::is_placed)
+                .is_some_and(|binding| binding::is_placed(binding))
         {
             let within = without_further_copies(&spec, &trial.spec);
-            *trial = settle(solver, causes, (&spec, false), within.as_ref());
+            *trial = settle(
+                solver,
+                causes,
+                Request {
+                    within: within.as_ref(),
+                    ..Request::of(&spec)
+                },
+            );
             let fits = |holds_content: &bool| ledger.refusal(&trial.spec, *holds_content).is_none();
             if let Some(holds_content) = [admission.holds_content, true].into_iter().find(fits) {
-                (hold, admission.holds_content) = (Hold::Growth, holds_content);
+                (hold, admission.holds_content) = (ChangeLimit::Growth, holds_content);
             }
         }
-        admission.holds_content |= hold == Hold::Everything;
-        if is_scheduled && hold == Hold::Everything {
-            *trial = settle(solver, causes, (&frozen, true), None);
+        admission.holds_content |= hold == ChangeLimit::Everything;
+        if is_scheduled && hold == ChangeLimit::Everything {
+            *trial = settle(
+                solver,
+                causes,
+                Request {
+                    is_frozen: true,
+                    ..Request::of(&frozen)
+                },
+            );
         }
     }
     let granted = ledger.grant(&trial.spec, hold, admission.holds_content);
@@ -146,16 +159,4 @@ fn without_further_copies(
     let replacements = (after.difference(&before)).take(before.difference(&after).count());
     (!binding::is_divided(current) && after.len() > before.len())
         .then(|| replacements.chain(&before).cloned().collect())
-}
-
-/// Stores [`Admitted::usage`] on a binding, or that no quota has judged it.
-pub(super) fn record(binding: &mut ResourceBinding, usage: Option<(ResourceList, ResourceList)>) {
-    let (granted, autoscaled) = usage.unzip();
-    let granted = granted.and_then(|usage| serde_json::to_string(&usage).ok());
-    binding::annotate(binding, quota::USAGE_ANNOTATION, granted);
-    binding::write_json(
-        binding,
-        quota::AUTOSCALED_ANNOTATION,
-        &autoscaled.unwrap_or_default(),
-    );
 }

@@ -12,14 +12,9 @@ use super::{need, offers::lost_clusters, solver::Solver, trial::Trial};
 use crate::{
     causes::{Cause, Due},
     input::failover::{DRAIN_FOR_UPGRADE, PREEMPTION_PRODUCER, TAINT_PRODUCER},
-    objects::binding,
-    observe::{
-        Facts,
-        capacity::has_room,
-        memory::{Backoff, Evacuation, Memory},
-        policy::has,
-        reports::refused_by_quota,
-    },
+    memory::moves::{Backoff, Evacuation, MoveMemory},
+    objects::binding::{self, has},
+    observe::{Facts, capacity::has_room, reports::refused_by_quota},
     output::Requeue,
 };
 
@@ -64,14 +59,14 @@ pub(super) fn update(solver: &Solver<'_>, trial: &mut Trial) {
         .requeue
         .within((!solver.bounds.contested.is_empty()).then_some(RETURN_CHECK_SECONDS));
     need::record_in_vain(solver, spec, memory);
-    evacuation(facts, spec, &mut memory.evacuation, &mut causes.requeue);
+    evacuation(facts, spec, memory, &mut causes.requeue);
 }
 
 /// Records the `placed` replicas of a strict topology spread during an eviction by a taint, and afterwards while some have no cluster.
 pub(super) fn displaced(
     facts: Facts<'_>,
     spec: &ResourceBindingSpec,
-    memory: &mut Memory,
+    memory: &mut MoveMemory,
     placed: i64,
 ) {
     let is_strict = (spec
@@ -82,12 +77,12 @@ pub(super) fn displaced(
     let is_evicted =
         (spec.graceful_eviction_tasks.iter()).any(|task| task.producer == TAINT_PRODUCER);
     let is_short =
-        || memory.placed_before > Some(placed) && lost_clusters(facts.snapshot, spec).is_some();
-    let before = (memory.placed_before)
-        .unwrap_or_else(|| memory.shares_before.values().copied().map(i64::from).sum());
+        || memory.before.placed > Some(placed) && lost_clusters(facts.snapshot, spec).is_some();
+    let before = (memory.before.placed)
+        .unwrap_or_else(|| memory.before.shares.values().copied().map(i64::from).sum());
     // A quota may have lowered the binding's replicas for the time being.
     let most = facts.info.replicas.unwrap_or(0).max(spec.replicas);
-    memory.placed_before =
+    memory.before.placed =
         (is_strict && (is_evicted || is_short())).then(|| placed.max(before).min(most.into()));
 }
 
@@ -147,9 +142,11 @@ fn backoffs(solver: &Solver<'_>, Trial { spec, causes, .. }: &mut Trial) {
 fn evacuation(
     facts: Facts<'_>,
     spec: &ResourceBindingSpec,
-    record: &mut Evacuation,
+    memory: &mut MoveMemory,
     requeue: &mut Requeue,
 ) {
+    let record = &mut memory.evacuation;
+    let shares = &mut memory.before.shares;
     let is_drained = |name: &str| {
         let is_drain = |taint: &Taint| {
             taint.key == TAINT_DRAIN && taint.value.as_deref() == Some(DRAIN_FOR_UPGRADE)
@@ -168,11 +165,12 @@ fn evacuation(
     for target in (facts.stored_clusters().iter()).filter(|one| can_return && is_leaving(&one.name))
     {
         if record.left.is_empty() {
-            record.division = facts.stored_clusters().to_vec();
+            *shares = binding::shares_of(facts.stored_clusters());
         }
-        record
-            .left
-            .extend(has(&record.division, &target.name).then(|| (target.name.clone(), None)));
+        // A cluster that has only stood in for another gets no replicas back.
+        if shares.contains_key(&target.name) {
+            record.left.insert(target.name.clone(), None);
+        }
     }
     record.full.clear();
     record.left.retain(|name, ended| {
@@ -181,8 +179,9 @@ fn evacuation(
             return is_drained(name).is_some();
         };
         let is_recent = facts.now.duration_since(*ended.get_or_insert(facts.now)) < PATIENCE;
-        let is_full = (record.division.iter())
-            .any(|one| one.name == *name && !has_room(facts.snapshot, spec, one));
+        let is_full = shares
+            .get(name)
+            .is_some_and(|share| !has_room(facts.snapshot, spec, &binding::target(name, *share)));
         record.full.extend(is_full.then(|| name.clone()));
         requeue.within(
             is_recent

@@ -8,15 +8,18 @@
 
 use evenkeel_placement::decision::balance::{Balance, Excess, Violation};
 use evenkeel_render::{overrides, work};
-use evenkeel_shared::work::Work;
 
 use super::{solver::Solver, trial::Trial};
 use crate::{
     input::failover::GateState,
+    memory::{
+        ByCluster, TrackedWork,
+        moves::{ActiveMove, Attempt, RebalanceState},
+    },
+    objects::binding::{shares_of, targets_of},
     observe::{
         Facts,
-        intent::Order,
-        memory::{ActiveMove, Attempt, ByCluster, RebalanceState, shares_of, targets_of},
+        intent::Intent,
         policy::{is_allowed, rebalances},
     },
 };
@@ -39,12 +42,19 @@ pub enum SkewStep {
 }
 
 impl ActiveMove {
-    fn gaining(&self) -> impl Iterator<Item = (&String, &i32)> {
-        (self.to.iter()).filter(|(name, replicas)| *replicas > self.from.get(*name).unwrap_or(&0))
+    /// Returns the clusters that gain replicas, given the shares that the move began `from`.
+    fn gaining<'a>(
+        &'a self,
+        from: &'a ByCluster<i32>,
+    ) -> impl Iterator<Item = (&'a String, &'a i32)> {
+        self.to
+            .iter()
+            .filter(|(name, replicas)| *replicas > from.get(*name).unwrap_or(&0))
     }
 
-    fn event(&self, step: SkewStep) -> SkewEvent {
-        let sources = (self.from.iter())
+    fn event(&self, from: &ByCluster<i32>, step: SkewStep) -> SkewEvent {
+        let sources = from
+            .iter()
             .filter(|(name, replicas)| *replicas > self.to.get(*name).unwrap_or(&0));
         SkewEvent {
             clusters: sources.map(|(name, _)| name.clone()).collect(),
@@ -57,25 +67,30 @@ impl Trial {
     fn divide(&mut self, shares: &ByCluster<i32>) {
         let decision = &mut self.solution.decision;
         decision.clusters = targets_of(shares);
+        decision.clusters.retain(|target| target.replicas > 0);
         decision.message = decision.placement();
         self.spec.clusters.clone_from(&decision.clusters);
     }
 }
 
-pub(super) fn advance(solver: &Solver<'_>, order: &Order, trial: &mut Trial) -> Option<SkewEvent> {
+pub(super) fn advance(
+    solver: &Solver<'_>,
+    intent: &Intent,
+    trial: &mut Trial,
+) -> Option<SkewEvent> {
     let (observed, rules, now) = (solver.facts.observed, solver.facts.rules, solver.facts.now);
     let delay = rules.rebalance.filter(|_| rebalances(&trial.spec));
     let mut state = std::mem::take(&mut trial.causes.memory.rebalance);
-    let is_unchanged = !order.is_placement_new
+    let is_unchanged = !intent.is_placement_new
         && trial.causes.due.is_empty()
         && trial.solution.shortfall.is_none()
-        && trial.spec.clusters == order.binding.spec.clusters;
+        && trial.spec.clusters == intent.binding.spec.clusters;
     let moving = state.moving.take();
     if let Some(moving) = moving.as_ref().filter(|_| delay.is_none() || !is_unchanged) {
-        return Some(moving.event(SkewStep::Superseded));
+        return Some(moving.event(&trial.causes.memory.before.shares, SkewStep::Superseded));
     }
     let delay = delay?;
-    let names = || order.binding.spec.clusters.iter().map(|one| &*one.name);
+    let names = || intent.binding.spec.clusters.iter().map(|one| &*one.name);
     // No watch event marks the moment when the reports of these clusters start to count.
     (trial.causes.requeue)
         .within(names().filter_map(|name| observed.recently_ready.remaining_seconds(name)));
@@ -83,6 +98,7 @@ pub(super) fn advance(solver: &Solver<'_>, order: &Order, trial: &mut Trial) -> 
     let is_at_rest = is_unchanged
         && trial.causes.held.is_empty()
         && trial.spec.graceful_eviction_tasks.is_empty()
+        && trial.causes.memory.evacuation.left.is_empty()
         && trial.causes.memory.avoided(now).next().is_none()
         && names().all(|name| observed.is_rolled_out(name));
     let event = match moving {
@@ -101,13 +117,14 @@ fn watch(
     trial: &mut Trial,
 ) -> Option<SkewEvent> {
     let observed = facts.observed;
+    let from = trial.causes.memory.before.shares.clone();
     moving.begun = moving.begun.min(facts.now);
     let remaining = facts.remaining(moving.begun, facts.rules.timeout);
     let is_gated = matches!(
         facts.snapshot.failover.gate,
         GateState::FleetUnhealthy | GateState::WarmingUp
     );
-    let has_share = |work: &Work, share: i32| {
+    let has_share = |work: &TrackedWork, share: i32| {
         work::replicas(work) >= Some(share.into()) || overrides::has_overrides(work)
     };
     let serves = |(name, share): (&String, &i32)| {
@@ -116,12 +133,15 @@ fn watch(
                 .work(name)
                 .is_some_and(|work| has_share(work, *share))
     };
-    let step = if !moving.gaining().any(|(name, _)| observed.is_ready(name)) {
+    let step = if !moving
+        .gaining(&from)
+        .any(|(name, _)| observed.is_ready(name))
+    {
         *state = RebalanceState::default();
         SkewStep::TargetsLost
-    } else if moving.gaining().all(serves) {
+    } else if moving.gaining(&from).all(serves) {
         (state.since, state.tried) = (Some(facts.now), Some(moving.tried.clone()));
-        return Some(moving.event(SkewStep::Done));
+        return Some(moving.event(&from, SkewStep::Done));
     } else if remaining <= 0 && !is_gated {
         (state.since, state.tried) = (
             None,
@@ -140,13 +160,13 @@ fn watch(
     let is_open = |name: &String| {
         observed.cluster(name).is_some_and(|view| {
             is_allowed(facts.snapshot, &trial.spec, view)
-                && (view.ready || moving.from.get(name) <= moving.to.get(name))
+                && (view.ready || from.get(name) <= moving.to.get(name))
         })
     };
-    if moving.from.keys().all(is_open) {
-        trial.divide(&moving.from);
+    if from.keys().all(is_open) {
+        trial.divide(&from);
     }
-    Some(moving.event(step))
+    Some(moving.event(&from, step))
 }
 
 fn begin(
@@ -207,22 +227,23 @@ fn begin(
             held(SkewStep::NoMove(message))
         }
         Some(better) => {
+            let from = shares_of(&trial.spec.clusters);
             let moving = ActiveMove {
                 begun: facts.now,
-                from: shares_of(&trial.spec.clusters),
                 to: shares_of(&better),
                 tried,
             };
-            moving
-                .gaining()
-                .find(|(name, _)| facts.observed.is_ready(name))?;
+            if !moving
+                .gaining(&from)
+                .any(|(name, _)| facts.observed.is_ready(name))
+            {
+                return None;
+            }
             trial.divide(&moving.to);
-            Some(
-                state
-                    .moving
-                    .insert(moving)
-                    .event(SkewStep::Started(message)),
-            )
+            let event = moving.event(&from, SkewStep::Started(message));
+            state.moving = Some(moving);
+            trial.causes.memory.before.shares = from;
+            Some(event)
         }
     }
 }

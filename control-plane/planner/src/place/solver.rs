@@ -1,8 +1,7 @@
-//! Builds the requests to `evenkeel_placement` for one decision, and counts them.
+//! Builds the requests to `evenkeel_placement` for one decision.
 
-use std::{borrow::Cow, cell::Cell, sync::Arc};
+use std::{borrow::Cow, sync::Arc};
 
-use evenkeel_interpreter::script::ScriptError;
 use evenkeel_placement::{
     capacity::estimate::Bounds,
     decision::{
@@ -13,16 +12,18 @@ use evenkeel_placement::{
     reservations::OtherWorkloads,
 };
 use evenkeel_shared::{
-    binding::{ResourceBinding, ResourceBindingSpec, TargetCluster},
+    binding::{ResourceBindingSpec, TargetCluster},
     delivery::FORMER_UID_ANNOTATION,
     well_known,
 };
 
-use super::offers::Terms;
+use super::offers::Offered;
+use crate::wait::Wait;
 use crate::{
     input::{Priority, find_cluster},
+    memory::TrackedBinding,
     objects::{
-        binding::{self, total},
+        binding::{self, has, total},
         quota,
     },
     observe::{
@@ -30,24 +31,20 @@ use crate::{
         intent::{AWAITING_OVERRIDES, AWAITING_PRIORITY},
         jobs,
         memory::is_preempted_in,
-        policy::{has, is_closed, schedulable_fleet},
+        policy::{is_closed, schedulable_fleet},
         reports,
     },
 };
 
-/// How often one decision may call the solver. It holds the fleet's lock meanwhile.
-pub(crate) const MAX_SOLVES: u8 = 4;
-
 pub(crate) struct Solver<'a> {
     pub facts: Facts<'a>,
     /// The binding whose metadata and status count.
-    pub binding: &'a ResourceBinding,
+    pub binding: &'a TrackedBinding,
     pub bounds: Bounds,
-    solves: Cell<u8>,
 }
 
 impl<'a> Solver<'a> {
-    pub(crate) fn new(facts: Facts<'a>, binding: &'a ResourceBinding, solves: u8) -> Self {
+    pub(crate) fn new(facts: Facts<'a>, binding: &'a TrackedBinding) -> Self {
         let mut bounds = capacity::bounds(facts.snapshot);
         // A preemptor's pending pods have no reservation, and its victim may fit into the gaps that are too small for them.
         let is_left =
@@ -64,17 +61,7 @@ impl<'a> Solver<'a> {
             facts,
             binding,
             bounds,
-            solves: solves.into(),
         }
-    }
-
-    pub(crate) fn solves(&self) -> u8 {
-        self.solves.get()
-    }
-
-    /// Takes one of the decision's solves, if any is left.
-    fn take_solve(&self) -> bool {
-        self.solves.replace(MAX_SOLVES.min(self.solves() + 1)) < MAX_SOLVES
     }
 
     fn with_request<T>(
@@ -120,7 +107,7 @@ impl<'a> Solver<'a> {
         &self,
         spec: &ResourceBindingSpec,
         term: &str,
-        terms: &Terms,
+        terms: &Offered,
         is_held: bool,
     ) -> Solution {
         let (snapshot, object, info) = (self.facts.snapshot, self.facts.object, self.facts.info);
@@ -142,14 +129,11 @@ impl<'a> Solver<'a> {
         if let Some(uid) = binding::annotation(self.binding, FORMER_UID_ANNOTATION).or(group) {
             uid.clone_into(&mut asked.to_mut().resource.uid);
         }
-        let blocker = self
-            .blocker(is_held)
-            .or_else(|| (!self.take_solve()).then_some(Blocker::Solves));
-        let why = blocker.as_ref().map(ToString::to_string);
-        let held_back = (blocker.as_ref().zip(why.as_deref())).map(|(blocker, why)| WaitReason {
-            reason: blocker.reason(),
-            why,
-        });
+        let blocker = self.postponement(is_held);
+        let why = blocker
+            .as_ref()
+            .map_or_default(|(_, wait)| wait.to_string());
+        let held_back = blocker.map(|(reason, _)| WaitReason { reason, why: &why });
         let mut solution = self.with_request(&asked, |request| {
             let request = SchedulingRequest {
                 affinity_in_use: term,
@@ -179,17 +163,28 @@ impl<'a> Solver<'a> {
         solution
     }
 
-    fn blocker(&self, is_held: bool) -> Option<Blocker<'a>> {
+    /// Returns why nothing new is placed, with the reason for the Scheduled condition.
+    fn postponement(&self, is_held: bool) -> Option<(&'static str, Wait)> {
         let Facts { snapshot, info, .. } = self.facts;
-        match (&info.error, &snapshot.priority) {
-            (Some(error), _) => Some(Blocker::Script(error)),
-            _ if is_held => Some(Blocker::Quota),
-            _ if !snapshot.missing_overrides.is_empty() => {
-                Some(Blocker::Overrides(&snapshot.missing_overrides))
-            }
-            (_, Priority::MissingClass(name)) => Some(Blocker::Class(name)),
-            _ => None,
+        if let Some(error) = &info.error {
+            return Some((
+                well_known::REASON_SCRIPT_FAILED,
+                Wait::Script(error.clone()),
+            ));
         }
+        if is_held {
+            return Some((quota::QUOTA_EXCEEDED, Wait::Quota));
+        }
+        if !snapshot.missing_overrides.is_empty() {
+            return Some((
+                AWAITING_OVERRIDES,
+                Wait::MissingOverrides(snapshot.missing_overrides.clone()),
+            ));
+        }
+        if let Priority::MissingClass(name) = &snapshot.priority {
+            return Some((AWAITING_PRIORITY, Wait::MissingPriorityClass(name.clone())));
+        }
+        None
     }
 
     /// Evaluates the spread of the running pods, and proposes moves of up to `max_moves` replicas that improve it.
@@ -198,10 +193,7 @@ impl<'a> Solver<'a> {
         // Pods with an identity (StatefulSets) or an end (Jobs) do not move, and a member's own autoscaler would undo a move.
         let is_retained = (info.labels.get(well_known::RETAIN_REPLICAS_LABEL))
             .is_some_and(|value| value == "true");
-        if is_retained
-            || !["Deployment", "ReplicaSet"].contains(&info.kind.as_str())
-            || !self.take_solve()
-        {
+        if is_retained || !["Deployment", "ReplicaSet"].contains(&info.kind.as_str()) {
             return Balance::Unknown;
         }
         let mut balance = self.with_request(spec, |request| {
@@ -219,28 +211,6 @@ impl<'a> Solver<'a> {
                 .take_if(|better| better.iter().any(gains_while_closed));
         }
         balance
-    }
-}
-
-/// Why nothing new is placed.
-pub(crate) enum Blocker<'a> {
-    Script(&'a ScriptError),
-    Quota,
-    Overrides(&'a [String]),
-    Class(&'a str),
-    /// The decision has had all its solves.
-    Solves,
-}
-
-impl Blocker<'_> {
-    fn reason(&self) -> &'static str {
-        match self {
-            Self::Script(_) => well_known::REASON_SCRIPT_FAILED,
-            Self::Quota => quota::QUOTA_EXCEEDED,
-            Self::Overrides(_) => AWAITING_OVERRIDES,
-            Self::Class(_) => AWAITING_PRIORITY,
-            Self::Solves => reason::UNSCHEDULABLE,
-        }
     }
 }
 

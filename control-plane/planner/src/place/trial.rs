@@ -16,19 +16,20 @@ use evenkeel_shared::{
 };
 
 use super::{
-    offers::{Terms, moves_in_part},
+    offers::{Offered, moves_in_part},
     remember,
     solver::Solver,
 };
+use crate::wait::Wait;
 use crate::{
-    causes::{Cause, Causes, Due, Obstacle},
+    causes::{Cause, Causes, Due},
     input::failover::PREEMPTION_PRODUCER,
-    objects::binding,
+    memory::moves::MoveMemory,
+    objects::binding::{self, has, shares_of},
     observe::{
         Facts,
-        intent::{Order, Source},
-        memory::{Memory, shares_of},
-        policy::{has, is_force_drained},
+        intent::{Intent, Source},
+        policy::is_force_drained,
         state::ObservedState,
         tasks,
     },
@@ -44,56 +45,95 @@ pub(super) struct Trial {
     before: Vec<TargetCluster>,
 }
 
-/// Solves with the causes that are due, and holds those that the solution does not cover. With `within`, only those clusters are offered.
-pub(super) fn settle(
-    solver: &Solver<'_>,
-    causes: &Causes,
-    (spec, is_held): (&ResourceBindingSpec, bool),
-    within: Option<&BTreeSet<String>>,
-) -> Trial {
-    let (mut causes, stored) = (causes.clone(), solver.facts.snapshot.binding.as_ref());
-    // A quota may hold the edit back.
-    let has_other_pods =
-        stored.is_some_and(|stored| stored.spec.replica_requirements != spec.replica_requirements);
-    causes
-        .due
-        .retain(|due| has_other_pods || !matches!(due.cause, Cause::Unfit(_)));
-    let mut is_first = true;
-    loop {
-        let trial = Trial::of(solver, &causes, (spec, is_held), within);
-        let mut covered = trial.covered(solver.facts.observed, spec);
-        if !covered.contains(&false) {
-            return trial;
+/// What a trial starts from.
+#[derive(Clone, Copy)]
+pub(super) struct Request<'a> {
+    pub spec: &'a ResourceBindingSpec,
+    /// Whether the clusters stay as they are, apart from a scale-down.
+    pub is_frozen: bool,
+    /// The only clusters that are offered, if not all are.
+    pub within: Option<&'a BTreeSet<String>>,
+}
+
+impl<'a> Request<'a> {
+    pub(super) fn of(spec: &'a ResourceBindingSpec) -> Self {
+        Self {
+            spec,
+            is_frozen: false,
+            within: None,
         }
-        // The most urgent cause may be covered by itself.
-        covered[0] |=
-            std::mem::take(&mut is_first) && covered.len() > 1 && !covered.contains(&true);
-        let Solution {
-            decision,
-            shortfall,
-            ..
-        } = trial.solution;
-        let obstacle = shortfall.map_or(Obstacle::NoGain, |_| {
-            Obstacle::NoRoom(decision.reason, decision.message)
-        });
-        let mut covered = covered.into_iter();
-        let held = causes.due.extract_if(.., |_| covered.next() == Some(false));
-        causes.held.extend(held.map(|due| (due, obstacle.clone())));
     }
+}
+
+/// With which causes the next solve is made, if a solution does not cover all of its own.
+#[derive(Clone, Copy, PartialEq)]
+enum Retreat {
+    /// With those that it covers. If it covers none, the most urgent one may still fit alone.
+    CoveredOrMostUrgent,
+    Covered,
+    /// With none, which always succeeds. The fleet's lock is held meanwhile, so the search has to end.
+    Nothing,
+}
+
+/// Solves with as many of the causes that are due as a solution covers. The others wait.
+pub(super) fn settle(solver: &Solver<'_>, causes: &Causes, request: Request<'_>) -> Trial {
+    let mut causes = causes.clone();
+    // A quota may hold the edit back, and the pods that run do fit.
+    let stored = solver.facts.snapshot.binding.as_ref();
+    let has_other_pods = stored.is_some_and(|stored| {
+        stored.spec.replica_requirements != request.spec.replica_requirements
+    });
+    if !has_other_pods {
+        causes
+            .due
+            .retain(|due| !matches!(due.cause, Cause::Unfit(_)));
+    }
+    let mut trial = Trial::of(solver, &causes, request);
+    for retreat in [
+        Retreat::CoveredOrMostUrgent,
+        Retreat::Covered,
+        Retreat::Nothing,
+    ] {
+        let mut goes_on = trial.covered(solver.facts.observed, request.spec);
+        if !goes_on.contains(&false) {
+            break;
+        }
+        match retreat {
+            Retreat::CoveredOrMostUrgent if goes_on.len() > 1 && !goes_on.contains(&true) => {
+                goes_on[0] = true;
+            }
+            Retreat::Nothing => goes_on.fill(false),
+            _ => {}
+        }
+        let decision = trial.solution.decision;
+        let wait = match trial.solution.shortfall {
+            Some(_) => Wait::NoRoom(decision.reason, decision.message),
+            None => Wait::NoGain,
+        };
+        for (due, goes_on) in std::mem::take(&mut causes.due).into_iter().zip(goes_on) {
+            if goes_on {
+                causes.due.push(due);
+            } else {
+                causes.held.push((due, wait.clone()));
+            }
+        }
+        trial = Trial::of(solver, &causes, request);
+    }
+    trial
 }
 
 impl Trial {
     /// Returns the placement of a template that no policy schedules.
-    pub(super) fn kept(facts: Facts<'_>, order: &Order, causes: &Causes) -> Self {
-        let mut spec = order.binding.spec.clone();
+    pub(super) fn kept(facts: Facts<'_>, intent: &Intent, causes: &Causes) -> Self {
+        let mut spec = intent.binding.spec.clone();
         spec.clusters.retain(|one| {
             facts
                 .observed
                 .cluster(&one.name)
                 .is_some_and(|view| !view.terminating)
         });
-        let term =
-            (order.source != Source::Dependents).then(|| binding::affinity_in_use(&order.binding));
+        let term = (intent.source != Source::Dependents)
+            .then(|| binding::affinity_in_use(&intent.binding));
         let decision = Decision {
             clusters: spec.clusters.clone(),
             scheduled: true,
@@ -115,13 +155,10 @@ impl Trial {
         }
     }
 
-    fn of(
-        solver: &Solver<'_>,
-        causes: &Causes,
-        (spec, is_held): (&ResourceBindingSpec, bool),
-        within: Option<&BTreeSet<String>>,
-    ) -> Self {
-        let (facts, mut spec, mut causes) = (solver.facts, spec.clone(), causes.clone());
+    fn of(solver: &Solver<'_>, causes: &Causes, request: Request<'_>) -> Self {
+        let facts = solver.facts;
+        let mut spec = request.spec.clone();
+        let mut causes = causes.clone();
         let memory = &mut causes.memory;
         let mut term = binding::affinity_in_use(solver.binding).to_owned();
         for due in &causes.due {
@@ -147,13 +184,13 @@ impl Trial {
             );
         }
         remember::displaced(facts, &spec, memory, binding::total(&before));
-        let mut terms = Terms::of(facts, &spec, memory, &causes.due);
+        let mut terms = Offered::of(facts, &spec, memory, &causes.due);
         for view in (facts.snapshot.fleet.iter())
-            .filter(|view| within.is_some_and(|all| !all.contains(&view.name)))
+            .filter(|view| request.within.is_some_and(|all| !all.contains(&view.name)))
         {
             terms.limit(&view.name, 0, 0);
         }
-        let solution = solver.solve(&spec, &term, &terms, is_held);
+        let solution = solver.solve(&spec, &term, &terms, request.is_frozen);
         spec.clusters.clone_from(&solution.decision.clusters);
         let mut trial = Self {
             spec,
@@ -266,21 +303,22 @@ impl Trial {
 }
 
 /// Cancels an eviction, and takes its replicas from the clusters that had gained them.
-fn restore(spec: &mut ResourceBindingSpec, memory: &mut Memory, cluster: &str) {
+fn restore(spec: &mut ResourceBindingSpec, memory: &mut MoveMemory, cluster: &str) {
     tasks::cancel(spec, cluster);
     memory.preempted.remove(cluster);
 
-    if memory.shares_before.is_empty() || !binding::is_divided(spec) {
+    if memory.before.shares.is_empty() || !binding::is_divided(spec) {
         return;
     }
     // If a topology spread held some replicas back, only the placed ones remain.
     let placed = memory
-        .placed_before
+        .before
+        .placed
         .unwrap_or(i64::MAX)
         .min(spec.replicas.into());
     let mut excess = i32::try_from(binding::total(&spec.clusters) - placed).unwrap_or(i32::MAX);
     spec.clusters.retain_mut(|target| {
-        let gain = target.replicas - memory.shares_before.get(&target.name).unwrap_or(&0);
+        let gain = target.replicas - memory.before.shares.get(&target.name).unwrap_or(&0);
         let taken = gain.min(excess).max(0);
         (target.replicas, excess) = (target.replicas - taken, excess - taken);
         taken == 0 || target.replicas > 0

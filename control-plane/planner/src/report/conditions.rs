@@ -6,18 +6,21 @@ use evenkeel_interpreter::Report;
 use evenkeel_placement::{decision::Decision, fleet::ClusterView};
 use evenkeel_render::{text::join_truncated, work};
 use evenkeel_shared::{
-    binding::{AggregatedStatusItem, ResourceBinding, ResourceBindingStatus},
+    binding::{AggregatedStatusItem, ResourceBindingStatus},
     condition,
     json::limits::Extent,
     moves::MOVING,
     well_known,
-    work::{Health, Work},
+    work::Health,
 };
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 
 use super::problem::{self, Cause};
-use crate::observe::jobs::Assignment;
+use crate::{
+    memory::{TrackedBinding, TrackedWork},
+    observe::jobs::Assignment,
+};
 
 /// The `appliedMessage` of a cluster that is not Ready.
 pub const STALE: &str = "stale: the cluster is not Ready; showing its last reported status";
@@ -63,7 +66,7 @@ pub struct Problems {
 
 impl Problems {
     pub fn of<'a>(
-        works: &BTreeMap<String, Work>,
+        works: &BTreeMap<String, TrackedWork>,
         delivery: &Delivery,
         cluster: impl Fn(&str) -> Option<&'a ClusterView>,
     ) -> Self {
@@ -110,7 +113,7 @@ impl Problems {
 ///
 /// The item of a cluster that is not Ready has the last reported status, health Unknown, and the [`STALE`] message.
 pub(crate) fn reports<'a>(
-    works: impl IntoIterator<Item = (&'a str, &'a Work)>,
+    works: impl IntoIterator<Item = (&'a str, &'a TrackedWork)>,
     outdated: &BTreeSet<String>,
     cluster: impl Fn(&str) -> Option<&'a ClusterView>,
 ) -> Vec<AggregatedStatusItem> {
@@ -136,7 +139,7 @@ pub(crate) fn reports<'a>(
 }
 
 /// `applied` and `health` describe the current manifest only. `status` is that of the member's object, whatever its manifest.
-fn item(cluster: &str, work: &Work, is_outdated: bool) -> AggregatedStatusItem {
+fn item(cluster: &str, work: &TrackedWork, is_outdated: bool) -> AggregatedStatusItem {
     let status = work.status.as_ref();
     let reported = status.and_then(|status| status.manifest_statuses.first());
     let mut item = AggregatedStatusItem {
@@ -173,13 +176,15 @@ fn item(cluster: &str, work: &Work, is_outdated: bool) -> AggregatedStatusItem {
 /// Returns the reports from which the interpreter aggregates the template's status.
 pub(crate) fn for_aggregation(
     items: Vec<AggregatedStatusItem>,
-    works: &BTreeMap<String, Work>,
+    works: &BTreeMap<String, TrackedWork>,
     delivery: &Delivery,
 ) -> Vec<Report> {
     let report = |item: AggregatedStatusItem| Report {
         is_stale: item.applied_message.contains(STALE),
         is_behind: delivery.staged.contains(&item.cluster_name),
-        desired_replicas: works.get(&item.cluster_name).and_then(work::replicas),
+        desired_replicas: works
+            .get(&item.cluster_name)
+            .and_then(|work| work::replicas(work)),
         item,
     };
     items.into_iter().map(report).collect()
@@ -187,7 +192,7 @@ pub(crate) fn for_aggregation(
 
 /// Returns the desired status of a binding.
 pub(crate) fn render(
-    binding: &ResourceBinding,
+    binding: &TrackedBinding,
     decision: &Decision,
     items: Vec<AggregatedStatusItem>,
     delivery: &Delivery,

@@ -1,6 +1,6 @@
 //! Writes the reason and the message of the Scheduled condition.
 
-use std::{fmt, sync::Arc};
+use std::sync::Arc;
 
 use evenkeel_placement::{
     decision::{
@@ -10,18 +10,17 @@ use evenkeel_placement::{
     fleet::ClusterView,
 };
 use evenkeel_render::text::join_truncated;
-use evenkeel_shared::{
-    binding::{ResourceBinding, ResourceBindingSpec},
-    taint,
-};
+use evenkeel_shared::{binding::ResourceBindingSpec, taint};
 use jiff::Timestamp;
 
 use super::{moves::describe_held, shortages::describe_shortages};
+use crate::wait::Wait;
 use crate::{
-    causes::{Cause, Obstacle},
+    causes::Cause,
     input::Snapshot,
+    memory::TrackedBinding,
     objects::{
-        binding::{self, is_placed_in},
+        binding::{self, has, is_placed_in, target},
         quota,
     },
     observe::{
@@ -29,12 +28,11 @@ use crate::{
         capacity::has_room,
         imported,
         intent::Source,
-        policy::{given_tolerations, has, is_allowed, open_clusters, target},
+        policy::{given_tolerations, is_allowed, open_clusters},
     },
     place::{
         Placed,
         preemption::{Nomination, RENEWAL_SECONDS},
-        solver::Blocker,
     },
 };
 
@@ -43,25 +41,6 @@ const UNREADABLE_POLICY: &str = "PolicyUnreadable";
 
 pub(super) const NO_FAILOVER: &str =
     "Failover is disabled; start the control plane with --failover.";
-
-impl fmt::Display for Blocker<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Script(error) => error.fmt(f),
-            Self::Quota => f.write_str("a quota is exceeded"),
-            Self::Overrides(names) => write!(
-                f,
-                "waiting for the override policies in dependentOverrides to be created: {}",
-                names.join(", ")
-            ),
-            Self::Class(name) => write!(
-                f,
-                "waiting for PriorityClass {name}, named in schedulePriority, to be created"
-            ),
-            Self::Solves => f.write_str("no placement was found for all causes together"),
-        }
-    }
-}
 
 impl<K> Nomination<K> {
     /// Says in the preemptor's decision what it waits for.
@@ -115,7 +94,7 @@ pub(crate) fn describe(facts: Facts<'_>, placed: &mut Placed) {
     }
     for held @ (due, obstacle) in &goal.causes.held {
         message.extend(describe_held(held, &binding.spec).map(|(sentence, _)| sentence));
-        if let (Cause::Taint { .. } | Cause::Failing(_), Obstacle::NoRoom(why, _)) =
+        if let (Cause::Taint { .. } | Cause::Failing(_), Wait::NoRoom(why, _)) =
             (&due.cause, obstacle)
         {
             reason = why;
@@ -248,7 +227,7 @@ fn tainted(snapshot: &Snapshot<'_>, spec: &ResourceBindingSpec) -> Vec<String> {
 
 /// Names the clusters in which a duplicated Job was to run, and that were not available before it finished in the others. The text
 /// starts with a space.
-fn describe_missed(snapshot: &Snapshot<'_>, binding: &ResourceBinding) -> String {
+fn describe_missed(snapshot: &Snapshot<'_>, binding: &TrackedBinding) -> String {
     let spec = &binding.spec;
     let everywhere = spec.placement.as_ref().filter(|placement| {
         !binding::divides(placement)

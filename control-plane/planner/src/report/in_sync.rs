@@ -8,13 +8,13 @@ use evenkeel_shared::{
     delivery::{DELETION_BLOCKED, IN_SYNC},
     pause::Confirmation,
     well_known,
-    work::Work,
 };
 use jiff::Timestamp;
 
 use super::problem::{self, Cause};
 use crate::{
     input::{Snapshot, find_cluster},
+    memory::TrackedWork,
     output::TemplateEvent,
 };
 
@@ -26,7 +26,7 @@ pub(crate) fn deletion_deadlines<'a>(
     snapshot: &'a Snapshot<'_>,
     now: Timestamp,
 ) -> BTreeMap<&'a str, i64> {
-    let deadline = |(cluster, work): (&'a String, &Work)| {
+    let deadline = |(cluster, work): (&'a String, &TrackedWork)| {
         find_cluster(snapshot.fleet, cluster).filter(|view| view.ready)?;
         let since = work.metadata.deletion_timestamp.as_ref()?.0;
         let left = OVERDUE_SECONDS - (now.as_second() - since.as_second());
@@ -40,7 +40,7 @@ pub(crate) fn deletion_deadlines<'a>(
 /// [`deletion_deadlines`], if nothing else says that a copy remains.
 pub(crate) fn update(
     status: &mut ResourceBindingStatus,
-    works: &BTreeMap<String, Work>,
+    works: &BTreeMap<String, TrackedWork>,
     deadlines: &BTreeMap<&str, i64>,
     now: Timestamp,
 ) -> Option<TemplateEvent> {

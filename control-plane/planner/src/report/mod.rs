@@ -4,6 +4,7 @@ pub mod conditions;
 pub mod decision;
 mod depends_on;
 pub mod events;
+pub(crate) mod holds;
 pub(crate) mod in_sync;
 pub mod mismatch;
 pub mod moves;
@@ -16,6 +17,7 @@ pub(crate) mod state;
 pub mod status;
 pub mod template;
 mod unplaced;
+pub mod waits;
 mod whole_numbers;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,6 +25,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use evenkeel_shared::state::WorkloadState;
 
 use self::{conditions::Delivery, rollout::RolloutPlan};
+use crate::wait::Wait;
 use crate::{
     deliver::Writes,
     input::failover::GateState,
@@ -30,7 +33,7 @@ use crate::{
     output::Plan,
     pace::Pace,
     place::Placed,
-    revise::{Keep, Revision, rollout::Outcome},
+    revise::{Revision, rollout::Outcome},
 };
 
 /// Starts a plan, without writes, with the events of a placement and its pace.
@@ -71,6 +74,9 @@ pub(crate) struct Progress {
     /// The clusters in which the suspension of a workload keeps the object from its latest change.
     pub frozen: BTreeSet<String>,
     pub rollout: RolloutPlan,
+    /// The state that a hold gives the template.
+    pub held: Option<(WorkloadState, String)>,
+    pub listed_waits: Vec<evenkeel_shared::binding::BindingWait>,
 }
 
 impl Progress {
@@ -81,6 +87,7 @@ impl Progress {
         (writes, rollout): (Writes, Outcome<'_>),
         plan: &mut Plan,
     ) -> Self {
+        let held = holds::of_placed(facts, pace, &writes);
         let mut rollout = RolloutPlan::of(facts, rollout);
         let mut delivery = Delivery {
             targets: pace.targets.iter().map(ToString::to_string).collect(),
@@ -93,8 +100,8 @@ impl Progress {
         let mut frozen = BTreeSet::new();
         for (cluster, keep) in writes.kept {
             match keep {
-                Keep::Held => drop(delivery.held.insert(cluster)),
-                Keep::Frozen => drop(frozen.insert(cluster)),
+                Wait::Quota => drop(delivery.held.insert(cluster)),
+                Wait::SuspendedUser => drop(frozen.insert(cluster)),
                 _ => delivery
                     .errors
                     .extend(keep.error().map(|error| (cluster, error))),
@@ -139,6 +146,8 @@ impl Progress {
                     || !causes.memory.timers.is_empty()),
             earlier_selectors: writes.earlier_selectors,
             frozen,
+            held,
+            listed_waits: waits::list(&placed.goal, revision, pace),
             rollout,
         }
     }

@@ -5,31 +5,28 @@ use std::fmt;
 use evenkeel_render::text::join_truncated;
 use evenkeel_shared::{
     binding::{GracefulEvictionTask, ResourceBindingSpec},
-    moves::{CLAIMS_DETACHED, TAINT_OUT_OF_SERVICE},
+    moves::CLAIMS_DETACHED,
 };
 
 use super::problem;
+use super::waits::describe_replacement;
 use crate::{
-    causes::{Cause, Due, Obstacle},
+    causes::{Cause, Due},
     deliver::volumes::Detached,
-    input::{
-        failover::{SPREAD_REASON, STUCK_REASON},
-        traffic::Traffic,
-    },
+    input::failover::{SPREAD_REASON, STUCK_REASON},
     objects::binding,
     observe::{
         Facts,
-        memory::Memory,
         policy::{format_taint, is_out_of_service},
-        tasks::{self, Purge},
+        tasks,
     },
     output::{EndReason, EvictionEvent, RebalanceStage, TemplateEvent, Transition},
-    pace::{Pace, Step, Wait, departures::Dropped},
+    pace::{Pace, Step, departures::Dropped},
     place::{
         Goal,
         skew::{SkewEvent, SkewStep},
     },
-    revise::replacement::Blocked,
+    wait::Wait,
 };
 
 impl fmt::Display for Cause {
@@ -58,20 +55,6 @@ impl fmt::Display for Cause {
     }
 }
 
-impl fmt::Display for Obstacle {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Partition => f.write_str("too many clusters are not Ready at once"),
-            Self::FirstRevision => {
-                f.write_str("the first revision has yet to pass its stage there")
-            }
-            Self::State(error) => error.fmt(f),
-            Self::NoGain => f.write_str("every eligible cluster already has the workload"),
-            Self::NoRoom(_, why) => f.write_str(why.trim_end_matches('.')),
-        }
-    }
-}
-
 impl fmt::Display for Dropped<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let order = if self.is_purged {
@@ -85,82 +68,14 @@ impl fmt::Display for Dropped<'_> {
     }
 }
 
-impl fmt::Display for Wait {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Replacement(lacking) if lacking.is_empty() => "a Ready cluster to take its place",
-            Self::Replacement(lacking) => {
-                return write!(
-                    f,
-                    "the replacement in {} to be available",
-                    join_truncated(lacking.clone())
-                );
-            }
-            Self::Purge(Purge::Dependents) => "the workloads that depend on it to leave",
-            Self::Purge(Purge::OldPods) => "its pods to end",
-            Self::Purge(Purge::Fence { has_timeout }) => {
-                let timeout = if *has_timeout {
-                    ", until the eviction timeout"
-                } else {
-                    ""
-                };
-                return write!(
-                    f,
-                    "the cluster to return, or for its taint {TAINT_OUT_OF_SERVICE}{timeout}"
-                );
-            }
-            Self::Dependents => "the workloads that may use it to leave",
-            Self::Release => "you to set suppressDeletion: false in the binding",
-            Self::Choice => "another cluster to be chosen",
-            Self::Labels => "a minute to pass, in which its cluster may get its labels back",
-            Self::FreshReport => "a current report, because the cluster has returned",
-            Self::ActiveJobs => "its active Jobs to end",
-            Self::Suspension => "the suspension of dispatching to end",
-            Self::Traffic(Traffic {
-                hostname,
-                deadline,
-                cached_until,
-            }) => {
-                return match (deadline, cached_until) {
-                    (Some(time), _) => {
-                        write!(f, "its withdrawal from {hostname}, at most until {time}")
-                    }
-                    (_, Some(time)) => {
-                        write!(f, "cached answers for {hostname} to expire at {time}")
-                    }
-                    _ => write!(f, "its withdrawal from {hostname}"),
-                };
-            }
-        })
-    }
-}
-
-impl Blocked {
-    pub fn describe(&self, cluster: &str) -> String {
-        let why = match self {
-            Self::Rollout => "waits for the rollout",
-            Self::Prerequisite(one) => &one.to_string(),
-            Self::JobPart => "takes over no part of the Job, because it has one",
-            Self::Suspended => "is suspended",
-            Self::Paused => "starts no pod until the Deployment is resumed",
-            Self::Unrenderable(error) => &format!(
-                "cannot be rendered: {}",
-                error.to_string().trim_end_matches('.')
-            ),
-            Self::Quota => "is blocked by a quota",
-        };
-        format!("The replacement in {cluster} {why}.")
-    }
-}
-
 /// Returns a sentence for each copy that waits to go or to shrink, and for each replacement that cannot come.
 pub(super) fn describe(kind: &str, pace: &Pace<'_>) -> Vec<String> {
     let blocked = pace
         .blocked
         .iter()
-        .map(|(target, why)| why.describe(&target.name));
-    let waits = (pace.waits.iter())
-        .map(|(cluster, wait)| format!("The {kind} in {cluster} waits for {wait}."));
+        .map(|(target, why)| describe_replacement(&target.name, why));
+    let waits =
+        (pace.waits.iter()).map(|(cluster, wait)| format!("The {kind} in {cluster} {wait}."));
     let frozen = (pace.waits.iter())
         .filter(|(name, _)| {
             pace.targets.contains(name)
@@ -180,15 +95,11 @@ pub(super) fn describe(kind: &str, pace: &Pace<'_>) -> Vec<String> {
 /// Says what the moves wait for. A replacement that cannot come is the cause of the other waits.
 pub(super) fn summary(pace: &Pace<'_>) -> Option<String> {
     if let Some((target, why)) = pace.blocked.first() {
-        return Some(why.describe(&target.name));
+        return Some(describe_replacement(&target.name, why));
     }
     let waits = (pace.waits.iter()).map(|(cluster, wait)| (cluster.to_string(), wait.to_string()));
-    let shrinking = (pace.handover.clusters.keys()).map(|name| {
-        (
-            name.clone(),
-            "the replicas of the other clusters to be available".to_owned(),
-        )
-    });
+    let shrinking =
+        (pace.handover.clusters.keys()).map(|name| (name.clone(), Wait::Handover.to_string()));
     let waits: Vec<_> = waits.chain(shrinking).collect();
     problem::describe(
         (waits.iter()).map(|(cluster, what)| (cluster.as_str(), problem::Cause::Waits(what))),
@@ -197,7 +108,7 @@ pub(super) fn summary(pace: &Pace<'_>) -> Option<String> {
 
 /// Returns the sentence and the event of a move that does not begin.
 pub(super) fn describe_held(
-    (due, obstacle): &(Due, Obstacle),
+    (due, obstacle): &(Due, Wait),
     spec: &ResourceBindingSpec,
 ) -> Option<(String, EvictionEvent)> {
     let Due { cluster, cause, .. } = due;
@@ -286,7 +197,9 @@ pub(super) fn events(facts: Facts<'_>, goal: &Goal, pace: &Pace<'_>) -> Vec<Evic
     // Stuck replicas are reported once, when they are first held.
     let was_held = |due: &Due| {
         stored.is_some_and(|stored| {
-            Memory::read(stored)
+            stored
+                .memory
+                .moves
                 .stuck
                 .get(&due.cluster)
                 .is_some_and(|one| one.is_held)

@@ -1,47 +1,26 @@
 //! Keeps the last placements of a binding, each with its time and its cause.
 //!
-//! They are an annotation, so an entry is part of the write that changes the placement, and lasts as long as the binding.
+//! They are in the binding's record, so an entry is part of the write that changes the placement, and lasts as long as the binding.
 
 use std::collections::BTreeMap;
 
-use evenkeel_render::text::{self, join_truncated};
-use evenkeel_shared::{binding::ResourceBinding, condition};
-use jiff::Timestamp;
-use serde::{Deserialize, Serialize};
-
 use crate::{
+    memory::{TrackedBinding, binding::Entry},
     objects::binding,
-    observe::memory::Memory,
     output::{EvictionEvent, RebalanceStage, Transition},
 };
+use evenkeel_render::text::{self, join_truncated};
+use evenkeel_shared::condition;
+use jiff::Timestamp;
 
-pub(crate) const ANNOTATION: &str = "placement.evenkeel.io/history";
 const MAX_ENTRIES: usize = 10;
 const MAX_MESSAGE_CHARS: usize = 300;
 const SCALED: &str = "Scaled";
 
-/// One change of a binding's clusters or of their replicas.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Entry {
-    pub time: Timestamp,
-    /// The cause, in CamelCase.
-    pub cause: String,
-    /// The first few clusters that changed, as in `paris 3 → 0`.
-    pub change: String,
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub message: String,
-}
-
-/// Returns the entries of a binding, oldest first.
-pub fn read(binding: &ResourceBinding) -> Vec<Entry> {
-    let text = binding::annotation(binding, ANNOTATION).unwrap_or_default();
-    serde_json::from_str(text).unwrap_or_default()
-}
-
 /// Adds an entry to `next` if its clusters differ from the `current` ones. An object without pods gets none for its first placement.
 pub(crate) fn record(
-    next: &mut ResourceBinding,
-    current: Option<&ResourceBinding>,
+    next: &mut TrackedBinding,
+    current: Option<&TrackedBinding>,
     evictions: &[EvictionEvent],
     now: Timestamp,
 ) {
@@ -67,12 +46,13 @@ pub(crate) fn record(
                 to.unwrap_or(0)
             )),
         });
+    let change = join_truncated(changes.collect());
     let (cause, message) = cause(next, current, evictions);
-    let mut entries = read(next);
+    let entries = &mut next.memory.history;
     entries.push(Entry {
         time: condition::whole_second(now),
         cause: cause.to_owned(),
-        change: join_truncated(changes.collect()),
+        change,
         message: format!("{message:.MAX_MESSAGE_CHARS$}"),
     });
     while entries.len() > MAX_ENTRIES {
@@ -82,12 +62,11 @@ pub(crate) fn record(
             .position(|one| one.cause == SCALED);
         entries.remove(scaled.unwrap_or(0));
     }
-    binding::annotate(next, ANNOTATION, serde_json::to_string(&entries).ok());
 }
 
 fn cause<'a>(
-    next: &ResourceBinding,
-    current: Option<&ResourceBinding>,
+    next: &TrackedBinding,
+    current: Option<&TrackedBinding>,
     evictions: &'a [EvictionEvent],
 ) -> (&'a str, String) {
     let Some(before) = current.map(|current| &current.spec) else {
@@ -122,7 +101,7 @@ fn cause<'a>(
                 "a user asked for a fresh placement".to_owned(),
             )
         } else if let Some(target) = (after.clusters.iter()).find(|target| {
-            current.is_some_and(|current| Memory::read(current).evacuation.is_due_in(&target.name))
+            current.is_some_and(|current| current.memory.moves.evacuation.is_due_in(&target.name))
         }) {
             (
                 "Returned",

@@ -42,7 +42,7 @@ pub(crate) enum Cause<'a> {
     EarlierRevision,
     /// A Service keeps the selector for the pods of these workloads.
     EarlierSelector(&'a str),
-    /// The object is to go or to shrink, and waits for this.
+    /// The object is to go or to shrink, and this says what it waits for.
     Waits(&'a str),
     NotReady,
     Unhealthy,
@@ -175,7 +175,7 @@ impl<'a> Cause<'a> {
                     "",
                 );
             }
-            Self::Waits(what) => return (format!("it waits for {what}"), ""),
+            Self::Waits(what) => return (format!("it {what}"), ""),
             Self::NotReady => (
                 "its state is not known, because the cluster is not Ready",
                 "",
@@ -343,7 +343,10 @@ mod tests {
                 EarlierSelector("Deployment web"),
                 "it keeps an earlier selector for the pods of Deployment web",
             ),
-            (Waits("its pods to end"), "it waits for its pods to end"),
+            (
+                Waits("waits for its pods to end"),
+                "it waits for its pods to end",
+            ),
             (
                 NotReady,
                 "its state is not known, because the cluster is not Ready",

@@ -3,11 +3,12 @@
 use std::fmt;
 
 use evenkeel_render::text::join_truncated;
-use evenkeel_shared::{well_known, work::Work};
+use evenkeel_shared::well_known;
 use evenkeel_stages::sequence::describe_window;
 
 use super::problem::Cause;
 use crate::{
+    memory::TrackedWork,
     objects::restriction,
     observe::reports::reported_status,
     revise::rollout::notes::{Awaited, Gate, Remark},
@@ -85,7 +86,7 @@ impl Awaited<'_> {
 }
 
 /// Returns why a Work is not healthy, in the member's words if it has any. `work` is `None` if it lacks the `content`.
-pub fn why_unhealthy(work: Option<&Work>, content: &str) -> String {
+pub fn why_unhealthy(work: Option<&TrackedWork>, content: &str) -> String {
     let Some((work, applied)) =
         work.and_then(|work| Some((work, work.current_condition(well_known::APPLIED)?)))
     else {

@@ -8,11 +8,12 @@ use evenkeel_shared::{
 use evenkeel_stages::sequence::describe_window;
 
 use crate::{
+    memory::rollout::{Blame, Failure},
     observe::Facts,
     output::{PlannedAction, RolloutEvent, TemplateEvent},
     revise::rollout::{
         Advanced, Outcome,
-        notes::{Blame, Failure, Named, Neighbour, Note},
+        notes::{Named, Neighbour, Note},
         rejected::Withheld,
         write_rollout,
     },

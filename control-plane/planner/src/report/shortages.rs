@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 
 use evenkeel_placement::{capacity::estimate::Estimator, fleet::ClusterView};
 use evenkeel_render::text;
-use evenkeel_shared::{binding::ResourceBinding, quantity::Quantity};
+use evenkeel_shared::quantity::Quantity;
 
 use crate::{
     input::Snapshot,
+    memory::TrackedBinding,
     observe::capacity::{self, seen_replicas},
 };
 
@@ -17,7 +18,7 @@ const MAX_CAUSES: usize = 4;
 /// Describes what limits a workload in some clusters, each cause with the clusters that it applies to.
 pub fn shortages<'a>(
     snapshot: &Snapshot<'_>,
-    binding: &ResourceBinding,
+    binding: &TrackedBinding,
     clusters: impl Iterator<Item = &'a ClusterView>,
 ) -> Vec<(String, Vec<String>)> {
     let bounds = capacity::bounds(snapshot);
@@ -43,7 +44,7 @@ pub fn shortages<'a>(
 /// Describes [`shortages`] in sentences. Each starts with a space.
 pub fn describe_shortages<'a>(
     snapshot: &Snapshot<'_>,
-    binding: &ResourceBinding,
+    binding: &TrackedBinding,
     clusters: impl Iterator<Item = &'a ClusterView>,
 ) -> String {
     let mut causes = shortages(snapshot, binding, clusters);

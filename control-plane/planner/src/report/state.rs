@@ -27,6 +27,7 @@ pub(crate) struct Facts<'a> {
     pub delivery: &'a Delivery,
     pub problems: &'a Problems,
     pub rollout: Option<(State, String)>,
+    pub held: Option<(State, String)>,
     /// Whether the template is a Job or a Pod that has ended.
     pub is_finished: bool,
     pub is_ready: &'a dyn Fn(&str) -> bool,
@@ -39,8 +40,15 @@ pub(crate) struct Facts<'a> {
 }
 
 /// Sets the `Ready` condition from the other conditions of a binding.
-pub(crate) fn update(status: &mut ResourceBindingStatus, facts: Facts<'_>, now: Timestamp) {
-    let (state, message) = judge(status, facts);
+pub(crate) fn update(status: &mut ResourceBindingStatus, mut facts: Facts<'_>, now: Timestamp) {
+    let held = facts.held.take();
+    let (mut state, mut message) = judge(status, facts);
+    // A hold explains every state that would end by itself.
+    if let Some(held) = held
+        && !(state < held.0 && state.needs_person())
+    {
+        (state, message) = held;
+    }
     set(status, state, &message, now);
 }
 

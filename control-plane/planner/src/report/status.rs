@@ -12,19 +12,19 @@ use evenkeel_render::{
     text,
 };
 use evenkeel_shared::{
-    binding::{AggregatedStatusItem, ResourceBinding, ResourceBindingStatus},
+    binding::{AggregatedStatusItem, ResourceBindingStatus},
     condition,
     delivery::IN_SYNC,
     job,
     state::WorkloadState,
     well_known,
-    work::Work,
 };
 use serde_json::Value;
 
 use super::{Progress, conditions, events, in_sync, state};
 use crate::{
     input::{Snapshot, find_cluster},
+    memory::{TrackedBinding, TrackedWork},
     objects::{binding, quota},
     observe::{Facts, jobs},
     output::{Action, Plan, Transition, step},
@@ -34,7 +34,7 @@ use crate::{
 /// counts only until its eviction ends, or if its deletion was blocked.
 fn purging(
     snapshot: &Snapshot<'_>,
-    binding: &ResourceBinding,
+    binding: &TrackedBinding,
     targets: &BTreeSet<String>,
 ) -> impl Iterator<Item = AggregatedStatusItem> {
     (snapshot.works.iter())
@@ -57,7 +57,7 @@ fn purging(
 /// Adds the status updates of an unchanged binding and of its template to a plan.
 pub(crate) fn update(
     facts: Facts<'_>,
-    current: &ResourceBinding,
+    current: &TrackedBinding,
     decision: &Decision,
     mut progress: Progress,
     plan: &mut Plan,
@@ -102,6 +102,7 @@ pub(crate) fn update(
             .map(|one| one.message.clone())
             .or(progress.unplaced);
     }
+    status.waits = progress.listed_waits;
     conditions::set_moving(&mut status, progress.moving, now);
     conditions::name_earlier_selectors(&mut status, delivery, &progress.earlier_selectors);
     plan.problem_events
@@ -112,13 +113,14 @@ pub(crate) fn update(
         &BTreeMap::new(),
         now,
     ));
-    let is_undispatched = |(name, work): (&String, &Work)| {
+    let is_undispatched = |(name, work): (&String, &TrackedWork)| {
         work.spec.suspend_dispatching && !work.is_applied() || progress.frozen.contains(name)
     };
     let facts = state::Facts {
         delivery,
         problems: &problems,
         rollout: progress.rollout.state,
+        held: progress.held,
         unplaced: progress.unplaced,
         waits: progress.waits,
         is_finished: jobs::is_finished(object),
@@ -139,11 +141,12 @@ pub(crate) fn update(
         plan.scheduling_event = events::scheduling_event(before, decision);
     }
     if before != Some(&status) {
-        let binding = ResourceBinding {
-            metadata: current.metadata.clone(),
-            spec: current.spec.clone(),
-            status: Some(status),
-        };
+        // Only the status is written, and the stored one may be too large to copy for nothing.
+        let mut binding = TrackedBinding::default();
+        binding.metadata.clone_from(&current.metadata);
+        binding.spec.clone_from(&current.spec);
+        binding.memory.clone_from(&current.memory);
+        binding.status = Some(status);
         plan.steps.push(step(
             Action::UpdateBindingStatus(binding),
             "the decision or the status of a Work changed",
@@ -154,7 +157,7 @@ pub(crate) fn update(
 /// Returns whether the stored `Scheduled` condition stands until a move has been tried: the binding is the same, and has no new problem.
 fn is_standing(
     before: &ResourceBindingStatus,
-    current: &ResourceBinding,
+    current: &TrackedBinding,
     decision: &Decision,
 ) -> bool {
     let scheduled = condition::find(&before.conditions, well_known::SCHEDULED);
@@ -165,13 +168,13 @@ fn is_standing(
 /// Returns the binding's item for each cluster that has a Work, or gets one.
 fn items(
     snapshot: &Snapshot<'_>,
-    current: &ResourceBinding,
+    current: &TrackedBinding,
     Progress {
         delivery, created, ..
     }: &Progress,
 ) -> Vec<AggregatedStatusItem> {
     let unreported = [false, true].map(|is_suspended| {
-        let mut work = Work::default();
+        let mut work = TrackedWork::default();
         work.spec.suspend_dispatching = is_suspended;
         work
     });
@@ -195,7 +198,7 @@ fn uninterpreted(
     snapshot: &Snapshot<'_>,
     object: &Value,
     info: &TemplateInfo,
-    binding: &ResourceBinding,
+    binding: &TrackedBinding,
 ) -> Option<(&'static str, String)> {
     if !snapshot.ignored_dependencies.is_empty() {
         let ignored = text::join_truncated(snapshot.ignored_dependencies.clone());

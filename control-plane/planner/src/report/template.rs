@@ -4,15 +4,12 @@ use std::collections::BTreeSet;
 
 use evenkeel_interpreter::{Aggregation, script::ScriptError};
 use evenkeel_render::claim_marks;
-use evenkeel_shared::{
-    binding::{AggregatedStatusItem, ResourceBinding},
-    job,
-    policy::StatusAggregation,
-};
+use evenkeel_shared::{binding::AggregatedStatusItem, job, policy::StatusAggregation};
 use serde_json::Value;
 
 use super::{Progress, conditions, rollout::RolloutPlan};
 use crate::{
+    memory::TrackedBinding,
     objects::binding::{self, clusters_keeping_work},
     observe::{Facts, jobs, tasks::is_direct},
     output::{Action, PlannedAction, step},
@@ -22,7 +19,7 @@ use crate::{
 /// one plan makes only one.
 pub(super) fn update(
     facts: Facts<'_>,
-    current: &ResourceBinding,
+    current: &TrackedBinding,
     items: &[AggregatedStatusItem],
     progress: &Progress,
 ) -> (Option<PlannedAction>, Option<ScriptError>) {
@@ -43,7 +40,7 @@ pub(super) fn update(
 /// Returns the template's next status, if that differs.
 fn aggregate(
     facts: Facts<'_>,
-    current: &ResourceBinding,
+    current: &TrackedBinding,
     items: &[AggregatedStatusItem],
     progress: &Progress,
 ) -> Result<Option<Value>, ScriptError> {
@@ -122,7 +119,7 @@ fn aggregate(
 }
 
 /// Returns the step that gives a template the claim marks of its binding, if it lacks them.
-pub(crate) fn mark_template(template: &Value, binding: &ResourceBinding) -> Option<PlannedAction> {
+pub(crate) fn mark_template(template: &Value, binding: &TrackedBinding) -> Option<PlannedAction> {
     let patch = claim_marks::patch(template, binding)?;
     Some(step(
         Action::MarkTemplate(patch),
@@ -131,7 +128,7 @@ pub(crate) fn mark_template(template: &Value, binding: &ResourceBinding) -> Opti
 }
 
 fn aggregation(
-    binding: &ResourceBinding,
+    binding: &TrackedBinding,
     mode: Option<StatusAggregation>,
     is_held: bool,
     rollout: &RolloutPlan,

@@ -13,7 +13,6 @@ use evenkeel_shared::{
 
 use super::{decision::NO_FAILOVER, mismatch::Mismatch, shortages::shortages};
 use crate::{
-    causes::Obstacle,
     input::Snapshot,
     objects::binding::is_placed_in,
     observe::{
@@ -22,6 +21,7 @@ use crate::{
         policy::{given_tolerations, is_allowed, open_clusters},
     },
     place::{Goal, Placed},
+    wait::Wait,
 };
 
 const STABLE_REQUESTS: &str = "No cluster has the capacity for the requests of the stable revision, which count until a rollout has proven the template's. Without the rollout strategy, all clusters would get the template at once.";
@@ -228,7 +228,7 @@ pub(super) fn describe(Facts { snapshot, info, .. }: Facts<'_>, placed: &Placed)
     }
     let pinned: Vec<_> = (goal.causes.held.iter())
         .filter_map(|(due, obstacle)| match obstacle {
-            Obstacle::NoRoom(_, why) => Some((due.cluster.as_str(), why)),
+            Wait::NoRoom(_, why) => Some((due.cluster.as_str(), why)),
             _ => None,
         })
         .collect();

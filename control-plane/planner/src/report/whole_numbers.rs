@@ -1,14 +1,13 @@
 //! Warns of the numbers that count a whole workload in a plain cluster, and only one share when the workload is divided.
 
 use evenkeel_interpreter::builtin;
-use evenkeel_shared::binding::ResourceBinding;
 
-use crate::{objects::binding, observe::Facts};
+use crate::{memory::TrackedBinding, objects::binding, observe::Facts};
 
 /// Returns the reason and the message of the warning. A partition that an override replaces in each cluster needs none.
 pub(super) fn warning(
     facts: Facts<'_>,
-    current: &ResourceBinding,
+    current: &TrackedBinding,
 ) -> Option<(&'static str, String)> {
     const PARTITION: &str = "/spec/updateStrategy/rollingUpdate/partition";
     if !binding::is_divided(&current.spec) || current.spec.clusters.len() < 2 {

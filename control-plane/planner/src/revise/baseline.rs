@@ -5,31 +5,24 @@
 //! - A workload whose pods do not run for the same cause as before is skipped, like one in a cluster that is not Ready.
 //! - A DaemonSet that matches no node is healthy. A revision that takes all its pods away proves nothing.
 
-use evenkeel_render::work;
-use evenkeel_shared::work::{Health, Work};
+use evenkeel_shared::work::Health;
 
 use super::selection::Selector;
 use crate::{
+    memory::TrackedWork,
     objects::binding,
     observe::{
         copy::CopyView,
-        reports::{WAS_DEGRADED_ANNOTATION, degraded_cause, reported_status},
+        reports::{degraded_cause, reported_status},
     },
 };
 
-/// On a Work: its object had no address when it last had the stable revision.
-const LACKED_ADDRESS_ANNOTATION: &str = "rollout.evenkeel.io/lacked-address";
-/// On a Work: why its object was unhealthy when it last had the stable revision.
-const WAS_UNHEALTHY_ANNOTATION: &str = "rollout.evenkeel.io/was-unhealthy";
-/// On a Work: its DaemonSet matched a node when it last had the stable revision.
-const HAD_PODS_ANNOTATION: &str = "rollout.evenkeel.io/had-pods";
-
-fn scheduled_pods(work: &Work) -> Option<i64> {
+fn scheduled_pods(work: &TrackedWork) -> Option<i64> {
     reported_status(work)?["desiredNumberScheduled"].as_i64()
 }
 
 /// Returns why the object of a Work is unhealthy, if it is a disruption budget or its controller says so.
-fn unhealthy_cause(work: &Work) -> Option<String> {
+fn unhealthy_cause(work: &TrackedWork) -> Option<String> {
     let status =
         reported_status(work).filter(|_| CopyView::of(work, true).health == Health::Unhealthy)?;
     let lacks_pods = status["currentHealthy"].as_i64() < status["desiredHealthy"].as_i64();
@@ -37,63 +30,57 @@ fn unhealthy_cause(work: &Work) -> Option<String> {
         .or_else(|| lacks_pods.then(|| "InsufficientPods".to_owned()))
 }
 
-fn has(work: &Work, annotation: &str) -> bool {
-    work.is_applied()
-        && (work.metadata.annotations.as_ref()).is_some_and(|all| all.contains_key(annotation))
-}
-
-/// Updates the annotations of a cluster's next Work for as long as the `current` one has the stable revision.
-pub(crate) fn mark(next: &mut Work, current: &Work, selector: &Selector<'_>, cluster: &str) {
+/// Updates the baseline of a cluster's next Work for as long as the `current` one has the stable revision.
+pub(crate) fn mark(
+    next: &mut TrackedWork,
+    current: &TrackedWork,
+    selector: &Selector<'_>,
+    cluster: &str,
+) {
     let stable = selector.own().stable_content(&selector.info.uid);
+    let baseline = &mut next.memory.baseline;
+    let copy = CopyView::of(current, true);
     // Pods that run with any revision show that the cause has gone.
-    if current.is_applied() && CopyView::of(current, true).health == Health::Healthy {
-        work::annotate(next, WAS_DEGRADED_ANNOTATION, None);
+    if current.is_applied() && copy.health == Health::Healthy {
+        baseline.was_degraded = None;
     }
     if stable.is_some_and(|content| !content.is_in(current) || !current.is_applied()) {
         return;
     }
-    let (kind, flag) = (selector.info.kind.as_str(), |holds: bool| {
-        holds.then(|| "true".to_owned())
-    });
-    let lacks_address = || {
-        let copy = CopyView::of(current, true);
-        ["Service", "Ingress"].contains(&kind)
-            && copy.is_builtin
-            && copy.health == Health::Unhealthy
-    };
-    let runs_pods = binding::runs_pods(&selector.binding.spec);
-    let mut marks = vec![
-        (LACKED_ADDRESS_ANNOTATION, flag(lacks_address())),
-        (
-            HAD_PODS_ANNOTATION,
-            flag(kind == "DaemonSet" && scheduled_pods(current) > Some(0)),
-        ),
-    ];
+    let is_staged = stable.is_some();
+    let kind = selector.info.kind.as_str();
+    let needs_address = ["Service", "Ingress"].contains(&kind) && copy.is_builtin;
+    baseline.lacked_address = is_staged && needs_address && copy.health == Health::Unhealthy;
+    baseline.had_pods = is_staged && kind == "DaemonSet" && scheduled_pods(current) > Some(0);
     // What begins during a rollout may come from a dependency of its revision, and one that is being rolled back may still have pods.
     let is_settled = selector.stored.is_none_or(|status| {
         !status.is_running()
-            && (status.cluster(cluster)).is_none_or(|one| one.previous_revision.is_none())
+            && status
+                .cluster(cluster)
+                .is_none_or(|known| known.previous_revision.is_none())
     });
-    if is_settled {
-        marks.push((
-            WAS_UNHEALTHY_ANNOTATION,
-            unhealthy_cause(current).filter(|_| !runs_pods),
-        ));
-        marks.push((WAS_DEGRADED_ANNOTATION, degraded_cause(current).cloned()));
+    if !is_settled {
+        return;
     }
-    for (key, value) in marks {
-        work::annotate(next, key, value.filter(|_| stable.is_some()));
+    baseline.was_unhealthy = None;
+    baseline.was_degraded = None;
+    if is_staged {
+        baseline.was_degraded = degraded_cause(current).cloned();
+        if !binding::runs_pods(&selector.binding.spec) {
+            baseline.was_unhealthy = unhealthy_cause(current);
+        }
     }
 }
 
 /// Returns whether a Work is applied, and need not be healthy to pass its stage.
-pub(super) fn is_excused(work: &Work) -> bool {
-    let before = work::annotation(work, WAS_UNHEALTHY_ANNOTATION).filter(|_| work.is_applied());
-    has(work, LACKED_ADDRESS_ANNOTATION)
-        || (before.is_some() && before == unhealthy_cause(work).as_ref())
+pub(super) fn is_excused(work: &TrackedWork) -> bool {
+    let baseline = &work.memory.baseline;
+    let is_as_unhealthy =
+        baseline.was_unhealthy.is_some() && baseline.was_unhealthy == unhealthy_cause(work);
+    work.is_applied() && (baseline.lacked_address || is_as_unhealthy)
 }
 
 /// Returns whether a DaemonSet matches no node, although it did with the stable revision.
-pub(super) fn has_lost_all_pods(work: &Work) -> bool {
-    has(work, HAD_PODS_ANNOTATION) && scheduled_pods(work) == Some(0)
+pub(super) fn has_lost_all_pods(work: &TrackedWork) -> bool {
+    work.is_applied() && work.memory.baseline.had_pods && scheduled_pods(work) == Some(0)
 }

@@ -6,19 +6,18 @@
 use evenkeel_interpreter::Interpreter;
 use evenkeel_placement::fleet::ClusterView;
 use evenkeel_render::work;
-use evenkeel_shared::{
-    gates::order::EARLIER_CONTENTS_ANNOTATION, job, rollout::ClusterRolloutState as State,
-    work::Work,
-};
+use evenkeel_shared::{job, rollout::ClusterRolloutState as State};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
-use super::{Keep, Revision, selection::Selection};
+use super::{Revision, selection::Selection};
+use crate::wait::Wait;
 use crate::{
     input::{
         depends_on::{Unmet, order_of},
         failover::RecentlyReady,
     },
+    memory::TrackedWork,
     objects::binding,
     observe::{reports::reported_status, state::ObservedState},
 };
@@ -27,7 +26,7 @@ use crate::{
 const MAX_EARLIER: usize = 5;
 
 /// Returns the manifest of a Work without its metadata, and without what says how many pods run.
-fn body(work: &Work, interpreter: &Interpreter) -> Value {
+fn body(work: &TrackedWork, interpreter: &Interpreter) -> Value {
     let mut manifest = work
         .spec
         .workload
@@ -55,7 +54,7 @@ fn digest(body: &Value) -> String {
 }
 
 /// Returns the labels and annotations that users have given to the manifest of a Work.
-fn users_metadata(work: &Work) -> Value {
+fn users_metadata(work: &TrackedWork) -> Value {
     let is_bookkeeping = |key: &str| {
         ["karmada.io/", "evenkeel.io/", "kubectl.kubernetes.io/"]
             .iter()
@@ -74,32 +73,24 @@ fn users_metadata(work: &Work) -> Value {
     }))
 }
 
-fn earlier_contents(work: &Work) -> Vec<&str> {
-    let text = work::annotation(work, EARLIER_CONTENTS_ANNOTATION);
-    text.into_iter().flat_map(|text| text.split(',')).collect()
-}
-
 impl Revision<'_> {
     /// Returns the Work that a cluster may have, given the `next` that it is due.
-    pub(super) fn in_order(&self, cluster: &str, mut next: Work) -> Result<Work, Keep> {
-        let waits = self
-            .facts
-            .snapshot
-            .order
-            .prerequisites
-            .contains_key(cluster);
+    pub(super) fn in_order(
+        &self,
+        cluster: &str,
+        mut next: TrackedWork,
+    ) -> Result<TrackedWork, Wait> {
+        let prerequisite = self.facts.snapshot.order.prerequisites.get(cluster);
         let Some(current) = self.facts.snapshot.works.get(cluster) else {
-            return if waits {
-                Err(Keep::Prerequisite)
-            } else {
-                Ok(next)
+            return match prerequisite {
+                Some(prerequisite) => Err(Wait::Prerequisite(prerequisite.clone())),
+                None => Ok(next),
             };
         };
-        if waits {
-            let mut kept = self.resized(current, &next).unwrap_or_else(|| Work {
-                status: None,
-                ..current.clone()
-            });
+        if prerequisite.is_some() {
+            let mut kept = self
+                .resized(current, &next)
+                .unwrap_or_else(|| current.without_status());
             kept.spec.suspend_dispatching = next.spec.suspend_dispatching;
             return Ok(kept);
         }
@@ -108,23 +99,19 @@ impl Revision<'_> {
         {
             let [before, after] =
                 [current, &next].map(|work| digest(&body(work, &self.facts.snapshot.interpreter)));
-            let mut earlier = earlier_contents(current);
-            match earlier.iter().position(|one| *one == after) {
+            let earlier = &mut next.memory.earlier_contents;
+            match earlier.iter().position(|known| *known == after) {
                 // The content that is rolled back has to wait again.
                 Some(position) => earlier.truncate(position),
-                None => earlier.extend((before != after).then_some(&*before)),
+                None if before != after => earlier.push(before),
+                None => {}
             }
-            let kept = earlier[earlier.len().saturating_sub(MAX_EARLIER)..].join(",");
-            work::annotate(
-                &mut next,
-                EARLIER_CONTENTS_ANNOTATION,
-                Some(kept).filter(|kept| !kept.is_empty()),
-            );
+            earlier.drain(..earlier.len().saturating_sub(MAX_EARLIER));
         }
         Ok(next)
     }
 
-    fn is_same_content(&self, current: &Work, next: &Work) -> bool {
+    fn is_same_content(&self, current: &TrackedWork, next: &TrackedWork) -> bool {
         let interpreter = &self.facts.snapshot.interpreter;
         current.spec == next.spec
             || (body(current, interpreter) == body(next, interpreter)
@@ -153,8 +140,10 @@ impl Revision<'_> {
         });
         let is_rollback = || {
             self.selector.is_rolled_back()
-                || earlier_contents(current)
-                    .contains(&&*digest(&body(&next, &self.facts.snapshot.interpreter)))
+                || current
+                    .memory
+                    .earlier_contents
+                    .contains(&digest(&body(&next, &self.facts.snapshot.interpreter)))
         };
         awaits_others || !(self.is_same_content(current, &next) || is_rollback())
     }

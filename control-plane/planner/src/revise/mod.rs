@@ -2,6 +2,7 @@
 
 pub mod baseline;
 mod depends_on;
+mod guards;
 pub mod paused;
 pub mod replacement;
 pub mod rollout;
@@ -19,15 +20,14 @@ use evenkeel_render::{
     template::group_of,
     work,
 };
-use evenkeel_shared::{
-    binding::ResourceBinding, names, rollout::DIGEST_ANNOTATION, topology::REPORT_CELLS_ANNOTATION,
-    work::Work,
-};
+use evenkeel_shared::{names, rollout::DIGEST_ANNOTATION, topology::REPORT_CELLS_ANNOTATION};
 
 use self::selection::{Selection, Selector};
+use crate::wait::Wait;
 use crate::{
     input::Snapshot,
-    objects::{binding, restriction},
+    memory::{TrackedBinding, TrackedWork},
+    objects::binding,
     observe::{
         Facts,
         jobs::{self, Assignment},
@@ -36,34 +36,14 @@ use crate::{
         reports::stuck_cause,
         state_preservation,
     },
-    place::{Hold, Placed},
+    place::{ChangeLimit, Placed},
 };
-
-/// Why a cluster keeps its Work as it is, or gets none. The first reason that applies counts.
-#[derive(Debug)]
-pub enum Keep {
-    /// 1. A terminating Work is recreated once it is gone, and a terminating cluster gets none.
-    Terminating,
-    /// 2. The rollout that says which revision the cluster gets is not stored yet, or gives it none and it has no Work to scale.
-    ///    A new copy also waits for the rollouts of its dependencies.
-    RolloutUndecided,
-    /// 3. The manifest cannot be rendered, and an outdated one is safer than a wrong one.
-    Unrenderable(RenderError),
-    /// 4. The policies in the `dependsOn` are not ready there, and the cluster has no Work to scale.
-    Prerequisite,
-    /// 5. A workload that uses the object is suspended there.
-    Frozen,
-    /// 6. A PlacementRestriction of this name forbids the cluster, and the Work does not shrink.
-    Restricted(String),
-    /// 7. A quota or a failing script holds the change, and the Work does not shrink.
-    Held,
-}
 
 /// The contents of one binding's Works.
 pub struct Revision<'a> {
     facts: Facts<'a>,
-    pub binding: &'a ResourceBinding,
-    hold: Hold,
+    pub binding: &'a TrackedBinding,
+    hold: ChangeLimit,
     holds_content: bool,
     pub selector: Selector<'a>,
     pub job: Assignment,
@@ -76,8 +56,8 @@ pub struct Revision<'a> {
 impl<'a> Revision<'a> {
     pub fn new(
         facts: Facts<'a>,
-        binding: &'a ResourceBinding,
-        (hold, holds_content): (Hold, bool),
+        binding: &'a TrackedBinding,
+        (hold, holds_content): (ChangeLimit, bool),
     ) -> Self {
         let (snapshot, object, info) = (facts.snapshot, facts.object, facts.info);
         let observed = facts.observed;
@@ -137,7 +117,7 @@ impl<'a> Revision<'a> {
     /// Returns a cluster's replicas after overrides, or `None` if it has no overrides or they fail.
     pub fn overridden_replicas(
         &self,
-        sized: &ResourceBinding,
+        sized: &TrackedBinding,
         cluster: &ClusterView,
     ) -> Option<i64> {
         let renderer = self
@@ -151,14 +131,18 @@ impl<'a> Revision<'a> {
 
     /// Returns whether a cluster that gets the workload starts its pods.
     pub(crate) fn can_start(&self, cluster: &ClusterView) -> bool {
-        !binding::is_suspended(&self.binding.spec, &cluster.name)
+        self.facts
+            .holds
+            .in_cluster(&self.binding.spec, &cluster.name)
+            .is_none()
             && !paused::blocks(&self.selector, self.selector.select(cluster), &cluster.name)
     }
 
     /// Returns whether all new Works have the same content.
     pub(crate) fn is_uniform(&self) -> bool {
-        self.hold == Hold::Nothing
+        self.hold == ChangeLimit::Nothing
             && self.facts.snapshot.overrides.is_empty()
+            && !self.facts.snapshot.is_credential
             && self.job.completions.is_empty()
             && self.facts.snapshot.pod_labels.is_none()
             && self.facts.snapshot.awaited_dependencies.is_empty()
@@ -167,8 +151,10 @@ impl<'a> Revision<'a> {
 
     pub(crate) fn name_in(&self, cluster: &str) -> &str {
         let snapshot = self.facts.snapshot;
-        (snapshot.works.get(cluster))
-            .map_or_else(|| self.names.for_new_work(snapshot, cluster), Work::name)
+        (snapshot.works.get(cluster)).map_or_else(
+            || self.names.for_new_work(snapshot, cluster),
+            |work| work.name(),
+        )
     }
 
     /// Returns what a cluster's Work is rendered from, and whether that stands in for a content that a quota holds back.
@@ -192,22 +178,24 @@ impl<'a> Revision<'a> {
     pub(crate) fn work(
         &self,
         cluster: &ClusterView,
-        sized: &ResourceBinding,
-    ) -> Result<Work, Keep> {
+        sized: &TrackedBinding,
+    ) -> Result<TrackedWork, Wait> {
         let (snapshot, name) = (self.facts.snapshot, cluster.name.as_str());
         let (current, (selection, is_stand_in)) = (snapshot.works.get(name), self.select(cluster));
         if cluster.terminating
             || current.is_some_and(|work| work.metadata.deletion_timestamp.is_some())
         {
-            return Err(Keep::Terminating);
+            return Err(Wait::Terminating);
         }
 
         if matches!(selection, Selection::Undecided(content) if current.is_none_or(|current| !content.is_in(current)))
         {
-            return Err(Keep::RolloutUndecided);
+            return Err(Wait::Rollout);
         }
-        if current.is_none() && self.facts.snapshot.awaited_dependencies.contains_key(name) {
-            return Err(Keep::RolloutUndecided);
+        if current.is_none()
+            && let Some(dependency) = snapshot.awaited_dependencies.get(name)
+        {
+            return Err(Wait::Dependency(dependency.clone()));
         }
         let work = if self.selector.is_withheld(cluster) {
             let scaled = |current| {
@@ -216,48 +204,48 @@ impl<'a> Revision<'a> {
                     &self.render(Selection::Unstaged, cluster, sized).ok()?,
                 )
             };
-            current.and_then(scaled).ok_or(Keep::RolloutUndecided)?
+            current.and_then(scaled).ok_or(Wait::Rollout)?
         } else {
             self.render(selection, cluster, sized)
-                .map_err(Keep::Unrenderable)?
+                .map_err(Wait::Unrenderable)?
         };
         let work = self.in_order(name, work)?;
+        guards::check(snapshot, current, &work)?;
         if !is_stand_in && current.is_some_and(|current| current.spec == work.spec) {
             return Ok(work);
         }
-        if current.is_some_and(Work::is_applied)
+        if current.is_some_and(|work| work.is_applied())
             && self.facts.snapshot.frozen_in.contains(name)
             && !work.spec.suspend_dispatching
         {
-            return Err(Keep::Frozen);
+            return Err(Wait::SuspendedUser);
         }
         let scaled_down = || current.and_then(|current| self.scaled_down(current, &work));
         if let Some(restriction) = snapshot
             .restrictions
             .forbidding(cluster, &self.binding.spec)
         {
-            return scaled_down().ok_or_else(|| Keep::Restricted(restriction.to_owned()));
+            return scaled_down().ok_or_else(|| Wait::Restricted(restriction.to_owned()));
         }
         // A count that cannot be read must not pass for a scale-down to zero.
-        if self.hold != Hold::Nothing && self.is_uncountable(&work) {
-            return Err(Keep::Held);
+        if self.hold != ChangeLimit::Nothing && self.is_uncountable(&work) {
+            return Err(Wait::Quota);
         }
         let grows = current.is_none_or(|current| work::replicas(current) < work::replicas(&work));
         match current {
-            _ if self.hold == Hold::Everything && grows => Err(Keep::Held),
+            _ if self.hold == ChangeLimit::Everything && grows => Err(Wait::Quota),
             _ if !is_stand_in => Ok(work),
             Some(current) => {
-                let mut kept = self.resized(current, &work).unwrap_or_else(|| Work {
-                    status: None,
-                    ..current.clone()
-                });
+                let mut kept = self
+                    .resized(current, &work)
+                    .unwrap_or_else(|| current.without_status());
                 kept.spec.suspend_dispatching = work.spec.suspend_dispatching;
                 (kept.spec != current.spec)
                     .then_some(kept)
-                    .ok_or(Keep::Held)
+                    .ok_or(Wait::Quota)
             }
             None if matches!(selection, Selection::Earlier(_)) => Ok(work),
-            None => Err(Keep::Held),
+            None => Err(Wait::Quota),
         }
     }
 
@@ -265,8 +253,8 @@ impl<'a> Revision<'a> {
         &self,
         selection: Selection<'_>,
         cluster: &ClusterView,
-        sized: &ResourceBinding,
-    ) -> Result<Work, RenderError> {
+        sized: &TrackedBinding,
+    ) -> Result<TrackedWork, RenderError> {
         let snapshot = self.facts.snapshot;
         let info = self.facts.info;
         let name = cluster.name.as_str();
@@ -278,7 +266,7 @@ impl<'a> Revision<'a> {
             // A Work that keeps its content keeps its generation too, so that the member sees no change.
             Selection::Earlier(content) => (current
                 .filter(|current| content.is_in(current))
-                .and_then(work::template_generation))
+                .and_then(|work| work::template_generation(work)))
             .or(Some(content.generation)),
             _ => None,
         };
@@ -289,13 +277,16 @@ impl<'a> Revision<'a> {
             state_labels: state_preservation::labels(&sized.spec, name),
             completions: self.job.completions.get(name).copied(),
             generation,
-            current,
+            current: current.map(|work| &work.object),
         };
         let renderer = self.renderer(selection)?;
         let completions = params.completions.or(renderer.completions());
-        let mut work = renderer.render(sized, cluster, params)?;
-        if let Some(share) = completions {
-            work::annotate(&mut work, jobs::SHARE_ANNOTATION, Some(share.to_string()));
+        let mut work = TrackedWork::from(renderer.render(sized, cluster, params)?);
+        if let Some(current) = current {
+            work.memory.clone_from(&current.memory);
+        }
+        if completions.is_some() {
+            work.memory.completions = completions;
         }
         let cells = needs_cells(sized, name, current).then(|| "true".to_owned());
         work::annotate(&mut work, REPORT_CELLS_ANNOTATION, cells);
@@ -327,14 +318,14 @@ impl<'a> Revision<'a> {
         Ok(work)
     }
 
-    fn is_uncountable(&self, work: &Work) -> bool {
+    fn is_uncountable(&self, work: &TrackedWork) -> bool {
         (work.spec.workload.manifests.iter())
             .any(|one| self.facts.snapshot.interpreter.uncountable(one).is_some())
     }
 
     /// Returns the Work of a cluster that may get no revision. Scaling is not staged, but a count that other overrides lead to is part of
     /// another revision. Only a copy of a revision in use grows, and not from zero, because that revision may never have run there.
-    fn only_scaled(&self, current: &Work, next: &Work) -> Option<Work> {
+    fn only_scaled(&self, current: &TrackedWork, next: &TrackedWork) -> Option<TrackedWork> {
         let (before, selector) = (work::replicas(current)?, &self.selector);
         let may_grow = before > 0
             && !selector.is_rolled_back()
@@ -347,19 +338,16 @@ impl<'a> Revision<'a> {
     }
 
     /// Returns the `current` Work with the replicas of the `next`, if those are fewer and no suspension holds them.
-    fn scaled_down(&self, current: &Work, next: &Work) -> Option<Work> {
+    fn scaled_down(&self, current: &TrackedWork, next: &TrackedWork) -> Option<TrackedWork> {
         let is_suspended = next.spec.suspend_dispatching && !current.spec.suspend_dispatching;
         (self.resized(current, next))
             .filter(|_| !is_suspended && work::replicas(next) < work::replicas(current))
     }
 
     /// Returns the `current` Work with the replicas of the `next`, and no other change.
-    fn resized(&self, current: &Work, next: &Work) -> Option<Work> {
+    fn resized(&self, current: &TrackedWork, next: &TrackedWork) -> Option<TrackedWork> {
         let count = work::replicas(next)?;
-        let mut work = Work {
-            status: None,
-            ..current.clone()
-        };
+        let mut work = current.without_status();
         if Some(count) != work::replicas(current) {
             let manifest = work.spec.workload.manifests.first_mut()?;
             (self.facts.snapshot.interpreter)
@@ -376,7 +364,7 @@ impl<'a> Revision<'a> {
 }
 
 /// Returns whether the agent is to report where the pods of a cluster's copy are.
-fn needs_cells(binding: &ResourceBinding, cluster: &str, current: Option<&Work>) -> bool {
+fn needs_cells(binding: &TrackedBinding, cluster: &str, current: Option<&TrackedWork>) -> bool {
     let spreads = binding.spec.placement.as_ref().is_some_and(|placement| {
         !placement.topology_spread_constraints.is_empty()
             || placement.inherit_topology_spread_constraints
@@ -388,7 +376,7 @@ fn needs_cells(binding: &ResourceBinding, cluster: &str, current: Option<&Work>)
     spreads || is_counted || is_stuck_in(binding, cluster)
 }
 
-fn has_same_overrides(first: &Work, second: &Work) -> bool {
+fn has_same_overrides(first: &TrackedWork, second: &TrackedWork) -> bool {
     (APPLIED_ANNOTATIONS.iter())
         .all(|key| work::annotation(first, key) == work::annotation(second, key))
 }
@@ -401,7 +389,7 @@ pub(crate) struct WorkNames {
 }
 
 impl WorkNames {
-    pub(crate) fn of(binding: &ResourceBinding) -> Self {
+    pub(crate) fn of(binding: &TrackedBinding) -> Self {
         let resource = &binding.spec.resource;
         let karmada = names::work_name(&resource.kind, &resource.name, &resource.namespace);
         let group = group_of(&resource.api_version);
@@ -417,16 +405,5 @@ impl WorkNames {
             .as_ref()
             .filter(|_| !snapshot.work_name_taken.contains(cluster));
         free.unwrap_or(&self.unique)
-    }
-}
-
-impl Keep {
-    /// Returns the error that a user has to act on, if the reason is one.
-    pub(crate) fn error(&self) -> Option<String> {
-        match self {
-            Self::Unrenderable(error) => Some(error.to_string()),
-            Self::Restricted(name) => Some(restriction::forbidden_message(name)),
-            _ => None,
-        }
     }
 }

@@ -6,20 +6,18 @@
 
 use evenkeel_interpreter::builtin;
 use evenkeel_render::work::template_generation;
-use evenkeel_shared::{binding::ResourceBinding, policy::PurgeMode, work::Work};
+use evenkeel_shared::policy::PurgeMode;
 use serde_json::Value;
 
 use super::selection::{Selection, Selector};
-
-/// On the Work of a paused Deployment: an earlier generation of the template from which on it has had the same pod template.
-const ANNOTATION: &str = "propagation.evenkeel.io/same-pods-since";
+use crate::memory::{TrackedBinding, TrackedWork};
 
 pub(crate) fn is_paused(object: &Value) -> bool {
     object["spec"]["paused"] == true && builtin::kind(object) == Some("Deployment")
 }
 
 /// Returns the reported status of each copy that has pods.
-fn with_pods(binding: &ResourceBinding) -> impl Iterator<Item = (&str, &Value)> {
+fn with_pods(binding: &TrackedBinding) -> impl Iterator<Item = (&str, &Value)> {
     let items = (binding.status.iter()).flat_map(|status| &status.aggregated_status);
     items
         .filter_map(|item| Some((item.cluster_name.as_str(), item.status.as_ref()?)))
@@ -27,7 +25,7 @@ fn with_pods(binding: &ResourceBinding) -> impl Iterator<Item = (&str, &Value)> 
 }
 
 /// Leaves out the copies that are purged first, because their reports go with them.
-fn staying(binding: &ResourceBinding) -> impl Iterator<Item = (&str, &Value)> {
+fn staying(binding: &TrackedBinding) -> impl Iterator<Item = (&str, &Value)> {
     with_pods(binding).filter(|(cluster, _)| {
         (binding.spec.graceful_eviction_tasks.iter()).all(|task| {
             task.from_cluster != *cluster || task.purge_mode != Some(PurgeMode::Directly)
@@ -35,29 +33,26 @@ fn staying(binding: &ResourceBinding) -> impl Iterator<Item = (&str, &Value)> {
     })
 }
 
-fn lacks_pods(binding: &ResourceBinding, cluster: &str) -> bool {
+fn lacks_pods(binding: &TrackedBinding, cluster: &str) -> bool {
     with_pods(binding).all(|(name, _)| name != cluster)
 }
 
-fn same_pods_since(work: &Work) -> Option<i64> {
-    let recorded = (work.metadata.annotations.as_ref()).and_then(|all| all.get(ANNOTATION));
-    (recorded.and_then(|text| text.parse().ok())).or_else(|| template_generation(work))
+fn same_pods_since(work: &TrackedWork) -> Option<i64> {
+    work.memory
+        .same_pods_since
+        .or_else(|| template_generation(work))
 }
 
 /// Records in the `next` Work of a paused Deployment since when its pod template has not changed. A cluster that has died cannot report
 /// a later generation.
-pub(super) fn mark_unchanged_pods(next: &mut Work, current: &Work) {
+pub(super) fn mark_unchanged_pods(next: &mut TrackedWork, current: &TrackedWork) {
     let manifest = &next.spec.workload.manifests[0];
     let before = current.spec.workload.manifests.first();
     let is_unchanged = is_paused(manifest)
         && before.is_some_and(|before| before["spec"]["template"] == manifest["spec"]["template"]);
     let since = same_pods_since(current)
         .filter(|since| is_unchanged && Some(*since) < template_generation(next));
-    let annotations = next.metadata.annotations.get_or_insert_default();
-    match since {
-        Some(since) => annotations.insert(ANNOTATION.to_owned(), since.to_string()),
-        None => annotations.remove(ANNOTATION),
-    };
+    next.memory.same_pods_since = since;
 }
 
 /// Returns whether all pods of some copy have the template.
@@ -96,7 +91,7 @@ pub(crate) fn blocks(selector: &Selector<'_>, selection: Selection<'_>, cluster:
 
 /// Takes `paused` out of a cluster's Work, if one of the three cases applies. An override that pauses one cluster stays in force.
 pub(super) fn resume(
-    work: &mut Work,
+    work: &mut TrackedWork,
     selector: &Selector<'_>,
     selection: Selection<'_>,
     cluster: &str,

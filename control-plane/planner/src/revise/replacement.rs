@@ -1,72 +1,81 @@
-//! Finds the replacements that the control plane knows it cannot send.
+//! Finds the replacements that the control plane knows it cannot send. A single writer is not ended for one of those.
 
-use evenkeel_render::{overrides, renderer::RenderError, work};
+use evenkeel_render::{overrides, work};
 use evenkeel_shared::binding::TargetCluster;
 
-use super::{Keep, Revision, paused};
+use super::{Revision, paused};
 use crate::{
-    input::{depends_on::Prerequisite, failover::PREEMPTION_PRODUCER},
+    input::failover::PREEMPTION_PRODUCER,
     objects::binding,
     observe::{jobs, tasks::has_joined},
+    wait::Wait,
 };
-
-/// Why a cluster does not get the replicas that a move gives it.
-pub enum Blocked {
-    Rollout,
-    Prerequisite(Prerequisite),
-    /// The cluster has a part of the Job, and can take no other.
-    JobPart,
-    Suspended,
-    Paused,
-    Unrenderable(RenderError),
-    Quota,
-}
 
 impl Revision<'_> {
     /// Returns the targets of a moving workload that cannot take their shares.
-    pub fn blocked_replacements(&self) -> Vec<(&TargetCluster, Blocked)> {
-        let (binding, selector, observed) = (self.binding, &self.selector, self.facts.observed);
-        let (spec, tasks) = (&binding.spec, &binding.spec.graceful_eviction_tasks);
-        let keeps_part = spec.resource.kind == "Job"
+    pub fn blocked_replacements(&self) -> Vec<(&TargetCluster, Wait)> {
+        let spec = &self.binding.spec;
+        if spec.graceful_eviction_tasks.is_empty() {
+            return Vec::new();
+        }
+        let has_only_running_parts = self.has_only_running_parts();
+        let blocked = |target| Some((target, self.obstacle(target, has_only_running_parts)?));
+        spec.clusters.iter().filter_map(blocked).collect()
+    }
+
+    /// Returns whether a divided Job has gained no cluster for an unfinished part. The completions of a running part cannot change.
+    fn has_only_running_parts(&self) -> bool {
+        let spec = &self.binding.spec;
+        spec.resource.kind == "Job"
             && binding::is_divided(spec)
-            && tasks.iter().all(|task| {
+            && spec.graceful_eviction_tasks.iter().all(|task| {
                 task.producer != PREEMPTION_PRODUCER
-                    && !jobs::has_finished_in(binding, &task.from_cluster)
-                    && (spec.clusters.iter()).all(|one| !has_joined(task, &one.name))
-            });
-        let blocked = |TargetCluster { name, replicas, .. }: &TargetCluster| {
-            let (view, current) = (observed.cluster(name)?, observed.works.get(name));
-            let is_new = tasks.iter().any(|task| has_joined(task, name));
-            if selector.is_withheld(view)
-                || self.facts.snapshot.awaited_dependencies.contains_key(name)
-            {
-                Some(Blocked::Rollout)
-            } else if keeps_part {
-                Some(Blocked::JobPart)
-            } else if binding::is_suspended(spec, name) && (is_new || binding::is_divided(spec)) {
-                Some(Blocked::Suspended)
-            } else if *replicas > 0 && paused::blocks(selector, selector.select(view), name) {
-                Some(Blocked::Paused)
-            } else if current
-                .is_some_and(|work| work::replicas(work).unwrap_or(0) >= (*replicas).into())
-            {
-                None
-            } else {
-                match self.work(view, binding) {
-                    Err(Keep::Unrenderable(error)) => Some(Blocked::Unrenderable(error)),
-                    Err(Keep::Prerequisite) => {
-                        (self.facts.snapshot.order.prerequisites.get(name).cloned())
-                            .map(Blocked::Prerequisite)
-                    }
-                    Err(Keep::Held) if !current.is_some_and(overrides::has_overrides) => {
-                        Some(Blocked::Quota)
-                    }
-                    _ => None,
-                }
+                    && !jobs::has_finished_in(self.binding, &task.from_cluster)
+                    && spec
+                        .clusters
+                        .iter()
+                        .all(|target| !has_joined(task, &target.name))
+            })
+    }
+
+    fn obstacle(&self, target: &TargetCluster, has_only_running_parts: bool) -> Option<Wait> {
+        let spec = &self.binding.spec;
+        let snapshot = self.facts.snapshot;
+        let name = &target.name;
+        let view = self.facts.observed.cluster(name)?;
+        if self.selector.is_withheld(view) {
+            return Some(Wait::Rollout);
+        }
+        if let Some(dependency) = snapshot.awaited_dependencies.get(name) {
+            return Some(Wait::Dependency(dependency.clone()));
+        }
+        if has_only_running_parts {
+            return Some(Wait::JobPart);
+        }
+        // A duplicated copy that was there before the move replaces nothing.
+        let is_new = spec
+            .graceful_eviction_tasks
+            .iter()
+            .any(|task| has_joined(task, name));
+        if let Some(hold) = self.facts.holds.in_cluster(spec, name)
+            && (is_new || binding::is_divided(spec))
+        {
+            return Some(Wait::Hold(hold));
+        }
+        if target.replicas > 0 && paused::blocks(&self.selector, self.selector.select(view), name) {
+            return Some(Wait::PausedDeployment);
+        }
+        let current = snapshot.works.get(name);
+        if current.is_some_and(|work| work::replicas(work).unwrap_or(0) >= target.replicas.into()) {
+            return None;
+        }
+        match self.work(view, self.binding).err()? {
+            wait @ (Wait::Unrenderable(_) | Wait::Prerequisite(_)) => Some(wait),
+            // An override may have set the count that the Work has, and that is then no shortfall.
+            Wait::Quota if !current.is_some_and(|work| overrides::has_overrides(work)) => {
+                Some(Wait::Quota)
             }
-        };
-        (spec.clusters.iter().take_while(|_| !tasks.is_empty()))
-            .filter_map(|target| Some((target, blocked(target)?)))
-            .collect()
+            _ => None,
+        }
     }
 }

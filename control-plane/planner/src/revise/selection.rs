@@ -5,11 +5,7 @@ use evenkeel_render::{
     content::{Content, digest_in},
     template::{TemplateInfo, group_of},
 };
-use evenkeel_shared::{
-    binding::ResourceBinding,
-    rollout::{RevisionObject, RolloutPhase, StagedRolloutStatus},
-    work::Work,
-};
+use evenkeel_shared::rollout::{RevisionObject, RolloutPhase, StagedRolloutStatus};
 use serde_json::Value;
 
 use crate::{
@@ -17,6 +13,7 @@ use crate::{
         Snapshot, find_cluster,
         rollouts::{Dependency, Dependent, Rollout, selects_pods, strategy_name},
     },
+    memory::{TrackedBinding, TrackedWork},
     objects::binding::is_placed_in,
 };
 
@@ -40,7 +37,7 @@ pub struct Selector<'a> {
     pub(crate) snapshot: &'a Snapshot<'a>,
     pub(crate) template: &'a Value,
     pub(crate) info: &'a TemplateInfo,
-    pub(crate) binding: &'a ResourceBinding,
+    pub(crate) binding: &'a TrackedBinding,
     /// The stored status of the template's own rollout, if it has a strategy.
     pub(super) stored: Option<&'a StagedRolloutStatus>,
     /// The template's present content, if any rollout concerns it.
@@ -53,7 +50,7 @@ impl<'a> Selector<'a> {
         snapshot: &'a Snapshot<'a>,
         template: &'a Value,
         info: &'a TemplateInfo,
-        binding: &'a ResourceBinding,
+        binding: &'a TrackedBinding,
     ) -> Self {
         let has_strategy = strategy_name(binding).is_some();
         let is_staged = has_strategy || !snapshot.rollout.dependents.is_empty();
@@ -274,7 +271,7 @@ impl<'a> Selector<'a> {
         status: &StagedRolloutStatus,
         revision: i64,
         cluster: &str,
-    ) -> Option<(&'a Dependency, Option<&'a Work>)> {
+    ) -> Option<(&'a Dependency, Option<&'a TrackedWork>)> {
         let objects = status.objects(revision);
         // A revision has the dependencies of all clusters, and overrides may make those differ.
         let is_named = |object: &RevisionObject| {
@@ -310,7 +307,7 @@ impl<'a> Selector<'a> {
                     return None;
                 }
                 let current = work.filter(|work| content.is_in(work));
-                (dependency.content.is_some() && !current.is_some_and(Work::is_applied))
+                (dependency.content.is_some() && !current.is_some_and(|work| work.is_applied()))
                     .then_some((dependency, current))
             })
     }

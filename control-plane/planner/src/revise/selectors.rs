@@ -3,10 +3,12 @@
 //! A quota or a restriction may keep a cluster's copy of a workload at other pod labels than its template has. The Service then keeps, or
 //! borrows from another cluster, a selector and target ports that fit the copy. Under a rollout, a Service is part of the workload's revision.
 
-use evenkeel_shared::work::Work;
 use serde_json::Value;
 
-use crate::input::{PodLabels, Snapshot};
+use crate::{
+    input::{PodLabels, Snapshot},
+    memory::TrackedWork,
+};
 
 /// Returns whether the selector of a Service selects pods with these labels.
 pub fn selects(selector: &Value, labels: &Value) -> bool {
@@ -38,7 +40,7 @@ pub(crate) fn awaited<'a>(
 }
 
 pub(super) fn follow_pods(
-    work: &mut Work,
+    work: &mut TrackedWork,
     cluster: &str,
     snapshot: &Snapshot<'_>,
     workloads: &[PodLabels],

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use evenkeel_planner::observe::memory;
 use evenkeel_shared::{moves::DESIRED_REPLICAS_FIELD, work::Health};
 use serde_json::{Value, json};
 
@@ -201,8 +200,10 @@ fn only_a_shrink_within_the_decrease_of_the_template_deletes_claims() {
         }
         let share = evenkeel_render::work::replicas(&world.works["a"]).unwrap();
         let mut stale = world.works["a"].clone();
-        (stale.spec, stale.metadata.annotations) = (behind.spec, behind.metadata.annotations);
-        stale.status = behind.status;
+        (stale.spec, stale.metadata.annotations) =
+            (behind.object.spec, behind.object.metadata.annotations);
+        stale.status = behind.object.status;
+        stale.memory = behind.memory;
         stale.spec.workload.manifests[0]["spec"]["replicas"] = (share + 2).into();
         world.works.insert("a".to_owned(), stale);
         world.settle();
@@ -246,10 +247,7 @@ fn is_unavailable(template: Value, (status, health): (&Value, Health), other: &V
     let reported = world.works.get_mut("a").unwrap().status.as_mut().unwrap();
     reported.manifest_statuses[0].health = Some(health);
     world.settle();
-    let annotations = world.binding.unwrap().metadata.annotations.unwrap();
-    annotations
-        .get(memory::ANNOTATION)
-        .is_some_and(|memory| memory.contains("timers"))
+    !world.binding.unwrap().memory.moves.timers.is_empty()
 }
 
 #[test]

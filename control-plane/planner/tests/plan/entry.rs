@@ -9,9 +9,9 @@ use evenkeel_planner::{
     self,
     deliver::twins,
     input::Snapshot,
+    memory::TrackedWork,
     output::{Action, Plan},
 };
-use evenkeel_shared::work::Work;
 use jiff::Timestamp;
 
 /// Plans as the controller does for a template that is alone in its fleet. Abbreviated twins are made whole, as its writer does.
@@ -19,7 +19,7 @@ pub fn plan(snapshot: &Snapshot<'_>, now: Timestamp) -> Plan {
     let Ok(mut plan) = evenkeel_planner::plan(snapshot, now, |snapshot, template| {
         Ok::<_, Infallible>(evenkeel_planner::decide(snapshot, template))
     });
-    let mut whole = Work::default();
+    let mut whole = TrackedWork::default();
     for step in &mut plan.steps {
         let Action::CreateWork { work, .. } = &mut step.action else {
             continue;

@@ -144,7 +144,7 @@ fn change(snapshot: &Snapshot<'_>, action: &Action) -> String {
             before["status"] = json!(work.status);
             format!("{cluster} {}", difference(&before, &json!(work)))
         }
-        Action::DeleteWork { cluster } => cluster.clone(),
+        Action::DeleteWork { cluster, .. } => cluster.clone(),
         Action::UpdateTemplateStatus(template) => {
             difference(&json!(snapshot.template), template).to_string()
         }

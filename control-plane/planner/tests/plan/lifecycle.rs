@@ -3,7 +3,8 @@
 use std::{sync::Arc, time::Duration};
 
 use evenkeel_placement::fleet::ClusterView;
-use evenkeel_shared::{binding::BindingSnapshot, work::Work};
+use evenkeel_planner::memory::TrackedWork;
+use evenkeel_shared::binding::BindingSnapshot;
 use serde_json::{Value, json};
 
 use super::{World, claim, cluster, deployment, now, placed, plan};
@@ -117,7 +118,7 @@ fn a_cluster_with_incomplete_discovery_keeps_its_works() {
     });
     world.settle();
     assert_eq!(world.works.keys().collect::<Vec<_>>(), ["a", "b"]);
-    let stays = |work: &Work| work.metadata.deletion_timestamp.is_none();
+    let stays = |work: &TrackedWork| work.metadata.deletion_timestamp.is_none();
     assert!(world.works.values().all(stays));
 }
 
@@ -154,7 +155,7 @@ fn a_work_stays_until_its_agent_removes_the_object() {
     world.template = None;
     world.settle();
     assert!(world.binding.is_some(), "waits for the agents");
-    let is_terminating = |work: &Work| work.metadata.deletion_timestamp.is_some();
+    let is_terminating = |work: &TrackedWork| work.metadata.deletion_timestamp.is_some();
     assert!(world.works.values().all(is_terminating));
     assert_eq!(plan(&world.snapshot(), now()).requeue_after, Some(45));
     let overdue = plan(&world.snapshot(), now() + Duration::from_secs(45));
@@ -185,7 +186,7 @@ fn a_recreated_template_gets_a_new_binding() {
     recreate(&mut world, "t-2");
     let binding = world.binding.as_ref().unwrap();
     assert_eq!(binding.spec.resource.uid, "t-2");
-    let is_terminating = |work: &Work| work.metadata.deletion_timestamp.is_some();
+    let is_terminating = |work: &TrackedWork| work.metadata.deletion_timestamp.is_some();
     assert!(world.works.values().all(is_terminating));
     world.run_agents();
     world.settle();
@@ -206,7 +207,8 @@ fn a_terminating_cluster_is_dropped() {
     world.settle();
     let clusters = &world.binding.as_ref().unwrap().spec.clusters;
     assert_eq!(clusters.len(), 1);
-    assert!(world.works["a"].metadata.deletion_timestamp.is_some());
+    // The controller of the Cluster decides whether the object stays.
+    assert!(world.works["a"].metadata.deletion_timestamp.is_none());
 }
 
 #[test]

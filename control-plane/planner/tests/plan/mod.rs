@@ -24,15 +24,13 @@ use evenkeel_planner::{
         failover::{FailoverState, RecentlyReady},
         rollouts::RolloutInputs,
     },
+    memory::{TrackedBinding, TrackedWork},
     objects::{binding::Claim, quota::Quotas},
     output::Action,
     steady,
 };
 use evenkeel_render::{content::Content, overrides};
-use evenkeel_shared::{
-    binding::{BindingSnapshot, ResourceBinding},
-    work::Work,
-};
+use evenkeel_shared::binding::BindingSnapshot;
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use serde_json::{Value, json};
@@ -91,8 +89,8 @@ struct World {
     unread: Option<String>,
     awaited: Vec<String>,
     required_by: Vec<BindingSnapshot>,
-    binding: Option<ResourceBinding>,
-    works: BTreeMap<String, Work>,
+    binding: Option<TrackedBinding>,
+    works: BTreeMap<String, TrackedWork>,
     overrides: Vec<Arc<overrides::Policy>>,
     fleet: Vec<Arc<ClusterView>>,
     failover: FailoverState,
@@ -159,16 +157,10 @@ impl World {
             )
         };
         // A Work that takes back a copy is no twin, and the next plan goes on with its move.
-        let is_successor = |work: &Work| {
-            work.metadata
-                .annotations
-                .iter()
-                .any(|all| all.contains_key("work.evenkeel.io/successor"))
-        };
         for step in plan(&self.snapshot(), now()).steps {
             if let Action::UpdateWork { cluster, work } = step.action
                 && is_new(&cluster)
-                && !is_successor(&work)
+                && !work.memory.is_successor
             {
                 assert_eq!(work, self.works[&cluster]);
             }
@@ -216,7 +208,7 @@ impl World {
                 self.binding = (!done).then_some(binding);
             }
             Action::UpdateBindingStatus(binding) => {
-                self.binding.as_mut().expect("it exists").status = binding.status;
+                self.binding.as_mut().expect("it exists").status = binding.object.status;
             }
             Action::DeleteBinding => {
                 let binding = self.binding.as_mut().expect("it exists");
@@ -232,7 +224,7 @@ impl World {
                 work.status.clone_from(&old.status);
                 self.works.insert(cluster, work);
             }
-            Action::DeleteWork { cluster } => {
+            Action::DeleteWork { cluster, .. } => {
                 let work = self.works.get_mut(&cluster).expect("it exists");
                 work.metadata.deletion_timestamp = Some(Time(now()));
             }
@@ -277,6 +269,10 @@ impl World {
 
     /// Simulates the agents: removes terminating Works, and reports all others as applied and healthy.
     fn run_agents(&mut self) {
+        // The controller of a deleted Cluster removes its Works.
+        for cluster in self.fleet.iter().filter(|cluster| cluster.terminating) {
+            self.works.remove(&cluster.name);
+        }
         self.works
             .retain(|_, work| work.metadata.deletion_timestamp.is_none());
         for work in self.works.values_mut() {

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use evenkeel_placement::fleet::{ClusterView, Resources};
-use evenkeel_planner::observe::memory::HANDOVER_ANNOTATION;
 use evenkeel_render::overrides;
 use evenkeel_shared::well_known::TAINT_DRAIN;
 use serde_json::{Value, json};
@@ -42,8 +41,7 @@ fn a_share_that_an_override_policy_lowers_is_not_waited_for() {
         world.settle();
         let [a, b] = requested;
         assert_eq!(shares(&world), [("a".to_owned(), a), ("b".to_owned(), b)]);
-        let annotations = world.works["a"].metadata.annotations.as_ref().unwrap();
-        assert!(!annotations.contains_key(HANDOVER_ANNOTATION), "{own}");
+        assert_eq!(world.works["a"].memory.handover_since, None, "{own}");
     }
 }
 
@@ -443,7 +441,7 @@ fn aborting_two_drains_in_a_row_restores_the_first_cluster() {
             Arc::make_mut(view).taints.clear();
         }
         world.settle();
-        let spec = world.binding.unwrap().spec;
+        let spec = world.binding.unwrap().object.spec;
         let clusters: Vec<_> = spec.clusters.iter().map(|one| &one.name).collect();
         assert_eq!(clusters, ["a"], "{cpus:?}");
         assert_eq!(spec.graceful_eviction_tasks, []);

@@ -69,7 +69,7 @@ fn deleting_the_policy_keeps_the_placement() {
     assert_eq!(world.binding.as_ref().unwrap().spec.clusters.len(), 2);
     world.fleet[0] = cluster("a", true, true);
     world.settle();
-    assert!(world.works["a"].metadata.deletion_timestamp.is_some());
+    assert_eq!(world.binding.as_ref().unwrap().spec.clusters[0].name, "b");
     assert_eq!(world.binding.as_ref().unwrap().spec.clusters.len(), 1);
 }
 
@@ -464,9 +464,8 @@ fn a_requested_rescheduling_happens_once() {
     world.claim = claim;
     world.settle();
     let binding = world.binding.as_ref().unwrap();
-    let annotations = binding.metadata.annotations.as_ref().unwrap();
     assert_eq!(
-        annotations["placement.evenkeel.io/rescheduled-at"],
+        binding.memory.rescheduled_at.unwrap().to_string(),
         requested
     );
     let snapshot = world.snapshot();

@@ -9,12 +9,12 @@ use evenkeel_planner::{
         Snapshot,
         preemption::{PreemptionInputs, WorkloadName},
     },
+    memory::TrackedBinding,
     nominate,
-    observe::memory,
     place::{need::Reports, preemption::Owner},
     plan,
 };
-use evenkeel_shared::{binding::ResourceBinding, well_known::TAINT_DRAIN};
+use evenkeel_shared::well_known::TAINT_DRAIN;
 use serde_json::{Value, json};
 
 use super::{
@@ -23,17 +23,14 @@ use super::{
     now, shares, weighted,
 };
 
-fn placed(snapshot: &Snapshot<'_>) -> ResourceBinding {
+fn placed(snapshot: &Snapshot<'_>) -> TrackedBinding {
     let (binding, _) = dry_run(snapshot, now(), |_, _| Owner::<()>::Protected).unwrap();
     binding
 }
 
 fn mark_preempted_in_c(world: &mut World) {
-    let annotations = &mut world.binding.as_mut().unwrap().metadata.annotations;
-    annotations.get_or_insert_default().insert(
-        memory::ANNOTATION.to_owned(),
-        json!({"preempted": {"c": "preempted by Deployment urgent"}}).to_string(),
-    );
+    let preempted = &mut world.binding.as_mut().unwrap().memory.moves.preempted;
+    preempted.insert("c".into(), "preempted by Deployment urgent".into());
 }
 
 /// Returns the shares of a preempted workload that runs one of its three replicas in `a`, and whose weights give `b` none.
@@ -128,7 +125,7 @@ fn drain_victim(placement: &Value) -> Vec<String> {
     let taints = json!([{"key": TAINT_DRAIN, "effect": "NoExecute"}]);
     Arc::make_mut(&mut world.fleet[1]).taints = serde_json::from_value(taints).unwrap();
     world.settle();
-    let clusters = world.binding.unwrap().spec.clusters;
+    let clusters = world.binding.unwrap().object.spec.clusters;
     clusters.into_iter().map(|target| target.name).collect()
 }
 
@@ -188,7 +185,7 @@ fn a_victim_keeps_the_replicas_beyond_its_weight_in_a_cordoned_cluster() {
     world.run_agents();
     world.fleet = vec![with_cpus("a", "0"), with_cpus("b", "0")];
     world.settle();
-    let before = world.binding.clone().unwrap().spec.clusters;
+    let before = world.binding.clone().unwrap().object.spec.clusters;
     assert_eq!((before[0].replicas, before[1].replicas), (1, 5));
 
     let taints = json!([{"key": "cluster.karmada.io/unschedulable", "effect": "NoSchedule"}]);
@@ -257,7 +254,7 @@ fn two_preemptions_that_are_cancelled_together_restore_both_copies() {
     world.run_agents();
     world.fleet = vec![with_cpus("a", "0"), with_cpus("b", "0")];
     world.settle();
-    let before = world.binding.clone().unwrap().spec.clusters;
+    let before = world.binding.clone().unwrap().object.spec.clusters;
     world.fleet.push(with_cpus("c", "3"));
     for (nominated, tasks) in [(&["a", "b"][..], 2), (&[], 0)] {
         let mut snapshot = world.snapshot();
@@ -291,8 +288,7 @@ fn a_victim_stays_one_while_a_cluster_that_is_not_ready_fixes_its_shares() {
     let dead = Arc::make_mut(&mut world.fleet[1]);
     (dead.ready, dead.taints) = (false, serde_json::from_value(taints).unwrap());
     world.settle();
-    let annotations = world.binding.unwrap().metadata.annotations.unwrap();
-    assert!(annotations[memory::ANNOTATION].contains("preempted"));
+    assert!(!world.binding.unwrap().memory.moves.preempted.is_empty());
 }
 
 #[test]
@@ -313,7 +309,7 @@ fn a_victim_is_not_drained_into_the_cluster_in_which_it_is_preempted() {
     let name = WorkloadName::of(&world.binding.as_ref().unwrap().spec);
     snapshot.preemption.preemptors.insert("a".into(), name);
     let next = placed(&snapshot);
-    let tasks = next.spec.graceful_eviction_tasks;
+    let tasks = next.object.spec.graceful_eviction_tasks;
     let left: Vec<_> = tasks.iter().map(|task| &task.from_cluster).collect();
     assert_eq!(left, ["a"]);
 }
@@ -339,7 +335,7 @@ fn the_rate_limit_does_not_let_a_victim_leave_as_if_it_were_none() {
         snapshot.preemption.preemptors.insert("a".into(), name);
         snapshot.failover.gate = evenkeel_planner::input::failover::GateState::RateLimited;
         let next = placed(&snapshot);
-        let tasks = next.spec.graceful_eviction_tasks;
+        let tasks = next.object.spec.graceful_eviction_tasks;
         let reasons: Vec<_> = tasks.iter().map(|task| &task.reason).collect();
         assert_eq!(reasons, expected);
     }

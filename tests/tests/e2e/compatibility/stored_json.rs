@@ -3,7 +3,7 @@
 use evenkeel_control_plane_clusters::cluster_health::checkpoint;
 use evenkeel_control_plane_identity::registration::removals::Removal;
 use evenkeel_hosted::operation::Operation;
-use evenkeel_planner::observe::memory::{RebalanceState, Timer};
+use evenkeel_planner::memory::moves::{RebalanceState, Timer};
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 

@@ -156,16 +156,33 @@ fn record_in(object: &Value, annotation: &str) -> Value {
     .unwrap_or_default()
 }
 
+/// Returns whether the planner's record has a value, as one of its parts or as the division before a move.
+fn has_part(memory: &Value, part: &Value) -> bool {
+    let parts = [memory, &memory["before"]]
+        .into_iter()
+        .filter_map(Value::as_object);
+    parts
+        .flat_map(serde_json::Map::values)
+        .any(|known| known == part)
+}
+
 /// Returns a recorded object without the values that the migration has moved, if they are at their new place.
 fn without_moved_fields(recorded: &Value, current: &Value) -> Value {
     let mut rest = recorded.clone();
-    if let Value::Object(memory) = record_in(current, MEMORY)
-        && let Some(Value::Object(annotations)) = rest.pointer_mut("/metadata/annotations")
-    {
-        annotations.retain(|key, _| {
-            !memory
-                .values()
-                .any(|part| *part == record_in(recorded, key))
+    let memory = record_in(current, MEMORY);
+    if let Some(Value::Object(annotations)) = rest.pointer_mut("/metadata/annotations") {
+        annotations.retain(|key, text| match record_in(recorded, key) {
+            Value::Object(parts) if key == MEMORY => {
+                let mut parts = parts.iter().filter(|(name, _)| *name != "version");
+                !parts.all(|(_, part)| has_part(&memory, part))
+            }
+            json => {
+                let list: Value = text.as_str().unwrap().split(',').collect();
+                let is_moved = [&json, &*text, &list]
+                    .iter()
+                    .any(|form| has_part(&memory, form));
+                !(is_moved && current["metadata"]["annotations"].get(key).is_none())
+            }
         });
     }
     if let Some(Value::Object(metadata)) = rest.pointer_mut("/spec/object/metadata")

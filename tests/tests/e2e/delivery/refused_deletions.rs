@@ -77,7 +77,7 @@ async fn a_refused_deletion_is_cancelled_when_the_workload_returns() {
     );
     let events = fleet.hub.try_with(&watch, "").await.stdout;
     assert!(
-        events.contains("work.evenkeel.io/successor") && !events.contains("\"DELETED\""),
+        events.contains("isSuccessor") && !events.contains("\"DELETED\""),
         "{events}"
     );
 

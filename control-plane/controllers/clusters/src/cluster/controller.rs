@@ -218,6 +218,7 @@ impl Controller {
             failover: self.failover && !summary.lacks_credentials(),
             ready: summary.readiness(),
             terminating: summary.terminating,
+            is_stopped: summary.is_stopped(),
             is_overdue: false,
             is_revoked: false,
             has_finalizer: summary.has_finalizer,

@@ -33,6 +33,8 @@ pub struct State {
     pub failover: bool,
     pub ready: Ready,
     pub terminating: bool,
+    /// Whether an emergency stop holds the cluster.
+    pub is_stopped: bool,
     /// Whether the deletion has taken longer than `--cluster-removal-timeout`.
     pub is_overdue: bool,
     /// Whether the agent's credentials have been revoked since the deletion began.
@@ -150,7 +152,10 @@ fn plan_deletion(state: &State) -> Vec<PlannedAction> {
             ));
         }
     }
+    let has_agent = state.ready == Ready::True && !state.is_overdue;
+    let permit = evenkeel_planner::pace::permit::for_deleted_cluster(state.is_stopped, has_agent);
     match state.namespace {
+        NamespaceState::Active | NamespaceState::Unlabelled if permit.is_err() => {}
         NamespaceState::Active | NamespaceState::Unlabelled => {
             let departures = state.departures.iter().flatten();
             let is_decided = state.departures.is_some()
@@ -204,6 +209,7 @@ mod tests {
             failover: false,
             ready: Ready::True,
             terminating: false,
+            is_stopped: false,
             is_overdue: false,
             is_revoked: false,
             has_finalizer: true,

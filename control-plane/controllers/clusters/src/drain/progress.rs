@@ -5,10 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use evenkeel_planner::observe::policy::is_leader;
 use evenkeel_render::text::full_name;
 use evenkeel_shared::{
+    binding::BindingWait,
+    moves::{AWAITS_DEPENDENTS, MoveStep},
+};
+use evenkeel_shared::{
     binding::{BindingSnapshot, ResourceBinding},
     condition,
     delivery::IN_SYNC,
-    moves::MOVING,
     state::WorkloadState,
     taint, well_known,
 };
@@ -76,25 +79,41 @@ fn progress(binding: &ResourceBinding, (cluster, value): Drain<'_>) -> Option<Pr
             .find_map(|status| condition::find(&status.conditions, type_))
             .map_or("", |one| &one.message)
     };
-    let scheduled = message(well_known::SCHEDULED);
-    let awaited = message(MOVING).split_once(&format!(
-        "The {} in {cluster} waits for ",
-        spec.resource.kind
-    ));
-    let first_sentence = |text: &str| {
-        let sentence = text.split(". The ").next().unwrap_or(text);
-        sentence.trim_end_matches('.').to_owned()
+    let waits = || binding.status.iter().flat_map(|status| &status.waits);
+    let wait_of = |step: MoveStep| {
+        waits().find(|wait| wait.cluster_name == cluster && wait.step.as_ref() == Some(&step))
     };
-    let awaited = awaited.map(|(_, rest)| first_sentence(rest));
-    if let Some((_, obstacle)) = message(MOVING)
-        .split_once("The replacement in ")
-        .filter(|_| awaited.is_some())
+    let departure = wait_of(MoveStep::Departure);
+    if departure.is_some()
+        && let Some(blocked) = waits().find(|wait| wait.step == Some(MoveStep::Replacement))
     {
-        let obstacle = first_sentence(obstacle);
+        let BindingWait {
+            cluster_name,
+            message,
+            ..
+        } = blocked;
         return Some(Progress::Leaving(format!(
-            "cannot move: the replacement in {obstacle}"
+            "cannot move: the replacement in {cluster_name} {message}"
         )));
     }
+    let blocked_eviction = wait_of(MoveStep::Eviction);
+    let mut reports = binding
+        .status
+        .iter()
+        .flat_map(|status| &status.aggregated_status);
+    let has_finished = reports
+        .find(|item| item.cluster_name == cluster)
+        .and_then(|item| item.status.as_ref())
+        .is_some_and(|status| {
+            evenkeel_shared::job::final_condition(status).is_some()
+                || status["phase"] == "Succeeded"
+        });
+    let is_unscheduled = evenkeel_planner::objects::binding::claiming_policy(binding).is_none()
+        || binding
+            .status
+            .iter()
+            .filter_map(|status| condition::find(&status.conditions, well_known::SCHEDULED))
+            .any(|scheduled| scheduled.status == "False");
     let is_target = spec.clusters.iter().any(|target| target.name == cluster);
     let is_evicted = spec
         .graceful_eviction_tasks
@@ -106,37 +125,27 @@ fn progress(binding: &ResourceBinding, (cluster, value): Drain<'_>) -> Option<Pr
         .flat_map(|one| &one.clusters)
         .any(|target| target.name == cluster);
     let leaving = |text: &str| Progress::Leaving(text.to_owned());
-    Some(match (awaited, tolerated) {
-        (Some(awaited), _) if awaited.starts_with("the workloads") => Progress::Follows,
-        (Some(awaited), _) => leaving(&format!("waiting for {awaited}")),
+    Some(match (departure, tolerated) {
+        (Some(wait), _) if wait.reason == AWAITS_DEPENDENTS => Progress::Follows,
+        (Some(wait), _) => leaving(&format!("it {}", wait.message)),
         _ if is_evicted => leaving("waiting for its replacement"),
         _ if is_required && !is_target => Progress::Follows,
-        _ if !is_target && message(well_known::FULLY_APPLIED).contains("No cluster takes over") => {
-            leaving("cannot move: no cluster takes over its part of the Job")
+        _ if !is_target && let Some(wait) = blocked_eviction => {
+            leaving(&format!("cannot move: {}", wait.message))
         }
-        _ if !is_target
-            && message(IN_SYNC)
-                .split([' ', ','])
-                .any(|word| word == cluster) =>
-        {
-            leaving(&format!(
-                "waiting for the agent to delete it. {}",
-                message(IN_SYNC)
-            ))
-        }
-        _ if !is_target => leaving("waiting for the agent to delete it"),
-        _ if scheduled.contains("has finished") => Progress::Stays("it has finished"),
+        _ if !is_target => leaving(
+            format!("waiting for the agent to delete it. {}", message(IN_SYNC))
+                .trim_end_matches(['.', ' ']),
+        ),
+        _ if has_finished => Progress::Stays("it has finished"),
         (_, Some(None)) => Progress::Stays(TOLERATED),
-        _ if [") is blocked: ", "placement is kept"]
-            .iter()
-            .any(|cause| scheduled.contains(cause)) =>
-        {
+        _ if blocked_eviction.is_some() || is_unscheduled => {
             let ready = (binding.status.iter())
                 .find_map(|status| condition::find(&status.conditions, well_known::READY));
             let short = ready.filter(|one| one.reason == WorkloadState::Unplaced.to_string());
             leaving(&format!(
                 "cannot move: {}",
-                short.map_or(scheduled, |one| &one.message)
+                short.map_or(message(well_known::SCHEDULED), |one| &one.message)
             ))
         }
         (_, Some(Some(seconds))) => leaving(&format!("{TOLERATED} for {seconds}s")),

@@ -10,16 +10,17 @@ use std::{
 use evenkeel_api::object::encode;
 use evenkeel_control_plane_common::cache::fleet::{self, ClusterSummary};
 use evenkeel_explain::standing;
-use evenkeel_planner::objects::binding::runs_pods;
+use evenkeel_planner::{
+    memory::{TrackedBinding, TrackedWork},
+    objects::binding::runs_pods,
+};
 use evenkeel_render::text::full_name;
 use evenkeel_shared::{
-    binding::ResourceBinding,
     hosted::GROUP,
     moves::{DRAINED, MAINTENANCE_ANNOTATION},
     names,
     upgrade::{NODES_ANNOTATION, TAINTS_ANNOTATION},
     well_known::TAINT_DRAIN,
-    work::Work,
 };
 use evenkeel_store::{Key, ListQuery, Object, Resource, Scope, Store};
 use evenkeel_upgrade::{
@@ -117,7 +118,7 @@ impl<'a> View<'a> {
     }
 
     /// Returns a binding, with its Work in a cluster.
-    fn copy(&self, key: &str, cluster: &str) -> Option<(ResourceBinding, Option<Work>)> {
+    fn copy(&self, key: &str, cluster: &str) -> Option<(TrackedBinding, Option<TrackedWork>)> {
         let (namespace, name) = key.split_once('/')?;
         let namespace = Some(namespace).filter(|namespace| !namespace.is_empty());
         let plural = namespace.map_or("clusterresourcebindings", |_| "resourcebindings");
@@ -135,8 +136,8 @@ impl<'a> View<'a> {
         &self,
         key: &str,
         cluster: &str,
-        binding: &ResourceBinding,
-        work: Option<&Work>,
+        binding: &TrackedBinding,
+        work: Option<&TrackedWork>,
     ) -> Workload {
         let (spec, fleet) = (&binding.spec, &self.inspector.fleet);
         let is_counted = spec.replicas > 0 && runs_pods(spec);

@@ -15,11 +15,10 @@ use evenkeel_control_plane_common::{
     clock,
     status_update::is_status_update,
 };
-use evenkeel_planner::objects::binding;
+use evenkeel_planner::{memory::TrackedBinding, objects::binding};
 use evenkeel_runtime::{ReconcileResult, Runtime, WorkQueue, off_worker_thread};
 use evenkeel_shared::{
     autoscaling::{AutoscalerStatus, FederatedHPA, ObjectReference},
-    binding::ResourceBinding,
     condition,
 };
 use evenkeel_store::{Event, EventKind, Key};
@@ -191,7 +190,7 @@ impl Controller {
     fn find_workload(
         &self,
         autoscaler: &FederatedHPA,
-    ) -> Result<(ScaleTarget, ResourceBinding), Failure> {
+    ) -> Result<(ScaleTarget, TrackedBinding), Failure> {
         let (namespace, reference) = (autoscaler.namespace(), &autoscaler.spec.scale_target_ref);
         let ObjectReference { kind, name, .. } = reference;
         let rival = (self
@@ -236,7 +235,7 @@ impl Controller {
         key: &Key,
         autoscaler: &FederatedHPA,
         target: &ScaleTarget,
-        binding: &ResourceBinding,
+        binding: &TrackedBinding,
     ) -> Option<AutoscalerStatus> {
         let spec = &binding.spec;
         let assigned = (spec.clusters.iter().filter(|one| one.replicas > 0))

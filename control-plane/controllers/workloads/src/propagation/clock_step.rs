@@ -8,7 +8,7 @@ use std::{
 use evenkeel_api::status::StatusError;
 use evenkeel_control_plane_common::clock::{self, Stopwatch};
 use evenkeel_planner::{
-    brakes::clock_step::shift_waits,
+    clock_step::shift_waits,
     input::Snapshot,
     output::{Action, Plan, PlannedAction},
 };

@@ -11,14 +11,12 @@ use evenkeel_explain::{copies, explanation};
 use evenkeel_planner::{
     dry_run,
     input::Snapshot,
+    memory::TrackedBinding,
     objects::{binding, quota},
     report::conditions::{Delivery, Problems},
 };
 use evenkeel_render::template::TemplateInfo;
-use evenkeel_shared::{
-    binding::ResourceBinding,
-    explanation::{ExplanationSpec, ExplanationStatus},
-};
+use evenkeel_shared::explanation::{ExplanationSpec, ExplanationStatus};
 use evenkeel_store::{Object, Resource};
 use serde_json::{Value, json};
 
@@ -77,7 +75,7 @@ impl Scheduler {
     }
 
     pub fn explain(&self, object: &Object) -> Result<Option<Value>, StatusError> {
-        let current: ResourceBinding = decode(&object.json)?;
+        let current: TrackedBinding = decode(&object.json)?;
         let table = self.inputs.registry.table();
         let unscheduled = |message: &str| ExplanationStatus {
             scheduled: Some(false),
@@ -127,7 +125,7 @@ impl Scheduler {
     }
 }
 
-fn explanation_object(binding: &ResourceBinding, status: &ExplanationStatus) -> Value {
+fn explanation_object(binding: &TrackedBinding, status: &ExplanationStatus) -> Value {
     let spec: ExplanationSpec = explanation::spec(binding);
     json!({
         "metadata": {

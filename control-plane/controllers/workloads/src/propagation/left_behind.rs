@@ -2,8 +2,9 @@
 
 use std::collections::HashMap;
 
+use evenkeel_planner::memory::TrackedWork;
 use evenkeel_render::template::is_volume;
-use evenkeel_shared::{condition, moves::CLAIMS_DETACHED, names, well_known, work::Work};
+use evenkeel_shared::{condition, moves::CLAIMS_DETACHED, names, well_known};
 use evenkeel_store::Object;
 use parking_lot::Mutex;
 use serde_json::Value;
@@ -52,7 +53,7 @@ impl LeftBehindTracker {
 }
 
 /// Returns the `apiVersion`, `kind` and `metadata` of a Work's template, for an event about one that may be gone.
-pub(super) fn template_of(work: &Work) -> Option<Value> {
+pub(super) fn template_of(work: &TrackedWork) -> Option<Value> {
     let manifest = work.spec.workload.manifests.first()?;
     let metadata = &manifest["metadata"];
     Some(
@@ -62,7 +63,7 @@ pub(super) fn template_of(work: &Work) -> Option<Value> {
     )
 }
 
-fn left_behind(work: &Work) -> Option<LeftBehind> {
+fn left_behind(work: &TrackedWork) -> Option<LeftBehind> {
     let manifest = work.spec.workload.manifests.first()?;
     let conditions = &work.status.as_ref()?.conditions;
     let (api_version, kind) = (manifest["apiVersion"].as_str()?, manifest["kind"].as_str()?);

@@ -3,15 +3,13 @@
 //!
 //! `watches` enqueues the templates that a change affects, and the `queue` knows which of them have only received reports. `cooldown`
 //! and `pacing` limit the work under load. `explain` and [`simulation`] plan without a writer, so every replica serves them.
-//! `scaling` does so for autoscalers. `brakes` withholds the writes that may not reach a member yet, and `clock_step` keeps waits true.
+//! `scaling` does so for autoscalers. `restores` knows what users have edited since a restore, and `clock_step` keeps waits true.
 
-mod brakes;
 mod clock_step;
 mod cooldown;
 pub mod eviction_gate;
 pub mod eviction_metrics;
 mod explain;
-mod first_delivery;
 mod gate_inputs;
 mod inputs;
 mod left_behind;
@@ -20,6 +18,7 @@ mod pacing;
 mod queue;
 mod repairs;
 mod reservations;
+mod restores;
 mod rollout_metrics;
 mod rollout_watches;
 mod scaling;
@@ -44,11 +43,11 @@ use evenkeel_api::{
 use evenkeel_control_plane_common::clock::{self, Stopwatch};
 use evenkeel_planner::{
     input::{Snapshot, failover::GateState},
+    memory::TrackedBinding,
     output::Plan,
     plan, steady,
 };
 use evenkeel_runtime::{ReconcileResult, Runtime, WorkQueue};
-use evenkeel_shared::binding::ResourceBinding;
 use jiff::Timestamp;
 use serde_json::Value;
 use tokio::time::Instant;
@@ -93,7 +92,7 @@ pub struct Scheduler {
     metrics: Metrics,
     left_behind: LeftBehindTracker,
     repairs: repairs::RepairTracker,
-    brakes: brakes::BrakeInputs,
+    restores: restores::RestoreWatch,
     /// Whether the informers have delivered the objects that existed at the start.
     synced: AtomicBool,
     /// Notifies the watchers of explanations when an input of the scheduler changes.
@@ -106,7 +105,7 @@ impl Scheduler {
         let queue = TemplateQueue::default();
         Self {
             reservations: Reservations::new(inputs.clone(), queue.clone()),
-            brakes: brakes::BrakeInputs::new(inputs.store.revision()),
+            restores: restores::RestoreWatch::new(inputs.store.revision()),
             inputs,
             queue,
             pacing: Pacing::default(),
@@ -137,13 +136,14 @@ impl Scheduler {
     }
 
     /// Reads the snapshot for a reconcile, and records what the template waits for, so that a change of that enqueues it.
-    fn read<'a>(
-        &self,
-        subject: &'a Subject<'_>,
-        draft: Option<ResourceBinding>,
-    ) -> Result<(Snapshot<'a>, Context), StatusError> {
-        let (key, (mut snapshot, mut context)) =
-            (subject.key, self.inputs.snapshot_with(subject, draft)?);
+    fn read<'a>(&self, subject: &'a Subject<'_>) -> Result<(Snapshot<'a>, Context), StatusError> {
+        let key = subject.key;
+        let (mut snapshot, mut context) = self.inputs.snapshot(subject)?;
+        snapshot.restore = self.restore_inputs(key, &snapshot);
+        snapshot.has_unaware_dependency = snapshot
+            .binding
+            .as_ref()
+            .is_some_and(|binding| self.awaits_dependencies(key, binding));
         self.inputs
             .follow_dependencies(key, &mut snapshot, &self.queue)?;
         snapshot.order.prerequisites =
@@ -169,7 +169,7 @@ impl Scheduler {
         Ok((snapshot, context))
     }
 
-    fn update_waiting(&self, key: &TemplateKey, priority: i32, binding: Option<&ResourceBinding>) {
+    fn update_waiting(&self, key: &TemplateKey, priority: i32, binding: Option<&TrackedBinding>) {
         let waiting = self.reservations.update_waiting(key, priority, binding);
         let count = |number: usize| i64::try_from(number).unwrap_or(i64::MAX);
         self.metrics.waiting.set(count(waiting));
@@ -261,7 +261,7 @@ impl evenkeel_runtime::Controller for Controller {
                 let started_at = Instant::now();
                 let result = Box::pin(self.writer.reconcile_namespace(key.name())).await;
                 self.cooldowns.start(&key, started_at.elapsed());
-                result.map(|()| None)
+                result
             }
             Some(kind) => Box::pin(self.reconcile_template(&kind, &key, steady, &mut left)).await,
         };
@@ -342,7 +342,7 @@ impl Controller {
         };
 
         let subject = inputs.subject(kind, key)?;
-        let (mut snapshot, context) = admission.run(|| self.scheduler.read(&subject, None))?;
+        let (mut snapshot, context) = admission.run(|| self.scheduler.read(&subject))?;
         took(Stage::Read);
         if let Some(plan) = self.next_shift(key, &snapshot) {
             drop(admission);
@@ -358,7 +358,6 @@ impl Controller {
         let Some(mut plan) = plan else {
             return Ok(held_for);
         };
-        self.scheduler.withhold(key, &snapshot, &mut plan, now);
         self.cooldowns.start(key, started_at.elapsed());
         if snapshot.interpreter.exceeded_limit() {
             self.cooldowns.start_for_kind(key, started_at.elapsed());
@@ -370,15 +369,6 @@ impl Controller {
         }
 
         outcome.read_at = read_at;
-        if snapshot.binding.is_none() {
-            let first = (&snapshot, &plan);
-            if Box::pin(self.create_with_works((&subject, &context.keys), first, now, outcome))
-                .await?
-            {
-                took(Stage::Write);
-                return Ok(None);
-            }
-        }
         if let Some(binding) =
             steady::binding_after(&snapshot, &plan).filter(|_| held_for.is_none())
         {

@@ -42,8 +42,6 @@ pub(super) enum FollowUp {
     Nothing,
     /// The first reconcile of a new binding. In a fan-out it waits until all templates are placed.
     Delivery,
-    /// The same for a binding that has its Works. In a burst it waits for their reports.
-    Status,
 }
 
 /// What a reconcile leaves behind.
@@ -148,7 +146,6 @@ impl Shared {
                 Some(FollowUp::Delivery) if state.is_in_fan_out => {
                     return queue.add_background([key.clone()]);
                 }
-                Some(FollowUp::Status) => return self.add_paced(queue, vec![key.clone()]),
                 _ if was_read => return,
                 _ if change.cause == Cause::Report(News::Final) => {
                     is_urgent = last.awaited == 1;
@@ -203,11 +200,6 @@ impl TemplateQueue {
             state.is_in_fan_out = true;
         }
         self.keys.add_background(keys);
-    }
-
-    pub(super) fn is_in_fan_out(&self, key: &TemplateKey) -> bool {
-        let shared = self.shared.lock();
-        (shared.states.get(key)).is_some_and(|state| state.is_in_fan_out)
     }
 
     /// Adds the templates that depend on a changed one. During a burst they wait for further changes if `may_wait` says so.

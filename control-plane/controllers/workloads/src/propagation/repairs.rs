@@ -2,7 +2,8 @@
 
 use std::collections::HashMap;
 
-use evenkeel_shared::{condition, delivery::DRIFT_REPAIRED, names, work::Work};
+use evenkeel_planner::memory::TrackedWork;
+use evenkeel_shared::{condition, delivery::DRIFT_REPAIRED, names};
 use evenkeel_store::{Event, EventKind, Object};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use parking_lot::Mutex;
@@ -16,9 +17,9 @@ pub(super) type Repair = (Value, String);
 #[derive(Default)]
 pub(super) struct RepairTracker(Mutex<HashMap<TemplateKey, Vec<Repair>>>);
 
-fn last_repair(work: &Object) -> Option<(Condition, Work)> {
+fn last_repair(work: &Object) -> Option<(Condition, TrackedWork)> {
     memchr::memmem::find(&work.json, DRIFT_REPAIRED.as_bytes())?;
-    let work: Work = decode(&work.json).ok()?;
+    let work: TrackedWork = decode(&work.json).ok()?;
     Some((
         condition::find(&work.status.as_ref()?.conditions, DRIFT_REPAIRED)?.clone(),
         work,

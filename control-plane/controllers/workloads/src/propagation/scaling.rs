@@ -12,16 +12,15 @@ use evenkeel_interpreter::{Interpreter, builtin};
 use evenkeel_placement::decision::{Decision, reason};
 use evenkeel_planner::{
     dry_run,
+    memory::{TrackedBinding, TrackedWork},
     objects::{binding, quota},
-    observe::memory::HANDOVER_ANNOTATION,
 };
 use evenkeel_render::{overrides::APPLIED_ANNOTATIONS, template::is_template_kind};
 use evenkeel_shared::{
     autoscaling::ObjectReference,
-    binding::{ResourceBinding, TargetCluster},
+    binding::TargetCluster,
     condition,
     well_known::{APPLIED, DEGRADED, READY, RETAIN_REPLICAS_LABEL},
-    work::Work,
 };
 use evenkeel_store::Key;
 use serde_json::Value;
@@ -49,7 +48,7 @@ impl ScaleTarget {
 }
 
 /// Returns whether a binding gives its clusters so many replicas: together, or in one copy if it is duplicated.
-fn has_placed(binding: &ResourceBinding, replicas: i32) -> bool {
+fn has_placed(binding: &TrackedBinding, replicas: i32) -> bool {
     let spec = &binding.spec;
     let mut shares = spec.clusters.iter().map(|one| i64::from(one.replicas));
     if binding::is_divided(spec) {
@@ -60,7 +59,7 @@ fn has_placed(binding: &ResourceBinding, replicas: i32) -> bool {
 }
 
 /// Returns what keeps the replicas that a template has from being placed, as its binding reports it.
-pub(crate) fn reported_obstacle(binding: &ResourceBinding, replicas: i32) -> Option<Obstacle> {
+pub(crate) fn reported_obstacle(binding: &TrackedBinding, replicas: i32) -> Option<Obstacle> {
     let scheduled = condition::find(&binding.status.as_ref()?.conditions, "Scheduled")?;
     (scheduled.status == "False" && !has_placed(binding, replicas)).then(|| Obstacle {
         reason: scheduled.reason.clone(),
@@ -69,7 +68,7 @@ pub(crate) fn reported_obstacle(binding: &ResourceBinding, replicas: i32) -> Opt
 }
 
 /// Returns whether a member has rejected the last manifest that it was given, or refuses to create its pods.
-fn is_rejected(work: &Work) -> bool {
+fn is_rejected(work: &TrackedWork) -> bool {
     (work.status.iter().flat_map(|status| &status.conditions)).any(|one| {
         (one.type_ == APPLIED && one.status == "False")
             || (one.type_ == DEGRADED && one.reason == "FailedCreate")
@@ -127,7 +126,7 @@ impl Scheduler {
     pub(crate) fn binding_of(
         &self,
         target: &ScaleTarget,
-    ) -> Result<Option<ResourceBinding>, StatusError> {
+    ) -> Result<Option<TrackedBinding>, StatusError> {
         Ok(self.inputs.locate(&target.kind, &target.key)?.1)
     }
 
@@ -135,7 +134,7 @@ impl Scheduler {
     pub(crate) fn pinned_clusters<'a>(
         &self,
         target: &ScaleTarget,
-        binding: &'a ResourceBinding,
+        binding: &'a TrackedBinding,
     ) -> BTreeMap<&'a str, Pin> {
         let is_healthy = (binding.status.as_ref())
             .and_then(|status| condition::find(&status.conditions, READY))
@@ -147,10 +146,10 @@ impl Scheduler {
             })
             .flatten()
             .unwrap_or_default();
-        let overridden = |work: &Work| {
+        let overridden = |work: &TrackedWork| {
             let notes = work.metadata.annotations.as_ref()?;
             let has = |key: &str| notes.contains_key(key);
-            if !APPLIED_ANNOTATIONS.into_iter().any(has) || has(HANDOVER_ANNOTATION) {
+            if !APPLIED_ANNOTATIONS.into_iter().any(has) || work.memory.handover_since.is_some() {
                 return None;
             }
             let manifest = work.spec.workload.manifests.first()?;
@@ -189,11 +188,11 @@ impl Scheduler {
     pub(crate) fn full_clusters<'a>(
         &self,
         target: &ScaleTarget,
-        binding: &'a ResourceBinding,
+        binding: &'a TrackedBinding,
         replicas: i32,
     ) -> Vec<&'a str> {
         let grown = self.schedule_scaled(target, replicas).ok().flatten();
-        let grown = grown.map_or_default(|(binding, ..)| binding.spec.clusters);
+        let grown = grown.map_or_default(|(binding, ..)| binding.object.spec.clusters);
         let full = (binding.spec.clusters.iter())
             .filter(|one| binding::share(&grown, &one.name) <= one.replicas);
         full.map(|one| one.name.as_str()).collect()
@@ -204,7 +203,7 @@ impl Scheduler {
         &self,
         target: &ScaleTarget,
         replicas: i32,
-    ) -> Result<Option<(ResourceBinding, Decision, bool)>, StatusError> {
+    ) -> Result<Option<(TrackedBinding, Decision, bool)>, StatusError> {
         let scaled = target
             .with_replicas(replicas)
             .map_err(StatusError::internal)?;

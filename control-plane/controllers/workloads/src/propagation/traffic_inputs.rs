@@ -2,8 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use evenkeel_planner::input::traffic::leaving;
-use evenkeel_shared::work::Work;
+use evenkeel_planner::{input::traffic::leaving, memory::TrackedWork};
 use evenkeel_store::{Event, Key};
 
 use super::Scheduler;
@@ -16,7 +15,7 @@ pub(super) type Observer = Box<dyn Fn(&Key, &Event) + Send + Sync>;
 pub(crate) struct Copies {
     pub exists: bool,
     /// The Works that are not being deleted, by cluster.
-    pub works: BTreeMap<String, Work>,
+    pub works: BTreeMap<String, TrackedWork>,
     pub is_being_deleted: bool,
     /// The clusters in which only traffic keeps it.
     pub leaving: BTreeSet<String>,
@@ -45,7 +44,7 @@ impl Scheduler {
                 exists: self.inputs.store.get(key).is_some(),
                 leaving: binding
                     .iter()
-                    .flat_map(leaving)
+                    .flat_map(|binding| leaving(binding))
                     .map(str::to_owned)
                     .collect(),
                 is_being_deleted: works.len() < all,

@@ -16,15 +16,14 @@ use evenkeel_control_plane_common::{
     credentials,
     status_update::is_status_update,
 };
-use evenkeel_planner::{input::failover::GateState, objects::policies::Policy};
+use evenkeel_planner::{
+    input::failover::GateState, memory::TrackedBinding, objects::policies::Policy,
+};
 use evenkeel_render::{overrides::Policy as OverridePolicy, template::is_template_kind};
 use evenkeel_runtime::{Runtime, WorkQueue};
 use evenkeel_shared::{
-    binding::{ResourceBinding, ResourceBindingSpec},
-    customization::ResourceInterpreterCustomization,
-    policy::ResourceSelector,
-    quota::FederatedResourceQuota,
-    traffic,
+    binding::ResourceBindingSpec, customization::ResourceInterpreterCustomization,
+    policy::ResourceSelector, quota::FederatedResourceQuota, traffic,
 };
 use evenkeel_store::{Event, EventKind, Key, Object, Resource};
 use futures::future::join_all;
@@ -165,7 +164,7 @@ impl Scheduler {
         let cause = if is_status_update(event) {
             Cause::Status
         } else {
-            self.brakes.see(event);
+            self.restores.see(event);
             self.queue.add_all(self.inputs.selecting_services(key));
             if !super::inputs::references::is_leaf(key) {
                 // Its dependencies are also those of its dependents.
@@ -357,20 +356,23 @@ impl Scheduler {
                     }
                     // Bindings that this controller creates or updates got their reservation during planning.
                     EventKind::Added if !self.reservations.remembers(&template) => {
-                        let whole = decode::<ResourceBinding>(&json()).ok();
+                        let whole = decode::<TrackedBinding>(&json()).ok();
                         if let Some(whole) = &whole {
                             self.reservations.restore(&template, whole);
                         }
-                        whole.map(|ResourceBinding { metadata, spec, .. }| (metadata, spec))
+                        whole
                     }
-                    _ => (decode(&json()).ok())
-                        .map(|BindingWithoutStatus { metadata, spec }| (metadata, spec)),
+                    _ => decode(&json())
+                        .ok()
+                        .map(|BindingWithoutStatus { metadata, spec }| {
+                            evenkeel_shared::binding::ResourceBinding {
+                                metadata,
+                                spec,
+                                status: None,
+                            }
+                            .into()
+                        }),
                 };
-                let binding = binding.map(|(metadata, spec)| ResourceBinding {
-                    metadata,
-                    spec,
-                    status: None,
-                });
                 self.inputs
                     .preemptions
                     .set_binding(&template, binding.as_ref());

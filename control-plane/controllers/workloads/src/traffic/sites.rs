@@ -8,14 +8,12 @@ use std::{
 
 use evenkeel_control_plane_common::cache::readiness::Ready;
 use evenkeel_planner::{
+    memory::TrackedWork,
     observe::{copy::available_pods, reports::reported_status},
     revise::selectors::selects,
 };
 use evenkeel_render::work;
-use evenkeel_shared::{
-    traffic::{GlobalEndpoint, SourceKind},
-    work::Work,
-};
+use evenkeel_shared::traffic::{GlobalEndpoint, SourceKind};
 use evenkeel_store::{Key, Resource};
 use evenkeel_traffic::{
     input::{Backend, Readiness, Site, Unaddressed},
@@ -33,16 +31,16 @@ pub(super) struct Observed {
     pub templates: BTreeSet<Key>,
 }
 
-fn manifest(work: &Work) -> &Value {
+fn manifest(work: &TrackedWork) -> &Value {
     work.spec.workload.manifests.first().unwrap_or(&Value::Null)
 }
 
-fn status(work: &Work) -> &Value {
+fn status(work: &TrackedWork) -> &Value {
     reported_status(work).unwrap_or(&Value::Null)
 }
 
 /// Returns whether the member has the object. One whose latest edit was refused still works, and goes on reporting its status.
-fn is_present(work: &Work) -> bool {
+fn is_present(work: &TrackedWork) -> bool {
     (work.status.iter()).any(|one| !one.manifest_statuses.is_empty())
 }
 
@@ -66,7 +64,7 @@ impl Reader<'_> {
         )
     }
 
-    fn services<'w>(&self, source: &'w Work) -> BTreeSet<&'w str> {
+    fn services<'w>(&self, source: &'w TrackedWork) -> BTreeSet<&'w str> {
         match manifest(source) {
             service if service["kind"] == "Service" => {
                 service["metadata"]["name"].as_str().into_iter().collect()
@@ -76,7 +74,7 @@ impl Reader<'_> {
     }
 
     /// Sets the addresses of a site that has the source.
-    fn find_addresses(&mut self, site: &mut Site, cluster: &str, source: &Work) {
+    fn find_addresses(&mut self, site: &mut Site, cluster: &str, source: &TrackedWork) {
         if manifest(source)["kind"] != "HTTPRoute" {
             site.addresses =
                 manifests::normalized(manifests::addresses(manifest(source), status(source)));
@@ -132,7 +130,7 @@ impl Reader<'_> {
         };
         for key in workloads {
             let copies = self.copies(key);
-            let is_selected = |own: &&Work| {
+            let is_selected = |own: &&TrackedWork| {
                 pod_labels(key, own)
                     .any(|labels| selects(&manifest(work)["spec"]["selector"], labels))
             };

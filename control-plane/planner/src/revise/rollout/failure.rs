@@ -1,26 +1,21 @@
 //! Pauses a rollout that has failed, or rolls it back and watches the rollback.
 
-use evenkeel_shared::rollout::{
-    ClusterRolloutState as State, ClusterRolloutStatus, RolloutPhase, StagedRollout,
-};
+use evenkeel_shared::rollout::{ClusterRolloutState as State, ClusterRolloutStatus, RolloutPhase};
 
 use super::{
     Draft,
     health::Participants,
-    notes::{Blame, Failure, Named, Note},
+    notes::{Named, Note},
     stages::is,
     unapproved::Unapproved,
 };
-
-/// On a StagedRollout that is rolled back: the [`Failure`] as JSON.
-pub(super) const ANNOTATION: &str = "rollout.evenkeel.io/failure";
+use crate::memory::rollout::{Blame, Failure};
 
 /// Returns why a stored rollout is rolled back.
-pub(super) fn stored(rollout: &StagedRollout) -> Option<Failure> {
+pub(super) fn stored(rollout: &crate::memory::TrackedRollout) -> Option<Failure> {
     let status =
         (rollout.status.as_ref()).filter(|one| one.phase == Some(RolloutPhase::RolledBack))?;
-    let text = rollout.metadata.annotations.as_ref()?.get(ANNOTATION)?;
-    let failure: Failure = serde_json::from_str(text).ok()?;
+    let failure = rollout.memory.failure.clone()?;
     (failure.revision == status.revision).then_some(failure)
 }
 

@@ -4,10 +4,7 @@ use std::collections::BTreeMap;
 
 use evenkeel_placement::fleet::ClusterView;
 use evenkeel_render::work;
-use evenkeel_shared::{
-    rollout::{ClusterRolloutState as State, StagedRolloutStatus},
-    work::Work,
-};
+use evenkeel_shared::rollout::{ClusterRolloutState as State, StagedRolloutStatus};
 use evenkeel_stages::{
     checks::{self, Verdict},
     clock::Health,
@@ -19,10 +16,14 @@ use super::{
 };
 use crate::{
     input::{Snapshot, depends_on::Prerequisite, failover::RecentlyReady, rollouts::Dependency},
+    memory::TrackedWork,
     objects::binding,
     observe::{Facts, copy::CopyView, reports, state::ObservedState, tasks::awaits_purge},
-    revise::{Keep, Revision, baseline, paused::is_paused, selection::Selector},
+    revise::{Revision, Wait, baseline, paused::is_paused, selection::Selector},
 };
+
+/// The seconds after which a cluster that awaits a confirmation is looked at again.
+const AWAITED_RECHECK_SECONDS: i64 = 60;
 
 /// One cluster that takes part in a rollout.
 pub(super) struct Participant<'a> {
@@ -86,7 +87,7 @@ pub(super) fn observe<'a>(facts: Facts<'a>, revision: &'a Revision<'a>) -> Parti
             view,
             work,
             awaited: selector.awaited_dependency(status, number, name),
-            is_held: matches!(next, Some(Err(Keep::Held))),
+            is_held: matches!(next, Some(Err(Wait::Quota))),
             error: (facts.snapshot.rejected.get(name).cloned())
                 .or_else(|| next.as_ref()?.as_ref().err()?.error()),
             is_outdated: matches!(&next, Some(Ok(next)) if work.is_none_or(|work| work.spec != next.spec)),
@@ -106,9 +107,9 @@ struct Member<'s, 'a> {
     status: &'s StagedRolloutStatus,
     view: &'a ClusterView,
     /// The cluster's Work, if it has the revision.
-    work: Option<&'a Work>,
+    work: Option<&'a TrackedWork>,
     /// See [`Selector::awaited_dependency`].
-    awaited: Option<(&'a Dependency, Option<&'a Work>)>,
+    awaited: Option<(&'a Dependency, Option<&'a TrackedWork>)>,
     /// Whether a quota keeps the revision out.
     is_held: bool,
     error: Option<String>,
@@ -129,7 +130,15 @@ impl<'a> Member<'_, 'a> {
             && !changes_shared_dependency(self.selector, self.status, name))
             || snapshot.restrictions.forbidding(view, spec).is_some()
             || self.prerequisite().is_some();
-        let untrusted_for = snapshot.recently_ready.remaining_seconds(name);
+        let mut untrusted_for = snapshot.recently_ready.remaining_seconds(name);
+        // The member is ahead of a restored store, so its reports are about another revision.
+        if snapshot
+            .works
+            .get(name)
+            .is_some_and(crate::observe::holds::is_awaited)
+        {
+            untrusted_for = Some(AWAITED_RECHECK_SECONDS);
+        }
         let reported =
             (self.wait()).map_or_else(|| self.health(), |why| Health::Waiting(why.to_string()));
         Participant {
@@ -142,7 +151,7 @@ impl<'a> Member<'_, 'a> {
             is_blocked: lacks_dependency.is_some_and(|(dependency, _)| dependency.is_shared),
             has_work: self.work.is_some(),
             is_held: (self.work.is_none() || lacks_dependency.is_some()) && is_limited,
-            has_applied: self.awaited.is_none() && self.work.is_some_and(Work::is_applied),
+            has_applied: self.awaited.is_none() && self.work.is_some_and(|work| work.is_applied()),
             generation: (self.work.filter(|_| !self.is_outdated)).and_then(|work| {
                 Some(
                     work.metadata
@@ -194,7 +203,10 @@ impl<'a> Member<'_, 'a> {
         let waits = [
             (!self.view.ready, Remark::NotReady),
             (
-                binding::is_suspended(&selector.binding.spec, name),
+                self.facts
+                    .holds
+                    .in_cluster(&selector.binding.spec, name)
+                    .is_some(),
                 Remark::Suspended,
             ),
             (self.is_held, Remark::Quota),

@@ -40,15 +40,16 @@ use evenkeel_stages::strategy::Stage;
 use jiff::Timestamp;
 
 use self::{
-    notes::{Failure, Named, Note},
+    notes::{Named, Note},
     rejected::Withheld,
     unapproved::Unapproved,
 };
 use super::{Revision, selection::Selector};
 use crate::{
-    input::rollouts::{
-        EARLIER_ANNOTATION, PROVEN_ANNOTATION, ROLLED_BACK_ANNOTATION, Rollout,
-        UNCHANGED_ANNOTATION, WITH_REPLICAS_ANNOTATION, strategy_name,
+    input::rollouts::{Rollout, strategy_name},
+    memory::{
+        TrackedRollout,
+        rollout::{Failure, RolloutMemory},
     },
     observe::Facts,
     output::{Action, PlannedAction, step},
@@ -67,7 +68,7 @@ pub(crate) enum Outcome<'a> {
 
 /// The next state of a StagedRollout, still with its stored message.
 pub(crate) struct Advanced {
-    pub rollout: StagedRollout,
+    pub rollout: TrackedRollout,
     pub snapshots: Vec<RolloutSnapshot>,
     /// The steps that it has taken, and what it waits for.
     pub notes: Vec<Note>,
@@ -87,11 +88,11 @@ const MAX_WINDOW_WAIT_SECONDS: i64 = 3600;
 struct Draft {
     status: StagedRolloutStatus,
     unapproved: Unapproved,
-    /// See [`UNCHANGED_ANNOTATION`].
+    /// See [`RolloutMemory::unchanged_clusters`].
     unchanged: BTreeSet<String>,
     /// What keeps the rollout from going on without a person, apart from a failure.
     obstacle: Option<WorkloadState>,
-    /// See [`ROLLED_BACK_ANNOTATION`] and [`PROVEN_ANNOTATION`].
+    /// See [`RolloutMemory::rolled_back_contents`] and [`RolloutMemory::proven_revision`].
     rejected: Vec<String>,
     proven: Option<i64>,
     failure: Option<Failure>,
@@ -106,21 +107,15 @@ impl Draft {
     fn of(own: &Rollout, now: Timestamp) -> Self {
         let status =
             (own.stored.as_ref().and_then(|stored| stored.status.clone())).unwrap_or_default();
+        let memory = own.memory();
         Self {
             unapproved: Unapproved::of(own, &status, now),
-            unchanged: own
-                .listed(UNCHANGED_ANNOTATION)
-                .map(str::to_owned)
-                .collect(),
+            unchanged: memory.unchanged_clusters.clone(),
             obstacle: None,
-            rejected: own
-                .listed(ROLLED_BACK_ANNOTATION)
-                .map(str::to_owned)
-                .collect(),
-            proven: (own
-                .listed(PROVEN_ANNOTATION)
-                .find_map(|number| number.parse().ok()))
-            .filter(|number| !status.objects(*number).is_empty()),
+            rejected: memory.rolled_back_contents.clone(),
+            proven: memory
+                .proven_revision
+                .filter(|number| !status.objects(*number).is_empty()),
             failure: own.stored.as_ref().and_then(failure::stored),
             withheld: None,
             notes: Vec::new(),
@@ -145,41 +140,27 @@ impl Draft {
         };
         let has_replicas = status.is_running()
             && (selector.info.replicas > Some(0) || own.had_replicas(status.revision));
-        let mut rollout = (own.stored.clone())
-            .unwrap_or_else(|| StagedRollout::new(binding.name(), spec.clone()));
+        let mut rollout = own
+            .stored
+            .clone()
+            .unwrap_or_else(|| StagedRollout::new(binding.name(), spec.clone()).into());
+        rollout.memory = RolloutMemory {
+            failure: None,
+            rolled_back_contents: self.rejected,
+            proven_revision: self.proven,
+            revision_with_replicas: has_replicas.then_some(status.revision),
+            unchanged_clusters: self.unchanged,
+            earlier_revisions: self.unapproved.earlier,
+            template_deleted_at: None,
+        };
+        if status.phase == Some(RolloutPhase::RolledBack) {
+            rollout.memory.failure = self.failure;
+        }
         let mut annotations = rollout.metadata.annotations.take().unwrap_or_default();
-        for (key, texts) in [
-            (tombstone::ANNOTATION, Vec::new()),
-            (
-                WITH_REPLICAS_ANNOTATION,
-                Vec::from_iter(has_replicas.then(|| status.revision.to_string())),
-            ),
-            (
-                EARLIER_ANNOTATION,
-                Vec::from_iter(self.unapproved.earlier_entries()),
-            ),
-            (
-                UNAPPROVED_ANNOTATION,
-                Vec::from_iter(self.unapproved.stages),
-            ),
-            (UNCHANGED_ANNOTATION, Vec::from_iter(self.unchanged)),
-            (ROLLED_BACK_ANNOTATION, self.rejected),
-            (
-                PROVEN_ANNOTATION,
-                Vec::from_iter(self.proven.map(|number| number.to_string())),
-            ),
-            (
-                failure::ANNOTATION,
-                Vec::from_iter(
-                    (self
-                        .failure
-                        .filter(|_| status.phase == Some(RolloutPhase::RolledBack)))
-                    .map(|failure| serde_json::json!(failure).to_string()),
-                ),
-            ),
-        ] {
-            annotations.remove(key);
-            annotations.extend((!texts.is_empty()).then(|| (key.to_owned(), texts.join(","))));
+        annotations.remove(UNAPPROVED_ANNOTATION);
+        if !self.unapproved.stages.is_empty() {
+            let stages = Vec::from_iter(self.unapproved.stages).join(",");
+            annotations.insert(UNAPPROVED_ANNOTATION.to_owned(), stages);
         }
         rollout.metadata.annotations = (!annotations.is_empty()).then_some(annotations);
         rollout
@@ -230,8 +211,8 @@ pub(crate) fn advance<'a>(facts: Facts<'a>, revision: &'a Revision<'a>) -> Outco
     let before = snapshot.rollout.own.status_of(&info.uid);
     // The rollout of a deleted template of the same name goes on with this one, once it is reduced to its stable revision.
     let is_recreated = before.is_none() && own.stored.is_some();
-    let can_begin = !is_recreated
-        || (info.error.is_none() && own.listed(tombstone::ANNOTATION).next().is_some());
+    let can_begin =
+        !is_recreated || (info.error.is_none() && own.memory().template_deleted_at.is_some());
     let Some(strategy_name) = strategy_name(revision.binding).filter(|_| can_begin) else {
         return Outcome::None;
     };
@@ -288,7 +269,7 @@ pub(crate) fn advance<'a>(facts: Facts<'a>, revision: &'a Revision<'a>) -> Outco
 }
 
 pub(crate) fn write_rollout(
-    rollout: StagedRollout,
+    rollout: TrackedRollout,
     snapshots: Vec<RolloutSnapshot>,
 ) -> PlannedAction {
     step(

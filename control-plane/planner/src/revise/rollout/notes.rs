@@ -1,14 +1,13 @@
 //! What a rollout has to tell its users. Report words it.
 
-use evenkeel_shared::{
-    rollout::{ClusterRolloutStatus, RevisionObject},
-    work::Work,
-};
+use evenkeel_shared::rollout::{ClusterRolloutStatus, RevisionObject};
 use evenkeel_stages::strategy::Stage;
 use jiff::Timestamp;
-use serde::{Deserialize, Serialize};
 
-use crate::input::depends_on::Prerequisite;
+use crate::{
+    input::depends_on::Prerequisite,
+    memory::{TrackedWork, rollout::Failure},
+};
 
 /// A step that a rollout's latest revision has taken, or what it waits for. A plain `String` is the name of a stage.
 #[derive(Clone)]
@@ -64,26 +63,6 @@ pub(crate) enum Note {
     TemplateDeleted,
 }
 
-/// Why a revision has ended. It is stored, because the cluster may leave the rollout.
-#[derive(Clone, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub(crate) struct Failure {
-    pub revision: i64,
-    pub stage: String,
-    /// The revision that the clusters return to, unless the rollout is paused.
-    pub rolled_back_to: Option<i64>,
-    pub blame: Blame,
-}
-
-#[derive(Clone, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub(crate) enum Blame {
-    /// This user has rejected the revision.
-    User(String),
-    /// This cluster has failed, with this message.
-    Cluster(String, String),
-}
-
 /// A cluster that a note names, with what is said about it.
 #[derive(Clone)]
 pub(crate) struct Named {
@@ -130,8 +109,8 @@ pub(crate) enum Remark<'a> {
     Forbidden(&'a str),
     Prerequisite(&'a Prerequisite),
     /// The Work has the revision if it is given.
-    Unhealthy(Option<&'a Work>),
-    AilingBefore(&'a Work),
+    Unhealthy(Option<&'a TrackedWork>),
+    AilingBefore(&'a TrackedWork),
     Dependency(&'a RevisionObject, Awaited<'a>),
     /// A stage lacks the approval of a revision.
     Unapproved(&'a str, i64),
@@ -147,7 +126,7 @@ pub(crate) enum Awaited<'a> {
     Terminating,
     /// It follows the rollouts of these workloads too, each with the stage whose approval or window it waits for.
     Shared(Vec<(String, Option<&'a str>)>),
-    Unhealthy(Option<&'a Work>),
+    Unhealthy(Option<&'a TrackedWork>),
 }
 
 /// What keeps the stable revision from a copy that is leaving.

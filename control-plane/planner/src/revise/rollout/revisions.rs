@@ -224,7 +224,7 @@ impl Comparison<'_> {
         let note = if is_stable {
             (status.phase, status.stable_revision) = (Some(RolloutPhase::Succeeded), number);
             if is_first {
-                let is_earlier = |work| {
+                let is_earlier = |work: &crate::memory::TrackedWork| {
                     work::template_generation(work)
                         .is_some_and(|generation| generation < self.selector.info.generation)
                 };

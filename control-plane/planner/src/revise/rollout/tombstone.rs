@@ -1,32 +1,20 @@
 //! Keeps the StagedRollout of a deleted template for a while, so that deleting and creating a template leads round no stage.
 
-use evenkeel_shared::{
-    condition,
-    rollout::{StagedRollout, StagedRolloutStatus},
-};
+use evenkeel_shared::{condition, rollout::StagedRolloutStatus};
 use jiff::Timestamp;
 
 use super::notes::Note;
 use crate::output::{Action, Plan, step};
 
-/// On a StagedRollout: when its template was found deleted.
-pub(super) const ANNOTATION: &str = "rollout.evenkeel.io/template-deleted-at";
 /// The seconds for which a template of the same name does not count as new to the fleet.
 const LIFETIME_SECONDS: i64 = 600;
 
 /// Reduces the rollout of a deleted template to its stable revision, and deletes it when its time is up.
-pub(super) fn plan(stored: &StagedRollout, now: Timestamp) -> Plan {
-    let since = stored
-        .metadata
-        .annotations
-        .as_ref()
-        .and_then(|all| all.get(ANNOTATION)?.parse::<Timestamp>().ok());
-    let Some(since) = since else {
-        let (mut rollout, before) = (stored.clone(), stored.status.clone().unwrap_or_default());
-        rollout.metadata.annotations.get_or_insert_default().insert(
-            ANNOTATION.to_owned(),
-            condition::whole_second(now).to_string(),
-        );
+pub(super) fn plan(stored: &crate::memory::TrackedRollout, now: Timestamp) -> Plan {
+    let Some(since) = stored.memory.template_deleted_at else {
+        let before = stored.status.clone().unwrap_or_default();
+        let mut rollout = stored.clone();
+        rollout.memory.template_deleted_at = Some(condition::whole_second(now));
         rollout.status = Some(StagedRolloutStatus {
             revision: before.revision,
             stable_revision: before.stable_revision,

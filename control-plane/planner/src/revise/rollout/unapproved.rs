@@ -7,7 +7,7 @@ use evenkeel_stages::strategy::Strategy;
 use jiff::Timestamp;
 
 use super::notes::{Named, Remark};
-use crate::input::rollouts::{EARLIER_ANNOTATION, Rollout};
+use crate::input::rollouts::Rollout;
 
 #[derive(Default)]
 pub(super) struct Unapproved {
@@ -15,8 +15,8 @@ pub(super) struct Unapproved {
     pub stages: BTreeSet<String>,
     /// The stages whose windows are closed now.
     closed: BTreeSet<String>,
-    /// See [`EARLIER_ANNOTATION`].
-    earlier: BTreeMap<String, i64>,
+    /// See [`crate::memory::rollout::RolloutMemory::earlier_revisions`].
+    pub earlier: BTreeMap<String, i64>,
 }
 
 /// Returns the revision of a cluster's Work, as far as its status tells.
@@ -35,10 +35,6 @@ impl Unapproved {
                 || (status.revision == status.stable_revision
                     && status.approvals.iter().any(|one| one.stage == stage))
         };
-        let earlier = own.listed(EARLIER_ANNOTATION).filter_map(|entry| {
-            let (cluster, revision) = entry.split_once('=')?;
-            Some((cluster.to_owned(), revision.parse().ok()?))
-        });
         Self {
             stages: (own.unapproved().filter(|stage| !is_approved(stage)))
                 .map(str::to_owned)
@@ -47,7 +43,7 @@ impl Unapproved {
                 .filter(|stage| !stage.windows().is_open(now))
                 .map(|stage| stage.name.clone())
                 .collect(),
-            earlier: earlier.collect(),
+            earlier: own.memory().earlier_revisions.clone(),
         }
     }
 
@@ -111,12 +107,5 @@ impl Unapproved {
     /// Returns whether a rollback would give a revision to a cluster in place of the stable one.
     pub(crate) fn falls_back_to(&self, revision: i64) -> bool {
         self.earlier.values().any(|earlier| *earlier == revision)
-    }
-
-    /// Returns the entries of [`EARLIER_ANNOTATION`].
-    pub(crate) fn earlier_entries(&self) -> BTreeSet<String> {
-        (self.earlier.iter())
-            .map(|(cluster, revision)| format!("{cluster}={revision}"))
-            .collect()
     }
 }

@@ -2,15 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use evenkeel_shared::binding::ResourceBinding;
 use jiff::Timestamp;
 
 use super::tombstone;
 use crate::{
-    input::{
-        Snapshot,
-        rollouts::{ROLLED_BACK_ANNOTATION, strategy_name},
-    },
+    input::{Snapshot, rollouts::strategy_name},
+    memory::TrackedBinding,
     output::{Action, Plan, PlannedAction, step},
 };
 
@@ -44,7 +41,7 @@ pub(crate) fn clean_up(snapshot: &Snapshot<'_>, planned: &[PlannedAction], now: 
             return plan;
         }
     }
-    let is_limited = |binding: &&ResourceBinding| {
+    let is_limited = |binding: &&TrackedBinding| {
         snapshot.template.is_some()
             && !snapshot.quotas.quotas.is_empty()
             && strategy_name(binding).is_none()
@@ -61,9 +58,10 @@ pub(crate) fn clean_up(snapshot: &Snapshot<'_>, planned: &[PlannedAction], now: 
         .map(|object| &object.snapshot)
         .chain(granted.map(|(name, _)| name))
         .collect();
-    let unused = own.snapshots.keys().filter(|name| {
-        !used.contains(name) && own.listed(ROLLED_BACK_ANNOTATION).all(|kept| kept != *name)
-    });
+    let unused = own
+        .snapshots
+        .keys()
+        .filter(|name| !used.contains(name) && !own.memory().rolled_back_contents.contains(name));
     plan.steps.extend(
         unused.map(|name| step(Action::DeleteSnapshot(name.clone()), "no revision uses it")),
     );

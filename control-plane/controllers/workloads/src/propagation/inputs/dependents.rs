@@ -7,6 +7,7 @@ use evenkeel_interpreter::Interpreter;
 use evenkeel_placement::fleet::ClusterView;
 use evenkeel_planner::{
     input::Snapshot,
+    memory::{TrackedBinding, TrackedWork},
     objects::binding::{
         InheritedSettings, clusters_keeping_work, is_bound_to, is_suspended,
         propagates_dependencies, runs_pods,
@@ -15,9 +16,8 @@ use evenkeel_planner::{
 };
 use evenkeel_render::template::TemplateInfo;
 use evenkeel_shared::{
-    binding::{BindingSnapshot, ResourceBinding, TargetCluster},
+    binding::{BindingSnapshot, TargetCluster},
     delivery::Authorship,
-    work::Work,
 };
 use evenkeel_store::{Key, Resource};
 use serde_json::Value;
@@ -47,8 +47,8 @@ impl Inputs {
         &self,
         key: &TemplateKey,
         template: Option<&Value>,
-        current: Option<&ResourceBinding>,
-        works: &BTreeMap<String, Work>,
+        current: Option<&TrackedBinding>,
+        works: &BTreeMap<String, TrackedWork>,
     ) -> Result<Dependents, StatusError> {
         if key.resource == crds() {
             return self.custom_resources(template, works);
@@ -255,7 +255,7 @@ impl Inputs {
     fn custom_resources(
         &self,
         crd: Option<&Value>,
-        works: &BTreeMap<String, Work>,
+        works: &BTreeMap<String, TrackedWork>,
     ) -> Result<Dependents, StatusError> {
         let mut found = Dependents::default();
         let text = |pointer: &str| crd?.pointer(pointer)?.as_str();
@@ -294,7 +294,7 @@ fn target(cluster: &str) -> TargetCluster {
 }
 
 /// Returns the clusters of a binding, with those that it is leaving and that still have its Work.
-pub(crate) fn clusters_of(binding: &ResourceBinding) -> Vec<TargetCluster> {
+pub(crate) fn clusters_of(binding: &TrackedBinding) -> Vec<TargetCluster> {
     let reports = binding
         .status
         .iter()

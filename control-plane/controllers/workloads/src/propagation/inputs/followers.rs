@@ -4,12 +4,13 @@
 use std::{collections::BTreeSet, slice};
 
 use evenkeel_planner::{
+    memory::TrackedBinding,
     objects::binding::is_placed,
     observe::{jobs, policy::is_leader},
 };
 use evenkeel_render::template::TemplateInfo;
 use evenkeel_shared::{
-    binding::{BindingSnapshot, ResourceBinding, TargetCluster},
+    binding::{BindingSnapshot, TargetCluster},
     condition,
     policy::PurgeMode,
     well_known,
@@ -24,7 +25,7 @@ use super::{
 };
 
 /// Returns whether a binding's object has no move of its own.
-pub(crate) fn is_follower(binding: &ResourceBinding) -> bool {
+pub(crate) fn is_follower(binding: &TrackedBinding) -> bool {
     let scheduled = (binding.status.iter())
         .find_map(|status| condition::find(&status.conditions, well_known::SCHEDULED));
     let failures = [
@@ -52,7 +53,7 @@ impl Inputs {
     pub(crate) fn follow_workloads(
         &self,
         key: &TemplateKey,
-        (template, binding): (Option<&Value>, Option<&ResourceBinding>),
+        (template, binding): (Option<&Value>, Option<&TrackedBinding>),
         required_by: &mut Vec<BindingSnapshot>,
     ) -> BTreeSet<String> {
         let Some((template, binding)) =
@@ -152,7 +153,7 @@ impl Inputs {
     /// Adds to `required_by` the workloads that a binding lists, that still exist and that it lacks. Returns whether there are any.
     pub(crate) fn keep_former_dependents(
         &self,
-        binding: &ResourceBinding,
+        binding: &TrackedBinding,
         required_by: &mut Vec<BindingSnapshot>,
     ) -> bool {
         let workloads = (self.presence).workloads(&("".into(), binding.namespace().into()));
@@ -171,7 +172,7 @@ impl Inputs {
     /// Keeps a dependency with its workloads while a policy takes it over, until it has a placement or follows those workloads.
     pub(crate) fn keep_until_placed(
         &self,
-        binding: &ResourceBinding,
+        binding: &TrackedBinding,
         required_by: &mut Vec<BindingSnapshot>,
     ) {
         if !binding.spec.required_by.is_empty() && !is_placed(binding) && !is_follower(binding) {
@@ -184,7 +185,7 @@ impl Inputs {
         &self,
         key: &TemplateKey,
         object: &Value,
-        binding: &ResourceBinding,
+        binding: &TrackedBinding,
         required_by: &[BindingSnapshot],
     ) -> bool {
         let workloads = self.presence.workloads(&scope_of(binding));
@@ -282,7 +283,7 @@ impl Inputs {
                 evenkeel_planner::observe::former::may_name(work, kind, key.name())
             })
             || (work.into_iter())
-                .flat_map(|work| work.spec.workload.manifests)
+                .flat_map(|work| work.object.spec.workload.manifests)
                 .any(|manifest| is_used_by(&in_namespace_of(&template, manifest)))
     }
 

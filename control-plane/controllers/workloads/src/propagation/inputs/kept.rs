@@ -5,15 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use evenkeel_control_plane_common::clock;
 use evenkeel_planner::{
     input::Snapshot,
+    memory::{TrackedBinding, TrackedWork},
     objects::binding::{is_bound_to, is_orphaned},
     observe::former,
 };
 use evenkeel_render::template::TemplateInfo;
-use evenkeel_shared::{
-    autoscaling::{FederatedHPA, GROUP, ObjectReference},
-    binding::ResourceBinding,
-    work::Work,
-};
+use evenkeel_shared::autoscaling::{FederatedHPA, GROUP, ObjectReference};
 use evenkeel_store::{ListQuery, Resource, Scope};
 use memchr::memmem;
 use serde::Deserialize as _;
@@ -67,7 +64,7 @@ impl Inputs {
         kept: &Kept,
     ) -> bool {
         let is_leaving =
-            |one: ResourceBinding| is_orphaned(&one) && one.metadata.deletion_timestamp.is_none();
+            |one: TrackedBinding| is_orphaned(&one) && one.metadata.deletion_timestamp.is_none();
         snapshot.template.is_none()
             && is_named_by_pods(key)
             && (kept.workloads.iter().chain(&self.staged_dependents(key)))
@@ -93,7 +90,7 @@ impl Inputs {
         self.presence.forget_unbound(key, has_works);
     }
 
-    pub(super) fn binding_for(&self, key: &TemplateKey) -> Option<ResourceBinding> {
+    pub(super) fn binding_for(&self, key: &TemplateKey) -> Option<TrackedBinding> {
         self.locate(&*self.kind_of(key)?, key).ok()?.1
     }
 
@@ -166,7 +163,7 @@ impl Inputs {
         user: &TemplateKey,
         cluster: &str,
         (key, kind): (&TemplateKey, &str),
-    ) -> Option<Work> {
+    ) -> Option<TrackedWork> {
         let stored = self
             .store
             .get(&self.work_key(cluster, &self.work_name_in(user, cluster)?))?;
@@ -179,7 +176,7 @@ impl Inputs {
 
     /// Returns whether a workload's template names a dependency too. Its user has then deleted that in spite of the pods, as in a plain
     /// cluster. A copy that is being deleted is not that of the template.
-    fn is_wanted(&self, (workload, work): (&TemplateKey, &Work), key: &TemplateKey) -> bool {
+    fn is_wanted(&self, (workload, work): (&TemplateKey, &TrackedWork), key: &TemplateKey) -> bool {
         work.metadata.deletion_timestamp.is_none()
             && (self.read_template(workload).ok().flatten()).is_some_and(|one| {
                 one["metadata"]["deletionTimestamp"].is_null()

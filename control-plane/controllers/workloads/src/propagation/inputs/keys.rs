@@ -9,9 +9,12 @@ use std::{
 };
 
 use evenkeel_api::{kind::Kind, object::encode::without_managed_fields, status::StatusError};
-use evenkeel_planner::deliver::namespaces;
+use evenkeel_planner::{
+    deliver::namespaces,
+    memory::{TrackedBinding, TrackedWork},
+};
 use evenkeel_render::{binding_marks::binding_annotations, template::group_of};
-use evenkeel_shared::{binding::ResourceBinding, names, work::Work};
+use evenkeel_shared::names;
 use evenkeel_store::Key;
 
 use super::{Inputs, decode, index::TemplateKey};
@@ -31,7 +34,7 @@ pub(crate) struct BindingKeys {
 /// The Works of a template.
 #[derive(Default)]
 pub(crate) struct TemplateWorks {
-    pub own: BTreeMap<String, Work>,
+    pub own: BTreeMap<String, TrackedWork>,
     /// The clusters in which another template's Work has Karmada's name.
     pub name_taken: BTreeSet<String>,
 }
@@ -42,14 +45,14 @@ impl Inputs {
         &self,
         template: &Kind,
         key: &TemplateKey,
-    ) -> Result<(BindingKeys, Option<ResourceBinding>), StatusError> {
+    ) -> Result<(BindingKeys, Option<TrackedBinding>), StatusError> {
         let (namespace, name) = (key.namespace().unwrap_or_default(), key.name());
         let kind = match key.namespace() {
             Some(_) => &self.kinds.bindings,
             None => &self.kinds.cluster_bindings,
         };
         let key_of = |name: &str| Key::new(kind.resource(), key.namespace(), name);
-        let is_own = |binding: &ResourceBinding| {
+        let is_own = |binding: &TrackedBinding| {
             let resource = &binding.spec.resource;
             (
                 group_of(&resource.api_version),
@@ -121,7 +124,7 @@ impl Inputs {
         self.work_name_in(key, cluster).is_some()
     }
 
-    pub(super) fn work_in(&self, key: &TemplateKey, cluster: &str) -> Option<Work> {
+    pub(super) fn work_in(&self, key: &TemplateKey, cluster: &str) -> Option<TrackedWork> {
         let name = self.work_name_in(key, cluster)?;
         let object = self.store.get(&self.work_key(cluster, &name))?;
         decode(&without_managed_fields(&object.json)).ok()
@@ -133,7 +136,7 @@ impl Inputs {
         Some(Key::new(self.kinds.namespaces.resource(), None, name))
     }
 
-    pub(crate) fn binding(&self, key: &Key) -> Result<Option<ResourceBinding>, StatusError> {
+    pub(crate) fn binding(&self, key: &Key) -> Result<Option<TrackedBinding>, StatusError> {
         let object = self.store.get(key);
         object
             .map(|object| decode(&without_managed_fields(&object.json)))
@@ -149,7 +152,7 @@ impl Inputs {
     pub(crate) fn works_with(
         &self,
         keys: &BindingKeys,
-        read: impl Fn(&[u8]) -> Result<Work, StatusError>,
+        read: impl Fn(&[u8]) -> Result<TrackedWork, StatusError>,
     ) -> Result<TemplateWorks, StatusError> {
         let namespace = keys.binding.namespace().unwrap_or_default();
         let owners =

@@ -10,15 +10,14 @@ use evenkeel_planner::{
         Snapshot,
         depends_on::{Prerequisite, Unmet, order_of},
     },
+    memory::{TrackedBinding, TrackedWork},
     objects::{
         binding::{self, Claim},
         policies::ClaimState,
     },
 };
 use evenkeel_render::template::TemplateInfo;
-use evenkeel_shared::{
-    binding::ResourceBinding, gates::order::PolicyOrder, job, policy::PropagationPolicy, work::Work,
-};
+use evenkeel_shared::{gates::order::PolicyOrder, job, policy::PropagationPolicy};
 use evenkeel_store::{Event, EventKind, Resource};
 use parking_lot::RwLock;
 use serde_json::Value;
@@ -72,7 +71,7 @@ impl OrderIndex {
     }
 
     /// Records the binding of a template, or that it has none.
-    pub(crate) fn set_binding(&self, key: &TemplateKey, binding: Option<&ResourceBinding>) {
+    pub(crate) fn set_binding(&self, key: &TemplateKey, binding: Option<&TrackedBinding>) {
         let entry =
             binding.and_then(|one| Some((order_of(one)?, !binding::only_serves_pods(&one.spec))));
         match entry.filter(|(order, _)| !order.depends_on.is_empty()) {
@@ -96,14 +95,14 @@ impl OrderIndex {
     pub(super) fn place_of(
         &self,
         claim: &Claim,
-        binding: Option<&ResourceBinding>,
+        binding: Option<&TrackedBinding>,
     ) -> Option<PolicyOrder> {
         let (policies, (namespace, name)) = (self.policies.read(), (&claim.namespace, &claim.name));
         if let Some(own) = policies.get(&(namespace.clone(), name.clone())) {
             return Some(own.clone());
         }
         let is_named = policies.values().any(|other| other.names(namespace, name))
-            || (binding.and_then(order_of))
+            || (binding.and_then(|binding| order_of(binding)))
                 .is_some_and(|had| (&had.namespace, &had.name) == (namespace, name));
         is_named.then(|| PolicyOrder {
             namespace: namespace.clone(),
@@ -136,9 +135,11 @@ impl Inputs {
         awaited: &mut BTreeSet<TemplateKey>,
     ) -> Result<BTreeMap<String, Prerequisite>, StatusError> {
         let mut unmet = BTreeMap::new();
-        let Some(order) =
-            (snapshot.binding.as_ref().and_then(order_of)).filter(|one| !one.depends_on.is_empty())
-        else {
+        let Some(order) = (snapshot
+            .binding
+            .as_ref()
+            .and_then(|binding| order_of(binding)))
+        .filter(|one| !one.depends_on.is_empty()) else {
             return Ok(unmet);
         };
         let mut due = gates::due_clusters(snapshot, clock::now());
@@ -244,7 +245,7 @@ impl Inputs {
 
     /// Returns whether a cluster has an object, unless that is a Job which has finished there.
     fn runs_in(&self, key: &TemplateKey, cluster: &str) -> bool {
-        let has_finished = |work: Work| {
+        let has_finished = |work: TrackedWork| {
             let mut reports = work
                 .status
                 .iter()

@@ -8,17 +8,18 @@ use std::{
 use evenkeel_api::status::StatusError;
 use evenkeel_interpreter::builtin;
 use evenkeel_planner::{
+    memory::{TrackedBinding, TrackedWork},
     objects::{binding::Claim, policies::Policy},
     observe::reports::created_replicas,
 };
 use evenkeel_render::overrides::Policy as OverridePolicy;
+use evenkeel_shared::work::Work;
 use evenkeel_shared::{
-    binding::ResourceBinding,
     condition,
     delivery::IN_SYNC,
     placement::Placement,
     well_known,
-    work::{CellPods, Work, WorkStatus},
+    work::{CellPods, WorkStatus},
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde::Deserialize;
@@ -89,7 +90,7 @@ impl Inputs {
         &self,
         keys: &BindingKeys,
         template: &Value,
-        binding: &ResourceBinding,
+        binding: &TrackedBinding,
         claim: Option<&Claim>,
         has_overrides: bool,
     ) -> Result<TemplateWorks, StatusError> {
@@ -140,7 +141,7 @@ impl Inputs {
         }
         self.works_with(keys, |json| {
             let WorkCells { metadata, status } = decode(json)?;
-            Ok(Work {
+            Ok(TrackedWork::from(Work {
                 metadata: ObjectMeta {
                     annotations: metadata.annotations,
                     ..ObjectMeta::default()
@@ -150,7 +151,7 @@ impl Inputs {
                     ..WorkStatus::default()
                 }),
                 ..Work::default()
-            })
+            }))
         })
     }
 }

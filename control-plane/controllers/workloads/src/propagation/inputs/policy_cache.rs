@@ -2,12 +2,14 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use evenkeel_planner::objects::{
-    binding::Claim,
-    policies::{self, ClaimState},
+use evenkeel_planner::{
+    memory::TrackedBinding,
+    objects::{
+        binding::Claim,
+        policies::{self, ClaimState},
+    },
 };
 use evenkeel_render::{overrides::Policy as OverridePolicy, template::TemplateInfo};
-use evenkeel_shared::binding::ResourceBinding;
 use evenkeel_store::{Event, EventKind, Object, Resource};
 use parking_lot::RwLock;
 use serde_json::Value;
@@ -89,7 +91,7 @@ impl Inputs {
         &self,
         object: Option<&Value>,
         template: &TemplateInfo,
-        binding: &ResourceBinding,
+        binding: &TrackedBinding,
     ) -> Option<Claim> {
         policies::lazy_holder(
             &self.policies_for(template),
@@ -105,13 +107,13 @@ impl Inputs {
         &self,
         object: Option<&Value>,
         template: &TemplateInfo,
-        binding: Option<&ResourceBinding>,
+        binding: Option<&TrackedBinding>,
     ) -> Result<ClaimState, String> {
         policies::activated(
             &self.policies_for(template),
             object,
             template,
-            binding,
+            binding.map(|binding| &binding.object),
             &self.digest_key,
         )
     }

@@ -10,13 +10,13 @@ use std::{
 
 use evenkeel_planner::{
     input::preemption::{Preemptible, WorkloadName},
+    memory::TrackedBinding,
     observe::reports::has_pending_pods,
     place::{
         need::awaits_nodes,
         preemption::{Nomination, Owner, RENEWAL_SECONDS},
     },
 };
-use evenkeel_shared::binding::ResourceBinding;
 use parking_lot::RwLock;
 use tokio::time::Instant;
 
@@ -34,7 +34,7 @@ struct Nominated {
     /// When each of these, and each victim of its earlier nominations, was last nominated.
     all_victims: BTreeMap<(TemplateKey, String), Instant>,
     /// The binding that the preemptor will have.
-    binding: Box<ResourceBinding>,
+    binding: Box<TrackedBinding>,
     /// When it stopped waiting.
     ended: Option<Instant>,
     preemptor: WorkloadName,
@@ -56,9 +56,9 @@ pub(crate) struct Preemptions {
 
 impl Preemptions {
     /// Records the binding of a template, or that it has none.
-    pub(crate) fn set_binding(&self, key: &TemplateKey, binding: Option<&ResourceBinding>) {
+    pub(crate) fn set_binding(&self, key: &TemplateKey, binding: Option<&TrackedBinding>) {
         let mut workloads = self.workloads.write();
-        match binding.and_then(Preemptible::of) {
+        match binding.and_then(|binding| Preemptible::of(binding)) {
             Some(workload) => workloads.insert(key.clone(), Arc::new(workload)),
             None => workloads.remove(key),
         };
@@ -113,7 +113,7 @@ impl Preemptions {
     }
 
     /// Returns the binding that a template will have once the victims that it waits for have left.
-    pub(crate) fn nominated_binding(&self, key: &TemplateKey) -> Option<Box<ResourceBinding>> {
+    pub(crate) fn nominated_binding(&self, key: &TemplateKey) -> Option<Box<TrackedBinding>> {
         (self
             .nominations
             .read()

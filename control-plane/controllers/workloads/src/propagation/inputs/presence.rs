@@ -5,8 +5,10 @@ use std::{
     sync::Arc,
 };
 
-use evenkeel_planner::{objects::binding::runs_pods, observe::policy::is_leader};
-use evenkeel_shared::{binding::ResourceBinding, well_known};
+use evenkeel_planner::{
+    memory::TrackedBinding, objects::binding::runs_pods, observe::policy::is_leader,
+};
+use evenkeel_shared::well_known;
 use parking_lot::RwLock;
 
 use super::index::TemplateKey;
@@ -17,7 +19,7 @@ pub(crate) type Scope = (Box<str>, Box<str>);
 const CLUSTER_WIDE: char = '/';
 
 /// Returns the scope of a binding's policy and namespace.
-pub(crate) fn scope_of(binding: &ResourceBinding) -> Scope {
+pub(crate) fn scope_of(binding: &TrackedBinding) -> Scope {
     let label = |key: &str| binding.metadata.labels.as_ref()?.get(key).cloned();
     let policy = label(well_known::POLICY_ID_LABEL).or_else(|| {
         Some(format!(
@@ -100,7 +102,7 @@ impl Presence {
     pub(crate) fn set(
         &self,
         key: &TemplateKey,
-        binding: Option<&ResourceBinding>,
+        binding: Option<&TrackedBinding>,
     ) -> Vec<TemplateKey> {
         let Inner {
             scope_of: known,
@@ -114,7 +116,7 @@ impl Presence {
         {
             unbound.insert(key.clone());
         }
-        let is_suspended = |binding: &ResourceBinding| {
+        let is_suspended = |binding: &TrackedBinding| {
             runs_pods(&binding.spec)
                 && (binding.spec.suspension.iter()).any(|one| {
                     one.dispatching == Some(true) || one.dispatching_on_clusters.is_some()

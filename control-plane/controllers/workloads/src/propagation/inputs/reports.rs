@@ -5,10 +5,11 @@ use std::{collections::BTreeMap, sync::Arc};
 use evenkeel_api::{kind::Kind, object::encode::without_managed_fields};
 use evenkeel_control_plane_common::cache::fleet::Views;
 use evenkeel_interpreter::{Interpreter, script::Operation};
-use evenkeel_planner::{input::Snapshot, steady::News};
+use evenkeel_planner::{input::Snapshot, memory::TrackedWork, steady::News};
+use evenkeel_shared::work::Work;
 use evenkeel_shared::{
     json::parse::{Path, parse},
-    work::{Work, WorkStatus},
+    work::WorkStatus,
 };
 use evenkeel_store::{Event, Object};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
@@ -61,13 +62,13 @@ struct Replicas {
     replicas: Option<Value>,
 }
 
-impl From<Report> for Work {
+impl From<Report> for TrackedWork {
     fn from(report: Report) -> Self {
         let abridged = |manifest: Manifest| {
             let replicas = manifest.spec.and_then(|spec| spec.replicas);
             json!({"apiVersion": manifest.api_version, "kind": manifest.kind, "spec": {"replicas": replicas}})
         };
-        let mut work = Self {
+        let mut work = Work {
             metadata: ObjectMeta {
                 annotations: report.metadata.annotations,
                 generation: report.metadata.generation,
@@ -75,12 +76,12 @@ impl From<Report> for Work {
                 ..ObjectMeta::default()
             },
             status: report.status,
-            ..Self::default()
+            ..Work::default()
         };
         work.spec.suspend_dispatching = report.spec.suspend_dispatching;
         let manifests = report.spec.workload.manifests.into_iter();
         work.spec.workload.manifests = manifests.map(abridged).collect();
-        work
+        work.into()
     }
 }
 
@@ -127,7 +128,7 @@ impl Inputs {
         subject: &'a SteadySubject,
     ) -> Option<(Snapshot<'a>, BindingKeys)> {
         let (keys, binding) = self.locate(&subject.kind, key).ok()?;
-        let works = self.works_with(&keys, |json| decode::<Report>(json).map(Work::from));
+        let works = self.works_with(&keys, |json| decode::<Report>(json).map(TrackedWork::from));
         let snapshot = Snapshot {
             template: Some(&subject.template),
             interpreter: subject.interpreter.clone(),

@@ -13,6 +13,7 @@ use evenkeel_planner::{
         Snapshot,
         rollouts::{Dependency, Dependent, Rollout, is_staged_kind, selects_pods, strategy_name},
     },
+    memory::{TrackedBinding, TrackedWork},
     revise::rollout::neighbours,
 };
 use evenkeel_render::{
@@ -20,11 +21,10 @@ use evenkeel_render::{
     template::{TemplateInfo, group_of},
 };
 use evenkeel_shared::{
-    binding::{ResourceBinding, TargetCluster},
+    binding::TargetCluster,
     condition,
     rollout::{RevisionObject, StagedRollout, StagedRolloutStatus},
     well_known,
-    work::Work,
 };
 use evenkeel_store::{Key, Resource};
 use serde_json::Value;
@@ -46,7 +46,7 @@ pub(crate) fn id_of(kind: &Kind, key: &TemplateKey) -> TemplateId {
 }
 
 /// Returns whether the clusters of a binding may lack its latest content.
-fn is_unsettled(binding: &ResourceBinding) -> bool {
+fn is_unsettled(binding: &TrackedBinding) -> bool {
     (binding.status.iter())
         .find_map(|status| condition::find(&status.conditions, well_known::READY))
         .is_none_or(|ready| ready.status != "True")
@@ -57,7 +57,7 @@ impl Inputs {
     pub(crate) fn read_rollout(
         &self,
         id: &TemplateId,
-        binding: Option<&ResourceBinding>,
+        binding: Option<&TrackedBinding>,
     ) -> Result<Rollout, StatusError> {
         let (indexed, strategy) = (
             self.rollout_index.snapshots_of(id),
@@ -92,7 +92,7 @@ impl Inputs {
             .transpose()
             .map_err(undecodable)?;
         Ok(Rollout {
-            stored,
+            stored: stored.map(Into::into),
             strategy: strategy.flatten(),
             snapshots,
         })
@@ -123,7 +123,7 @@ impl Inputs {
                         .collect(),
                     has_dropped: !selects_pods(&id.group, &id.kind)
                         && deleted.is_some_and(|deleted| self.has_dropped(owner, deleted)),
-                    placement: binding.spec.placement,
+                    placement: binding.object.spec.placement,
                 });
             }
         }
@@ -133,7 +133,7 @@ impl Inputs {
     pub(crate) fn binding_of(
         &self,
         id: &TemplateId,
-    ) -> Result<Option<ResourceBinding>, StatusError> {
+    ) -> Result<Option<TrackedBinding>, StatusError> {
         let bindings = if id.namespace().is_some() {
             &self.kinds.bindings
         } else {
@@ -142,7 +142,7 @@ impl Inputs {
         let binding = id.find(
             &self.store,
             &bindings.resource(),
-            |binding: &ResourceBinding| &binding.spec.resource,
+            |binding: &TrackedBinding| &binding.spec.resource,
         );
         binding.map_err(undecodable)
     }
@@ -219,9 +219,9 @@ impl Inputs {
     /// Takes from a staged workload's `clusters` those that lack a dependency, and whose revision does not name it yet.
     pub(super) fn withhold_dependency(
         &self,
-        (kind, key, binding): (&Kind, &TemplateKey, &ResourceBinding),
+        (kind, key, binding): (&Kind, &TemplateKey, &TrackedBinding),
         dependency: Option<&Value>,
-        works: &BTreeMap<String, Work>,
+        works: &BTreeMap<String, TrackedWork>,
         clusters: &mut Vec<TargetCluster>,
     ) -> Result<(), StatusError> {
         let is_delivered = |target: &TargetCluster| works.contains_key(&target.name);

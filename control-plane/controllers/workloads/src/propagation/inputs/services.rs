@@ -22,7 +22,7 @@ pub(super) fn any_workload(template: &TemplateKey) -> TemplateKey {
     Key::new(Resource::new("apps", ""), template.namespace(), "")
 }
 
-fn selector_of(work: &evenkeel_shared::work::Work) -> Option<&Value> {
+fn selector_of(work: &evenkeel_planner::memory::TrackedWork) -> Option<&Value> {
     Some(&work.spec.workload.manifests.first()?["spec"]["selector"])
 }
 

@@ -15,10 +15,10 @@ use evenkeel_planner::{
         depends_on::OrderInputs,
         rollouts::{RolloutInputs, strategy_name},
     },
+    memory::TrackedBinding,
     objects::{policies::ClaimState, quota::Quotas},
 };
 use evenkeel_render::template::TemplateInfo;
-use evenkeel_shared::{binding::ResourceBinding, pause::Confirmation};
 use serde_json::Value;
 
 use super::{
@@ -26,9 +26,6 @@ use super::{
     services::any_workload,
 };
 use crate::history;
-
-/// The seconds after which a template that awaits a confirmation is looked at again.
-const AWAITED_RECHECK_SECONDS: i64 = 60;
 
 /// A template and the fleet at one moment. A [`Snapshot`] borrows from it.
 pub(crate) struct Subject<'a> {
@@ -66,7 +63,7 @@ pub(crate) struct Context {
 
 /// Returns the clusters in which a rollout may start. One that has just returned waits for its reports even if it has no Work yet, or a
 /// workload could start in a window that its Service misses.
-fn staged_targets(binding: Option<&ResourceBinding>) -> impl Iterator<Item = &String> {
+fn staged_targets(binding: Option<&TrackedBinding>) -> impl Iterator<Item = &String> {
     let staged = binding.filter(|binding| strategy_name(binding).is_some());
     (staged
         .into_iter()
@@ -101,20 +98,10 @@ impl Inputs {
         &self,
         subject: &'a Subject<'_>,
     ) -> Result<(Snapshot<'a>, Context), StatusError> {
-        self.snapshot_with(subject, None)
-    }
-
-    /// Reads a snapshot in which `draft` stands for a binding that is not stored yet.
-    pub(crate) fn snapshot_with<'a>(
-        &self,
-        subject: &'a Subject<'_>,
-        draft: Option<ResourceBinding>,
-    ) -> Result<(Snapshot<'a>, Context), StatusError> {
         let (key, template) = (subject.key, subject.template.as_ref());
         let namespace = key.namespace().unwrap_or_default();
         let info = template.map(TemplateInfo::of);
         let (keys, binding) = self.locate(&subject.kind, key)?;
-        let binding = binding.or(draft);
         let claimed = info
             .as_ref()
             .map(|info| self.activated(template, info, binding.as_ref()));
@@ -218,11 +205,6 @@ impl Inputs {
             fleet: &subject.fleet.get_or_init(|| self.fleet.views()).0,
             ..Snapshot::default()
         };
-        // A member that is ahead of a restored store must not count against a rollout or an application.
-        let awaited = (snapshot.works.iter())
-            .filter(|(_, work)| Confirmation::of(work) == Some(Confirmation::Awaited));
-        (snapshot.recently_ready.clusters)
-            .extend(awaited.map(|(cluster, _)| (cluster.clone(), AWAITED_RECHECK_SECONDS)));
         let pod_labels = self.pod_labels(key, &snapshot);
         let mut kept = self.kept(key, &snapshot);
         kept.workloads.extend(dependents.rollouts);

@@ -18,6 +18,7 @@ use evenkeel_placement::{
 };
 use evenkeel_planner::{
     input::{Snapshot, failover::GateState},
+    memory::TrackedBinding,
     nominate,
     observe::{
         Interpreted,
@@ -30,10 +31,7 @@ use evenkeel_planner::{
     },
 };
 use evenkeel_runtime::off_worker_thread;
-use evenkeel_shared::{
-    binding::{ResourceBinding, WorkloadAffinityGroups},
-    condition, well_known,
-};
+use evenkeel_shared::{binding::WorkloadAffinityGroups, condition, well_known};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
@@ -242,7 +240,7 @@ impl Reservations {
     }
 
     /// Sets a template's reservation to that of its stored binding, or removes it if `binding` is `None`.
-    pub(super) fn set(&self, key: &TemplateKey, binding: Option<&ResourceBinding>) {
+    pub(super) fn set(&self, key: &TemplateKey, binding: Option<&TrackedBinding>) {
         let mut tracker = self.tracker();
         self.record_quota_usage(key, binding, None);
         let Some(binding) = binding else {
@@ -253,7 +251,7 @@ impl Reservations {
     }
 
     /// Reserves for a binding that the watch has listed.
-    pub(super) fn restore(&self, key: &TemplateKey, binding: &ResourceBinding) {
+    pub(super) fn restore(&self, key: &TemplateKey, binding: &TrackedBinding) {
         let mut tracker = self.tracker();
         self.record_quota_usage(key, Some(binding), None);
         let time = (self.monotonic_seconds(), clock::now());
@@ -264,7 +262,7 @@ impl Reservations {
     pub(super) fn observe(
         &self,
         key: &TemplateKey,
-        binding: &ResourceBinding,
+        binding: &TrackedBinding,
         snapshot: &Snapshot<'_>,
     ) {
         let request = ReservationRequest {
@@ -316,7 +314,7 @@ impl Reservations {
         &self,
         key: &TemplateKey,
         priority: i32,
-        binding: Option<&ResourceBinding>,
+        binding: Option<&TrackedBinding>,
     ) -> usize {
         const REASONS: [&str; 3] = [reason::UNSCHEDULABLE, AWAITING_OVERRIDES, AWAITING_PRIORITY];
         let scheduled = binding.and_then(|binding| {
@@ -375,7 +373,7 @@ fn seconds(time: Duration) -> i64 {
 }
 
 /// Returns whether any cluster gets more replicas than it has in the current binding.
-fn needs_capacity(current: Option<&ResourceBinding>, next: &ResourceBinding) -> bool {
+fn needs_capacity(current: Option<&TrackedBinding>, next: &TrackedBinding) -> bool {
     let before: HashMap<&str, i32> = current
         .into_iter()
         .flat_map(|binding| &binding.spec.clusters)

@@ -4,8 +4,8 @@
 use std::collections::{HashMap, HashSet};
 
 use evenkeel_control_plane_common::cache::quotas;
-use evenkeel_planner::objects::quota;
-use evenkeel_shared::{binding::ResourceBinding, cluster::ResourceList};
+use evenkeel_planner::{memory::TrackedBinding, objects::quota};
+use evenkeel_shared::cluster::ResourceList;
 
 use super::{Reservations, TemplateKey};
 
@@ -61,7 +61,7 @@ impl Reservations {
     pub(super) fn record_quota_usage(
         &self,
         key: &TemplateKey,
-        binding: Option<&ResourceBinding>,
+        binding: Option<&TrackedBinding>,
         waits: Option<bool>,
     ) {
         let mut ledger = self.quota_ledger.lock();

@@ -56,7 +56,11 @@ fn waiting_for_spread(scheduler: &Scheduler) -> impl Iterator<Item = TemplateKey
         let binding = (inputs.kind_of(key)).and_then(|kind| inputs.locate(&kind, key).ok()?.1);
         binding.is_some_and(|binding| {
             has_topology_spread(&binding)
-                || (binding.spec.placement).is_some_and(|one| !one.spread_constraints.is_empty())
+                || binding
+                    .spec
+                    .placement
+                    .as_ref()
+                    .is_some_and(|one| !one.spread_constraints.is_empty())
         })
     })
 }

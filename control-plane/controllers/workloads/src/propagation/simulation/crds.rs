@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use evenkeel_placement::fleet::ClusterView;
-use evenkeel_shared::binding::ResourceBinding;
+use evenkeel_planner::memory::TrackedBinding;
 use evenkeel_store::Resource;
 use serde_json::Value;
 
@@ -11,7 +11,7 @@ use serde_json::Value;
 pub(super) fn assume_served(
     fleet: &mut [Arc<ClusterView>],
     crd: &Value,
-    binding: &ResourceBinding,
+    binding: &TrackedBinding,
 ) -> Option<Resource> {
     let (group, names) = (crd["spec"]["group"].as_str()?, &crd["spec"]["names"]);
     let (kind, plural) = (names["kind"].as_str()?, names["plural"].as_str()?);

@@ -10,12 +10,15 @@ use evenkeel_placement::{
     decision::choice::divides_by_capacity,
     fleet::ClusterView,
 };
-use evenkeel_planner::objects::{
-    binding::{is_placed_in, share},
-    quota::QUOTA_EXCEEDED,
+use evenkeel_planner::{
+    memory::TrackedBinding,
+    objects::{
+        binding::{is_placed_in, share},
+        quota::QUOTA_EXCEEDED,
+    },
 };
 use evenkeel_shared::{
-    binding::{ResourceBinding, ResourceBindingSpec, TargetCluster},
+    binding::{ResourceBindingSpec, TargetCluster},
     simulation::SimulatedWorkload,
     taint,
 };
@@ -23,7 +26,7 @@ use evenkeel_shared::{
 /// The most clusters that a sentence names.
 const MAX_NAMES: usize = 5;
 
-pub(super) fn has_topology_spread(binding: &ResourceBinding) -> bool {
+pub(super) fn has_topology_spread(binding: &TrackedBinding) -> bool {
     (binding.spec.placement.iter()).any(|placement| {
         !placement.topology_spread_constraints.is_empty()
             || placement.inherit_topology_spread_constraints
@@ -34,7 +37,7 @@ pub(super) fn has_topology_spread(binding: &ResourceBinding) -> bool {
 fn fitting_later(
     cluster: &ClusterView,
     gains: &[(&ResourceBindingSpec, i64)],
-    workloads: &[(&ResourceBinding, &mut SimulatedWorkload)],
+    workloads: &[(&TrackedBinding, &mut SimulatedWorkload)],
 ) -> Vec<usize> {
     fn requests(spec: &ResourceBindingSpec) -> ReplicaRequests<'_> {
         ReplicaRequests::new(spec.replica_requirements.as_ref())
@@ -66,7 +69,7 @@ fn fitting_later(
 /// Returns the sentences for the workloads that may not fit as predicted, or of which another part may fit, with their indexes.
 pub(super) fn caveats(
     fleet: &[Arc<ClusterView>],
-    workloads: &[(&ResourceBinding, &mut SimulatedWorkload)],
+    workloads: &[(&TrackedBinding, &mut SimulatedWorkload)],
 ) -> Vec<(usize, String)> {
     let mut by_cluster = BTreeMap::<&str, (Vec<_>, Vec<_>)>::new();
     for (index, (binding, effect)) in workloads.iter().enumerate() {

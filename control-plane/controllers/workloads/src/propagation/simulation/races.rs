@@ -3,10 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use evenkeel_placement::{decision::choice::divides_by_capacity, fleet::ClusterView};
-use evenkeel_planner::objects::binding::is_placed_in;
-use evenkeel_shared::{
-    binding::ResourceBinding, placement::Placement, simulation::SimulatedWorkload,
-};
+use evenkeel_planner::{memory::TrackedBinding, objects::binding::is_placed_in};
+use evenkeel_shared::{placement::Placement, simulation::SimulatedWorkload};
 
 use crate::propagation::inputs::index::TemplateKey;
 
@@ -55,7 +53,7 @@ impl Races {
     pub(crate) fn record_choice(
         &mut self,
         key: &TemplateKey,
-        binding: &ResourceBinding,
+        binding: &TrackedBinding,
         effect: &SimulatedWorkload,
     ) {
         // Spread constraints rank the clusters by capacity, also for a duplicated workload.

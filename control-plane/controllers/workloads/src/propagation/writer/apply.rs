@@ -8,10 +8,11 @@ use evenkeel_api::{
 use evenkeel_control_plane_common::clock;
 use evenkeel_planner::{
     input::Snapshot,
+    memory::TrackedWork,
     objects::binding::targets,
     output::{Action, PlannedAction},
 };
-use evenkeel_shared::{condition, names, work::Work};
+use evenkeel_shared::{condition, names};
 use evenkeel_store::Revision;
 use futures::{FutureExt as _, StreamExt as _, future::BoxFuture};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -55,7 +56,7 @@ impl Writer {
 
     /// Replaces a terminating Work with a new one that owns its object. After a crash between a deletion and a creation, no Work would.
     /// Watchers see another UID, as they do when a list skips both events.
-    async fn succeed(&self, terminating: &Work, mut work: Work) -> Applied {
+    async fn succeed(&self, terminating: &TrackedWork, mut work: TrackedWork) -> Applied {
         let metadata = &mut work.metadata;
         metadata.uid = Some(Uuid::new_v4().to_string());
         metadata.creation_timestamp = Some(Time(condition::whole_second(clock::now())));
@@ -124,7 +125,7 @@ impl Writer {
                 Ok(None)
             }
             Action::WriteRollout { .. } | Action::DeleteRollout | Action::DeleteSnapshot(_) => {
-                let stored = snapshot.rollout.own.stored.as_ref();
+                let stored = snapshot.rollout.own.stored.as_deref();
                 Box::pin(self.apply_rollout_action(action, stored)).await?;
                 Ok(None)
             }
@@ -170,7 +171,7 @@ impl Writer {
     pub(super) async fn apply_work_action(
         &self,
         action: Action,
-        current: &BTreeMap<String, Work>,
+        current: &BTreeMap<String, TrackedWork>,
     ) -> Result<(), StatusError> {
         let works = &self.inputs.kinds.works;
         match action {
@@ -180,10 +181,10 @@ impl Writer {
             }
             Action::UpdateWork { cluster, work } => {
                 let namespace = names::execution_namespace(&cluster);
-                let work = encode(&work)?;
+                let work = encode(&work.encode())?;
                 self.client.replace(works, Some(&namespace), work).await
             }
-            Action::DeleteWork { cluster } => {
+            Action::DeleteWork { cluster, .. } => {
                 let namespace = names::execution_namespace(&cluster);
                 let Some(work) = current.get(&cluster) else {
                     return Ok(());

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use evenkeel_control_plane_common::{clock, event::EventRecord};
 use evenkeel_planner::{
     deliver::namespaces::OverrideFailure,
+    memory::TrackedBinding,
     output::{EvictionEvent, SchedulingEvent},
 };
 use evenkeel_render::template::TemplateInfo;
-use evenkeel_shared::binding::ResourceBinding;
 use evenkeel_store::Key;
 use serde_json::Value;
 
@@ -20,7 +20,7 @@ impl Writer {
     pub(super) async fn record_events(
         &self,
         key: &TemplateKey,
-        binding: &ResourceBinding,
+        binding: &TrackedBinding,
         template: Option<&Value>,
         evictions: &[EvictionEvent],
         scheduling_event: Option<&SchedulingEvent>,

@@ -1,7 +1,6 @@
 //! Carries out a plan: its writes, and the events that tell of them. Only the leader has a [`Writer`].
 
 mod apply;
-pub(super) mod draft;
 mod events;
 mod journal;
 mod namespace;

@@ -8,12 +8,16 @@ use std::{
 use evenkeel_api::{object::encode::without_managed_fields, status::StatusError};
 use evenkeel_planner::{
     deliver::namespaces::{self, NamespacePlan},
+    memory::TrackedWork,
     output::{Action, PlannedAction, TemplateEvent},
 };
-use evenkeel_shared::{delivery::Authorship, names, well_known::APPLIED, work::Work};
+use evenkeel_shared::{delivery::Authorship, names, well_known::APPLIED};
 use futures::FutureExt as _;
 
 use super::{Writer, decode};
+
+/// No event of a Namespace marks the end of a hold on one of its clusters.
+const HOLD_CHECK_PERIOD: std::time::Duration = std::time::Duration::from_secs(20);
 
 impl Writer {
     /// Creates the Namespace's Work in clusters that are about to get their first object in it. Updates and deletions are left
@@ -52,10 +56,13 @@ impl Writer {
         Ok(failures)
     }
 
-    /// Delivers a Namespace to the clusters that need it, and deletes its Works in all others.
-    pub(crate) async fn reconcile_namespace(&self, name: &str) -> Result<(), StatusError> {
+    /// Delivers a Namespace to the clusters that need it, and deletes its Works in all others. Returns when to do so again.
+    pub(crate) async fn reconcile_namespace(
+        &self,
+        name: &str,
+    ) -> Result<Option<std::time::Duration>, StatusError> {
         if !namespaces::is_propagated(name, &self.inputs.skipped) {
-            return Ok(());
+            return Ok(None);
         }
         let work_name = names::work_name("Namespace", name, "");
         let mut works = BTreeMap::new();
@@ -67,7 +74,7 @@ impl Writer {
             else {
                 continue;
             };
-            let work: Work = decode(&without_managed_fields(&object.json))?;
+            let work: TrackedWork = decode(&without_managed_fields(&object.json))?;
             if namespaces::delivers(&work, name) {
                 works.insert(cluster.to_string(), work);
             }
@@ -89,7 +96,9 @@ impl Writer {
         }
         let desired = self.inputs.clusters_of_namespace(name)?;
         let desired = self.plan_namespace(name, desired, &works)?;
-        self.write_namespace(name, desired, &works).await
+        let again = desired.is_held.then_some(HOLD_CHECK_PERIOD);
+        self.write_namespace(name, desired, &works).await?;
+        Ok(again)
     }
 
     /// Plans the Works of a Namespace for these clusters. Terminating clusters are left out.
@@ -97,7 +106,7 @@ impl Writer {
         &self,
         name: &str,
         desired: BTreeSet<String>,
-        works: &BTreeMap<String, Work>,
+        works: &BTreeMap<String, TrackedWork>,
     ) -> Result<NamespacePlan, StatusError> {
         let namespace = self.inputs.namespace(name)?;
         let rendering = namespace
@@ -116,6 +125,7 @@ impl Writer {
             works,
             &rendering.overrides,
             &rendering.inputs,
+            &self.inputs.fleet.views().0,
         ))
     }
 
@@ -125,8 +135,9 @@ impl Writer {
         NamespacePlan {
             steps,
             failures: misfits,
+            ..
         }: NamespacePlan,
-        works: &BTreeMap<String, Work>,
+        works: &BTreeMap<String, TrackedWork>,
     ) -> Result<(), StatusError> {
         self.record_override_failures(name, &misfits).await;
         self.apply_all(steps, 0, |step| {

@@ -5,18 +5,13 @@
 
 use std::sync::Arc;
 
-use evenkeel_api::{
-    controller_write::{Operation, Prepared},
-    object::encode::metadata,
-    status::StatusError,
-};
-use evenkeel_planner::deliver::twins;
+use evenkeel_api::{controller_write::Operation, object::encode::metadata, status::StatusError};
+use evenkeel_planner::{deliver::twins, memory::TrackedWork};
 use evenkeel_shared::{
     json::limits::{Extent, MAX_DEPTH},
     names,
-    work::Work,
 };
-use evenkeel_store::{Body, Key, Revision};
+use evenkeel_store::{Body, Revision};
 use memchr::memmem;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -37,7 +32,7 @@ pub(super) struct Identity {
 }
 
 impl Identity {
-    fn of(work: &Work) -> Self {
+    fn of(work: &TrackedWork) -> Self {
         Self {
             namespace: work.namespace().to_owned(),
             id: twins::id(work).to_owned(),
@@ -101,7 +96,7 @@ impl Writer {
     /// Returns the stencil of a planned Work, which for a twin is the `last` one, and what to fill in.
     pub(super) fn stencil_for(
         &self,
-        work: Work,
+        work: TrackedWork,
         last: &mut LastStencil,
     ) -> (Result<Arc<Stencil>, StatusError>, Identity) {
         let identity = Identity::of(&work);
@@ -113,11 +108,12 @@ impl Writer {
     }
 
     /// Checks and encodes a whole Work. The checks read only the type of each manifest, so they run on a stand-in, which costs far less.
-    fn stencil(&self, mut work: Work) -> Result<Stencil, StatusError> {
+    fn stencil(&self, work: TrackedWork) -> Result<Stencil, StatusError> {
         #[derive(Deserialize)]
         struct Stored {
             uid: String,
         }
+        let mut work = work.encode();
         let [cluster, id] = [(); 2].map(|()| Uuid::new_v4().to_string());
         let namespace = names::execution_namespace(&cluster);
         twins::set_identity(&mut work, &namespace, &id);
@@ -141,15 +137,6 @@ impl Writer {
             metadata(&body.json).ok_or_else(|| StatusError::internal("a new Work has no UID"))?;
         let placeholders = Identity { namespace, id, uid };
         Ok(Stencil::new(work.name().to_owned(), body, placeholders))
-    }
-
-    pub(super) fn prepare_work(&self, stencil: &Stencil, identity: &Identity) -> Prepared {
-        let kind = Arc::clone(&self.inputs.kinds.works);
-        Prepared {
-            key: Key::new(kind.resource(), Some(&identity.namespace), &stencil.name),
-            body: stencil.fill(identity),
-            kind,
-        }
     }
 
     pub(super) async fn create_work(

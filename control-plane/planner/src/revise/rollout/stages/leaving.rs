@@ -7,7 +7,6 @@ use evenkeel_stages::sequence::Staged as _;
 use super::Progress;
 use crate::{
     input::find_cluster,
-    objects::binding,
     revise::rollout::notes::{Gate, Remark},
 };
 
@@ -57,7 +56,11 @@ impl Progress<'_> {
             return false;
         };
         let stage = strategy.stage_of(view);
-        let gate = if !view.ready || binding::is_suspended(&selector.binding.spec, &view.name) {
+        let gate = if !view.ready
+            || crate::observe::holds::Holds::of(selector.snapshot)
+                .in_cluster(&selector.binding.spec, &view.name)
+                .is_some()
+        {
             Gate::Cluster
         } else if (self.draft.status.stages.iter()).all(|one| one.end_time.is_none()) {
             Gate::Proof

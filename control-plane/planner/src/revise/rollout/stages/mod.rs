@@ -33,12 +33,13 @@ use super::{
     failure::{fail, watch_rollback},
     health::Participants,
     neighbours,
-    notes::{Blame, Named, Note},
+    notes::{Named, Note},
     proof::lacks_proof,
 };
 use crate::{
+    memory::rollout::Blame,
     objects::binding,
-    observe::{memory::Memory, reports::is_refused, tasks},
+    observe::{reports::is_refused, tasks},
     revise::{Revision, selection::Selector},
 };
 
@@ -61,7 +62,11 @@ pub(super) fn advance(
     if draft.status.phase == Some(RolloutPhase::RolledBack) {
         return watch_rollback(draft, participants);
     }
-    let rejection = selector.own().stored.as_ref().and_then(moves::rejection);
+    let rejection = selector
+        .own()
+        .stored
+        .as_ref()
+        .and_then(|binding| moves::rejection(binding));
     if let Some(rejection) =
         rejection.filter(|one| one.revision == draft.status.revision && draft.status.is_running())
     {
@@ -394,7 +399,10 @@ impl Staged for Progress<'_> {
                 return Demand::Wait(Note::AwaitsReadyCluster(stage.name.clone()));
             }
             let is_evacuated = |view: &ClusterView| {
-                Memory::read(self.selector.binding)
+                self.selector
+                    .binding
+                    .memory
+                    .moves
                     .evacuation
                     .is_due_in(&view.name)
             };

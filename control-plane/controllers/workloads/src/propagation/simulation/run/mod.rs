@@ -20,12 +20,11 @@ use evenkeel_planner::{
         failover::{FailoverRules, FailoverState, GateState},
         preemption::WorkloadName,
     },
+    memory::TrackedBinding,
     objects::{binding::is_divided, quota},
 };
 use evenkeel_shared::{
-    binding::{BindingSnapshot, ResourceBinding},
-    cluster::ResourceList,
-    simulation::SimulatedWorkload,
+    binding::BindingSnapshot, cluster::ResourceList, simulation::SimulatedWorkload,
 };
 
 use super::{Assumptions, races::Races};
@@ -60,7 +59,7 @@ const MAX_ROUNDS: usize = 5;
 /// A template that has been scheduled.
 #[derive(Default)]
 struct Simulated {
-    binding: Option<ResourceBinding>,
+    binding: Option<TrackedBinding>,
     effect: Option<SimulatedWorkload>,
     rounds: usize,
     /// Whether it has left the clusters in which it is preempted.
@@ -157,7 +156,7 @@ pub(super) fn bindings(
     scheduler: &Scheduler,
     assumed: &mut Assumptions,
     limits: Limits,
-) -> Result<(Inputs, BTreeMap<TemplateKey, ResourceBinding>), Failure> {
+) -> Result<(Inputs, BTreeMap<TemplateKey, TrackedBinding>), Failure> {
     let Run {
         inputs, simulated, ..
     } = run(scheduler, assumed, limits)?;

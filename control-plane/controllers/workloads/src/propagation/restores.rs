@@ -1,17 +1,11 @@
-//! Keeps what [`withhold`] reads besides a snapshot: the templates that users have edited, and the leftovers that members report.
+//! Keeps what the store cannot tell after a restore: the templates that users have edited, and the leftovers that members report.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use evenkeel_explain::pending::{self, Change};
-use evenkeel_planner::{
-    brakes::withhold::{self, Brakes},
-    input::Snapshot,
-    output::{Action, Plan},
-};
+use evenkeel_planner::{input::Snapshot, input::restore::RestoreInputs, memory::TrackedBinding};
 use evenkeel_shared::{
-    binding::ResourceBinding,
     holdings::{self, Holdings},
-    moves::TAINT_OUT_OF_SERVICE,
     names,
     pause::Confirmation,
 };
@@ -22,7 +16,7 @@ use serde_json::{Map, Value};
 
 use super::{AUTOSCALER_MANAGER, Scheduler, TemplateKey, decode};
 
-pub(super) struct BrakeInputs {
+pub(super) struct RestoreWatch {
     /// The store's revision when the controller started. A restore comes with a start.
     started_at: Revision,
     start_time: Timestamp,
@@ -33,7 +27,7 @@ pub(super) struct BrakeInputs {
     leftovers: Mutex<HashMap<String, HashMap<String, u64>>>,
 }
 
-impl BrakeInputs {
+impl RestoreWatch {
     pub(super) fn new(started_at: Revision) -> Self {
         Self {
             started_at,
@@ -87,105 +81,80 @@ fn is_edit(before: &Object, after: &Object) -> bool {
 }
 
 impl Scheduler {
-    /// Takes the writes out of a plan that may not be made yet.
-    pub(super) fn withhold(
+    /// Reads what is known about a template beyond the store.
+    pub(super) fn restore_inputs(
         &self,
         key: &TemplateKey,
         snapshot: &Snapshot<'_>,
-        plan: &mut Plan,
-        now: Timestamp,
-    ) {
-        let fleet = &self.inputs.fleet;
-        let is_deleted =
-            (snapshot.template).is_none_or(|one| !one["metadata"]["deletionTimestamp"].is_null());
+    ) -> RestoreInputs {
+        let watch = &self.restores;
         if snapshot
             .works
             .values()
             .any(|work| Confirmation::of(work).is_some())
         {
-            self.brakes.asked.lock().insert(key.clone());
+            watch.asked.lock().insert(key.clone());
         }
         let leftovers = self.clusters_with_leftover(snapshot);
-        let brakes = Brakes {
-            pause: &|cluster| fleet.get(cluster)?.pause(),
-            is_edited: (is_deleted && self.was_deleted_lately(snapshot))
-                || self.brakes.is_edited(key),
-            delivered_since_backup: self.delivered_since_backup(key, &leftovers),
+        RestoreInputs {
+            started_at: Some(watch.start_time),
+            is_edited: watch.is_edited(key),
+            delivered_since_backup: self
+                .delivered_since_backup(key, &leftovers)
+                .unwrap_or_default(),
             leftovers: leftovers.into_keys().collect(),
-        };
-        withhold::apply(snapshot, plan, &brakes, now);
-        if snapshot
-            .binding
-            .as_ref()
-            .is_some_and(|binding| self.awaits_dependencies(key, binding))
-        {
-            plan.steps
-                .retain(|step| step.action != Action::DeleteBinding);
-            plan.requeue_after = Some(1);
         }
-    }
-
-    /// Returns whether the deletion of a template is a user's answer to a restore, and not one that the backup had pending.
-    fn was_deleted_lately(&self, snapshot: &Snapshot<'_>) -> bool {
-        (snapshot.binding.as_ref())
-            .and_then(|binding| binding.metadata.deletion_timestamp.as_ref())
-            .is_some_and(|since| since.0.as_second() >= self.brakes.start_time.as_second())
     }
 
     fn delivered_since_backup(
         &self,
         key: &TemplateKey,
         leftovers: &BTreeMap<String, u64>,
-    ) -> Option<String> {
-        let (cluster, revision) = leftovers.iter().max_by_key(|(_, revision)| **revision)?;
-        let restore = self.inputs.store.timeline().restore?;
-        let is_from_backup = self.inputs.store.get(key)?.created.0 <= restore.backup;
-        let is_asked = self.brakes.asked.lock().contains(key);
-        (is_from_backup && *revision > restore.backup && !is_asked).then(|| cluster.clone())
+    ) -> Option<BTreeSet<String>> {
+        if leftovers.is_empty() || self.restores.asked.lock().contains(key) {
+            return None;
+        }
+        let backup = self.inputs.store.timeline().restore?.backup;
+        if self.inputs.store.get(key)?.created.0 > backup {
+            return None;
+        }
+        let newer = leftovers.iter().filter(|(_, revision)| **revision > backup);
+        Some(newer.map(|(cluster, _)| cluster.clone()).collect())
     }
 
-    /// Returns the clusters in service that have a leftover of a template, each with its revision.
+    /// Returns the clusters that report a leftover of a template, each with the revision of its manifest.
     fn clusters_with_leftover(&self, snapshot: &Snapshot<'_>) -> BTreeMap<String, u64> {
-        let all = self.brakes.leftovers.lock();
-        let Some(resource) = (snapshot.binding.as_ref())
-            .map(|one| &one.spec.resource)
-            .filter(|_| !all.is_empty())
-        else {
+        let all = self.restores.leftovers.lock();
+        let Some(binding) = &snapshot.binding else {
             return BTreeMap::new();
         };
-        let (kind, name, namespace) = (&resource.kind, &resource.name, &resource.namespace);
-        let group = resource
-            .api_version
-            .rsplit_once('/')
-            .map_or("", |(group, _)| group);
+        if all.is_empty() {
+            return BTreeMap::new();
+        }
+        let resource = &binding.spec.resource;
+        let group = evenkeel_render::template::group_of(&resource.api_version);
         let own = [
-            names::work_name(kind, name, namespace),
-            names::unique_name(group, kind, namespace, name),
+            names::work_name(&resource.kind, &resource.name, &resource.namespace),
+            names::unique_name(group, &resource.kind, &resource.namespace, &resource.name),
         ];
-        let is_in_service = |cluster: &str| {
-            (self.inputs.fleet.get(cluster)).is_some_and(|one| {
-                one.taints
-                    .iter()
-                    .all(|taint| taint.key != TAINT_OUT_OF_SERVICE)
-            })
-        };
-        all.iter()
-            .filter_map(|(cluster, works)| {
-                let revision = own.iter().find_map(|name| works.get(name))?;
-                is_in_service(cluster).then(|| (cluster.clone(), *revision))
-            })
-            .collect()
+        let mut found = BTreeMap::new();
+        for (cluster, works) in all.iter() {
+            if let Some(revision) = own.iter().find_map(|name| works.get(name)) {
+                found.insert(cluster.clone(), *revision);
+            }
+        }
+        found
     }
 
     /// Returns whether a binding is orphaned, and one of its dependencies has yet to learn that it stays too.
-    fn awaits_dependencies(&self, key: &TemplateKey, binding: &ResourceBinding) -> bool {
+    pub(super) fn awaits_dependencies(&self, key: &TemplateKey, binding: &TrackedBinding) -> bool {
         if binding.metadata.deletion_timestamp.is_some()
             || !evenkeel_planner::objects::binding::is_orphaned(binding)
         {
             return false;
         }
         let is_unaware = |object: &Object| {
-            decode::<ResourceBinding>(&object.json).is_ok_and(|other| {
+            decode::<TrackedBinding>(&object.json).is_ok_and(|other| {
                 other.metadata.deletion_timestamp.is_none()
                     && other.spec.preserve_resources_on_deletion != Some(true)
                     && other
@@ -204,7 +173,7 @@ impl Scheduler {
             || self.inputs.has_unaware_dependency(key)
     }
 
-    /// Returns what the withheld writes of all templates would change: those to the clusters that are `resumed`, and with
+    /// Returns what the held changes of all templates would do: those to the clusters that are `resumed`, and with
     /// `confirmed` those that await a confirmation.
     pub fn pending_changes(
         &self,
@@ -219,7 +188,7 @@ impl Scheduler {
                 .works
                 .values()
                 .any(|work| Confirmation::of(work).is_some());
-            snapshot.recently_ready.clusters.clear();
+            snapshot.assumes_no_holds = true;
             let mut changes = pending::of_template(&snapshot, now);
             changes.retain(|change| {
                 if is_awaited {
