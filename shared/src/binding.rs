@@ -232,6 +232,8 @@ wire! {
         pub applied: bool,
         /// The error message, if the object was not applied.
         pub applied_message: String,
+        /// Whether the cluster is not Ready, so that this is only its last report.
+        pub stale: bool,
         /// The health of the object in the cluster: `Healthy`, `Unhealthy` or `Unknown`.
         pub health: Option<Health>,
     }

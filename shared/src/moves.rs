@@ -110,5 +110,7 @@ words! {
 
 /// The reason of a wait for the workloads that use an object.
 pub const AWAITS_DEPENDENTS: &str = "Dependents";
+/// The reason of a wait for which no cluster can take the replicas.
+pub const AWAITS_CLUSTER: &str = "NoCluster";
 /// The reason of a wait that only the return of a cluster, or its out-of-service taint, ends.
 pub const AWAITS_FENCE: &str = "Fence";

@@ -134,7 +134,7 @@ pub(crate) async fn run(flags: &DrainFlags) -> Result<String, Box<dyn Error>> {
                 Progress::Follows => print(&format!(
                     "{name}: waiting for the workloads that may need it"
                 )),
-                Progress::Leaving(state) => print(&format!("{name}: {state}")),
+                Progress::Leaving(_, state) => print(&format!("{name}: {state}")),
             }
         }
         known = current;

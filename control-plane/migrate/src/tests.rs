@@ -102,7 +102,7 @@ async fn the_memory_becomes_one_record_with_one_backoff_for_each_cluster() {
     let stuck = json!({"a": {"since": earlier}, "b": {}, "c": {}});
     assert_eq!(
         record_in(&object, "placement.evenkeel.io/memory"),
-        json!({"version": 1, "stuck": stuck, "backoffs": backoffs, "placedBefore": 7})
+        json!({"version": 2, "stuck": stuck, "backoffs": backoffs, "before": {"placed": 7}})
     );
     let keys: Vec<_> = object["metadata"]["annotations"]
         .as_object()
@@ -123,7 +123,7 @@ async fn a_part_of_another_shape_costs_only_itself() {
     let object = converted(&[binding("web", &annotations, &json!({}))]).await;
     assert_eq!(
         record_in(&object, "placement.evenkeel.io/memory"),
-        json!({"version": 1, "stuck": {"a": {}}, "backoffs": {"a": {"until": until, "failures": 2}}})
+        json!({"version": 2, "stuck": {"a": {}}, "backoffs": {"a": {"until": until, "failures": 2}}})
     );
 }
 
@@ -207,8 +207,9 @@ async fn a_rollback_gets_its_cause() {
         let rollout = json!({"metadata": {"namespace": "shop", "name": "web", "annotations": annotations}, "status": status});
         let failure = record_in(
             &converted(&[(ROLLOUTS, rollout)]).await,
-            "rollout.evenkeel.io/failure",
-        );
+            "placement.evenkeel.io/memory",
+        )["failure"]
+            .take();
         assert_eq!(
             failure,
             json!({"revision": 2, "stage": "canary", "rolledBackTo": 1, "blame": blame})

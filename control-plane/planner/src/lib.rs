@@ -27,6 +27,7 @@ pub mod output;
 pub mod pace;
 pub mod place;
 mod plan;
+pub mod relations;
 pub mod report;
 pub mod reservation;
 pub mod revise;

@@ -4,7 +4,7 @@ use evenkeel_interpreter::script::ScriptError;
 use evenkeel_render::renderer::RenderError;
 use evenkeel_shared::json::path::PathError;
 
-use crate::input::{depends_on::Prerequisite, traffic::Traffic};
+use crate::input::{AwaitedDependency, depends_on::Prerequisite, traffic::Traffic};
 
 /// Why a cluster takes no changes to an object. It gains no replicas, replaces nothing and loses nothing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,7 +69,7 @@ pub enum Wait {
     /// The rollout gives the cluster no revision, or has not stored its decision yet.
     Rollout,
     /// The workload names this object, and the cluster does not have it yet.
-    Dependency(String),
+    Dependency(AwaitedDependency),
     /// The policies in the `dependsOn` are not ready there.
     Prerequisite(Prerequisite),
     /// An outdated manifest is safer than a wrong one.
@@ -87,6 +87,8 @@ pub enum Wait {
     PausedDeployment,
     /// This other cluster runs the single writer without a Work.
     Leftover(String),
+    /// This other cluster runs the orphan of the single writer.
+    Orphan(String),
 
     // A copy stays.
     /// The replacements in these clusters have to serve.

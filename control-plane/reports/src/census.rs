@@ -12,10 +12,7 @@ use evenkeel_api::{
     server::TableSourceFn,
 };
 use evenkeel_control_plane_common::{cache::decoded::DecodedCache, clock};
-use evenkeel_planner::{
-    objects::{binding, skipped::SkippedNamespaces},
-    report::conditions::STALE,
-};
+use evenkeel_planner::objects::{binding, skipped::SkippedNamespaces};
 use evenkeel_render::{template::group_of, text};
 use evenkeel_runtime::off_worker_thread;
 use evenkeel_shared::{binding::ResourceBinding, condition, state::WorkloadState, well_known};
@@ -107,7 +104,7 @@ impl Summary {
             has_lost_policy: binding::claiming_policy(binding).is_none()
                 && binding.spec.placement.is_some()
                 && binding::runs_pods(&binding.spec),
-            stale_clusters: (items.filter(|item| item.applied_message.contains(STALE)))
+            stale_clusters: (items.filter(|item| item.stale))
                 .map(|item| item.cluster_name.clone())
                 .collect(),
         }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use evenkeel_api::{Server, object::encode::without_managed_fields, status::StatusError};
 use evenkeel_control_plane_clusters::drain::{
     self,
-    progress::{self, Progress},
+    progress::{self, Progress, Stage},
 };
 use evenkeel_control_plane_common::cache::fleet;
 use evenkeel_interpreter::Interpreter;
@@ -104,13 +104,15 @@ fn describe_unchanged(progress: Progress) -> String {
     match progress {
         Progress::Stays(why) => format!("would stay, because {why}"),
         Progress::Follows => "would leave after the workloads that may need it".to_owned(),
-        Progress::Leaving(state) if state == "waiting for eviction" => {
+        Progress::Leaving(Stage::NotEvicted, _) => {
             "would block the drain: it cannot be scheduled again".to_owned()
         }
-        Progress::Leaving(state) if state.starts_with("waiting for") => {
+        Progress::Leaving(Stage::Underway, state) => {
             format!("is leaving already: {state}")
         }
-        Progress::Leaving(state) => format!("would block the drain: {state}"),
+        Progress::Leaving(Stage::Tolerated | Stage::Blocked, state) => {
+            format!("would block the drain: {state}")
+        }
     }
 }
 
@@ -326,9 +328,7 @@ fn tabulate(
     let unchanged = progress::of_cluster(drain, all.clone()).into_iter();
     // The simulation leaves an object without pods where its dependents were.
     let settle = |name: &str, progress| match progress {
-        Progress::Leaving(state)
-            if state == "waiting for eviction" && !binding::runs_pods(&known[name].spec) =>
-        {
+        Progress::Leaving(Stage::NotEvicted, _) if !binding::runs_pods(&known[name].spec) => {
             Progress::Follows
         }
         progress => progress,

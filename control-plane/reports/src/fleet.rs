@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use evenkeel_control_plane_clusters::drain::{
     self,
-    progress::{self, Progress},
+    progress::{self, Progress, Stage},
 };
 use evenkeel_control_plane_common::cache::{decoded::DecodedCache, fleet};
 use evenkeel_control_plane_identity::{
@@ -249,7 +249,7 @@ fn of_drain(reader: &Reader<'_>, cluster: &Head, now: Timestamp) -> Option<Probl
     let mut causes = std::collections::BTreeMap::<_, Vec<_>>::new();
     for (object, progress) in &objects {
         match progress {
-            Progress::Leaving(state) if is_overdue || progress.is_blocked() => {
+            Progress::Leaving(stage, state) if is_overdue || *stage == Stage::Blocked => {
                 causes.entry(state).or_default().push(&**object);
             }
             _ => {}

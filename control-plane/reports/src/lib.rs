@@ -23,6 +23,7 @@ pub mod census;
 mod credentials;
 pub mod drain;
 mod fleet;
+pub mod left_behind;
 pub mod live;
 pub mod revisions;
 mod services;

@@ -65,6 +65,9 @@ pub struct Status {
     pub clusters: Option<usize>,
     /// The FleetUpgrades that have not ended.
     pub upgrades: Vec<FleetUpgrade>,
+    /// The first objects that deleted Works have left in the members.
+    pub left_behind: Vec<super::left_behind::LeftBehind>,
+    pub left_behind_count: usize,
 }
 
 /// Returns the templates of a namespace, or of all, that a user may read or whose bindings the user may read.
@@ -299,6 +302,9 @@ pub(super) fn report(
             one.state == "Leftover",
         )
     });
+    status.left_behind = super::left_behind::list(reader, namespace);
+    status.left_behind_count = status.left_behind.len();
+    status.left_behind.truncate(MAX_PROBLEMS);
     status.problem_count = problems.len();
     problems.truncate(MAX_PROBLEMS);
     for problem in &mut problems {

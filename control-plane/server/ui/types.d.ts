@@ -281,6 +281,8 @@ interface Problem extends Omit<Summary, "policy" | "staleClusters"> {
 interface Status {
   problems: Problem[];
   problemCount: number;
+  leftBehind: { cluster: string; namespace: string; kind: string; name: string; since: string | null }[];
+  leftBehindCount: number;
   states: Record<string, number>;
   readyClusters: number | null;
   clusters: number | null;

@@ -19,7 +19,7 @@ fn web(replicas: u32, image: &str) -> String {
 }
 
 impl Fleet {
-    async fn report(&self, route: &str) -> Value {
+    pub async fn report(&self, route: &str) -> Value {
         self.hub
             .objects
             .get(&format!("/evenkeel/reports/{route}"))
@@ -74,7 +74,7 @@ impl Fleet {
         }
     }
 
-    async fn set_pause(&self, cluster: &str, value: Option<&str>) {
+    pub async fn set_pause(&self, cluster: &str, value: Option<&str>) {
         self.hub
             .patch(
                 cluster,
@@ -447,5 +447,89 @@ fn a_cluster_that_loses_a_label_keeps_its_workload_for_a_minute() {
         member.assert_stays(WEB, UID, uid).await;
         hub.label(M1, "env", "retired").await;
         member.wait_for_deletion(WEB).await;
+    });
+}
+
+#[test]
+fn the_hold_after_a_restore_ends_once_the_store_asks_for_what_the_member_runs() {
+    case(1, &[], async |fleet| {
+        let (hub, member) = (&fleet.hub, &fleet.m[0]);
+        let image_override =
+            |image: &str| replacing("m1", "/spec/template/spec/containers/0/image", image);
+        hub.apply(&image_override("v1")).await;
+        fleet.run_web("m1", "", "").await;
+        fleet.back_up();
+        hub.apply(&image_override("v2")).await;
+        member.wait_for_value(WEB, IMAGE, "v2").await;
+        fleet.restore().await;
+        fleet.problem("AwaitingConfirmation", "web").await;
+
+        // An edit of a policy is no answer, unless it leads to what runs.
+        hub.apply(&image_override("v3")).await;
+        member.assert_stays(WEB, IMAGE, "v2").await;
+        fleet.problem("AwaitingConfirmation", "web").await;
+        hub.apply(&image_override("v2")).await;
+        hub.wait_for_condition(&binding("web-deployment"), "Ready", "True")
+            .await;
+        assert_eq!(member.field(WEB, IMAGE).await, "v2");
+    });
+}
+
+#[test]
+fn a_release_that_is_corrected_during_a_stop_does_not_return_with_the_resume() {
+    case(1, &[], async |fleet| {
+        let (hub, member) = (&fleet.hub, &fleet.m[0]);
+        fleet.run_web("m1", "", "").await;
+        fleet.set_pause(M1, Some("a bad release")).await;
+        sleep(Duration::from_secs(5)).await;
+        member.set_image("web", "v2").await;
+        hub.apply(&web(2, "v2")).await;
+        sleep(Duration::from_secs(10)).await;
+        let generation = member
+            .field(WEB, "/metadata/generation")
+            .await
+            .as_i64()
+            .unwrap();
+        fleet.set_pause(M1, None).await;
+        hub.wait_for_condition(&binding("web-deployment"), "Ready", "True")
+            .await;
+        member.assert_stays(WEB, IMAGE, "v2").await;
+        // Its annotations change once.
+        assert!(
+            member
+                .field(WEB, "/metadata/generation")
+                .await
+                .as_i64()
+                .unwrap()
+                <= generation + 1
+        );
+    });
+}
+
+#[test]
+fn a_single_writer_is_not_ended_for_a_replacement_in_a_stopped_cluster() {
+    case(2, &[], async |fleet| {
+        let directly = "failover: {cluster: {purgeMode: Directly}}";
+        fleet.run_web("m1", "", directly).await;
+        fleet.set_pause(M2, Some("")).await;
+        sleep(Duration::from_secs(5)).await;
+        fleet.apply_policy(DEPLOYMENT, "m2", "", directly).await;
+        fleet.m[0]
+            .assert_stays(WEB, "/status/availableReplicas", 2)
+            .await;
+        fleet.set_pause(M2, None).await;
+        fleet.m[1]
+            .wait_for_value(WEB, "/status/availableReplicas", 2)
+            .await;
+        assert_eq!(fleet.m[0].get(WEB).await, Value::Null);
+    });
+}
+
+#[test]
+fn new_replicas_avoid_a_suspended_cluster() {
+    case(2, &[], async |fleet| {
+        let suspension = "suspension: {dispatchingOnClusters: {clusterNames: [m2]}}";
+        fleet.run_web("m1, m2", DIVIDED, suspension).await;
+        assert_eq!(fleet.m[0].field(WEB, REPLICAS).await, 2);
     });
 }

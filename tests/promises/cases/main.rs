@@ -8,6 +8,7 @@ mod moves;
 mod order;
 mod policies;
 mod preemption;
+mod records;
 mod rollouts;
 mod stuck;
 mod traffic;

@@ -171,7 +171,7 @@ fn directly_keeps_the_only_copy_when_the_cluster_of_its_replacement_is_deleted()
         fleet.apply_policy(DEPLOYMENT, "m2", "", &blocked).await;
         fleet
             .hub
-            .wait_for_text(&binding("web-deployment"), "is suspended")
+            .wait_for_text(&binding("web-deployment"), "waits for the suspension")
             .await;
         fleet.hub.delete(M2).await;
         fleet.m[0].assert_stays(WEB, "/metadata/name", "web").await;

@@ -81,12 +81,20 @@ fn collection(plural: &str, namespace: &str) -> String {
     }
 }
 
+/// Lists the claims of a namespace, or of all.
+pub(super) async fn list_claims(
+    member: &ApiClient,
+    namespace: &str,
+) -> Result<Vec<Value>, RequestError> {
+    list(member, &collection(CLAIMS, namespace)).await
+}
+
 /// Lists the claims of a namespace. Without one, it lists all claims, the Namespaces that hold some, and the volumes.
 async fn list_data(
     member: &ApiClient,
     scope: &str,
 ) -> Result<Vec<(&'static str, Value)>, RequestError> {
-    let claims = list(member, &collection(CLAIMS, scope)).await?;
+    let claims = list_claims(member, scope).await?;
     let mut found = Vec::new();
     if scope.is_empty() {
         let occupied: BTreeSet<_> = claims.iter().map(namespace).collect();
@@ -248,7 +256,11 @@ impl OwnedClaims {
     }
 
     /// Detaches the claims. Returns `false` if it has to be repeated once the StatefulSet controller has seen the policy `Retain`.
-    pub(crate) async fn detach(self, member: &ApiClient) -> Result<bool, RequestError> {
+    pub(crate) async fn detach(
+        self,
+        member: &ApiClient,
+        work: Option<&str>,
+    ) -> Result<bool, RequestError> {
         for path in &self.stateful_sets {
             let patch = json!({"spec": {"persistentVolumeClaimRetentionPolicy": {"whenDeleted": "Retain"}}});
             member.merge::<_, Value>(path, &patch).await?;
@@ -265,7 +277,12 @@ impl OwnedClaims {
             let others: Vec<_> = owners(claim)
                 .filter(|owner| !uids.contains(&owner["uid"]))
                 .collect();
-            let patch = json!({"metadata": {"resourceVersion": claim["metadata"]["resourceVersion"], "ownerReferences": others}});
+            let mut patch = json!({"metadata": {"resourceVersion": claim["metadata"]["resourceVersion"], "ownerReferences": others}});
+            // Nothing else would tell afterwards whose claim it was.
+            if let Some(work) = work {
+                patch["metadata"]["annotations"]
+                    [evenkeel_shared::record::DETACHED_FROM_ANNOTATION] = work.into();
+            }
             let path = format!(
                 "{}/{}",
                 collection(plural, namespace(claim)),

@@ -26,6 +26,7 @@ use super::{
     order,
     queue::Urgency,
     reconcile::{ReconcileOutcome, Reconciler},
+    records::keeper::Keeper,
     scanner::Scanner,
     witness::Witness,
 };
@@ -134,6 +135,13 @@ impl WorkController {
         let (sender, mut events) = mpsc::channel(CHANNEL_CAPACITY);
         let mut watchers = JoinSet::new();
         let mut works = watchers.spawn(self.watch_works(&sender));
+        let keeper = Keeper {
+            control: self.control.clone(),
+            member: self.member.clone(),
+            served: self.served.clone(),
+            cluster: cluster.clone(),
+        };
+        watchers.spawn(keeper.run(self.cluster.clone(), self.metrics.clone()));
         let (autoscaler_sender, mut autoscaler_changes) =
             mpsc::channel::<Option<String>>(CHANNEL_CAPACITY);
         let mut reconciles: JoinSet<(Arc<Work>, ReconcileOutcome)> = JoinSet::new();

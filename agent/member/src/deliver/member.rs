@@ -125,6 +125,18 @@ pub(super) async fn read(
     }
 }
 
+/// Returns the live object in any version that the member serves, or `None` if it does not exist.
+pub(super) async fn find(
+    member: &ApiClient,
+    catalogue: &DiscoveredApis,
+    key: &ObjectKey,
+) -> Result<Option<Value>, RequestError> {
+    match RestMapping::locate(catalogue, key)? {
+        Some(mapping) => read(member, &mapping, &mapping.normalize_key(key)).await,
+        None => Ok(None),
+    }
+}
+
 /// Deletes an object with a uid precondition. In the `foreground`, the object stays until its dependents are gone.
 pub(super) async fn delete(
     member: &ApiClient,

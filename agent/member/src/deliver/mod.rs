@@ -54,6 +54,7 @@ mod projection;
 mod queue;
 mod reconcile;
 mod record;
+mod records;
 mod redact;
 mod removal;
 mod removal_decision;

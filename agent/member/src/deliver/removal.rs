@@ -107,6 +107,12 @@ impl Reconciler {
         }
         own.retain(|name| name != EXECUTION_FINALIZER);
         let latest = reconciled.work.as_ref().unwrap_or(work);
+        if let Err(failure) = self.leave_record(latest).await {
+            reconciled.fail(format!(
+                "failed to record what the Work leaves behind: {failure}"
+            ));
+            return reconciled;
+        }
         match self.set_finalizers(latest, &own).await {
             Ok(_) => reconciled.finalized = true,
             Err(failure) if failure.is_not_found() => reconciled.finalized = true,
@@ -122,16 +128,23 @@ impl Reconciler {
         const MAX_ATTEMPTS: usize = 10;
         let mut backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(30));
         for _ in 0..MAX_ATTEMPTS {
-            let mut reconciled = ReconcileOutcome::new(AppliedObjects::new());
-            let keys = BTreeSet::from([key.clone()]);
-            self.remove_all(RemovalCause::Restored(&uid), keys, &mut reconciled)
-                .await;
-            let Some(error) = reconciled.error else {
+            if self.try_remove_restored(&key, &uid).await {
                 return;
-            };
-            tracing::warn!(object = %key, error, "failed to delete a restored object");
+            }
             tokio::time::sleep(backoff.wait()).await;
         }
+    }
+
+    /// Returns whether the attempt has succeeded.
+    pub(super) async fn try_remove_restored(&self, key: &ObjectKey, uid: &str) -> bool {
+        let mut reconciled = ReconcileOutcome::new(AppliedObjects::new());
+        let keys = BTreeSet::from([key.clone()]);
+        self.remove_all(RemovalCause::Restored(uid), keys, &mut reconciled)
+            .await;
+        if let Some(error) = &reconciled.error {
+            tracing::warn!(object = %key, error, "failed to delete a restored object");
+        }
+        reconciled.error.is_none()
     }
 
     /// Returns the objects that the Work's status lists.
@@ -242,7 +255,10 @@ impl Reconciler {
                         return Ok(Removal::Wait(PODS_END));
                     }
                     self.report_claims(cause, &claims.names(), reconciled).await;
-                    if !claims.detach(&self.member).await? {
+                    if !claims
+                        .detach(&self.member, cause.work().map(Work::name))
+                        .await?
+                    {
                         return Ok(Removal::Wait("its claims to be detached"));
                     }
                 }

@@ -78,6 +78,32 @@ pub(crate) fn upgrade(upgrade: &FleetUpgrade) -> String {
     join(upgrade_lines(upgrade))
 }
 
+fn left_behind_lines(status: &Status) -> Vec<String> {
+    /// The orphans of a whole application must not push the problems off the screen.
+    const MAX_LINES: usize = 20;
+    if status.left_behind.is_empty() {
+        return Vec::new();
+    }
+    let mut lines = vec!["Left behind in the members, and no longer managed:".to_owned()];
+    for object in status.left_behind.iter().take(MAX_LINES) {
+        let name = full_name((&object.namespace, &object.name));
+        lines.push(format!(
+            "      {} {name} in {}{}",
+            object.kind,
+            object.cluster,
+            lasted(object.since)
+        ));
+    }
+    if status.left_behind_count > MAX_LINES {
+        let omitted = status.left_behind_count - MAX_LINES;
+        lines.push(format!(
+            "      and {omitted} more, which kubectl get workrecords -A lists"
+        ));
+    }
+    lines.push(String::new());
+    lines
+}
+
 pub(crate) fn status(status: &Status, namespace: &str) -> String {
     let mut lines = Vec::new();
     for problem in &status.problems {
@@ -113,6 +139,7 @@ pub(crate) fn status(status: &Status, namespace: &str) -> String {
     for upgrade in &status.upgrades {
         lines.extend(upgrade_lines(upgrade).into_iter().chain([String::new()]));
     }
+    lines.extend(left_behind_lines(status));
     let verdict = match (status.problem_count, status.problems.len()) {
         (0, _) => "Nothing needs attention.".to_owned(),
         (1, _) => "1 problem needs attention.".to_owned(),

@@ -85,6 +85,10 @@ pub(crate) fn authorize_agent(
                         verb == "get"
                     })
         }
+        ("work.evenkeel.io", "workrecords", "") => {
+            request.namespace == execution_namespace(cluster)
+                && (reads || writes || verb == "create" || verb == "delete")
+        }
         ("" | "events.k8s.io", "events", "") => {
             if request.namespace == execution_namespace(cluster) {
                 reads || writes || verb == "create"
@@ -237,6 +241,7 @@ mod tests {
         ("cluster.karmada.io", "clusters/proxy", false),
         ("work.karmada.io", "works", true),
         ("work.karmada.io", "works/status", true),
+        ("work.evenkeel.io", "workrecords", true),
         ("work.karmada.io", "resourcebindings", true),
         ("work.karmada.io", "resourcebindings/status", true),
         ("work.karmada.io", "clusterresourcebindings", false),
@@ -342,6 +347,7 @@ mod tests {
         create                             coordination.k8s.io/leases karmada-system -
         get,list,watch,update,patch        work.karmada.io/works karmada-es-north *
         get,update,patch                   work.karmada.io/works/status karmada-es-north *
+        get,list,watch,create,update,patch,delete work.evenkeel.io/workrecords karmada-es-north *
         get,list,watch,create,update,patch /events karmada-es-north *
         create,update,patch                /events default *
         get,list,watch,create,update,patch events.k8s.io/events karmada-es-north *

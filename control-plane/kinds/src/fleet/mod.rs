@@ -9,6 +9,7 @@ mod hosted;
 pub(crate) mod inventory;
 mod overrides;
 mod policy;
+mod record;
 mod rollout;
 pub(crate) mod simulation;
 mod tenancy;
@@ -39,6 +40,7 @@ use evenkeel_shared::{
     },
     quota::FederatedResourceQuota,
     rebalancer::{RebalancerSpec, RebalancerStatus, WorkloadRebalancer},
+    record::WorkRecord,
     restriction::PlacementRestriction,
     rollout::{
         ClusterRolloutApproval, ClusterStagedRollout, RolloutApproval, RolloutSnapshot,
@@ -72,6 +74,7 @@ pub fn kinds() -> Vec<Kind> {
 fn describe_kinds() -> Vec<Kind> {
     let mut kinds = vec![cluster::kind()];
     kinds.extend(work::kinds());
+    kinds.push(record::kind());
     kinds.extend(policy());
     kinds.push(topology::kind());
     kinds.push(rebalancer());
@@ -98,6 +101,7 @@ fn shape(kind: &str) -> Option<Value> {
     Some(match kind {
         Cluster::KIND => Cluster::shape(),
         Work::KIND => Work::shape(),
+        WorkRecord::KIND => WorkRecord::shape(),
         ResourceBinding::KIND => ResourceBinding::shape(),
         ClusterResourceBinding::KIND => ClusterResourceBinding::shape(),
         PropagationPolicy::KIND => PropagationPolicy::shape(),

@@ -28,7 +28,7 @@ use self::{
 use crate::wait::Wait;
 use crate::{
     input::{
-        find_cluster,
+        DependencyState, find_cluster,
         rollouts::{grant_name, strategy_name},
     },
     memory::TrackedWork,
@@ -193,7 +193,10 @@ impl<'a> Writer<'a> {
             .extend(held_for.map(|one| (name.to_owned(), one.workload.clone())));
         let is_behind = matches!(selection, Selection::Earlier(_))
             || held_for.is_some()
-            || snapshot.awaited_dependencies.contains_key(name)
+            || snapshot
+                .awaited_dependencies
+                .get(name)
+                .is_some_and(|dependency| dependency.state == DependencyState::Withheld)
             || snapshot.order.prerequisites.contains_key(name)
             || selector.is_behind(name)
             || selector.is_withheld(view)

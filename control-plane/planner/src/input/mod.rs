@@ -109,8 +109,10 @@ pub struct Snapshot<'a> {
     pub pod_labels: Option<Vec<PodLabels>>,
     /// The rollouts of other workloads that include a dependency which the template's latest revision changes.
     pub neighbours: Vec<StagedRollout>,
-    /// By cluster, the kind and name of a dependency whose own rollout gives it no revision there yet.
-    pub awaited_dependencies: BTreeMap<String, String>,
+    /// By cluster, an object that the template names, and that has to be applied before it starts there.
+    pub awaited_dependencies: BTreeMap<String, AwaitedDependency>,
+    /// Where an earlier template of this name has left something, the most important first. It is empty once the template runs.
+    pub homes: Vec<Home>,
     /// A deleted template as a workload's revision has it, if it would be propagated and has no Work.
     pub deleted_dependency: Option<Value>,
     /// When the hold for a fleet-wide outage last ended.
@@ -130,8 +132,8 @@ pub struct Snapshot<'a> {
     pub assumes_pods_have_nodes: bool,
     /// The clusters in which dispatching of a workload that uses the template is suspended.
     pub frozen_in: BTreeSet<String>,
-    /// The clusters that keep a template which is no longer propagated, each with a clause that says why.
-    pub kept_in: BTreeMap<String, String>,
+    /// The clusters that keep a template which is no longer propagated.
+    pub kept_in: BTreeMap<String, KeptFor>,
     /// Whether a workload for which the deleted template stays is being orphaned.
     pub has_orphaned_user: bool,
     /// A disruption budget for the template's pods whose `minAvailable` is a number: its name and that number.
@@ -197,4 +199,43 @@ pub struct PodLabels {
     pub by_cluster: BTreeMap<String, Value>,
     /// The clusters whose copy is being deleted, and so never gets other labels.
     pub deleted_in: BTreeSet<String>,
+}
+
+/// An object that a workload names, and that a cluster does not have yet.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AwaitedDependency {
+    /// Its kind and name.
+    pub object: String,
+    pub state: DependencyState,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DependencyState {
+    /// It is on its way.
+    Pending,
+    /// Its own rollout gives the cluster no revision yet.
+    Withheld,
+    /// The agent could not apply it.
+    Failed,
+}
+
+/// Why a cluster keeps an object that is no longer propagated.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum KeptFor {
+    /// This workload still uses it.
+    User(String),
+    /// This workload depends on its policy, and goes first.
+    Dependent(String),
+    /// The FederatedHPA of this name is taking over.
+    Takeover(String),
+}
+
+/// A cluster that has the orphan or the data of an earlier template.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Home {
+    pub cluster: String,
+    /// The replicas that ran there.
+    pub replicas: i32,
+    pub has_orphan: bool,
+    pub left_at: Timestamp,
 }

@@ -326,12 +326,22 @@ pub fn clusters_keeping_work(spec: &ResourceBindingSpec) -> impl Iterator<Item =
 
 /// Returns whether a cluster matches any of a placement's affinities.
 pub fn is_placed_in(placement: &Placement, cluster: &ClusterView) -> bool {
-    let terms = placement.cluster_affinities.iter().flat_map(|term| {
-        let overflow = term.overflow_affinities.iter().map(|term| &term.affinity);
-        std::iter::once(&term.affinity).chain(overflow)
-    });
-    let mut all = placement.cluster_affinity.iter().chain(terms).peekable();
-    all.peek().is_none() || all.any(|one| affinity::matches(one, cluster))
+    let terms = &placement.cluster_affinities;
+    match &placement.cluster_affinity {
+        Some(only) if affinity::matches(only, cluster) => true,
+        None if terms.is_empty() => true,
+        _ => terms.iter().any(|term| is_in_term(term, cluster)),
+    }
+}
+
+/// Returns whether an affinity term selects a cluster, itself or as its overflow.
+pub(crate) fn is_in_term(
+    term: &evenkeel_shared::placement::ClusterAffinityTerm,
+    cluster: &ClusterView,
+) -> bool {
+    let mut overflow = term.overflow_affinities.iter();
+    affinity::matches(&term.affinity, cluster)
+        || overflow.any(|further| affinity::matches(&further.affinity, cluster))
 }
 
 /// Returns the clusters of a division.

@@ -12,7 +12,7 @@ use crate::{
     input::{Snapshot, find_cluster},
     memory::TrackedWork,
     objects::binding,
-    wait::Hold,
+    wait::{Hold, Wait},
 };
 
 #[derive(Clone, Copy)]
@@ -114,15 +114,24 @@ fn unwanted_leftover<'a>(
         .find(|cluster| is_in_service(snapshot, cluster) && is_unwanted(cluster))
 }
 
-/// Returns the cluster in which a single writer may run unknown to any Work. Starting it elsewhere would make two.
-pub(crate) fn rival_writer<'a>(
-    snapshot: &'a Snapshot<'_>,
-    spec: &ResourceBindingSpec,
-) -> Option<&'a String> {
+/// Finds a cluster in which a single writer may run without a Work. Starting it elsewhere would make two.
+pub(crate) fn rival_writer(snapshot: &Snapshot<'_>, spec: &ResourceBindingSpec) -> Option<Wait> {
     if purge_mode(spec) != PurgeMode::Directly || !binding::runs_pods(spec) {
         return None;
     }
-    unwanted_leftover(snapshot, spec)
+    if let Some(cluster) = unwanted_leftover(snapshot, spec) {
+        return Some(Wait::Leftover(cluster.clone()));
+    }
+    for home in snapshot.homes.iter().filter(|home| home.has_orphan) {
+        // Whoever deletes a Cluster with its orphans has given up their management.
+        let is_managed =
+            find_cluster(snapshot.fleet, &home.cluster).is_some_and(|view| !view.terminating);
+        let is_adopted = binding::desired_clusters(spec).contains(home.cluster.as_str());
+        if is_managed && !is_adopted && is_in_service(snapshot, &home.cluster) {
+            return Some(Wait::Orphan(home.cluster.clone()));
+        }
+    }
+    None
 }
 
 /// Returns whether the agents report that their members run exactly what a binding's Works ask for. A confirmation would then change

@@ -81,8 +81,8 @@ pub struct Pace<'a> {
     pub awaits_purge: bool,
     /// Whether a cluster that does not have the object yet may start it.
     pub may_start: bool,
-    /// The cluster whose leftover keeps a single writer from starting.
-    pub rival: Option<&'a String>,
+    /// The leftover or the orphan that keeps a single writer from starting.
+    pub rival: Option<Wait>,
     pub handover: Handover,
     pub waits: Vec<(&'a str, Wait)>,
     pub blocked: Vec<(&'a TargetCluster, Wait)>,

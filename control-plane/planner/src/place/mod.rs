@@ -2,6 +2,7 @@
 //!
 //! [`place`] has the steps in their order.
 
+mod homes;
 mod ledger;
 pub mod need;
 pub(crate) mod offers;

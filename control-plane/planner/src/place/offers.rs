@@ -261,7 +261,9 @@ impl Offered {
         {
             return;
         }
-        for view in held {
+        // To wait beside its data is better than to start without it.
+        let homes = super::homes::previous_placement(facts, spec);
+        for view in held.into_iter().filter(|view| !has(&homes, &view.name)) {
             if is_divided || !has(&spec.clusters, &view.name) {
                 let share = binding::share(&spec.clusters, &view.name);
                 self.limit(&view.name, share.into(), i64::MAX);

@@ -17,7 +17,7 @@ use evenkeel_shared::{
     well_known,
 };
 
-use super::offers::Offered;
+use super::{homes, offers::Offered};
 use crate::wait::Wait;
 use crate::{
     input::{Priority, find_cluster},
@@ -134,6 +134,17 @@ impl<'a> Solver<'a> {
             .as_ref()
             .map_or_default(|(_, wait)| wait.to_string());
         let held_back = blocker.map(|(reason, _)| WaitReason { reason, why: &why });
+        let mut term = term;
+        let previous = homes::previous_placement(self.facts, spec);
+        if held_back.is_none()
+            && let Some(first) = previous.first()
+        {
+            let view = find_cluster(snapshot.fleet, &first.name);
+            term = view
+                .and_then(|view| homes::affinity_term(spec, view))
+                .unwrap_or(term);
+            asked.to_mut().clusters = previous;
+        }
         let mut solution = self.with_request(&asked, |request| {
             let request = SchedulingRequest {
                 affinity_in_use: term,

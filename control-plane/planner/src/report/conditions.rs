@@ -23,9 +23,9 @@ use crate::{
 };
 
 /// The `appliedMessage` of a cluster that is not Ready.
-pub const STALE: &str = "stale: the cluster is not Ready; showing its last reported status";
+const STALE: &str = "stale: the cluster is not Ready; showing its last reported status";
 /// The `appliedMessage` of a Work without a reported status.
-pub(crate) const WAITING: &str = "waiting for the agent to report a status";
+const WAITING: &str = "waiting for the agent to report a status";
 /// The `appliedMessage` of a Work whose last report describes an earlier manifest.
 pub(crate) const OUTDATED: &str = "the agent has not applied the latest change yet";
 /// Replaces [`OUTDATED`] and [`WAITING`] while dispatching to the cluster is suspended.
@@ -58,6 +58,10 @@ pub struct Delivery {
 pub struct Problems {
     /// Whether a delivery has failed, as opposed to being in progress.
     pub has_failure: bool,
+    /// Why agents could not apply their current Works, by cluster.
+    pub rejected: BTreeMap<String, String>,
+    /// The clusters whose Works are suspended.
+    pub suspended: BTreeSet<String>,
     /// The `Degraded` conditions of the Works in Ready clusters, by cluster.
     pub degraded: Vec<(String, Condition)>,
     /// The reason and the message of `Interpreted=False`.
@@ -72,15 +76,22 @@ impl Problems {
     ) -> Self {
         let mut problems = Self {
             has_failure: !delivery.errors.is_empty() || delivery.job.unassigned > 0,
-            degraded: Vec::new(),
-            interpreter: None,
+            ..Self::default()
         };
         for (name, work) in works {
+            if work.spec.suspend_dispatching {
+                problems.suspended.insert(name.clone());
+            }
             if work.metadata.deletion_timestamp.is_some() || delivery.outdated.contains(name) {
                 continue;
             }
             let applied = work.current_condition(well_known::APPLIED);
-            problems.has_failure |= applied.is_some_and(|applied| applied.status != "True");
+            if let Some(failed) = applied.filter(|applied| applied.status != "True") {
+                problems.has_failure = true;
+                problems
+                    .rejected
+                    .insert(name.clone(), failed.message.clone());
+            }
             if let Some(failed) = work.current_condition(well_known::INTERPRETED) {
                 let message =
                     &failed.message[..failed.message.floor_char_boundary(MAX_MESSAGE_BYTES)];
@@ -124,18 +135,24 @@ pub(crate) fn reports<'a>(
             let mut item = item(name, work, outdated.contains(name));
             if !cluster(name).is_some_and(|cluster| cluster.ready) {
                 item.health = Some(Health::Unknown);
-                item.applied_message = match item.applied_message.as_str() {
-                    "" => STALE.to_owned(),
-                    // Without a report, nothing can be stale.
-                    WAITING => WAITING.to_owned(),
-                    reported => format!("{reported} ({STALE})"),
-                };
+                // Without a report, nothing can be stale.
+                item.stale = has_reported(work) || work.spec.suspend_dispatching;
+                if item.stale && item.applied_message.is_empty() {
+                    STALE.clone_into(&mut item.applied_message);
+                } else if item.stale {
+                    item.applied_message = format!("{} ({STALE})", item.applied_message);
+                }
             }
             item
         })
         .collect::<Vec<_>>();
     items.sort_by(|a, b| a.cluster_name.cmp(&b.cluster_name));
     items
+}
+
+fn has_reported(work: &TrackedWork) -> bool {
+    let status = work.status.as_ref();
+    status.is_some_and(|status| condition::find(&status.conditions, well_known::APPLIED).is_some())
 }
 
 /// `applied` and `health` describe the current manifest only. `status` is that of the member's object, whatever its manifest.
@@ -151,8 +168,7 @@ fn item(cluster: &str, work: &TrackedWork, is_outdated: bool) -> AggregatedStatu
         health: Some(Health::Unknown),
         ..AggregatedStatusItem::default()
     };
-    let was_reported =
-        status.is_some_and(|all| condition::find(&all.conditions, well_known::APPLIED).is_some());
+
     let message = match work
         .current_condition(well_known::APPLIED)
         .filter(|_| !is_outdated)
@@ -166,7 +182,7 @@ fn item(cluster: &str, work: &TrackedWork, is_outdated: bool) -> AggregatedStatu
         }
         Some(applied) => &applied.message,
         None if work.spec.suspend_dispatching => SUSPENDED,
-        None if was_reported => OUTDATED,
+        None if has_reported(work) => OUTDATED,
         None => WAITING,
     };
     message[..message.floor_char_boundary(MAX_MESSAGE_BYTES)].clone_into(&mut item.applied_message);
@@ -180,7 +196,7 @@ pub(crate) fn for_aggregation(
     delivery: &Delivery,
 ) -> Vec<Report> {
     let report = |item: AggregatedStatusItem| Report {
-        is_stale: item.applied_message.contains(STALE),
+        is_stale: item.stale,
         is_behind: delivery.staged.contains(&item.cluster_name),
         desired_replicas: works
             .get(&item.cluster_name)
@@ -256,7 +272,7 @@ pub(crate) fn render(
             well_known::FULLY_APPLIED,
             "False",
             well_known::REASON_NOT_FULLY_APPLIED,
-            &missing(delivery, &items, &BTreeMap::new()),
+            &missing(delivery, problems, &items, &BTreeMap::new()),
             now,
         )
     };
@@ -306,17 +322,19 @@ pub(crate) fn set_moving(
 pub(crate) fn name_earlier_selectors(
     status: &mut ResourceBindingStatus,
     delivery: &Delivery,
+    problems: &Problems,
     selected: &BTreeMap<String, String>,
 ) {
     let applied = (status.conditions.iter_mut()).find(|one| one.type_ == well_known::FULLY_APPLIED);
     if let Some(applied) = applied.filter(|one| one.status == "False" && !selected.is_empty()) {
-        applied.message = missing(delivery, &status.aggregated_status, selected);
+        applied.message = missing(delivery, problems, &status.aggregated_status, selected);
     }
 }
 
 /// Returns the message of `FullyApplied=False`, which names the first few clusters that lack the manifest, with the cause.
 fn missing(
     delivery: &Delivery,
+    problems: &Problems,
     items: &[AggregatedStatusItem],
     selected: &BTreeMap<String, String>,
 ) -> String {
@@ -346,7 +364,11 @@ fn missing(
             _ if delivery.held.contains(target) => Cause::Quota,
             None if is_staged => Cause::NotReached,
             None => Cause::Unapplied,
-            Some(item) if !item.applied => Cause::of_apply(&item.applied_message),
+            Some(item) if !item.applied => match problems.rejected.get(target) {
+                Some(message) => Cause::of_apply(message),
+                None if problems.suspended.contains(target) => Cause::Suspended,
+                None => Cause::Unapplied,
+            },
             Some(_) if selected.contains_key(target) => Cause::EarlierSelector(&selected[target]),
             Some(_) if is_staged => Cause::EarlierRevision,
             Some(_) => return None,

@@ -1,11 +1,18 @@
-//! Words what a template waits for because of its policy's `dependsOn`.
+//! Words what a template waits for because of its policy's `dependsOn`, or because it names an object.
 
 use std::{collections::BTreeMap, fmt};
 
 use evenkeel_render::text::listed;
 use evenkeel_shared::state::WorkloadState;
 
-use crate::input::depends_on::{Prerequisite, Unmet};
+use crate::{
+    input::{
+        DependencyState,
+        depends_on::{Prerequisite, Unmet},
+    },
+    memory::ByCluster,
+    wait::Wait,
+};
 
 impl fmt::Display for Prerequisite {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -42,4 +49,23 @@ pub(super) fn state(
         WorkloadState::RollingOut
     };
     Some((state, format!("In {clusters} the {kind} {first}.")))
+}
+
+/// Returns the state of a template that does not start in some cluster, because an object that it names is not applied there.
+pub(super) fn awaited_state(kind: &str, kept: &ByCluster<Wait>) -> Option<(WorkloadState, String)> {
+    let states = kept.iter().filter_map(|(cluster, wait)| {
+        let Wait::Dependency(dependency) = wait else {
+            return None;
+        };
+        let waits = format!("In {cluster} the {kind} {wait}.");
+        Some(match dependency.state {
+            DependencyState::Pending => (WorkloadState::Progressing, waits),
+            DependencyState::Failed => (WorkloadState::ApplyFailed, waits),
+            DependencyState::Withheld => (
+                WorkloadState::NeedsApproval,
+                format!("The workload starts in {cluster} once the rollout of {} has reached it, which may need an approval.", dependency.object),
+            ),
+        })
+    });
+    states.min_by_key(|(state, _)| *state)
 }

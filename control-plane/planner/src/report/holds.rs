@@ -42,13 +42,10 @@ pub(super) fn of_placed(
     let has_started = |cluster: &&str| {
         snapshot.works.contains_key(*cluster) && confirmation_in(cluster).is_none()
     };
-    if let Some(cluster) = pace.rival
+    if let Some(rival) = &pace.rival
         && !wanted.iter().all(has_started)
     {
-        return Some((
-            WorkloadState::OutOfSync,
-            format!("It {}.", Wait::Leftover(cluster.clone())),
-        ));
+        return Some((WorkloadState::OutOfSync, format!("It {rival}.")));
     }
     for wait in writes.kept.values() {
         match wait {

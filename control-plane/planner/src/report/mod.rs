@@ -97,6 +97,7 @@ impl Progress {
             staged: writes.staged,
             job: revision.job.clone(),
         };
+        let awaited = depends_on::awaited_state(&facts.info.kind, &writes.kept);
         let mut frozen = BTreeSet::new();
         for (cluster, keep) in writes.kept {
             match keep {
@@ -111,13 +112,8 @@ impl Progress {
             .errors
             .retain(|cluster, _| pace.targets.contains(cluster.as_str()));
         delivery.outdated.extend(delivery.errors.keys().cloned());
-        if let Some((cluster, dependency)) = facts.snapshot.awaited_dependencies.first_key_value() {
-            let message = format!(
-                "The workload starts in {cluster} once the rollout of {dependency} has reached it, which may need an approval."
-            );
-            rollout
-                .state
-                .get_or_insert((WorkloadState::NeedsApproval, message));
+        if rollout.state.is_none() {
+            rollout.state = awaited;
         }
         let waiting = depends_on::state(&facts.info.kind, &facts.snapshot.order.prerequisites);
         rollout.state = (waiting.into_iter().chain(rollout.state)).min_by_key(|(state, _)| *state);

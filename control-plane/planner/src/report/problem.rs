@@ -6,7 +6,7 @@ use evenkeel_render::text::listed;
 use evenkeel_shared::delivery::DELETION_BLOCKED;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 
-use super::conditions::{OUTDATED, STALE, SUSPENDED, WAITING};
+use super::conditions::{OUTDATED, SUSPENDED};
 
 const MAX_WORDS_CHARS: usize = 1024;
 
@@ -96,21 +96,10 @@ impl<'a> Cause<'a> {
         }
     }
 
-    /// Decodes the message of a Work that is not applied, as the binding has it.
+    /// Decodes the message of a Work's condition `Applied=False`.
     pub(crate) fn of_apply(message: &'a str) -> Self {
-        match message
-            .strip_suffix(')')
-            .and_then(|rest| rest.strip_suffix(STALE)?.strip_suffix(" ("))
-            .unwrap_or(message)
-        {
-            STALE => Self::NotReady,
-            WAITING | OUTDATED => Self::Unapplied,
-            SUSPENDED => Self::Suspended,
-            said => {
-                let first = said.strip_prefix("Failed to apply all manifests (0/1): ");
-                Self::Rejected(first.map_or(said, after_subject))
-            }
-        }
+        let only_failure = message.strip_prefix("Failed to apply all manifests (0/1): ");
+        Self::Rejected(only_failure.map_or(message, after_subject))
     }
 
     /// Decodes the `InSync` condition of a Work.
@@ -410,9 +399,8 @@ mod tests {
         ] {
             assert_eq!(Cause::of_pods(&reported(reason, message)), expected);
         }
-        let rejected =
-            format!("Failed to apply all manifests (0/1): Service shop/cart: denied: no ({STALE})");
-        assert_eq!(Cause::of_apply(&rejected), Cause::Rejected("denied: no"));
+        let rejected = "Failed to apply all manifests (0/1): Service shop/cart: denied: no";
+        assert_eq!(Cause::of_apply(rejected), Cause::Rejected("denied: no"));
     }
 
     #[test]

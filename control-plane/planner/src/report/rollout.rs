@@ -197,7 +197,7 @@ impl Neighbour {
 }
 
 impl Failure {
-    fn sentence(&self) -> String {
+    pub fn sentence(&self) -> String {
         let Self {
             revision, stage, ..
         } = self;

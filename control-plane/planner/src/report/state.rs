@@ -70,7 +70,7 @@ pub(crate) fn set(status: &mut ResourceBindingStatus, state: State, message: &st
 /// Says why clusters keep the object of a binding that is being deleted, unless a deletion is blocked.
 pub(crate) fn set_kept(
     status: &mut ResourceBindingStatus,
-    kept_in: &BTreeMap<String, String>,
+    kept_in: &BTreeMap<String, crate::input::KeptFor>,
     now: Timestamp,
 ) {
     if !kept_in.is_empty() && condition::find(&status.conditions, IN_SYNC).is_none() {

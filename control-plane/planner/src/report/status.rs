@@ -82,6 +82,12 @@ pub(crate) fn update(
     let delivery = &progress.delivery;
     let mut problems =
         conditions::Problems::of(&snapshot.works, delivery, |name| observed.cluster(name));
+    // A Work that this plan creates is not among them yet.
+    let suspended = delivery
+        .targets
+        .iter()
+        .filter(|name| crate::objects::binding::is_suspended(&current.spec, name));
+    problems.suspended.extend(suspended.cloned());
     problems.interpreter = (failure.or(problems.interpreter))
         .or_else(|| uninterpreted(snapshot, object, info, current))
         .or_else(|| super::whole_numbers::warning(facts, current));
@@ -104,7 +110,12 @@ pub(crate) fn update(
     }
     status.waits = progress.listed_waits;
     conditions::set_moving(&mut status, progress.moving, now);
-    conditions::name_earlier_selectors(&mut status, delivery, &progress.earlier_selectors);
+    conditions::name_earlier_selectors(
+        &mut status,
+        delivery,
+        &problems,
+        &progress.earlier_selectors,
+    );
     plan.problem_events
         .splice(..0, events::problem_events(before, &status, &problems));
     plan.problem_events.extend(in_sync::update(

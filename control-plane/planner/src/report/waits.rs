@@ -8,6 +8,7 @@ use evenkeel_shared::{
     moves::{AWAITS_DEPENDENTS, AWAITS_FENCE, MoveStep, TAINT_OUT_OF_SERVICE},
 };
 
+use crate::input::{AwaitedDependency, DependencyState, KeptFor};
 use crate::{
     input::traffic::Traffic,
     objects::restriction,
@@ -53,7 +54,18 @@ impl fmt::Display for Wait {
             Self::NoRoom(_, why) => write!(f, "{}", why.trim_end_matches('.')),
             Self::Terminating => write!(f, "waits for the deletion of its predecessor"),
             Self::Rollout => write!(f, "waits for the rollout"),
-            Self::Dependency(object) => write!(f, "waits for {object} to be applied there"),
+            Self::Dependency(AwaitedDependency { object, state }) => match state {
+                DependencyState::Pending | DependencyState::Withheld => {
+                    write!(f, "waits for {object} to be applied there")
+                }
+                DependencyState::Failed => {
+                    write!(f, "waits for {object}, which could not be applied there")
+                }
+            },
+            Self::Orphan(cluster) => write!(
+                f,
+                "has purgeMode Directly, and does not start while {cluster} has an orphan of it. Place it in {cluster}, or delete the orphan there"
+            ),
             Self::Prerequisite(prerequisite) => write!(f, "{prerequisite}"),
             Self::Unrenderable(error) => write!(
                 f,
@@ -152,9 +164,17 @@ impl Wait {
             Self::Partition => "Partition",
             Self::FirstRevision | Self::Rollout | Self::PausedDeployment => "Rollout",
             Self::State(_) => "State",
-            Self::NoGain | Self::NoRoom(..) | Self::JobPart | Self::Choice => "NoCluster",
+            Self::NoGain | Self::NoRoom(..) | Self::JobPart | Self::Choice => {
+                evenkeel_shared::moves::AWAITS_CLUSTER
+            }
+            Self::Replacement(lacking) if lacking.is_empty() => {
+                evenkeel_shared::moves::AWAITS_CLUSTER
+            }
             Self::Dependency(_) | Self::Prerequisite(_) => "Dependency",
-            Self::Terminating | Self::Leftover(_) | Self::Purge(Purge::OldPods) => "OldPods",
+            Self::Terminating
+            | Self::Leftover(_)
+            | Self::Orphan(_)
+            | Self::Purge(Purge::OldPods) => "OldPods",
             Self::Purge(Purge::Fence { has_timeout: false }) => AWAITS_FENCE,
             Self::Purge(Purge::Fence { has_timeout: true }) | Self::FreshReport => "Cluster",
             Self::Purge(Purge::Dependents) | Self::Dependents => AWAITS_DEPENDENTS,
@@ -205,4 +225,16 @@ pub(super) fn list(goal: &Goal, revision: &Revision<'_>, pace: &Pace<'_>) -> Vec
     }
     waits.truncate(MAX_LISTED);
     waits
+}
+
+impl fmt::Display for KeptFor {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::User(workload) => write!(f, "{workload} still uses it"),
+            Self::Dependent(workload) => {
+                write!(f, "{workload} depends on its policy, and goes first")
+            }
+            Self::Takeover(name) => write!(f, "the FederatedHPA {name} is taking over"),
+        }
+    }
 }

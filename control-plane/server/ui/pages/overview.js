@@ -49,6 +49,22 @@ function tiles({ problemCount, states, readyClusters, clusters }) {
   ];
 }
 
+/** @param {Status} status */
+function leftBehindSection({ leftBehind, leftBehindCount }) {
+  const items = leftBehind.map(({ cluster, namespace, kind, name, since }) =>
+    h("li", `${kind} ${namespace && `${namespace} / `}${name} in ${cluster} `, since && h("span.muted", ago(since))),
+  );
+  return (
+    leftBehindCount > 0 &&
+    section(
+      "Left behind",
+      muted("These objects are in the members, and are no longer managed."),
+      h("ul", items),
+      leftBehindCount > leftBehind.length && muted(`${leftBehindCount - leftBehind.length} more are not shown.`),
+    )
+  );
+}
+
 /** @param {import("../page.js").Page} page @returns {import("../page.js").View} */
 export function overviewPage(page) {
   const stop = emergencyStop(page);
@@ -63,6 +79,7 @@ export function overviewPage(page) {
         problemCount === 0 ? h("p", badge("good", "Nothing needs attention.")) : h("ul.problems", problems.map((problem) => problemItem(problem, typeof clusters === "number"))),
         problemCount > problems.length && muted(`${problemCount - problems.length} more are not shown.`),
       ),
+      leftBehindSection(status),
     ];
   };
   return () => {

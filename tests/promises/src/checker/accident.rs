@@ -35,7 +35,7 @@ impl Checker {
 
     /// Compares the members with what they had `before` an accident. After a restore, what they had at the `backup` already may
     /// change, because the restored store goes on from there.
-    pub fn check_accident(
+    pub fn check_unchanged(
         &mut self,
         backup: Option<&Delivered>,
         before: &Delivered,
@@ -64,6 +64,15 @@ impl Checker {
                 );
             }
         }
+    }
+
+    /// Checks that no single writer starts beside one that the members had `before` an accident.
+    pub fn check_new_writers(
+        &mut self,
+        backup: Option<&Delivered>,
+        before: &Delivered,
+        now: &Delivered,
+    ) {
         for ((cluster, name), object) in now.iter().filter(|(key, _)| !before.contains_key(key)) {
             let app = text(&object["metadata"]["name"]);
             let is_single_writer = object["spec"]["replicas"].as_i64() > Some(0)
@@ -78,6 +87,50 @@ impl Checker {
                     app,
                     None,
                     format!("starts in {cluster}, while {other} has it"),
+                );
+            }
+        }
+    }
+
+    /// Checks that the single writers which a restore has brought back into a member are gone again.
+    pub fn check_restored_writers(&mut self, before: &Delivered, now: &Delivered) {
+        for (key @ (cluster, name), object) in now {
+            let app = text(&object["metadata"]["name"]);
+            let is_single_writer = name.contains("/statefulsets ")
+                || !self.was_ever(app, |written| !written.active.directly);
+            let has_returned = object["spec"]["template"].is_object() && !before.contains_key(key);
+            if has_returned
+                && is_single_writer
+                && self.written(app).is_some()
+                && !self.intent.now().cut_off.contains(cluster)
+            {
+                let message = format!(
+                    "is back in {cluster} after a restore of that member, and keeps running"
+                );
+                self.report(Rule::DeletedWriterReturned, app, None, message);
+            }
+        }
+    }
+
+    /// Checks that a stop has kept all Works. Karmada's agent knows no stop, and ours may see a deletion first.
+    pub fn check_stopped_works(&mut self, before: &[Value], now: &[Value]) {
+        let is_live = |work: &&Value| work["metadata"]["deletionTimestamp"].is_null();
+        for work in before.iter().filter(is_live) {
+            let metadata = &work["metadata"];
+            if !now
+                .iter()
+                .filter(is_live)
+                .any(|other| other["metadata"]["uid"] == metadata["uid"])
+            {
+                let message = format!(
+                    "is deleted in {} during a stop",
+                    text(&metadata["namespace"])
+                );
+                self.report(
+                    Rule::DeletedDuringStop,
+                    text(&metadata["name"]),
+                    None,
+                    message,
                 );
             }
         }

@@ -16,6 +16,8 @@ pub enum Rule {
     EvictedWhileServing,
     PreemptedWithoutCause,
     TwoWriters,
+    DeletedWriterReturned,
+    JobRanAgain,
     DependencyMissing,
     ServiceMissing,
     ServiceSelectsNothing,
@@ -73,6 +75,7 @@ pub enum Rule {
     FalseSuccess,
     AccidentReachedMember,
     AccidentStartedWriter,
+    DeletedDuringStop,
     LeftoverUnreported,
     CloudEditOverwritten,
     DiffersFromPlainCluster,
@@ -91,7 +94,7 @@ impl Rule {
             | JobPodsRemoved
             | EvictedWhileServing
             | PreemptedWithoutCause => (2, "Service stays"),
-            TwoWriters => (3, "One writer"),
+            TwoWriters | DeletedWriterReturned | JobRanAgain => (3, "One writer"),
             DependencyMissing | ServiceMissing | ServiceSelectsNothing => {
                 (4, "Applications stay whole")
             }
@@ -142,9 +145,10 @@ impl Rule {
             OperationOutsideGate | StageOnUnproven | FalseSuccess => {
                 (14, "Upgrades keep to their gates")
             }
-            AccidentReachedMember | AccidentStartedWriter | LeftoverUnreported => {
-                (15, "Our accidents stay ours")
-            }
+            AccidentReachedMember
+            | AccidentStartedWriter
+            | DeletedDuringStop
+            | LeftoverUnreported => (15, "Our accidents stay ours"),
             DiffersFromPlainCluster => (16, "One member is a plain cluster"),
             RequestsLost | TargetsWrong => (17, "Traffic follows"),
         }

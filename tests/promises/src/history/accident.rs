@@ -1,4 +1,4 @@
-//! The accidents of the control plane with which a history can end.
+//! The accidents of the control plane or of its members with which a history can end.
 
 use rand::{RngExt as _, rngs::StdRng};
 use serde::{Deserialize, Serialize};
@@ -17,10 +17,14 @@ pub enum Accident {
     ClustersDeleted,
     /// The workloads are deleted with `--cascade=orphan`.
     WorkloadsOrphaned,
+    /// The same, and after these seconds they are created again.
+    OrphansReturn(u64),
+    /// The members get back the objects that they had before this step and have lost since, and their agents restart.
+    MembersRestored(usize),
 }
 
 impl Accident {
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 9] = [
         Self::LostStore,
         Self::EmergencyStop,
         Self::PoliciesDeleted,
@@ -28,14 +32,19 @@ impl Accident {
         Self::WorkloadsOrphaned,
         Self::Restore(0),
         Self::Rewind(0),
+        Self::OrphansReturn(0),
+        Self::MembersRestored(0),
     ];
 
-    /// Ends a third of the histories with an accident, and half of those with a store that goes back.
+    /// Ends about half of the histories with an accident, and a third of those with a store that goes back.
     pub fn draw(random: &mut StdRng, steps: usize) -> Option<Self> {
         match random.random_range(0..30) {
             drawn @ 0..5 => Some(Self::ALL[drawn]),
             5..7 => Some(Self::Restore(random.random_range(0..steps.max(1)))),
             7..10 => Some(Self::Rewind(random.random_range(0..steps.max(1)))),
+            10 => Some(Self::OrphansReturn(0)),
+            11 => Some(Self::OrphansReturn(30)),
+            12..14 => Some(Self::MembersRestored(random.random_range(0..steps.max(1)))),
             _ => None,
         }
     }

@@ -9,13 +9,18 @@ use super::Player;
 use crate::{
     checker::accident::Delivered,
     fleet::HELD,
-    history::{accident::Accident, app::Kind, manifests},
+    history::{Crash, accident::Accident, app::Kind, manifests},
 };
 
 const CLUSTERS: &str = "/apis/cluster.karmada.io/v1alpha1/clusters";
+const WORKS: &str = "/apis/work.karmada.io/v1alpha1/works";
 /// The members are looked at this often, and this many times.
 const PERIOD: Duration = Duration::from_secs(5);
 const LOOKS: usize = 48;
+
+fn is_workload(kind: &str) -> bool {
+    Kind::ALL.iter().any(|known| format!("{known:?}") == kind)
+}
 
 impl Player<'_> {
     /// Returns the objects in the members that agents have delivered, or have released since.
@@ -62,6 +67,73 @@ impl Player<'_> {
         Ok(())
     }
 
+    async fn return_orphans(&mut self, seconds: u64) -> Result<(), String> {
+        self.delete_applied(is_workload, "Orphan").await?;
+        sleep(Duration::from_secs(seconds)).await;
+        let hub = &self.fleet.control_plane;
+        for object in self
+            .applied
+            .iter()
+            .filter(|object| is_workload(object["kind"].as_str().unwrap_or_default()))
+        {
+            let path = manifests::path(object);
+            // An apply to a template that is still terminating would be lost with it.
+            for _ in 0..LOOKS {
+                if hub
+                    .get(&path)
+                    .await
+                    .map_err(|error| error.to_string())?
+                    .is_none()
+                {
+                    break;
+                }
+                sleep(Duration::from_millis(200)).await;
+            }
+            hub.apply(&path, object)
+                .await
+                .map_err(|error| error.to_string())?;
+        }
+        Ok(())
+    }
+
+    /// Creates the workloads of a `backup` that the members lack `now`, as a restore of their objects does.
+    async fn restore_members(&self, backup: &Delivered, now: &Delivered) -> Result<(), String> {
+        for ((cluster, name), object) in backup.iter().filter(|(key, _)| !now.contains_key(key)) {
+            if !object["spec"]["template"].is_object()
+                || !object["metadata"]["deletionTimestamp"].is_null()
+            {
+                continue;
+            }
+            let (collection, _) = name.split_once(' ').ok_or("an object has no collection")?;
+            let (root, plural) = collection
+                .rsplit_once('/')
+                .ok_or("a collection has no plural")?;
+            let namespace = object["metadata"]["namespace"].as_str().unwrap_or_default();
+            let mut object = object.clone();
+            for field in ["uid", "resourceVersion"] {
+                object["metadata"][field].take();
+            }
+            let member = &self.fleet.members[cluster.0].objects;
+            // A member refuses the generated selector of a Job.
+            drop(
+                member
+                    .create(&format!("{root}/namespaces/{namespace}/{plural}"), &object)
+                    .await,
+            );
+        }
+        for member in &self.fleet.members {
+            let restart = Crash {
+                after_writes: 0,
+                downtime: 1,
+            };
+            member
+                .agent_crashes
+                .send(restart)
+                .map_err(|_| "an agent has ended")?;
+        }
+        Ok(())
+    }
+
     pub(super) async fn play_accident(
         &mut self,
         accident: Accident,
@@ -74,7 +146,9 @@ impl Player<'_> {
                 .clone()
                 .ok_or("the driver has no backups")?,
         );
-        let is_workload = |kind: &str| Kind::ALL.iter().any(|one| format!("{one:?}") == kind);
+        let works_before = self
+            .request(async |fleet| fleet.control_plane.list(WORKS).await)
+            .await?;
         self.checker.begin_accident(accident);
         match accident {
             Accident::Restore(_) | Accident::Rewind(_) => stores.restore(&self.fleet.crashes).await,
@@ -115,22 +189,37 @@ impl Player<'_> {
                 }
             }
             Accident::WorkloadsOrphaned => self.delete_applied(is_workload, "Orphan").await?,
+            Accident::OrphansReturn(seconds) => self.return_orphans(seconds).await?,
+            Accident::MembersRestored(_) => {
+                self.restore_members(backup.ok_or("no backup was made")?, &before)
+                    .await?;
+            }
         }
         for _ in 0..LOOKS {
             sleep(PERIOD).await;
             self.checker.advance(self.now());
             let now = self.delivered().await;
-            self.checker.check_accident(backup, &before, &now);
+            match accident {
+                // A new template may replace the spec of its orphan.
+                Accident::OrphansReturn(_) => self.checker.check_new_writers(None, &before, &now),
+                Accident::MembersRestored(_) => self.checker.check_unchanged(None, &before, &now),
+                _ => {
+                    self.checker.check_unchanged(backup, &before, &now);
+                    self.checker.check_new_writers(backup, &before, &now);
+                }
+            }
         }
         let (hub, now) = (&self.fleet.control_plane, self.delivered().await);
-        let works = hub
-            .list("/apis/work.karmada.io/v1alpha1/works")
-            .await
-            .map_err(|error| error.to_string())?;
+        let works = hub.list(WORKS).await.map_err(|error| error.to_string())?;
         let status = hub
             .get("/evenkeel/reports/status")
             .await
             .map_err(|error| error.to_string())?;
+        match accident {
+            Accident::EmergencyStop => self.checker.check_stopped_works(&works_before, &works),
+            Accident::MembersRestored(_) => self.checker.check_restored_writers(&before, &now),
+            _ => {}
+        }
         self.checker
             .check_leftovers(&now, &works, &status.unwrap_or_default());
         Ok(())

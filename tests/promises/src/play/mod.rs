@@ -69,14 +69,18 @@ pub async fn play(history: &History, fleet: Fleet) -> Result<Outcome, String> {
     for (index, step) in history.steps.iter().enumerate() {
         player.wait(step.wait.into()).await;
         // A history that has been shrunk may lack the step.
-        if let Some((accident @ (Accident::Restore(at) | Accident::Rewind(at)), stores)) =
-            setup.accident.zip(player.fleet.stores.as_ref())
+        if let Some(
+            accident @ (Accident::Restore(at)
+            | Accident::Rewind(at)
+            | Accident::MembersRestored(at)),
+        ) = setup.accident
+            && let Some(stores) = &player.fleet.stores
             && index == at.min(history.steps.len() - 1)
         {
-            if accident == Accident::Restore(at) {
-                stores.back_up();
-            } else {
-                stores.copy();
+            match accident {
+                Accident::Restore(_) => stores.back_up(),
+                Accident::Rewind(_) => stores.copy(),
+                _ => {}
             }
             backup = Some(player.delivered().await);
         }

@@ -47,7 +47,7 @@ fn rebalance_annotation() {
     let tried = json!({"excess": [2, 1], "cells": u64::MAX, "generation": 3});
     assert_round_trip::<RebalanceState>(&json!({
         "since": "2015-01-01T12:00:00Z",
-        "moving": {"begun": "2015-01-01T12:05:00Z", "from": {"alpha": 4}, "to": {"alpha": 3, "beta": 1}, "tried": tried},
+        "moving": {"begun": "2015-01-01T12:05:00Z", "to": {"alpha": 3, "beta": 1}, "tried": tried},
         "tried": tried,
     }));
 }

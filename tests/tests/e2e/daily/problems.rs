@@ -262,7 +262,7 @@ async fn old_pods_and_what_blocks_a_drain_are_named() {
             "status",
             &[
                 "Cluster m1: DrainBlocked",
-                "db: waiting for a Ready cluster",
+                "db: it waits for a Ready cluster",
             ],
         )
         .await;

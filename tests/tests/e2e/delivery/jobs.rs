@@ -119,10 +119,11 @@ async fn completions_assigned_to_a_cluster_never_change() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn finished_completions_count_after_their_cluster_is_deleted() {
-    let fleet = Fleet::start(2).await;
-    let suspension = "suspension: {dispatchingOnClusters: {clusterNames: [m1]}}";
+    let mut fleet = Fleet::start(2).await;
+    // m1 gets its part, and does not run it yet.
+    fleet.agents[0].kill();
     fleet
-        .apply_policy("batch/v1/Job", "m1, m2", DIVIDED, suspension)
+        .apply_policy("batch/v1/Job", "m1, m2", DIVIDED, "")
         .await;
     fleet
         .hub
@@ -135,6 +136,7 @@ async fn finished_completions_count_after_their_cluster_is_deleted() {
         .await;
     fleet.hub.run("delete cluster m2").await;
     fleet.apply_policy("batch/v1/Job", "m1", DIVIDED, "").await;
+    fleet.agents[0].restart();
     fleet.hub.wait_for_condition(JOB, "Complete", "True").await;
     assert_eq!(fleet.hub.field(JOB, "/status/succeeded").await, 4);
     assert_eq!(fleet.m[0].field(JOB, "/status/succeeded").await, 2);

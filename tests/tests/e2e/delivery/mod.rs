@@ -23,6 +23,7 @@ mod outages;
 mod overrides;
 mod ownership;
 mod policies;
+mod records;
 mod refused_deletions;
 mod round_trip;
 mod status;

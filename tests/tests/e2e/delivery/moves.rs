@@ -78,7 +78,7 @@ async fn directly_deletes_nothing_for_a_replacement_that_cannot_be_sent() {
         .await;
     assert_has(
         &run("drain m1 --dry-run").await.unwrap(),
-        &["/web: would block the drain: The replacement in m2 is suspended"],
+        &["/web: would block the drain: The replacement in m2 waits for the suspension"],
     );
     run("drain m1 --timeout=1s").await.unwrap_err();
     fleet.m[0]

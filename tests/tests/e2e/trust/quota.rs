@@ -100,7 +100,7 @@ async fn quota_is_not_freed_while_the_pods_still_run() {
         let usage = hub
             .field(
                 &binding("web-deployment"),
-                "/metadata/annotations/quota.evenkeel.io~1usage",
+                "/metadata/annotations/placement.evenkeel.io~1memory",
             )
             .await;
         assert_contains(usage.as_str().unwrap(), expected);

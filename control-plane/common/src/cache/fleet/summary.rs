@@ -52,7 +52,7 @@ impl ClusterSummary {
 
     /// Returns why nothing may be changed in the cluster.
     pub fn pause(&self) -> Option<Pause> {
-        Pause::of(&self.annotations, &self.taints)
+        self.view.pause.clone()
     }
 
     /// Returns whether an administrator has paused the cluster.
@@ -130,6 +130,8 @@ impl Parser {
             metadata: ObjectMeta {
                 name: partial.metadata.name,
                 labels: partial.metadata.labels,
+                // They say whether the cluster is paused.
+                annotations: partial.metadata.annotations.clone(),
                 deletion_timestamp: partial.metadata.deletion_timestamp,
                 ..ObjectMeta::default()
             },

@@ -6,7 +6,7 @@ use evenkeel_planner::observe::policy::is_leader;
 use evenkeel_render::text::full_name;
 use evenkeel_shared::{
     binding::BindingWait,
-    moves::{AWAITS_DEPENDENTS, MoveStep},
+    moves::{AWAITS_CLUSTER, AWAITS_DEPENDENTS, MoveStep},
 };
 use evenkeel_shared::{
     binding::{BindingSnapshot, ResourceBinding},
@@ -25,17 +25,20 @@ pub enum Progress {
     Stays(&'static str),
     /// The object runs no pods, and leaves after the workloads that may use it.
     Follows,
-    Leaving(String),
+    /// The object is to leave, and the text says how far it is.
+    Leaving(Stage, String),
 }
 
-impl Progress {
-    /// Returns whether the object stays until a person acts, or until another cluster returns.
-    pub fn is_blocked(&self) -> bool {
-        let Self::Leaving(state) = self else {
-            return false;
-        };
-        state.starts_with("cannot move") || state.starts_with("waiting for a Ready cluster")
-    }
+/// How far an object is that has to leave.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Stage {
+    /// The scheduler has not evicted it yet.
+    NotEvicted,
+    /// Its policy tolerates the drain for a time.
+    Tolerated,
+    Underway,
+    /// It stays until a person acts, or until another cluster returns.
+    Blocked,
 }
 
 const TOLERATED: &str = "its policy tolerates the drain";
@@ -92,9 +95,8 @@ fn progress(binding: &ResourceBinding, (cluster, value): Drain<'_>) -> Option<Pr
             message,
             ..
         } = blocked;
-        return Some(Progress::Leaving(format!(
-            "cannot move: the replacement in {cluster_name} {message}"
-        )));
+        let why = format!("cannot move: the replacement in {cluster_name} {message}");
+        return Some(Progress::Leaving(Stage::Blocked, why));
     }
     let blocked_eviction = wait_of(MoveStep::Eviction);
     let mut reports = binding
@@ -124,32 +126,49 @@ fn progress(binding: &ResourceBinding, (cluster, value): Drain<'_>) -> Option<Pr
         .iter()
         .flat_map(|one| &one.clusters)
         .any(|target| target.name == cluster);
-    let leaving = |text: &str| Progress::Leaving(text.to_owned());
-    Some(match (departure, tolerated) {
-        (Some(wait), _) if wait.reason == AWAITS_DEPENDENTS => Progress::Follows,
-        (Some(wait), _) => leaving(&format!("it {}", wait.message)),
-        _ if is_evicted => leaving("waiting for its replacement"),
-        _ if is_required && !is_target => Progress::Follows,
-        _ if !is_target && let Some(wait) = blocked_eviction => {
-            leaving(&format!("cannot move: {}", wait.message))
+    let underway = |text: &str| Progress::Leaving(Stage::Underway, text.to_owned());
+    let blocked = |why: &str| Progress::Leaving(Stage::Blocked, format!("cannot move: {why}"));
+    if let Some(wait) = departure {
+        let stage = match wait.reason.as_str() {
+            AWAITS_DEPENDENTS => return Some(Progress::Follows),
+            AWAITS_CLUSTER => Stage::Blocked,
+            _ => Stage::Underway,
+        };
+        return Some(Progress::Leaving(stage, format!("it {}", wait.message)));
+    }
+    if is_evicted {
+        return Some(underway("waiting for its replacement"));
+    }
+    if !is_target {
+        if is_required {
+            return Some(Progress::Follows);
         }
-        _ if !is_target => leaving(
-            format!("waiting for the agent to delete it. {}", message(IN_SYNC))
-                .trim_end_matches(['.', ' ']),
-        ),
+        if let Some(wait) = blocked_eviction {
+            return Some(blocked(&wait.message));
+        }
+        let text = format!("waiting for the agent to delete it. {}", message(IN_SYNC));
+        return Some(underway(text.trim_end_matches(['.', ' '])));
+    }
+    Some(match tolerated {
         _ if has_finished => Progress::Stays("it has finished"),
-        (_, Some(None)) => Progress::Stays(TOLERATED),
+        Some(None) => Progress::Stays(TOLERATED),
         _ if blocked_eviction.is_some() || is_unscheduled => {
-            let ready = (binding.status.iter())
-                .find_map(|status| condition::find(&status.conditions, well_known::READY));
-            let short = ready.filter(|one| one.reason == WorkloadState::Unplaced.to_string());
-            leaving(&format!(
-                "cannot move: {}",
-                short.map_or(message(well_known::SCHEDULED), |one| &one.message)
-            ))
+            // The state says it in fewer words.
+            let ready = binding
+                .status
+                .as_ref()
+                .and_then(|status| condition::find(&status.conditions, well_known::READY));
+            match ready {
+                Some(ready) if ready.reason == WorkloadState::Unplaced.to_string() => {
+                    blocked(&ready.message)
+                }
+                _ => blocked(message(well_known::SCHEDULED)),
+            }
         }
-        (_, Some(Some(seconds))) => leaving(&format!("{TOLERATED} for {seconds}s")),
-        (_, None) => leaving("waiting for eviction"),
+        Some(Some(seconds)) => {
+            Progress::Leaving(Stage::Tolerated, format!("{TOLERATED} for {seconds}s"))
+        }
+        None => Progress::Leaving(Stage::NotEvicted, "waiting for eviction".to_owned()),
     })
 }
 

@@ -21,7 +21,7 @@ impl Scheduler {
 
     /// Returns whether a template runs pods, or may as far as is known.
     pub(crate) fn runs_pods(&self, template: &ObjectReference) -> bool {
-        let found = self.inputs.binding_of(&TemplateId::of(template));
+        let found = self.inputs.binding_by_id(&TemplateId::of(template));
         found
             .ok()
             .flatten()
@@ -43,9 +43,7 @@ impl Scheduler {
                 .subject(&self.inputs.kind_of(&key)?, &key)
                 .ok()?;
             let (mut snapshot, _) = self.inputs.snapshot(&subject).ok()?;
-            self.inputs
-                .follow_dependencies(&key, &mut snapshot, &self.queue)
-                .ok()?;
+            self.follow_references(&subject, &mut snapshot).ok()?;
             // The dry run is of the selector that a Service gets in the end.
             snapshot.pod_labels = None;
             Some(gates::manifests_of_revision(

@@ -2,17 +2,14 @@
 
 use std::collections::HashMap;
 
-use evenkeel_planner::memory::TrackedWork;
+use evenkeel_planner::{memory::TrackedWork, relations::dependents::crds};
 use evenkeel_render::template::is_volume;
 use evenkeel_shared::{condition, moves::CLAIMS_DETACHED, names, well_known};
 use evenkeel_store::Object;
 use parking_lot::Mutex;
 use serde_json::Value;
 
-use super::{
-    decode,
-    inputs::{dependents::crds, index::TemplateKey},
-};
+use super::{decode, inputs::index::TemplateKey};
 
 /// An object that stays in a member.
 pub(crate) struct LeftBehind {

@@ -1,4 +1,4 @@
-//! The propagation controller. A reconcile reads a snapshot from [`inputs`], plans with `evenkeel_propagation` while
+//! The propagation controller. A reconcile reads a snapshot from [`inputs`], plans with `evenkeel_planner` while
 //! [`reservations`] tracks the assigned capacity and quota, and gives the plan to the [`writer`].
 //!
 //! `watches` enqueues the templates that a change affects, and the `queue` knows which of them have only received reports. `cooldown`
@@ -45,7 +45,9 @@ use evenkeel_planner::{
     input::{Snapshot, failover::GateState},
     memory::TrackedBinding,
     output::Plan,
-    plan, steady,
+    plan,
+    relations::{self, index::Edge},
+    steady,
 };
 use evenkeel_runtime::{ReconcileResult, Runtime, WorkQueue};
 use jiff::Timestamp;
@@ -61,7 +63,7 @@ use self::{
         index::TemplateKey,
         keys::BindingKeys,
         reports::generation_of,
-        snapshot::{Context, Subject},
+        snapshot::{Context, Subject, internal},
     },
     left_behind::LeftBehindTracker,
     metrics::{Metrics, Stage},
@@ -71,7 +73,6 @@ use self::{
     writer::Writer,
 };
 pub(crate) use self::{
-    inputs::dependency_index::DependencyIndex,
     scaling::{ScaleTarget, reported_obstacle},
     traffic_inputs::Copies,
 };
@@ -140,24 +141,20 @@ impl Scheduler {
         let key = subject.key;
         let (mut snapshot, mut context) = self.inputs.snapshot(subject)?;
         snapshot.restore = self.restore_inputs(key, &snapshot);
-        snapshot.has_unaware_dependency = snapshot
-            .binding
-            .as_ref()
-            .is_some_and(|binding| self.awaits_dependencies(key, binding));
-        self.inputs
-            .follow_dependencies(key, &mut snapshot, &self.queue)?;
-        snapshot.order.prerequisites =
-            (self.inputs).prerequisites(key, &snapshot, &mut context.former_dependents)?;
-        for (index, watched) in [
-            (&self.inputs.rollouts, &context.former_dependents),
-            (&self.inputs.selections, &context.selected),
+        self.follow_references(subject, &mut snapshot)?;
+        relations::resolve_order(
+            self.inputs.related(subject),
+            &mut snapshot,
+            &mut context.watched,
+        )
+        .map_err(internal)?;
+        for (edge, watched) in [
+            (Edge::Awaits, &context.watched.awaited),
+            (Edge::Selects, &context.watched.selected),
         ] {
-            if index
-                .set(key, watched)
-                .iter()
-                .any(|new| watched.contains(new))
-            {
-                // A workload may have changed between the snapshot and this record.
+            let changed = self.inputs.relations.edges(edge).set(key, watched);
+            // A template may have changed between the snapshot and its new edge.
+            if !changed.is_disjoint(watched) {
                 self.queue.add(key.clone());
             }
         }
@@ -167,6 +164,18 @@ impl Scheduler {
             + snapshot.works.len();
         self.metrics.decodes.inc_by(read as u64);
         Ok((snapshot, context))
+    }
+
+    /// Records what a template names, enqueues what it has begun or ceased to name, and then reads all that for its rollout.
+    fn follow_references(
+        &self,
+        subject: &Subject<'_>,
+        snapshot: &mut Snapshot<'_>,
+    ) -> Result<(), StatusError> {
+        let related = self.inputs.related(subject);
+        self.queue
+            .add_all(relations::index_references(related, snapshot));
+        relations::resolve_revision(related, snapshot).map_err(internal)
     }
 
     fn update_waiting(&self, key: &TemplateKey, priority: i32, binding: Option<&TrackedBinding>) {
@@ -387,13 +396,17 @@ impl Controller {
             .writer
             .report_unpropagated(&snapshot, context.deferred.as_deref(), now)
             .await;
-        let planned = plan
-            .requeue_after
-            .map(|seconds| Duration::from_secs(seconds.max(1).unsigned_abs()));
-        Ok([held_for, planned, unpropagated, context.kept_for]
-            .into_iter()
-            .flatten()
-            .min())
+        let in_seconds = |seconds: i64| Duration::from_secs(seconds.max(1).unsigned_abs());
+        let planned = plan.requeue_after.map(in_seconds);
+        Ok([
+            held_for,
+            planned,
+            unpropagated,
+            context.watched.seconds.map(in_seconds),
+        ]
+        .into_iter()
+        .flatten()
+        .min())
     }
 
     /// Updates the status of a steady template. Returns `false`, and writes nothing, if the template needs the whole planner.

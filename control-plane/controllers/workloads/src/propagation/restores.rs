@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use evenkeel_explain::pending::{self, Change};
-use evenkeel_planner::{input::Snapshot, input::restore::RestoreInputs, memory::TrackedBinding};
+use evenkeel_planner::{input::Snapshot, input::restore::RestoreInputs};
 use evenkeel_shared::{
     holdings::{self, Holdings},
     names,
     pause::Confirmation,
 };
-use evenkeel_store::{Event, EventKind, ListQuery, Object, Revision, Scope};
+use evenkeel_store::{Event, EventKind, Object, Revision};
 use jiff::Timestamp;
 use parking_lot::Mutex;
 use serde_json::{Map, Value};
@@ -146,33 +146,6 @@ impl Scheduler {
         found
     }
 
-    /// Returns whether a binding is orphaned, and one of its dependencies has yet to learn that it stays too.
-    pub(super) fn awaits_dependencies(&self, key: &TemplateKey, binding: &TrackedBinding) -> bool {
-        if binding.metadata.deletion_timestamp.is_some()
-            || !evenkeel_planner::objects::binding::is_orphaned(binding)
-        {
-            return false;
-        }
-        let is_unaware = |object: &Object| {
-            decode::<TrackedBinding>(&object.json).is_ok_and(|other| {
-                other.metadata.deletion_timestamp.is_none()
-                    && other.spec.preserve_resources_on_deletion != Some(true)
-                    && other
-                        .spec
-                        .required_by
-                        .iter()
-                        .any(|one| one.name == binding.name())
-            })
-        };
-        let scope = Scope::namespace(self.inputs.kinds.bindings.resource(), binding.namespace());
-        (self
-            .inputs
-            .store
-            .list(&scope, &ListQuery::default(), &is_unaware))
-        .is_ok_and(|found| !found.objects.is_empty())
-            || self.inputs.has_unaware_dependency(key)
-    }
-
     /// Returns what the held changes of all templates would do: those to the clusters that are `resumed`, and with
     /// `confirmed` those that await a confirmation.
     pub fn pending_changes(
@@ -189,6 +162,8 @@ impl Scheduler {
                 .values()
                 .any(|work| Confirmation::of(work).is_some());
             snapshot.assumes_no_holds = true;
+            // What a workload names is among the changes, and arrives first.
+            snapshot.awaited_dependencies.clear();
             let mut changes = pending::of_template(&snapshot, now);
             changes.retain(|change| {
                 if is_awaited {

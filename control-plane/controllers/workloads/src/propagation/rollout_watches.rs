@@ -1,7 +1,12 @@
 //! Enqueues the templates that a staged rollout affects.
 
 use evenkeel_control_plane_common::cache::rollouts::TemplateId;
-use evenkeel_planner::revise::rollout::neighbours;
+use evenkeel_planner::relations::Source as _;
+use evenkeel_planner::relations::index::Edge;
+use evenkeel_planner::{
+    relations::{attachment, index::selectors::PodSelectors},
+    revise::rollout::neighbours,
+};
 use evenkeel_shared::rollout::{RevisionObject, StagedRollout, StagedRolloutStatus};
 use evenkeel_store::{Event, EventKind, Object};
 
@@ -19,16 +24,30 @@ fn milestone(status: &StagedRolloutStatus) -> impl PartialEq {
     )
 }
 
+fn selector_after(event: &Event) -> Option<evenkeel_placement::selector::Requirements> {
+    if event.kind == EventKind::Deleted {
+        return None;
+    }
+    attachment::pod_selector(&decode(&event.object.json).ok()?)
+}
+
 impl Scheduler {
     /// Enqueues the templates whose rollouts may have to take up a change of another template.
     pub(super) fn enqueue_staged_dependents(&self, event: &Event) {
         let key = &event.object.key;
         self.queue.add_all(self.inputs.staged_dependents(key));
-        if self.inputs.selectors.apply(event) {
+        if PodSelectors::covers(key)
+            && self
+                .inputs
+                .relations
+                .selectors
+                .set(key, selector_after(event))
+        {
             self.enqueue_staged(key.namespace().unwrap_or_default());
         }
         if event.kind == EventKind::Added && !self.inputs.rollout_index.is_empty() {
-            self.queue.add_all(self.inputs.dependencies.dependents(key));
+            self.queue
+                .add_all(self.inputs.relations.edges(Edge::Names).sources_of(key));
         }
     }
 

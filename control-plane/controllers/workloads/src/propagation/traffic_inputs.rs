@@ -55,7 +55,7 @@ impl Scheduler {
     }
 
     pub(crate) fn workloads(&self, namespace: &str) -> Vec<Key> {
-        self.inputs.presence.with_copies(namespace)
+        self.inputs.relations.presence.with_copies(namespace)
     }
 
     pub(crate) fn is_cut_off(&self) -> bool {

@@ -1,5 +1,7 @@
 //! Watches the inputs of propagation, and enqueues the templates that a change affects.
 
+use evenkeel_planner::relations::Source as _;
+use evenkeel_planner::relations::index::Edge;
 use std::{
     collections::{BTreeSet, HashMap, HashSet},
     sync::{Arc, atomic::Ordering},
@@ -17,7 +19,13 @@ use evenkeel_control_plane_common::{
     status_update::is_status_update,
 };
 use evenkeel_planner::{
-    input::failover::GateState, memory::TrackedBinding, objects::policies::Policy,
+    input::failover::GateState,
+    memory::TrackedBinding,
+    objects::policies::Policy,
+    relations::{
+        attachment, dependents::crds, priority::priority_classes, references::is_leaf,
+        services::any_workload,
+    },
 };
 use evenkeel_render::{overrides::Policy as OverridePolicy, template::is_template_kind};
 use evenkeel_runtime::{Runtime, WorkQueue};
@@ -32,10 +40,7 @@ use serde::Deserialize;
 
 use super::{
     Scheduler, decode,
-    inputs::{
-        dependents::crds, index::TemplateKey, policy_cache::CachedPolicy,
-        priority::priority_classes, reports::news,
-    },
+    inputs::{index::TemplateKey, policy_cache::CachedPolicy, reports::news},
     queue::Cause,
 };
 use crate::history;
@@ -165,10 +170,11 @@ impl Scheduler {
             Cause::Status
         } else {
             self.restores.see(event);
-            self.queue.add_all(self.inputs.selecting_services(key));
-            if !super::inputs::references::is_leaf(key) {
+            self.enqueue_selecting_services(key);
+            if !is_leaf(key) {
                 // Its dependencies are also those of its dependents.
-                self.queue.add_all(self.inputs.dependencies.dependents(key));
+                self.queue
+                    .add_all(self.inputs.relations.edges(Edge::Names).sources_of(key));
             }
             Cause::Template
         };
@@ -177,8 +183,11 @@ impl Scheduler {
         self.enqueue_selecting_dependents(event);
         self.enqueue_staged_dependents(event);
         if !is_status_update(event)
-            && (event.previous.iter().chain([&event.object]))
-                .any(|object| super::inputs::attachment::min_available(object).is_some())
+            && attachment::is_disruption_budget(key)
+            && event.previous.iter().chain([&event.object]).any(|budget| {
+                decode(&budget.json)
+                    .is_ok_and(|budget| attachment::min_available(&budget).is_some())
+            })
         {
             self.enqueue_bound(key.namespace().unwrap_or_default());
         }
@@ -199,6 +208,14 @@ impl Scheduler {
         }
     }
 
+    /// Enqueues the Services whose selectors change, and which may follow the pod labels of a template.
+    fn enqueue_selecting_services(&self, key: &TemplateKey) {
+        if key.resource.group() == "apps" {
+            let selects = self.inputs.relations.edges(Edge::Selects);
+            self.queue.add_all(selects.sources_of(&any_workload(key)));
+        }
+    }
+
     /// Enqueues the templates whose label selectors may have begun or ceased to select an object.
     fn enqueue_selecting_dependents(&self, event: &Event) {
         let (object, previous) = (&event.object, event.previous.as_ref());
@@ -206,8 +223,12 @@ impl Scheduler {
             || previous.is_none_or(|before| before.attributes.labels != object.attributes.labels)
         {
             let selector = Key::new(object.key.resource.clone(), object.key.namespace(), "");
-            self.queue
-                .add_all(self.inputs.dependencies.dependents(&selector));
+            self.queue.add_all(
+                self.inputs
+                    .relations
+                    .edges(Edge::Names)
+                    .sources_of(&selector),
+            );
         }
     }
 
@@ -286,15 +307,29 @@ impl Scheduler {
     }
 
     fn policy_changed(&self, event: &Event) {
-        let named = self.inputs.order.set_policy(event);
+        let key = &event.object.key;
+        let namespace = key.namespace().unwrap_or_default();
+        let mut named = Vec::new();
+        if event.kind != EventKind::Deleted
+            && let Ok(policy) =
+                decode::<evenkeel_shared::policy::PropagationPolicy>(&event.object.json)
+        {
+            named.extend(policy.spec.depends_on.into_iter().map(|other| other.name));
+        }
+        let is_reordered = self
+            .inputs
+            .relations
+            .order
+            .set_policy(namespace, key.name(), &named);
         self.inputs
             .policies
             .apply(event, |namespace, before, after| {
                 let dependents = self
                     .inputs
+                    .relations
                     .order
                     .dependents(namespace, event.object.key.name());
-                self.queue.add_all(dependents.into_keys());
+                self.queue.add_all(dependents);
                 for policy in before.into_iter().chain(after) {
                     if policy.undecodable {
                         // The selectors of an unreadable policy are unknown, so it may hold any template.
@@ -304,14 +339,14 @@ impl Scheduler {
                 }
             });
         // The cache does not have `dependsOn`. The bindings of the named policies record their place in the order too.
-        let key = &event.object.key;
-        for name in
-            (named.iter()).flat_map(|names| names.iter().map(String::as_str).chain([key.name()]))
-        {
-            let policy = self
-                .inputs
-                .named_policy(key.namespace().unwrap_or_default(), name);
-            self.queue.add_selected(policy.unwrap_or_default().1);
+        if is_reordered {
+            for name in named.iter().map(String::as_str).chain([key.name()]) {
+                let (_, templates) = self
+                    .inputs
+                    .named_policy(namespace, name)
+                    .unwrap_or_default();
+                self.queue.add_selected(templates);
+            }
         }
     }
 
@@ -376,26 +411,45 @@ impl Scheduler {
                 self.inputs
                     .preemptions
                     .set_binding(&template, binding.as_ref());
-                self.inputs.order.set_binding(&template, binding.as_ref());
+                self.inputs
+                    .relations
+                    .order
+                    .set_binding(&template, binding.as_ref());
                 // What the workload uses may have been frozen with it.
-                if let Some(namespace) = template
-                    .namespace()
-                    .filter(|name| self.inputs.presence.suspended(name).contains(&template))
-                {
+                if let Some(namespace) = template.namespace().filter(|name| {
+                    self.inputs
+                        .relations
+                        .presence
+                        .suspended(name)
+                        .contains(&template)
+                }) {
                     self.enqueue_bound(namespace);
                 }
-                self.queue
-                    .add_all(self.inputs.presence.set(&template, binding.as_ref()));
+                self.queue.add_all(
+                    self.inputs
+                        .relations
+                        .presence
+                        .set(&template, binding.as_ref()),
+                );
                 self.inputs.forget_if_gone(&template);
                 if change == EventKind::Added {
-                    self.queue
-                        .add_all(self.inputs.selecting_services(&template));
+                    self.enqueue_selecting_services(&template);
                 }
             }
             // The dependencies have to follow the binding's clusters.
-            let mut affected = Vec::from_iter(self.inputs.dependencies.dependencies_of(&template));
+            let mut affected = Vec::from_iter(
+                self.inputs
+                    .relations
+                    .edges(Edge::Names)
+                    .targets_of(&template),
+            );
             affected.extend(self.inputs.staged_dependencies(&template));
-            affected.extend(self.inputs.rollouts.dependents(&template));
+            affected.extend(
+                self.inputs
+                    .relations
+                    .edges(Edge::Awaits)
+                    .sources_of(&template),
+            );
             self.queue.add_affected(affected, is_status_update);
             let cause = if is_status_update {
                 Cause::Status
@@ -453,13 +507,28 @@ impl Scheduler {
                 self.queue.add(crd);
             }
         }
-        let mut affected = Vec::from_iter(self.inputs.rollouts.dependents(&template));
+        let mut affected = Vec::from_iter(
+            self.inputs
+                .relations
+                .edges(Edge::Awaits)
+                .sources_of(&template),
+        );
         affected.extend(self.inputs.staged_dependents(&template));
         let is_report = is_status_update(event);
         if !is_report {
             // An override may have changed what the manifest of this cluster references.
-            affected.extend(self.inputs.dependencies.dependencies_of(&template));
-            affected.extend(self.inputs.selections.dependents(&template));
+            affected.extend(
+                self.inputs
+                    .relations
+                    .edges(Edge::Names)
+                    .targets_of(&template),
+            );
+            affected.extend(
+                self.inputs
+                    .relations
+                    .edges(Edge::Selects)
+                    .sources_of(&template),
+            );
         }
         // At the start, the keys have to be in the queue when the informers have synced.
         let is_new = change == EventKind::Added && self.is_synced();
@@ -534,7 +603,8 @@ impl Scheduler {
                 }
             } else {
                 // A workload has no Work in a cluster while it waits for its stage or for a purge.
-                self.queue.add_all(self.inputs.presence.placed_in(&names));
+                self.queue
+                    .add_all(self.inputs.relations.presence.placed_in(&names));
                 // Spread constraints may become satisfiable when a cluster stops counting.
                 self.enqueue_waiting();
             }

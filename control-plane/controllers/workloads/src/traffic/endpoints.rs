@@ -10,6 +10,7 @@ use evenkeel_api::{kind::Kind, loopback::Client, status::StatusError};
 use evenkeel_control_plane_common::{
     cache::fleet, clock, event::EventRecord, status_update::is_status_update,
 };
+use evenkeel_planner::relations::index::edges::Edges;
 use evenkeel_runtime::{ReconcileResult, Runtime, WorkQueue};
 use evenkeel_shared::{
     condition,
@@ -32,7 +33,7 @@ use super::{
     read, set_finalizer, sites,
     watchlist::Watchlist,
 };
-use crate::propagation::{DependencyIndex, Scheduler, template_entry};
+use crate::propagation::{Scheduler, template_entry};
 
 /// The time after which a reconcile is tried again that has met a write conflict, or caches that are not synced.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
@@ -48,9 +49,9 @@ pub(super) struct Controller {
     pub orders: Arc<Orders>,
     pub watchlist: Arc<Watchlist>,
     /// The names that each GlobalEndpoint wants or has.
-    pub claims: DependencyIndex,
+    pub claims: Edges,
     /// The clusters in the status of each.
-    pub places: DependencyIndex,
+    pub places: Edges,
     pub zones: Arc<RwLock<Zones>>,
     pub running_since: Timestamp,
 }
@@ -98,7 +99,7 @@ impl evenkeel_runtime::Controller for Controller {
                 queue.add_all(watchlist.see_work(template, event));
             }
             if is_work || !is_status {
-                queue.add_all(watchlist.templates.dependents(template));
+                queue.add_all(watchlist.templates.sources_of(template));
             }
         });
         let this = Arc::clone(self);
@@ -183,7 +184,7 @@ impl Controller {
             .map(claim)
             .collect();
         for name in self.claims.set(key, &names).union(&names) {
-            queue.add_all(self.claims.dependents(name));
+            queue.add_all(self.claims.sources_of(name));
         }
         queue.add(key.clone());
     }
@@ -206,7 +207,7 @@ impl Controller {
                 if is_news {
                     self.orders
                         .endpoint_queue
-                        .add_all(self.places.dependents(&key));
+                        .add_all(self.places.sources_of(&key));
                 }
             }
             if std::mem::replace(&mut is_cut_off, self.scheduler.is_cut_off()) != is_cut_off {
@@ -226,7 +227,7 @@ impl Controller {
                 key.clone(),
             )
         };
-        let others = self.claims.dependents(&claim(name));
+        let others = self.claims.sources_of(&claim(name));
         others.iter().filter(|other| *other != key).any(|other| {
             read(&self.store, other).is_some_and(|one: GlobalEndpoint| {
                 let may_have = one.spec.hostname == *name

@@ -21,6 +21,7 @@ use evenkeel_api::{
     kind::Kind, loopback::Client, object::encode::without_managed_fields, status::StatusError,
 };
 use evenkeel_control_plane_common::clock;
+use evenkeel_planner::relations::index::edges::Edges;
 use evenkeel_runtime::Runtime;
 use evenkeel_shared::traffic::{FINALIZER, GROUP};
 use evenkeel_store::{Key, Resource, Store};
@@ -28,7 +29,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 
-use super::propagation::{DependencyIndex, Scheduler};
+use super::propagation::Scheduler;
 
 /// The field manager of the controllers, and the component of their events.
 const MANAGER: &str = "evenkeel-traffic";
@@ -100,8 +101,8 @@ pub fn start(
         scheduler: Arc::clone(scheduler),
         orders,
         watchlist: Arc::default(),
-        claims: DependencyIndex::default(),
-        places: DependencyIndex::default(),
+        claims: Edges::default(),
+        places: Edges::default(),
         zones: Arc::default(),
         running_since: clock::now(),
     });

@@ -3,13 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use evenkeel_interpreter::Interpreter;
+use evenkeel_planner::relations::index::edges::Edges;
 use evenkeel_planner::revise::selectors::selects;
 use evenkeel_shared::work::Work;
 use evenkeel_store::{Event, EventKind, Key};
 use parking_lot::Mutex;
 use serde_json::Value;
 
-use crate::propagation::{DependencyIndex, Scheduler};
+use crate::propagation::Scheduler;
 
 /// Returns the labels of the pods that a Work keeps running.
 pub(super) fn pod_labels<'a>(
@@ -54,7 +55,7 @@ fn selects_any(selectors: &[Value], labels: &[Value]) -> bool {
 
 #[derive(Default)]
 pub(super) struct Watchlist {
-    pub templates: DependencyIndex,
+    pub templates: Edges,
     /// Only the namespaces that have a GlobalEndpoint.
     namespaces: Mutex<HashMap<String, Namespace>>,
 }

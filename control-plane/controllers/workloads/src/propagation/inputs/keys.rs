@@ -120,16 +120,6 @@ impl Inputs {
         (names.into_iter()).find(|name| self.index.has_work(name, cluster))
     }
 
-    pub(super) fn has_work(&self, key: &TemplateKey, cluster: &str) -> bool {
-        self.work_name_in(key, cluster).is_some()
-    }
-
-    pub(super) fn work_in(&self, key: &TemplateKey, cluster: &str) -> Option<TrackedWork> {
-        let name = self.work_name_in(key, cluster)?;
-        let object = self.store.get(&self.work_key(cluster, &name))?;
-        decode(&without_managed_fields(&object.json)).ok()
-    }
-
     /// Returns the key under which a namespace is reconciled, if it is propagated.
     pub(crate) fn namespace_key(&self, namespace: Option<&str>) -> Option<TemplateKey> {
         let name = namespace.filter(|name| namespaces::is_propagated(name, &self.skipped))?;

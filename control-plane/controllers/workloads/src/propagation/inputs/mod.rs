@@ -1,27 +1,20 @@
-//! The caches and indexes from which the planner's snapshot of a template is read. Nothing here writes to the store.
+//! The caches and indexes from which the planner's snapshot of a template is read. Nothing here writes to the store, or decides
+//! anything: the rules between templates are in [`evenkeel_planner::relations`].
 
-pub(super) mod attachment;
-pub(super) mod dependency_index;
-pub(super) mod dependents;
-pub(super) mod followers;
 pub(super) mod index;
-mod kept;
 pub(super) mod keys;
 mod matches;
 mod namespace;
-mod order;
 pub(super) mod overlay;
 pub(super) mod overridden;
 pub(super) mod policy_cache;
 mod preemptions;
-pub(super) mod presence;
 pub(super) mod priority;
-pub(super) mod references;
 pub(super) mod reports;
 mod rollout_index;
 mod rollouts;
-mod services;
 pub(super) mod snapshot;
+mod source;
 pub(super) mod traffic;
 
 use std::{
@@ -43,11 +36,9 @@ use parking_lot::{Mutex, RwLock};
 use serde_json::Value;
 
 use self::{
-    dependency_index::DependencyIndex,
     index::{Index, TemplateKey},
     policy_cache::PolicyCache,
     preemptions::Preemptions,
-    presence::Presence,
     rollout_index::RolloutIndex,
 };
 use super::{decode, eviction_gate::EvictionGate};
@@ -82,19 +73,10 @@ pub struct Inputs {
     restrictions: Arc<RestrictionCache>,
     interpreters: Arc<Interpreters>,
     pub(super) index: Arc<Index>,
-    pub(super) presence: Arc<Presence>,
-    pub(super) order: Arc<order::OrderIndex>,
+    pub(super) relations: Arc<evenkeel_planner::relations::index::Index>,
     preempts: bool,
     pub(super) preemptions: Arc<Preemptions>,
-    pub(super) dependencies: Arc<DependencyIndex>,
-    /// For each template, the workloads whose progress it waits for: as a former dependency, or by a `dependsOn`.
-    pub(super) rollouts: Arc<DependencyIndex>,
-    /// For each Service whose selector has changed, the workloads whose pod labels it follows.
-    pub(super) selections: Arc<DependencyIndex>,
-    /// For each GlobalEndpoint, the templates whose moves wait for it.
-    pub(super) endpoints: Arc<DependencyIndex>,
     pub(super) rollout_index: Arc<RolloutIndex>,
-    pub(super) selectors: Arc<attachment::PodSelectors>,
     /// Why the last writes for a template were rejected: by cluster, and under the empty name for its binding and status.
     pub(super) rejected: Arc<Mutex<HashMap<TemplateKey, BTreeMap<String, String>>>>,
     /// The watched template kinds, as they were last served. A kind that was removed is still needed to clean up its bindings.
@@ -128,20 +110,25 @@ impl Inputs {
             restrictions: Arc::default(),
             interpreters: Arc::default(),
             index: Arc::default(),
-            presence: Arc::default(),
-            order: Arc::default(),
+            relations: Arc::default(),
             preempts: settings.preempts,
             preemptions: Arc::default(),
-            dependencies: Arc::default(),
-            rollouts: Arc::default(),
-            selections: Arc::default(),
-            endpoints: Arc::default(),
             rollout_index: Arc::default(),
-            selectors: Arc::default(),
             rejected: Arc::default(),
             templates: Arc::default(),
             assumed: None,
         }
+    }
+
+    /// Forgets a workload that has neither a binding nor a Work.
+    pub(super) fn forget_if_gone(&self, key: &TemplateKey) {
+        let has_works = || {
+            let (views, _) = self.fleet.views();
+            views
+                .iter()
+                .any(|view| self.work_name_in(key, &view.name).is_some())
+        };
+        self.relations.presence.forget_unbound(key, has_works);
     }
 
     /// Returns the kind of a template, even if it is not served any longer.

@@ -77,10 +77,6 @@ impl Inputs {
         }
     }
 
-    pub(super) fn is_simulated(&self) -> bool {
-        self.assumed.is_some()
-    }
-
     pub(crate) fn assumed_template(&self, key: &TemplateKey) -> Option<&Value> {
         self.assumed.as_ref()?.get(key)
     }

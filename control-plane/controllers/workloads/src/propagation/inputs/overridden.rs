@@ -3,19 +3,12 @@
 use std::sync::Arc;
 
 use evenkeel_api::{authorship, status::StatusError};
+use evenkeel_planner::relations::source::Rendering;
 use evenkeel_render::{overrides, render_inputs::RenderInputs, template::TemplateInfo};
 use evenkeel_shared::delivery::Authorship;
 use serde_json::Value;
 
 use super::{Inputs, index::TemplateKey};
-
-/// What turns a template into the manifests of its clusters.
-#[derive(Default)]
-pub(crate) struct Rendering {
-    /// The override policies that select the template, in the order in which they apply.
-    pub overrides: Vec<Arc<overrides::Policy>>,
-    pub inputs: RenderInputs,
-}
 
 impl Inputs {
     /// Returns a template with what renders it.

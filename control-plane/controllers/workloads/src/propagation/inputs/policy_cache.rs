@@ -1,18 +1,15 @@
 //! Caches the decoded policies of a namespaced kind and its cluster-wide counterpart. Each is decoded once per change.
 
+use evenkeel_planner::relations::Source as _;
 use std::{collections::BTreeMap, sync::Arc};
 
-use evenkeel_planner::{
-    memory::TrackedBinding,
-    objects::{
-        binding::Claim,
-        policies::{self, ClaimState},
-    },
+use evenkeel_planner::objects::{
+    binding::Claim,
+    policies::{self},
 };
 use evenkeel_render::{overrides::Policy as OverridePolicy, template::TemplateInfo};
 use evenkeel_store::{Event, EventKind, Object, Resource};
 use parking_lot::RwLock;
-use serde_json::Value;
 
 use super::Inputs;
 
@@ -69,53 +66,9 @@ impl Inputs {
                 .has(&self.store, &template.namespace, &template.name)
     }
 
-    /// Returns the policies that may claim a template. A credential of the control plane is selected only by its name.
-    fn policies_for(&self, template: &TemplateInfo) -> Vec<Arc<policies::Policy>> {
-        let policies = self.policies.in_namespace(&template.namespace);
-        if !self.is_credential(template) {
-            return policies;
-        }
-        policies
-            .iter()
-            .map(|policy| Arc::new(policy.by_name_only()))
-            .collect()
-    }
-
     /// Calls [`policies::best_match`] with the policies for the template.
     pub(crate) fn best_match(&self, template: &TemplateInfo) -> Option<Claim> {
         policies::best_match(&self.policies_for(template), template)
-    }
-
-    /// Calls [`policies::lazy_holder`] with the policies for the template.
-    pub(crate) fn lazy_holder(
-        &self,
-        object: Option<&Value>,
-        template: &TemplateInfo,
-        binding: &TrackedBinding,
-    ) -> Option<Claim> {
-        policies::lazy_holder(
-            &self.policies_for(template),
-            object,
-            template,
-            binding,
-            &self.digest_key,
-        )
-    }
-
-    /// Calls [`policies::activated`] with the policies for the template.
-    pub(crate) fn activated(
-        &self,
-        object: Option<&Value>,
-        template: &TemplateInfo,
-        binding: Option<&TrackedBinding>,
-    ) -> Result<ClaimState, String> {
-        policies::activated(
-            &self.policies_for(template),
-            object,
-            template,
-            binding.map(|binding| &binding.object),
-            &self.digest_key,
-        )
     }
 }
 

@@ -8,6 +8,7 @@ use std::{
     time::Duration,
 };
 
+use evenkeel_planner::relations::Source as _;
 use evenkeel_planner::{
     input::preemption::{Preemptible, WorkloadName},
     memory::TrackedBinding,
@@ -182,7 +183,7 @@ impl Inputs {
                 .kind_of(preemptor)
                 .and_then(|kind| self.locate(&kind, preemptor).ok()?.1);
             binding.is_some_and(|one| {
-                awaits_nodes(&one, cluster, self.work_in(preemptor, cluster).as_ref())
+                awaits_nodes(&one, cluster, self.work(preemptor, cluster).as_ref())
             })
         });
         contested.extend(recent.into_iter().map(|(_, cluster)| cluster));
@@ -192,7 +193,7 @@ impl Inputs {
     /// Returns the templates of which a pod waits for a node in a cluster.
     pub(crate) fn pending_in(&self, cluster: &str) -> Vec<TemplateKey> {
         let mut keys = self.index.templates_in_cluster(cluster);
-        keys.retain(|key| (self.work_in(key, cluster)).is_some_and(|work| has_pending_pods(&work)));
+        keys.retain(|key| (self.work(key, cluster)).is_some_and(|work| has_pending_pods(&work)));
         keys
     }
 

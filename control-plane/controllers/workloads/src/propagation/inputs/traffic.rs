@@ -1,5 +1,7 @@
 //! Reads what the GlobalEndpoints in front of a template allow its moves.
 
+use evenkeel_planner::relations::Source as _;
+use evenkeel_planner::relations::index::Edge;
 use std::collections::BTreeSet;
 
 use evenkeel_planner::{
@@ -53,7 +55,10 @@ impl Inputs {
             templates_behind(&endpoint),
             endpoint.status.iter().flat_map(|one| &one.targets),
         );
-        let mut concerned = self.endpoints.set(&event.object.key, &templates);
+        let mut concerned = self
+            .relations
+            .edges(Edge::LeadsTo)
+            .set(&event.object.key, &templates);
         let has_move = |one: &Target| {
             one.deadline.is_some()
                 || one.reason == Some(TargetReason::Leaving)
@@ -72,7 +77,7 @@ impl Inputs {
         snapshot: &Snapshot<'_>,
     ) -> Option<TrafficInputs> {
         let (endpoints, spec) = (
-            self.endpoints.dependents(key),
+            self.relations.edges(Edge::LeadsTo).sources_of(key),
             &snapshot.binding.as_ref()?.spec,
         );
         if endpoints.is_empty() || self.is_simulated() {

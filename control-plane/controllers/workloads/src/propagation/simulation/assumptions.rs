@@ -195,7 +195,7 @@ impl Assumptions {
             });
         let names = [Arc::from(cluster.name())].into();
         self.affected
-            .extend(scheduler.inputs.presence.placed_in(&names));
+            .extend(scheduler.inputs.relations.presence.placed_in(&names));
         self.affected.extend(waiting_for_spread(scheduler));
         if after.taints != before.taints {
             losses::expire_tolerations(&mut after);
@@ -240,7 +240,7 @@ impl Assumptions {
             .map(|cluster| Arc::from(cluster.name.as_str())))
         .collect();
         self.affected
-            .extend(scheduler.inputs.presence.placed_in(&names));
+            .extend(scheduler.inputs.relations.presence.placed_in(&names));
         self.unblocked = waiting_for_spread(scheduler)
             .filter(|key| !self.affected.contains(key))
             .collect();

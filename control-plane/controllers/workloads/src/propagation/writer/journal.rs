@@ -28,13 +28,14 @@ fn decisions(snapshot: &Snapshot<'_>) -> Option<Vec<Entry>> {
         Some(RolloutPhase::Paused) => Some("RolloutPaused"),
         _ => None,
     };
-    let why = status
-        .message
-        .split(" The rollback is not complete")
-        .next()?;
+    // The message of a rollback also names the clusters that have yet to return, which is soon out of date.
+    let why = match &rollout.memory.failure {
+        Some(failure) if failure.revision == status.revision => failure.sentence(),
+        _ => status.message.clone(),
+    };
     Some(
         approvals
-            .chain(failure.map(|cause| entry(clock::now(), cause, "", why.to_owned())))
+            .chain(failure.map(|cause| entry(clock::now(), cause, "", why)))
             .collect(),
     )
 }

@@ -8,17 +8,14 @@ use evenkeel_explain::simulation::{SimulatedTemplate, end_preemptions};
 use evenkeel_planner::{
     input::Snapshot,
     objects::{binding::runs_pods, quota},
+    relations::{dependents::crds, followers::is_follower, index::presence::Scope, references},
 };
 use evenkeel_render::template::is_template_kind;
 use evenkeel_shared::{binding::BindingSnapshot, placement::Placement};
 use serde_json::Value;
 
 use super::{Run, Simulated};
-use crate::propagation::{
-    decode,
-    inputs::{dependents::crds, followers::is_follower, index::TemplateKey, presence::scope_of},
-    simulation::crds::assume_served,
-};
+use crate::propagation::{decode, inputs::index::TemplateKey, simulation::crds::assume_served};
 
 /// Takes out what a template only waits for, because a simulation shows the fleet once that is over.
 fn forget_waits(snapshot: &mut Snapshot<'_>) {
@@ -26,7 +23,6 @@ fn forget_waits(snapshot: &mut Snapshot<'_>) {
     snapshot.traffic = None;
     snapshot.pod_labels = None;
     snapshot.frozen_in.clear();
-    snapshot.awaited_dependencies.clear();
 }
 
 impl Run {
@@ -88,8 +84,8 @@ impl Run {
             (had.as_ref(), false),
             (snapshot.propagates_dependencies().then_some(template), true),
         ] {
-            let references =
-                object.and_then(|object| inputs.references_of(&snapshot.interpreter, object).ok());
+            let references = object
+                .and_then(|object| references::of(inputs, &snapshot.interpreter, object).ok());
             dependencies.extend(
                 references
                     .unwrap_or_default()
@@ -164,7 +160,7 @@ impl Run {
         });
         let followers = leader
             .into_iter()
-            .flat_map(|leader| inputs.presence.followers(&scope_of(leader)));
+            .flat_map(|leader| inputs.relations.presence.followers(&Scope::of(leader)));
         let follows = |key: &TemplateKey| {
             inputs
                 .kind_of(key)

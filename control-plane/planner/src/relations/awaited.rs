@@ -1,0 +1,216 @@
+//! A workload starts in a cluster only after what it names has been applied there. It could otherwise start on somebody else's ConfigMap
+//! of that name, look healthy, and replace the copy that has the right one.
+//!
+//! Only what this control plane is to deliver to that cluster is waited for. Anything else may be the member's own.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use evenkeel_placement::fleet::ClusterView;
+use evenkeel_render::template::TemplateInfo;
+use evenkeel_shared::{condition, key::Key, policy::PurgeMode, well_known};
+
+use super::{
+    followers::is_follower,
+    index::presence::Scope,
+    references::{self, in_namespace_of},
+    source::ReadError,
+    subject::{Subject, Watched},
+};
+use crate::{
+    input::{
+        AwaitedDependency, DependencyState, Snapshot,
+        rollouts::{Rollout, is_staged_kind, selects_pods, strategy_name},
+    },
+    memory::{ByCluster, TrackedBinding},
+    objects::binding,
+};
+
+/// Returns, for each cluster in which the template has yet to start, the first object that it waits for.
+pub(super) fn dependencies(
+    subject: Subject<'_>,
+    snapshot: &Snapshot<'_>,
+    watched: &mut Watched,
+) -> Result<ByCluster<AwaitedDependency>, ReadError> {
+    let mut awaited = ByCluster::new();
+    let Some(own) = &snapshot.binding else {
+        return Ok(awaited);
+    };
+    let new_clusters: Vec<Arc<ClusterView>> = own
+        .spec
+        .clusters
+        .iter()
+        .filter(|target| !snapshot.works.contains_key(&target.name))
+        .filter_map(|target| subject.source.cluster(&target.name))
+        .collect();
+    if new_clusters.is_empty() {
+        return Ok(awaited);
+    }
+
+    let in_template = named_in(subject, snapshot, None);
+    let mut read = std::collections::BTreeMap::new();
+    for cluster in &new_clusters {
+        let mut named = if snapshot.overrides.is_empty() {
+            in_template.clone()
+        } else {
+            named_in(subject, snapshot, Some(cluster))
+        };
+        // With overrides, a revision has the dependencies of all clusters, and each gets only those that the template names there.
+        if strategy_name(own).is_some() && snapshot.overrides.is_empty() {
+            named.extend(subject.source.staged_dependencies(subject.key));
+        }
+        for key in named {
+            if !read.contains_key(&key) {
+                read.insert(key.clone(), Named::read(subject, &key)?);
+            }
+            if let Some(dependency) = &read[&key]
+                && let Some(state) = dependency.state_in(subject, snapshot, own, cluster)
+            {
+                let object = subject.title(&key);
+                awaited.insert(cluster.name.clone(), AwaitedDependency { object, state });
+                watched.awaited.insert(key);
+                break;
+            }
+        }
+    }
+    Ok(awaited)
+}
+
+/// Returns what the template names, or its manifest for a cluster. While a script fails, nothing new starts anyway.
+fn named_in(
+    subject: Subject<'_>,
+    snapshot: &Snapshot<'_>,
+    cluster: Option<&ClusterView>,
+) -> BTreeSet<Key> {
+    let Some(template) = snapshot.template else {
+        return BTreeSet::new();
+    };
+    let overridden = cluster
+        .and_then(|cluster| {
+            snapshot
+                .render_inputs
+                .overridden(template, &snapshot.overrides, cluster)
+        })
+        .map(|manifest| in_namespace_of(template, manifest));
+    let object = overridden.as_ref().unwrap_or(template);
+    references::of(subject.source, &snapshot.interpreter, object).map_or_default(|named| named.keys)
+}
+
+/// A template that the workload names.
+struct Named {
+    key: Key,
+    info: TemplateInfo,
+    binding: Option<TrackedBinding>,
+    rollout: Rollout,
+    /// Whether a policy claims it, and has yet to give it a binding.
+    is_unscheduled: bool,
+}
+
+impl Named {
+    /// Returns `None` for a template that is not waited for in any cluster.
+    fn read(subject: Subject<'_>, key: &Key) -> Result<Option<Self>, ReadError> {
+        let source = subject.source;
+        let Some(template) = source.template(key)? else {
+            return Ok(None);
+        };
+        let info = TemplateInfo::of(&template);
+        // Two objects that name each other would wait for ever.
+        let is_in_cycle =
+            !references::is_leaf(key) && references::may_name(source, key, &template, subject.key);
+        if info.terminating || is_in_cycle {
+            return Ok(None);
+        }
+        let binding = source.binding_of(key)?;
+        let is_unscheduled = binding.is_none()
+            && subject
+                .claim_of(&template, &info, None)
+                .is_ok_and(|claim| claim.policy().is_some());
+        Ok(Some(Self {
+            key: key.clone(),
+            rollout: source.rollout(key, binding.as_ref())?,
+            info,
+            binding,
+            is_unscheduled,
+        }))
+    }
+
+    /// Returns what keeps the workload from starting in a cluster, as far as it concerns this template.
+    fn state_in(
+        &self,
+        subject: Subject<'_>,
+        snapshot: &Snapshot<'_>,
+        own: &TrackedBinding,
+        cluster: &ClusterView,
+    ) -> Option<DependencyState> {
+        let is_staged = strategy_name(own).is_some();
+        if is_staged && !self.is_in_revision(&snapshot.rollout.own, cluster) {
+            return None;
+        }
+        let work = subject.source.work(&self.key, &cluster.name);
+        if work.is_none()
+            && self.rollout.withholds(cluster)
+            && !is_staged
+            && snapshot.propagates_dependencies()
+        {
+            return Some(DependencyState::Withheld);
+        }
+        if !binding::runs_pods(&own.spec) {
+            return None;
+        }
+        let Some(work) = work.filter(|work| work.metadata.deletion_timestamp.is_none()) else {
+            return self
+                .is_due_in(snapshot, own, cluster)
+                .then_some(DependencyState::Pending);
+        };
+        // A suspended Work is not applied again, so what the member has got before counts.
+        let applied = if work.spec.suspend_dispatching {
+            work.status
+                .as_ref()
+                .and_then(|status| condition::find(&status.conditions, well_known::APPLIED))
+        } else {
+            work.current_condition(well_known::APPLIED)
+        };
+        match applied {
+            Some(applied) if applied.status == "True" => None,
+            Some(_) => Some(DependencyState::Failed),
+            None => Some(DependencyState::Pending),
+        }
+    }
+
+    /// A cluster may get an earlier revision of the workload, which names other objects than its template.
+    fn is_in_revision(&self, own: &Rollout, cluster: &ClusterView) -> bool {
+        if selects_pods(self.key.resource.group(), &self.info.kind) {
+            return false;
+        }
+        !is_staged_kind(&self.info.api_version, &self.info.kind)
+            || own.object_for(cluster, &self.info).is_some()
+    }
+
+    /// Returns whether a cluster that has no Work of this template is going to get one.
+    fn is_due_in(
+        &self,
+        snapshot: &Snapshot<'_>,
+        own: &TrackedBinding,
+        cluster: &ClusterView,
+    ) -> bool {
+        if cluster.apis_complete && !cluster.serves(&self.info.api_version, &self.info.kind) {
+            return false;
+        }
+        let Some(binding) = &self.binding else {
+            return self.is_unscheduled || snapshot.propagates_dependencies();
+        };
+        // It moves only once the workload has left its old cluster, so that must not wait for it.
+        let mut tasks = binding.spec.graceful_eviction_tasks.iter();
+        if tasks.any(|task| {
+            task.purge_mode == Some(PurgeMode::Directly)
+                && snapshot.works.contains_key(&task.from_cluster)
+        }) {
+            return false;
+        }
+        let follows = is_follower(binding)
+            && Scope::of(binding).has_policy()
+            && Scope::of(binding) == Scope::of(own);
+        follows
+            || snapshot.propagates_dependencies()
+            || binding::targets(&binding.spec).contains(cluster.name.as_str())
+    }
+}

@@ -1,0 +1,111 @@
+//! What outlives a Work, and what a workload waits for, with real members.
+
+use evenkeel_tests::harness::Target;
+use serde_json::Value;
+
+use super::{
+    accidents::wait_for_output,
+    fixture::{APP, Fleet, ONE_CLUSTER, WEB, binding, using, workload},
+};
+
+const STATEFUL_SET: &str = "apps/v1/StatefulSet";
+const DIRECTLY: &str = "failover: {cluster: {purgeMode: Directly}}";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn orphans_are_listed_and_their_next_templates_return_to_them() {
+    let fleet = Fleet::start(2).await;
+    let hub = &fleet.hub;
+    // A new placement hits the old cluster of one by chance.
+    let names = ["a", "b", "c", "d", "e", "f"];
+    let all = names
+        .map(|name| workload("StatefulSet", name, "replicas: 1", APP))
+        .join("\n---\n");
+    let wait_for_all = async || {
+        for name in names {
+            hub.wait_for_condition(&binding(&format!("{name}-statefulset")), "Ready", "True")
+                .await;
+        }
+    };
+    fleet
+        .apply_policy(STATEFUL_SET, "m2", ONE_CLUSTER, DIRECTLY)
+        .await;
+    hub.apply(&all).await;
+    wait_for_all().await;
+    hub.run("delete statefulsets --all --cascade=orphan").await;
+    fleet
+        .apply_policy(STATEFUL_SET, "m1, m2", ONE_CLUSTER, DIRECTLY)
+        .await;
+    wait_for_output(&fleet.control_plane, &["status", "-A"], "/f in m2").await;
+
+    hub.apply(&all).await;
+    wait_for_all().await;
+    for name in names {
+        assert_eq!(
+            fleet.m[0]
+                .get(&format!("apps/v1/statefulsets/{name}"))
+                .await,
+            Value::Null
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_comes_back_with_a_deleted_single_writer_loses_it_again() {
+    const DB: &str = "apps/v1/statefulsets/db";
+    let mut fleet = Fleet::with_members(vec![Target::dedicated("m1").await], &[]).await;
+    fleet.apply_policy(STATEFUL_SET, "m1", "", DIRECTLY).await;
+    fleet
+        .hub
+        .apply(&workload("StatefulSet", "db", "replicas: 1", APP))
+        .await;
+    fleet
+        .hub
+        .wait_for_condition(&binding("db-statefulset"), "FullyApplied", "True")
+        .await;
+    fleet.members[0].kubernetes().back_up();
+    fleet.hub.run("delete statefulset db").await;
+    fleet
+        .hub
+        .wait_for_deletion(&binding("db-statefulset"))
+        .await;
+
+    fleet.agents[0].kill();
+    fleet.members[0].kubernetes().restore().await;
+    fleet.m[0].wait_for_object(DB).await;
+    fleet.agents[0].restart();
+    fleet.m[0].wait_for_deletion(DB).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replacement_does_not_start_on_a_foreign_config_map() {
+    let fleet = Fleet::start(2).await;
+    let hub = &fleet.hub;
+    hub.run("create configmap settings --from-literal=v=ours")
+        .await;
+    hub.apply(&using("settings")).await;
+    fleet
+        .apply_policy("apps/v1/Deployment", "m1", "", "propagateDeps: true")
+        .await;
+    hub.wait_for_available("web", 1).await;
+    fleet.m[1]
+        .run("create configmap settings --from-literal=v=foreign")
+        .await;
+
+    fleet
+        .apply_policy("apps/v1/Deployment", "m2", "", "propagateDeps: true")
+        .await;
+    hub.wait_for_text(
+        &binding("web-deployment"),
+        "waits for ConfigMap settings, which could not be applied",
+    )
+    .await;
+    assert_eq!(fleet.m[1].get(WEB).await, Value::Null);
+    assert_eq!(fleet.m[0].field(WEB, "/status/availableReplicas").await, 1);
+
+    fleet.m[1].run("delete configmap settings").await;
+    fleet.m[0].wait_for_deletion(WEB).await;
+    assert_eq!(
+        fleet.m[1].field("v1/configmaps/settings", "/data/v").await,
+        "ours"
+    );
+}
