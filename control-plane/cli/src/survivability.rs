@@ -187,7 +187,7 @@ fn shortfall(status: &PlacementSimulationStatus) -> (String, Vec<String>) {
     {
         replicas += workload.unplaced_replicas;
         quota::add(&mut amounts, &workload.unplaced_requests);
-        let name = full_name((&workload.resource.namespace, &workload.resource.name));
+        let name = full_name(&workload.resource.namespace, &workload.resource.name);
         causes.push(format!(
             "{} {name} lacks {} replica(s): {}",
             workload.resource.kind, workload.unplaced_replicas, workload.message

@@ -34,7 +34,8 @@ const MAX_NAMED_CLUSTERS: usize = 1000;
 pub fn spec(binding: &TrackedBinding) -> ExplanationSpec {
     ExplanationSpec {
         resource: binding.spec.resource.clone(),
-        policy: claiming_policy(binding).map_or_default(full_name),
+        policy: claiming_policy(binding)
+            .map_or_default(|(namespace, name)| full_name(namespace, name)),
         replicas: binding.spec.replicas,
     }
 }
@@ -55,10 +56,13 @@ pub fn status(
         None => (None, terms),
     };
     let clusters = clusters(current, desired, last);
-    let shown: BTreeSet<&str> = clusters.iter().map(|one| one.name.as_str()).collect();
+    let shown: BTreeSet<&str> = clusters
+        .iter()
+        .map(|cluster| cluster.name.as_str())
+        .collect();
     let others = last.map(|term| {
         let others = term.clusters.iter();
-        groups(others.filter(|one| !shown.contains(one.cluster.as_str())))
+        groups(others.filter(|result| !shown.contains(result.cluster.as_str())))
     });
     let not_chosen = decision.against();
     let summary = match not_chosen.as_str() {
@@ -143,7 +147,13 @@ fn clusters(
         .collect();
     let mut names = targets(&desired.spec);
     names.extend(items.keys());
-    names.extend(current.spec.clusters.iter().map(|one| one.name.as_str()));
+    names.extend(
+        current
+            .spec
+            .clusters
+            .iter()
+            .map(|target| target.name.as_str()),
+    );
     let reason = |name: &str| {
         let mut tasks = desired.spec.graceful_eviction_tasks.iter();
         if let Some(task) = tasks.find(|task| task.from_cluster == name) {
@@ -160,8 +170,8 @@ fn clusters(
                 _ => "chosen".to_owned(),
             };
         }
-        if let Some(dependent) = desired.spec.required_by.iter().find(|one| {
-            let mut clusters = one.clusters.iter();
+        if let Some(dependent) = desired.spec.required_by.iter().find(|dependent| {
+            let mut clusters = dependent.clusters.iter();
             clusters.any(|target| target.name == name)
         }) {
             return format!("required by binding {}", dependent.name);
@@ -237,16 +247,14 @@ pub fn add_unconsidered(
         .others
         .iter()
         .flat_map(|group| &group.names)
-        .chain(status.clusters.iter().map(|one| &one.name));
-    let (listed, avoided): (BTreeSet<_>, _) = (
-        listed.collect(),
-        binding
-            .memory
-            .moves
-            .avoided(now)
-            .map(|(name, until)| (name.clone(), until))
-            .collect::<BTreeMap<_, _>>(),
-    );
+        .chain(status.clusters.iter().map(|cluster| &cluster.name));
+    let listed: BTreeSet<_> = listed.collect();
+    let avoided = binding
+        .memory
+        .moves
+        .avoided(now)
+        .map(|(name, until)| (name.clone(), until))
+        .collect::<BTreeMap<_, _>>();
     let mut groups = BTreeMap::<String, Vec<String>>::new();
     for cluster in snapshot
         .fleet
@@ -293,8 +301,10 @@ pub fn add_shortages(
         let Some(at) = groups.iter().position(is_complete) else {
             continue;
         };
-        let clusters =
-            (groups[at].names.iter()).filter_map(|name| find_cluster(snapshot.fleet, name));
+        let clusters = groups[at]
+            .names
+            .iter()
+            .filter_map(|name| find_cluster(snapshot.fleet, name));
         let causes = shortages(snapshot, binding, clusters).into_iter();
         let split = causes.map(|(cause, names)| ClusterGroup {
             reason: format!("{full} ({cause})"),
@@ -308,7 +318,11 @@ pub fn add_shortages(
 /// Adds to an explanation why pods do not run in the chosen clusters.
 pub fn add_problems(status: &mut ExplanationStatus, problems: &conditions::Problems) {
     for (name, cause) in &problems.degraded {
-        if let Some(cluster) = status.clusters.iter_mut().find(|one| one.name == *name) {
+        if let Some(cluster) = status
+            .clusters
+            .iter_mut()
+            .find(|cluster| cluster.name == *name)
+        {
             cluster.reason = format!("{}; pods not running: {}", cluster.reason, cause.message);
         }
     }

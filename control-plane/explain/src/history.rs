@@ -39,7 +39,7 @@ pub fn plan(workload: &Value, mut records: Vec<Value>) -> Vec<Step> {
     if !metadata["deletionTimestamp"].is_null() || (!is_claimed && records.is_empty()) {
         return Vec::new();
     }
-    if records.iter().any(|one| is_adoptable(workload, one)) {
+    if records.iter().any(|object| is_adoptable(workload, object)) {
         let owners = record(workload, "", "", 0)["metadata"]["ownerReferences"].take();
         let adopt = |mut orphan: Value| {
             orphan["metadata"]["ownerReferences"] = owners.clone();
@@ -47,7 +47,7 @@ pub fn plan(workload: &Value, mut records: Vec<Value>) -> Vec<Step> {
         };
         return records
             .into_iter()
-            .filter(|one| is_adoptable(workload, one))
+            .filter(|object| is_adoptable(workload, object))
             .map(adopt)
             .collect();
     }
@@ -63,10 +63,14 @@ pub fn plan(workload: &Value, mut records: Vec<Value>) -> Vec<Step> {
         name[..name.floor_char_boundary(MAX_NAME_BYTES)].trim_end_matches('.'),
         &hash[..10]
     );
-    let position = (records
+    let position = records
         .iter()
-        .position(|one| one["metadata"]["name"] == name.as_str()))
-    .or_else(|| records.iter().position(|one| has_pods_of(workload, one)));
+        .position(|object| object["metadata"]["name"] == name.as_str())
+        .or_else(|| {
+            records
+                .iter()
+                .position(|object| has_pods_of(workload, object))
+        });
     // As in Kubernetes, a pod template that returns takes the next number.
     let number = if position.is_some_and(|at| at + 1 == records.len()) {
         last
@@ -120,7 +124,8 @@ pub fn revision(record: &Value) -> i64 {
 
 /// Returns the record of a workload's present pod template.
 fn record(workload: &Value, name: &str, hash: &str, revision: i64) -> Value {
-    let (owner, spec) = (&workload["metadata"], &workload["spec"]);
+    let owner = &workload["metadata"];
+    let spec = &workload["spec"];
     // `kubectl rollout undo` gives a Deployment the annotations of its record.
     let mut metadata =
         json!({"annotations": owner["annotations"].as_object().cloned().unwrap_or_default()});
@@ -199,9 +204,11 @@ fn scale_down(mut old: Value) -> Option<Step> {
         old["spec"]["replicas"] = 0.into();
         return Some(Step::Update(old));
     }
-    (old["status"]["replicas"].as_i64()? != 0)
-        .then(|| with_status(old, [0; 3]))
-        .flatten()
+    if old["status"]["replicas"].as_i64()? == 0 {
+        return None;
+    }
+
+    with_status(old, [0; 3])
 }
 
 /// Returns the update of a `ReplicaSet`'s status, unless it has these numbers of all, ready and available replicas.

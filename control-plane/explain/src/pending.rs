@@ -75,10 +75,15 @@ impl Change {
 
     /// Describes the step from what the member has of the `current` Work to the `next`.
     fn update(cluster: &str, current: &TrackedWork, next: &TrackedWork) -> Self {
-        let reported = (current.status.as_ref()).and_then(|one| one.manifest_statuses.first());
+        let reported = current
+            .status
+            .as_ref()
+            .and_then(|status| status.manifest_statuses.first());
         let running =
-            reported.and_then(|one| one.status.as_ref()?[DESIRED_REPLICAS_FIELD].as_i64());
-        let counts = (running.or_else(|| work::replicas(current))).zip(work::replicas(next));
+            reported.and_then(|report| report.status.as_ref()?[DESIRED_REPLICAS_FIELD].as_i64());
+        let counts = running
+            .or_else(|| work::replicas(current))
+            .zip(work::replicas(next));
         let counts = counts.filter(|(from, to)| from != to);
         let mut details =
             Vec::from_iter(counts.map(|(from, to)| format!("replicas {from} -> {to}")));
@@ -95,7 +100,9 @@ impl Change {
             }
             _ => {}
         }
-        details.extend(is_unapplied(current).then(|| "the member has something else".to_owned()));
+        if is_unapplied(current) {
+            details.push("the member has something else".to_owned());
+        }
         let shrinks = counts.is_some_and(|(from, to)| to < from);
         let effect = if shrinks {
             Effect::Shrink
@@ -107,7 +114,8 @@ impl Change {
 }
 
 fn is_unapplied(work: &TrackedWork) -> bool {
-    (work.current_condition(IN_SYNC)).is_some_and(|one| one.reason == CHANGES_PAUSED)
+    work.current_condition(IN_SYNC)
+        .is_some_and(|condition| condition.reason == CHANGES_PAUSED)
 }
 
 fn images(work: &TrackedWork) -> String {
@@ -119,14 +127,19 @@ pub fn of_work(cluster: &str, work: &TrackedWork) -> Option<Change> {
     if work.metadata.deletion_timestamp.is_some() {
         return Some(Change::removal(cluster, work, ""));
     }
-    let reported = (work.status.as_ref()).and_then(|one| one.manifest_statuses.first());
+    let reported = work
+        .status
+        .as_ref()
+        .and_then(|status| status.manifest_statuses.first());
     // What a held Work would change depends on its binding, which [`of_template`] reads.
     if work.spec.suspend_dispatching
         || work.memory.held.is_some()
         || (work.is_applied() && !is_unapplied(work))
     {
         None
-    } else if reported.is_none_or(|one| one.status.is_none() && work::replicas(work).is_some()) {
+    } else if reported
+        .is_none_or(|report| report.status.is_none() && work::replicas(work).is_some())
+    {
         Some(Change::new(Effect::Create, cluster, work, String::new()))
     } else {
         Some(Change::update(cluster, work, work))
@@ -135,30 +148,33 @@ pub fn of_work(cluster: &str, work: &TrackedWork) -> Option<Change> {
 
 /// Returns the changes that the stored binding of a template has yet to make to its Works, also those at the end of a move.
 pub fn of_template(snapshot: &Snapshot<'_>, now: Timestamp) -> Vec<Change> {
-    let template = (snapshot.template.zip(snapshot.interpreted_template()))
+    let template = snapshot
+        .template
+        .zip(snapshot.interpreted_template())
         .filter(|(_, info)| !info.terminating);
-    let live = (snapshot.binding.as_ref()).filter(|one| one.metadata.deletion_timestamp.is_none());
+    let live = snapshot
+        .binding
+        .as_ref()
+        .filter(|binding| binding.metadata.deletion_timestamp.is_none());
     let steps = match template.as_ref().zip(live) {
         Some(((object, info), binding)) => {
             let is_held = quota::is_held(binding);
-            let facts = Facts::new(snapshot, (object, info), now);
+            let facts = Facts::new(snapshot, object, info, now);
             let revision = Revision::new(
                 facts,
                 binding,
-                (
-                    if is_held {
-                        ChangeLimit::Growth
-                    } else {
-                        ChangeLimit::Nothing
-                    },
-                    is_held,
-                ),
+                if is_held {
+                    ChangeLimit::Growth
+                } else {
+                    ChangeLimit::Nothing
+                },
+                is_held,
             );
             deliver::works(facts, &revision, &pace::pace(facts, None, &revision)).steps
         }
         None => deliver::unbound::remove_works(snapshot).steps,
     };
-    let wanted = live.map_or_default(|one| binding::desired_clusters(&one.spec));
+    let wanted = live.map_or_default(|binding| binding::desired_clusters(&binding.spec));
     let changes = steps.iter().filter_map(|step| match &step.action {
         Action::CreateWork { cluster, work } => {
             Some(Change::new(Effect::Create, cluster, work, images(work)))
@@ -182,14 +198,12 @@ pub fn of_template(snapshot: &Snapshot<'_>, now: Timestamp) -> Vec<Change> {
         _ => None,
     });
     let mut changes: Vec<_> = changes.collect();
-    let Some(spec) = live.map(|one| &one.spec) else {
+    let Some(spec) = live.map(|binding| &binding.spec) else {
         return changes;
     };
     for (cluster, work) in &snapshot.works {
-        let (share, size) = (
-            binding::share(&spec.clusters, cluster),
-            work::replicas(work),
-        );
+        let share = binding::share(&spec.clusters, cluster);
+        let size = work::replicas(work);
         if !wanted.contains(cluster.as_str()) {
             changes.push(Change::removal(cluster, work, "at the end of its move"));
         } else if let Some(size) =

@@ -24,8 +24,10 @@ pub fn health(binding: &TrackedBinding, work: Option<&TrackedWork>, cluster: &st
         .clusters
         .iter()
         .any(|target| target.name == cluster);
-    let scheduled =
-        (binding.status.as_ref()).and_then(|status| condition::find(&status.conditions, SCHEDULED));
+    let scheduled = binding
+        .status
+        .as_ref()
+        .and_then(|status| condition::find(&status.conditions, SCHEDULED));
     let is_available =
         |work: &TrackedWork| work.is_applied() && CopyView::of(work, true).is_available();
     if binding.metadata.deletion_timestamp.is_some()
@@ -40,7 +42,7 @@ pub fn health(binding: &TrackedBinding, work: Option<&TrackedWork>, cluster: &st
         Health::Unhealthy("it no longer fits into the cluster".to_owned())
     } else if binding.memory.moves.evacuation.is_due_in(cluster) {
         Health::Waiting("it has yet to return".to_owned())
-    } else if let Some(unscheduled) = scheduled.filter(|one| one.status != "True") {
+    } else if let Some(unscheduled) = scheduled.filter(|condition| condition.status != "True") {
         Health::Unhealthy(unscheduled.message.clone())
     } else {
         Health::Healthy
@@ -50,7 +52,8 @@ pub fn health(binding: &TrackedBinding, work: Option<&TrackedWork>, cluster: &st
 /// Returns what a workload's move waits for, or why none begins.
 pub fn moving(binding: &TrackedBinding) -> Option<String> {
     let conditions = &binding.status.as_ref()?.conditions;
-    let held = condition::find(conditions, SCHEDULED).filter(|one| one.status != "True");
+    let held =
+        condition::find(conditions, SCHEDULED).filter(|condition| condition.status != "True");
     Some(
         condition::find(conditions, MOVING)
             .or(held)?

@@ -7,8 +7,7 @@ use evenkeel_interpreter::Interpreter;
 use evenkeel_planner::{input::rollouts::grant_name, objects::binding};
 use evenkeel_render::{
     content::Content,
-    overrides::{self, APPLIED_ANNOTATIONS},
-    render_inputs::RenderInputs,
+    overrides::{self, APPLIED_ANNOTATIONS, render_inputs::RenderInputs},
     template::TemplateInfo,
     work::template_generation,
 };

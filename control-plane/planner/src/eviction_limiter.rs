@@ -102,7 +102,9 @@ impl<K: Clone + Eq + Hash> EvictionLimiter<K> {
         }
         let before = self.last;
         self.try_acquire(key, now)?;
-        if let Some(before) = before.filter(|_| self.interval < CATCH_UP) {
+        if self.interval < CATCH_UP
+            && let Some(before) = before
+        {
             self.last = Some((before + self.interval).max(now.saturating_sub(CATCH_UP)));
         }
         Ok(())
@@ -246,7 +248,8 @@ mod tests {
         const WORKLOADS: u64 = 2000;
         let ms = Duration::from_millis;
         for interval in [1, 22] {
-            let (mut limiter, mut now) = (EvictionLimiter::new(ms(interval)), ms(60_000));
+            let mut limiter = EvictionLimiter::new(ms(interval));
+            let mut now = ms(60_000);
             let mut due: BTreeSet<_> = (0..WORKLOADS).map(|key| (now, key)).collect();
             let mut tries = 0;
             while let Some((at, key)) = due.pop_first() {

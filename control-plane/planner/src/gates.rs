@@ -19,26 +19,30 @@ use crate::{
 
 /// Calls `read` with the contents of a binding's Works, unless its template is not to be propagated.
 fn with_revision<T>(
-    (snapshot, binding): (&Snapshot<'_>, &TrackedBinding),
+    snapshot: &Snapshot<'_>,
+    binding: &TrackedBinding,
     now: Timestamp,
     read: impl FnOnce(&Revision<'_>) -> T,
 ) -> Option<T> {
     let template = interpret(snapshot, now);
-    let facts = template
-        .facts(snapshot)
-        .filter(|_| template.is_schedulable)?;
+    if !template.is_schedulable {
+        return None;
+    }
+    let facts = template.facts(snapshot)?;
     Some(read(&Revision::new(
         facts,
         binding,
-        (ChangeLimit::Nothing, false),
+        ChangeLimit::Nothing,
+        false,
     )))
 }
 
 /// Returns the clusters whose next content has to wait for the policies in the `dependsOn`.
 pub fn due_clusters(snapshot: &Snapshot<'_>, now: Timestamp) -> Vec<String> {
     let due = snapshot.binding.as_ref().and_then(|binding| {
-        with_revision((snapshot, binding), now, |revision| {
-            let views = (binding::targets(&binding.spec).into_iter())
+        with_revision(snapshot, binding, now, |revision| {
+            let views = binding::targets(&binding.spec)
+                .into_iter()
                 .filter_map(|name| find_cluster(snapshot.fleet, name));
             views
                 .filter(|view| revision.is_due_content(view))
@@ -68,7 +72,7 @@ pub fn readiness<'a>(
         .as_ref()
         .filter(is_scheduled)
         .and_then(|binding| {
-            with_revision((snapshot, binding), now, |revision| {
+            with_revision(snapshot, binding, now, |revision| {
                 let in_cluster = |name| {
                     Some((
                         name,
@@ -112,8 +116,9 @@ pub fn manifests_of_template(
     binding: &TrackedBinding,
     now: Timestamp,
 ) -> BTreeMap<String, Manifests> {
-    let rendered = with_revision((snapshot, binding), now, |revision| {
-        let views = (binding::desired_clusters(&binding.spec).into_iter())
+    let rendered = with_revision(snapshot, binding, now, |revision| {
+        let views = binding::desired_clusters(&binding.spec)
+            .into_iter()
             .filter_map(|name| find_cluster(snapshot.fleet, name));
         views
             .map(|view| {
@@ -139,31 +144,31 @@ pub fn manifests_of_revision(
         let status = own.status_of(&binding.spec.resource.uid)?;
         let (template, others) = status.objects(number).split_first()?;
         let content = own.snapshots.get(&template.snapshot)?;
-        with_revision((snapshot, binding), now, |revision| {
+        with_revision(snapshot, binding, now, |revision| {
             let in_cluster = |view: &ClusterView| {
                 let mut all = manifests(revision, Selection::Earlier(content), view)?;
                 let before = status.objects(own.revision_for(status, view));
                 let is_delivered = |object: &&RevisionObject| {
                     let mut dependencies = snapshot.rollout.dependencies.iter();
                     (binding.spec.propagate_deps && !selects_pods(&object.group, &object.kind))
-                        || dependencies.any(|one| {
-                            one.reference.is_same_object(object)
-                                && one.works.contains_key(&view.name)
+                        || dependencies.any(|dependency| {
+                            dependency.reference.is_same_object(object)
+                                && dependency.works.contains_key(&view.name)
                         })
                 };
                 let changed = others
                     .iter()
-                    .filter(|one| !before.contains(one))
+                    .filter(|object| !before.contains(object))
                     .filter(is_delivered);
-                for content in changed.filter_map(|one| own.snapshots.get(&one.snapshot)) {
+                for content in changed.filter_map(|object| own.snapshots.get(&object.snapshot)) {
                     let Some(mut manifest) = content.overridden(view) else {
                         continue;
                     };
                     let resolution =
                         all[0]["metadata"]["annotations"][CONFLICT_RESOLUTION_ANNOTATION].clone();
-                    (work::metadata_map(&mut manifest, "annotations")
-                        .entry(CONFLICT_RESOLUTION_ANNOTATION))
-                    .or_insert(resolution);
+                    work::metadata_map(&mut manifest, "annotations")
+                        .entry(CONFLICT_RESOLUTION_ANNOTATION)
+                        .or_insert(resolution);
                     all.push(manifest);
                 }
                 Ok(all)

@@ -1,5 +1,6 @@
 //! Plans the next writes for one resource template, in seven passes. Each is a pure function of the results before it, and imports none
-//! of the later ones.
+//! of the later ones. Before them, [`relations`] adds to the snapshot what follows from other templates. The passes share the [`memory`],
+//! the reasons to [`wait`], and the [`permit`] that every deletion needs. docs/architecture.md says in which file a rule lives.
 //!
 //! | Pass | Question |
 //! |---|---|
@@ -25,6 +26,7 @@ pub mod objects;
 pub mod observe;
 pub mod output;
 pub mod pace;
+pub mod permit;
 pub mod place;
 mod plan;
 pub mod relations;

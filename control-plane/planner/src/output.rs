@@ -3,9 +3,10 @@
 use evenkeel_shared::rollout::RolloutSnapshot;
 use serde_json::Value;
 
-use crate::pace::permit::Permit;
-
-use crate::memory::{TrackedBinding, TrackedWork};
+use crate::{
+    memory::{TrackedBinding, TrackedWork},
+    permit::Permit,
+};
 
 /// The result of planning one template.
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -45,9 +45,10 @@ pub fn plan<'a, S: Borrow<Snapshot<'a>>, E>(
 
 /// Runs the passes up to Place. Returns `None` if the template should have no binding.
 pub fn decide(snapshot: &Snapshot<'_>, template: &Interpreted<'_>) -> Option<Placed> {
-    let facts = template
-        .facts(snapshot)
-        .filter(|_| template.is_schedulable)?;
+    if !template.is_schedulable {
+        return None;
+    }
+    let facts = template.facts(snapshot)?;
     let intent = Intent::of(facts)?;
     let causes = causes::find(facts, &intent);
     let mut placed = place::place(facts, intent, &causes);
@@ -63,7 +64,9 @@ pub fn with_departures(snapshot: &Snapshot<'_>, template: &Interpreted<'_>, plac
     let revision = Revision::of(facts, placed);
     let Pace { binding, ended, .. } = pace::pace(facts, Some(&placed.goal), &revision);
     if let Cow::Owned(mut binding) = binding {
-        (binding.spec.graceful_eviction_tasks)
+        binding
+            .spec
+            .graceful_eviction_tasks
             .splice(..0, ended.into_iter().map(|(task, _)| task.clone()));
         placed.binding = binding;
     }
@@ -119,7 +122,8 @@ fn render_and_aggregate(
 
 /// Runs the passes after Place.
 fn plan_placed(facts: Facts<'_>, placed: &Placed) -> Plan {
-    let (snapshot, now) = (facts.snapshot, facts.observed.now);
+    let snapshot = facts.snapshot;
+    let now = facts.observed.now;
     let released = removal::release_with_dependents(snapshot, &placed.binding);
     if !released.is_empty() && snapshot.binding.is_some() {
         return Plan::of(released);
@@ -128,11 +132,11 @@ fn plan_placed(facts: Facts<'_>, placed: &Placed) -> Plan {
     let pace = pace::pace(facts, Some(&placed.goal), &revision);
     let mut plan = report::begin(facts, placed, &pace);
     let stored = snapshot.binding.as_ref();
-    let Some(current) = stored.filter(|one| one.is_same_as(&pace.binding)) else {
+    let Some(current) = stored.filter(|binding| binding.is_same_as(&pace.binding)) else {
         let mut binding = pace.binding.into_owned();
         // Held evictions are reported together with the status.
         plan.evictions
-            .retain(|one| one.transition != Transition::Held);
+            .retain(|event| event.transition != Transition::Held);
         placements::record(&mut binding, stored, &plan.evictions, now);
         let marks = mark_template(facts.object, &binding);
         plan.steps.push(if stored.is_some() {
@@ -162,12 +166,7 @@ fn plan_placed(facts: Facts<'_>, placed: &Placed) -> Plan {
     let rollout = rollout::advance(facts, &revision);
     plan.steps.extend(deliver::record_grant(facts, placed));
     let writes = deliver::works(facts, &revision, &pace);
-    let progress = Progress::of(
-        facts,
-        (placed, &revision, &pace),
-        (writes, rollout),
-        &mut plan,
-    );
+    let progress = Progress::of(facts, placed, &revision, &pace, writes, rollout, &mut plan);
     report::status::update(facts, current, placed.decision(), progress, &mut plan);
     plan
 }

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, hash::Hash, sync::Arc};
 
 use evenkeel_placement::{
-    capacity::{ReplicaRequests, requirements_of_set},
+    capacity::ReplicaRequests,
     reservations::{
         ClusterReplicas, OtherWorkloads, REPORT_DELAY_SECONDS, ReservationTracker,
         WorkloadPlacement, WorkloadReservations,
@@ -13,21 +13,22 @@ use evenkeel_shared::binding::ReplicaRequirements;
 use jiff::Timestamp;
 
 use crate::{
-    decide,
     input::{Snapshot, find_cluster},
     memory::TrackedBinding,
     objects::binding,
+    observe::capacity::with_placement,
     observe::{
         Interpreted,
         copy::CopyView,
         desired_binding, jobs,
-        reports::{self, has_failing_pod, refused_by_quota},
+        reports::{has_failing_pod, refused_by_quota},
     },
     place::{
         Placed,
         need::Reports,
         preemption::{Nomination, needs_victims},
     },
+    plan::decide,
 };
 
 /// The template for which [`place_and_reserve`] reserves.
@@ -69,17 +70,20 @@ pub fn place_and_reserve<'a, K: Clone + Eq + Hash + Ord>(
 pub fn confirm_and_reserve<'a, K: Clone + Eq + Hash + Ord>(
     tracker: &mut ReservationTracker<K>,
     request: &ReservationRequest<'_, K>,
-    (snapshot, template): (&mut Snapshot<'a>, &Interpreted<'a>),
+    snapshot: &mut Snapshot<'a>,
+    template: &Interpreted<'a>,
     placed: Placed,
     nomination: &mut Option<Nomination<K>>,
 ) -> (Option<Placed>, Vec<K>) {
     with_others(tracker, request, snapshot, template, |snapshot, tracker| {
         snapshot.others.taken = tracker.unobserved();
-        *nomination = (nomination.take()).and_then(|one| one.confirm(template.facts(snapshot)?));
+        *nomination = nomination
+            .take()
+            .and_then(|nomination| nomination.confirm(template.facts(snapshot)?));
         (
             Some(placed),
-            (nomination.as_ref()).map_or(Reserve::Placed, |one| {
-                Reserve::Nominated(Box::new(one.binding.clone()))
+            nomination.as_ref().map_or(Reserve::Placed, |nomination| {
+                Reserve::Nominated(Box::new(nomination.binding.clone()))
             }),
         )
     })
@@ -129,8 +133,10 @@ fn with_others<'a, K: Clone + Eq + Hash + Ord>(
             held.observe(placement.copies, request.moment);
         });
     }
-    held.only_serves_pods = (template.info().filter(|_| groups.is_some()))
-        .is_some_and(|info| follows_group(&desired_binding::attached(info, None)));
+    held.only_serves_pods = groups.is_some()
+        && template
+            .info()
+            .is_some_and(|info| follows_group(&desired_binding::attached(info, None)));
     snapshot.others = tracker.others(&held, namespace, groups.as_ref());
     for (cluster, requirements, replicas) in request.released {
         let taken = Arc::make_mut(&mut snapshot.others.taken)
@@ -205,10 +211,13 @@ pub fn restore<K: Clone + Eq + Hash + Ord>(
     tracker: &mut ReservationTracker<K>,
     key: &K,
     binding: &TrackedBinding,
-    (moment, now): (i64, Timestamp),
+    moment: i64,
+    now: Timestamp,
 ) {
-    let scheduled =
-        (binding.status.as_ref()).and_then(|status| status.last_scheduled_time.as_ref());
+    let scheduled = binding
+        .status
+        .as_ref()
+        .and_then(|status| status.last_scheduled_time.as_ref());
     if scheduled.is_some_and(|at| now.as_second() - at.0.as_second() < 2 * REPORT_DELAY_SECONDS) {
         let mut unseen = binding.clone();
         unseen.status = None;
@@ -232,7 +241,9 @@ fn reserve<K: Clone + Eq + Hash + Ord>(
     snapshot: &Snapshot<'_>,
 ) -> Vec<K> {
     with_placement(binding, |placement| {
-        let copies: Vec<_> = (placement.copies.iter())
+        let copies: Vec<_> = placement
+            .copies
+            .iter()
             .map(|copy| to_be_created(*copy, snapshot))
             .collect();
         let placement = WorkloadPlacement {
@@ -252,8 +263,10 @@ fn to_be_created<'a>(copy: ClusterReplicas<'a>, snapshot: &Snapshot<'_>) -> Clus
             ..copy
         };
     }
-    let Some(work) = (snapshot.works.get(copy.cluster)).filter(|_| copy.seen < copy.replicas)
-    else {
+    if copy.seen >= copy.replicas {
+        return copy;
+    }
+    let Some(work) = snapshot.works.get(copy.cluster) else {
         return copy;
     };
     let view = CopyView::of(work, true);
@@ -268,38 +281,4 @@ fn to_be_created<'a>(copy: ClusterReplicas<'a>, snapshot: &Snapshot<'_>) -> Clus
         replicas: copy.replicas.min(wanted),
         ..copy
     }
-}
-
-/// Calls `record` with the replicas and requirements for which a binding reserves capacity.
-pub fn with_placement<T>(
-    binding: &TrackedBinding,
-    record: impl FnOnce(&WorkloadPlacement<'_>) -> T,
-) -> T {
-    let spec = &binding.spec;
-    let created = binding.status.as_ref();
-    let created = created.map(|status| reports::created_replicas(&spec.resource.kind, status));
-    let created = created.unwrap_or_default();
-    // All components together count as one replica.
-    let set = (spec.replicas == 0 && !spec.components.is_empty())
-        .then(|| requirements_of_set(&spec.components));
-    let copies: Vec<ClusterReplicas<'_>> = spec
-        .clusters
-        .iter()
-        .map(|target| {
-            let replicas = i64::from(target.replicas).max(set.is_some().into());
-            let seen = created.get(target.name.as_str());
-            ClusterReplicas {
-                cluster: &target.name,
-                replicas,
-                // An object that reports no replica count is assumed to have all of its replicas.
-                seen: seen.map_or(0, |seen| seen.unwrap_or(replicas)),
-            }
-        })
-        .collect();
-    record(&WorkloadPlacement {
-        namespace: binding.namespace(),
-        groups: spec.workload_affinity_groups.as_ref(),
-        requirements: set.as_ref().or(spec.replica_requirements.as_ref()),
-        copies: &copies,
-    })
 }

@@ -35,7 +35,9 @@ pub fn binding_after<'a>(snapshot: &'a Snapshot<'_>, plan: &'a Plan) -> Option<&
     let mut clusters: BTreeSet<&str> = snapshot.works.keys().map(String::as_str).collect();
     for step in &plan.steps {
         match &step.action {
-            Action::CreateWork { cluster, .. } => drop(clusters.insert(cluster)),
+            Action::CreateWork { cluster, .. } => {
+                clusters.insert(cluster);
+            }
             Action::UpdateBindingStatus(updated) => binding = updated,
             Action::UpdateTemplateStatus(_) => {}
             _ => return None,
@@ -66,7 +68,8 @@ pub fn binding_after<'a>(snapshot: &'a Snapshot<'_>, plan: &'a Plan) -> Option<&
 /// and the replicas.
 pub fn plan_reports(snapshot: &Snapshot<'_>, now: Timestamp) -> Option<Plan> {
     let (template, current) = snapshot.template.zip(snapshot.binding.as_ref())?;
-    let (status, info) = (current.status.as_ref()?, TemplateInfo::of(template));
+    let status = current.status.as_ref()?;
+    let info = TemplateInfo::of(template);
     let targets = binding::targets(&current.spec);
     let is_unchanged = !info.terminating
         && binding::is_bound_to(current, &info)
@@ -101,7 +104,7 @@ pub fn plan_reports(snapshot: &Snapshot<'_>, now: Timestamp) -> Option<Plan> {
         ..Progress::default()
     };
     crate::report::status::update(
-        Facts::new(snapshot, (template, &info), now),
+        Facts::new(snapshot, template, &info, now),
         current,
         &decision,
         progress,
@@ -126,8 +129,12 @@ fn ignores_progress(binding: &TrackedBinding) -> bool {
 
 /// Returns whether a binding is scheduled, and its status shows no problem but a cluster that is not Ready.
 fn is_untroubled(binding: &TrackedBinding) -> bool {
-    let conditions = (binding.status.as_ref()).map_or(&[][..], |status| &status.conditions);
-    let reason_of = |type_| condition::find(conditions, type_).map(|one| one.reason.as_str());
+    let conditions = binding
+        .status
+        .as_ref()
+        .map_or(&[][..], |status| &status.conditions);
+    let reason_of =
+        |type_| condition::find(conditions, type_).map(|condition| condition.reason.as_str());
     reason_of(SCHEDULED) == Some(reason::SUCCESS)
         && [MOVING, DEGRADED, IN_SYNC, INTERPRETED]
             .into_iter()
@@ -149,7 +156,10 @@ fn reports_only_progress(work: &TrackedWork) -> bool {
         && work.unreadable.is_none()
         && work.memory.held.is_none()
         && evenkeel_shared::pause::Confirmation::of(work).is_none()
-        && (work.status.as_ref()).is_none_or(|status| status.cells.is_empty())
+        && work
+            .status
+            .as_ref()
+            .is_none_or(|status| status.cells.is_empty())
         && News::of(work) != News::Problem
 }
 
@@ -172,12 +182,16 @@ impl News {
                 || (type_ == APPLIED && status != "True")
         };
         let objects = &status.manifest_statuses;
-        if (status.conditions.iter()).any(|one| is_problem((&one.type_, &one.status))) {
+        if status
+            .conditions
+            .iter()
+            .any(|condition| is_problem((&condition.type_, &condition.status)))
+        {
             Self::Problem
         } else if !work.is_applied()
             || objects
                 .iter()
-                .any(|one| one.health == Some(Health::Unhealthy))
+                .any(|report| report.health == Some(Health::Unhealthy))
         {
             Self::Progress
         } else {

@@ -31,18 +31,14 @@ fn label<'a>(binding: &'a ResourceBinding, key: &str) -> &'a str {
 pub fn binding_annotations(namespace: &str, name: &str) -> BTreeMap<String, String> {
     if namespace.is_empty() {
         [(well_known::CLUSTER_BINDING_NAME_ANNOTATION, name)]
-            .map(owned)
+            .map(|(key, value)| (key.to_owned(), value.to_owned()))
             .into()
     } else {
         [
             (well_known::BINDING_NAMESPACE_ANNOTATION, namespace),
             (well_known::BINDING_NAME_ANNOTATION, name),
         ]
-        .map(owned)
+        .map(|(key, value)| (key.to_owned(), value.to_owned()))
         .into()
     }
-}
-
-fn owned((key, value): (&str, &str)) -> (String, String) {
-    (key.to_owned(), value.to_owned())
 }

@@ -38,7 +38,8 @@ pub fn remove(metadata: &mut Value) {
 
 /// Returns the merge patch that gives a template the marks of its binding, or `None` if it has them.
 pub fn patch(template: &Value, binding: &ResourceBinding) -> Option<Value> {
-    let (current, mut patch) = (&template["metadata"], Value::Null);
+    let current = &template["metadata"];
+    let mut patch = Value::Null;
     for ((field, keys), desired) in marks()
         .into_iter()
         .zip([&binding.metadata.labels, &binding.metadata.annotations])

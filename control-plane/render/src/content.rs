@@ -13,7 +13,11 @@ use evenkeel_shared::{
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
-use crate::{overrides::Policy, render_inputs::RenderInputs, text::full_name, work};
+use crate::{
+    overrides::{Policy, render_inputs::RenderInputs},
+    text::full_name,
+    work,
+};
 
 /// A template and its override policies, as they were at one time.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -144,7 +148,7 @@ fn digest(mut object: Value, inputs: &RenderInputs, overrides: &[Arc<Policy>]) -
             switches.insert("allImages", true);
         }
         if !switches.is_empty() {
-            options.insert(full_name((&policy.namespace, &policy.name)), switches);
+            options.insert(full_name(&policy.namespace, &policy.name), switches);
         }
         copies.push(copy);
     }

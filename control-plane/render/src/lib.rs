@@ -7,7 +7,6 @@ pub mod binding_marks;
 pub mod claim_marks;
 pub mod content;
 pub mod overrides;
-pub mod render_inputs;
 pub mod renderer;
 pub mod template;
 pub mod text;

@@ -21,8 +21,7 @@ use serde_json::{Value, json};
 use crate::{
     binding_marks::{binding_annotations, id_label, permanent_id},
     content::Content,
-    overrides::{self, OverrideError, Policy},
-    render_inputs::RenderInputs,
+    overrides::{self, OverrideError, Policy, render_inputs::RenderInputs},
     template::{TemplateInfo, is_volume},
     work::{REPLICAS_ANNOTATION, derived_id, metadata_map, prune, with_tracking_metadata},
 };
@@ -146,7 +145,8 @@ impl<'a> Renderer<'a> {
     pub fn warn_of_skipped_images(&self, work: &Work, cluster: &ClusterView) -> Option<String> {
         let manifest = work.spec.workload.manifests.first()?;
         overrides::containers::warn_of_skipped_images(
-            (&self.pruned, manifest),
+            &self.pruned,
+            manifest,
             self.overrides,
             cluster,
         )
@@ -184,8 +184,10 @@ impl<'a> Renderer<'a> {
             overrides,
             ..
         } = self;
-        let (name, current) = (params.name.to_owned(), params.current);
-        let (view, cluster) = (cluster, cluster.name.as_str());
+        let name = params.name.to_owned();
+        let current = params.current;
+        let view = cluster;
+        let cluster = cluster.name.as_str();
         let mut copy = self.divided(params.share)?;
         if let Some(share) = params.completions {
             builtin::replicas::set_completions(&mut copy, share);
@@ -244,10 +246,11 @@ impl<'a> Renderer<'a> {
         work_annotations.extend(overrides::applied_annotations(&applied));
         let has_rule = builtin::replicas::replicas(&copy).is_some()
             && !self.interpreter.has_script(Operation::GetReplicas);
-        let replicas = self
-            .replicas
-            .filter(|_| !has_rule)
-            .and_then(|_| self.replicas_in(&copy));
+        let replicas = if has_rule {
+            None
+        } else {
+            self.replicas.and_then(|_| self.replicas_in(&copy))
+        };
         let of_binding = |key: &str| binding.metadata.annotations.as_ref()?.get(key).cloned();
         for (key, value) in [
             (RULES_ANNOTATION, self.agent_rules.clone()),

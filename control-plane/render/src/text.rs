@@ -25,7 +25,7 @@ pub fn join_truncated(mut items: Vec<String>) -> String {
 }
 
 /// Formats a policy's name as `namespace/name`, or as `name` for a cluster-wide policy.
-pub fn full_name((namespace, name): (&str, &str)) -> String {
+pub fn full_name(namespace: &str, name: &str) -> String {
     match namespace {
         "" => name.to_owned(),
         namespace => format!("{namespace}/{name}"),

@@ -7,10 +7,7 @@ use std::{
 };
 
 use evenkeel_placement::{claim::Template, fleet::ClusterView};
-use evenkeel_render::{
-    overrides::{Policy, apply, in_order},
-    render_inputs::RenderInputs,
-};
+use evenkeel_render::overrides::{Policy, apply, in_order, render_inputs::RenderInputs};
 use evenkeel_shared::{cluster::Cluster, overrides::OverridePolicy};
 use serde_json::{Value, json};
 

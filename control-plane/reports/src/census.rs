@@ -93,7 +93,8 @@ impl Summary {
             namespace: resource.namespace.clone(),
             name: resource.name.clone(),
             binding: binding.name().to_owned(),
-            policy: binding::claiming_policy(binding).map_or_default(text::full_name),
+            policy: binding::claiming_policy(binding)
+                .map_or_default(|(namespace, name)| text::full_name(namespace, name)),
             state,
             message: ready.map_or_default(|ready| ready.message.clone()),
             since: since.map(|time| time.0),
@@ -279,7 +280,7 @@ impl Conversion for WithMatches {
             (Instant::now(), counts)
         });
         let field = |name: &str| policy["metadata"][name].as_str().unwrap_or_default();
-        let name = text::full_name((field("namespace"), field("name")));
+        let name = text::full_name(field("namespace"), field("name"));
         policy["status"]["matched"] = counts.get(&name).copied().unwrap_or(0).into();
     }
 

@@ -344,7 +344,7 @@ fn tabulate(
         let name = format!(
             "{} {}",
             resource.kind,
-            full_name((&resource.namespace, &resource.name))
+            full_name(&resource.namespace, &resource.name)
         );
         let bound = known.get(&name);
         let plan = if !is_in(&effect.before) {

@@ -7,10 +7,7 @@ use evenkeel_control_plane_clusters::cluster::taints::{
     Conditions, apply as taint, requested_changes,
 };
 use evenkeel_placement::{claim::Template, fleet::ClusterView};
-use evenkeel_render::{
-    overrides::{Policy, apply, in_order},
-    render_inputs::RenderInputs,
-};
+use evenkeel_render::overrides::{Policy, apply, in_order, render_inputs::RenderInputs};
 use evenkeel_shared::{openapi::Shape, overrides::OverrideSpec, policy::ClusterTaintPolicySpec};
 use serde_json::{Value, json};
 

@@ -337,7 +337,7 @@ fn claim_marks_start_no_revision() {
         let template = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "c", "annotations": annotations}});
         Content::of(
             &template,
-            &evenkeel_render::render_inputs::RenderInputs::default(),
+            &evenkeel_render::overrides::render_inputs::RenderInputs::default(),
             &evenkeel_interpreter::Interpreter::default(),
             &[],
         )

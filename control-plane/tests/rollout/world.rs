@@ -15,8 +15,7 @@ use evenkeel_planner::{
         failover::{FailoverRules, FailoverState, GateState, RecentlyReady},
         rollouts::{Dependency, Dependent, Rollout, RolloutInputs},
     },
-    memory::TrackedRollout,
-    memory::{TrackedBinding, TrackedWork},
+    memory::{TrackedBinding, TrackedRollout, TrackedWork},
     objects::{
         binding::{Claim, targets},
         quota::Quotas,
@@ -24,7 +23,10 @@ use evenkeel_planner::{
     },
     output::Action,
 };
-use evenkeel_render::{content::Content, overrides, render_inputs::RenderInputs};
+use evenkeel_render::{
+    content::Content,
+    overrides::{self, render_inputs::RenderInputs},
+};
 use evenkeel_shared::{
     binding::{BindingSnapshot, TargetCluster},
     rollout::{RevisionObject, RolloutSnapshot, StageApproval, StagedRolloutStatus},

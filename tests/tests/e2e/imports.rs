@@ -1,11 +1,61 @@
-//! The folders of the control plane's crates import each other in one direction only.
+//! The folders of a crate import each other in one direction only.
 
 use std::{fs, path::Path};
 
 use super::introspection::{files_below, repository};
 
 /// The crates that have several folders. A folder may import those that come after it. Cargo keeps the order of the crates.
-const LAYERS: [(&str, &[&str]); 4] = [
+const LAYERS: [(&str, &[&str]); 7] = [
+    (
+        "planner",
+        &[
+            "relations",
+            "affected",
+            "clock_step",
+            "eviction_limiter",
+            "gates",
+            "reservation",
+            "steady",
+            "plan",
+            "report",
+            "deliver",
+            "pace",
+            "revise",
+            "place",
+            "causes",
+            "output",
+            "permit",
+            "observe",
+            "wait",
+            "input",
+            "objects",
+            "memory",
+        ],
+    ),
+    (
+        "render",
+        &[
+            "renderer",
+            "work",
+            "content",
+            "overrides",
+            "binding_marks",
+            "claim_marks",
+            "template",
+            "text",
+        ],
+    ),
+    (
+        "explain",
+        &[
+            "simulation",
+            "explanation",
+            "copies",
+            "history",
+            "pending",
+            "standing",
+        ],
+    ),
     (
         "identity",
         &["auth", "registration", "token_secrets", "pki"],
@@ -76,6 +126,36 @@ fn no_two_folders_import_each_other() {
             &repository().join("control-plane").join(name).join("src"),
             layers,
         );
+    }
+}
+
+#[test]
+fn the_folders_of_the_agents_delivery_import_each_other_in_one_direction() {
+    let layers = [
+        "controller",
+        "preflight",
+        "reconcile",
+        "report",
+        "member",
+        "object",
+    ];
+    let root = repository().join("agent/member/src/deliver");
+    for (position, folder) in layers
+        .iter()
+        .enumerate()
+        .filter(|(_, name)| root.join(name).is_dir())
+    {
+        for path in files_below(&root.join(folder))
+            .into_iter()
+            .filter(|path| !path.ends_with("tests.rs"))
+        {
+            let text = fs::read_to_string(&path).unwrap();
+            let imports = imported(&text.replace("crate::", "").replace("deliver::", "crate::"));
+            let upwards = imports
+                .iter()
+                .find(|module| layers[..position].contains(&module.as_str()));
+            assert_eq!(upwards, None, "{}", path.display());
+        }
     }
 }
 

@@ -9,11 +9,12 @@ use evenkeel_shared::{
 use serde_json::{Value, json};
 
 use super::{
-    manifest::{ObjectKey, with_tracking_metadata},
-    member::{self, RestMapping},
-    namespace,
-    ownership::{Ownership, classify_ownership},
-    redact::redact_secret_error,
+    member::rest::{self, RestMapping},
+    object::{
+        manifest::{ObjectKey, with_tracking_metadata},
+        ownership::{Ownership, classify_ownership},
+    },
+    report::{namespace, redact::redact_secret_error},
 };
 use crate::{
     client::{ApiClient, RequestError},
@@ -39,7 +40,7 @@ pub(crate) async fn check(
         ));
     };
     let key = mapping.normalize_key(&key);
-    let live = match member::read(member, &mapping, &key).await {
+    let live = match rest::read(member, &mapping, &key).await {
         Ok(live) => live,
         Err(failure) => return judge(&key, "", failure),
     };
@@ -62,7 +63,7 @@ pub(crate) async fn check(
         }
         _ => {}
     }
-    if let Err(failure) = try_object(member, (&mapping, &key), sent.clone(), live).await {
+    if let Err(failure) = try_object(member, &mapping, &key, sent.clone(), live).await {
         return judge(&key, "", failure);
     }
     match try_pod(member, &key, &sent).await {
@@ -108,7 +109,8 @@ fn judge(key: &ObjectKey, subject: &str, failure: RequestError) -> Finding {
 /// Tries the apply. Delivery gets past some rejections of that, such as of a list with duplicate keys, so the whole object is tried next.
 async fn try_object(
     member: &ApiClient,
-    (mapping, key): (&RestMapping, &ObjectKey),
+    mapping: &RestMapping,
+    key: &ObjectKey,
     mut sent: Value,
     live: Option<Value>,
 ) -> Result<(), RequestError> {
@@ -154,7 +156,7 @@ fn pod_of(key: &ObjectKey, workload: &Value) -> Option<Value> {
     };
     let template = spec
         .get("template")
-        .filter(|one| one["spec"]["containers"].is_array())?;
+        .filter(|template| template["spec"]["containers"].is_array())?;
     let name = key.name[..key.name.floor_char_boundary(52)].trim_end_matches(['.', '-']);
     let owner = json!({"apiVersion": api_version, "kind": kind, "name": key.name, "controller": true, "uid": "00000000-0000-0000-0000-000000000000"});
     let mut pod = json!({"apiVersion": "v1", "kind": "Pod", "spec": template["spec"], "metadata": {
@@ -200,7 +202,7 @@ async fn try_pod(
     };
     let created = create(&pod).await;
     // The ServiceAccount may come with the revision, and its admission precedes Pod Security. So any other rejection counts first.
-    if (created.as_ref()).is_err_and(|failure| {
+    if created.as_ref().is_err_and(|failure| {
         failure
             .to_string()
             .contains("error looking up service account")

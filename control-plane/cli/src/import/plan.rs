@@ -66,7 +66,7 @@ fn describe(object: &Value) -> String {
     let [_, kind, namespace, name] = identity(object, &object["metadata"]);
     format!(
         "{kind} {}",
-        evenkeel_render::text::full_name((&namespace, &name))
+        evenkeel_render::text::full_name(&namespace, &name)
     )
 }
 

@@ -86,7 +86,7 @@ fn left_behind_lines(status: &Status) -> Vec<String> {
     }
     let mut lines = vec!["Left behind in the members, and no longer managed:".to_owned()];
     for object in status.left_behind.iter().take(MAX_LINES) {
-        let name = full_name((&object.namespace, &object.name));
+        let name = full_name(&object.namespace, &object.name);
         lines.push(format!(
             "      {} {name} in {}{}",
             object.kind,
@@ -112,7 +112,7 @@ pub(crate) fn status(status: &Status, namespace: &str) -> String {
         } else {
             "WARN"
         };
-        let name = full_name((&problem.namespace, &problem.name));
+        let name = full_name(&problem.namespace, &problem.name);
         lines.push(format!(
             "{mark}  {} {name}: {}{}",
             problem.kind,
@@ -124,7 +124,7 @@ pub(crate) fn status(status: &Status, namespace: &str) -> String {
             format!(
                 "{} {} ({})",
                 one.kind,
-                full_name((&one.namespace, &one.name)),
+                full_name(&one.namespace, &one.name),
                 one.state
             )
         });
@@ -224,7 +224,7 @@ pub(crate) fn changes(changes: &[Change]) -> String {
         [
             format!("{:?}", one.effect),
             one.cluster.clone(),
-            format!("{} {}", one.kind, full_name((&one.namespace, &one.name))),
+            format!("{} {}", one.kind, full_name(&one.namespace, &one.name)),
             one.detail.clone(),
         ]
     };
@@ -241,7 +241,7 @@ pub(crate) fn workload(report: &WorkloadReport) -> String {
     } else {
         format!(" (policy {})", summary.policy)
     };
-    let name = full_name((&summary.namespace, &summary.name));
+    let name = full_name(&summary.namespace, &summary.name);
     let mut lines = vec![format!(
         "{} {name}{policy}: {}{}",
         summary.kind,

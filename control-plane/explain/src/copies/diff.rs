@@ -79,8 +79,8 @@ pub fn of_rollout(snapshot: &Snapshot<'_>, objects: &dyn Objects) -> Option<Diff
         } else {
             status.stable_revision
         };
-        if let Some(view) =
-            find_cluster(snapshot.fleet, &cluster.name).filter(|_| from != status.revision)
+        if from != status.revision
+            && let Some(view) = find_cluster(snapshot.fleet, &cluster.name)
         {
             let group = groups.entry((from, comparison.changes(from, Some(view))));
             group.or_default().push(cluster.name.clone());
@@ -95,7 +95,11 @@ pub fn of_rollout(snapshot: &Snapshot<'_>, objects: &dyn Objects) -> Option<Diff
         from,
         objects,
     };
-    (!groups.is_empty()).then(|| Diff {
+    if groups.is_empty() {
+        return None;
+    }
+
+    Some(Diff {
         revision: status.revision,
         is_staged: true,
         groups: groups.into_iter().map(group).collect(),
@@ -112,7 +116,7 @@ struct Comparison<'a> {
 impl Comparison<'_> {
     fn content(&self, revision: i64, object: &RevisionObject) -> Option<&Content> {
         let mut objects = self.status.objects(revision).iter();
-        let found = objects.find(|one| one.is_same_object(object))?;
+        let found = objects.find(|included| included.is_same_object(object))?;
         self.snapshot.rollout.own.snapshots.get(&found.snapshot)
     }
 
@@ -122,9 +126,9 @@ impl Comparison<'_> {
             let policies = self
                 .content(revision, object)
                 .into_iter()
-                .flat_map(|one| &one.overrides);
+                .flat_map(|content| &content.overrides);
             policies
-                .map(|one| ((&*one.namespace, &*one.name), &one.spec))
+                .map(|policy| ((&*policy.namespace, &*policy.name), &policy.spec))
                 .collect::<BTreeMap<_, _>>()
         });
         let names: BTreeSet<_> = before.keys().chain(after.keys()).copied().collect();
@@ -152,7 +156,10 @@ impl Comparison<'_> {
             } else {
                 format!(", and was last edited by {editor}")
             };
-            Some(format!("The {kind} {} {change}{by}.", full_name(key)))
+            Some(format!(
+                "The {kind} {} {change}{by}.",
+                full_name(key.0, key.1)
+            ))
         };
         names
             .into_iter()
@@ -190,7 +197,9 @@ impl Comparison<'_> {
         };
         super::remove_bookkeeping(&mut rendered);
         // Scaling is no part of a revision.
-        if let Some(Value::Object(spec)) = rendered.get_mut("spec").filter(|_| cluster.is_none()) {
+        if cluster.is_none()
+            && let Some(Value::Object(spec)) = rendered.get_mut("spec")
+        {
             spec.remove("replicas");
         }
         Some(rendered)

@@ -26,14 +26,17 @@ pub fn compare(before: &Value, after: &Value) -> Vec<FieldChange> {
     let mut changes = Vec::new();
     walk(String::new(), before, after, &mut changes);
     if before.is_null() {
-        changes.retain(|one| {
-            !["apiVersion", "kind", "metadata.name", "metadata.namespace"].contains(&&*one.path)
+        changes.retain(|change| {
+            !["apiVersion", "kind", "metadata.name", "metadata.namespace"].contains(&&*change.path)
         });
     }
     if super::is_secret(before) || super::is_secret(after) {
-        for one in &mut changes {
-            one.lines.clear();
-            for value in [&mut one.before, &mut one.after].into_iter().flatten() {
+        for change in &mut changes {
+            change.lines.clear();
+            for value in [&mut change.before, &mut change.after]
+                .into_iter()
+                .flatten()
+            {
                 HIDDEN.clone_into(value);
             }
         }
@@ -44,7 +47,8 @@ pub fn compare(before: &Value, after: &Value) -> Vec<FieldChange> {
 /// Returns the items of a list by name, if each has a name of its own.
 fn by_name(list: &Value) -> Option<BTreeMap<&str, &Value>> {
     let items = list.as_array()?;
-    let named: BTreeMap<_, _> = (items.iter())
+    let named: BTreeMap<_, _> = items
+        .iter()
         .filter_map(|item| Some((item["name"].as_str()?, item)))
         .collect();
     (named.len() == items.len()).then_some(named)
@@ -140,8 +144,14 @@ mod tests {
 
     fn lines(before: &Value, after: &Value) -> Vec<String> {
         let side = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
-        let line =
-            |one: FieldChange| format!("{}: {} > {}", one.path, side(one.before), side(one.after));
+        let line = |change: FieldChange| {
+            format!(
+                "{}: {} > {}",
+                change.path,
+                side(change.before),
+                side(change.after)
+            )
+        };
         compare(before, after).into_iter().map(line).collect()
     }
 
@@ -204,7 +214,7 @@ mod tests {
     fn a_secret_shows_no_value() {
         let secret = |value| json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"annotations": {"copy": value}}, "data": {"key": value}});
         let changes = compare(&secret("old\nkey"), &secret("new\nkey"));
-        assert!(changes.iter().all(|one| one.lines.is_empty()));
+        assert!(changes.iter().all(|change| change.lines.is_empty()));
         assert_eq!(
             lines(&secret("old"), &secret("new")),
             [

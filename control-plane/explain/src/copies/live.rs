@@ -55,40 +55,48 @@ pub fn compare(work: &TrackedWork, live: &Value) -> Option<Difference> {
     let is_autoscaled = manifest["metadata"]["labels"][RETAIN_REPLICAS_LABEL] == "true"
         || entries
             .clone()
-            .any(|one| one["subresource"] == "scale" && one["manager"] == CONTROLLER_MANAGER);
-    if let Some(Value::Object(spec)) = manifest.get_mut("spec").filter(|_| is_autoscaled) {
+            .any(|entry| entry["subresource"] == "scale" && entry["manager"] == CONTROLLER_MANAGER);
+    if is_autoscaled && let Some(Value::Object(spec)) = manifest.get_mut("spec") {
         spec.remove("replicas");
     }
-    let own: Vec<_> = (entries
+    let own: Vec<_> = entries
         .clone()
-        .filter(|one| one["manager"] == AGENT_MANAGER))
-    .map(|one| &one["fieldsV1"])
-    .collect();
+        .filter(|entry| entry["manager"] == AGENT_MANAGER)
+        .map(|object| &object["fieldsV1"])
+        .collect();
     let seen = |added: &[&Value]| {
-        let mut shown = project((&manifest, live), (&own, added), false);
+        let mut shown = project(&manifest, live, &own, added, false);
         shown.as_object_mut().map(|fields| fields.remove("status"));
         super::remove_bookkeeping(&mut shown);
         shown
     };
     let changes = |before: &Value, after: &Value| {
         let mut all = fields::compare(before, after);
-        all.retain(|one| {
-            !one.path
+        all.retain(|change| {
+            !change
+                .path
                 .starts_with("metadata.annotations[resourcetemplate.karmada.io/")
         });
         all
     };
     let written = seen(&[]);
-    let additions = (entries
-        .filter(|one| one["subresource"] != "status")
-        .take(MAX_MANAGERS))
-    .filter_map(|entry| {
-        let manager = entry["manager"].as_str()?;
-        let is_routine = manager.starts_with("evenkeel-")
-            || (manager == CONTROLLER_MANAGER && entry["subresource"] != "scale");
-        let added = (!is_routine).then(|| changes(&written, &seen(&[&entry["fieldsV1"]])))?;
-        (!added.is_empty()).then(|| (manager.to_owned(), added))
-    });
+    let additions = entries
+        .filter(|object| object["subresource"] != "status")
+        .take(MAX_MANAGERS)
+        .filter_map(|entry| {
+            let manager = entry["manager"].as_str()?;
+            let is_routine = manager.starts_with("evenkeel-")
+                || (manager == CONTROLLER_MANAGER && entry["subresource"] != "scale");
+            if is_routine {
+                return None;
+            }
+            let added = changes(&written, &seen(&[&entry["fieldsV1"]]));
+            if added.is_empty() {
+                return None;
+            }
+
+            Some((manager.to_owned(), added))
+        });
     Some(Difference {
         fields: changes(&manifest, &written),
         additions: additions.collect(),
@@ -102,15 +110,19 @@ fn is_leaf(set: &Value) -> bool {
 /// Returns the field sets below a field or an item. A leaf stands for all that is below it.
 fn below<'a>(sets: &[&'a Value], is_it: impl Fn(&str) -> bool) -> Vec<&'a Value> {
     let children = sets.iter().filter_map(|set| set.as_object()).flatten();
-    (children.filter(|(key, _)| is_it(key)).map(|(_, set)| set))
+    children
+        .filter(|(key, _)| is_it(key))
+        .map(|(_, set)| set)
         .chain(sets.iter().copied().filter(|set| is_leaf(set)))
         .collect()
 }
 
 /// Returns the part of `live` that the manifest names, or one of the field sets in `added`. `own` are the agent's field sets.
 fn project(
-    (manifest, live): (&Value, &Value),
-    (own, added): (&[&Value], &[&Value]),
+    manifest: &Value,
+    live: &Value,
+    own: &[&Value],
+    added: &[&Value],
     has_quantities: bool,
 ) -> Value {
     match live {
@@ -118,7 +130,8 @@ fn project(
             let of_field =
                 |sets, name: &str| below(sets, |key| key.strip_prefix("f:") == Some(name));
             let present = fields.iter().filter_map(|(name, value)| {
-                let (own, added) = (of_field(own, name), of_field(added, name));
+                let own = of_field(own, name);
+                let added = of_field(added, name);
                 let has_quantities =
                     has_quantities || ["requests", "limits", "hard"].contains(&&**name);
                 let wanted = &manifest[name];
@@ -130,12 +143,15 @@ fn project(
                     }
                     // Someone has replaced the field.
                     (false, true) => value.clone(),
-                    _ => project((wanted, value), (&own, &added), has_quantities),
+                    _ => project(wanted, value, &own, &added, has_quantities),
                 };
                 Some((name.clone(), shown))
             });
             // Kubernetes stores no `hostNetwork: false`. Whoever removes a field also takes it from the agent.
-            let unstored = (manifest.as_object().into_iter().flatten())
+            let unstored = manifest
+                .as_object()
+                .into_iter()
+                .flatten()
                 .filter(|(name, _)| !fields.contains_key(*name) && !of_field(own, name).is_empty())
                 .filter(|(_, value)| is_zero(value));
             present
@@ -144,11 +160,11 @@ fn project(
         }
         Value::Array(items) => {
             let wanted = manifest.as_array().map_or(&[][..], Vec::as_slice);
-            let is_named = wanted.iter().all(|one| {
-                one["name"].is_string()
+            let is_named = wanted.iter().all(|object| {
+                object["name"].is_string()
                     && wanted
                         .iter()
-                        .filter(|other| other["name"] == one["name"])
+                        .filter(|other| other["name"] == object["name"])
                         .count()
                         == 1
             });
@@ -163,15 +179,16 @@ fn project(
                     Some(("v:", Ok(value))) => value == *item,
                     _ => false,
                 };
-                let (own, added) = (below(own, is_item), below(added, is_item));
+                let own = below(own, is_item);
+                let added = below(added, is_item);
                 let written = if is_named {
-                    wanted.iter().find(|one| one["name"] == item["name"])
+                    wanted.iter().find(|object| object["name"] == item["name"])
                 } else {
                     wanted.get(index)
                 };
                 match written {
                     Some(written) if !own.is_empty() => {
-                        Some(project((written, item), (&own, &added), has_quantities))
+                        Some(project(written, item, &own, &added, has_quantities))
                     }
                     _ => (written.is_some() || (own.is_empty() && !added.is_empty()))
                         .then(|| item.clone()),
@@ -183,7 +200,7 @@ fn project(
             let quantity = |value: &Value| {
                 serde_json::from_value::<Quantity>(value.clone())
                     .ok()
-                    .map(|one| one.nanos())
+                    .map(|quantity| quantity.nanos())
             };
             let is_same = has_quantities
                 && quantity(live).is_some_and(|amount| Some(amount) == quantity(manifest));
@@ -232,7 +249,7 @@ mod tests {
         let paths = |fields: &[FieldChange]| {
             fields
                 .iter()
-                .map(|one| &*one.path)
+                .map(|change| &*change.path)
                 .collect::<Vec<_>>()
                 .join(" ")
         };

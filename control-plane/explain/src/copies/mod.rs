@@ -50,8 +50,10 @@ pub struct ClusterReport {
 
 /// Returns a report for each cluster that has a template or is to get it, sorted by name.
 pub fn clusters(snapshot: &Snapshot<'_>) -> Vec<ClusterReport> {
-    let targets =
-        (snapshot.binding.as_ref()).map(|binding| binding::desired_clusters(&binding.spec));
+    let targets = snapshot
+        .binding
+        .as_ref()
+        .map(|binding| binding::desired_clusters(&binding.spec));
     let targets = targets.unwrap_or_default();
     let with_works = snapshot.works.keys().map(String::as_str);
     let names: BTreeSet<_> = with_works.chain(targets.iter().copied()).collect();
@@ -68,7 +70,9 @@ pub fn clusters(snapshot: &Snapshot<'_>) -> Vec<ClusterReport> {
         if !find_cluster(snapshot.fleet, name).is_some_and(|view| view.ready) {
             "Unknown".clone_into(&mut report.health);
             "The cluster is not Ready, so this is its last report.".clone_into(&mut report.message);
-            if (snapshot.works.get(name))
+            if snapshot
+                .works
+                .get(name)
                 .is_some_and(|work| work.metadata.deletion_timestamp.is_some())
             {
                 report.message += " It is deleted there when the cluster returns.";
@@ -100,7 +104,7 @@ fn of_work(snapshot: &Snapshot<'_>, cluster: &str, work: &TrackedWork) -> Cluste
     .into_iter()
     .find_map(|(type_, status)| {
         work.current_condition(type_)
-            .filter(|one| one.status == status)
+            .filter(|condition| condition.status == status)
     });
     let health = match copy.health {
         _ if failed.is_some() => "Unhealthy",
@@ -114,7 +118,7 @@ fn of_work(snapshot: &Snapshot<'_>, cluster: &str, work: &TrackedWork) -> Cluste
         .as_ref()
         .and_then(|status| status.manifest_statuses.first());
     let status = reported
-        .and_then(|one| one.status.as_ref())
+        .and_then(|report| report.status.as_ref())
         .filter(|_| copy.is_applied)
         .unwrap_or(&Value::Null);
     let (outdated, remark) = remark(manifest.unwrap_or(&Value::Null), status, &copy);
@@ -129,20 +133,22 @@ fn of_work(snapshot: &Snapshot<'_>, cluster: &str, work: &TrackedWork) -> Cluste
         wanted: copy.has_count.then_some(copy.wanted),
         overrides: overrides(
             work,
-            snapshot.binding.as_ref().map_or("", |one| one.namespace()),
+            snapshot
+                .binding
+                .as_ref()
+                .map_or("", |binding| binding.namespace()),
         ),
         message: format!(
             "{:.MAX_MESSAGE_CHARS$}",
-            failed.map_or(&remark, |one| &one.message)
+            failed.map_or(&remark, |condition| &condition.message)
         ),
     }
 }
 
 /// Returns the number of outdated pods, and what else a member's status says about a copy that has no failed condition.
 fn remark(manifest: &Value, status: &Value, copy: &CopyView) -> (i64, String) {
-    let (kind, count) = (builtin::kind(manifest), |field: &str| {
-        status[field].as_i64().unwrap_or(0)
-    });
+    let kind = builtin::kind(manifest);
+    let count = |field: &str| status[field].as_i64().unwrap_or(0);
     let (pods, updated) = match kind {
         Some("Deployment" | "StatefulSet") => (count("replicas"), count("updatedReplicas")),
         Some("DaemonSet") => (
@@ -152,14 +158,12 @@ fn remark(manifest: &Value, status: &Value, copy: &CopyView) -> (i64, String) {
         _ => (0, 0),
     };
     let outdated = (pods - updated).max(0);
-    let (spec, mut conditions) = (
-        &manifest["spec"],
-        status["conditions"].as_array().into_iter().flatten(),
-    );
+    let spec = &manifest["spec"];
+    let mut conditions = status["conditions"].as_array().into_iter().flatten();
     let is_paused = spec["paused"] != true
         && conditions
             .clone()
-            .any(|one| one["reason"] == "DeploymentPaused");
+            .any(|object| object["reason"] == "DeploymentPaused");
     let remark = if is_paused {
         "The Deployment is paused in the member.".to_owned()
     } else if outdated > 0 {
@@ -174,9 +178,9 @@ fn remark(manifest: &Value, status: &Value, copy: &CopyView) -> (i64, String) {
             ""
         };
         format!("{outdated} of {pods} pods run an earlier version{cause}.")
-    } else if let Some(failed) = conditions.find(|one| {
-        (one["type"] == "Failed" && one["status"] == "True")
-            || (kind.is_none() && one["type"] == "Ready" && one["status"] == "False")
+    } else if let Some(failed) = conditions.find(|condition| {
+        (condition["type"] == "Failed" && condition["status"] == "True")
+            || (kind.is_none() && condition["type"] == "Ready" && condition["status"] == "False")
     }) {
         ["reason", "message"]
             .map(|field| failed[field].as_str().unwrap_or_default())
@@ -197,10 +201,10 @@ fn revision(snapshot: &Snapshot<'_>, cluster: &str, work: &TrackedWork) -> Optio
         let content = status
             .objects(*number)
             .first()
-            .and_then(|one| own.snapshots.get(&one.snapshot));
+            .and_then(|object| own.snapshots.get(&object.snapshot));
         content.map(|content| &content.digest) == digest_in(work)
     };
-    let assigned = status.cluster(cluster).map(|one| one.revision);
+    let assigned = status.cluster(cluster).map(|cluster| cluster.revision);
     let numbers = status.revisions.iter().map(|revision| revision.number);
     assigned.into_iter().chain(numbers).find(has_content)
 }
@@ -231,9 +235,7 @@ fn overrides(work: &TrackedWork, namespace: &str) -> Vec<String> {
             .unwrap_or_default();
         let items = applied["appliedItems"].as_array().into_iter().flatten();
         names.extend(
-            items.filter_map(|item| {
-                Some(text::full_name((namespace, item["policyName"].as_str()?)))
-            }),
+            items.filter_map(|item| Some(text::full_name(namespace, item["policyName"].as_str()?))),
         );
     }
     names.dedup();

@@ -39,7 +39,8 @@ impl<K> Simulator<K> {
     pub(super) fn effect(
         &self,
         snapshot: &Snapshot<'_>,
-        (stored, placed): (Option<&TrackedBinding>, Option<&Placed>),
+        stored: Option<&TrackedBinding>,
+        placed: Option<&Placed>,
         wanted: Option<i32>,
         is_finished: bool,
         overflowing: &BTreeMap<String, i32>,
@@ -137,9 +138,11 @@ impl<K> Simulator<K> {
         &self,
         effect: &mut SimulatedWorkload,
         binding: &TrackedBinding,
-        (rebalances, has_claims): (bool, bool),
+        rebalances: bool,
+        has_claims: bool,
     ) {
-        let (spec, rules) = (&binding.spec, self.failover.rules);
+        let spec = &binding.spec;
+        let rules = self.failover.rules;
         let may_fail_over = rules.enabled && application_failover(spec).is_some();
         let may_rebalance = rebalances && policy::rebalances(spec);
         let is_autoscaled = effect.before.iter().any(|target| {
@@ -153,7 +156,7 @@ impl<K> Simulator<K> {
             && effect
                 .before
                 .iter()
-                .any(|one| !has(&effect.after, &one.name));
+                .any(|target| !has(&effect.after, &target.name));
         for (applies, caveat) in [
             (is_autoscaled && !effect.after.is_empty(), STARTS_AUTOSCALED),
             (has_claims && is_moved, LEAVES_DATA),
@@ -161,9 +164,9 @@ impl<K> Simulator<K> {
             (may_rebalance, MAY_REBALANCE),
         ] {
             if applies && effect.before != effect.after {
-                effect
-                    .message
-                    .extend((!effect.message.is_empty()).then_some(' '));
+                if !effect.message.is_empty() {
+                    effect.message.push(' ');
+                }
                 effect.message.push_str(caveat);
             }
         }
@@ -174,7 +177,8 @@ impl<K> Simulator<K> {
     pub(super) fn stranded(&self, binding: &TrackedBinding) -> i64 {
         let spec = &binding.spec;
         let tasks = spec.graceful_eviction_tasks.iter();
-        let lost = (tasks.filter(|task| self.lost.contains(&task.from_cluster)))
+        let lost = tasks
+            .filter(|task| self.lost.contains(&task.from_cluster))
             .map(|task| i64::from(task.replicas.unwrap_or(spec.replicas).max(1)));
         let runs = |target: &TargetCluster| {
             !self.lost.contains(&target.name)
@@ -183,9 +187,10 @@ impl<K> Simulator<K> {
         if is_divided(spec) {
             lost.sum()
         } else {
-            lost.max()
-                .filter(|_| !spec.clusters.iter().any(runs))
-                .unwrap_or(0)
+            if spec.clusters.iter().any(runs) {
+                return 0;
+            }
+            lost.max().unwrap_or(0)
         }
     }
 
@@ -231,11 +236,16 @@ fn was_delivered(item: &AggregatedStatusItem) -> bool {
 
 /// Adds what keeps the replacements of a move from running. `stranded` replicas do not run anywhere without them.
 pub(super) fn add_obstacles(effect: &mut SimulatedWorkload, obstacles: &[Obstacle], stranded: i64) {
-    let Some(worst) = obstacles.iter().max_by_key(|one| one.is_blocking) else {
+    let Some(worst) = obstacles.iter().max_by_key(|obstacle| obstacle.is_blocking) else {
         return;
     };
-    let replicas = match obstacles.iter().map(|one| one.replicas).sum() {
-        0 if obstacles.iter().any(|one| one.keeps_from_starting) => stranded,
+    let replicas = match obstacles.iter().map(|obstacle| obstacle.replicas).sum() {
+        0 if obstacles
+            .iter()
+            .any(|obstacle| obstacle.keeps_from_starting) =>
+        {
+            stranded
+        }
         replicas => replicas,
     };
     effect.unplaced_replicas = effect.unplaced_replicas.max(replicas);

@@ -121,10 +121,8 @@ pub fn apply(
     let is_lost = |labels: &Labels| domains.iter().any(|domain| contains_nodes(domain, labels));
     let mut affected = Vec::new();
     for cluster in fleet {
-        let (zones, lost_cells) = (
-            lost_zones(cluster, domains),
-            cells(cluster).filter(|labels| is_lost(labels)).count(),
-        );
+        let zones = lost_zones(cluster, domains);
+        let lost_cells = cells(cluster).filter(|labels| is_lost(labels)).count();
         let lost = named.contains(&cluster.name)
             || domains
                 .iter()
@@ -195,10 +193,8 @@ fn remove_nodes(
     }
     if lost_zones > 0 {
         let count = |zones: usize| i64::try_from(zones).unwrap_or(i64::MAX);
-        let (left, all) = (
-            count(cluster.zones.len() - lost_zones),
-            count(cluster.zones.len()),
-        );
+        let left = count(cluster.zones.len() - lost_zones);
+        let all = count(cluster.zones.len());
         for amount in summary.allocatable.values_mut() {
             *amount = Quantity::from_milli(amount.milli_value().saturating_mul(left) / all)
                 .with_format(amount.format());
@@ -210,7 +206,9 @@ fn remove_nodes(
     let lost: Vec<_> = lost
         .map(|cell| (cell.name.as_str(), &cell.requested))
         .collect();
-    let nodes = (cluster.node_capacity().filter(|_| lost_zones == 0))
+    let nodes = cluster
+        .node_capacity()
+        .filter(|_| lost_zones == 0)
         .map(|nodes| Arc::new(nodes.without_cells(&lost)));
     if cluster.resources.is_some() {
         cluster.resources = Some(Arc::new(Resources::new([].into(), &summary)));

@@ -32,6 +32,7 @@ use evenkeel_planner::{
     nominate,
     objects::binding::{has, is_divided, total},
     observe::{
+        capacity::with_placement,
         interpret, jobs,
         overflow::{forget_pending, overflow},
         policy::{has_claims, purge_mode},
@@ -40,7 +41,7 @@ use evenkeel_planner::{
         need::Reports,
         preemption::{Nomination, Owner},
     },
-    reservation::{ReservationRequest, Reserve, place_and_reserve, with_placement},
+    reservation::{ReservationRequest, Reserve, place_and_reserve},
     with_departures,
 };
 use evenkeel_shared::{
@@ -173,9 +174,7 @@ impl<K: Clone + Eq + Hash + Ord> Simulator<K> {
             ..snapshot.clone()
         };
         // The copies that an earlier round has left have released their capacity, and must not bring it along too.
-        if let Some((simulated, stored)) =
-            snapshot.binding.as_ref().zip(stored).filter(|_| is_retry)
-        {
+        if is_retry && let Some((simulated, stored)) = snapshot.binding.as_ref().zip(stored) {
             let is_released = |name: &str| {
                 has(&stored.spec.clusters, name) && !has(&simulated.spec.clusters, name)
             };
@@ -188,18 +187,21 @@ impl<K: Clone + Eq + Hash + Ord> Simulator<K> {
             }
         }
         let template = interpret(&snapshot, self.now);
-        let (mut overflowing, mut nomination) = (BTreeMap::new(), None);
+        let mut overflowing = BTreeMap::new();
+        let mut nomination = None;
         let is_finished = snapshot.template.is_some_and(jobs::is_finished);
-        let wanted = template
-            .info()
-            .and_then(|info| info.replicas)
-            .filter(|_| snapshot.claim.is_some());
+        let wanted = if snapshot.claim.is_some() {
+            template.info().and_then(|info| info.replicas)
+        } else {
+            None
+        };
         let request = ReservationRequest {
             key,
             moment: self.moment,
             released: if is_retry { &self.released } else { &[] },
         };
-        let (mut reservations, mut effect) = (std::mem::take(&mut self.reservations), None);
+        let mut reservations = std::mem::take(&mut self.reservations);
+        let mut effect = None;
         let (placed, affected) = place_and_reserve(
             &mut reservations,
             &request,
@@ -220,21 +222,13 @@ impl<K: Clone + Eq + Hash + Ord> Simulator<K> {
                         owner,
                     );
                 }
-                effect = self.effect(
-                    snapshot,
-                    (stored, placed),
-                    wanted,
-                    is_finished,
-                    &overflowing,
-                );
+                effect = self.effect(snapshot, stored, placed, wanted, is_finished, &overflowing);
                 if let Some((effect, placed)) = effect.as_mut().zip(placed) {
                     self.add_caveats(
                         effect,
                         &placed.binding,
-                        (
-                            simulated.rebalances,
-                            snapshot.template.is_some_and(has_claims),
-                        ),
+                        simulated.rebalances,
+                        snapshot.template.is_some_and(has_claims),
                     );
                     let obstacles = obstacles_of(snapshot, &template, placed);
                     add_obstacles(effect, &obstacles, self.stranded(&placed.binding));
@@ -307,7 +301,9 @@ fn released(
             && total(&next.clusters) < total(&before.spec.clusters).min(next.replicas.into())
     });
     with_placement(before, |placement| {
-        let copies = (placement.copies.iter())
+        let copies = placement
+            .copies
+            .iter()
             .filter(|copy| !keeps_copies || kept.contains_key(copy.cluster));
         let copies = copies.map(|copy| {
             (

@@ -33,18 +33,17 @@ pub(super) fn obstacles_of(
     template: &Interpreted<'_>,
     placed: &Placed,
 ) -> Vec<Obstacle> {
-    let (binding, spec) = (&placed.binding, &placed.binding.spec);
-    let Some(facts) = template
-        .facts(snapshot)
-        .filter(|_| !spec.graceful_eviction_tasks.is_empty())
-    else {
+    let binding = &placed.binding;
+    let spec = &placed.binding.spec;
+    if spec.graceful_eviction_tasks.is_empty() {
+        return Vec::new();
+    }
+    let Some(facts) = template.facts(snapshot) else {
         return Vec::new();
     };
-    let (revision, memory, is_divided) = (
-        Revision::of(facts, placed),
-        binding.memory.moves.clone(),
-        binding::is_divided(spec),
-    );
+    let revision = Revision::of(facts, placed);
+    let memory = binding.memory.moves.clone();
+    let is_divided = binding::is_divided(spec);
     let blocked = revision.blocked_replacements().into_iter().map(
         |(TargetCluster { name, replicas, .. }, why)| Obstacle {
             is_blocking: true,
@@ -65,12 +64,10 @@ pub(super) fn obstacles_of(
             message: evenkeel_planner::report::waits::describe_replacement(name, &why),
         },
     );
-    let lowered = (spec.clusters.iter().filter(|_| is_divided)).filter_map(
+    let lowered = spec.clusters.iter().filter(|_| is_divided).filter_map(
         |TargetCluster { name, replicas, .. }| {
-            let (share, runs) = (
-                i64::from(*replicas),
-                revision.overridden_replicas(binding, facts.observed.cluster(name)?)?,
-            );
+            let share = i64::from(*replicas);
+            let runs = revision.overridden_replicas(binding, facts.observed.cluster(name)?)?;
             let message =
                 format!("An override lowers the replicas in {name} from {share} to {runs}.");
             (runs < share).then_some(Obstacle {
@@ -89,12 +86,12 @@ pub(super) fn obstacles_of(
         replicas: 0,
         message: format!("With fencing: Required, the replacement waits for the cluster to return, or for its taint {TAINT_OUT_OF_SERVICE}."),
     });
-    (unserving(snapshot, binding)
+    unserving(snapshot, binding)
         .into_iter()
         .chain(fence)
         .chain(blocked)
-        .chain(lowered))
-    .collect()
+        .chain(lowered)
+        .collect()
 }
 
 /// Returns what a drain would wait for: a user, or a copy that exists and does not serve. New copies are expected to serve.
@@ -124,7 +121,8 @@ fn unserving(snapshot: &Snapshot<'_>, binding: &TrackedBinding) -> Option<Obstac
             .flat_map(|status| &status.aggregated_status);
         let copy = copies.find(|copy| copy.cluster_name == *name)?;
         let is_unhealthy = copy.health == Some(Health::Unhealthy)
-            && !(copy.status.as_ref()).is_some_and(|one| awaits_pods(&spec.resource.kind, one));
+            && !(copy.status.as_ref())
+                .is_some_and(|object| awaits_pods(&spec.resource.kind, object));
         let why = match find_cluster(snapshot.fleet, name)?.ready {
             false if !is_divided => "is in a cluster that is not Ready",
             true if is_unhealthy => "is not healthy now",
@@ -133,7 +131,10 @@ fn unserving(snapshot: &Snapshot<'_>, binding: &TrackedBinding) -> Option<Obstac
         };
         Some(format!("The replacement in {name} {why}."))
     };
-    let mut copies = (binding.status.iter()).flat_map(|status| &status.aggregated_status);
+    let mut copies = binding
+        .status
+        .iter()
+        .flat_map(|status| &status.aggregated_status);
     if binding::only_serves_pods(spec)
         && copies.any(|copy| {
             copy.cluster_name == task.from_cluster && copy.health == Some(Health::Unhealthy)

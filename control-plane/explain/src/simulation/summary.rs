@@ -19,7 +19,7 @@ pub fn warnings(workloads: &[SimulatedWorkload]) -> Vec<String> {
         .flat_map(|line| {
             workloads
                 .iter()
-                .filter_map(move |one| Some((one, line(one)?)))
+                .filter_map(move |workload| Some((workload, line(workload)?)))
         })
         .collect();
     let more = lines.len().saturating_sub(MAX_LINES);
@@ -29,7 +29,7 @@ pub fn warnings(workloads: &[SimulatedWorkload]) -> Vec<String> {
         format!(
             "{} {} {line}",
             resource.kind,
-            full_name((&resource.namespace, &resource.name))
+            full_name(&resource.namespace, &resource.name)
         )
         .replace(char::is_control, " ")
     });
@@ -84,7 +84,11 @@ fn deleted(workload: &SimulatedWorkload) -> Option<String> {
     } else {
         "deleted"
     };
-    (!left.is_empty()).then(|| format!("would be {fate} in {}", join_truncated(left)))
+    if left.is_empty() {
+        return None;
+    }
+
+    Some(format!("would be {fate} in {}", join_truncated(left)))
 }
 
 fn moved(workload: &SimulatedWorkload) -> Option<String> {
@@ -100,5 +104,9 @@ fn moved(workload: &SimulatedWorkload) -> Option<String> {
                 _ => None,
             });
     let changes: Vec<_> = changes.collect();
-    (!changes.is_empty()).then(|| format!("would be placed in {}", join_truncated(changes)))
+    if changes.is_empty() {
+        return None;
+    }
+
+    Some(format!("would be placed in {}", join_truncated(changes)))
 }

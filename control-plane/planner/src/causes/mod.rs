@@ -92,7 +92,8 @@ impl Due {
 
     /// Returns the eviction that the cause begins, unless it only changes the placement.
     pub(crate) fn eviction(&self, spec: &ResourceBindingSpec) -> Option<DueEviction> {
-        let (is_job, application) = (spec.resource.kind == "Job", application_failover(spec));
+        let is_job = spec.resource.kind == "Job";
+        let application = application_failover(spec);
         // A Job must not run beside its replacement. Even its stuck pods could still get a node.
         let is_direct = is_job || purge_mode(spec) == PurgeMode::Directly;
         let (reason, producer, purge) = match self.cause {
@@ -118,7 +119,8 @@ impl Due {
             message: self.cause.to_string(),
             producer,
             purge: purge.unwrap_or(PurgeMode::Gracefully),
-            grace: (application.filter(|_| producer == APPLICATION_PRODUCER))
+            grace: application
+                .filter(|_| producer == APPLICATION_PRODUCER)
                 .and_then(|rules| rules.grace_period_seconds),
             state: self.state.clone(),
             is_forced: !matches!(
@@ -141,7 +143,8 @@ pub(crate) fn find(facts: Facts<'_>, intent: &Intent) -> Causes {
     if intent.source != Source::Policy {
         return causes;
     }
-    let (spec, observed) = (&intent.binding.spec, facts.observed);
+    let spec = &intent.binding.spec;
+    let observed = facts.observed;
     let timers = facts
         .rules
         .enabled
@@ -152,7 +155,8 @@ pub(crate) fn find(facts: Facts<'_>, intent: &Intent) -> Causes {
     let mut tainted = taints::due(
         spec,
         observed,
-        (facts.rules, facts.snapshot.hold_ended),
+        facts.rules,
+        facts.snapshot.hold_ended,
         &mut causes.requeue,
     );
     tainted.sort_by_key(|due| observed.is_ready(&due.cluster));
@@ -167,7 +171,8 @@ pub(crate) fn find(facts: Facts<'_>, intent: &Intent) -> Causes {
     }
     let failing = application::due(&causes.memory.timers, spec, observed, &mut causes.requeue);
     let stuck = stuck::due(facts, intent, &mut causes.memory, &mut causes.requeue);
-    for due in (preempted(facts, &intent.binding).into_iter())
+    for due in preempted(facts, &intent.binding)
+        .into_iter()
         .chain(tainted)
         .chain(failing)
         .chain(stuck)
@@ -181,14 +186,20 @@ pub(crate) fn find(facts: Facts<'_>, intent: &Intent) -> Causes {
 
 /// Returns the evictions that preemptors ask for.
 fn preempted(facts: Facts<'_>, binding: &TrackedBinding) -> Vec<Due> {
-    let (spec, preemptors) = (&binding.spec, &facts.snapshot.preemption.preemptors);
+    let spec = &binding.spec;
+    let preemptors = &facts.snapshot.preemption.preemptors;
     if preemptors.is_empty() || binding::annotation(binding, PREEMPTIBLE_ANNOTATION).is_none() {
         return Vec::new();
     }
     // The parts of a Job cannot be divided again, so it leaves all its clusters.
-    let any = (spec.clusters.iter())
-        .filter(|_| spec.resource.kind == "Job" && binding::is_divided(spec))
-        .find_map(|target| preemptors.get(&target.name));
+    let is_divided_job = spec.resource.kind == "Job" && binding::is_divided(spec);
+    let any = if is_divided_job {
+        spec.clusters
+            .iter()
+            .find_map(|target| preemptors.get(&target.name))
+    } else {
+        None
+    };
     let due = |target: &TargetCluster| {
         let preemptor = preemptors.get(&target.name).or(any)?.for_readers_of(spec);
         Some(Due::new(
@@ -222,9 +233,10 @@ impl Causes {
         };
         self.gated |= is_gated;
         if is_gated {
-            return self
-                .held
-                .extend((gate == GateState::FleetUnhealthy).then_some((due, Wait::Partition)));
+            if gate == GateState::FleetUnhealthy {
+                self.held.push((due, Wait::Partition));
+            }
+            return;
         }
         let has_no_revision = facts
             .snapshot
@@ -243,8 +255,8 @@ impl Causes {
         }
         let eviction = due
             .eviction(spec)
-            .filter(|one| one.producer != PLACEMENT_PRODUCER);
-        match eviction.map(|one| read_state(spec, &one, facts.observed)) {
+            .filter(|eviction| eviction.producer != PLACEMENT_PRODUCER);
+        match eviction.map(|eviction| read_state(spec, &eviction, facts.observed)) {
             Some(Ok(state)) => due.state = state,
             // A victim must not be able to keep its preemptor waiting.
             Some(Err(error)) if !is_preempted => {
@@ -259,17 +271,25 @@ impl Causes {
 /// Returns whether a Ready cluster is trying a revision that has no stable one before it. No later stage may run the workload until
 /// then, and the stage cannot pass once the workload has left it, so a move would never end. A forced drain does not wait.
 fn proves_first_revision(snapshot: &Snapshot<'_>, cluster: &str) -> bool {
-    let rollout = (snapshot.rollout.own.stored.as_ref()).and_then(|one| one.status.as_ref());
+    let rollout = snapshot
+        .rollout
+        .own
+        .stored
+        .as_ref()
+        .and_then(|rollout| rollout.status.as_ref());
     let is_proving = rollout.is_some_and(|status| {
         let is_open = |stage: &str| {
-            (status.stages.iter()).any(|one| one.name == stage && one.end_time.is_none())
+            status
+                .stages
+                .iter()
+                .any(|entered| entered.name == stage && entered.end_time.is_none())
         };
         status.stable_revision == 0
             && status.phase == Some(RolloutPhase::Progressing)
-            && status.cluster(cluster).is_some_and(|one| {
-                is_open(&one.stage)
+            && status.cluster(cluster).is_some_and(|cluster| {
+                is_open(&cluster.stage)
                     && !matches!(
-                        one.state,
+                        cluster.state,
                         Some(State::Updated | State::Unchanged | State::Failed)
                     )
             })

@@ -26,9 +26,11 @@ use crate::{
 };
 
 pub(super) fn due(facts: Facts<'_>, spec: &ResourceBindingSpec, memory: &MoveMemory) -> Vec<Due> {
-    let (preemption, observed) = (&facts.snapshot.preemption, facts.observed);
+    let preemption = &facts.snapshot.preemption;
+    let observed = facts.observed;
     let is_over = |task: &&GracefulEvictionTask| {
-        let (from, view) = (&task.from_cluster, observed.cluster(&task.from_cluster));
+        let from = &task.from_cluster;
+        let view = observed.cluster(&task.from_cluster);
         let has_ended = match task.producer.as_str() {
             TAINT_PRODUCER => {
                 view.is_some_and(|view| tolerates(spec, view, facts.rules, observed.now))
@@ -43,17 +45,20 @@ pub(super) fn due(facts: Facts<'_>, spec: &ResourceBindingSpec, memory: &MoveMem
             _ => false,
         };
         // Such a copy was not in doubt, or has to stay anyway.
-        let is_trusted = memory.departure(task).is_some_and(|one| one.is_drain)
+        let is_trusted = memory
+            .departure(task)
+            .is_some_and(|departure| departure.is_drain)
             || (task.purge_mode != Some(PurgeMode::Never)
                 && (task.producer == PREEMPTION_PRODUCER
                     || facts.snapshot.needed_in.contains(from)));
         has_ended
             && view.is_some_and(|view| is_allowed(facts.snapshot, spec, view))
-            && can_stay(spec, task, (observed, facts.rules), is_trusted, memory)
+            && can_stay(spec, task, observed, facts.rules, is_trusted, memory)
     };
     // The latest eviction is undone first.
     let recovered = spec.graceful_eviction_tasks.iter().rev().filter(is_over);
-    (recovered.map(|task| Due::new(&task.from_cluster, Cause::Recovered)))
+    recovered
+        .map(|task| Due::new(&task.from_cluster, Cause::Recovered))
         .chain(after_upgrade(facts, spec, memory))
         .collect()
 }
@@ -62,21 +67,24 @@ pub(super) fn due(facts: Facts<'_>, spec: &ResourceBindingSpec, memory: &MoveMem
 pub(crate) fn can_stay(
     spec: &ResourceBindingSpec,
     task: &GracefulEvictionTask,
-    (observed, rules): (ObservedState<'_>, FailoverRules),
+    observed: ObservedState<'_>,
+    rules: FailoverRules,
     is_trusted: bool,
     memory: &MoveMemory,
 ) -> bool {
     let from = task.from_cluster.as_str();
     let is_late = remaining_seconds(task, observed, rules) <= 0;
     let is_unreplaced = || {
-        let serving = |one: &TargetCluster| observed.available(&one.name);
-        let is_idle = |one: &TargetCluster| {
-            observed.is_fresh(&one.name) && (!has_joined(task, &one.name) || serving(one) == 0)
+        let serving = |target: &TargetCluster| observed.available(&target.name);
+        let is_idle = |target: &TargetCluster| {
+            observed.is_fresh(&target.name)
+                && (!has_joined(task, &target.name) || serving(target) == 0)
         };
         observed.available(from) > 0
             && spec.clusters.iter().all(is_idle)
-            && (memory.departure(task))
-                .is_none_or(|one| one.served >= spec.clusters.iter().map(serving).sum())
+            && memory
+                .departure(task)
+                .is_none_or(|departure| departure.served >= spec.clusters.iter().map(serving).sum())
     };
     let should_stay = if task.purge_mode == Some(PurgeMode::Never) {
         // Later on, a replacement that serves has the current data, and the old copy only waits for its user.
@@ -95,7 +103,8 @@ fn after_upgrade(facts: Facts<'_>, spec: &ResourceBindingSpec, memory: &MoveMemo
     if evacuation.left.is_empty() {
         return None;
     }
-    let (snapshot, observed) = (facts.snapshot, facts.observed);
+    let snapshot = facts.snapshot;
+    let observed = facts.observed;
     let is_open = |name: &str| {
         tasks::of(spec, name).is_none_or(|task| task.producer == PLACEMENT_PRODUCER && !has_handed_over(spec, task, observed))
             // The scheduler does not apply anti-affinity to the clusters that a workload has.

@@ -69,17 +69,21 @@ pub(super) fn due(
     known.retain(|_, _| !intent.is_placement_new && !intent.reschedules);
     let mut due = Vec::new();
     for target @ TargetCluster { name, .. } in &binding.spec.clusters {
-        let count = (assumed.get(name).map(|count| target.replicas.min(*count)))
+        let count = assumed
+            .get(name)
+            .map(|count| target.replicas.min(*count))
             .or_else(|| count(facts, binding, target));
         let untrusted_for = observed.recently_ready.remaining_seconds(name);
         // No watch event marks the moment when the reports of a cluster start to count.
-        requeue
-            .within(untrusted_for.filter(|_| observed.work(name).and_then(stuck_cause).is_some()));
+        if observed.work(name).and_then(stuck_cause).is_some() {
+            requeue.within(untrusted_for);
+        }
         let Some(count) = count else {
             // A restart of the control plane does not reset a timer.
-            memory
-                .stuck
-                .extend(known.remove_entry(name).filter(|_| untrusted_for.is_some()));
+            let record = known.remove_entry(name);
+            if untrusted_for.is_some() {
+                memory.stuck.extend(record);
+            }
             continue;
         };
         let mut record = known.remove(name).unwrap_or_default();
@@ -97,18 +101,24 @@ pub(super) fn due(
 
 /// Returns how many of a cluster's replicas are stuck.
 fn count(facts: Facts<'_>, binding: &TrackedBinding, target: &TargetCluster) -> Option<i32> {
-    let (snapshot, observed) = (facts.snapshot, facts.observed);
+    let snapshot = facts.snapshot;
+    let observed = facts.observed;
     let work = observed.works.get(&target.name)?;
     let message = stuck_cause(work)?;
     // An autoscaler in the member would undo the move.
-    let copy = (observed.copy(&target.name))
+    let copy = observed
+        .copy(&target.name)
         .filter(|copy| copy.is_fresh && copy.is_applied && copy.wanted == copy.assigned)?;
     // The report is about an earlier share.
     if copy.assigned < target.replicas.into() && !overrides::has_overrides(work) {
         return None;
     }
     // A rollout judges its new revision itself.
-    let phase = (snapshot.rollout.own.stored.as_ref())
+    let phase = snapshot
+        .rollout
+        .own
+        .stored
+        .as_ref()
         .and_then(|rollout| rollout.status.as_ref()?.phase.as_ref());
     if has_unproven_pods(work, &copy, snapshot)
         && binding::rollout_strategy(binding).is_some()
@@ -148,8 +158,10 @@ fn count(facts: Facts<'_>, binding: &TrackedBinding, target: &TargetCluster) -> 
 /// Returns whether the policy of a binding lets its stuck replicas go to other clusters.
 fn has_choice(spec: &ResourceBindingSpec) -> bool {
     spec.placement.as_ref().is_some_and(|placement| {
-        let has_overflow =
-            (placement.cluster_affinities.iter()).any(|term| !term.overflow_affinities.is_empty());
+        let has_overflow = placement
+            .cluster_affinities
+            .iter()
+            .any(|term| !term.overflow_affinities.is_empty());
         placement.rebalance != Some(Rebalance::Never)
             && (is_by_capacity(spec)
                 || has_overflow

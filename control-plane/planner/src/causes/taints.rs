@@ -21,34 +21,39 @@ use crate::{
 pub(crate) fn due(
     spec: &ResourceBindingSpec,
     observed: ObservedState<'_>,
-    (rules, hold_ended): (FailoverRules, Option<Timestamp>),
+    rules: FailoverRules,
+    hold_ended: Option<Timestamp>,
     requeue: &mut Requeue,
 ) -> Vec<Due> {
-    let (mut due, mut tolerated) = (Vec::new(), None);
+    let mut due = Vec::new();
+    let mut tolerated = None;
     for view in spec
         .clusters
         .iter()
         .filter_map(|target| observed.cluster(&target.name))
     {
-        let taints: Vec<_> = (view
+        let taints: Vec<_> = view
             .taints
             .iter()
-            .filter(|taint| taint.effect == well_known::NO_EXECUTE))
-        .cloned()
-        .collect();
+            .filter(|taint| taint.effect == well_known::NO_EXECUTE)
+            .cloned()
+            .collect();
         if view.terminating || taints.is_empty() {
             continue;
         }
         // A ClusterTaintPolicy removes its taint only a while after the cluster has returned.
         let untrusted_for = observed.recently_ready.clusters.get(&view.name);
-        if let Some(seconds) =
-            untrusted_for.filter(|_| view.ready && !view.taints.iter().any(is_order))
+        if view.ready
+            && !view.taints.iter().any(is_order)
+            && let Some(seconds) = untrusted_for
         {
             requeue.within([*seconds]);
             continue;
         }
         let mut timed = taints.clone();
-        if let Some(since) = hold_ended.filter(|_| !view.ready) {
+        if !view.ready
+            && let Some(since) = hold_ended
+        {
             for added in timed
                 .iter_mut()
                 .filter_map(|taint| taint.time_added.as_mut())

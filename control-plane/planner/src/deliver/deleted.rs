@@ -19,15 +19,19 @@ use crate::{
     objects::binding,
     observe::desired_binding,
     output::{Action, PlannedAction, step},
-    pace::permit::{self, Removal},
+    permit::{self, Removal},
     revise::WorkNames,
 };
 
 /// Returns whether the `next` revision of a Secret or a ConfigMap changes what a member does not let change. Its user has created the
 /// template again, and a cluster that waits for its stage has got the old content back.
 pub(crate) fn needs_recreation(current: &TrackedWork, next: &TrackedWork) -> bool {
-    let manifests =
-        (current.spec.workload.manifests.first()).zip(next.spec.workload.manifests.first());
+    let manifests = current
+        .spec
+        .workload
+        .manifests
+        .first()
+        .zip(next.spec.workload.manifests.first());
     let digests = digest_in(current).zip(digest_in(next));
     digests.is_some_and(|(before, after)| before != after)
         && manifests.is_some_and(|(before, after)| {
@@ -51,49 +55,60 @@ pub(crate) fn recreate(
     if !next.spec.suspend_dispatching {
         return remove_work(
             facts.snapshot,
-            (cluster, current),
+            cluster,
+            current,
             RemovalCause::TemplateDeleted,
             Some(binding),
             permit::for_work(facts.holds, cluster, current, Removal::TemplateDeleted).ok()?,
         );
     }
-    (!current.spec.suspend_dispatching).then(|| {
-        let mut work = current.without_status();
-        work.spec.suspend_dispatching = true;
-        let cluster = cluster.to_owned();
-        step(
-            Action::UpdateWork { cluster, work },
-            "dispatching is suspended",
-        )
-    })
+    if current.spec.suspend_dispatching {
+        return None;
+    }
+    let mut work = current.without_status();
+    work.spec.suspend_dispatching = true;
+    let cluster = cluster.to_owned();
+    Some(step(
+        Action::UpdateWork { cluster, work },
+        "dispatching is suspended",
+    ))
 }
 
 /// Returns whether a deleted dependency has yet to be delivered to a cluster. Its other Works stay until then, because
 /// [`deliver_deleted`] needs one.
 pub(crate) fn awaits_delivery(snapshot: &Snapshot<'_>) -> bool {
-    let manifest = (snapshot.works.values()).find_map(|work| work.spec.workload.manifests.first());
-    let Some(info) = manifest
-        .filter(|_| snapshot.template.is_none())
-        .map(TemplateInfo::of)
-    else {
+    let manifest = snapshot
+        .works
+        .values()
+        .find_map(|work| work.spec.workload.manifests.first());
+    if snapshot.template.is_some() {
+        return false;
+    }
+    let Some(info) = manifest.map(TemplateInfo::of) else {
         return false;
     };
     let is_delivered = |name: &String| {
         snapshot.work_name_taken.contains(name)
-            || (snapshot.works.get(name))
+            || snapshot
+                .works
+                .get(name)
                 .is_some_and(|work| work.metadata.deletion_timestamp.is_none())
     };
     let dependents = snapshot.rollout.dependents.iter();
-    dependents.filter(|one| one.has_dropped).any(|dependent| {
-        (dependent.clusters.iter())
-            .filter(|name| !is_delivered(name))
-            .filter_map(|name| find_cluster(snapshot.fleet, name))
-            .any(|view| {
-                view.ready
-                    && !view.terminating
-                    && dependent.rollout.content_for(view, &info).is_some()
-            })
-    })
+    dependents
+        .filter(|dependent| dependent.has_dropped)
+        .any(|dependent| {
+            dependent
+                .clusters
+                .iter()
+                .filter(|name| !is_delivered(name))
+                .filter_map(|name| find_cluster(snapshot.fleet, name))
+                .any(|view| {
+                    view.ready
+                        && !view.terminating
+                        && dependent.rollout.content_for(view, &info).is_some()
+                })
+        })
 }
 
 /// Returns the Works that deliver a deleted dependency from its snapshot, to the clusters that a workload has joined with a revision that
@@ -106,10 +121,12 @@ pub(crate) fn deliver_deleted(
         .works
         .values()
         .find(|work| work.metadata.deletion_timestamp.is_none());
+    if snapshot.template.is_some() {
+        return Vec::new();
+    }
     let Some(manifest) = sibling
         .and_then(|work| work.spec.workload.manifests.first())
         .or(deleted)
-        .filter(|_| snapshot.template.is_none())
     else {
         return Vec::new();
     };

@@ -70,7 +70,8 @@ struct Writer<'a> {
 }
 
 pub fn works<'a>(facts: Facts<'a>, revision: &'a Revision<'a>, pace: &'a Pace<'a>) -> Writes {
-    let (binding, snapshot) = (revision.binding, facts.snapshot);
+    let binding = revision.binding;
+    let snapshot = facts.snapshot;
     let has_twins = revision.is_uniform()
         && binding.spec.graceful_eviction_tasks.is_empty()
         && pace.handover.clusters.is_empty();
@@ -82,10 +83,13 @@ pub fn works<'a>(facts: Facts<'a>, revision: &'a Revision<'a>, pace: &'a Pace<'a
         writes: Writes::default(),
     };
     // The replacement of a finished Job goes before the copy that shows it to be one.
-    let (leaving, others): (Vec<_>, Vec<_>) =
-        (pace.steps.iter()).partition(|(name, _)| tasks::of(&binding.spec, name).is_some());
+    let (leaving, others): (Vec<_>, Vec<_>) = pace
+        .steps
+        .iter()
+        .partition(|(name, _)| tasks::of(&binding.spec, name).is_some());
     for (&name, next) in others.into_iter().chain(leaving) {
-        let (view, current) = (find_cluster(snapshot.fleet, name), snapshot.works.get(name));
+        let view = find_cluster(snapshot.fleet, name);
+        let current = snapshot.works.get(name);
         let write = match (next, current) {
             (Step::Run, _) => {
                 if let Some(view) = view {
@@ -99,7 +103,7 @@ pub fn works<'a>(facts: Facts<'a>, revision: &'a Revision<'a>, pace: &'a Pace<'a
                 } else {
                     RemovalCause::Unbound
                 };
-                remove_work(snapshot, (name, current), cause, Some(binding), *permit)
+                remove_work(snapshot, name, current, cause, Some(binding), *permit)
             }
             (Step::Limit(limit, permit), Some(current)) => {
                 limit_deletion(name, current, *limit, *permit)
@@ -151,35 +155,43 @@ pub(crate) fn update(cluster: &str, work: TrackedWork, reason: &'static str) -> 
 impl<'a> Writer<'a> {
     /// Brings the Work of a cluster up to date.
     fn run(&mut self, view: &'a ClusterView) {
-        let (snapshot, object) = (self.facts.snapshot, self.facts.object);
+        let snapshot = self.facts.snapshot;
+        let object = self.facts.object;
         let revision = self.revision;
         let name = view.name.as_str();
         let current = snapshot.works.get(name);
         let selection = revision.selector.select(view);
         let selector = &revision.selector;
-        let twins = (self.twins.as_mut()).filter(|_| {
-            current.is_none()
-                && matches!(selection, Selection::Unstaged)
-                && self.facts.holds.imposed(name).is_none()
-                && snapshot
-                    .restrictions
-                    .forbidding(view, &revision.binding.spec)
-                    .is_none()
-        });
+        let twins = if current.is_none()
+            && matches!(selection, Selection::Unstaged)
+            && self.facts.holds.imposed(name).is_none()
+            && snapshot
+                .restrictions
+                .forbidding(view, &revision.binding.spec)
+                .is_none()
+        {
+            self.twins.as_mut()
+        } else {
+            None
+        };
         let variant = twins.map(|twins| (twins.variant(name, revision.name_in(name)), twins));
         if let Some((variant, twins)) = variant {
-            let twin = (twins
+            let twin = twins
                 .abbreviated(variant, name)
-                .map_or_else(|| revision.work(view, self.pace.sizes.binding()), Ok))
-            .map(|mut work| {
-                if !twins::is_abbreviated(&work) {
-                    mark(self.facts, self.pace, &mut work, name);
-                }
-                twins.add(variant, name.to_owned(), work)
-            });
+                .map_or_else(|| revision.work(view, self.pace.sizes.binding()), Ok)
+                .map(|mut work| {
+                    if !twins::is_abbreviated(&work) {
+                        mark(self.facts, self.pace, &mut work, name);
+                    }
+                    twins.add(variant, name.to_owned(), work)
+                });
             match twin {
-                Ok(replicas) => drop(self.writes.created.insert(name.to_owned(), replicas)),
-                Err(keep) => drop(self.writes.kept.insert(name.to_owned(), keep)),
+                Ok(replicas) => {
+                    self.writes.created.insert(name.to_owned(), replicas);
+                }
+                Err(keep) => {
+                    self.writes.kept.insert(name.to_owned(), keep);
+                }
             }
             return;
         }
@@ -189,8 +201,9 @@ impl<'a> Writer<'a> {
             name,
             snapshot.pod_labels.as_deref().unwrap_or_default(),
         );
-        (self.writes.earlier_selectors)
-            .extend(held_for.map(|one| (name.to_owned(), one.workload.clone())));
+        self.writes
+            .earlier_selectors
+            .extend(held_for.map(|labels| (name.to_owned(), labels.workload.clone())));
         let is_behind = matches!(selection, Selection::Earlier(_))
             || held_for.is_some()
             || snapshot
@@ -202,17 +215,21 @@ impl<'a> Writer<'a> {
             || selector.is_withheld(view)
             || (matches!(next, Err(Wait::Rollout))
                 && (selector.is_left_over(view) || selector.is_frozen(view)));
-        self.writes.staged.extend(
-            (is_behind && !matches!(next, Err(Wait::Terminating))).then(|| name.to_owned()),
-        );
+        if is_behind && !matches!(next, Err(Wait::Terminating)) {
+            self.writes.staged.insert(name.to_owned());
+        }
         match next {
             Ok(work) => self.write(view, work),
-            Err(keep) => drop(self.writes.kept.insert(name.to_owned(), keep)),
+            Err(keep) => {
+                self.writes.kept.insert(name.to_owned(), keep);
+            }
         }
     }
 
     fn write(&mut self, view: &ClusterView, mut work: TrackedWork) {
-        let (snapshot, name, writes) = (self.facts.snapshot, view.name.as_str(), &mut self.writes);
+        let snapshot = self.facts.snapshot;
+        let name = view.name.as_str();
+        let writes = &mut self.writes;
         let current = snapshot.works.get(name);
         let detached = mark(self.facts, self.pace, &mut work, name);
         holds::mark(self.facts, self.pace, name, &mut work);
@@ -225,11 +242,11 @@ impl<'a> Writer<'a> {
             return;
         }
         let renderer = self.revision.renderer(self.revision.selector.select(view));
-        let skipped = (renderer
+        let skipped = renderer
             .ok()
-            .and_then(|one| one.warn_of_skipped_images(&work, view)))
-        .map(|message| TemplateEvent::warning("ImagesNotOverridden", &message))
-        .filter(|event| !writes.events.contains(event));
+            .and_then(|renderer| renderer.warn_of_skipped_images(&work, view))
+            .map(|message| TemplateEvent::warning("ImagesNotOverridden", &message))
+            .filter(|event| !writes.events.contains(event));
         writes.events.extend(skipped);
         writes.detached.extend(detached);
         let Some(current) = current else {
@@ -238,9 +255,9 @@ impl<'a> Writer<'a> {
                 .insert(name.to_owned(), work::replicas(&work));
             return writes.steps.push(twins::creation(name.to_owned(), work));
         };
-        writes
-            .outdated
-            .extend((work.spec != current.spec).then(|| name.to_owned()));
+        if work.spec != current.spec {
+            writes.outdated.insert(name.to_owned());
+        }
         if deleted::needs_recreation(current, &work) {
             writes.steps.extend(deleted::recreate(
                 self.facts,
@@ -264,19 +281,27 @@ fn mark(
     work: &mut TrackedWork,
     cluster: &str,
 ) -> Option<Detached> {
-    let (binding, observed) = (&*pace.binding, facts.observed);
+    let binding = &*pace.binding;
+    let observed = facts.observed;
     removal::mark_live(work, binding);
     work.memory.handover_since = pace.handover.clusters.get(cluster).map(|(_, since)| *since);
     // An autoscaler in the member would ignore the count of a manifest that has gained replicas in a move.
     let is_moving = binding::is_divided(&binding.spec)
-        && (binding.spec.graceful_eviction_tasks.iter())
+        && binding
+            .spec
+            .graceful_eviction_tasks
+            .iter()
             .any(|task| task.suppress_deletion != Some(true));
-    let raised = (observed.work(cluster).filter(|_| is_moving)).and_then(|current| {
-        match work::replicas(work)? - work::replicas(current)? {
-            gain @ 1.. => Some(observed.copy(cluster)?.wanted.saturating_add(gain)),
-            loss => Some(raise_to(current)?.saturating_add(loss)),
-        }
-    });
+    let raised = if is_moving {
+        observed.work(cluster).and_then(|current| {
+            match work::replicas(work)? - work::replicas(current)? {
+                gain @ 1.. => Some(observed.copy(cluster)?.wanted.saturating_add(gain)),
+                loss => Some(raise_to(current)?.saturating_add(loss)),
+            }
+        })
+    } else {
+        None
+    };
     work::annotate(
         work,
         RAISE_ANNOTATION,
@@ -295,7 +320,7 @@ fn mark(
             || quota::is_held(binding)
             || binding.spec.clusters.iter().any(gains)
     };
-    volumes::retain_claims(work, current, (cluster, binding.spec.replicas), may_be_move)
+    volumes::retain_claims(work, current, cluster, binding.spec.replicas, may_be_move)
 }
 
 /// Returns the successor of a Work whose deletion was refused: an equal one, which owns its object. Later plans change that like any other.
@@ -325,23 +350,32 @@ fn revived(current: &TrackedWork) -> TrackedWork {
 
 /// Returns the write that keeps the content which a quota has admitted, so that the workload can move while a later one is held.
 pub(crate) fn record_grant(facts: Facts<'_>, placed: &Placed) -> Option<PlannedAction> {
-    let (snapshot, object, info) = (facts.snapshot, facts.object, facts.info);
+    let snapshot = facts.snapshot;
+    let object = facts.object;
+    let info = facts.info;
     let is_admitted = placed.binding.memory.granted_usage.is_some()
         && !placed.goal.quota.holds_content
         && info.error.is_none();
     let is_needed = is_admitted && strategy_name(&placed.binding).is_none();
-    let content = is_needed.then(|| snapshot.content_of(object))?;
-    (snapshot.rollout.own.granted(&info.uid))
-        .is_none_or(|(_, granted)| granted.digest != content.digest)
-        .then(|| {
-            let snapshots =
-                vec![content.to_snapshot(&grant_name(&info.uid), &placed.binding.spec.resource)];
-            step(
-                Action::WriteRollout {
-                    rollout: crate::memory::TrackedRollout::default(),
-                    snapshots,
-                },
-                "a quota has admitted the template",
-            )
-        })
+    if !is_needed {
+        return None;
+    }
+    let content = snapshot.content_of(object);
+    if snapshot
+        .rollout
+        .own
+        .granted(&info.uid)
+        .is_some_and(|(_, granted)| granted.digest == content.digest)
+    {
+        return None;
+    }
+    let snapshots =
+        vec![content.to_snapshot(&grant_name(&info.uid), &placed.binding.spec.resource)];
+    Some(step(
+        Action::WriteRollout {
+            rollout: crate::memory::TrackedRollout::default(),
+            snapshots,
+        },
+        "a quota has admitted the template",
+    ))
 }

@@ -8,8 +8,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use evenkeel_placement::fleet::ClusterView;
 use evenkeel_render::{
-    overrides::{self, AppliedOverrides, OverrideError},
-    render_inputs::RenderInputs,
+    overrides::{self, AppliedOverrides, OverrideError, render_inputs::RenderInputs},
     work::{derived_id, prune, with_tracking_metadata},
 };
 use evenkeel_shared::{
@@ -71,12 +70,13 @@ pub fn plan_namespace(
 ) -> NamespacePlan {
     let mut is_held = false;
     let live = namespace.filter(|object| object.pointer("/metadata/deletionTimestamp").is_none());
-    let (mut steps, mut failures) = (Vec::new(), Vec::new());
+    let mut steps = Vec::new();
+    let mut failures = Vec::new();
     for (cluster, work) in works {
         let needed = live.is_some() && targets.contains_key(cluster);
         if !needed && work.metadata.deletion_timestamp.is_none() {
             let Ok(permit) =
-                crate::pace::permit::for_namespace(crate::input::find_cluster(fleet, cluster))
+                crate::permit::for_namespace(crate::input::find_cluster(fleet, cluster))
             else {
                 is_held = true;
                 continue;

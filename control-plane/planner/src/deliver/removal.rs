@@ -12,14 +12,13 @@ use evenkeel_shared::{
 };
 
 use super::update;
-use crate::observe::holds::Holds;
 use crate::{
     input::{Snapshot, find_cluster},
     memory::{TrackedBinding, TrackedWork},
     objects::binding,
-    observe::{policy::purge_mode, reports::awaits_workloads},
+    observe::{holds::Holds, policy::purge_mode, reports::awaits_workloads},
     output::{Action, PlannedAction, step},
-    pace::permit::{self, Permit, Removal},
+    permit::{self, Permit, Removal},
 };
 
 /// The reason for which a Work is deleted.
@@ -87,7 +86,8 @@ fn preserves(work: &TrackedWork, cause: RemovalCause, binding: Option<&TrackedBi
 
 /// Returns how the agent is to delete an object, if not in the background and without the claims that it owns.
 fn deletion(
-    (cluster, is_away): (&str, bool),
+    cluster: &str,
+    is_away: bool,
     work: &TrackedWork,
     cause: RemovalCause,
     binding: Option<&TrackedBinding>,
@@ -97,10 +97,11 @@ fn deletion(
         let may_own_claims = matches!(builtin::kind(manifest), None | Some("StatefulSet"));
         let has_finalizers = !Authorship::of(manifest).finalizers.is_empty();
         // The template may be created again, and its successor waits for these pods.
-        let is_purged = binding.is_some_and(|one| {
-            binding::runs_pods(&one.spec) && purge_mode(&one.spec) == PurgeMode::Directly
+        let is_purged = binding.is_some_and(|binding| {
+            binding::runs_pods(&binding.spec) && purge_mode(&binding.spec) == PurgeMode::Directly
         });
-        return ((may_own_claims || has_finalizers).then_some(Deletion::WithClaims))
+        return (may_own_claims || has_finalizers)
+            .then_some(Deletion::WithClaims)
             .or(is_purged.then_some(Deletion::Foreground));
     }
     let spec = &binding?.spec;
@@ -111,7 +112,8 @@ fn deletion(
     if (is_away || awaits_workloads(work)) && binding::only_serves_pods(spec) && !extends_api {
         return Some(Deletion::AfterWorkloads);
     }
-    (spec.graceful_eviction_tasks.iter())
+    spec.graceful_eviction_tasks
+        .iter()
         .any(|task| task.from_cluster == cluster && task.purge_mode == Some(PurgeMode::Directly))
         .then_some(Deletion::Foreground)
 }
@@ -129,7 +131,8 @@ pub(crate) fn mark_live(work: &mut TrackedWork, binding: &TrackedBinding) {
 /// Returns the next step of removing a Work: first an update that tells the agent how, if needed, and then the deletion.
 pub(crate) fn remove_work(
     snapshot: &Snapshot<'_>,
-    (cluster, existing): (&str, &TrackedWork),
+    cluster: &str,
+    existing: &TrackedWork,
     cause: RemovalCause,
     binding: Option<&TrackedBinding>,
     permit: Permit,
@@ -161,9 +164,11 @@ pub(crate) fn remove_work(
     let lacks_mark =
         is_orphaned && evenkeel_render::work::annotation(existing, ORPHANED_ANNOTATION).is_none();
     let is_away = find_cluster(snapshot.fleet, cluster).is_some_and(|view| !view.ready);
-    let how = deletion((cluster, is_away), existing, cause, binding)
-        .filter(|_| !preserves)
-        .map(|how| how.to_string());
+    let how = if preserves {
+        None
+    } else {
+        deletion(cluster, is_away, existing, cause, binding).map(|how| how.to_string())
+    };
     let told = existing
         .metadata
         .annotations
@@ -180,7 +185,9 @@ pub(crate) fn remove_work(
     work.status = None;
     work.spec.preserve_resources_on_deletion = preserves;
     if is_orphaned {
-        (work.metadata.annotations.get_or_insert_default())
+        work.metadata
+            .annotations
+            .get_or_insert_default()
             .insert(ORPHANED_ANNOTATION.to_owned(), "true".to_owned());
     }
     work::annotate(&mut work, DELETION_ANNOTATION, how);
@@ -196,14 +203,16 @@ pub(crate) fn release_with_dependents(
     if snapshot.dependents_deleted_in.is_empty() {
         return Vec::new();
     }
-    let (targets, binding) = (binding::targets(&chosen.spec), snapshot.binding.as_ref());
+    let targets = binding::targets(&chosen.spec);
+    let binding = snapshot.binding.as_ref();
     let left = snapshot.dependents_deleted_in.iter();
     left.filter(|cluster| !targets.contains(cluster.as_str()))
         .filter_map(|cluster| {
             let work = snapshot.works.get(cluster)?;
             remove_work(
                 snapshot,
-                (cluster, work),
+                cluster,
+                work,
                 RemovalCause::Unbound,
                 binding,
                 permit::for_work(Holds::of(snapshot), cluster, work, Removal::Unbound).ok()?,
@@ -220,9 +229,10 @@ pub(crate) fn limit_deletion(
     _: Permit,
 ) -> Option<PlannedAction> {
     let limit = limit.map(|count| count.to_string());
-    (work::annotation(existing, SERVING_ELSEWHERE_ANNOTATION) != limit.as_ref()).then(|| {
-        let mut work = existing.without_status();
-        work::annotate(&mut work, SERVING_ELSEWHERE_ANNOTATION, limit);
-        update(cluster, work, "its replacements changed")
-    })
+    if work::annotation(existing, SERVING_ELSEWHERE_ANNOTATION) == limit.as_ref() {
+        return None;
+    }
+    let mut work = existing.without_status();
+    work::annotate(&mut work, SERVING_ELSEWHERE_ANNOTATION, limit);
+    Some(update(cluster, work, "its replacements changed"))
 }

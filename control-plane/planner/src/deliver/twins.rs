@@ -26,7 +26,9 @@ pub fn is_abbreviated(work: &TrackedWork) -> bool {
 
 /// Returns the permanent ID of a Work.
 pub fn id(work: &TrackedWork) -> &str {
-    (work.metadata.labels.as_ref())
+    work.metadata
+        .labels
+        .as_ref()
         .and_then(|labels| labels.get(WORK_ID_LABEL))
         .map_or("", String::as_str)
 }
@@ -34,7 +36,12 @@ pub fn id(work: &TrackedWork) -> &str {
 /// Turns a whole Work into its twin with another namespace and ID.
 pub fn set_identity(work: &mut evenkeel_shared::work::Work, namespace: &str, id: &str) {
     work.metadata.namespace = Some(namespace.to_owned());
-    if let Some(own) = (work.metadata.labels.as_mut()).and_then(|all| all.get_mut(WORK_ID_LABEL)) {
+    if let Some(own) = work
+        .metadata
+        .labels
+        .as_mut()
+        .and_then(|all| all.get_mut(WORK_ID_LABEL))
+    {
         id.clone_into(own);
     }
     for manifest in &mut work.spec.workload.manifests {
@@ -42,7 +49,9 @@ pub fn set_identity(work: &mut evenkeel_shared::work::Work, namespace: &str, id:
             ("labels", WORK_ID_LABEL, id),
             ("annotations", WORK_NAMESPACE_ANNOTATION, namespace),
         ] {
-            let map = (manifest.get_mut("metadata")).and_then(|metadata| metadata.get_mut(field));
+            let map = manifest
+                .get_mut("metadata")
+                .and_then(|metadata| metadata.get_mut(field));
             if let Some(own) = map.and_then(|map| map.get_mut(key)) {
                 *own = value.into();
             }
@@ -72,7 +81,9 @@ impl<'a> Twins<'a> {
         let targets = binding.spec.clusters.iter().rev();
         Self {
             binding,
-            shares: targets.map(|one| (&*one.name, one.replicas)).collect(),
+            shares: targets
+                .map(|target| (&*target.name, target.replicas))
+                .collect(),
             groups: BTreeMap::new(),
         }
     }
@@ -88,17 +99,18 @@ impl<'a> Twins<'a> {
 
     /// Returns a cluster's abbreviated Work, if a whole one of its variant has been added.
     pub(crate) fn abbreviated(&self, variant: Variant<'_>, cluster: &str) -> Option<TrackedWork> {
-        self.groups.contains_key(&variant).then(|| {
-            let id = work::derived_id(binding_marks::permanent_id(self.binding), cluster);
-            let mut work = TrackedWork::default();
-            work.object.metadata = ObjectMeta {
-                name: Some(variant.name.to_owned()),
-                namespace: Some(names::execution_namespace(cluster)),
-                labels: Some([(WORK_ID_LABEL.to_owned(), id)].into()),
-                ..ObjectMeta::default()
-            };
-            work
-        })
+        if !self.groups.contains_key(&variant) {
+            return None;
+        }
+        let id = work::derived_id(binding_marks::permanent_id(self.binding), cluster);
+        let mut work = TrackedWork::default();
+        work.object.metadata = ObjectMeta {
+            name: Some(variant.name.to_owned()),
+            namespace: Some(names::execution_namespace(cluster)),
+            labels: Some([(WORK_ID_LABEL.to_owned(), id)].into()),
+            ..ObjectMeta::default()
+        };
+        Some(work)
     }
 
     /// Adds the creation of a Work, and returns the replicas in its manifest.

@@ -18,7 +18,7 @@ use crate::{
     objects::binding,
     observe::{holds::Holds, imported},
     output::{Action, PlannedAction, step},
-    pace::permit::{self, Removal},
+    permit::{self, Removal},
     wait::Hold,
 };
 
@@ -114,7 +114,8 @@ pub fn remove_works(snapshot: &Snapshot<'_>) -> Teardown {
         let next = withdraw_finalizers(snapshot, cluster, work, cause).or_else(|| {
             remove_work(
                 snapshot,
-                (cluster, work),
+                cluster,
+                work,
                 cause,
                 snapshot.binding.as_ref(),
                 permit,
@@ -141,10 +142,10 @@ fn withdraw_finalizers(
     existing: &TrackedWork,
     cause: RemovalCause,
 ) -> Option<PlannedAction> {
-    let binding = snapshot
-        .binding
-        .as_ref()
-        .filter(|_| cause == RemovalCause::TemplateDeleted)?;
+    if cause != RemovalCause::TemplateDeleted {
+        return None;
+    }
+    let binding = snapshot.binding.as_ref()?;
     let is_ready = find_cluster(snapshot.fleet, cluster).is_some_and(|view| view.ready);
     let mut authorship = Authorship::of(existing.spec.workload.manifests.first()?);
     let template = snapshot
@@ -154,7 +155,7 @@ fn withdraw_finalizers(
     let before = authorship.finalizers.len();
     authorship
         .finalizers
-        .retain(|name| kept.is_some_and(|kept| kept.iter().any(|one| one == name)));
+        .retain(|name| kept.is_some_and(|kept| kept.iter().any(|object| object == name)));
     if authorship.finalizers.len() == before
         || (existing.metadata.deletion_timestamp.is_some() && !is_ready)
     {
@@ -219,9 +220,13 @@ fn without_delivered_finalizers(snapshot: &Snapshot<'_>) -> Option<Value> {
     let all = metadata["finalizers"].as_array()?;
     let kept: Vec<_> = all
         .iter()
-        .filter(|name| !delivered.iter().any(|one| *name == one))
+        .filter(|name| !delivered.iter().any(|other| *name == other))
         .collect();
-    (kept.len() < all.len()).then(|| json!({"metadata": {"resourceVersion": metadata["resourceVersion"], "finalizers": kept}}))
+    if kept.len() >= all.len() {
+        return None;
+    }
+
+    Some(json!({"metadata": {"resourceVersion": metadata["resourceVersion"], "finalizers": kept}}))
 }
 
 /// Deletes a binding that no policy claims and no workload needs.

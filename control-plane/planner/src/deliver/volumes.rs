@@ -22,7 +22,8 @@ pub struct Detached {
 
 /// Returns whether scaling a template down may delete claims in some cluster.
 pub(crate) fn may_delete_claims<T>(template: &Value, overrides: &[T]) -> bool {
-    (template.pointer(WHEN_SCALED))
+    template
+        .pointer(WHEN_SCALED)
         .is_some_and(|policy| policy == "Delete" || !overrides.is_empty())
 }
 
@@ -46,12 +47,8 @@ fn mark(work: &mut TrackedWork, total: i32, is_moved: bool, scaled_from: Option<
 pub(super) fn retain_claims_of_takeover(first: &mut TrackedWork, total: i32) {
     let is_part = work::replicas(first) < Some(total.into());
     mark(first, total, is_part, None);
-    if let Some(manifest) = first
-        .spec
-        .workload
-        .manifests
-        .first_mut()
-        .filter(|_| is_part)
+    if is_part
+        && let Some(manifest) = first.spec.workload.manifests.first_mut()
         && manifest["metadata"]["annotations"][CONFLICT_RESOLUTION_ANNOTATION] == CONFLICT_OVERWRITE
         && let Some(policy) = manifest.pointer_mut(WHEN_SCALED)
     {
@@ -64,7 +61,8 @@ pub(super) fn retain_claims_of_takeover(first: &mut TrackedWork, total: i32) {
 pub(super) fn retain_claims(
     next: &mut TrackedWork,
     current: &TrackedWork,
-    (cluster, total): (&str, i32),
+    cluster: &str,
+    total: i32,
     may_be_move: impl FnOnce() -> bool,
 ) -> Option<Detached> {
     let policy = |work: &TrackedWork| {
@@ -75,7 +73,8 @@ pub(super) fn retain_claims(
             .pointer(WHEN_SCALED)
             .cloned()
     };
-    let (before, after) = (work::replicas(current)?, work::replicas(next)?);
+    let before = work::replicas(current)?;
+    let after = work::replicas(next)?;
     let is_moved = after < before
         && (before - after > ordered(current, total)
             || current.memory.handover_since.is_some()
@@ -116,9 +115,10 @@ pub(super) fn retain_claims(
     };
     let set = name(manifest);
     let first = manifest["spec"]["ordinals"]["start"].as_i64().unwrap_or(0);
-    let templates = manifest["spec"]["volumeClaimTemplates"]
-        .as_array()
-        .filter(|_| is_moved)?;
+    if !is_moved {
+        return None;
+    }
+    let templates = manifest["spec"]["volumeClaimTemplates"].as_array()?;
     let claims = (after..before)
         .take(MAX_COUNTED_REPLICAS)
         .flat_map(|index| {

@@ -16,7 +16,10 @@ use evenkeel_interpreter::Interpreter;
 use evenkeel_placement::{
     fleet::ClusterView, reservations::OtherWorkloads, topology_spread::defaults::Defaults,
 };
-use evenkeel_render::{content::Content, overrides, render_inputs::RenderInputs};
+use evenkeel_render::{
+    content::Content,
+    overrides::{self, render_inputs::RenderInputs},
+};
 use evenkeel_shared::{
     binding::BindingSnapshot, policy::StatusAggregation, rollout::StagedRollout,
 };

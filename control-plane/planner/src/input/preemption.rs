@@ -72,16 +72,20 @@ impl Preemptible {
     pub fn of(binding: &ResourceBinding) -> Option<Self> {
         binding::annotation(binding, PREEMPTIBLE_ANNOTATION)?;
         let spec = &binding.spec;
-        let (suspended, targets): (BTreeSet<_>, _) =
-            (spec.clusters.iter().map(|target| target.name.clone()))
-                .partition(|name| binding::is_suspended(spec, name));
+        let (suspended, targets): (BTreeSet<_>, _) = spec
+            .clusters
+            .iter()
+            .map(|target| target.name.clone())
+            .partition(|name| binding::is_suspended(spec, name));
         Some(Self {
             priority: spec
                 .schedule_priority
                 .as_ref()
                 .map_or(0, |class| class.priority),
             name: WorkloadName::of(spec),
-            group: (spec.workload_affinity_groups.as_ref())
+            group: spec
+                .workload_affinity_groups
+                .as_ref()
                 .filter(|groups| !groups.affinity_group.is_empty())
                 .map(|groups| {
                     (
@@ -90,7 +94,9 @@ impl Preemptible {
                     )
                 }),
             targets,
-            evictions: (spec.graceful_eviction_tasks.iter())
+            evictions: spec
+                .graceful_eviction_tasks
+                .iter()
                 .map(|task| {
                     (
                         task.from_cluster.clone(),

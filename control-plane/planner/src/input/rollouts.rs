@@ -104,12 +104,12 @@ impl Rollout {
     /// Returns whether a content was rolled back, and the template has not been edited since.
     pub fn has_rejected(&self, content: &Content) -> bool {
         let is_stable = |name: &str| {
-            let mut statuses = self.stored.iter().flat_map(|one| &one.status);
+            let mut statuses = self.stored.iter().flat_map(|rollout| &rollout.status);
             statuses.any(|status| {
                 status
                     .objects(status.stable_revision)
                     .iter()
-                    .any(|one| one.snapshot == name)
+                    .any(|object| object.snapshot == name)
             })
         };
         self.memory().rolled_back_contents.iter().any(|name| {
@@ -117,7 +117,7 @@ impl Rollout {
                 && self
                     .snapshots
                     .get(name)
-                    .is_some_and(|one| one.digest == content.digest)
+                    .is_some_and(|other| other.digest == content.digest)
         })
     }
 
@@ -126,10 +126,14 @@ impl Rollout {
         let Some(status) = self.status_of(uid) else {
             return Vec::new();
         };
-        let given = (status.clusters.iter())
-            .flat_map(|one| [one.revision].into_iter().chain(one.previous_revision));
+        let given = status.clusters.iter().flat_map(|cluster| {
+            [cluster.revision]
+                .into_iter()
+                .chain(cluster.previous_revision)
+        });
         let numbers: BTreeSet<_> = given.chain([status.stable_revision]).collect();
-        (numbers.into_iter())
+        numbers
+            .into_iter()
             .filter_map(|number| {
                 self.snapshots
                     .get(&status.objects(number).first()?.snapshot)
@@ -185,11 +189,17 @@ impl Rollout {
         if let Some(known) = status.cluster(&cluster.name) {
             return known.revision;
         }
-        let stage = (self.strategy.as_ref()).map(|strategy| strategy.stage_of(cluster));
+        let stage = self
+            .strategy
+            .as_ref()
+            .map(|strategy| strategy.stage_of(cluster));
         let is_open = |stage: &Stage| {
             status.has_passed(&stage.name)
                 && (!stage.requires_approval
-                    || status.approvals.iter().any(|one| one.stage == stage.name))
+                    || status
+                        .approvals
+                        .iter()
+                        .any(|approval| approval.stage == stage.name))
         };
         match stage {
             Some(stage) if status.phase == Some(RolloutPhase::Progressing) && is_open(stage) => {
@@ -210,10 +220,10 @@ impl Rollout {
         dependency: &TemplateInfo,
     ) -> Option<&RevisionObject> {
         let status = self.stored.as_ref()?.status.as_ref()?;
-        let is_withheld = (status.cluster(&cluster.name)).is_some_and(|one| {
-            let never_had_stable = one.revision < status.stable_revision
-                || self.memory().earlier_revisions.contains_key(&one.name);
-            never_had_stable && self.unapproved().any(|name| name == one.stage)
+        let is_withheld = status.cluster(&cluster.name).is_some_and(|cluster| {
+            let never_had_stable = cluster.revision < status.stable_revision
+                || self.memory().earlier_revisions.contains_key(&cluster.name);
+            never_had_stable && self.unapproved().any(|name| name == cluster.stage)
         });
         let stable = if is_withheld {
             0
@@ -251,7 +261,9 @@ impl Rollout {
 
     /// Returns whether the stored rollout gives a cluster no revision.
     pub fn withholds(&self, cluster: &ClusterView) -> bool {
-        (self.stored.iter().flat_map(|stored| &stored.status))
+        self.stored
+            .iter()
+            .flat_map(|stored| &stored.status)
             .any(|status| self.revision_for(status, cluster) == 0)
     }
 
@@ -281,7 +293,7 @@ impl Rollout {
                 || status
                     .clusters
                     .iter()
-                    .any(|one| one.previous_revision.is_some())
+                    .any(|cluster| cluster.previous_revision.is_some())
         })
     }
 }
@@ -295,8 +307,10 @@ pub fn is_staged_kind(api_version: &str, kind: &str) -> bool {
 /// Returns the name of the strategy that applies to a binding.
 pub fn strategy_name(binding: &TrackedBinding) -> Option<&str> {
     let resource = &binding.spec.resource;
+    if !is_staged_kind(&resource.api_version, &resource.kind) {
+        return None;
+    }
     binding::rollout_strategy(binding)
-        .filter(|_| is_staged_kind(&resource.api_version, &resource.kind))
 }
 
 /// Returns the name of the RolloutSnapshot with the content that a quota has last admitted.

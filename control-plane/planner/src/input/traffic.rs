@@ -25,20 +25,28 @@ pub struct Traffic {
 impl Traffic {
     /// Returns `None` if a GlobalEndpoint lets one of its templates leave a cluster.
     pub fn of(endpoint: &GlobalEndpoint, cluster: &str, template: &str) -> Option<Self> {
-        let target = (endpoint.status.iter().flat_map(|status| &status.targets))
-            .find(|one| one.cluster == cluster);
+        let target = endpoint
+            .status
+            .iter()
+            .flat_map(|status| &status.targets)
+            .find(|target| target.cluster == cluster);
         let may_leave =
-            target.is_some_and(|one| one.may_leave.iter().any(|entry| entry == template));
-        (!may_leave).then(|| Self {
+            target.is_some_and(|target| target.may_leave.iter().any(|entry| entry == template));
+        if may_leave {
+            return None;
+        }
+
+        Some(Self {
             hostname: endpoint.spec.hostname.clone(),
-            deadline: target.and_then(|one| Some(one.deadline.as_ref()?.0)),
-            cached_until: target.and_then(|one| Some(one.cached_until.as_ref()?.0)),
+            deadline: target.and_then(|target| Some(target.deadline.as_ref()?.0)),
+            cached_until: target.and_then(|target| Some(target.cached_until.as_ref()?.0)),
         })
     }
 }
 
 /// Returns the clusters in which only traffic keeps a binding's template.
 pub fn leaving(binding: &ResourceBinding) -> impl Iterator<Item = &str> {
-    (binding::annotation(binding, LEAVING_ANNOTATION).into_iter())
+    binding::annotation(binding, LEAVING_ANNOTATION)
+        .into_iter()
         .flat_map(|names| names.split(','))
 }

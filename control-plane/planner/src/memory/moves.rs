@@ -141,11 +141,10 @@ impl MoveMemory {
 
     /// Returns the clusters whose backoff runs, each with its end.
     pub fn avoided(&self, now: Timestamp) -> impl Iterator<Item = (&String, Timestamp)> {
-        (self
-            .backoffs
+        self.backoffs
             .iter()
-            .map(|(cluster, one)| (cluster, one.until)))
-        .filter(move |(_, until)| *until > now)
+            .map(|(cluster, backoff)| (cluster, backoff.until))
+            .filter(move |(_, until)| *until > now)
     }
 
     /// Returns the record of a task's copy, unless that is of an earlier task.
@@ -154,6 +153,6 @@ impl MoveMemory {
         self.departures
             .get(&task.from_cluster)
             .copied()
-            .filter(|one| one.since == since)
+            .filter(|departure| departure.since == since)
     }
 }

@@ -183,14 +183,14 @@ pub fn is_divided(spec: &ResourceBindingSpec) -> bool {
             && spec
                 .clusters
                 .iter()
-                .all(|one| one.replicas == spec.replicas)
+                .all(|target| target.replicas == spec.replicas)
     };
     let may_inherit = |placement: &Placement| {
         placement.inherit_topology_spread_constraints && placement.replica_scheduling.is_none()
     };
     spec.replicas > 0
         && spec.components.len() <= 1
-        && (spec.placement.as_ref()).is_some_and(|placement| {
+        && spec.placement.as_ref().is_some_and(|placement| {
             divides(placement) || (may_inherit(placement) && !is_duplicated())
         })
 }
@@ -205,7 +205,10 @@ pub fn total(clusters: &[TargetCluster]) -> i64 {
 
 /// Returns the replicas of one among some clusters.
 pub fn share(clusters: &[TargetCluster], name: &str) -> i32 {
-    (clusters.iter().find(|target| target.name == name)).map_or(0, |target| target.replicas)
+    clusters
+        .iter()
+        .find(|target| target.name == name)
+        .map_or(0, |target| target.replicas)
 }
 
 /// Returns whether a binding's template runs pods, as opposed to a Service, a ConfigMap or another object that pods may need.
@@ -225,7 +228,8 @@ pub fn runs_pods(spec: &ResourceBindingSpec) -> bool {
 
 /// Returns whether a binding's template is of one of Kubernetes' kinds that have no pods. It moves only with the pods that use it.
 pub fn only_serves_pods(spec: &ResourceBindingSpec) -> bool {
-    let (version, kind) = (&spec.resource.api_version, &spec.resource.kind);
+    let version = &spec.resource.api_version;
+    let kind = &spec.resource.kind;
     let resource = serde_json::json!({"apiVersion": version, "kind": kind});
     !runs_pods(spec) && evenkeel_interpreter::builtin::kind(&resource).is_some()
 }

@@ -198,15 +198,19 @@ pub fn lazy_holder(
     current: &ResourceBinding,
     key: &lazy::DigestKey,
 ) -> Option<Claim> {
-    let holder =
-        binding::claiming_policy(current).filter(|_| binding::is_bound_to(current, template))?;
-    let policy = (policies.iter())
+    if !binding::is_bound_to(current, template) {
+        return None;
+    }
+    let holder = binding::claiming_policy(current)?;
+    let policy = policies
+        .iter()
         .find(|policy| (policy.namespace.as_str(), policy.name.as_str()) == holder)?;
-    (policy.lazy_since.is_some() && policy.spec.propagate_deps && !policy.terminating).then(|| {
-        let mut claim = policy.claim();
-        lazy::defer(&mut claim, object, template, current, key);
-        claim
-    })
+    if policy.lazy_since.is_none() || !policy.spec.propagate_deps || policy.terminating {
+        return None;
+    }
+    let mut claim = policy.claim();
+    lazy::defer(&mut claim, object, template, current, key);
+    Some(claim)
 }
 
 /// Returns the policy that claims a template, with its effective settings. A `Lazy` policy that waits for the template's next
@@ -231,7 +235,7 @@ pub fn activated(
                 .iter()
                 .any(|policy| policy.undecodable && is_holder(policy))
             {
-                return Ok(ClaimState::Undecodable(text::full_name(holder)));
+                return Ok(ClaimState::Undecodable(text::full_name(holder.0, holder.1)));
             }
             reclaim(template.selectable(), contenders, holder)
         }
@@ -250,7 +254,7 @@ pub fn activated(
                 .parse()
                 .is_ok_and(|written: u64| written > since) => {}
             None => {
-                return Err(text::full_name((&policy.namespace, &policy.name)));
+                return Err(text::full_name(&policy.namespace, &policy.name));
             }
         }
     }

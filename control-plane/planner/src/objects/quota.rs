@@ -141,13 +141,17 @@ impl Quotas {
         self.quotas.iter().find_map(|quota| {
             quota.spec.overall.iter().find_map(|(name, limit)| {
                 let resource = requested_resource(name)?;
-                let (needed, others) = (amount_of(after, resource), amount_of(&self.used_by_others, resource));
-                (needed > amount_of(before, resource) && needed.plus(others) > *limit).then(|| {
-                    format!(
-                        "FederatedResourceQuota {} limits {name} to {limit}: the workload needs {needed}, and others use {others}",
-                        quota.name()
-                    )
-                })
+                let needed = amount_of(after, resource);
+                let others = amount_of(&self.used_by_others, resource);
+                if needed <= amount_of(before, resource) || needed.plus(others) <= *limit {
+                    return None;
+                }
+
+                let quota = quota.name();
+                let usage = format!("the workload needs {needed}, and others use {others}");
+                Some(format!(
+                    "FederatedResourceQuota {quota} limits {name} to {limit}: {usage}"
+                ))
             })
         })
     }

@@ -144,12 +144,14 @@ impl Restrictions {
         binding: &ResourceBindingSpec,
     ) -> BTreeMap<&'a str, Vec<&'a str>> {
         let mut forbidden = BTreeMap::<_, Vec<_>>::new();
-        for cluster in fleet.iter().filter(|_| !self.0.is_empty()) {
-            if let Some(restriction) = self.forbidding(cluster, binding) {
-                forbidden
-                    .entry(restriction)
-                    .or_default()
-                    .push(cluster.name.as_str());
+        if !self.0.is_empty() {
+            for cluster in fleet {
+                if let Some(restriction) = self.forbidding(cluster, binding) {
+                    forbidden
+                        .entry(restriction)
+                        .or_default()
+                        .push(cluster.name.as_str());
+                }
             }
         }
         forbidden
@@ -178,10 +180,8 @@ impl Restrictions {
         {
             return;
         }
-        let (key, abort) = (
-            well_known::CONFLICT_RESOLUTION_ANNOTATION,
-            well_known::CONFLICT_ABORT,
-        );
+        let key = well_known::CONFLICT_RESOLUTION_ANNOTATION;
+        let abort = well_known::CONFLICT_ABORT;
         work.metadata
             .annotations
             .get_or_insert_default()

@@ -31,7 +31,9 @@ impl SkippedNamespaces {
         for pattern in patterns.split(',').map(str::trim) {
             regex::Regex::new(pattern)
                 .map_err(|error| format!("{pattern:?} is not a regular expression: {error}"))?;
-            anchored.extend((!pattern.is_empty()).then(|| format!("^(?:{pattern})$")));
+            if !pattern.is_empty() {
+                anchored.push(format!("^(?:{pattern})$"));
+            }
         }
         let set = RegexSet::new(anchored).map_err(|error| error.to_string())?;
         Ok(Self(set.into()))

@@ -4,7 +4,11 @@ use std::collections::BTreeMap;
 
 use evenkeel_interpreter::{Interpreter, builtin::resources::pod_resources};
 use evenkeel_placement::{
-    capacity::estimate::{Bounds, Estimator, PodTraits},
+    capacity::{
+        estimate::{Bounds, Estimator, PodTraits},
+        requirements_of_set,
+    },
+    reservations::{ClusterReplicas, WorkloadPlacement},
     selector,
 };
 use evenkeel_shared::{
@@ -106,16 +110,16 @@ pub(crate) fn bounds(snapshot: &Snapshot<'_>) -> Bounds {
                 quota::subtract(&mut free, &report.used);
             }
             free.retain(|name, _| assignment.hard.contains_key(name));
-            (bounds
+            bounds
                 .assignments
                 .entry(assignment.cluster_name.clone())
-                .or_default())
-            .push(QuotaReport {
-                namespace: quota.namespace().to_owned(),
-                name: quota.name().to_owned(),
-                free,
-                scopes: Vec::new(),
-            });
+                .or_default()
+                .push(QuotaReport {
+                    namespace: quota.namespace().to_owned(),
+                    name: quota.name().to_owned(),
+                    free,
+                    scopes: Vec::new(),
+                });
         }
     }
     bounds
@@ -139,7 +143,11 @@ fn kept_pods(snapshot: &Snapshot<'_>) -> BTreeMap<String, i64> {
         // After a start, the preemptor may not have been reconciled yet.
         let may_be_awaited = || {
             snapshot.failover.gate == GateState::WarmingUp
-                || (snapshot.others.taken.get(cluster.as_str())).is_some_and(|one| one.pods() > 0)
+                || snapshot
+                    .others
+                    .taken
+                    .get(cluster.as_str())
+                    .is_some_and(|capacity| capacity.pods() > 0)
         };
         match work.metadata.deletion_timestamp {
             None => tasks::of(&stored.spec, cluster).is_some(),
@@ -150,7 +158,10 @@ fn kept_pods(snapshot: &Snapshot<'_>) -> BTreeMap<String, i64> {
             }
         }
     };
-    (snapshot.works.iter().filter(is_kept))
+    snapshot
+        .works
+        .iter()
+        .filter(is_kept)
         .filter_map(|(cluster, work)| Some((cluster.clone(), reusable_pods(work)?)))
         .collect()
 }
@@ -168,4 +179,38 @@ pub(crate) fn has_room(
     gain <= 0
         || find_cluster(snapshot.fleet, &target.name)
             .is_some_and(|view| gain <= estimator.additional(view, (had, had), true))
+}
+
+/// Calls `record` with the replicas and requirements for which a binding reserves capacity.
+pub fn with_placement<T>(
+    binding: &TrackedBinding,
+    record: impl FnOnce(&WorkloadPlacement<'_>) -> T,
+) -> T {
+    let spec = &binding.spec;
+    let created = binding.status.as_ref();
+    let created = created.map(|status| reports::created_replicas(&spec.resource.kind, status));
+    let created = created.unwrap_or_default();
+    // All components together count as one replica.
+    let set = (spec.replicas == 0 && !spec.components.is_empty())
+        .then(|| requirements_of_set(&spec.components));
+    let copies: Vec<ClusterReplicas<'_>> = spec
+        .clusters
+        .iter()
+        .map(|target| {
+            let replicas = i64::from(target.replicas).max(set.is_some().into());
+            let seen = created.get(target.name.as_str());
+            ClusterReplicas {
+                cluster: &target.name,
+                replicas,
+                // An object that reports no replica count is assumed to have all of its replicas.
+                seen: seen.map_or(0, |seen| seen.unwrap_or(replicas)),
+            }
+        })
+        .collect();
+    record(&WorkloadPlacement {
+        namespace: binding.namespace(),
+        groups: spec.workload_affinity_groups.as_ref(),
+        requirements: set.as_ref().or(spec.replica_requirements.as_ref()),
+        copies: &copies,
+    })
 }

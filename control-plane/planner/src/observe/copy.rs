@@ -65,7 +65,9 @@ pub fn awaits_pods(kind: &str, status: &Value) -> bool {
 
 /// Returns the replicas that serve according to the status of a custom resource.
 fn ready_count(status: Option<&Value>) -> Option<i64> {
-    (status?["availableReplicas"].as_i64()).or(status?["readyReplicas"].as_i64())
+    status?["availableReplicas"]
+        .as_i64()
+        .or(status?["readyReplicas"].as_i64())
 }
 
 /// Returns the available pods of a kind that counts them, and whether some pods may be of an earlier revision.
@@ -99,10 +101,16 @@ fn keeps_old_pods(manifest: &Value, status: &Value) -> bool {
 
 /// Returns whether no script and no condition decides on the health of a custom resource.
 pub(super) fn is_judged_by_counters(work: &TrackedWork) -> bool {
-    let rules = (work.metadata.annotations.as_ref()).and_then(|all| all.get(RULES_ANNOTATION));
+    let rules = work
+        .metadata
+        .annotations
+        .as_ref()
+        .and_then(|all| all.get(RULES_ANNOTATION));
     let conditions = reported_status(work).and_then(|status| status["conditions"].as_array());
-    (conditions.into_iter().flatten())
-        .all(|one| one["type"] != "Ready" && one["type"] != "Available")
+    conditions
+        .into_iter()
+        .flatten()
+        .all(|condition| condition["type"] != "Ready" && condition["type"] != "Available")
         && Interpreter::from_agent_rules(rules.map(String::as_str), Timestamp::UNIX_EPOCH)
             .is_ok_and(|rules| !rules.has_script(Operation::InterpretHealth))
 }
@@ -114,13 +122,14 @@ impl CopyView {
             .as_ref()
             .and_then(|status| status.manifest_statuses.first());
         let status = reported
-            .and_then(|one| one.status.as_ref())
+            .and_then(|report| report.status.as_ref())
             .unwrap_or(&Value::Null);
         let health = reported
-            .and_then(|one| one.health.clone())
+            .and_then(|report| report.health.clone())
             .unwrap_or(Health::Unknown);
         let manifest = work.spec.workload.manifests.first().unwrap_or(&Value::Null);
-        let (kind, is_applied) = (builtin::kind(manifest), work.is_applied());
+        let kind = builtin::kind(manifest);
+        let is_applied = work.is_applied();
         let count = |field: &str| status[field].as_i64().unwrap_or(0);
         let awaits_pods = kind.is_some_and(|kind| awaits_pods(kind, status));
         let is_healthy = is_applied && (health == Health::Healthy || awaits_pods);
@@ -138,7 +147,7 @@ impl CopyView {
         let is_reported = work
             .status
             .as_ref()
-            .is_some_and(|one| !one.conditions.is_empty());
+            .is_some_and(|status| !status.conditions.is_empty());
         let mut copy = Self {
             assigned,
             wanted: assigned,
@@ -161,13 +170,13 @@ impl CopyView {
             job_pods,
             generation: count("generation"),
         };
-        (copy.wanted, copy.own_count) = copy.members_count(work, (manifest, status), is_healthy);
+        (copy.wanted, copy.own_count) = copy.members_count(work, manifest, status, is_healthy);
         let conditions = || status["conditions"].as_array().into_iter().flatten();
-        let has_minimum =
-            conditions().any(|one| one["type"] == "Available" && one["status"] == "True");
+        let has_minimum = conditions()
+            .any(|condition| condition["type"] == "Available" && condition["status"] == "True");
         // The last new pod of a Deployment starts when no old one is left.
         let is_finishing =
-            has_minimum && conditions().any(|one| one["reason"] == "ReplicaSetUpdated");
+            has_minimum && conditions().any(|object| object["reason"] == "ReplicaSetUpdated");
         copy.is_updating_safely = (copy.is_updating || is_finishing)
             && copy.serving > 0
             && (has_minimum || copy.serving >= copy.wanted - (copy.wanted / 4).max(1));
@@ -178,12 +187,16 @@ impl CopyView {
     fn members_count(
         &self,
         work: &TrackedWork,
-        (manifest, status): (&Value, &Value),
+        manifest: &Value,
+        status: &Value,
         is_healthy: bool,
     ) -> (i64, Option<i64>) {
-        let (replicas, assigned) = (status["replicas"].as_i64().unwrap_or(0), self.assigned);
+        let replicas = status["replicas"].as_i64().unwrap_or(0);
+        let assigned = self.assigned;
         // Karmada's agent does not report the member's number, and neither do custom resources. A settled object runs that number.
-        let names_generation = (work.status.iter())
+        let names_generation = work
+            .status
+            .iter()
             .filter_map(|status| condition::find(&status.conditions, well_known::APPLIED))
             .any(|applied| applied.observed_generation.is_some());
         let is_settled = is_healthy
@@ -197,9 +210,11 @@ impl CopyView {
         let inferred =
             (is_autoscaled || (is_settled && self.serving == replicas)).then_some(replicas);
         // An autoscaler has a field of that name too.
-        let desired = status[DESIRED_REPLICAS_FIELD]
-            .as_i64()
-            .filter(|_| manifest["apiVersion"] == "apps/v1");
+        let desired = if manifest["apiVersion"] == "apps/v1" {
+            status[DESIRED_REPLICAS_FIELD].as_i64()
+        } else {
+            None
+        };
         let kept = desired.filter(|count| status[AUTOSCALED_FIELD] == true || *count == assigned);
         let wanted = (if self.is_applied {
             desired.or(inferred)
@@ -260,10 +275,18 @@ impl ObservedState<'_> {
     /// counter out while it is zero.
     pub(super) fn omits_zero(&self, work: &TrackedWork) -> bool {
         let status = reported_status(work);
-        (work.spec.workload.manifests.first().and_then(builtin::kind)).is_none()
+        work.spec
+            .workload
+            .manifests
+            .first()
+            .and_then(builtin::kind)
+            .is_none()
             && ready_count(status).is_none()
             && status.is_some_and(|status| status["replicas"].as_i64() > Some(0))
-            && (self.works.values().take(COMPARED_COPIES))
+            && self
+                .works
+                .values()
+                .take(COMPARED_COPIES)
                 .any(|other| ready_count(reported_status(other)).is_some())
     }
 

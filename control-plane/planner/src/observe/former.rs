@@ -29,10 +29,11 @@ pub(crate) fn record(next: &mut TrackedWork, current: &TrackedWork, interpreter:
         let all = manifests
             .filter_map(|manifest| interpreter.dependencies(manifest).ok())
             .flatten();
-        all.map(|one| format!("{}/{}", one.kind, one.name))
+        all.map(|dependency| format!("{}/{}", dependency.kind, dependency.name))
             .collect()
     };
-    let (before, after) = (named(current), named(next));
+    let before = named(current);
+    let after = named(next);
     let former = listed(current).chain(before.iter().map(String::as_str));
     next.memory.former_dependencies = former
         .filter(|name| !after.contains(*name))
@@ -43,13 +44,16 @@ pub(crate) fn record(next: &mut TrackedWork, current: &TrackedWork, interpreter:
 
 /// Returns whether the member may still have an object or pods that name a dependency which the Work's manifest has dropped.
 pub fn may_name(work: &TrackedWork, kind: &str, name: &str) -> bool {
-    listed(work).any(|one| one.split_once('/') == Some((kind, name)))
+    listed(work).any(|text| text.split_once('/') == Some((kind, name)))
 }
 
 /// Returns whether the current manifest of a Work is healthy and has replaced all older pods. A partition or `OnDelete` leaves
 /// old pods in a healthy workload.
 pub fn is_rolled_out(work: &TrackedWork) -> bool {
-    let reported = (work.status.as_ref()).and_then(|status| status.manifest_statuses.first());
+    let reported = work
+        .status
+        .as_ref()
+        .and_then(|status| status.manifest_statuses.first());
     let Some((reported, manifest)) = reported.zip(work.spec.workload.manifests.first()) else {
         return false;
     };

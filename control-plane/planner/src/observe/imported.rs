@@ -43,7 +43,10 @@ pub(crate) fn awaited(snapshot: &Snapshot<'_>, binding: &TrackedBinding) -> Opti
         .map(|cluster| cluster.name.clone())
         .collect();
     let condition = match policy {
-        Some(policy) => format!("the policy {} claims the template", full_name(policy)),
+        Some((namespace, name)) => format!(
+            "the policy {} claims the template",
+            full_name(namespace, name)
+        ),
         None if clusters.is_empty() => return None,
         None => format!("these clusters are Ready: {}", join_truncated(clusters)),
     };

@@ -14,7 +14,9 @@ use crate::{
 
 fn policy_of(binding: &TrackedBinding) -> Option<&String> {
     let labels = binding.metadata.labels.as_ref()?;
-    (labels.get(well_known::POLICY_ID_LABEL)).or(labels.get(well_known::CLUSTER_POLICY_ID_LABEL))
+    labels
+        .get(well_known::POLICY_ID_LABEL)
+        .or(labels.get(well_known::CLUSTER_POLICY_ID_LABEL))
 }
 
 /// Returns whether a template's rollout keeps a revision from a stage that a binding may use.
@@ -24,15 +26,21 @@ fn is_unfinished(binding: &TrackedBinding, snapshot: &Snapshot<'_>) -> bool {
         let stage = rollout
             .strategy
             .as_ref()
-            .map(|one| &one.stage_of(view).name);
-        (binding.spec.placement.iter()).any(|placement| is_placed_in(placement, view))
+            .map(|strategy| &strategy.stage_of(view).name);
+        binding
+            .spec
+            .placement
+            .iter()
+            .any(|placement| is_placed_in(placement, view))
             && rollout
                 .unapproved()
                 .any(|name| stage.is_none_or(|stage| stage == name))
     };
-    (rollout.status_of(&binding.spec.resource.uid)).is_some_and(|status| {
-        status.revision != status.stable_revision || snapshot.fleet.iter().any(is_gated)
-    })
+    rollout
+        .status_of(&binding.spec.resource.uid)
+        .is_some_and(|status| {
+            status.revision != status.stable_revision || snapshot.fleet.iter().any(is_gated)
+        })
 }
 
 /// Gives `next` the strategy of the stored binding, if that belongs to another policy and its rollout is unfinished.

@@ -53,7 +53,9 @@ pub(crate) fn is_incomplete(snapshot: &Snapshot<'_>) -> bool {
 }
 
 fn source(facts: Facts<'_>) -> Option<Source> {
-    let (snapshot, object, info) = (facts.snapshot, facts.object, facts.info);
+    let snapshot = facts.snapshot;
+    let object = facts.object;
+    let info = facts.info;
     let bound = snapshot
         .binding
         .as_ref()
@@ -77,7 +79,8 @@ fn source(facts: Facts<'_>) -> Option<Source> {
 impl Intent {
     /// Returns `None` if the template should have no binding.
     pub(crate) fn of(facts: Facts<'_>) -> Option<Self> {
-        let (snapshot, source) = (facts.snapshot, source(facts)?);
+        let snapshot = facts.snapshot;
+        let source = source(facts)?;
         let current = snapshot.binding.as_ref();
         let mut binding = match (&source, &snapshot.claim) {
             (Source::Policy, Some(claim)) => claimed(facts, claim),
@@ -98,7 +101,7 @@ impl Intent {
             && spec
                 .suspension
                 .iter()
-                .all(|one| one.scheduling != Some(true));
+                .all(|suspension| suspension.scheduling != Some(true));
         let mut memory = binding.memory.moves.clone();
         memory.stuck.retain(|_, stuck| stuck.since.is_some());
         if is_placement_new || reschedules {
@@ -140,7 +143,9 @@ impl Intent {
 }
 
 fn claimed(facts: Facts<'_>, claim: &Claim) -> TrackedBinding {
-    let (snapshot, object, info) = (facts.snapshot, facts.object, facts.info);
+    let snapshot = facts.snapshot;
+    let object = facts.object;
+    let info = facts.info;
     let mut binding = desired_binding::desired(info, claim, snapshot.binding.as_ref());
     inheritance::inherit(&mut binding, snapshot);
     let order = snapshot.order.policy.as_ref();
@@ -166,10 +171,10 @@ fn claimed(facts: Facts<'_>, claim: &Claim) -> TrackedBinding {
         Priority::Unset => spec.schedule_priority = None,
         Priority::Value(priority) => spec.schedule_priority = Some(BindingPriority { priority }),
         // The earlier class may no longer be given to the namespace.
-        Priority::MissingClass(_) => drop(
+        Priority::MissingClass(_) => {
             spec.schedule_priority
-                .take_if(|class| snapshot.preemption.is_enabled && class.priority > 0),
-        ),
+                .take_if(|class| snapshot.preemption.is_enabled && class.priority > 0);
+        }
     }
     // A victim that this scheduler does not place would get no replacement.
     let is_preemptible = snapshot.preemption.is_enabled
@@ -178,7 +183,7 @@ fn claimed(facts: Facts<'_>, claim: &Claim) -> TrackedBinding {
         && spec
             .suspension
             .iter()
-            .all(|one| one.scheduling != Some(true))
+            .all(|suspension| suspension.scheduling != Some(true))
         && spec.scheduler_name == well_known::DEFAULT_SCHEDULER;
     binding::annotate(
         &mut binding,
@@ -194,24 +199,31 @@ fn kept(facts: Facts<'_>, current: &TrackedBinding, is_claimed: bool) -> Tracked
         binding.spec.preserve_resources_on_deletion = claim.spec.preserve_resources_on_deletion;
     }
     // An edit of a finished Job's parallelism places nothing, and goes to the clusters that have the whole Job.
-    if let Some(count) = (facts.info.replicas).filter(|_| jobs::is_finished(facts.object)) {
+    if jobs::is_finished(facts.object)
+        && let Some(count) = facts.info.replicas
+    {
         let before = std::mem::replace(&mut binding.spec.replicas, count);
-        for target in (binding.spec.clusters.iter_mut()).filter(|one| one.replicas == before) {
+        for target in binding
+            .spec
+            .clusters
+            .iter_mut()
+            .filter(|target| target.replicas == before)
+        {
             target.replicas = count;
         }
     }
     // A finished Job cannot follow its group, and would keep it from moving.
-    binding
-        .spec
-        .workload_affinity_groups
-        .take_if(|_| jobs::is_finished(facts.object));
+    if jobs::is_finished(facts.object) {
+        binding.spec.workload_affinity_groups = None;
+    }
     binding::annotate(&mut binding, PREEMPTIBLE_ANNOTATION, None);
     binding
 }
 
 /// Adds what a binding has from its dependents and its Works, and its name.
 fn complete(facts: Facts<'_>, binding: &mut TrackedBinding) {
-    let (snapshot, object) = (facts.snapshot, facts.object);
+    let snapshot = facts.snapshot;
+    let object = facts.object;
     binding.spec.required_by.clone_from(&snapshot.required_by);
     snapshot.inherited.apply(&mut binding.spec);
     record_preserved(snapshot, binding);
@@ -219,7 +231,9 @@ fn complete(facts: Facts<'_>, binding: &mut TrackedBinding) {
     jobs::record(binding, object, &snapshot.works);
     let resource = &binding.object.spec.resource;
     let name = || {
-        (snapshot.binding_name.clone())
+        snapshot
+            .binding_name
+            .clone()
             .unwrap_or_else(|| names::binding_name(&resource.kind, &resource.name))
     };
     binding.object.metadata.name.get_or_insert_with(name);

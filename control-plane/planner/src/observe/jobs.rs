@@ -83,7 +83,10 @@ pub(crate) fn time_to_live(template: &Value, now: Timestamp) -> Option<i64> {
     let ttl = template["spec"]["ttlSecondsAfterFinished"].as_i64();
     let is_protected =
         template["metadata"]["labels"][well_known::DELETION_PROTECTED_LABEL] == "Always";
-    let ttl = ttl.filter(|_| is_job(template) && !is_protected)?;
+    if !is_job(template) || is_protected {
+        return None;
+    }
+    let ttl = ttl?;
     let finished = final_condition(&template["status"])?["lastTransitionTime"].as_str()?;
     let finished: Timestamp = finished.parse().ok()?;
     Some(ttl.saturating_sub(now.as_second() - finished.as_second()))
@@ -107,7 +110,9 @@ pub(crate) fn record(
         })
     };
     for (cluster, work) in works.iter().filter(|(_, work)| is_of_this_job(work)) {
-        if let Some(outcome) = JobOutcome::of(work).filter(|_| outcomes.len() < MAX_OUTCOMES) {
+        if outcomes.len() < MAX_OUTCOMES
+            && let Some(outcome) = JobOutcome::of(work)
+        {
             outcomes.entry(cluster.clone()).or_insert(outcome);
         }
     }
@@ -210,7 +215,8 @@ pub(crate) fn assign(
     if !is_job(template) {
         return assignment;
     }
-    let (spec, outcomes) = (&binding.spec, binding.memory.finished_in.clone());
+    let spec = &binding.spec;
+    let outcomes = binding.memory.finished_in.clone();
     let desired = desired_clusters(spec);
     let live = works.iter();
     let live: BTreeMap<&str, &TrackedWork> = live
@@ -218,7 +224,7 @@ pub(crate) fn assign(
         .map(|(cluster, work)| (cluster.as_str(), work))
         .collect();
     let total = completions::desired_completions(template).ok().flatten();
-    let total = total.filter(|_| !is_indexed(template));
+    let total = if is_indexed(template) { None } else { total };
     if total.is_some() {
         let shares = live.iter();
         let shares = shares.filter_map(|(name, work)| Some(((*name).to_owned(), share(work)?)));
@@ -233,16 +239,18 @@ pub(crate) fn assign(
         .idle
         .extend(done.into_iter().map(|target| target.name));
     // These have begun to replace a part that has finished since.
-    let finished = (spec.graceful_eviction_tasks.iter())
+    let finished = spec
+        .graceful_eviction_tasks
+        .iter()
         .filter(|task| outcomes.contains_key(&task.from_cluster));
     let is_replacement = |name: &str| {
         !outcomes.contains_key(name) && finished.clone().any(|task| has_joined(task, name))
     };
-    let started = (spec
+    let started = spec
         .clusters
         .iter()
-        .filter(|one| live.contains_key(one.name.as_str()) && is_replacement(&one.name)))
-    .cloned();
+        .filter(|target| live.contains_key(target.name.as_str()) && is_replacement(&target.name))
+        .cloned();
     // A Job that was divided once stays so, whatever its placement says later.
     let shares = assignment.completions.values().copied();
     let smallest = shares
@@ -256,7 +264,7 @@ pub(crate) fn assign(
         let replaced = outcomes
             .keys()
             .filter(|name| !desired.contains(name.as_str()));
-        let replacements = (started.chain(joining)).take(replaced.count());
+        let replacements = started.chain(joining).take(replaced.count());
         assignment
             .idle
             .extend(replacements.map(|target| target.name));

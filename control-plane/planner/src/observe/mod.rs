@@ -56,7 +56,8 @@ pub struct Facts<'a> {
 impl<'a> Facts<'a> {
     pub fn new(
         snapshot: &'a Snapshot<'a>,
-        (object, info): (&'a Value, &'a TemplateInfo),
+        object: &'a Value,
+        info: &'a TemplateInfo,
         now: Timestamp,
     ) -> Self {
         static NONE: BTreeSet<String> = BTreeSet::new();
@@ -124,10 +125,12 @@ pub(crate) fn unreadable_record(snapshot: &Snapshot<'_>) -> Option<String> {
 
 /// Interprets the template of a snapshot.
 pub fn interpret<'a>(snapshot: &Snapshot<'a>, now: Timestamp) -> Interpreted<'a> {
-    let template = (snapshot.template.zip(snapshot.interpreted_template()))
+    let template = snapshot
+        .template
+        .zip(snapshot.interpreted_template())
         .filter(|(_, info)| !info.terminating && !snapshot.skipped.contains(&info.namespace));
     let is_schedulable = template.as_ref().is_some_and(|(_, info)| {
-        (snapshot.binding.iter()).all(|current| {
+        snapshot.binding.iter().all(|current| {
             current.metadata.deletion_timestamp.is_none()
                 && !binding::has_former_owner(current, info)
         })
@@ -147,7 +150,7 @@ impl Interpreted<'_> {
 
     pub fn facts<'a>(&'a self, snapshot: &'a Snapshot<'a>) -> Option<Facts<'a>> {
         let (object, info) = self.template.as_ref()?;
-        Some(Facts::new(snapshot, (object, info), self.now))
+        Some(Facts::new(snapshot, object, info, self.now))
     }
 }
 
@@ -177,7 +180,10 @@ impl Snapshot<'_> {
     pub(crate) fn has_unproven_requirements(&self) -> bool {
         let latest = |template| TemplateInfo::interpreted(template, &self.interpreter, false);
         self.rollout.own.stored.is_some()
-            && (self.template.map(latest).zip(self.interpreted_template()))
+            && self
+                .template
+                .map(latest)
+                .zip(self.interpreted_template())
                 .is_some_and(|(latest, used)| latest.requirements != used.requirements)
     }
 }

@@ -7,7 +7,7 @@ use evenkeel_placement::capacity::{ReplicaRequests, estimate::Estimator};
 use evenkeel_shared::capacity::QuotaReport;
 
 use super::{
-    capacity::{self, seen_replicas},
+    capacity::{self, seen_replicas, with_placement},
     copy::CopyView,
     reports::{located_pods, unschedulable},
 };
@@ -15,7 +15,6 @@ use crate::{
     input::{Snapshot, find_cluster},
     memory::TrackedBinding,
     objects::binding::share,
-    reservation::with_placement,
 };
 
 /// Returns the replicas that do not fit, for each cluster that gets added or changed ones.
@@ -30,7 +29,8 @@ pub fn overflow(
     if next.spec.replicas == 0 {
         return BTreeMap::new();
     }
-    let (bounds, mut others) = (capacity::bounds(snapshot), snapshot.others.clone());
+    let bounds = capacity::bounds(snapshot);
+    let mut others = snapshot.others.clone();
     let ran = stored.map_or_default(seen_replicas);
     with_placement(next, |placement| {
         let copies = || {
@@ -56,10 +56,13 @@ pub fn overflow(
                 located(snapshot, copy.cluster).map_or(copy.seen, |pods| pods.min(copy.seen));
             let kept = if is_changed { 0 } else { running };
             // Pods that have started since the last report count against a static assignment all the same.
-            let most = (snapshot.others.unreported.contains_key(copy.cluster))
-                .then(|| estimator.admitted_by(&assignments(snapshot, copy.cluster)))
-                .flatten();
-            let additional = (estimator.additional(cluster, (kept, kept), true))
+            let most = if snapshot.others.unreported.contains_key(copy.cluster) {
+                estimator.admitted_by(&assignments(snapshot, copy.cluster))
+            } else {
+                None
+            };
+            let additional = estimator
+                .additional(cluster, (kept, kept), true)
                 .min(most.map_or(i64::MAX, |most| (most - kept).max(0)));
             let excess = copy.replicas - kept - additional;
             Some((
@@ -73,7 +76,10 @@ pub fn overflow(
 
 /// Returns the static assignments of a cluster, as if nothing were used.
 fn assignments(snapshot: &Snapshot<'_>, cluster: &str) -> Vec<QuotaReport> {
-    (snapshot.quotas.quotas.iter())
+    snapshot
+        .quotas
+        .quotas
+        .iter()
         .flat_map(|quota| &quota.spec.static_assignments)
         .filter(|assignment| assignment.cluster_name == cluster)
         .map(|assignment| QuotaReport {
@@ -88,7 +94,8 @@ fn located(snapshot: &Snapshot<'_>, cluster: &str) -> Option<i64> {
     let work = snapshot.works.get(cluster)?;
     unschedulable(work)?;
     let in_cells = located_pods(work);
-    let reported = (find_cluster(snapshot.fleet, cluster)?.node_capacity())
+    let reported = find_cluster(snapshot.fleet, cluster)?
+        .node_capacity()
         .and_then(|nodes| nodes.occupants().find(|(name, _)| *name == work.name()))
         .map_or(0, |(_, pods)| pods);
     Some(in_cells.max(reported).max(CopyView::of(work, true).serving))

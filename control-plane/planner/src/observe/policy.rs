@@ -37,7 +37,7 @@ pub(crate) fn is_out_of_service(view: &ClusterView) -> bool {
 
 /// Returns whether workloads leave a cluster even without a replacement.
 pub(crate) fn is_force_drained(view: &ClusterView) -> bool {
-    (view.taints.iter()).any(|taint| {
+    view.taints.iter().any(|taint| {
         taint.key == well_known::TAINT_DRAIN && taint.value.as_deref() == Some(DRAIN_FORCE)
     })
 }
@@ -89,7 +89,11 @@ pub(crate) fn schedulable_fleet<'a>(
         return Cow::Borrowed(fleet);
     }
     let tolerations = tolerations(spec, rules);
-    let targets: BTreeSet<&str> = spec.clusters.iter().map(|one| one.name.as_str()).collect();
+    let targets: BTreeSet<&str> = spec
+        .clusters
+        .iter()
+        .map(|target| target.name.as_str())
+        .collect();
     let stays = |view: &&Arc<ClusterView>| {
         !evicts(view)
             || targets.contains(view.name.as_str())
@@ -128,14 +132,18 @@ pub(crate) fn is_closed(spec: &ResourceBindingSpec, cluster: &ClusterView) -> bo
 
 /// Returns whether the scheduler gives a cluster only the replicas that fit.
 pub(crate) fn is_by_capacity(spec: &ResourceBindingSpec) -> bool {
-    let placement = spec
-        .placement
-        .as_ref()
-        .filter(|_| spec.replicas > 0 && spec.components.len() <= 1);
+    let placement = if spec.replicas > 0 && spec.components.len() <= 1 {
+        spec.placement.as_ref()
+    } else {
+        None
+    };
     placement.is_some_and(|placement| {
-        let is_duplicated = (placement.replica_scheduling.as_ref()).is_some_and(|strategy| {
-            strategy.replica_scheduling_type == Some(ReplicaSchedulingType::Duplicated)
-        });
+        let is_duplicated = placement
+            .replica_scheduling
+            .as_ref()
+            .is_some_and(|strategy| {
+                strategy.replica_scheduling_type == Some(ReplicaSchedulingType::Duplicated)
+            });
         divides_by_capacity(placement)
             || !placement.topology_spread_constraints.is_empty()
             || (placement.inherit_topology_spread_constraints && !is_duplicated)
@@ -188,7 +196,10 @@ pub(crate) fn is_allowed(
     view: &ClusterView,
 ) -> bool {
     !view.terminating
-        && (spec.placement.as_ref()).is_some_and(|placement| is_placed_in(placement, view))
+        && spec
+            .placement
+            .as_ref()
+            .is_some_and(|placement| is_placed_in(placement, view))
         && snapshot.restrictions.forbidding(view, spec).is_none()
 }
 
@@ -197,15 +208,24 @@ pub(crate) fn open_clusters<'a>(
     snapshot: &'a Snapshot<'_>,
     spec: &'a ResourceBindingSpec,
 ) -> impl Iterator<Item = &'a ClusterView> {
-    (snapshot.fleet.iter().map(AsRef::as_ref)).filter(move |view: &&ClusterView| {
-        is_allowed(snapshot, spec, view) && !is_closed(spec, view)
-    })
+    snapshot
+        .fleet
+        .iter()
+        .map(AsRef::as_ref)
+        .filter(move |view: &&ClusterView| {
+            is_allowed(snapshot, spec, view) && !is_closed(spec, view)
+        })
 }
 
 /// Returns whether a template's pods have volume claims, whose data stays in a cluster.
 pub fn has_claims(template: &Value) -> bool {
     let volumes =
         Interpreter::pod_template(template).and_then(|pod| pod["spec"]["volumes"].as_array());
-    (template["spec"]["volumeClaimTemplates"].as_array()).is_some_and(|claims| !claims.is_empty())
-        || (volumes.into_iter().flatten()).any(|volume| !volume["persistentVolumeClaim"].is_null())
+    template["spec"]["volumeClaimTemplates"]
+        .as_array()
+        .is_some_and(|claims| !claims.is_empty())
+        || volumes
+            .into_iter()
+            .flatten()
+            .any(|volume| !volume["persistentVolumeClaim"].is_null())
 }

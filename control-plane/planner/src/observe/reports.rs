@@ -42,9 +42,11 @@ pub(crate) fn stuck_cause(work: &TrackedWork) -> Option<&str> {
 
 /// Returns whether a pod of a Work has a node, and fails there.
 pub(crate) fn has_failing_pod(work: &TrackedWork) -> bool {
-    (work.current_condition(well_known::DEGRADED)).is_some_and(|degraded| {
-        degraded.status == "True" && !["Unschedulable", "FailedCreate"].contains(&&*degraded.reason)
-    })
+    work.current_condition(well_known::DEGRADED)
+        .is_some_and(|degraded| {
+            degraded.status == "True"
+                && !["Unschedulable", "FailedCreate"].contains(&&*degraded.reason)
+        })
 }
 
 /// Returns the reported status of a Work's object.
@@ -74,14 +76,21 @@ pub(crate) fn has_unproven_pods(
     copy: &CopyView,
     snapshot: &Snapshot<'_>,
 ) -> bool {
-    let mut rollout = (snapshot.rollout.own.stored.iter()).flat_map(|stored| &stored.status);
+    let mut rollout = snapshot
+        .rollout
+        .own
+        .stored
+        .iter()
+        .flat_map(|stored| &stored.status);
     !was_degraded_before(work)
         && (copy.is_updating || (copy.has_old_pods && rollout.any(StagedRolloutStatus::is_running)))
 }
 
 /// Returns whether the agent is to delete a Work's object only after the workloads of its namespace.
 pub(crate) fn awaits_workloads(work: &TrackedWork) -> bool {
-    (work.metadata.annotations.as_ref())
+    work.metadata
+        .annotations
+        .as_ref()
         .and_then(|all| all.get(DELETION_ANNOTATION))
         .is_some_and(|how| how == Deletion::AfterWorkloads.as_str())
 }
@@ -93,10 +102,18 @@ pub(crate) fn is_refused(binding: &TrackedBinding, work: &TrackedWork) -> bool {
     work.metadata.deletion_timestamp.is_some()
         && resource.kind != "Job"
         && (awaits_workloads(work)
-            || (work.current_condition(IN_SYNC)).is_some_and(|one| one.reason == DELETION_BLOCKED))
-        && work.spec.workload.manifests.first().is_some_and(|one| {
-            one["metadata"]["annotations"][TEMPLATE_UID_ANNOTATION] == resource.uid.as_str()
-        })
+            || work
+                .current_condition(IN_SYNC)
+                .is_some_and(|condition| condition.reason == DELETION_BLOCKED))
+        && work
+            .spec
+            .workload
+            .manifests
+            .first()
+            .is_some_and(|manifest| {
+                manifest["metadata"]["annotations"][TEMPLATE_UID_ANNOTATION]
+                    == resource.uid.as_str()
+            })
 }
 
 /// Returns whether a pod of a Work waits for a node.
@@ -106,7 +123,9 @@ pub fn has_pending_pods(work: &TrackedWork) -> bool {
 
 /// Returns the pods of a Work whose nodes its agent has reported.
 pub(crate) fn located_pods(work: &TrackedWork) -> i64 {
-    (work.status.iter().flat_map(|status| &status.cells))
+    work.status
+        .iter()
+        .flat_map(|status| &status.cells)
         .map(|cell| i64::from(cell.pods))
         .sum()
 }
@@ -115,12 +134,15 @@ pub(crate) fn located_pods(work: &TrackedWork) -> i64 {
 pub(crate) fn reusable_pods(work: &TrackedWork) -> Option<i64> {
     let is_ending = work
         .current_condition(IN_SYNC)
-        .is_some_and(|one| one.message.contains(BEING_DELETED));
-    let status = work.status.as_ref().filter(|_| !is_ending)?;
+        .is_some_and(|condition| condition.message.contains(BEING_DELETED));
+    if is_ending {
+        return None;
+    }
+    let status = work.status.as_ref()?;
     let copy = CopyView::of(work, false);
     // The last report of a terminating Work is about the generation before the deletion.
     let has_pending_pods = condition::find(&status.conditions, DEGRADED)
-        .is_some_and(|one| one.status == "True" && one.reason == "Unschedulable");
+        .is_some_and(|condition| condition.status == "True" && condition.reason == "Unschedulable");
     let pods = if has_pending_pods {
         located_pods(work)
     } else {

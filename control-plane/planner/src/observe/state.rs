@@ -91,7 +91,8 @@ impl<'a> ObservedState<'a> {
     pub(crate) fn health(&self, cluster: &str) -> Option<Health> {
         self.work(cluster)?;
         let health = self.reported(cluster).and_then(|(work, reported)| {
-            ((self.omits_zero(work) && is_judged_by_counters(work)).then_some(Health::Unhealthy))
+            (self.omits_zero(work) && is_judged_by_counters(work))
+                .then_some(Health::Unhealthy)
                 .or_else(|| reported.health.clone())
         });
         Some(health.unwrap_or(Health::Unknown))
@@ -110,9 +111,10 @@ impl<'a> ObservedState<'a> {
         };
         let rendered_from = evenkeel_render::work::template_generation(work);
         // A staged rollout keeps clusters at earlier generations on purpose.
-        let generation = rendered_from
-            .filter(|_| digest_in(work).is_some())
-            .unwrap_or(self.generation);
+        let generation = match rendered_from {
+            Some(generation) if digest_in(work).is_some() => generation,
+            _ => self.generation,
+        };
         work.is_applied()
             && rendered_from == Some(generation)
             && status_is_current(manifest, reported.status.as_ref(), generation)

@@ -29,7 +29,10 @@ pub(crate) fn read_state(
     due: &DueEviction,
     observed: ObservedState<'_>,
 ) -> Result<BTreeMap<String, String>, StateError> {
-    let Some(preserved) = rules(spec, due).filter(|_| due.purge != PurgeMode::Never) else {
+    if due.purge == PurgeMode::Never {
+        return Ok(BTreeMap::new());
+    }
+    let Some(preserved) = rules(spec, due) else {
         return Ok(BTreeMap::new());
     };
     // A replacement that fails before its move has ended hands on the state that it was given.

@@ -184,8 +184,11 @@ pub(crate) fn has_joined(task: &GracefulEvictionTask, cluster: &str) -> bool {
 
 /// Returns whether a Work has a suspended CronJob.
 pub(crate) fn is_stopped(work: &TrackedWork) -> bool {
-    (work.spec.workload.manifests.iter())
-        .any(|one| one["kind"] == "CronJob" && one["spec"]["suspend"] == true)
+    work.spec
+        .workload
+        .manifests
+        .iter()
+        .any(|manifest| manifest["kind"] == "CronJob" && manifest["spec"]["suspend"] == true)
 }
 
 /// Returns whether a CronJob has handed its schedule over. If its old copy were resumed, it would repeat the replacement's last run.
@@ -201,7 +204,7 @@ pub(crate) fn has_handed_over(
                 .is_some_and(|work| work.is_applied() && !is_stopped(work))
     };
     observed.work(&task.from_cluster).is_some_and(is_stopped)
-        && spec.clusters.iter().any(|one| runs(&one.name))
+        && spec.clusters.iter().any(|target| runs(&target.name))
 }
 
 /// Returns what the purge of a task's copy waits for. `is_fenced` says that the policy has `fencing: Required`.
@@ -209,7 +212,8 @@ pub(crate) fn awaited_purge(
     spec: &ResourceBindingSpec,
     task: &GracefulEvictionTask,
     observed: ObservedState<'_>,
-    (rules, is_fenced): (FailoverRules, bool),
+    rules: FailoverRules,
+    is_fenced: bool,
 ) -> Option<Purge> {
     let from = task.from_cluster.as_str();
     if !is_direct(task) || !observed.works.contains_key(from) {
@@ -218,9 +222,12 @@ pub(crate) fn awaited_purge(
     // The objects of a deleted cluster that is not Ready are given up.
     let cluster = observed
         .cluster(from)
-        .filter(|one| one.ready || !one.terminating)?;
+        .filter(|view| view.ready || !view.terminating)?;
     if cluster.ready {
-        let is_required = spec.required_by.iter().any(|one| has(&one.clusters, from));
+        let is_required = spec
+            .required_by
+            .iter()
+            .any(|dependent| has(&dependent.clusters, from));
         return Some(if is_required {
             Purge::Dependents
         } else {
@@ -243,8 +250,8 @@ pub(crate) fn awaits_purge(
     observed: ObservedState<'_>,
     rules: FailoverRules,
 ) -> bool {
-    (binding.spec.graceful_eviction_tasks.iter()).any(|task| {
-        awaited_purge(&binding.spec, task, observed, (rules, is_fenced(binding))).is_some()
+    binding.spec.graceful_eviction_tasks.iter().any(|task| {
+        awaited_purge(&binding.spec, task, observed, rules, is_fenced(binding)).is_some()
     })
 }
 
@@ -259,7 +266,10 @@ pub(crate) fn inherited_surplus<'a>(
         let Some(&surplus) = surplus.get(&task.from_cluster) else {
             continue;
         };
-        let ready = (spec.clusters.iter().map(|target| &target.name))
+        let ready = spec
+            .clusters
+            .iter()
+            .map(|target| &target.name)
             .filter(|name| observed.is_ready(name));
         let (old, new): (Vec<_>, Vec<_>) =
             ready.partition(|name| task.clusters_before_failover.contains(name));
@@ -289,7 +299,10 @@ pub fn awaits_fence(snapshot: &Snapshot<'_>, binding: &TrackedBinding) -> bool {
             .is_some_and(|view| !view.ready && !is_out_of_service(view))
     };
     is_fenced(binding)
-        && (binding.spec.graceful_eviction_tasks.iter())
+        && binding
+            .spec
+            .graceful_eviction_tasks
+            .iter()
             .any(|task| is_direct(task) && is_unfenced(&task.from_cluster))
 }
 
@@ -304,7 +317,8 @@ mod tests {
 
     #[test]
     fn grace_period_counts_from_the_creation_of_the_task() {
-        let (works, returned) = (BTreeMap::new(), RecentlyReady::default());
+        let works = BTreeMap::new();
+        let returned = RecentlyReady::default();
         let observed = ObservedState {
             works: &works,
             fleet: &[],

@@ -53,13 +53,15 @@ pub(super) fn begin(
     let view = observed.cluster(cluster)?;
     let work = observed.works.get(cluster)?;
     let before = facts.stored_clusters();
-    let (purge, is_dropped) = (purge_mode(spec), has(before, cluster));
+    let purge = purge_mode(spec);
+    let is_dropped = has(before, cluster);
     let is_purged = purge == PurgeMode::Directly;
     if !needs_task(facts, spec, view, work) {
         return None;
     }
-    let is_replaced = (spec.clusters.iter())
-        .any(|one| !has(before, &one.name) || binding::share(before, &one.name) < one.replicas);
+    let is_replaced = spec.clusters.iter().any(|target| {
+        !has(before, &target.name) || binding::share(before, &target.name) < target.replicas
+    });
     let (reason, grace) = match () {
         // A label that is back within a minute, as when it is renamed in two steps, costs no workload.
         () if is_dropped
@@ -125,7 +127,8 @@ fn needs_task(
     view: &ClusterView,
     work: &TrackedWork,
 ) -> bool {
-    let (cluster, is_purged) = (view.name.as_str(), purge_mode(spec) == PurgeMode::Directly);
+    let cluster = view.name.as_str();
+    let is_purged = purge_mode(spec) == PurgeMode::Directly;
     let is_dropped = has(facts.stored_clusters(), cluster);
     let is_ending = is_purged
         && work::annotation(work, DELETION_ANNOTATION)
@@ -133,8 +136,8 @@ fn needs_task(
     // The pods of a deleted cluster, or those of a template's predecessor, have to end first too.
     let awaits_pods = is_ending
         && (facts.snapshot.binding.is_none() || (is_dropped && view.terminating && view.ready));
-    let is_own = (work.spec.workload.manifests.iter()).all(|one| {
-        one["metadata"]["annotations"][TEMPLATE_UID_ANNOTATION] == facts.info.uid.as_str()
+    let is_own = work.spec.workload.manifests.iter().all(|manifest| {
+        manifest["metadata"]["annotations"][TEMPLATE_UID_ANNOTATION] == facts.info.uid.as_str()
     });
     // An object without pods also has Works where it only follows a workload.
     awaits_pods
@@ -152,9 +155,9 @@ fn lacks_labels(spec: &ResourceBindingSpec, cluster: &ClusterView) -> bool {
     let Some(placement) = &spec.placement else {
         return false;
     };
-    let tiers = (placement.cluster_affinities.iter()).flat_map(|term| {
+    let tiers = placement.cluster_affinities.iter().flat_map(|term| {
         std::iter::once(&term.affinity)
-            .chain(term.overflow_affinities.iter().map(|one| &one.affinity))
+            .chain(term.overflow_affinities.iter().map(|term| &term.affinity))
     });
     placement
         .cluster_affinity
@@ -181,19 +184,21 @@ pub(super) fn record(
     let observed = facts.observed;
     let before = facts.stored_clusters();
     let spec = &mut binding.spec;
-    (spec.graceful_eviction_tasks).retain(|task| {
+    spec.graceful_eviction_tasks.retain(|task| {
         pace.ended
             .iter()
             .all(|(ended, _)| ended.from_cluster != task.from_cluster)
     });
     spec.graceful_eviction_tasks
         .extend(begun.iter().map(|eviction| {
-            let ending = (observed.works.get(&eviction.cluster))
+            let ending = observed
+                .works
+                .get(&eviction.cluster)
                 .and_then(|work| work.metadata.deletion_timestamp.as_ref());
             GracefulEvictionTask {
                 replicas: Some(binding::share(before, &eviction.cluster))
                     .filter(|count| *count > 0),
-                clusters_before_failover: before.iter().map(|one| one.name.clone()).collect(),
+                clusters_before_failover: before.iter().map(|target| target.name.clone()).collect(),
                 ..eviction.task(ending.map_or(facts.now, |since| since.0))
             }
         }));
@@ -213,17 +218,23 @@ pub(super) fn record(
     if has_shares_to_restore && memory.before.shares.is_empty() && spec.clusters != before {
         memory.before.shares = shares_of(before);
     }
-    let has_returned =
-        (observed.works.keys()).any(|name| observed.recently_ready.clusters.contains_key(name));
+    let has_returned = observed
+        .works
+        .keys()
+        .any(|name| observed.recently_ready.clusters.contains_key(name));
     let departure = |task: &GracefulEvictionTask| {
         let from = &task.from_cluster;
         let mut departure = memory
             .departure(task)
             .unwrap_or_else(|| depart(facts, spec, &memory, task));
         let serving = serving_beside(observed, from, &BTreeSet::new());
-        let is_judged = (observed.works.keys())
+        let is_judged = observed
+            .works
+            .keys()
             .all(|name| observed.recently_ready.remaining_seconds(name).is_none());
-        let has_stayed = (pace.waits.iter())
+        let has_stayed = pace
+            .waits
+            .iter()
             .any(|(name, wait)| name == from && matches!(wait, Wait::Replacement(_)));
         if is_judged && !pace.ended.is_empty() {
             // Another copy has left the floor.
@@ -234,8 +245,9 @@ pub(super) fn record(
         } else if has_returned && observed.is_ready(from) {
             // What serves in a cluster that was away has not been added by this move, as far as it had a place before.
             let placed = departure.placed - observed.copy(from).map_or(0, |copy| copy.serving);
-            departure.served =
-                (departure.served).max(last_reported(observed, Some(from)).min(placed));
+            departure.served = departure
+                .served
+                .max(last_reported(observed, Some(from)).min(placed));
         }
         (from.clone(), departure)
     };
@@ -260,16 +272,18 @@ fn depart(
     memory: &MoveMemory,
     task: &GracefulEvictionTask,
 ) -> Departure {
-    let (observed, before, from) = (facts.observed, facts.stored_clusters(), &task.from_cluster);
+    let observed = facts.observed;
+    let before = facts.stored_clusters();
+    let from = &task.from_cluster;
     let estimate =
         Floor::new(spec, observed, memory, &|target| target.replicas.into()).departure(task);
-    let counts = |one: &&TargetCluster| {
-        observed.is_ready(&one.name) || one.name == *from || has(&spec.clusters, &one.name)
+    let counts = |target: &&TargetCluster| {
+        observed.is_ready(&target.name) || target.name == *from || has(&spec.clusters, &target.name)
     };
     let shares: i64 = before
         .iter()
         .filter(counts)
-        .map(|one| i64::from(one.replicas))
+        .map(|target| i64::from(target.replicas))
         .sum();
     // A copy that has been handing replicas over serves more than its share.
     let beyond = observed
@@ -286,7 +300,10 @@ fn depart(
         } else {
             estimate.placed.min(spec.replicas.into())
         },
-        is_drain: (observed.cluster(from).iter().flat_map(|view| &view.taints))
+        is_drain: observed
+            .cluster(from)
+            .iter()
+            .flat_map(|view| &view.taints)
             .any(|taint| taint.key == TAINT_DRAIN),
         ..estimate
     }
@@ -308,11 +325,11 @@ fn surplus(
     let is_stopped = spec.replicas == 0 && copy.as_ref().is_none_or(|(_, copy)| copy.assigned > 0);
     let surplus = match copy {
         // A pod that restarts must not shrink the replacement for as long as the autoscaler still wants it.
-        Some((count, copy)) => (copy
+        Some((count, copy)) => copy
             .autoscaled_surplus()
-            .max(i64::from(known.unwrap_or(0)).min(count - copy.assigned)))
-        .try_into()
-        .ok()?,
+            .max(i64::from(known.unwrap_or(0)).min(count - copy.assigned))
+            .try_into()
+            .ok()?,
         None => known?,
     };
     (surplus > 0 && !is_stopped && task.suppress_deletion != Some(true)).then_some(surplus)

@@ -6,11 +6,7 @@ use std::collections::BTreeSet;
 use evenkeel_placement::fleet::ClusterView;
 use evenkeel_shared::{binding::GracefulEvictionTask, well_known, work::Health};
 
-use super::{
-    floor::{Floor, Replacements},
-    permit::{self, Permit, Removal},
-};
-use crate::wait::{Hold, Purge, Wait};
+use super::floor::{Floor, Replacements};
 use crate::{
     input::failover::{FailoverRules, PREEMPTION_PRODUCER, RELABELLED_REASON, TAINT_PRODUCER},
     memory::{TrackedBinding, TrackedWork},
@@ -23,6 +19,8 @@ use crate::{
         tasks::{awaited_purge, has_joined, is_direct, remaining_seconds},
     },
     output::EndReason,
+    permit::{self, Permit, Removal},
+    wait::{Hold, Purge, Wait},
 };
 
 pub(crate) struct Exits<'f, 'a> {
@@ -52,7 +50,8 @@ impl Exits<'_, '_> {
             self.floor.spec,
             task,
             self.floor.observed,
-            (self.rules, self.is_fenced),
+            self.rules,
+            self.is_fenced,
         )
     }
 
@@ -62,7 +61,7 @@ impl Exits<'_, '_> {
         let from = task.from_cluster.as_str();
         let Some(cluster) = observed
             .cluster(from)
-            .filter(|one| !one.terminating || self.awaited_purge(task).is_some())
+            .filter(|view| !view.terminating || self.awaited_purge(task).is_some())
         else {
             return Ok(EndReason::ClusterGone);
         };
@@ -135,7 +134,10 @@ impl Exits<'_, '_> {
     /// is preempted. A preempted Job does not wait at all.
     fn purge(&self, task: &GracefulEvictionTask, cluster: &ClusterView) -> Result<EndReason, Wait> {
         let is_preempted = task.producer == PREEMPTION_PRODUCER;
-        let is_idle = (self.floor.observed.copy(&cluster.name))
+        let is_idle = self
+            .floor
+            .observed
+            .copy(&cluster.name)
             .is_some_and(|copy| copy.is_fresh && copy.has_count && copy.serving == 0);
         let has_given_up = (is_preempted && self.floor.spec.resource.kind == "Job")
             || ((is_preempted || is_idle) && self.is_late(task));
@@ -153,8 +155,10 @@ impl Exits<'_, '_> {
         task: &GracefulEvictionTask,
         cluster: &ClusterView,
     ) -> Result<EndReason, Wait> {
-        let (Floor { spec, observed, .. }, from) = (&self.floor, cluster.name.as_str());
-        let (copy, replacements) = (observed.copy(from), self.floor.replacements(task));
+        let Floor { spec, observed, .. } = &self.floor;
+        let from = cluster.name.as_str();
+        let copy = observed.copy(from);
+        let replacements = self.floor.replacements(task);
         let is_met = |size| self.floor.is_met(task, size, &self.going);
         let has_finished = self
             .job
@@ -164,9 +168,9 @@ impl Exits<'_, '_> {
             .as_ref()
             .is_some_and(|copy| copy.health == Health::Unhealthy)
             && binding::only_serves_pods(spec)
-            && (spec.clusters.iter()).any(|one| {
+            && spec.clusters.iter().any(|target| {
                 observed
-                    .copy(&one.name)
+                    .copy(&target.name)
                     .is_some_and(|copy| copy.is_fresh && copy.is_applied)
             });
         // While replicas lack a cluster, the shares do not say how many have served.
@@ -264,18 +268,18 @@ impl Exits<'_, '_> {
         let Floor { spec, observed, .. } = &self.floor;
         let has_failed = |work: &TrackedWork| {
             work.current_condition(well_known::APPLIED)
-                .is_some_and(|one| one.status == "False")
+                .is_some_and(|condition| condition.status == "False")
         };
         let can_come = || {
             !self.is_blocked
-                && (spec
+                && spec
                     .clusters
                     .iter()
-                    .filter(|one| has_joined(task, &one.name)))
-                .all(|one| {
-                    observed.is_ready(&one.name)
-                        && !observed.work(&one.name).is_some_and(has_failed)
-                })
+                    .filter(|target| has_joined(task, &target.name))
+                    .all(|target| {
+                        observed.is_ready(&target.name)
+                            && !observed.work(&target.name).is_some_and(has_failed)
+                    })
         };
         spec.resource.kind == "CronJob"
             && observed.is_ready(&task.from_cluster)

@@ -76,16 +76,23 @@ impl<'f, 'a> Floor<'f, 'a> {
 
     /// Returns the record of a task's copy. For a task that a user or Karmada began, what serves in the clusters that have joined counts as added.
     pub(crate) fn departure(&self, task: &GracefulEvictionTask) -> Departure {
-        let (spec, observed, from) = (self.spec, self.observed, &task.from_cluster);
+        let spec = self.spec;
+        let observed = self.observed;
+        let from = &task.from_cluster;
         self.memory.departure(task).unwrap_or_else(|| {
-            let has_run = (task.creation_timestamp.as_ref())
+            let has_run = task
+                .creation_timestamp
+                .as_ref()
                 .is_some_and(|since| since.0.as_second() < observed.now.as_second());
             let is_old = |name: &&String| {
                 *name != from
                     && observed.is_ready(name)
                     && !(has_run && has(&spec.clusters, name) && has_joined(task, name))
             };
-            let served = (observed.works.keys().filter(is_old))
+            let served = observed
+                .works
+                .keys()
+                .filter(is_old)
                 .filter_map(|name| Some(observed.copy(name)?.serving));
             let placed = self
                 .memory
@@ -107,20 +114,25 @@ impl<'f, 'a> Floor<'f, 'a> {
     /// The replicas of a divided workload are replaced by all its clusters together. A duplicated copy is replaced by the clusters that
     /// have joined the placement, or by any other copy if none has.
     pub(crate) fn replacements(&self, task: &GracefulEvictionTask) -> Replacements {
-        let (spec, observed) = (self.spec, self.observed);
+        let spec = self.spec;
+        let observed = self.observed;
         let is_divided = binding::is_divided(spec) && spec.resource.kind != "Job";
         let before: BTreeSet<_> = task.clusters_before_failover.iter().collect();
         let has_new = spec
             .clusters
             .iter()
             .any(|target| !before.contains(&target.name));
-        let names = (spec.clusters.iter().map(|one| &one.name)).filter(|name| {
-            if is_divided {
-                observed.is_ready(name)
-            } else {
-                !has_new || !before.contains(name)
-            }
-        });
+        let names = spec
+            .clusters
+            .iter()
+            .map(|target| &target.name)
+            .filter(|name| {
+                if is_divided {
+                    observed.is_ready(name)
+                } else {
+                    !has_new || !before.contains(name)
+                }
+            });
         // A DaemonSet that matches no node is complete without a pod.
         let lacks_nodes = has_new
             && spec.resource.kind == "DaemonSet"
@@ -133,7 +145,10 @@ impl<'f, 'a> Floor<'f, 'a> {
         let are_serving = serving.iter().any(|name| observed.is_fresh(name))
             && (lacking.is_empty() || !(is_divided || has_new));
         let has_places = !is_divided || self.has_enough_places(task);
-        let lost = (spec.clusters.iter().map(|one| &one.name))
+        let lost = spec
+            .clusters
+            .iter()
+            .map(|target| &target.name)
             .filter(|name| is_divided && !has_places && !observed.is_ready(name));
         Replacements {
             lacking: lacking.into_iter().chain(lost).cloned().collect(),
@@ -145,18 +160,22 @@ impl<'f, 'a> Floor<'f, 'a> {
     /// Returns whether the Ready clusters of a divided workload have as many replicas as the floor asks for. Those of an unreachable copy
     /// that have found no cluster are lost already.
     fn has_enough_places(&self, task: &GracefulEvictionTask) -> bool {
-        let (spec, observed) = (self.spec, self.observed);
-        let had = |one: &TargetCluster| {
+        let spec = self.spec;
+        let observed = self.observed;
+        let had = |target: &TargetCluster| {
             i64::from(
                 self.memory
                     .before
                     .shares
-                    .get(&one.name)
-                    .map_or(0, |before| one.replicas.min(*before)),
+                    .get(&target.name)
+                    .map_or(0, |before| target.replicas.min(*before)),
             )
         };
-        let (ready, lost): (Vec<_>, Vec<_>) =
-            (spec.clusters.iter().cloned()).partition(|one| observed.is_ready(&one.name));
+        let (ready, lost): (Vec<_>, Vec<_>) = spec
+            .clusters
+            .iter()
+            .cloned()
+            .partition(|target| observed.is_ready(&target.name));
         let most = if observed.is_ready(&task.from_cluster) {
             i64::MAX
         } else {
@@ -192,17 +211,19 @@ pub(super) fn serving_beside(
     cluster: &str,
     going: &BTreeSet<&str>,
 ) -> i64 {
-    (observed
+    observed
         .works
         .keys()
-        .filter(|name| *name != cluster && !going.contains(name.as_str())))
-    .map(|name| observed.available(name))
-    .sum()
+        .filter(|name| *name != cluster && !going.contains(name.as_str()))
+        .map(|name| observed.available(name))
+        .sum()
 }
 
 /// Returns the replicas that the Ready clusters, but for one, have last reported as serving.
 pub(super) fn last_reported(observed: ObservedState<'_>, except: Option<&String>) -> i64 {
-    (observed.works.keys())
+    observed
+        .works
+        .keys()
         .filter(|name| Some(*name) != except && observed.is_ready(name))
         .filter_map(|name| Some(observed.copy(name)?.serving))
         .sum()

@@ -46,25 +46,27 @@ pub(crate) fn plan(floor: &Floor<'_, '_>, rules: FailoverRules) -> Handover {
     };
     sources.sort_by_key(|target| known_surplus(target) == 0);
     // A cluster that shrinks too counts as last reported, or no workload could be scaled down right after a start.
-    let behind = |one: &TargetCluster| {
-        if one.replicas == 0 {
+    let behind = |target: &TargetCluster| {
+        if target.replicas == 0 {
             0
         } else {
             lacking(
                 observed,
-                &one.name,
-                observed.copy(&one.name),
-                one.replicas.into(),
+                &target.name,
+                observed.copy(&target.name),
+                target.replicas.into(),
             )
         }
     };
     let mut missing = unplaced
         + others
             .iter()
-            .map(|one| floor.lacking_in(&one.name))
+            .map(|target| floor.lacking_in(&target.name))
             .sum::<i64>()
-        + sources.iter().map(|one| behind(one)).sum::<i64>();
-    let is_move = others.iter().any(|one| size(one) < (floor.due)(one));
+        + sources.iter().map(|target| behind(target)).sum::<i64>();
+    let is_move = others
+        .iter()
+        .any(|target| size(target) < (floor.due)(target));
     let now = condition::whole_second(observed.now);
     for target @ TargetCluster { name, replicas, .. } in sources {
         let begun = observed
@@ -80,7 +82,7 @@ pub(crate) fn plan(floor: &Floor<'_, '_>, rules: FailoverRules) -> Handover {
         if kept > 0 && (may_serve || (remaining > 0 && (is_move || begun.is_some()))) {
             missing -= kept.min(known_surplus(target));
             requeue.within([remaining]);
-            (handover.clusters).insert(
+            handover.clusters.insert(
                 name.clone(),
                 (
                     replicas.saturating_add(kept.try_into().unwrap_or(i32::MAX)),
@@ -94,8 +96,9 @@ pub(crate) fn plan(floor: &Floor<'_, '_>, rules: FailoverRules) -> Handover {
         .clusters
         .iter()
         .take_while(|_| !handover.clusters.is_empty());
-    requeue
-        .within(waited_for.filter_map(|one| observed.recently_ready.remaining_seconds(&one.name)));
+    requeue.within(
+        waited_for.filter_map(|target| observed.recently_ready.remaining_seconds(&target.name)),
+    );
     Handover {
         requeue_after: requeue.0,
         ..handover

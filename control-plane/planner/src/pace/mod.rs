@@ -1,5 +1,5 @@
-//! Pace: how far may each copy change now? This pass alone can make a [`Permit`] or [`Sizes`], and Deliver needs one to delete or to
-//! resize a Work.
+//! Pace: how far may each copy change now? This pass asks for the [`Permit`] to delete a copy of a placed template, and alone can make the
+//! [`Sizes`] with which Deliver resizes one.
 //!
 //! 1. Copies grow at once, unless an old one has to end first.
 //! 2. Serving replicas go only as far as the [`floor`] allows.
@@ -11,7 +11,6 @@ pub(crate) mod departures;
 pub(crate) mod exit;
 pub(crate) mod floor;
 pub(crate) mod handover;
-pub mod permit;
 mod refused;
 mod sizes;
 mod traffic;
@@ -26,9 +25,7 @@ use evenkeel_shared::{
     policy::PurgeMode,
 };
 
-use self::permit::Permit;
 use self::{exit::Exits, floor::Floor, handover::Handover};
-use crate::wait::{Hold, Wait};
 use crate::{
     memory::TrackedBinding,
     objects::binding::{self, has},
@@ -40,8 +37,10 @@ use crate::{
         },
     },
     output::{EndReason, Requeue},
+    permit::Permit,
     place::Goal,
     revise::Revision,
+    wait::{Hold, Wait},
 };
 
 /// No event of a template marks the end of another's suspension or stage, so one that waits for that looks again this often.
@@ -92,11 +91,10 @@ pub struct Pace<'a> {
 
 /// `goal` is `None` for a binding that is taken as it is stored.
 pub fn pace<'a>(facts: Facts<'a>, goal: Option<&Goal>, revision: &'a Revision<'a>) -> Pace<'a> {
-    let (binding, observed) = (revision.binding, facts.observed);
-    let (memory, blocked) = (
-        binding.memory.moves.clone(),
-        revision.blocked_replacements(),
-    );
+    let binding = revision.binding;
+    let observed = facts.observed;
+    let memory = binding.memory.moves.clone();
+    let blocked = revision.blocked_replacements();
     let mut targets = binding::targets(&binding.spec);
     targets.extend(revision.job.kept.iter().map(String::as_str));
     targets.retain(|name| !revision.job.idle.contains(*name));
@@ -154,10 +152,12 @@ impl<'a> Pace<'a> {
         revision: &'a Revision<'a>,
         exits: &mut Exits<'_, 'a>,
     ) {
-        let (spec, observed) = (&revision.binding.spec, exits.floor.observed);
+        let spec = &revision.binding.spec;
+        let observed = exits.floor.observed;
         let desired = binding::desired_clusters(spec);
         for task in &spec.graceful_eviction_tasks {
-            let (from, verdict) = (task.from_cluster.as_str(), exits.verdict(task));
+            let from = task.from_cluster.as_str();
+            let verdict = exits.verdict(task);
             let is_live = observed.has_live_work(from);
             if !is_live || (desired.contains(from) && verdict.is_ok()) {
                 match exits.end(task, verdict) {
@@ -166,7 +166,9 @@ impl<'a> Pace<'a> {
                 }
                 continue;
             }
-            exits.going.extend(verdict.is_ok().then_some(from));
+            if verdict.is_ok() {
+                exits.going.insert(from);
+            }
             let verdict =
                 verdict.and_then(|reason| traffic::wait(facts, from).map_or(Ok(reason), Err));
             let step = match &verdict {
@@ -178,11 +180,11 @@ impl<'a> Pace<'a> {
                 }
                 Err(_) => Step::Hold,
             };
-            let purge = verdict
-                .is_ok()
-                .then(|| exits.awaited_purge(task))
-                .flatten()
-                .map(Wait::Purge);
+            let purge = if verdict.is_ok() {
+                exits.awaited_purge(task).map(Wait::Purge)
+            } else {
+                None
+            };
             self.waits
                 .extend(verdict.err().or(purge).map(|wait| (from, wait)));
             self.steps.insert(from, step);
@@ -197,7 +199,8 @@ impl<'a> Pace<'a> {
         revision: &Revision<'_>,
         exits: &Exits<'_, 'a>,
     ) -> Vec<DueEviction> {
-        let (binding, mut begun) = (revision.binding, Vec::new());
+        let binding = revision.binding;
+        let mut begun = Vec::new();
         for (name, work) in &facts.snapshot.works {
             let has_task = tasks::of(&binding.spec, name).is_some();
             if is_refused(binding, work) {
@@ -208,9 +211,11 @@ impl<'a> Pace<'a> {
             } else if !self.targets.contains(name.as_str())
                 && !self.steps.contains_key(name.as_str())
             {
-                let eviction = (!has_task && !revision.job.idle.contains(name))
-                    .then(|| departures::begin(facts, goal, exits, name))
-                    .flatten();
+                let eviction = if !has_task && !revision.job.idle.contains(name) {
+                    departures::begin(facts, goal, exits, name)
+                } else {
+                    None
+                };
                 let permit = exits.permit(name);
                 let has_suspended_user =
                     facts.observed.has_live_work(name) && facts.snapshot.frozen_in.contains(name);
@@ -293,9 +298,12 @@ impl<'a> Pace<'a> {
         self.requeue
             .within(expiry.into_iter().chain(self.handover.requeue_after));
         if !tasks.is_empty() || spec.failover.is_some() {
-            let names = (spec.clusters.iter().map(|one| &one.name))
+            let names = spec
+                .clusters
+                .iter()
+                .map(|target| &target.name)
                 .chain(tasks.iter().map(|task| &task.from_cluster));
-            (self.requeue)
+            self.requeue
                 .within(names.filter_map(|name| observed.recently_ready.remaining_seconds(name)));
         }
         // An object that stays for other workloads looks whether they have left, and less often once its timeout has passed.

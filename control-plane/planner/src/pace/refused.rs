@@ -22,7 +22,9 @@ use crate::{
 
 /// Returns the seconds until the reports of all clusters count again.
 pub(super) fn reports_count_in(observed: ObservedState<'_>) -> Option<i64> {
-    (observed.works.keys())
+    observed
+        .works
+        .keys()
         .filter_map(|name| observed.recently_ready.remaining_seconds(name))
         .max()
 }
@@ -46,8 +48,11 @@ pub(super) fn step(
     let view = exits.floor.observed.cluster(cluster);
     let view = view.filter(|view| !view.terminating);
     // Another finalizer would keep the next Work from being created.
-    let is_replaceable =
-        (work.metadata.finalizers.as_ref()).is_some_and(|all| *all == [EXECUTION_FINALIZER]);
+    let is_replaceable = work
+        .metadata
+        .finalizers
+        .as_ref()
+        .is_some_and(|all| *all == [EXECUTION_FINALIZER]);
     if binding::desired_clusters(spec).contains(cluster)
         && !awaits_purge
         && view.is_some()
@@ -71,7 +76,7 @@ pub(super) fn step(
         && spec
             .clusters
             .iter()
-            .all(|one| observed.serves_fully(&one.name));
+            .all(|target| observed.serves_fully(&target.name));
     let floor = spec
         .replicas
         .max((spec.resource.kind == "DaemonSet").into());

@@ -30,11 +30,11 @@ pub(super) fn due<'a>(
                 && work::template_generation(work) == Some(info.generation)
                 && !overrides::has_overrides(work)
         };
-        let part = (observed
+        let part = observed
             .work(name)
             .filter(is_running)
-            .and_then(|work| work::replicas(work)))
-        .and_then(|count| i32::try_from(count).ok());
+            .and_then(|work| work::replicas(work))
+            .and_then(|count| i32::try_from(count).ok());
         let share = replicas.saturating_add(added.get(name.as_str()).copied().unwrap_or(0));
         *replicas = part
             .filter(|count| {
@@ -68,9 +68,10 @@ pub(super) fn adjust(
             .clusters
             .get(name)
             .map_or(0, |(kept, _)| *kept);
-        *replicas = (*replicas)
-            .max(kept)
-            .min(current(name).filter(|_| keeps_size).unwrap_or(i32::MAX));
+        *replicas = (*replicas).max(kept);
+        if keeps_size && let Some(size) = current(name) {
+            *replicas = (*replicas).min(size);
+        }
     }
     let is_counted = spec.replicas > 0 || spec.replica_requirements.is_some();
     let leaving = |task: &GracefulEvictionTask| {

@@ -19,11 +19,15 @@ use crate::{
 pub(super) fn wait(facts: Facts<'_>, cluster: &str) -> Option<Wait> {
     let traffic = facts.snapshot.traffic.as_ref()?.get(cluster)?;
     let view = facts.observed.cluster(cluster)?;
-    (view.ready
-        && !view.terminating
-        && !is_force_drained(view)
-        && facts.observed.has_live_work(cluster))
-    .then(|| Wait::Traffic(traffic.clone()))
+    if !view.ready
+        || view.terminating
+        || is_force_drained(view)
+        || !facts.observed.has_live_work(cluster)
+    {
+        return None;
+    }
+
+    Some(Wait::Traffic(traffic.clone()))
 }
 
 /// Holds the copies that stay without replicas, after a scale-down or by an override. Returns their clusters.
@@ -33,17 +37,20 @@ pub(super) fn hold_emptied<'a>(
     due: &dyn Fn(&TargetCluster) -> i64,
     pace: &mut Pace<'a>,
 ) -> Vec<&'a str> {
-    let is_emptied = |one: &&TargetCluster| {
-        facts.observed.desired_replicas(&one.name) > Some(0)
-            && !pace.handover.clusters.contains_key(&one.name)
-            && due(one) == 0
+    let is_emptied = |target: &&TargetCluster| {
+        facts.observed.desired_replicas(&target.name) > Some(0)
+            && !pace.handover.clusters.contains_key(&target.name)
+            && due(target) == 0
     };
     // The clusters of a custom resource that is kept whole have no shares.
     let is_counted = facts.info.replicas == Some(0) || binding::total(&spec.clusters) > 0;
-    let targets = (spec.clusters.iter()).filter(|_| facts.snapshot.traffic.is_some() && is_counted);
+    let targets = spec
+        .clusters
+        .iter()
+        .filter(|_| facts.snapshot.traffic.is_some() && is_counted);
     let emptied: Vec<_> = targets
         .filter(is_emptied)
-        .map(|one| one.name.as_str())
+        .map(|target| target.name.as_str())
         .collect();
     for name in &emptied {
         if let Some(wait) = wait(facts, name) {
@@ -59,12 +66,15 @@ pub(super) fn hold_emptied<'a>(
 pub(super) fn record(facts: Facts<'_>, pace: &mut Pace<'_>, emptied: &[&str]) {
     let observed = facts.observed;
     let awaits_reports = |name: &str| {
-        leaving(&pace.binding).any(|one| one == name)
-            && (observed.works.keys()).any(|one| observed.is_ready(one) && !observed.is_fresh(one))
+        leaving(&pace.binding).any(|text| text == name)
+            && observed
+                .works
+                .keys()
+                .any(|name| observed.is_ready(name) && !observed.is_fresh(name))
     };
     let is_leaving = |name: &str, step: &Step| {
         (matches!(step, Step::Remove(_)) && facts.observed.has_live_work(name))
-            || (pace.waits.iter()).any(|(cluster, wait)| {
+            || pace.waits.iter().any(|(cluster, wait)| {
                 *cluster == name && (matches!(wait, Wait::Traffic(_)) || awaits_reports(name))
             })
     };

@@ -74,7 +74,11 @@ impl<'a> Ledger<'a> {
                 .or_else(|| quotas.exceeded(&self.granted, &usage))
         };
         let grows = binding::total(&spec.clusters) > binding::total(self.facts.stored_clusters());
-        exceeded(spec).or_else(|| exceeded(&with_all_replicas(spec).filter(|_| grows)?))
+        let as_placed = exceeded(spec);
+        if as_placed.is_some() || !grows {
+            return as_placed;
+        }
+        exceeded(&with_all_replicas(spec)?)
     }
 
     /// Returns the usage to record for a placement.
@@ -84,12 +88,13 @@ impl<'a> Ledger<'a> {
         hold: ChangeLimit,
         holds_content: bool,
     ) -> ResourceList {
-        let (snapshot, mut usage) = (self.facts.snapshot, self.usage(spec, holds_content).0);
+        let snapshot = self.facts.snapshot;
+        let mut usage = self.usage(spec, holds_content).0;
         // The Works show less than was granted while some are missing.
         let is_shown = || {
             spec.clusters
                 .iter()
-                .all(|one| snapshot.works.contains_key(&one.name))
+                .all(|target| snapshot.works.contains_key(&target.name))
         };
         if hold == ChangeLimit::Everything && (!is_shown() || quota::grows(&self.granted, &usage)) {
             usage.clone_from(&self.granted);
@@ -107,8 +112,11 @@ impl<'a> Ledger<'a> {
 
     /// Returns the renderers of the contents that may reach a cluster. The first gives the replicas.
     fn deliverable(&self, holds_content: bool) -> Vec<Cow<'_, Renderer<'a>>> {
-        let (snapshot, object, info) = (self.facts.snapshot, self.facts.object, self.facts.info);
-        let (own, uid) = (&snapshot.rollout.own, info.uid.as_str());
+        let snapshot = self.facts.snapshot;
+        let object = self.facts.object;
+        let info = self.facts.info;
+        let own = &snapshot.rollout.own;
+        let uid = info.uid.as_str();
         let is_rolled_back = || own.has_rejected(&snapshot.content_of(object));
         let has_latest = !holds_content && (own.stored.is_none() || !is_rolled_back());
         let mut earlier = own.deliverable_contents(uid);
@@ -118,11 +126,11 @@ impl<'a> Ledger<'a> {
         let earlier = earlier
             .into_iter()
             .filter_map(|content| self.latest.for_content(content).ok());
-        (has_latest
+        has_latest
             .then_some(Cow::Borrowed(&self.latest))
-            .into_iter())
-        .chain(earlier.map(Cow::Owned))
-        .collect()
+            .into_iter()
+            .chain(earlier.map(Cow::Owned))
+            .collect()
     }
 
     /// Returns the usage of a placement, and why that is too low if a manifest cannot be counted.
@@ -143,9 +151,10 @@ impl<'a> Ledger<'a> {
         let renderers = self.deliverable(holds_content);
         let targets = spec.clusters.iter().filter(|_| !jobs::is_finished(object));
         for view in targets.filter_map(|target| find_cluster(snapshot.fleet, &target.name)) {
-            let mut manifests: Vec<_> = (renderers.iter())
-                .filter_map(|one| {
-                    one.overridden(binding::manifest_share(&binding, &view.name), view)
+            let mut manifests: Vec<_> = renderers
+                .iter()
+                .filter_map(|renderer| {
+                    renderer.overridden(binding::manifest_share(&binding, &view.name), view)
                 })
                 .collect();
             // A Work keeps its manifest if its overrides fail, or if it is held back.
@@ -155,11 +164,12 @@ impl<'a> Ledger<'a> {
                     .values()
                     .max_by_key(|work| work::template_generation(work))
             };
-            let kept = (snapshot
-                .works
-                .get(&view.name)
-                .filter(|_| holds_content || manifests.is_empty()))
-            .or_else(|| sibling().filter(|_| holds_content && manifests.is_empty()));
+            let own = snapshot.works.get(&view.name);
+            let kept = match (holds_content, manifests.is_empty()) {
+                (true, true) => own.or_else(sibling),
+                (false, false) => None,
+                _ => own,
+            };
             if let Some(mut kept) =
                 kept.and_then(|work| work.spec.workload.manifests.first().cloned())
             {
@@ -167,7 +177,7 @@ impl<'a> Ledger<'a> {
                     self.latest
                         .overridden(binding::manifest_share(&binding, &view.name), view)
                 });
-                if let Some(count) = sized.and_then(|one| interpreter.replicas(&one).ok()?) {
+                if let Some(count) = sized.and_then(|object| interpreter.replicas(&object).ok()?) {
                     interpreter.revise_replicas(&mut kept, count.count).ok();
                 }
                 manifests.push(kept);
@@ -196,14 +206,16 @@ impl<'a> Ledger<'a> {
         let mut usage = ResourceList::new();
         let mut clusters = Vec::new();
         // The manifest of a replacement has what an autoscaler had added to the old copy.
-        let inherited = (snapshot.binding.as_ref()).map(|stored| {
+        let inherited = snapshot.binding.as_ref().map(|stored| {
             inherited_surplus(&stored.spec, &stored.memory.moves, self.facts.observed)
         });
         let added_in = |TargetCluster { name, replicas, .. }: &TargetCluster| {
             let work = snapshot.works.get(name)?;
             let copy = CopyView::of(work, true);
             let had = binding::share(self.facts.stored_clusters(), name);
-            let has_inherited = (inherited.as_ref()?.get(name.as_str()))
+            let has_inherited = inherited
+                .as_ref()?
+                .get(name.as_str())
                 .is_some_and(|added| copy.assigned == i64::from(had) + i64::from(*added));
             let added = copy.own_count?
                 - (if has_inherited {
@@ -212,15 +224,22 @@ impl<'a> Ledger<'a> {
                     copy.assigned
                 })
                 .max((*replicas).into());
-            let manifest = work.spec.workload.manifests.first().filter(|_| added > 0)?;
+            if added <= 0 {
+                return None;
+            }
+            let manifest = work.spec.workload.manifests.first()?;
             let replica = snapshot.interpreter.replicas(manifest).ok()??.requirements;
             Some(quota::usage_of_replicas(
-                replica.map(|one| one.resource_request).as_ref(),
+                replica
+                    .map(|requirements| requirements.resource_request)
+                    .as_ref(),
                 added,
             ))
         };
-        for (name, added) in
-            (spec.clusters.iter()).filter_map(|one| Some((&one.name, added_in(one)?)))
+        for (name, added) in spec
+            .clusters
+            .iter()
+            .filter_map(|target| Some((&target.name, added_in(target)?)))
         {
             quota::add(&mut usage, &added);
             clusters.push(name.clone());

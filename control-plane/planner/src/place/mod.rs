@@ -105,7 +105,7 @@ impl Goal {
         let is_rebalancing = self
             .skew
             .as_ref()
-            .is_some_and(|one| matches!(one.step, SkewStep::Started(_)));
+            .is_some_and(|event| matches!(event.step, SkewStep::Started(_)));
         self.causes.due.iter().filter(has_passed).count() + usize::from(is_rebalancing)
     }
 }
@@ -231,7 +231,9 @@ fn solve(solver: &Solver<'_>, intent: &Intent, causes: &Causes) -> (Trial, bool)
 /// Returns whether the replicas of a custom resource have become known, and dividing them would delete it from a cluster. An upgrade or
 /// a new script must not do that. An edit of the template or of the placement does.
 fn must_stay_whole(facts: Facts<'_>, next: &ResourceBindingSpec) -> bool {
-    let (snapshot, object, info) = (facts.snapshot, facts.object, facts.info);
+    let snapshot = facts.snapshot;
+    let object = facts.object;
+    let info = facts.info;
     info.replicas.is_some()
         && builtin::kind(object).is_none()
         && snapshot.binding.as_ref().is_some_and(|current| {
@@ -242,7 +244,9 @@ fn must_stay_whole(facts: Facts<'_>, next: &ResourceBindingSpec) -> bool {
                     .iter()
                     .any(|old| !has(&next.clusters, &old.name))
                 && current.spec.placement == next.placement
-                && (snapshot.works.values())
+                && snapshot
+                    .works
+                    .values()
                     .any(|work| work::template_generation(work) == Some(info.generation))
         })
 }

@@ -45,7 +45,10 @@ pub(super) fn can_be_helped(facts: Facts<'_>, placed: &Placed) -> bool {
         && placed.goal.source == Source::Policy
         && placed.hold == ChangeLimit::Nothing
         && binding::annotation(&placed.binding, PREEMPTIBLE_ANNOTATION).is_some()
-        && (placed.goal.solution.shortfall)
+        && placed
+            .goal
+            .solution
+            .shortfall
             .is_none_or(|short| ![Limit::Postponed, Limit::NoCluster].contains(&short.limit))
 }
 
@@ -57,7 +60,9 @@ pub(super) fn is_served(
     reports: Reports<'_>,
     counts_surge: bool,
 ) -> bool {
-    let (snapshot, spec, causes) = (facts.snapshot, &placed.binding.spec, &placed.goal.causes);
+    let snapshot = facts.snapshot;
+    let spec = &placed.binding.spec;
+    let causes = &placed.goal.causes;
     let is_open = |target: &&TargetCluster| {
         facts
             .observed
@@ -68,7 +73,7 @@ pub(super) fn is_served(
         .clusters
         .iter()
         .filter(is_open)
-        .map(|one| i64::from(one.replicas))
+        .map(|target| i64::from(target.replicas))
         .sum();
     // The pods of a failing application may only lack a node, so they can preempt where they are if the policy allows no other cluster.
     let lacks_room = |(due, obstacle): &(Due, Wait)| match (&due.cause, obstacle) {
@@ -88,7 +93,8 @@ pub(super) fn is_served(
         if awaits_fence(snapshot, &placed.binding) {
             return true;
         }
-        if (overflow(snapshot, stored, &placed.binding).keys())
+        if overflow(snapshot, stored, &placed.binding)
+            .keys()
             .any(|name| facts.holds.in_cluster(spec, name).is_none())
         {
             return false;
@@ -109,7 +115,7 @@ pub(super) fn is_served(
                     .memory
                     .stuck
                     .get(name)
-                    .is_some_and(|one| !one.is_held);
+                    .is_some_and(|stuck| !stuck.is_held);
             may_move
                 || is_in_vain(facts, spec, name)
                 || facts.holds.in_cluster(spec, name).is_some()
@@ -128,7 +134,8 @@ fn pending_pods_fit(
     let work = snapshot.works.get(&target.name)?;
     let cluster = find_cluster(snapshot.fleet, &target.name).filter(|view| view.ready)?;
     unschedulable(work)?;
-    let (copy, status) = (CopyView::of(work, true), reported_status(work)?);
+    let copy = CopyView::of(work, true);
+    let status = reported_status(work)?;
     // The estimate is for the stable revision, and a rollout judges its new one itself. An update whose pods fail where they have a node
     // would not end with more capacity either.
     if has_unproven_pods(work, &copy, snapshot)
@@ -144,7 +151,9 @@ fn pending_pods_fit(
         _ => (copy.wanted, copy.serving),
     };
     // The report of a very large cluster leaves pods out.
-    let reported = (cluster.node_capacity()?.occupants())
+    let reported = cluster
+        .node_capacity()?
+        .occupants()
         .find(|(name, _)| *name == work.name())
         .map_or(0, |(_, pods)| pods);
     let located = reported.max(ready);
@@ -169,7 +178,7 @@ fn is_in_vain(
         .get(cluster)
         .and_then(unschedulable)
         .is_some()
-        && (snapshot.binding.iter()).any(|stored| {
+        && snapshot.binding.iter().any(|stored| {
             stored.spec.replica_requirements == spec.replica_requirements
                 && stored.memory.moves.in_vain.contains_key(cluster)
         })
@@ -180,14 +189,14 @@ pub(super) fn record_in_vain(
     spec: &ResourceBindingSpec,
     memory: &mut MoveMemory,
 ) {
-    let targets = (spec
+    let targets = spec
         .clusters
         .iter()
-        .take_while(|_| facts.snapshot.preemption.may_preempt))
-    .filter(|target| {
-        is_in_vain(*facts, spec, &target.name)
-            || pending_pods_fit((*facts, bounds), spec, target, true) == Some(true)
-    });
+        .take_while(|_| facts.snapshot.preemption.may_preempt)
+        .filter(|target| {
+            is_in_vain(*facts, spec, &target.name)
+                || pending_pods_fit((*facts, bounds), spec, target, true) == Some(true)
+        });
     memory.in_vain = targets.map(|target| (target.name.clone(), true)).collect();
 }
 

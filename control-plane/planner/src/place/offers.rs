@@ -62,14 +62,20 @@ pub(super) fn lost_clusters(snapshot: &Snapshot<'_>, spec: &ResourceBindingSpec)
         };
         (!view.ready || is_force_drained(view)) && (is_allowed(snapshot, spec, view) || is_own())
     };
-    let lost: Vec<_> = (snapshot
+    if !is_placed {
+        return None;
+    }
+    let lost: Vec<_> = snapshot
         .fleet
         .iter()
-        .take_while(|_| is_placed)
-        .filter(is_lost))
-    .map(|view| view.name.clone())
-    .collect();
-    (!lost.is_empty()).then(|| join_truncated(lost))
+        .filter(is_lost)
+        .map(|view| view.name.clone())
+        .collect();
+    if lost.is_empty() {
+        return None;
+    }
+
+    Some(join_truncated(lost))
 }
 
 impl Offered {
@@ -81,8 +87,10 @@ impl Offered {
         due: &[Due],
     ) -> Self {
         let lost = lost_clusters(facts.snapshot, spec);
-        let is_victim =
-            (spec.graceful_eviction_tasks.iter()).any(|task| task.producer == PREEMPTION_PRODUCER);
+        let is_victim = spec
+            .graceful_eviction_tasks
+            .iter()
+            .any(|task| task.producer == PREEMPTION_PRODUCER);
         let offers = Offers {
             fit: fit(facts, spec, memory, due),
             // A Job is placed in part only to make up for a lost cluster.
@@ -111,8 +119,10 @@ impl Offered {
 
     fn close(&mut self, facts: Facts<'_>, spec: &ResourceBindingSpec) {
         // The shares are still those of the stored replicas.
-        let stored = (facts.snapshot.binding.as_ref())
-            .filter(|stored| stored.spec.placement == spec.placement && stored.spec.replicas > 0);
+        let stored =
+            facts.snapshot.binding.as_ref().filter(|stored| {
+                stored.spec.placement == spec.placement && stored.spec.replicas > 0
+            });
         let is_divided =
             spec.replicas > 0 && binding::is_divided(stored.map_or(spec, |stored| &stored.spec));
         let observed = facts.observed;
@@ -122,14 +132,15 @@ impl Offered {
                 .filter(|view| is_closed(spec, view))?;
             Some((view.ready, &view.name, i64::from(target.replicas)))
         };
-        let mut closed: Vec<_> = (spec.clusters.iter().take_while(|_| is_divided))
-            .filter_map(closed)
-            .collect();
+        if !is_divided {
+            return;
+        }
+        let mut closed: Vec<_> = spec.clusters.iter().filter_map(closed).collect();
         closed.sort();
         let has_groups = spec
             .placement
             .iter()
-            .any(|one| !one.spread_constraints.is_empty());
+            .any(|placement| !placement.spread_constraints.is_empty());
         let mut excess = (binding::total(&spec.clusters) - i64::from(spec.replicas)).max(0);
         for (is_ready, name, share) in closed {
             // A cordoned cluster could not be chosen again, so it keeps the replica with which it counts as a group.
@@ -143,10 +154,13 @@ impl Offered {
     /// A cluster that only the placement has left can be chosen again, and one in which the application fails is a last resort. With
     /// `Never`, a failed copy waits for a user. A task that has outlasted its copy holds the state and the size for the replacement.
     fn reopen(&mut self, facts: Facts<'_>, spec: &ResourceBindingSpec) {
-        let (snapshot, observed) = (facts.snapshot, facts.observed);
+        let snapshot = facts.snapshot;
+        let observed = facts.observed;
         for task in &spec.graceful_eviction_tasks {
             let from = &task.from_cluster;
-            let has_begun = (snapshot.binding.iter())
+            let has_begun = snapshot
+                .binding
+                .iter()
                 .any(|stored| tasks::of(&stored.spec, from).is_some())
                 && !has(&spec.clusters, from);
             let has_failed = task.producer == APPLICATION_PRODUCER
@@ -172,22 +186,29 @@ impl Offered {
         let share = |name: &str| i64::from(binding::share(&spec.clusters, name));
         // Replicas do not flee from one such cluster to the next.
         let is_flight = !due.is_empty()
-            && (due.iter()).all(|one| {
+            && due.iter().all(|due| {
                 matches!(
-                    one.cause,
+                    due.cause,
                     Cause::Failing(_) | Cause::Stuck(_) | Cause::Unfit(_)
                 )
             });
-        let failing = (spec.graceful_eviction_tasks.iter())
+        let failing = spec
+            .graceful_eviction_tasks
+            .iter()
             .filter(|task| task.producer == APPLICATION_PRODUCER)
             .map(|task| &task.from_cluster);
         // A copy that is leaving may have stuck pods too.
-        let stuck = (facts.snapshot.works.iter())
+        let stuck = facts
+            .snapshot
+            .works
+            .iter()
             .filter(|(name, work)| {
                 is_flight && !has(&spec.clusters, name) && stuck_cause(work).is_some()
             })
             .map(|(name, _)| name);
-        let avoided: BTreeSet<_> = (memory.avoided(facts.now).map(|(name, _)| name))
+        let avoided: BTreeSet<_> = memory
+            .avoided(facts.now)
+            .map(|(name, _)| name)
             .chain(memory.stuck.keys())
             .chain(stuck)
             .chain(failing)
@@ -218,8 +239,10 @@ impl Offered {
 
     /// While copies leave or return, the scheduler would otherwise give up any of the clusters that the workload has too many.
     fn prefer(&mut self, observed: ObservedState<'_>, spec: &ResourceBindingSpec, due: &[Due]) {
-        let returning: Vec<_> = (due.iter().filter(|one| one.cause == Cause::Recovered))
-            .map(|one| &one.cluster)
+        let returning: Vec<_> = due
+            .iter()
+            .filter(|due| due.cause == Cause::Recovered)
+            .map(|due| &due.cluster)
             .collect();
         for name in returning.iter().copied().chain(&self.reopened) {
             self.offers.entry(name).standing.is_returning = true;
@@ -272,7 +295,8 @@ impl Offered {
     }
 
     fn follow_group(&mut self, facts: Facts<'_>, spec: &ResourceBindingSpec) {
-        let (snapshot, observed) = (facts.snapshot, facts.observed);
+        let snapshot = facts.snapshot;
+        let observed = facts.observed;
         let Some(near) = &snapshot.others.near else {
             return;
         };
@@ -280,8 +304,10 @@ impl Offered {
         let is_together = spec
             .clusters
             .iter()
-            .any(|one| near.contains(one.name.as_str()));
-        let mut evictions = (spec.graceful_eviction_tasks.iter())
+            .any(|target| near.contains(target.name.as_str()));
+        let mut evictions = spec
+            .graceful_eviction_tasks
+            .iter()
             .filter(|task| task.producer != PLACEMENT_PRODUCER);
         self.leads_group = evictions.any(|task| near.is_empty() || near.contains(task.from_cluster.as_str()))
             || (is_together && !views().any(|view| is_allowed(snapshot, spec, view)))
@@ -293,14 +319,14 @@ impl Offered {
         for view in views().filter(|view| view.ready && !is_closed(spec, view)) {
             self.offers.entry(&view.name).rank = Rank::Preferred;
         }
-        let is_unchanged =
-            (snapshot.binding.iter()).any(|stored| stored.spec.clusters == spec.clusters);
-        for target in spec
-            .clusters
+        let is_unchanged = snapshot
+            .binding
             .iter()
-            .filter(|_| !is_together && is_unchanged)
-        {
-            self.limit(&target.name, 0, i64::MAX);
+            .any(|stored| stored.spec.clusters == spec.clusters);
+        if !is_together && is_unchanged {
+            for target in &spec.clusters {
+                self.limit(&target.name, 0, i64::MAX);
+            }
         }
     }
 }
@@ -311,12 +337,16 @@ fn fit(
     memory: &MoveMemory,
     due: &[Due],
 ) -> Fit {
-    let (is_victim, is_nowhere) = (!memory.preempted.is_empty(), spec.clusters.is_empty());
-    let is_single = (spec
+    let is_victim = !memory.preempted.is_empty();
+    let is_nowhere = spec.clusters.is_empty();
+    let is_single = spec
         .placement
         .iter()
-        .flat_map(|placement| &placement.spread_constraints))
-    .any(|one| one.spread_by_field == Some(SpreadField::Cluster) && one.max_groups == Some(1));
+        .flat_map(|placement| &placement.spread_constraints)
+        .any(|constraint| {
+            constraint.spread_by_field == Some(SpreadField::Cluster)
+                && constraint.max_groups == Some(1)
+        });
     if is_victim && is_nowhere && !is_indivisible(spec) {
         Fit::Part {
             spares_reserved: !snapshot.assumes_pods_have_nodes,
@@ -324,7 +354,9 @@ fn fit(
     } else if is_victim
         || (is_single && !spec.components.is_empty())
         || (snapshot.preemption.may_preempt && is_nowhere && is_indivisible(spec))
-        || (due.iter()).any(|one| matches!(one.cause, Cause::Stuck(_) | Cause::Unfit(_)))
+        || due
+            .iter()
+            .any(|due| matches!(due.cause, Cause::Stuck(_) | Cause::Unfit(_)))
     {
         Fit::Whole
     } else {

@@ -83,14 +83,15 @@ struct Search<'a, K> {
 fn place_in(
     facts: Facts<'_>,
     fleet: &[Arc<ClusterView>],
-    (reports, counts_surge): (Reports<'_>, bool),
+    reports: Reports<'_>,
+    counts_surge: bool,
 ) -> Option<Placed> {
     let snapshot = Snapshot {
         fleet,
         explain: false,
         ..facts.snapshot.clone()
     };
-    let facts = Facts::new(&snapshot, (facts.object, facts.info), facts.observed.now);
+    let facts = Facts::new(&snapshot, facts.object, facts.info, facts.observed.now);
     let intent = Intent::of(facts)?;
     let causes = causes::find(facts, &intent);
     Some(place(facts, intent, &causes))
@@ -111,12 +112,17 @@ pub(crate) fn search<K: Clone>(
     can_start: &dyn Fn(&ClusterView) -> bool,
     owner: impl Fn(&str, &str) -> Owner<K>,
 ) -> Option<Nomination<K>> {
-    let (fleet, spec) = (facts.snapshot.fleet, &placed.binding.spec);
+    let fleet = facts.snapshot.fleet;
+    let spec = &placed.binding.spec;
     let mut search = Search::new(facts, &placed.binding, reports, can_start, owner)?;
     let chosen = search.cheapest().or_else(|| {
         // An update that no victim can help must not keep replicas without a node.
         search.counts_surge = false;
-        (!is_served(facts, placed, reports, false)).then(|| search.cheapest())?
+        if is_served(facts, placed, reports, false) {
+            return None;
+        }
+
+        search.cheapest()
     })?;
     let emptied = search.without(&chosen);
     let victims = chosen.iter().map(|at| &search.candidates[*at]);
@@ -124,19 +130,19 @@ pub(crate) fn search<K: Clone>(
     Some(Nomination {
         victims: victims
             .clone()
-            .map(|one| (one.key.clone(), cluster(one)))
+            .map(|candidate| (candidate.key.clone(), cluster(candidate)))
             .collect(),
         names: victims
-            .map(|one| {
+            .map(|candidate| {
                 (
-                    one.workload.name.for_readers_of(spec).to_owned(),
-                    cluster(one),
+                    candidate.workload.name.for_readers_of(spec).to_owned(),
+                    cluster(candidate),
                 )
             })
             .collect(),
         preemptor: WorkloadName::of(spec),
         priority: facts.snapshot.priority.value(),
-        binding: place_in(facts, &emptied, (reports, search.counts_surge))?.binding,
+        binding: place_in(facts, &emptied, reports, search.counts_surge)?.binding,
         fleet: emptied,
         counts_surge: search.counts_surge,
     })
@@ -145,7 +151,7 @@ pub(crate) fn search<K: Clone>(
 impl<K> Nomination<K> {
     /// Places the preemptor once more, beside what others have reserved during the search.
     pub(crate) fn confirm(self, facts: Facts<'_>) -> Option<Self> {
-        let binding = place_in(facts, &self.fleet, (Reports::Real, self.counts_surge))?.binding;
+        let binding = place_in(facts, &self.fleet, Reports::Real, self.counts_surge)?.binding;
         Some(Self { binding, ..self })
     }
 }
@@ -166,8 +172,10 @@ impl<'a, K> Search<'a, K> {
         can_start: &dyn Fn(&ClusterView) -> bool,
         owner: impl Fn(&str, &str) -> Owner<K>,
     ) -> Option<Self> {
-        let (snapshot, group) = (facts.snapshot, Preemptible::of(binding)?.group);
-        let (mut fleet, mut candidates) = (snapshot.fleet.to_vec(), Vec::new());
+        let snapshot = facts.snapshot;
+        let group = Preemptible::of(binding)?.group;
+        let mut fleet = snapshot.fleet.to_vec();
+        let mut candidates = Vec::new();
         for view in
             open_clusters(snapshot, &binding.spec).filter(|view| view.ready && can_start(view))
         {
@@ -208,7 +216,13 @@ impl<'a, K> Search<'a, K> {
                 without_works(&mut fleet[cluster], |work| leaving.contains(&work));
             }
         }
-        candidates.sort_by_key(|one| (!one.is_leaving, one.workload.priority, one.pods));
+        candidates.sort_by_key(|candidate| {
+            (
+                !candidate.is_leaving,
+                candidate.workload.priority,
+                candidate.pods,
+            )
+        });
         let trials = (TRIAL_BUDGET / fleet.len().max(1))
             .clamp(TRIALS.0, TRIALS.1)
             .into();
@@ -243,7 +257,8 @@ impl<'a, K> Search<'a, K> {
         place_in(
             self.facts,
             &self.without(victims),
-            (self.reports, self.counts_surge),
+            self.reports,
+            self.counts_surge,
         )
         .is_some()
     }
@@ -270,10 +285,10 @@ impl<'a, K> Search<'a, K> {
             )
             .concat();
         lowest.sort_by_key(|at| self.candidates[*at].cluster);
-        let mut clusters: Vec<_> = (lowest
-            .chunk_by(|a, b| self.candidates[*a].cluster == self.candidates[*b].cluster))
-        .map(<[_]>::to_vec)
-        .collect();
+        let mut clusters: Vec<_> = lowest
+            .chunk_by(|a, b| self.candidates[*a].cluster == self.candidates[*b].cluster)
+            .map(<[_]>::to_vec)
+            .collect();
         // The cluster with the cheapest candidate comes first.
         clusters.sort();
         let mut needed = self.spare(clusters).concat();
@@ -296,13 +311,12 @@ impl<'a, K> Search<'a, K> {
     /// Like [`Self::shortest`], and without those of them that can be spared, the last first.
     fn spare(&self, groups: Vec<Vec<usize>>) -> Vec<Vec<usize>> {
         let mut groups = self.shortest(groups);
-        for at in (0..groups.len() - 1)
-            .rev()
-            .take_while(|_| self.trials.get() > 0)
-        {
-            let spared = groups.remove(at);
-            if !self.suffices(&groups.concat()) {
-                groups.insert(at, spared);
+        if self.trials.get() > 0 {
+            for at in (0..groups.len() - 1).rev() {
+                let spared = groups.remove(at);
+                if !self.suffices(&groups.concat()) {
+                    groups.insert(at, spared);
+                }
             }
         }
         groups

@@ -41,11 +41,18 @@ pub(super) fn held_spec<'a>(
     hold: ChangeLimit,
 ) -> Cow<'a, ResourceBindingSpec> {
     let mut spec = Cow::Borrowed(ordered);
-    if let Some(stored) = (snapshot.binding.as_ref())
+    if let Some(stored) = snapshot
+        .binding
+        .as_ref()
         .filter(|stored| hold != ChangeLimit::Nothing && binding::is_placed(stored))
     {
-        let (spec, stored) = (spec.to_mut(), &stored.spec);
-        let count = info.replicas.filter(|_| info.error.is_none());
+        let spec = spec.to_mut();
+        let stored = &stored.spec;
+        let count = if info.error.is_none() {
+            info.replicas
+        } else {
+            None
+        };
         spec.replicas = count.map_or(stored.replicas, |count| count.min(stored.replicas));
         spec.components.clone_from(&stored.components);
         spec.replica_requirements
@@ -55,8 +62,9 @@ pub(super) fn held_spec<'a>(
             && !binding::is_divided(spec)
             && spec.replicas > 0
             && !snapshot.claim.as_ref().is_some_and(lazy::is_lazy);
-        if let Some((next, last)) = (spec.placement.as_mut().zip(stored.placement.clone()))
-            .filter(|_| is_duplicated_anew && info.error.is_none())
+        if is_duplicated_anew
+            && info.error.is_none()
+            && let Some((next, last)) = spec.placement.as_mut().zip(stored.placement.clone())
         {
             (next.replica_scheduling, next.rebalance) = (last.replica_scheduling, last.rebalance);
             next.topology_spread_constraints = last.topology_spread_constraints;
@@ -73,7 +81,8 @@ pub(super) fn admit(
     causes: &Causes,
     trial: &mut Trial,
 ) -> Admitted {
-    let (facts, ordered) = (solver.facts, &intent.binding.spec);
+    let facts = solver.facts;
+    let ordered = &intent.binding.spec;
     let ledger = Ledger::new(facts, &intent.binding);
     let mut admission = Admission {
         refusal: ledger.refusal(&trial.spec, false),
@@ -92,7 +101,8 @@ pub(super) fn admit(
         {
             spec.replicas = placed;
         }
-        let (frozen, is_scheduled) = (spec.clone(), intent.source == Source::Policy);
+        let frozen = spec.clone();
+        let is_scheduled = intent.source == Source::Policy;
         if !admission.holds_content {
             (spec.components, spec.replica_requirements) = (
                 ordered.components.clone(),
@@ -155,8 +165,14 @@ fn without_further_copies(
     let names = |spec: &ResourceBindingSpec| -> BTreeSet<_> {
         shares_of(&spec.clusters).into_keys().collect()
     };
-    let (before, after) = (names(current), names(next));
-    let replacements = (after.difference(&before)).take(before.difference(&after).count());
-    (!binding::is_divided(current) && after.len() > before.len())
-        .then(|| replacements.chain(&before).cloned().collect())
+    let before = names(current);
+    let after = names(next);
+    let replacements = after
+        .difference(&before)
+        .take(before.difference(&after).count());
+    if binding::is_divided(current) || after.len() <= before.len() {
+        return None;
+    }
+
+    Some(replacements.chain(&before).cloned().collect())
 }

@@ -40,7 +40,7 @@ pub(super) fn update(solver: &Solver<'_>, trial: &mut Trial) {
         ..
     } = trial;
     let memory = &mut causes.memory;
-    let is_ready = |one: &TargetCluster| facts.observed.is_ready(&one.name);
+    let is_ready = |target: &TargetCluster| facts.observed.is_ready(&target.name);
     displaced(facts, spec, memory, binding::total(&spec.clusters));
     // A cluster that is not Ready keeps whatever share it has, so the placement may then be the usual one by chance. An eviction that is
     // yet to be tried needs the record too, or it would start where the replicas do not fit.
@@ -51,7 +51,10 @@ pub(super) fn update(solver: &Solver<'_>, trial: &mut Trial) {
         && memory.timers.is_empty()
         && spec.clusters == facts.stored_clusters()
         && spec.clusters.iter().all(is_ready)
-        && (spec.graceful_eviction_tasks.iter()).all(|task| task.producer != PREEMPTION_PRODUCER);
+        && spec
+            .graceful_eviction_tasks
+            .iter()
+            .all(|task| task.producer != PREEMPTION_PRODUCER);
     if is_placed_as_usual {
         memory.preempted.clear();
     }
@@ -69,16 +72,20 @@ pub(super) fn displaced(
     memory: &mut MoveMemory,
     placed: i64,
 ) {
-    let is_strict = (spec
+    let is_strict = spec
         .placement
         .iter()
-        .flat_map(|one| &one.topology_spread_constraints))
-    .any(|one| one.when_unsatisfiable == "DoNotSchedule");
-    let is_evicted =
-        (spec.graceful_eviction_tasks.iter()).any(|task| task.producer == TAINT_PRODUCER);
+        .flat_map(|placement| &placement.topology_spread_constraints)
+        .any(|constraint| constraint.when_unsatisfiable == "DoNotSchedule");
+    let is_evicted = spec
+        .graceful_eviction_tasks
+        .iter()
+        .any(|task| task.producer == TAINT_PRODUCER);
     let is_short =
         || memory.before.placed > Some(placed) && lost_clusters(facts.snapshot, spec).is_some();
-    let before = (memory.before.placed)
+    let before = memory
+        .before
+        .placed
         .unwrap_or_else(|| memory.before.shares.values().copied().map(i64::from).sum());
     // A quota may have lowered the binding's replicas for the time being.
     let most = facts.info.replicas.unwrap_or(0).max(spec.replicas);
@@ -88,7 +95,8 @@ pub(super) fn displaced(
 
 /// Begins a backoff where the application has failed, or where replicas were stuck although the estimate had room for them.
 fn backoffs(solver: &Solver<'_>, Trial { spec, causes, .. }: &mut Trial) {
-    let (Facts { observed, now, .. }, memory) = (solver.facts, &mut causes.memory);
+    let Facts { observed, now, .. } = solver.facts;
+    let memory = &mut causes.memory;
     memory.backoffs.retain(|cluster, backoff| {
         let has_recovered = backoff.until <= now && observed.serves_fully(cluster);
         observed.cluster(cluster).is_some()
@@ -99,7 +107,7 @@ fn backoffs(solver: &Solver<'_>, Trial { spec, causes, .. }: &mut Trial) {
         .stuck
         .retain(|cluster, _| has(&spec.clusters, cluster));
     for (cluster, record) in &mut memory.stuck {
-        record.is_held = (causes.held.iter()).any(|(due, _)| due.cluster == *cluster)
+        record.is_held = causes.held.iter().any(|(due, _)| due.cluster == *cluster)
             || (record.is_held && (causes.gated || !observed.is_fresh(cluster)));
     }
     for Due { cluster, cause, .. } in &causes.due {
@@ -131,7 +139,7 @@ fn backoffs(solver: &Solver<'_>, Trial { spec, causes, .. }: &mut Trial) {
             memory.backoffs.insert(cluster.clone(), backoff);
         }
     }
-    (causes.requeue).within(
+    causes.requeue.within(
         memory
             .avoided(now)
             .map(|(_, until)| now.duration_until(until).as_secs()),
@@ -159,10 +167,16 @@ fn evacuation(
     // Other built-in objects follow their workloads, and a Job must not start over once more.
     let can_return = spec.resource.kind != "Job" && !binding::only_serves_pods(spec);
     let is_leaving = |name: &str| {
-        (facts.observed.cluster(name)).is_some_and(|view| !view.taints.is_empty())
+        facts
+            .observed
+            .cluster(name)
+            .is_some_and(|view| !view.taints.is_empty())
             && is_drained(name) == Some(true)
     };
-    for target in (facts.stored_clusters().iter()).filter(|one| can_return && is_leaving(&one.name))
+    for target in facts
+        .stored_clusters()
+        .iter()
+        .filter(|target| can_return && is_leaving(&target.name))
     {
         if record.left.is_empty() {
             *shares = binding::shares_of(facts.stored_clusters());
@@ -182,7 +196,9 @@ fn evacuation(
         let is_full = shares
             .get(name)
             .is_some_and(|share| !has_room(facts.snapshot, spec, &binding::target(name, *share)));
-        record.full.extend(is_full.then(|| name.clone()));
+        if is_full {
+            record.full.insert(name.clone());
+        }
         requeue.within(
             is_recent
                 .then_some(RETRY_SECONDS.0)

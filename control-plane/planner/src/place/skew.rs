@@ -78,21 +78,38 @@ pub(super) fn advance(
     intent: &Intent,
     trial: &mut Trial,
 ) -> Option<SkewEvent> {
-    let (observed, rules, now) = (solver.facts.observed, solver.facts.rules, solver.facts.now);
-    let delay = rules.rebalance.filter(|_| rebalances(&trial.spec));
+    let observed = solver.facts.observed;
+    let rules = solver.facts.rules;
+    let now = solver.facts.now;
+    let delay = if rebalances(&trial.spec) {
+        rules.rebalance
+    } else {
+        None
+    };
     let mut state = std::mem::take(&mut trial.causes.memory.rebalance);
     let is_unchanged = !intent.is_placement_new
         && trial.causes.due.is_empty()
         && trial.solution.shortfall.is_none()
         && trial.spec.clusters == intent.binding.spec.clusters;
     let moving = state.moving.take();
-    if let Some(moving) = moving.as_ref().filter(|_| delay.is_none() || !is_unchanged) {
+    if (delay.is_none() || !is_unchanged)
+        && let Some(moving) = moving.as_ref()
+    {
         return Some(moving.event(&trial.causes.memory.before.shares, SkewStep::Superseded));
     }
     let delay = delay?;
-    let names = || intent.binding.spec.clusters.iter().map(|one| &*one.name);
+    let names = || {
+        intent
+            .binding
+            .spec
+            .clusters
+            .iter()
+            .map(|target| &*target.name)
+    };
     // No watch event marks the moment when the reports of these clusters start to count.
-    (trial.causes.requeue)
+    trial
+        .causes
+        .requeue
         .within(names().filter_map(|name| observed.recently_ready.remaining_seconds(name)));
     state.since = state.since.map(|since| since.min(now));
     let is_at_rest = is_unchanged
@@ -201,7 +218,7 @@ fn begin(
         cells,
         generation: facts.info.generation,
     };
-    let was_ineffective = (state.tried.as_ref()).is_some_and(|before| {
+    let was_ineffective = state.tried.as_ref().is_some_and(|before| {
         (before.cells, before.generation) == (cells, tried.generation) && before.excess <= excess
     });
     if was_ineffective && state.since.is_none() {

@@ -70,7 +70,11 @@ impl<'a> Solver<'a> {
         evaluate: impl FnOnce(SchedulingRequest<'_>) -> T,
     ) -> T {
         let Facts { snapshot, info, .. } = self.facts;
-        let seen = (self.binding.status.as_ref()).map_or_default(reports::reported_replicas);
+        let seen = self
+            .binding
+            .status
+            .as_ref()
+            .map_or_default(reports::reported_replicas);
         let pod = info.pod.clone().map(|pod| PodTemplateInfo {
             selected: pod.selected || snapshot.selected_by_service,
             ..pod
@@ -94,9 +98,10 @@ impl<'a> Solver<'a> {
 
     /// Returns the fleet without the clusters that a restriction forbids, or whose taints would evict a new Work at once.
     fn fleet(&self, spec: &ResourceBindingSpec) -> Cow<'a, [Arc<ClusterView>]> {
-        let (snapshot, rules) = (self.facts.snapshot, self.facts.rules);
+        let snapshot = self.facts.snapshot;
+        let rules = self.facts.rules;
         let observed = self.facts.observed;
-        (snapshot.restrictions).allowed(
+        snapshot.restrictions.allowed(
             schedulable_fleet(spec, snapshot.fleet, rules, observed.now),
             spec,
         )
@@ -110,10 +115,15 @@ impl<'a> Solver<'a> {
         terms: &Offered,
         is_held: bool,
     ) -> Solution {
-        let (snapshot, object, info) = (self.facts.snapshot, self.facts.object, self.facts.info);
-        let (fleet, mut asked) = (self.fleet(spec), Cow::Borrowed(spec));
+        let snapshot = self.facts.snapshot;
+        let object = self.facts.object;
+        let info = self.facts.info;
+        let fleet = self.fleet(spec);
+        let mut asked = Cow::Borrowed(spec);
         if !terms.reopened.is_empty() {
-            (asked.to_mut().graceful_eviction_tasks)
+            asked
+                .to_mut()
+                .graceful_eviction_tasks
                 .retain(|task| !terms.reopened.contains(&task.from_cluster));
         }
         let alone = terms.leads_group.then(|| OtherWorkloads {
@@ -121,11 +131,13 @@ impl<'a> Solver<'a> {
             ..snapshot.others.clone()
         });
         // Ties between clusters are broken by the UID. A group's choice must not depend on which member comes first.
-        let group = (spec
-            .workload_affinity_groups
-            .as_ref()
-            .filter(|_| terms.leads_group))
-        .map(|groups| groups.affinity_group.as_str());
+        let group = if terms.leads_group {
+            spec.workload_affinity_groups
+                .as_ref()
+                .map(|groups| groups.affinity_group.as_str())
+        } else {
+            None
+        };
         if let Some(uid) = binding::annotation(self.binding, FORMER_UID_ANNOTATION).or(group) {
             uid.clone_into(&mut asked.to_mut().resource.uid);
         }
@@ -202,7 +214,9 @@ impl<'a> Solver<'a> {
     pub(crate) fn balance(&self, spec: &ResourceBindingSpec, max_moves: u64) -> Balance {
         let Facts { info, observed, .. } = self.facts;
         // Pods with an identity (StatefulSets) or an end (Jobs) do not move, and a member's own autoscaler would undo a move.
-        let is_retained = (info.labels.get(well_known::RETAIN_REPLICAS_LABEL))
+        let is_retained = info
+            .labels
+            .get(well_known::RETAIN_REPLICAS_LABEL)
             .is_some_and(|value| value == "true");
         if is_retained || !["Deployment", "ReplicaSet"].contains(&info.kind.as_str()) {
             return Balance::Unknown;

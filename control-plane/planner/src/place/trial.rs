@@ -126,10 +126,10 @@ impl Trial {
     /// Returns the placement of a template that no policy schedules.
     pub(super) fn kept(facts: Facts<'_>, intent: &Intent, causes: &Causes) -> Self {
         let mut spec = intent.binding.spec.clone();
-        spec.clusters.retain(|one| {
+        spec.clusters.retain(|target| {
             facts
                 .observed
-                .cluster(&one.name)
+                .cluster(&target.name)
                 .is_some_and(|view| !view.terminating)
         });
         let term = (intent.source != Source::Dependents)
@@ -169,23 +169,29 @@ impl Trial {
             }
             term = term_with(facts, &spec, &due.cluster, term);
         }
-        spec.clusters.retain(|one| {
+        spec.clusters.retain(|target| {
             facts
                 .observed
-                .cluster(&one.name)
+                .cluster(&target.name)
                 .is_some_and(|view| !view.terminating)
         });
         let before = spec.clusters.clone();
-        for eviction in (causes.due.iter()).filter_map(|due| due.eviction(&solver.binding.spec)) {
+        for eviction in causes
+            .due
+            .iter()
+            .filter_map(|due| due.eviction(&solver.binding.spec))
+        {
             tasks::start(&mut spec, &eviction, facts.observed);
-            memory.preempted.extend(
-                (eviction.producer == PREEMPTION_PRODUCER)
-                    .then_some((eviction.cluster, eviction.message)),
-            );
+            if eviction.producer == PREEMPTION_PRODUCER {
+                memory.preempted.insert(eviction.cluster, eviction.message);
+            }
         }
         remember::displaced(facts, &spec, memory, binding::total(&before));
         let mut terms = Offered::of(facts, &spec, memory, &causes.due);
-        for view in (facts.snapshot.fleet.iter())
+        for view in facts
+            .snapshot
+            .fleet
+            .iter()
             .filter(|view| request.within.is_some_and(|all| !all.contains(&view.name)))
         {
             terms.limit(&view.name, 0, 0);
@@ -203,7 +209,11 @@ impl Trial {
             let is_new = |task: &&mut GracefulEvictionTask| {
                 task.producer == PREEMPTION_PRODUCER && has(&trial.before, &task.from_cluster)
             };
-            (trial.spec.graceful_eviction_tasks.iter_mut().filter(is_new))
+            trial
+                .spec
+                .graceful_eviction_tasks
+                .iter_mut()
+                .filter(is_new)
                 .for_each(|task| task.grace_period_seconds = Some(1));
         }
         trial
@@ -227,7 +237,9 @@ impl Trial {
     /// 2. A drain needs no cluster that gains, and a forced drain or a preemption no placement at all.
     /// 3. A cluster that returns displaces none of those that served beside it.
     fn covered(&self, observed: ObservedState<'_>, ordered: &ResourceBindingSpec) -> Vec<bool> {
-        let (spec, before, after) = (&self.spec, &self.before, &self.spec.clusters);
+        let spec = &self.spec;
+        let before = &self.before;
+        let after = &self.spec.clusters;
         if self.causes.due.is_empty() {
             return Vec::new();
         }
@@ -239,15 +251,17 @@ impl Trial {
             && spec
                 .placement
                 .iter()
-                .all(|one| one.spread_constraints.is_empty());
+                .all(|placement| placement.spread_constraints.is_empty());
         let is_scheduled = self.solution.shortfall.is_none();
         let due = binding::total(before).min(spec.replicas.into());
         let is_whole = is_scheduled
             || lacks_only_copy
             || (binding::is_divided(spec) && due > 0 && binding::total(after) >= due);
-        let (gain, mut spare) = (self.gain(), self.gain());
+        let gain = self.gain();
+        let mut spare = self.gain();
         let is_covered = |Due { cluster, cause, .. }: &Due| {
-            let (view, had) = (observed.cluster(cluster), binding::share(before, cluster));
+            let view = observed.cluster(cluster);
+            let had = binding::share(before, cluster);
             let is_order = matches!(cause, Cause::Taint { is_order: true, .. });
             let size = if binding::is_divided(spec) {
                 had.into()
@@ -256,7 +270,8 @@ impl Trial {
             };
             match cause {
                 Cause::Recovered => {
-                    let beside = (tasks::of(ordered, cluster).into_iter())
+                    let beside = tasks::of(ordered, cluster)
+                        .into_iter()
                         .flat_map(|task| &task.clusters_before_failover);
                     let is_displaced = |name: &String| {
                         has(before, name)
@@ -273,7 +288,7 @@ impl Trial {
                 Cause::Stuck(_) | Cause::Unfit(_) => {
                     is_scheduled
                         && !self.solution.is_capped
-                        && after.iter().any(|one| !has(before, &one.name))
+                        && after.iter().any(|target| !has(before, &target.name))
                 }
                 Cause::Preempted(_) | Cause::Taint { .. } | Cause::Failing(_) => {
                     spare -= size;
@@ -292,9 +307,13 @@ impl Trial {
         let spec = &mut self.spec;
         // The cluster of a task that a user has added stays in the placement until another is chosen.
         let is_back = |name: &str| has(&spec.clusters, name) && !has(facts.stored_clusters(), name);
-        (spec.graceful_eviction_tasks).retain(|task| !is_back(&task.from_cluster));
-        let stored =
-            (facts.snapshot.binding.iter()).flat_map(|stored| &stored.spec.graceful_eviction_tasks);
+        spec.graceful_eviction_tasks
+            .retain(|task| !is_back(&task.from_cluster));
+        let stored = facts
+            .snapshot
+            .binding
+            .iter()
+            .flat_map(|stored| &stored.spec.graceful_eviction_tasks);
         stored
             .filter(|task| is_back(&task.from_cluster))
             .cloned()
@@ -334,16 +353,18 @@ fn term_with(
 ) -> String {
     let has_cluster = |term: &&ClusterAffinityTerm| {
         let mut tiers = std::iter::once(&term.affinity)
-            .chain(term.overflow_affinities.iter().map(|one| &one.affinity));
-        (facts.observed.cluster(cluster))
+            .chain(term.overflow_affinities.iter().map(|term| &term.affinity));
+        facts
+            .observed
+            .cluster(cluster)
             .is_some_and(|view| tiers.any(|tier| affinity::matches(tier, view)))
     };
     let terms = spec
         .placement
         .iter()
-        .flat_map(|one| &one.cluster_affinities);
-    (terms
+        .flat_map(|placement| &placement.cluster_affinities);
+    terms
         .filter(has_cluster)
-        .min_by_key(|term| term.affinity_name != in_use))
-    .map_or(in_use, |term| term.affinity_name.clone())
+        .min_by_key(|term| term.affinity_name != in_use)
+        .map_or(in_use, |term| term.affinity_name.clone())
 }

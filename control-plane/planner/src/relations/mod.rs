@@ -1,4 +1,4 @@
-//! What follows for one template from the others: the first part of Observe. It asks a [`Source`] for facts, and adds its conclusions to
+//! What follows for one template from the others. Before the passes run, this asks a [`Source`] for facts, and adds its conclusions to
 //! the snapshot.
 //!
 //! | Question | Module |

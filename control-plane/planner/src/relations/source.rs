@@ -5,7 +5,9 @@ use std::{collections::BTreeSet, sync::Arc};
 use evenkeel_interpreter::Interpreter;
 use evenkeel_placement::fleet::ClusterView;
 use evenkeel_render::{
-    content::Content, overrides, render_inputs::RenderInputs, template::TemplateInfo,
+    content::Content,
+    overrides::{self, render_inputs::RenderInputs},
+    template::TemplateInfo,
 };
 use evenkeel_shared::{
     autoscaling::FederatedHPA,

@@ -115,7 +115,9 @@ impl Problems {
     /// Returns a sentence about the pods that do not run, if there are any.
     pub fn degraded_message(&self) -> Option<String> {
         problem::describe(
-            (self.degraded.iter()).map(|(cluster, one)| (cluster.as_str(), Cause::of_pods(one))),
+            self.degraded
+                .iter()
+                .map(|(cluster, condition)| (cluster.as_str(), Cause::of_pods(condition))),
         )
     }
 }
@@ -285,7 +287,7 @@ pub(crate) fn render(
         }
         None => status
             .conditions
-            .retain(|one| one.type_ != well_known::DEGRADED),
+            .retain(|condition| condition.type_ != well_known::DEGRADED),
     }
     match &problems.interpreter {
         Some((reason, message)) => {
@@ -296,7 +298,7 @@ pub(crate) fn render(
         }
         None => status
             .conditions
-            .retain(|one| one.type_ != well_known::INTERPRETED),
+            .retain(|condition| condition.type_ != well_known::INTERPRETED),
     }
     status.aggregated_status = items;
     status
@@ -309,7 +311,9 @@ pub(crate) fn set_moving(
     now: Timestamp,
 ) {
     if sentences.is_empty() {
-        return status.conditions.retain(|one| one.type_ != MOVING);
+        return status
+            .conditions
+            .retain(|condition| condition.type_ != MOVING);
     }
     sentences.truncate(MAX_MOVING_SENTENCES);
     condition::set(
@@ -325,8 +329,13 @@ pub(crate) fn name_earlier_selectors(
     problems: &Problems,
     selected: &BTreeMap<String, String>,
 ) {
-    let applied = (status.conditions.iter_mut()).find(|one| one.type_ == well_known::FULLY_APPLIED);
-    if let Some(applied) = applied.filter(|one| one.status == "False" && !selected.is_empty()) {
+    let applied = status
+        .conditions
+        .iter_mut()
+        .find(|condition| condition.type_ == well_known::FULLY_APPLIED);
+    if let Some(applied) =
+        applied.filter(|condition| condition.status == "False" && !selected.is_empty())
+    {
         applied.message = missing(delivery, problems, &status.aggregated_status, selected);
     }
 }
@@ -354,7 +363,9 @@ fn missing(
     if targets.is_empty() {
         return "Not scheduled to any cluster".into();
     }
-    let items: BTreeMap<_, _> = (items.iter().rev())
+    let items: BTreeMap<_, _> = items
+        .iter()
+        .rev()
         .map(|item| (&item.cluster_name, item))
         .collect();
     let missing = targets.iter().filter_map(|target| {

@@ -45,7 +45,9 @@ pub(super) const NO_FAILOVER: &str =
 impl<K> Nomination<K> {
     /// Says in the preemptor's decision what it waits for.
     pub fn announce(&self, placed: &mut Placed) {
-        let mut names: Vec<_> = (self.names.iter())
+        let mut names: Vec<_> = self
+            .names
+            .iter()
             .map(|(victim, cluster)| format!("{victim} in {cluster}"))
             .collect();
         names.sort();
@@ -64,7 +66,9 @@ impl<K> Nomination<K> {
 /// Completes the solver's decision with all else that has shaped it.
 pub(crate) fn describe(facts: Facts<'_>, placed: &mut Placed) {
     placed.problem = super::unplaced::describe(facts, placed);
-    let (snapshot, binding, goal) = (facts.snapshot, &placed.binding, &placed.goal);
+    let snapshot = facts.snapshot;
+    let binding = &placed.binding;
+    let goal = &placed.goal;
     let (mut reason, mut message) = match &goal.source {
         Source::Policy => (placed.decision().reason, describe_solution(facts, placed)),
         Source::Dependents => (
@@ -104,8 +108,8 @@ pub(crate) fn describe(facts: Facts<'_>, placed: &mut Placed) {
         message += " The requests and node constraints are those of the stable revision, until a rollout has proven the template's. Without \
             the rollout strategy, all clusters would get the template at once.";
     }
-    if let Some(class) =
-        (facts.snapshot.preemption.denied_class.as_ref()).filter(|_| goal.source == Source::Policy)
+    if goal.source == Source::Policy
+        && let Some(class) = facts.snapshot.preemption.denied_class.as_ref()
     {
         message = format!(
             "{message} The priority is 0, because no PlacementRestriction gives PriorityClass {class} to the namespace."
@@ -160,7 +164,9 @@ fn describe_solution(
             format!(" {text} {}.", join_truncated(names))
         }
     };
-    let failed = (memory.avoided(now).map(|(name, _)| name.clone()))
+    let failed = memory
+        .avoided(now)
+        .map(|(name, _)| name.clone())
         .filter(|name| !has(&spec.clusters, name));
     message =
         message + &list("The workload has recently failed in", failed.collect()) + &restricted;
@@ -194,7 +200,9 @@ fn describe_solution(
         });
         message += &describe_shortages(snapshot, binding, open);
     }
-    let causes: Vec<_> = (memory.preempted.iter())
+    let causes: Vec<_> = memory
+        .preempted
+        .iter()
         .map(|(cluster, cause)| format!("{cause} in {cluster}"))
         .collect();
     if causes.is_empty() {
@@ -207,14 +215,16 @@ fn describe_solution(
 /// Names the clusters that only a taint keeps from being chosen.
 fn tainted(snapshot: &Snapshot<'_>, spec: &ResourceBindingSpec) -> Vec<String> {
     let describe = |view: &Arc<ClusterView>| {
-        let taint = taint::first_untolerated(&view.taints, given_tolerations(spec))
-            .filter(|_| is_allowed(snapshot, spec, view))?;
+        if !is_allowed(snapshot, spec, view) {
+            return None;
+        }
+        let taint = taint::first_untolerated(&view.taints, given_tolerations(spec))?;
         // A simulation dates its taints back to that time.
-        let since = (taint
+        let since = taint
             .time_added
             .as_ref()
-            .filter(|added| added.0 != Timestamp::UNIX_EPOCH))
-        .map(|added| format!(" since {}", added.0));
+            .filter(|added| added.0 != Timestamp::UNIX_EPOCH)
+            .map(|added| format!(" since {}", added.0));
         Some(format!(
             "{} ({}{})",
             view.name,

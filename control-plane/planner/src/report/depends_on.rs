@@ -40,8 +40,10 @@ pub(super) fn state(
     kind: &str,
     waits: &BTreeMap<String, Prerequisite>,
 ) -> Option<(WorkloadState, String)> {
-    let first = waits.values().min_by_key(|one| one.why)?;
-    let clusters = waits.iter().filter(|(_, one)| *one == first);
+    let first = waits.values().min_by_key(|prerequisite| prerequisite.why)?;
+    let clusters = waits
+        .iter()
+        .filter(|(_, prerequisite)| *prerequisite == first);
     let clusters = listed(clusters.map(|(name, _)| name.as_str()).collect::<Vec<_>>());
     let state = if first.why <= Unmet::NotPlaced {
         WorkloadState::RolloutPaused

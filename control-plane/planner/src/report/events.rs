@@ -46,7 +46,11 @@ pub(crate) fn problem_events(
         let after = message(after, type_)?;
         (before.and_then(|before| message(before, type_)).as_ref() != Some(&after)).then_some(after)
     };
-    let failed = changed(well_known::FULLY_APPLIED).filter(|_| problems.has_failure);
+    let failed = if problems.has_failure {
+        changed(well_known::FULLY_APPLIED)
+    } else {
+        None
+    };
     let failed = failed.map(|message| TemplateEvent::warning("ApplyFailed", &message));
     let degraded = changed(well_known::DEGRADED)
         .map(|message| TemplateEvent::warning("PodsNotRunning", &message));

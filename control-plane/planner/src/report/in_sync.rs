@@ -56,11 +56,14 @@ pub(crate) fn update(
         })
         .collect();
     let Some((_, first)) = differences.first() else {
-        status.conditions.retain(|one| one.type_ != IN_SYNC);
+        status
+            .conditions
+            .retain(|condition| condition.type_ != IN_SYNC);
         return None;
     };
-    let causes =
-        (differences.iter()).map(|(cluster, one)| (cluster.as_str(), Cause::of_difference(one)));
+    let causes = differences
+        .iter()
+        .map(|(cluster, condition)| (cluster.as_str(), Cause::of_difference(condition)));
     let message = problem::describe(causes)?;
     let is_new = condition::set(
         &mut status.conditions,
@@ -68,10 +71,10 @@ pub(crate) fn update(
     );
     let is_blocked = differences
         .iter()
-        .any(|(_, one)| one.reason == DELETION_BLOCKED);
+        .any(|(_, condition)| condition.reason == DELETION_BLOCKED);
     if is_blocked
         && condition::find(&status.conditions, well_known::FULLY_APPLIED)
-            .is_some_and(|one| one.status == "True")
+            .is_some_and(|condition| condition.status == "True")
     {
         let message = "The object is still being removed from its clusters";
         condition::set(
@@ -85,14 +88,16 @@ pub(crate) fn update(
             ),
         );
     }
-    is_new.then(|| {
-        TemplateEvent::warning(
-            if is_blocked {
-                DELETION_BLOCKED
-            } else {
-                "NotInSync"
-            },
-            &message,
-        )
-    })
+    if !is_new {
+        return None;
+    }
+
+    Some(TemplateEvent::warning(
+        if is_blocked {
+            DELETION_BLOCKED
+        } else {
+            "NotInSync"
+        },
+        &message,
+    ))
 }

@@ -36,20 +36,22 @@ impl Mismatch {
         }
         let label = |needs: String, key: &str| Self::Label {
             needs,
-            has: (cluster.labels.get(key)).map_or_else(
+            has: cluster.labels.get(key).map_or_else(
                 || format!("no label {key}"),
                 |value| format!("{key}={value}"),
             ),
         };
         let selectors = affinity.label_selector.iter();
-        let pairs = (selectors
+        let pairs = selectors
             .clone()
-            .flat_map(|one| one.match_labels.iter().flatten()))
-        .filter(|(key, value)| cluster.labels.get(*key) != Some(value))
-        .map(|(key, value)| label(format!("{key}={value}"), key));
-        let expressions = (selectors.flat_map(|one| one.match_expressions.iter().flatten()))
+            .flat_map(|selector| selector.match_labels.iter().flatten())
+            .filter(|(key, value)| cluster.labels.get(*key) != Some(value))
+            .map(|(key, value)| label(format!("{key}={value}"), key));
+        let expressions = selectors
+            .flat_map(|selector| selector.match_expressions.iter().flatten())
             .filter_map(|part| {
-                let (key, values) = (&part.key, part.values.as_deref().unwrap_or_default());
+                let key = &part.key;
+                let values = part.values.as_deref().unwrap_or_default();
                 let needs = match part.operator.as_str() {
                     "Exists" => format!("a label {key}"),
                     "DoesNotExist" => format!("no label {key}"),
@@ -77,7 +79,10 @@ impl Mismatch {
                     cluster.provider, cluster.region, cluster.zones
                 )
             };
-            (pairs.chain(expressions).next()).unwrap_or_else(|| Self::Fields(fields()))
+            pairs
+                .chain(expressions)
+                .next()
+                .unwrap_or_else(|| Self::Fields(fields()))
         })
     }
 }

@@ -83,8 +83,11 @@ impl Progress {
     /// Also moves the writes and their events into the plan.
     pub(crate) fn of(
         facts: Facts<'_>,
-        (placed, revision, pace): (&Placed, &Revision<'_>, &Pace<'_>),
-        (writes, rollout): (Writes, Outcome<'_>),
+        placed: &Placed,
+        revision: &Revision<'_>,
+        pace: &Pace<'_>,
+        writes: Writes,
+        rollout: Outcome<'_>,
         plan: &mut Plan,
     ) -> Self {
         let held = holds::of_placed(facts, pace, &writes);
@@ -101,8 +104,12 @@ impl Progress {
         let mut frozen = BTreeSet::new();
         for (cluster, keep) in writes.kept {
             match keep {
-                Wait::Quota => drop(delivery.held.insert(cluster)),
-                Wait::SuspendedUser => drop(frozen.insert(cluster)),
+                Wait::Quota => {
+                    delivery.held.insert(cluster);
+                }
+                Wait::SuspendedUser => {
+                    frozen.insert(cluster);
+                }
                 _ => delivery
                     .errors
                     .extend(keep.error().map(|error| (cluster, error))),
@@ -116,10 +123,16 @@ impl Progress {
             rollout.state = awaited;
         }
         let waiting = depends_on::state(&facts.info.kind, &facts.snapshot.order.prerequisites);
-        rollout.state = (waiting.into_iter().chain(rollout.state)).min_by_key(|(state, _)| *state);
+        rollout.state = waiting
+            .into_iter()
+            .chain(rollout.state)
+            .min_by_key(|(state, _)| *state);
         plan.steps
             .extend(writes.steps.into_iter().chain(rollout.steps.drain(..)));
-        plan.problem_events = (writes.detached.iter().map(moves::claims_event))
+        plan.problem_events = writes
+            .detached
+            .iter()
+            .map(moves::claims_event)
             .chain(writes.events)
             .collect();
         plan.rollout_events = std::mem::take(&mut rollout.events);

@@ -74,15 +74,19 @@ pub(super) fn describe(kind: &str, pace: &Pace<'_>) -> Vec<String> {
         .blocked
         .iter()
         .map(|(target, why)| describe_replacement(&target.name, why));
-    let waits =
-        (pace.waits.iter()).map(|(cluster, wait)| format!("The {kind} in {cluster} {wait}."));
-    let frozen = (pace.waits.iter())
+    let waits = pace
+        .waits
+        .iter()
+        .map(|(cluster, wait)| format!("The {kind} in {cluster} {wait}."));
+    let frozen = pace
+        .waits
+        .iter()
         .filter(|(name, _)| {
             pace.targets.contains(name)
                 && matches!(pace.steps.get(name), Some(Step::Hold | Step::Stop))
         })
         .map(|(name, _)| format!("The {kind} in {name} is not updated meanwhile."));
-    let shrinking = (pace.handover.clusters.iter()).map(|(name, (kept, _))| {
+    let shrinking = pace.handover.clusters.iter().map(|(name, (kept, _))| {
         format!("The {kind} in {name} keeps {kept} replicas until those of the other clusters are available.")
     });
     waits
@@ -97,12 +101,20 @@ pub(super) fn summary(pace: &Pace<'_>) -> Option<String> {
     if let Some((target, why)) = pace.blocked.first() {
         return Some(describe_replacement(&target.name, why));
     }
-    let waits = (pace.waits.iter()).map(|(cluster, wait)| (cluster.to_string(), wait.to_string()));
-    let shrinking =
-        (pace.handover.clusters.keys()).map(|name| (name.clone(), Wait::Handover.to_string()));
+    let waits = pace
+        .waits
+        .iter()
+        .map(|(cluster, wait)| (cluster.to_string(), wait.to_string()));
+    let shrinking = pace
+        .handover
+        .clusters
+        .keys()
+        .map(|name| (name.clone(), Wait::Handover.to_string()));
     let waits: Vec<_> = waits.chain(shrinking).collect();
     problem::describe(
-        (waits.iter()).map(|(cluster, what)| (cluster.as_str(), problem::Cause::Waits(what))),
+        waits
+            .iter()
+            .map(|(cluster, what)| (cluster.as_str(), problem::Cause::Waits(what))),
     )
 }
 
@@ -171,29 +183,29 @@ pub(super) fn events(facts: Facts<'_>, goal: &Goal, pace: &Pace<'_>) -> Vec<Evic
         task.reason != STUCK_REASON
             && stored.is_none_or(|stored| tasks::of(&stored.spec, &task.from_cluster).is_none())
     };
-    let started = (spec
+    let started = spec
         .graceful_eviction_tasks
         .iter()
-        .chain(pace.ended.iter().map(|(task, _)| *task)))
-    .filter(is_new)
-    .map(|task| task_event(task, Transition::Started));
-    let stuck = (goal
+        .chain(pace.ended.iter().map(|(task, _)| *task))
+        .filter(is_new)
+        .map(|task| task_event(task, Transition::Started));
+    let stuck = goal
         .causes
         .due
         .iter()
-        .filter(|due| matches!(due.cause, Cause::Stuck(_) | Cause::Unfit(_))))
-    .map(|Due { cluster, .. }| {
-        let moved = binding::share(facts.stored_clusters(), cluster)
-            - binding::share(&spec.clusters, cluster);
-        let transition = Transition::Rebalance(RebalanceStage::Started);
-        let message = format!("{moved} replica(s) move, because they cannot run in {cluster}");
-        EvictionEvent {
-            cluster: cluster.clone(),
-            transition,
-            reason: STUCK_REASON.to_owned(),
-            message,
-        }
-    });
+        .filter(|due| matches!(due.cause, Cause::Stuck(_) | Cause::Unfit(_)))
+        .map(|Due { cluster, .. }| {
+            let moved = binding::share(facts.stored_clusters(), cluster)
+                - binding::share(&spec.clusters, cluster);
+            let transition = Transition::Rebalance(RebalanceStage::Started);
+            let message = format!("{moved} replica(s) move, because they cannot run in {cluster}");
+            EvictionEvent {
+                cluster: cluster.clone(),
+                transition,
+                reason: STUCK_REASON.to_owned(),
+                message,
+            }
+        });
     // Stuck replicas are reported once, when they are first held.
     let was_held = |due: &Due| {
         stored.is_some_and(|stored| {
@@ -202,26 +214,26 @@ pub(super) fn events(facts: Facts<'_>, goal: &Goal, pace: &Pace<'_>) -> Vec<Evic
                 .moves
                 .stuck
                 .get(&due.cluster)
-                .is_some_and(|one| one.is_held)
+                .is_some_and(|stuck| stuck.is_held)
         })
     };
-    let held = (goal
+    let held = goal
         .causes
         .held
         .iter()
-        .filter(|(due, _)| !matches!(due.cause, Cause::Stuck(_)) || !was_held(due)))
-    .filter_map(|held| Some(describe_held(held, spec)?.1));
+        .filter(|(due, _)| !matches!(due.cause, Cause::Stuck(_)) || !was_held(due))
+        .filter_map(|held| Some(describe_held(held, spec)?.1));
     let cancelled = goal
         .cancelled
         .iter()
         .map(|task| task_event(task, Transition::Cancelled));
-    (cancelled
+    cancelled
         .chain(stuck)
         .chain(started)
         .chain(ended)
         .chain(held)
-        .chain(goal.skew.iter().map(skew_event)))
-    .collect()
+        .chain(goal.skew.iter().map(skew_event))
+        .collect()
 }
 
 fn skew_event(SkewEvent { clusters, step }: &SkewEvent) -> EvictionEvent {

@@ -59,7 +59,7 @@ pub(crate) fn record(
         // An autoscaler's morning must not push the night's failover out.
         let scaled = entries[..MAX_ENTRIES]
             .iter()
-            .position(|one| one.cause == SCALED);
+            .position(|entry| entry.cause == SCALED);
         entries.remove(scaled.unwrap_or(0));
     }
 }
@@ -88,7 +88,8 @@ fn cause<'a>(
     let after = &next.spec;
     evicted.unwrap_or_else(|| {
         if before.placement != after.placement {
-            let policy = binding::claiming_policy(next).map(text::full_name);
+            let policy = binding::claiming_policy(next)
+                .map(|(namespace, name)| text::full_name(namespace, name));
             ("PolicyChanged", policy.unwrap_or_default())
         } else if before.replicas != after.replicas {
             (
@@ -100,7 +101,7 @@ fn cause<'a>(
                 "Rebalanced",
                 "a user asked for a fresh placement".to_owned(),
             )
-        } else if let Some(target) = (after.clusters.iter()).find(|target| {
+        } else if let Some(target) = after.clusters.iter().find(|target| {
             current.is_some_and(|current| current.memory.moves.evacuation.is_due_in(&target.name))
         }) {
             (

@@ -54,10 +54,10 @@ fn after_subject(message: &str) -> &str {
     let is_subject = |start: &str| {
         start.starts_with(|first: char| first.is_ascii_uppercase()) && start.split(' ').count() == 2
     };
-    (message
+    message
         .split_once(": ")
-        .filter(|(start, _)| is_subject(start)))
-    .map_or(message, |(_, rest)| rest)
+        .filter(|(start, _)| is_subject(start))
+        .map_or(message, |(_, rest)| rest)
 }
 
 impl<'a> Cause<'a> {
@@ -72,10 +72,10 @@ impl<'a> Cause<'a> {
             .strip_prefix("pod ")
             .and_then(|rest| rest.split_once(": "));
         let said = of_pod.map_or(said, |(_, rest)| rest);
-        let named = (said
+        let named = said
             .strip_suffix(')')
-            .and_then(|rest| rest.rsplit_once(" (container ")))
-        .and_then(|(_, names)| names.split_once(", image "));
+            .and_then(|rest| rest.rsplit_once(" (container "))
+            .and_then(|(_, names)| names.split_once(", image "));
         let (container, image) = named.unzip();
         match reason.as_str() {
             "ErrImagePull" | "ImagePullBackOff" | "ErrImageNeverPull" | "InvalidImageName" => {
@@ -187,7 +187,10 @@ impl<'a> Cause<'a> {
     fn identity(self) -> (String, String) {
         match (self, self.parts()) {
             (Self::ImagePull { .. }, (clause, _)) => (clause, String::new()),
-            (_, (clause, words)) => (clause, words.replace(|one: char| one.is_ascii_digit(), "")),
+            (_, (clause, words)) => (
+                clause,
+                words.replace(|character: char| character.is_ascii_digit(), ""),
+            ),
         }
     }
 }
@@ -212,8 +215,8 @@ pub(crate) fn describe<'a>(
         )
     });
     let sentence = |group: &[(&str, Cause<'_>)]| {
-        let ((first, cause), clusters) =
-            (group[0], listed(group.iter().map(|(cluster, _)| *cluster)));
+        let (first, cause) = group[0];
+        let clusters = listed(group.iter().map(|(cluster, _)| *cluster));
         if group.iter().all(|(_, other)| *other == cause) {
             return format!("In {clusters}, {}.", cause.clause());
         }

@@ -103,13 +103,13 @@ pub fn why_unhealthy(work: Option<&TrackedWork>, content: &str) -> String {
                 .clone(),
         )
     };
-    (failed
+    failed
         .or_else(script)
-        .or_else(|| Some(Cause::of_pods(degraded?).clause())))
-    .unwrap_or_else(
-        || match reported_status(work).and_then(evenkeel_interpreter::rejection) {
-            Some(why) => format!("{content} is applied, but not healthy: {why}"),
-            None => format!("{content} is applied, but not healthy"),
-        },
-    )
+        .or_else(|| Some(Cause::of_pods(degraded?).clause()))
+        .unwrap_or_else(
+            || match reported_status(work).and_then(evenkeel_interpreter::rejection) {
+                Some(why) => format!("{content} is applied, but not healthy: {why}"),
+                None => format!("{content} is applied, but not healthy"),
+            },
+        )
 }

@@ -71,10 +71,14 @@ impl RolloutPlan {
         let own = &facts.snapshot.rollout.own;
         let before = own.status_of(&facts.info.uid);
         let status = next.rollout.status.get_or_insert_default();
-        let message =
-            (next.state.as_ref()).map_or_else(String::new, |note| note.sentence(status.revision));
+        let message = next
+            .state
+            .as_ref()
+            .map_or_else(String::new, |note| note.sentence(status.revision));
         // These waits are recorded when they begin.
-        let begun = (next.state.iter())
+        let begun = next
+            .state
+            .iter()
             .filter(|note| {
                 matches!(
                     note,
@@ -84,7 +88,10 @@ impl RolloutPlan {
                 )
             })
             .filter(|_| status.message != message);
-        let events = (next.notes.iter().chain(begun))
+        let events = next
+            .notes
+            .iter()
+            .chain(begun)
             .filter_map(|note| note.event(status.revision))
             .collect();
         status.message = message;
@@ -94,11 +101,14 @@ impl RolloutPlan {
         let stored = before.filter(|before| before.revision == status.revision);
         let failure = if status.has_failed() {
             stored
-                .filter(|one| one.has_failed())
+                .filter(|status| status.has_failed())
                 .map(|_| status.message.clone())
         } else {
-            (next.withheld.as_ref())
-                .filter(|one| one.has_template && stored.is_some() && has_succeeded(status))
+            next.withheld
+                .as_ref()
+                .filter(|withheld| {
+                    withheld.has_template && stored.is_some() && has_succeeded(status)
+                })
                 .map(Withheld::sentence)
         };
         let set_back = || {
@@ -165,14 +175,15 @@ fn names(objects: &[RevisionObject]) -> String {
     join_truncated(
         objects
             .iter()
-            .map(|one| format!("{} {}", one.kind, one.name))
+            .map(|object| format!("{} {}", object.kind, object.name))
             .collect(),
     )
 }
 
 impl Withheld {
     fn sentence(&self) -> String {
-        let (objects, revision) = (names(&self.objects), self.revision);
+        let objects = names(&self.objects);
+        let revision = self.revision;
         format!(
             "The last edit of {objects} was rolled back, and stays out of revision {revision}. Edit it again to retry."
         )

@@ -60,7 +60,11 @@ pub(crate) fn set(status: &mut ResourceBindingStatus, state: State, message: &st
         "False"
     };
     let desired = condition::new(READY, is_ready, &state.to_string(), message, now);
-    match status.conditions.iter_mut().find(|one| one.type_ == READY) {
+    match status
+        .conditions
+        .iter_mut()
+        .find(|condition| condition.type_ == READY)
+    {
         Some(current) if current.reason == desired.reason => current.message = desired.message,
         Some(current) => *current = desired,
         None => status.conditions.push(desired),
@@ -92,12 +96,12 @@ pub(crate) fn set_kept(
 /// Returns why a member's controller does not get on with an object that it has not rejected.
 fn hindrance(item: &AggregatedStatusItem) -> Option<Cause<'_>> {
     let mut conditions = item.status.as_ref()?["conditions"].as_array()?.iter();
-    conditions.find_map(|one| match one["reason"].as_str()? {
+    conditions.find_map(|condition| match condition["reason"].as_str()? {
         "DeploymentPaused" => Some(Cause::Paused),
         "InsufficientPods" => Some(Cause::BudgetExhausted),
-        reason if one["type"] == "Ready" && one["status"] == "False" => Some(Cause::SaysUnready(
-            one["message"].as_str().unwrap_or(reason),
-        )),
+        reason if condition["type"] == "Ready" && condition["status"] == "False" => Some(
+            Cause::SaysUnready(condition["message"].as_str().unwrap_or(reason)),
+        ),
         _ => None,
     })
 }
@@ -111,27 +115,37 @@ fn judge(status: &ResourceBindingStatus, facts: Facts<'_>) -> (State, String) {
         ..
     } = facts;
     let find = |type_: &str, value: &str| {
-        condition::find(&status.conditions, type_).filter(|one| one.status == value)
+        condition::find(&status.conditions, type_).filter(|condition| condition.status == value)
     };
     let because = |state: State, type_: &str, value: &str| {
-        find(type_, value).map(|one| (state, one.message.clone()))
+        find(type_, value).map(|condition| (state, condition.message.clone()))
     };
-    let unapplied =
-        |state: State, holds: bool| because(state, FULLY_APPLIED, "False").filter(|_| holds);
-    let unscheduled = find(SCHEDULED, "False").map(|one| {
-        let state = match one.reason.as_str() {
+    let unapplied = |state: State, holds: bool| {
+        if holds {
+            because(state, FULLY_APPLIED, "False")
+        } else {
+            None
+        }
+    };
+    let unscheduled = find(SCHEDULED, "False").map(|condition| {
+        let state = match condition.reason.as_str() {
             reason::SUSPENDED => State::Suspended,
             QUOTA_EXCEEDED if !status.aggregated_status.is_empty() => State::QuotaExceeded,
             _ => State::Unplaced,
         };
-        (state, facts.unplaced.unwrap_or_else(|| one.message.clone()))
+        (
+            state,
+            facts.unplaced.unwrap_or_else(|| condition.message.clone()),
+        )
     });
     let has_failed_script = find(INTERPRETED, "False")
-        .is_some_and(|one| one.reason == well_known::REASON_SCRIPT_FAILED);
-    let unhealthy = (status.aggregated_status.iter()).filter(|item| {
+        .is_some_and(|condition| condition.reason == well_known::REASON_SCRIPT_FAILED);
+    let unhealthy = status.aggregated_status.iter().filter(|item| {
         item.health == Some(Health::Unhealthy) && delivery.targets.contains(&item.cluster_name)
     });
-    let rejections: Vec<_> = (unhealthy.clone().filter(|_| !is_finished))
+    let rejections: Vec<_> = unhealthy
+        .clone()
+        .filter(|_| !is_finished)
         .filter_map(|item| {
             Some((
                 item.cluster_name.as_str(),
@@ -139,8 +153,9 @@ fn judge(status: &ResourceBindingStatus, facts: Facts<'_>) -> (State, String) {
             ))
         })
         .collect();
-    let rejected =
-        (rejections.iter()).map(|(cluster, why)| (*cluster, Cause::ControllerFails(why)));
+    let rejected = rejections
+        .iter()
+        .map(|(cluster, why)| (*cluster, Cause::ControllerFails(why)));
     let (state, usual) = if is_finished {
         (State::Degraded, Cause::Failed)
     } else {
@@ -152,7 +167,10 @@ fn judge(status: &ResourceBindingStatus, facts: Facts<'_>) -> (State, String) {
             hindrance(item).filter(|_| !is_finished).unwrap_or(usual),
         )
     });
-    let not_ready = (delivery.targets.iter().filter(|name| !is_ready(name)))
+    let not_ready = delivery
+        .targets
+        .iter()
+        .filter(|name| !is_ready(name))
         .map(|name| (name.as_str(), Cause::NotReady));
     // What a failover waits for matters as much as its cause.
     let not_ready = problem::describe(not_ready).map(|message| {
@@ -165,7 +183,10 @@ fn judge(status: &ResourceBindingStatus, facts: Facts<'_>) -> (State, String) {
             None => message,
         }
     });
-    let suspended = (facts.suspended.iter()).map(|name| (name.as_str(), Cause::Suspended));
+    let suspended = facts
+        .suspended
+        .iter()
+        .map(|name| (name.as_str(), Cause::Suspended));
     let found = [
         facts.rollout,
         unscheduled,

@@ -37,14 +37,19 @@ fn purging(
     binding: &TrackedBinding,
     targets: &BTreeSet<String>,
 ) -> impl Iterator<Item = AggregatedStatusItem> {
-    (snapshot.works.iter())
+    snapshot
+        .works
+        .iter()
         .filter(|(cluster, work)| {
             !targets.contains(*cluster) && work.metadata.deletion_timestamp.is_some()
         })
         .filter(|(cluster, work)| {
             find_cluster(snapshot.fleet, cluster).is_some_and(|view| view.ready)
                 || work.current_condition(IN_SYNC).is_some()
-                || (binding.spec.graceful_eviction_tasks.iter())
+                || binding
+                    .spec
+                    .graceful_eviction_tasks
+                    .iter()
                     .any(|task| task.from_cluster == **cluster)
         })
         .map(|(cluster, _)| AggregatedStatusItem {
@@ -62,22 +67,28 @@ pub(crate) fn update(
     mut progress: Progress,
     plan: &mut Plan,
 ) {
-    let (snapshot, object, info) = (facts.snapshot, facts.object, facts.info);
+    let snapshot = facts.snapshot;
+    let object = facts.object;
+    let info = facts.info;
     let observed = facts.observed;
-    let (now, before) = (observed.now, current.status.as_ref());
+    let now = observed.now;
+    let before = current.status.as_ref();
     plan.requeue_after = plan
         .requeue_after
         .into_iter()
         .chain(jobs::time_to_live(object, now))
         .min();
     // A Work that this plan creates is reported at once, which saves a write of the status.
-    (progress.created).retain(|cluster, _| {
+    progress.created.retain(|cluster, _| {
         !progress.delivery.errors.contains_key(cluster) && !job::is_job(object)
     });
     let items = items(snapshot, current, &progress);
     let (write, error) = super::template::update(facts, current, &items, &progress);
     plan.steps.extend(write);
-    let failure = (info.error.as_ref().or(error.as_ref()))
+    let failure = info
+        .error
+        .as_ref()
+        .or(error.as_ref())
         .map(|error| (well_known::REASON_SCRIPT_FAILED, error.to_string()));
     let delivery = &progress.delivery;
     let mut problems =
@@ -88,7 +99,8 @@ pub(crate) fn update(
         .iter()
         .filter(|name| crate::objects::binding::is_suspended(&current.spec, name));
     problems.suspended.extend(suspended.cloned());
-    problems.interpreter = (failure.or(problems.interpreter))
+    problems.interpreter = failure
+        .or(problems.interpreter)
         .or_else(|| uninterpreted(snapshot, object, info, current))
         .or_else(|| super::whole_numbers::warning(facts, current));
     let mut status = conditions::render(current, decision, items, delivery, &problems, now);
@@ -98,14 +110,16 @@ pub(crate) fn update(
         let find = |kind| condition::find(&before.conditions, kind);
         if let Some(scheduled) = find(well_known::SCHEDULED) {
             let own = status.conditions.iter_mut();
-            own.filter(|one| one.type_ == well_known::SCHEDULED)
-                .for_each(|one| one.clone_from(scheduled));
+            own.filter(|condition| condition.type_ == well_known::SCHEDULED)
+                .for_each(|condition| condition.clone_from(scheduled));
         }
-        (status.last_scheduled_time).clone_from(&before.last_scheduled_time);
-        let unplaced =
-            find(well_known::READY).filter(|one| one.reason == WorkloadState::Unplaced.to_string());
+        status
+            .last_scheduled_time
+            .clone_from(&before.last_scheduled_time);
+        let unplaced = find(well_known::READY)
+            .filter(|condition| condition.reason == WorkloadState::Unplaced.to_string());
         progress.unplaced = unplaced
-            .map(|one| one.message.clone())
+            .map(|condition| condition.message.clone())
             .or(progress.unplaced);
     }
     status.waits = progress.listed_waits;
@@ -136,17 +150,20 @@ pub(crate) fn update(
         waits: progress.waits,
         is_finished: jobs::is_finished(object),
         is_ready: &|name| observed.is_ready(name),
-        suspended: (snapshot.works.iter().filter(|(name, work)| {
-            is_undispatched((name, work)) && delivery.targets.contains(*name)
-        }))
-        .map(|(name, _)| name.clone())
-        .collect(),
+        suspended: snapshot
+            .works
+            .iter()
+            .filter(|(name, work)| {
+                is_undispatched((name, work)) && delivery.targets.contains(*name)
+            })
+            .map(|(name, _)| name.clone())
+            .collect(),
     };
     state::update(&mut status, facts, now);
     // A held eviction is reported when the condition's message changes, not on every reconcile.
     if before.and_then(scheduled_message) == scheduled_message(&status) {
         plan.evictions
-            .retain(|one| one.transition != Transition::Held);
+            .retain(|event| event.transition != Transition::Held);
     }
     if snapshot.claim.is_some() && standing.is_none() {
         plan.scheduling_event = events::scheduling_event(before, decision);
@@ -173,7 +190,7 @@ fn is_standing(
 ) -> bool {
     let scheduled = condition::find(&before.conditions, well_known::SCHEDULED);
     Some(before.scheduler_observed_generation) == current.metadata.generation
-        && scheduled.is_some_and(|one| decision.scheduled || one.status == "False")
+        && scheduled.is_some_and(|condition| decision.scheduled || condition.status == "False")
 }
 
 /// Returns the binding's item for each cluster that has a Work, or gets one.
@@ -189,13 +206,17 @@ fn items(
         work.spec.suspend_dispatching = is_suspended;
         work
     });
-    let new = (created.keys()).map(|cluster| {
+    let new = created.keys().map(|cluster| {
         (
             cluster,
             &unreported[usize::from(binding::is_suspended(&current.spec, cluster))],
         )
     });
-    let works = (snapshot.works.iter().chain(new)).map(|(cluster, work)| (cluster.as_str(), work));
+    let works = snapshot
+        .works
+        .iter()
+        .chain(new)
+        .map(|(cluster, work)| (cluster.as_str(), work));
     let mut items = conditions::reports(works, &delivery.outdated, |name| {
         find_cluster(snapshot.fleet, name)
     });
@@ -222,8 +243,9 @@ fn uninterpreted(
     let can_divide = snapshot.interpreter.can_divide(object);
     // A wildcard selects many kinds that are no workloads.
     let mut selectors = policy.resource_selectors.iter();
-    let is_named = selectors
-        .any(|one| !is_wildcard(one) && selects_kind(one, group_of(&info.api_version), &info.kind));
+    let is_named = selectors.any(|selector| {
+        !is_wildcard(selector) && selects_kind(selector, group_of(&info.api_version), &info.kind)
+    });
     let is_workload = || {
         is_named
             || can_divide
@@ -243,10 +265,20 @@ fn uninterpreted(
         && binding.spec.clusters.len() > 1
         && !(can_divide && info.replicas.is_some())
         && is_workload();
-    is_undivided.then(|| {
-        let cause = if can_divide { "the object does not set its replicas".to_owned() } else { evenkeel_render::template::unknown_replicas(&info.kind) };
-        ("ReplicasUnknown", format!("The policy divides replicas, but each cluster gets the whole object, because {cause}."))
-    })
+    if !is_undivided {
+        return None;
+    }
+    let cause = if can_divide {
+        "the object does not set its replicas".to_owned()
+    } else {
+        evenkeel_render::template::unknown_replicas(&info.kind)
+    };
+    Some((
+        "ReplicasUnknown",
+        format!(
+            "The policy divides replicas, but each cluster gets the whole object, because {cause}."
+        ),
+    ))
 }
 
 fn scheduled_message(status: &ResourceBindingStatus) -> Option<&String> {

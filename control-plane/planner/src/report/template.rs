@@ -44,7 +44,9 @@ fn aggregate(
     items: &[AggregatedStatusItem],
     progress: &Progress,
 ) -> Result<Option<Value>, ScriptError> {
-    let (snapshot, object, observed) = (facts.snapshot, facts.object, facts.observed);
+    let snapshot = facts.snapshot;
+    let object = facts.object;
+    let observed = facts.observed;
     let Progress {
         delivery,
         created,
@@ -58,7 +60,9 @@ fn aggregate(
         delivery.job.kept.contains(name)
             || (delivery.targets.contains(name) && !leaving.contains(&name.as_str()))
     };
-    let mut staying: Vec<_> = (items.iter().filter(|item| counts(&item.cluster_name)))
+    let mut staying: Vec<_> = items
+        .iter()
+        .filter(|item| counts(&item.cluster_name))
         .cloned()
         .collect();
     let has_work = |cluster: &String| items.iter().any(|item| item.cluster_name == *cluster);
@@ -71,12 +75,12 @@ fn aggregate(
         );
     } else {
         // A cluster whose Work cannot be created must not be left out of a status that says "ready".
-        let blocked = (delivery
+        let blocked = delivery
             .errors
             .keys()
             .chain(&delivery.held)
-            .chain(&delivery.staged))
-        .chain(delivery.targets.iter().filter(|_| is_purging));
+            .chain(&delivery.staged)
+            .chain(delivery.targets.iter().filter(|_| is_purging));
         let blocked: BTreeSet<_> = blocked.filter(|cluster| !has_work(cluster)).collect();
         staying.extend(blocked.into_iter().map(|cluster| AggregatedStatusItem {
             cluster_name: cluster.clone(),
@@ -111,7 +115,7 @@ fn aggregate(
             (report.desired_replicas, report.item.health) = (share, None);
         }
     }
-    (snapshot.interpreter).aggregate_status(
+    snapshot.interpreter.aggregate_status(
         object,
         reports,
         &aggregation(current, mode, is_held, rollout),
@@ -133,7 +137,8 @@ fn aggregation(
     is_held: bool,
     rollout: &RolloutPlan,
 ) -> Aggregation {
-    let (replicas, clusters) = (binding.spec.replicas, &binding.spec.clusters);
+    let replicas = binding.spec.replicas;
+    let clusters = &binding.spec.clusters;
     let assigned = binding::total(clusters);
     let is_worst = mode.is_some_and(|mode| {
         matches!(

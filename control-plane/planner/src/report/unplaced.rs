@@ -94,10 +94,8 @@ impl fmt::Display for Unplaced {
                 let mut conditions: Vec<_> = all.iter().map(|(_, key)| condition_of(key)).collect();
                 conditions.sort();
                 conditions.dedup();
-                let (clusters, verb) = (
-                    listed(all.iter().map(|(name, _)| &**name)),
-                    if all.len() == 1 { "is" } else { "are" },
-                );
+                let clusters = listed(all.iter().map(|(name, _)| &**name));
+                let verb = if all.len() == 1 { "is" } else { "are" };
                 write!(
                     f,
                     "Its policy allows only {clusters}, which {verb} {}.",
@@ -122,7 +120,8 @@ impl fmt::Display for Unplaced {
                     "" => write!(f, "No cluster has the capacity for {what}.")?,
                     by => write!(f, "It is {by}, and no cluster has the capacity for {what}.")?,
                 }
-                (shortage.iter())
+                shortage
+                    .iter()
                     .try_for_each(|(cause, clusters)| write!(f, " In {clusters}: {cause}."))
             }
             Self::Pinned(clusters, why) => write!(
@@ -138,10 +137,8 @@ impl fmt::Display for Unplaced {
 
 /// Returns why the policy and the restrictions leave no cluster, if they leave none.
 fn without_cluster(snapshot: &Snapshot<'_>, spec: &ResourceBindingSpec) -> Option<Unplaced> {
-    let (placement, fleet) = (
-        spec.placement.as_ref()?,
-        snapshot.fleet.iter().map(AsRef::as_ref),
-    );
+    let placement = spec.placement.as_ref()?;
+    let fleet = snapshot.fleet.iter().map(AsRef::as_ref);
     let allowed: Vec<&ClusterView> = fleet
         .clone()
         .filter(|view| is_allowed(snapshot, spec, view))
@@ -149,10 +146,13 @@ fn without_cluster(snapshot: &Snapshot<'_>, spec: &ResourceBindingSpec) -> Optio
     if !allowed.is_empty() {
         let tainted = |view: &&ClusterView| {
             // A drain also cordons, and says more.
-            let taints =
-                (view.taints.iter().filter(|one| one.key == TAINT_DRAIN)).chain(&view.taints);
-            let mut untolerated = taints.filter(|one| {
-                taint::first_untolerated(std::slice::from_ref(*one), given_tolerations(spec))
+            let taints = view
+                .taints
+                .iter()
+                .filter(|taint| taint.key == TAINT_DRAIN)
+                .chain(&view.taints);
+            let mut untolerated = taints.filter(|taint| {
+                taint::first_untolerated(std::slice::from_ref(*taint), given_tolerations(spec))
                     .is_some()
             });
             Some((view.name.clone(), untolerated.next()?.key.clone()))
@@ -179,7 +179,7 @@ fn without_cluster(snapshot: &Snapshot<'_>, spec: &ResourceBindingSpec) -> Optio
     if snapshot.fleet.is_empty() {
         return Some(Unplaced::EmptyFleet);
     }
-    let affinity = (placement.cluster_affinity.as_ref()).or(placement
+    let affinity = placement.cluster_affinity.as_ref().or(placement
         .cluster_affinities
         .first()
         .map(|term| &term.affinity))?;
@@ -195,10 +195,10 @@ fn without_cluster(snapshot: &Snapshot<'_>, spec: &ResourceBindingSpec) -> Optio
             affinity.cluster_names.iter().map(String::as_str),
         )));
     }
-    let commonest = (groups
+    let commonest = groups
         .into_iter()
-        .filter(|(why, _)| !matches!(why, Mismatch::Excluded | Mismatch::Unnamed)))
-    .max_by_key(|(_, names)| names.len());
+        .filter(|(why, _)| !matches!(why, Mismatch::Excluded | Mismatch::Unnamed))
+        .max_by_key(|(_, names)| names.len());
     Some(Unplaced::NoMatch(
         commonest.map(|(why, names)| (why, listed(names))),
     ))
@@ -210,7 +210,11 @@ fn staying(goal: &Goal) -> Option<String> {
         return Some(NO_FAILOVER.to_owned());
     }
     let why = goal.causes.held.first()?.1.to_string();
-    let same = (goal.causes.held.iter()).filter(|(_, obstacle)| obstacle.to_string() == why);
+    let same = goal
+        .causes
+        .held
+        .iter()
+        .filter(|(_, obstacle)| obstacle.to_string() == why);
     Some(
         Unplaced::Pinned(
             listed(same.map(|(due, _)| due.cluster.as_str())),
@@ -222,18 +226,22 @@ fn staying(goal: &Goal) -> Option<String> {
 
 /// Returns the sentences, or `None` if the `Scheduled` condition has nothing to shorten. The decision is still the solver's own.
 pub(super) fn describe(Facts { snapshot, info, .. }: Facts<'_>, placed: &Placed) -> Option<String> {
-    let (Placed { binding, goal, .. }, decision) = (placed, placed.decision());
+    let Placed { binding, goal, .. } = placed;
+    let decision = placed.decision();
     if let Some(why) = &goal.quota.refusal {
         return Some(Unplaced::Quota(why.clone()).to_string());
     }
-    let pinned: Vec<_> = (goal.causes.held.iter())
+    let pinned: Vec<_> = goal
+        .causes
+        .held
+        .iter()
         .filter_map(|(due, obstacle)| match obstacle {
             Wait::NoRoom(_, why) => Some((due.cluster.as_str(), why)),
             _ => None,
         })
         .collect();
     let shortfall = goal.solution.shortfall;
-    let limit = shortfall.map(|one| one.limit);
+    let limit = shortfall.map(|shortfall| shortfall.limit);
     if goal.source != Source::Policy || limit == Some(Limit::Postponed) {
         return None;
     }
@@ -260,10 +268,11 @@ pub(super) fn describe(Facts { snapshot, info, .. }: Facts<'_>, placed: &Placed)
         let commonest = lacking.into_iter().max_by_key(|(_, names)| names.len());
         Unplaced::Capacity {
             replicas: shortfall
-                .map(|one| one.replicas)
+                .map(|shortfall| shortfall.replicas)
                 .filter(|count| (1..i64::from(binding.spec.replicas)).contains(count)),
             preempted: preempted.map_or_default(|(cluster, cause)| format!("{cause} in {cluster}")),
-            shortage: (commonest.filter(|_| binding.spec.components.is_empty()))
+            shortage: commonest
+                .filter(|_| binding.spec.components.is_empty())
                 .map(|(cause, names)| (cause, listed(names.iter().map(String::as_str)))),
         }
     } else {

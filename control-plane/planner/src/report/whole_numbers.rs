@@ -13,12 +13,18 @@ pub(super) fn warning(
     if !binding::is_divided(&current.spec) || current.spec.clusters.len() < 2 {
         return None;
     }
-    let written = (facts.object.pointer(PARTITION))
-        .filter(|_| builtin::kind(facts.object) == Some("StatefulSet"));
-    let mut manifests =
-        (facts.snapshot.works.values()).flat_map(|work| &work.spec.workload.manifests);
-    let is_delivered =
-        facts.snapshot.works.is_empty() || manifests.any(|one| one.pointer(PARTITION) == written);
+    let written = if builtin::kind(facts.object) == Some("StatefulSet") {
+        facts.object.pointer(PARTITION)
+    } else {
+        None
+    };
+    let mut manifests = facts
+        .snapshot
+        .works
+        .values()
+        .flat_map(|work| &work.spec.workload.manifests);
+    let is_delivered = facts.snapshot.works.is_empty()
+        || manifests.any(|manifest| manifest.pointer(PARTITION) == written);
     let partition = written.filter(|count| **count != 0 && is_delivered);
     let partition = partition.map(|count| format!(
         "The partition of {count} applies in each cluster, whose pods count from the first ordinal, so each keeps up to {count} pods at the old revision. \
@@ -29,10 +35,12 @@ pub(super) fn warning(
          Use maxUnavailable or a percentage instead."
     ));
     let sentences: Vec<_> = partition.into_iter().chain(budget).collect();
-    (!sentences.is_empty()).then(|| {
-        (
-            "CountedInEachCluster",
-            format!("The replicas are divided. {}", sentences.join(" ")),
-        )
-    })
+    if sentences.is_empty() {
+        return None;
+    }
+
+    Some((
+        "CountedInEachCluster",
+        format!("The replicas are divided. {}", sentences.join(" ")),
+    ))
 }

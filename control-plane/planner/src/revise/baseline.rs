@@ -23,8 +23,10 @@ fn scheduled_pods(work: &TrackedWork) -> Option<i64> {
 
 /// Returns why the object of a Work is unhealthy, if it is a disruption budget or its controller says so.
 fn unhealthy_cause(work: &TrackedWork) -> Option<String> {
-    let status =
-        reported_status(work).filter(|_| CopyView::of(work, true).health == Health::Unhealthy)?;
+    if CopyView::of(work, true).health != Health::Unhealthy {
+        return None;
+    }
+    let status = reported_status(work)?;
     let lacks_pods = status["currentHealthy"].as_i64() < status["desiredHealthy"].as_i64();
     evenkeel_interpreter::rejection(status)
         .or_else(|| lacks_pods.then(|| "InsufficientPods".to_owned()))

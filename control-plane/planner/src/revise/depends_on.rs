@@ -66,7 +66,7 @@ fn users_metadata(work: &TrackedWork) -> Value {
             .workload
             .manifests
             .iter()
-            .filter_map(|one| one["metadata"][field].as_object());
+            .filter_map(|manifest| manifest["metadata"][field].as_object());
         all.flatten()
             .filter(|(key, _)| !is_bookkeeping(key))
             .collect::<Vec<_>>()
@@ -152,12 +152,14 @@ impl Revision<'_> {
     /// `None` that it has no part there.
     #[expect(clippy::option_option, reason = "both levels are documented")]
     pub(crate) fn readiness(&self, cluster: &ClusterView) -> Option<Option<Unmet>> {
-        let (spec, name) = (&self.binding.spec, cluster.name.as_str());
+        let spec = &self.binding.spec;
+        let name = cluster.name.as_str();
         let is_job = job::is_job(self.facts.object);
         // A Job is healthy while it runs, but what follows a migration needs its end.
         let incomplete = |status: Option<&Value>| {
-            (status.and_then(job::final_condition))
-                .is_none_or(|one| one["type"] != "Complete")
+            status
+                .and_then(job::final_condition)
+                .is_none_or(|condition| condition["type"] != "Complete")
                 .then_some(Unmet::NotComplete)
         };
         if !binding::desired_clusters(spec).contains(name) {
@@ -182,7 +184,8 @@ impl Revision<'_> {
         );
         let current = observed.work(name).filter(|current| {
             is_latest
-                && (self.work(cluster, self.binding))
+                && self
+                    .work(cluster, self.binding)
                     .is_ok_and(|next| self.is_same_content(current, &next))
         });
         let Some(current) = current.filter(|current| current.is_applied()) else {
@@ -194,11 +197,14 @@ impl Revision<'_> {
         if !observed.is_rolled_out(name) && !observed.is_applied_without_status(name) {
             return Some(Some(Unmet::NotHealthy));
         }
-        let is_on_trial = (self.selector.stored.filter(|status| status.is_running()))
+        let is_on_trial = self
+            .selector
+            .stored
+            .filter(|status| status.is_running())
             .and_then(|status| status.cluster(name))
-            .is_some_and(|one| {
+            .is_some_and(|cluster| {
                 matches!(
-                    one.state,
+                    cluster.state,
                     Some(State::Updating | State::Soaking | State::Failed)
                 )
             });

@@ -57,9 +57,12 @@ impl<'a> Revision<'a> {
     pub fn new(
         facts: Facts<'a>,
         binding: &'a TrackedBinding,
-        (hold, holds_content): (ChangeLimit, bool),
+        hold: ChangeLimit,
+        holds_content: bool,
     ) -> Self {
-        let (snapshot, object, info) = (facts.snapshot, facts.object, facts.info);
+        let snapshot = facts.snapshot;
+        let object = facts.object;
+        let info = facts.info;
         let observed = facts.observed;
         let mut job = jobs::assign(object, binding, &snapshot.works);
         job.give_up(|name| observed.cluster(name).is_some_and(is_force_drained));
@@ -81,7 +84,8 @@ impl<'a> Revision<'a> {
         Self::new(
             facts,
             &placed.binding,
-            (placed.hold, placed.goal.quota.holds_content),
+            placed.hold,
+            placed.goal.quota.holds_content,
         )
     }
 
@@ -96,16 +100,19 @@ impl<'a> Revision<'a> {
             }
         };
         let earlier = self.earlier.get_or_init(|| {
-            let all = ([&rollouts.own]
-                .into_iter()
-                .chain(rollouts.dependents.iter().map(|one| &one.rollout)))
-            .flat_map(|one| one.snapshots.values());
-            let is_own = |one: &&Content| {
-                one.object["kind"] == self.facts.object["kind"]
-                    && one.object["metadata"]["name"] == self.facts.info.name.as_str()
+            let all = ([&rollouts.own].into_iter().chain(
+                rollouts
+                    .dependents
+                    .iter()
+                    .map(|dependent| &dependent.rollout),
+            ))
+            .flat_map(|rollout| rollout.snapshots.values());
+            let is_own = |content: &&Content| {
+                content.object["kind"] == self.facts.object["kind"]
+                    && content.object["metadata"]["name"] == self.facts.info.name.as_str()
             };
             all.filter(is_own)
-                .map(|one| (one.digest.as_str(), latest.for_content(one)))
+                .map(|content| (content.digest.as_str(), latest.for_content(content)))
                 .collect()
         });
         let renderer = earlier
@@ -123,7 +130,7 @@ impl<'a> Revision<'a> {
         let renderer = self
             .renderer(self.select(cluster).0)
             .ok()
-            .filter(|one| one.has_overrides())?;
+            .filter(|renderer| renderer.has_overrides())?;
         renderer.replicas_in(
             &renderer.overridden(binding::manifest_share(sized, &cluster.name), cluster)?,
         )
@@ -151,7 +158,7 @@ impl<'a> Revision<'a> {
 
     pub(crate) fn name_in(&self, cluster: &str) -> &str {
         let snapshot = self.facts.snapshot;
-        (snapshot.works.get(cluster)).map_or_else(
+        snapshot.works.get(cluster).map_or_else(
             || self.names.for_new_work(snapshot, cluster),
             |work| work.name(),
         )
@@ -180,8 +187,10 @@ impl<'a> Revision<'a> {
         cluster: &ClusterView,
         sized: &TrackedBinding,
     ) -> Result<TrackedWork, Wait> {
-        let (snapshot, name) = (self.facts.snapshot, cluster.name.as_str());
-        let (current, (selection, is_stand_in)) = (snapshot.works.get(name), self.select(cluster));
+        let snapshot = self.facts.snapshot;
+        let name = cluster.name.as_str();
+        let current = snapshot.works.get(name);
+        let (selection, is_stand_in) = self.select(cluster);
         if cluster.terminating
             || current.is_some_and(|work| work.metadata.deletion_timestamp.is_some())
         {
@@ -264,10 +273,10 @@ impl<'a> Revision<'a> {
         let current = snapshot.works.get(name);
         let generation = match selection {
             // A Work that keeps its content keeps its generation too, so that the member sees no change.
-            Selection::Earlier(content) => (current
+            Selection::Earlier(content) => current
                 .filter(|current| content.is_in(current))
-                .and_then(|work| work::template_generation(work)))
-            .or(Some(content.generation)),
+                .and_then(|work| work::template_generation(work))
+                .or(Some(content.generation)),
             _ => None,
         };
         let params = WorkParams {
@@ -319,17 +328,26 @@ impl<'a> Revision<'a> {
     }
 
     fn is_uncountable(&self, work: &TrackedWork) -> bool {
-        (work.spec.workload.manifests.iter())
-            .any(|one| self.facts.snapshot.interpreter.uncountable(one).is_some())
+        work.spec.workload.manifests.iter().any(|manifest| {
+            self.facts
+                .snapshot
+                .interpreter
+                .uncountable(manifest)
+                .is_some()
+        })
     }
 
     /// Returns the Work of a cluster that may get no revision. Scaling is not staged, but a count that other overrides lead to is part of
     /// another revision. Only a copy of a revision in use grows, and not from zero, because that revision may never have run there.
     fn only_scaled(&self, current: &TrackedWork, next: &TrackedWork) -> Option<TrackedWork> {
-        let (before, selector) = (work::replicas(current)?, &self.selector);
+        let before = work::replicas(current)?;
+        let selector = &self.selector;
         let may_grow = before > 0
             && !selector.is_rolled_back()
-            && (selector.own().contents(&selector.info.uid)).any(|one| one.is_in(current));
+            && selector
+                .own()
+                .contents(&selector.info.uid)
+                .any(|content| content.is_in(current));
         let is_scaling = (may_grow || work::replicas(next) <= Some(before))
             && !next.spec.suspend_dispatching
             && has_same_overrides(current, next)
@@ -340,8 +358,10 @@ impl<'a> Revision<'a> {
     /// Returns the `current` Work with the replicas of the `next`, if those are fewer and no suspension holds them.
     fn scaled_down(&self, current: &TrackedWork, next: &TrackedWork) -> Option<TrackedWork> {
         let is_suspended = next.spec.suspend_dispatching && !current.spec.suspend_dispatching;
-        (self.resized(current, next))
-            .filter(|_| !is_suspended && work::replicas(next) < work::replicas(current))
+        if is_suspended || work::replicas(next) >= work::replicas(current) {
+            return None;
+        }
+        self.resized(current, next)
     }
 
     /// Returns the `current` Work with the replicas of the `next`, and no other change.
@@ -350,7 +370,9 @@ impl<'a> Revision<'a> {
         let mut work = current.without_status();
         if Some(count) != work::replicas(current) {
             let manifest = work.spec.workload.manifests.first_mut()?;
-            (self.facts.snapshot.interpreter)
+            self.facts
+                .snapshot
+                .interpreter
                 .revise_replicas(manifest, count.try_into().ok()?)
                 .ok()?;
         }
@@ -377,7 +399,8 @@ fn needs_cells(binding: &TrackedBinding, cluster: &str, current: Option<&Tracked
 }
 
 fn has_same_overrides(first: &TrackedWork, second: &TrackedWork) -> bool {
-    (APPLIED_ANNOTATIONS.iter())
+    APPLIED_ANNOTATIONS
+        .iter()
         .all(|key| work::annotation(first, key) == work::annotation(second, key))
 }
 
@@ -400,10 +423,11 @@ impl WorkNames {
     }
 
     pub(crate) fn for_new_work(&self, snapshot: &Snapshot<'_>, cluster: &str) -> &str {
-        let free = self
-            .karmada
-            .as_ref()
-            .filter(|_| !snapshot.work_name_taken.contains(cluster));
+        let free = if snapshot.work_name_taken.contains(cluster) {
+            None
+        } else {
+            self.karmada.as_ref()
+        };
         free.unwrap_or(&self.unique)
     }
 }

@@ -18,7 +18,10 @@ pub(crate) fn is_paused(object: &Value) -> bool {
 
 /// Returns the reported status of each copy that has pods.
 fn with_pods(binding: &TrackedBinding) -> impl Iterator<Item = (&str, &Value)> {
-    let items = (binding.status.iter()).flat_map(|status| &status.aggregated_status);
+    let items = binding
+        .status
+        .iter()
+        .flat_map(|status| &status.aggregated_status);
     items
         .filter_map(|item| Some((item.cluster_name.as_str(), item.status.as_ref()?)))
         .filter(|(_, status)| status["replicas"].as_i64() > Some(0))
@@ -27,7 +30,7 @@ fn with_pods(binding: &TrackedBinding) -> impl Iterator<Item = (&str, &Value)> {
 /// Leaves out the copies that are purged first, because their reports go with them.
 fn staying(binding: &TrackedBinding) -> impl Iterator<Item = (&str, &Value)> {
     with_pods(binding).filter(|(cluster, _)| {
-        (binding.spec.graceful_eviction_tasks.iter()).all(|task| {
+        binding.spec.graceful_eviction_tasks.iter().all(|task| {
             task.from_cluster != *cluster || task.purge_mode != Some(PurgeMode::Directly)
         })
     })
@@ -57,16 +60,22 @@ pub(super) fn mark_unchanged_pods(next: &mut TrackedWork, current: &TrackedWork)
 
 /// Returns whether all pods of some copy have the template.
 fn is_rolled_out(selector: &Selector<'_>) -> bool {
-    let (binding, generation) = (selector.binding, selector.info.generation);
+    let binding = selector.binding;
+    let generation = selector.info.generation;
     staying(binding).any(|(cluster, status)| {
-        let since = (selector.snapshot.works.get(cluster))
+        let since = selector
+            .snapshot
+            .works
+            .get(cluster)
             .filter(|work| template_generation(work) == Some(generation))
             .and_then(same_pods_since);
         status["updatedReplicas"] == status["replicas"]
             && status["observedGeneration"] == status["generation"]
-            && (status["resourceTemplateGeneration"].as_i64()).is_some_and(|reported| {
-                (since.unwrap_or(generation)..=generation).contains(&reported)
-            })
+            && status["resourceTemplateGeneration"]
+                .as_i64()
+                .is_some_and(|reported| {
+                    (since.unwrap_or(generation)..=generation).contains(&reported)
+                })
     })
 }
 

@@ -102,7 +102,7 @@ impl<'a> Selector<'a> {
         self.stored.is_some_and(|status| {
             status
                 .cluster(cluster)
-                .is_some_and(|one| one.revision != status.revision)
+                .is_some_and(|cluster| cluster.revision != status.revision)
         })
     }
 
@@ -110,7 +110,10 @@ impl<'a> Selector<'a> {
     pub(super) fn is_leaving(&self, cluster: &str) -> bool {
         let mut tasks = self.binding.spec.graceful_eviction_tasks.iter();
         tasks.any(|task| task.from_cluster == cluster)
-            && (self.snapshot.works.get(cluster))
+            && self
+                .snapshot
+                .works
+                .get(cluster)
                 .is_some_and(|work| work.metadata.deletion_timestamp.is_none())
             && find_cluster(self.snapshot.fleet, cluster)
                 .is_some_and(|view| !view.terminating && !self.follows_dependents(view))
@@ -160,7 +163,11 @@ impl<'a> Selector<'a> {
             let object = objects
                 .iter()
                 .find(|object| object.is_same_object(&self.reference))?;
-            (!object.snapshot.is_empty()).then(|| rollout.snapshots.get(&object.snapshot))
+            if object.snapshot.is_empty() {
+                return None;
+            }
+
+            Some(rollout.snapshots.get(&object.snapshot))
         };
         let is_latest = |content: &Content| {
             self.latest
@@ -169,8 +176,12 @@ impl<'a> Selector<'a> {
         };
         let oldest = |counts: &dyn Fn(&Dependent) -> bool| {
             let dependents = self.snapshot.rollout.dependents.iter();
-            (dependents.filter(|one| counts(one)).filter_map(wanted))
-                .min_by_key(|content| content.map(|one| (is_latest(one), one.stored_at)))
+            dependents
+                .filter(|dependent| counts(dependent))
+                .filter_map(wanted)
+                .min_by_key(|content| {
+                    content.map(|content| (is_latest(content), content.stored_at))
+                })
         };
         // The rollout of an absent workload never opens the cluster, so it would keep those that are there waiting for ever.
         oldest(&|one| one.clusters.contains(&cluster.name)).or_else(|| oldest(&may_get))
@@ -180,15 +191,23 @@ impl<'a> Selector<'a> {
     /// template stays as it is too.
     pub(crate) fn is_frozen(&self, cluster: &ClusterView) -> bool {
         let is_leaving = |dependent: &Dependent| {
-            (dependent.rollout.stored.iter().flat_map(|one| &one.status))
+            dependent
+                .rollout
+                .stored
+                .iter()
+                .flat_map(|rollout| &rollout.status)
                 .any(|status| status.is_running() && status.cluster(&cluster.name).is_none())
         };
         let dependents = self.snapshot.rollout.dependents.iter();
-        let mut present =
-            (dependents.filter(|one| one.clusters.contains(&cluster.name))).peekable();
+        let mut present = dependents
+            .filter(|dependent| dependent.clusters.contains(&cluster.name))
+            .peekable();
         present.peek().is_some()
             && present.all(is_leaving)
-            && (self.snapshot.works.get(&cluster.name))
+            && self
+                .snapshot
+                .works
+                .get(&cluster.name)
                 .is_some_and(|work| digest_in(work).is_some())
     }
 
@@ -196,18 +215,27 @@ impl<'a> Selector<'a> {
     /// that revision may remain, so an edit waits for the next.
     pub(crate) fn is_left_over(&self, cluster: &ClusterView) -> bool {
         let rollouts = || {
-            (self.snapshot.rollout.dependents.iter())
+            self.snapshot
+                .rollout
+                .dependents
+                .iter()
                 .filter(|dependent| dependent.clusters.contains(&cluster.name))
                 .flat_map(|dependent| &dependent.rollout.stored)
         };
-        let is_in_next_revision = (rollouts().flat_map(|stored| &stored.status))
+        let is_in_next_revision = rollouts()
+            .flat_map(|stored| &stored.status)
             .flat_map(|status| status.objects(status.revision))
             .any(|object| object.is_same_object(&self.reference));
         // Otherwise no revision may come that has the edit, so it is held only if nothing else wants it there.
         let has_no_other_user = || {
-            let mut users = (self.binding.spec.required_by.iter())
-                .filter(|one| {
-                    one.clusters
+            let mut users = self
+                .binding
+                .spec
+                .required_by
+                .iter()
+                .filter(|dependent| {
+                    dependent
+                        .clusters
                         .iter()
                         .any(|target| target.name == cluster.name)
                 })
@@ -217,7 +245,10 @@ impl<'a> Selector<'a> {
                 && users.all(|user| rollouts().any(|stored| stored.name() == user.name))
         };
         (is_in_next_revision || has_no_other_user())
-            && (self.snapshot.works.get(&cluster.name))
+            && self
+                .snapshot
+                .works
+                .get(&cluster.name)
                 .is_some_and(|work| digest_in(work).is_some())
             && !self.follows_dependents(cluster)
     }
@@ -247,7 +278,7 @@ impl<'a> Selector<'a> {
         let revision = self.own().revision_for(status, cluster);
         let previous = status
             .cluster(&cluster.name)
-            .and_then(|one| one.previous_revision);
+            .and_then(|cluster| cluster.previous_revision);
         let has_content_of = |revision: &i64| {
             let content = self.content_of(status, *revision);
             content
@@ -275,14 +306,19 @@ impl<'a> Selector<'a> {
         let objects = status.objects(revision);
         // A revision has the dependencies of all clusters, and overrides may make those differ.
         let is_named = |object: &RevisionObject| {
-            let content =
-                (self.content_of(status, revision)).filter(|one| !one.overrides.is_empty());
-            let manifest =
-                content.and_then(|one| one.overridden(find_cluster(self.snapshot.fleet, cluster)?));
-            let named = manifest.and_then(|one| self.snapshot.interpreter.dependencies(&one).ok());
+            let content = self
+                .content_of(status, revision)
+                .filter(|content| !content.overrides.is_empty());
+            let manifest = content.and_then(|content| {
+                content.overridden(find_cluster(self.snapshot.fleet, cluster)?)
+            });
+            let named =
+                manifest.and_then(|object| self.snapshot.interpreter.dependencies(&object).ok());
             named.is_none_or(|named| {
-                (named.iter())
-                    .any(|one| one.kind == object.kind && ["", &object.name].contains(&&*one.name))
+                named.iter().any(|dependency| {
+                    dependency.kind == object.kind
+                        && ["", &object.name].contains(&&*dependency.name)
+                })
             })
         };
         self.snapshot

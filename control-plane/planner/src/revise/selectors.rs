@@ -12,7 +12,7 @@ use crate::{
 
 /// Returns whether the selector of a Service selects pods with these labels.
 pub fn selects(selector: &Value, labels: &Value) -> bool {
-    (selector.as_object()).is_some_and(|pairs| {
+    selector.as_object().is_some_and(|pairs| {
         !pairs.is_empty() && pairs.iter().all(|(key, value)| labels[key] == *value)
     })
 }
@@ -24,19 +24,26 @@ pub(crate) fn awaited<'a>(
     cluster: &str,
     workloads: &'a [PodLabels],
 ) -> Option<&'a PodLabels> {
-    let copies = || (workloads.iter()).filter_map(|one| Some((one, one.by_cluster.get(cluster)?)));
-    let pairs = (selector.as_object()).filter(|pairs| {
+    let copies = || {
+        workloads
+            .iter()
+            .filter_map(|labels| Some((labels, labels.by_cluster.get(cluster)?)))
+    };
+    let pairs = selector.as_object().filter(|pairs| {
         !pairs.is_empty() && !copies().any(|(_, labels)| selects(selector, labels))
     })?;
     // The labels that a copy has may come from overrides.
-    let is_behind = |(one, labels): &(&PodLabels, &Value)| {
-        (pairs.iter()).all(|(key, value)| {
+    let is_behind = |(workload, labels): &(&PodLabels, &Value)| {
+        pairs.iter().all(|(key, value)| {
             labels[key] == *value
-                || one.deleted_in.contains(cluster)
-                || (one.in_template.get(key)).is_some_and(|latest| *latest != labels[key])
+                || workload.deleted_in.contains(cluster)
+                || workload
+                    .in_template
+                    .get(key)
+                    .is_some_and(|latest| *latest != labels[key])
         })
     };
-    copies().find(is_behind).map(|(one, _)| one)
+    copies().find(is_behind).map(|(labels, _)| labels)
 }
 
 pub(super) fn follow_pods(
@@ -51,12 +58,12 @@ pub(super) fn follow_pods(
     else {
         return;
     };
-    let others = (snapshot
+    let others = snapshot
         .works
         .get(cluster)
         .into_iter()
-        .chain(snapshot.works.values()))
-    .filter_map(|other| other.spec.workload.manifests.first()?.get("spec"));
+        .chain(snapshot.works.values())
+        .filter_map(|other| other.spec.workload.manifests.first()?.get("spec"));
     let Some(earlier) =
         { others }.find(|other| selects(&other["selector"], &workload.by_cluster[cluster]))
     else {

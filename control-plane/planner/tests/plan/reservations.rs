@@ -70,8 +70,14 @@ fn replicas_that_were_placed_just_before_a_restart_stay_reserved_until_the_next_
     world.settle();
     let reserved = |age: i64, summary: i64| {
         let mut tracker = ReservationTracker::default();
-        let time = (0, now() + SignedDuration::from_secs(age));
-        restore(&mut tracker, &"web", world.binding.as_ref().unwrap(), time);
+        let time = now() + SignedDuration::from_secs(age);
+        restore(
+            &mut tracker,
+            &"web",
+            world.binding.as_ref().unwrap(),
+            0,
+            time,
+        );
         tracker.settle(5, |_| Some(summary));
         let others = tracker.others(&WorkloadReservations::default(), "other", None);
         others.taken.get("a").map_or(0, ReservedCapacity::pods)
@@ -125,7 +131,7 @@ fn pods_that_a_summary_may_have_before_their_status_cost_no_victim() {
     let mut unreported = three_replicas_in_a().binding.unwrap();
     unreported.status = None;
     let mut tracker = ReservationTracker::default();
-    restore(&mut tracker, &"other", &unreported, (0, now()));
+    restore(&mut tracker, &"other", &unreported, 0, now());
     let by_capacity =
         json!({"replicaSchedulingType": "Divided", "replicaDivisionPreference": "Aggregated"});
     for (free, moment, is_doubtful) in [("3", 1, true), ("2", 1, false), ("3", 15, false)] {

@@ -25,8 +25,11 @@ pub(super) fn max_growth(object: &Value, overriders: &Overriders, covers_all: bo
         .command_overrider
         .iter()
         .chain(&overriders.args_overrider);
-    let images = overriders.image_overrider.iter().map(|one| &one.value);
-    let texts = words.flat_map(|one| &one.value).chain(images);
+    let images = overriders
+        .image_overrider
+        .iter()
+        .map(|overrider| &overrider.value);
+    let texts = words.flat_map(|overrider| &overrider.value).chain(images);
     let each: usize = texts.map(|text| text.len() + VALUE_WEIGHT).sum();
     let further = if covers_all {
         all_images(object).len()
@@ -148,7 +151,8 @@ fn all_images(object: &Value) -> Vec<String> {
 
 /// Returns a warning if an image overrider without a predicate would change images of a cluster's `manifest` that it does not cover.
 pub(crate) fn warn_of_skipped_images(
-    (template, manifest): (&Value, &Value),
+    template: &Value,
+    manifest: &Value,
     policies: &[Arc<Policy>],
     cluster: &ClusterView,
 ) -> Option<String> {
@@ -159,7 +163,7 @@ pub(crate) fn warn_of_skipped_images(
         .find(|(_, skipped)| !skipped.is_empty())?;
     let message = format!(
         "The image overrider of policy {} leaves out the images {}. Set spec.allImages in the policy to cover init containers and every pod template.",
-        full_name((&policy.namespace, &policy.name)),
+        full_name(&policy.namespace, &policy.name),
         join_truncated(skipped)
     );
     Some(message)
@@ -176,7 +180,7 @@ fn skipped_images(
         .rules()
         .filter(|(target, _)| targets(*target, cluster))
         .flat_map(|(_, all)| &all.image_overrider)
-        .filter(|one| one.predicate.is_none())
+        .filter(|overrider| overrider.predicate.is_none())
         .collect();
     if overriders.is_empty() {
         return Vec::new();
@@ -190,7 +194,7 @@ fn skipped_images(
         .filter(|image| {
             overriders
                 .iter()
-                .any(|one| image::overridden(image, one).as_deref() != Ok(image))
+                .any(|overrider| image::overridden(image, overrider).as_deref() != Ok(image))
         })
         .map(str::to_owned)
         .collect()

@@ -22,14 +22,13 @@ pub(super) struct Edit {
 impl Edit {
     /// Resolves a JSON pointer in the value of a document before the operation.
     pub(super) fn new(mut value: &Value, pointer: &str, operation: Operation) -> Self {
-        let (mut path, mut tokens) = (Vec::new(), pointer.split('/').skip(1).peekable());
+        let mut path = Vec::new();
+        let mut tokens = pointer.split('/').skip(1).peekable();
         while let Some(token) = tokens.next() {
             if let Value::Array(items) = value {
                 let inserts = tokens.peek().is_none() && matches!(operation, Operation::Add(_));
-                let (index, end) = (
-                    token.parse().unwrap_or(-1_isize),
-                    items.len() + usize::from(inserts),
-                );
+                let index = token.parse().unwrap_or(-1_isize);
+                let end = items.len() + usize::from(inserts);
                 let index = usize::try_from(index).unwrap_or(end.saturating_add_signed(index));
                 value = &value[index];
                 path.push(Segment::Index(index));
@@ -68,13 +67,18 @@ pub(super) fn json(text: &str, edits: &[Edit]) -> Option<String> {
         match last {
             Segment::Key(key) => match (parent.as_object()?.get(key), value) {
                 (Some(property), Some(value)) => property.set_value(value),
-                (None, Some(value)) => drop(parent.as_object()?.append(key, value)),
+                (None, Some(value)) => {
+                    parent.as_object()?.append(key, value);
+                }
                 (property, None) => property?.remove(),
             },
             Segment::Index(index) => {
                 let list = parent.as_array()?;
-                let replaced = (list.elements().into_iter().nth(*index))
-                    .filter(|_| !matches!(edit.operation, Operation::Add(_)));
+                let replaced = if matches!(edit.operation, Operation::Add(_)) {
+                    None
+                } else {
+                    list.elements().into_iter().nth(*index)
+                };
                 if let Some(value) = value {
                     list.insert(*index, value);
                 }

@@ -15,6 +15,7 @@ pub mod image;
 mod in_place;
 pub mod patch;
 mod remembered;
+pub mod render_inputs;
 pub mod secret_values;
 pub(crate) mod variables;
 mod yaml;
@@ -41,8 +42,9 @@ use self::{
     containers::{images, max_growth, words},
     image::ImageError,
     patch::{Operation, PatchError},
+    render_inputs::RenderInputs,
 };
-use crate::{render_inputs::RenderInputs, template::group_of, text::full_name};
+use crate::{template::group_of, text::full_name};
 
 /// On a policy with wildcards or without selectors: the only kinds that those select, because its author may write no others. Each has the form
 /// of [`qualified_kind`], and commas separate them. Only admission sets it.
@@ -59,7 +61,7 @@ pub fn qualified_kind(group: &str, kind: &str) -> String {
 /// Returns whether a value of [`KINDS_ANNOTATION`] has the kind of a template.
 pub fn lists_kind(kinds: &str, template: Template<'_>) -> bool {
     let kind = qualified_kind(group_of(template.api_version), template.kind);
-    kinds.split(',').any(|one| one == kind)
+    kinds.split(',').any(|text| text == kind)
 }
 
 /// An OverridePolicy or a ClusterOverridePolicy.
@@ -94,7 +96,10 @@ impl Policy {
     /// Returns whether the policy may select Namespace objects.
     pub fn is_for_namespaces(&self) -> bool {
         let selectors = &self.spec.resource_selectors;
-        let selects = selectors.is_empty() || selectors.iter().any(|one| one.kind == "Namespace");
+        let selects = selectors.is_empty()
+            || selectors
+                .iter()
+                .any(|selector| selector.kind == "Namespace");
         self.namespace.is_empty() && selects
     }
 
@@ -220,7 +225,8 @@ pub fn in_order<P: Borrow<Policy>>(
         .filter_map(|policy| Some((closeness(policy.borrow(), template)?, policy)))
         .collect();
     chosen.sort_by(|(a_closeness, a), (b_closeness, b)| {
-        let (a, b) = (a.borrow(), b.borrow());
+        let a = a.borrow();
+        let b = b.borrow();
         let namespaced = |policy: &Policy| !policy.namespace.is_empty();
         (namespaced(a), a_closeness, &a.name).cmp(&(namespaced(b), b_closeness, &b.name))
     });
@@ -240,7 +246,7 @@ pub fn apply<'a>(
     let is_secret = object["kind"] == "Secret";
     for policy in policies {
         let failed = |cause| OverrideError {
-            policy: full_name((&policy.namespace, &policy.name)),
+            policy: full_name(&policy.namespace, &policy.name),
             cause,
         };
         if let Some(why) = &policy.decode_error {

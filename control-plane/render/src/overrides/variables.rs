@@ -9,8 +9,7 @@ use evenkeel_shared::{
 };
 use serde_json::json;
 
-use super::{OverriderError, Policy, targets};
-use crate::render_inputs::RenderInputs;
+use super::{OverriderError, Policy, render_inputs::RenderInputs, targets};
 
 /// The most that the variables of one rule may insert.
 const MAX_INSERTED_BYTES: usize = 1 << 20;
@@ -65,7 +64,9 @@ pub(super) fn substituted(
     inputs: &RenderInputs,
     cluster: &ClusterView,
 ) -> Result<Overriders, OverriderError> {
-    let (mut overriders, mut inserted, mut problem) = (json!(overriders), 0, None);
+    let mut overriders = json!(overriders);
+    let mut inserted = 0;
+    let mut problem = None;
     for (_, text) in substitution::texts(&mut overriders) {
         let result = substitution::substitute(text, |name, variable| {
             let recorded = inputs

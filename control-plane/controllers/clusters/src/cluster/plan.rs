@@ -153,7 +153,7 @@ fn plan_deletion(state: &State) -> Vec<PlannedAction> {
         }
     }
     let has_agent = state.ready == Ready::True && !state.is_overdue;
-    let permit = evenkeel_planner::pace::permit::for_deleted_cluster(state.is_stopped, has_agent);
+    let permit = evenkeel_planner::permit::for_deleted_cluster(state.is_stopped, has_agent);
     match state.namespace {
         NamespaceState::Active | NamespaceState::Unlabelled if permit.is_err() => {}
         NamespaceState::Active | NamespaceState::Unlabelled => {

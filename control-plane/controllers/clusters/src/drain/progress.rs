@@ -177,7 +177,7 @@ pub fn description(binding: &ResourceBinding) -> String {
     format!(
         "{} {}",
         resource.kind,
-        full_name((&resource.namespace, &resource.name))
+        full_name(&resource.namespace, &resource.name)
     )
 }
 

@@ -21,7 +21,7 @@ pub(super) fn describe_running(store: &Store, cluster: &str) -> Option<String> {
     for binding in bindings_in(store, cluster)? {
         if runs_pods(&binding.spec) {
             let resource = &binding.spec.resource;
-            let name = full_name((&resource.namespace, &resource.name));
+            let name = full_name(&resource.namespace, &resource.name);
             names.push(format!("{} {name}", resource.kind));
         }
     }
@@ -72,7 +72,7 @@ pub fn describe_displaced(
             &binding.spec.resource,
             share(&binding.spec.clusters, cluster),
         );
-        let name = full_name((&resource.namespace, &resource.name));
+        let name = full_name(&resource.namespace, &resource.name);
         format!("{} {name} ({count} of {all} replicas)", resource.kind)
     };
     let mut named: Vec<_> = short()

@@ -118,7 +118,7 @@ impl Inspector {
                         .and_then(Value::as_str)
                         .unwrap_or_default()
                 };
-                let name = full_name((text("/metadata/namespace"), text("/metadata/name")));
+                let name = full_name(text("/metadata/namespace"), text("/metadata/name"));
                 found.push(Manifest {
                     api_version: text("/apiVersion").to_owned(),
                     kind: text("/kind").to_owned(),
@@ -145,7 +145,7 @@ impl Inspector {
                         format!(
                             "{} {}",
                             one.resource.kind,
-                            full_name((&one.resource.namespace, &one.resource.name))
+                            full_name(&one.resource.namespace, &one.resource.name)
                         ),
                         one.message,
                     )

@@ -155,7 +155,7 @@ impl<'a> View<'a> {
             title: format!(
                 "{} {}",
                 spec.resource.kind,
-                full_name((&spec.resource.namespace, &spec.resource.name))
+                full_name(&spec.resource.namespace, &spec.resource.name)
             ),
             is_down: is_counted && ready.clone().next().is_none(),
             clusters: ready.map(|target| target.name.clone()).collect(),

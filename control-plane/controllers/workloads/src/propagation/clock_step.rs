@@ -53,10 +53,12 @@ fn object_of(action: &Action) -> String {
 impl Controller {
     /// Compares the clocks. After a step, evictions wait as after a start, and all templates are enqueued.
     pub(super) async fn follow_clock(&self) {
-        let (steps, inputs) = (&self.clock_steps, &self.scheduler.inputs);
+        let steps = &self.clock_steps;
+        let inputs = &self.scheduler.inputs;
         let (step, now) = {
             let mut last = steps.last.lock();
-            let (elapsed, now) = (steps.stopwatch.read(), clock::now());
+            let elapsed = steps.stopwatch.read();
+            let now = clock::now();
             let (before, then) = std::mem::replace(&mut *last, (elapsed, now));
             let passed =
                 SignedDuration::try_from(elapsed.saturating_sub(before)).unwrap_or_default();
@@ -65,7 +67,8 @@ impl Controller {
                 return;
             }
             inputs.eviction_gate.follow_clock(step);
-            let (bound, mut unshifted) = (inputs.index.bound(), steps.unshifted.lock());
+            let bound = inputs.index.bound();
+            let mut unshifted = steps.unshifted.lock();
             for key in &bound {
                 unshifted.entry(key.clone()).or_default().0 += step;
             }
@@ -77,7 +80,7 @@ impl Controller {
             let mut taints = inputs
                 .fleet
                 .get(&name)
-                .map_or_default(|one| one.taints.clone());
+                .map_or_default(|cluster| cluster.taints.clone());
             let mut is_changed = false;
             for added in taints
                 .iter_mut()
@@ -86,17 +89,19 @@ impl Controller {
                 added.0 = added.0.checked_add(step).map_or(now, |time| time.min(now));
                 is_changed = true;
             }
-            let (client, patch) = (self.writer.client(), json!({"spec": {"taints": taints}}));
+            let client = self.writer.client();
+            let patch = json!({"spec": {"taints": taints}});
             if is_changed
-                && let Err(failure) = (client.patch_merge(
-                    &inputs.kinds.clusters,
-                    None,
-                    &name,
-                    None,
-                    &patch,
-                    CONTROL_PLANE_MANAGER,
-                ))
-                .await
+                && let Err(failure) = client
+                    .patch_merge(
+                        &inputs.kinds.clusters,
+                        None,
+                        &name,
+                        None,
+                        &patch,
+                        CONTROL_PLANE_MANAGER,
+                    )
+                    .await
             {
                 tracing::warn!(cluster = %name, error = %failure.message, "failed to shift the times of taints");
             }
@@ -107,12 +112,14 @@ impl Controller {
     pub(super) fn next_shift(&self, key: &TemplateKey, snapshot: &Snapshot<'_>) -> Option<Plan> {
         let mut unshifted = self.clock_steps.unshifted.lock();
         let (step, done) = unshifted.get(key)?;
-        let next =
-            (shift_waits(snapshot, *step).into_iter()).find(|one| !done.contains(&object_of(one)));
+        let next = shift_waits(snapshot, *step)
+            .into_iter()
+            .find(|action| !done.contains(&object_of(action)));
         if next.is_none() {
             unshifted.remove(key);
         }
-        let (action, reason) = (next?, "the wall clock has been stepped");
+        let action = next?;
+        let reason = "the wall clock has been stepped";
         Some(Plan {
             steps: vec![PlannedAction { action, reason }],
             ..Plan::default()

@@ -61,10 +61,12 @@ pub struct EvictionGate {
 /// Returns when a hold ended before this process led, as far as the Ready conditions show it: when the cluster returned without which,
 /// and without those that returned later, too few are Ready.
 fn last_hold_end(fleet: &Fleet, min_ready_percent: usize) -> Option<Timestamp> {
-    let mut returns: Vec<_> = (fleet.names().iter())
+    let mut returns: Vec<_> = fleet
+        .names()
+        .iter()
         .filter_map(|name| fleet.get(name))
-        .filter(|one| !one.terminating && one.readiness() == Ready::True)
-        .filter_map(|one| Some(one.ready.as_ref()?.last_transition_time.0))
+        .filter(|cluster| !cluster.terminating && cluster.readiness() == Ready::True)
+        .filter_map(|cluster| Some(cluster.ready.as_ref()?.last_transition_time.0))
         .collect();
     returns.sort_unstable();
     let (_, all) = fleet.ready_counts();
@@ -127,10 +129,8 @@ impl EvictionGate {
 
     /// Begins a new warm-up after a step of the wall clock, in which the times of taints follow it.
     pub(crate) fn follow_clock(&self, step: SignedDuration) {
-        let (earlier, mut hold) = (
-            self.earlier_hold_end.get().copied().flatten(),
-            self.hold.lock(),
-        );
+        let earlier = self.earlier_hold_end.get().copied().flatten();
+        let mut hold = self.hold.lock();
         hold.1 = hold
             .1
             .or(earlier)
@@ -145,7 +145,8 @@ impl EvictionGate {
 
     /// Returns when the last hold ended. Tolerations start anew then.
     pub(crate) fn hold_ended(&self) -> Option<Timestamp> {
-        let earlier = (self.earlier_hold_end)
+        let earlier = self
+            .earlier_hold_end
             .get_or_init(|| last_hold_end(&self.fleet, self.min_ready_percent));
         let ended = self.hold.lock().1.or(*earlier);
         ended.map(|ended| ended.min(clock::now()))
@@ -158,16 +159,23 @@ impl EvictionGate {
     ) -> RecentlyReady {
         let remaining = |elapsed: Duration| {
             let remaining = self.config.warm_up.saturating_sub(elapsed);
-            (!remaining.is_zero()).then(|| {
+            if remaining.is_zero() {
+                return None;
+            }
+
+            Some(
                 i64::try_from(remaining.as_secs())
                     .unwrap_or(i64::MAX)
-                    .max(1)
-            })
+                    .max(1),
+            )
         };
         let now = Instant::now();
         let clusters = clusters.filter_map(|name| {
             // A stop must not count against a rollout or an application.
-            let is_stopped = self.fleet.get(name).is_some_and(|one| one.is_stopped());
+            let is_stopped = self
+                .fleet
+                .get(name)
+                .is_some_and(|cluster| cluster.is_stopped());
             let since = if is_stopped {
                 now
             } else {

@@ -103,7 +103,7 @@ impl Scheduler {
                     snapshot
                         .fleet
                         .iter()
-                        .find(|one| one.name == name)
+                        .find(|view| view.name == name)
                         .map(Arc::as_ref)
                 };
                 let problems = Problems::of(&snapshot.works, &Delivery::default(), cluster);

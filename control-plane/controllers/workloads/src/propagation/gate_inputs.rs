@@ -25,7 +25,7 @@ impl Scheduler {
         found
             .ok()
             .flatten()
-            .is_none_or(|one| binding::runs_pods(&one.spec))
+            .is_none_or(|binding| binding::runs_pods(&binding.spec))
     }
 
     /// Returns the manifests that a revision would change in some clusters. It has none while the template cannot be read.
@@ -36,8 +36,10 @@ impl Scheduler {
         clusters: &[String],
     ) -> BTreeMap<String, Manifests> {
         let read = || {
-            let key = (self.inputs.keys_of([TemplateId::of(template)]).pop())
-                .filter(|_| self.is_synced())?;
+            if !self.is_synced() {
+                return None;
+            }
+            let key = self.inputs.keys_of([TemplateId::of(template)]).pop()?;
             let subject = self
                 .inputs
                 .subject(&self.inputs.kind_of(&key)?, &key)

@@ -63,7 +63,8 @@ pub(super) fn template_of(work: &TrackedWork) -> Option<Value> {
 fn left_behind(work: &TrackedWork) -> Option<LeftBehind> {
     let manifest = work.spec.workload.manifests.first()?;
     let conditions = &work.status.as_ref()?.conditions;
-    let (api_version, kind) = (manifest["apiVersion"].as_str()?, manifest["kind"].as_str()?);
+    let api_version = manifest["apiVersion"].as_str()?;
+    let kind = manifest["kind"].as_str()?;
     let released = condition::find(conditions, well_known::RELEASED);
     let why = match released {
         Some(released) => released.message.clone(),

@@ -194,7 +194,8 @@ impl Scheduler {
         context: &Context,
         now: Timestamp,
     ) -> (Option<Plan>, Option<Duration>) {
-        let (gate, priority) = (&self.inputs.eviction_gate, snapshot.priority.value());
+        let gate = &self.inputs.eviction_gate;
+        let priority = snapshot.priority.value();
         let try_plan = |snapshot: &mut Snapshot<'_>| {
             plan(snapshot, now, |snapshot, template| {
                 self.reservations.place(subject, snapshot, template, || {
@@ -207,7 +208,11 @@ impl Scheduler {
                 if plan.started == 0 {
                     gate.withdraw(subject.key);
                 }
-                let warm_up_left = context.warm_up_left.filter(|_| plan.gated);
+                let warm_up_left = if plan.gated {
+                    context.warm_up_left
+                } else {
+                    None
+                };
                 (Some(plan), warm_up_left)
             }
             Err(Declined::Yielded) => (None, None),
@@ -260,7 +265,8 @@ impl evenkeel_runtime::Controller for Controller {
         self.writer
             .report_repairs(&key, scheduler.repairs.take(&key))
             .await;
-        let (steady, mut left) = (scheduler.queue.start(&key), Outcome::default());
+        let steady = scheduler.queue.start(&key);
+        let mut left = Outcome::default();
         let outcome = match scheduler.inputs.kind_of(&key) {
             None => {
                 scheduler.reservations.forget_waiting(&key);
@@ -274,7 +280,9 @@ impl evenkeel_runtime::Controller for Controller {
             }
             Some(kind) => Box::pin(self.reconcile_template(&kind, &key, steady, &mut left)).await,
         };
-        left.steady.take_if(|_| !matches!(outcome, Ok(None)));
+        if !matches!(outcome, Ok(None)) {
+            left.steady = None;
+        }
         scheduler.queue.finish(&key, left);
         scheduler.invalidate_explanation(&key);
         match outcome {
@@ -338,13 +346,14 @@ impl Controller {
         };
         if let Some(generation) = steady
             && self
-                .aggregate_reports((kind, key, generation), &mut admission, outcome)
+                .aggregate_reports(kind, key, generation, &mut admission, outcome)
                 .await?
         {
             return Ok(None);
         }
         let read_at = inputs.store.revision();
-        let (started_at, mut watch) = (Instant::now(), Stopwatch::start());
+        let started_at = Instant::now();
+        let mut watch = Stopwatch::start();
         let mut took = |stage| {
             metrics.observe_stage(stage, watch.read());
             watch = Stopwatch::start();
@@ -355,8 +364,16 @@ impl Controller {
         took(Stage::Read);
         if let Some(plan) = self.next_shift(key, &snapshot) {
             drop(admission);
-            let (target, mut taken) = ((key, &subject.kind, &context.keys), plan.clone());
-            let write = self.carry_out(target, &snapshot, &mut taken, outcome);
+
+            let mut taken = plan.clone();
+            let write = self.carry_out(
+                key,
+                &subject.kind,
+                &context.keys,
+                &snapshot,
+                &mut taken,
+                outcome,
+            );
             Box::pin(self.record_shift(key, &plan, write)).await?;
             return Ok(Some(CONFLICT_RETRY_DELAY));
         }
@@ -378,8 +395,8 @@ impl Controller {
         }
 
         outcome.read_at = read_at;
-        if let Some(binding) =
-            steady::binding_after(&snapshot, &plan).filter(|_| held_for.is_none())
+        if held_for.is_none()
+            && let Some(binding) = steady::binding_after(&snapshot, &plan)
         {
             self.scheduler
                 .update_waiting(key, snapshot.priority.value(), Some(binding));
@@ -388,9 +405,16 @@ impl Controller {
             }
             outcome.steady = snapshot.template.map(generation_of);
         }
-        let target = (key, &subject.kind, &context.keys);
-        self.carry_out(target, &snapshot, &mut plan, outcome)
-            .await?;
+
+        self.carry_out(
+            key,
+            &subject.kind,
+            &context.keys,
+            &snapshot,
+            &mut plan,
+            outcome,
+        )
+        .await?;
         took(Stage::Write);
         let unpropagated = self
             .writer
@@ -412,11 +436,14 @@ impl Controller {
     /// Updates the status of a steady template. Returns `false`, and writes nothing, if the template needs the whole planner.
     async fn aggregate_reports(
         &self,
-        (kind, key, generation): (&Arc<Kind>, &TemplateKey, i64),
+        kind: &Arc<Kind>,
+        key: &TemplateKey,
+        generation: i64,
         admission: &mut Admission<'_>,
         outcome: &mut Outcome,
     ) -> Result<bool, StatusError> {
-        let (scheduler, started_at) = (&self.scheduler, Instant::now());
+        let scheduler = &self.scheduler;
+        let started_at = Instant::now();
         let subject = scheduler.inputs.steady_subject(kind, key, generation);
         let planned = admission.run(|| {
             let subject = subject.as_ref()?;
@@ -434,7 +461,7 @@ impl Controller {
         self.cooldowns.start(key, started_at.elapsed());
         let _decoded = scheduler.pacing.hold(admission, snapshot.works.len());
         outcome.steady = Some(generation);
-        self.carry_out((key, kind, &keys), &snapshot, &mut plan, outcome)
+        self.carry_out(key, kind, &keys, &snapshot, &mut plan, outcome)
             .await?;
         Ok(true)
     }
@@ -442,14 +469,19 @@ impl Controller {
     /// Makes the writes of a plan, and records its events.
     async fn carry_out(
         &self,
-        target @ (key, kind, _): (&TemplateKey, &Arc<Kind>, &BindingKeys),
+        key: &TemplateKey,
+        kind: &Arc<Kind>,
+        keys: &BindingKeys,
         snapshot: &Snapshot<'_>,
         plan: &mut Plan,
         outcome: &mut Outcome,
     ) -> Result<(), StatusError> {
         let is_steady = outcome.steady.is_some();
         outcome.awaited = steady::awaited_reports(snapshot, plan);
-        let mut written = self.writer.write(target, snapshot, plan, is_steady).await?;
+        let mut written = self
+            .writer
+            .write(key, kind, keys, snapshot, plan, is_steady)
+            .await?;
         outcome.writes = std::mem::take(&mut written.revisions);
         if written.result.is_err()
             && let Ok((_, binding)) = self.scheduler.inputs.locate(kind, key)

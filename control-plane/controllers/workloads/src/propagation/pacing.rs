@@ -76,7 +76,8 @@ mod tests {
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
     async fn other_tasks_run_while_a_wide_template_is_planned() {
         let reconcile = async {
-            let (pacing, (heartbeat, served)) = (Pacing::default(), std::sync::mpsc::channel());
+            let pacing = Pacing::default();
+            let (heartbeat, served) = std::sync::mpsc::channel();
             let admission = pacing.admit().await;
             tokio::spawn(async move { heartbeat.send(()) });
             admission.run(|| served.recv_timeout(std::time::Duration::from_secs(10)))

@@ -135,12 +135,16 @@ impl Shared {
                 return running.changes.push(change);
             }
             let last = &mut state.last;
-            let own = change.revision.and_then(|one| last.writes.remove(&one));
+            let own = change
+                .revision
+                .and_then(|revision| last.writes.remove(&revision));
             if last.writes.is_empty() {
                 last.writes.shrink_to_fit();
             }
             let was_read = change.cause == Cause::Template
-                && change.revision.is_some_and(|one| one <= last.read_at);
+                && change
+                    .revision
+                    .is_some_and(|revision| revision <= last.read_at);
             match own {
                 Some(FollowUp::Nothing) => return,
                 Some(FollowUp::Delivery) if state.is_in_fan_out => {
@@ -247,12 +251,11 @@ impl TemplateQueue {
             return;
         };
         let running = state.running.take().unwrap_or_default();
-        outcome.steady.take_if(|_| running.is_added);
+        if running.is_added {
+            outcome.steady = None;
+        }
         outcome.read_at = outcome.read_at.max(state.last.read_at);
-        state.is_in_fan_out &= outcome
-            .writes
-            .values()
-            .any(|one| *one == FollowUp::Delivery);
+        state.is_in_fan_out &= outcome.writes.values().any(|up| *up == FollowUp::Delivery);
         let is_needed =
             outcome.steady.is_some() || !outcome.writes.is_empty() || outcome.awaited > 0;
         state.last = outcome;
@@ -278,7 +281,10 @@ mod tests {
 
     fn change(queue: &TemplateQueue, cause: Cause, revision: Option<u64>) {
         let revision = revision.map(Revision);
-        (queue.shared.lock()).apply(&queue.keys, &key(0), Change { cause, revision });
+        queue
+            .shared
+            .lock()
+            .apply(&queue.keys, &key(0), Change { cause, revision });
     }
 
     /// A steady reconcile that has read revision 10, and has written revision 12.

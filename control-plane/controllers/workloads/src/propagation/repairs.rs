@@ -29,10 +29,10 @@ fn last_repair(work: &Object) -> Option<(Condition, TrackedWork)> {
 impl RepairTracker {
     /// Remembers the repair that a change of a Work reports.
     pub(crate) fn track(&self, template: &TemplateKey, event: &Event) -> Option<()> {
-        let previous = event
-            .previous
-            .as_ref()
-            .filter(|_| event.kind == EventKind::Modified)?;
+        if event.kind != EventKind::Modified {
+            return None;
+        }
+        let previous = event.previous.as_ref()?;
         let (repair, work) = last_repair(&event.object)?;
         if last_repair(previous).is_none_or(|(before, _)| before != repair) {
             let message = format!(

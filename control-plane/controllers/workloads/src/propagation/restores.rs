@@ -40,12 +40,15 @@ impl RestoreWatch {
 
     /// Takes an event of a template's kind that is no status update.
     pub(super) fn see(&self, event: &Event) {
-        let (object, key) = (&event.object, &event.object.key);
+        let object = &event.object;
+        let key = &event.object.key;
         let cluster = key.namespace().and_then(names::cluster_of_namespace);
         if let Some(cluster) = cluster.filter(|_| key.name() == holdings::CONFIG_MAP) {
             let report =
                 Holdings::of_config_map(&object.json).filter(|_| event.kind != EventKind::Deleted);
-            let works: HashMap<_, _> = (report.into_iter().flat_map(|one| one.leftovers))
+            let works: HashMap<_, _> = report
+                .into_iter()
+                .flat_map(|holdings| holdings.leftovers)
                 .map(|leftover| (leftover.work, leftover.revision))
                 .collect();
             let mut all = self.leftovers.lock();
@@ -54,9 +57,12 @@ impl RestoreWatch {
         } else if event.kind == EventKind::Deleted {
             self.edited.lock().remove(key);
         } else if !self.is_edited(key)
-            && (event.previous.as_ref()).map_or(object.created > self.started_at, |before| {
-                is_edit(before, object)
-            })
+            && event
+                .previous
+                .as_ref()
+                .map_or(object.created > self.started_at, |before| {
+                    is_edit(before, object)
+                })
         {
             self.edited.lock().insert(key.clone());
         }
@@ -69,11 +75,12 @@ impl RestoreWatch {
 
 /// Returns whether a change is a user's. Tools annotate and label what they find, and a FederatedHPA scales it.
 fn is_edit(before: &Object, after: &Object) -> bool {
-    let [mut before, mut after] =
-        [before, after].map(|one| decode::<Map<String, Value>>(&one.json).unwrap_or_default());
+    let [mut before, mut after] = [before, after]
+        .map(|object| decode::<Map<String, Value>>(&object.json).unwrap_or_default());
     before.remove("metadata");
     let metadata = after.remove("metadata").unwrap_or_default();
-    let (before, after) = (Value::from(before), Value::from(after));
+    let before = Value::from(before);
+    let after = Value::from(after);
     let mut entries = metadata["managedFields"].as_array().into_iter().flatten();
     let is_autoscaled = before["spec"]["replicas"] != after["spec"]["replicas"]
         && entries.any(|entry| entry["manager"] == AUTOSCALER_MANAGER);
@@ -174,7 +181,10 @@ impl Scheduler {
             });
             Some(changes)
         };
-        (self.inputs.index.bound().iter())
+        self.inputs
+            .index
+            .bound()
+            .iter()
             .filter_map(of_template)
             .flatten()
             .collect()

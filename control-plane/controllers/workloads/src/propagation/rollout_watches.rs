@@ -14,7 +14,7 @@ use super::{Scheduler, decode};
 
 /// Returns the parts of a status that the rollouts of other workloads wait for.
 fn milestone(status: &StagedRolloutStatus) -> impl PartialEq {
-    let clusters = status.clusters.iter().map(|one| one.name.as_str());
+    let clusters = status.clusters.iter().map(|cluster| cluster.name.as_str());
     (
         status.revision,
         status.phase.as_ref(),
@@ -77,8 +77,15 @@ impl Scheduler {
         let Some(rollout) = read(&event.object) else {
             return;
         };
-        let status = rollout.status.filter(|_| event.kind != EventKind::Deleted);
-        let before = (event.previous.as_deref()).and_then(|object| read(object)?.status);
+        let status = if event.kind == EventKind::Deleted {
+            None
+        } else {
+            rollout.status
+        };
+        let before = event
+            .previous
+            .as_deref()
+            .and_then(|object| read(object)?.status);
         let concerns_neighbours = status.as_ref().map(milestone) != before.as_ref().map(milestone);
         let phase = status.and_then(|status| status.phase);
         self.metrics.rollouts.set_phase(&event.object.key, phase);
@@ -93,9 +100,12 @@ impl Scheduler {
                 name: id.name.clone(),
                 snapshot: String::new(),
             };
-            (before.as_ref()).is_none_or(|before| neighbours::changes(before, &object))
+            before
+                .as_ref()
+                .is_none_or(|before| neighbours::changes(before, &object))
         };
-        let neighbours: Vec<_> = (dependencies.iter())
+        let neighbours: Vec<_> = dependencies
+            .iter()
             .filter(|_| concerns_neighbours && event.kind != EventKind::Added)
             .filter(is_changed)
             .flat_map(|dependency| index.dependents_of(dependency))

@@ -50,7 +50,10 @@ impl ScaleTarget {
 /// Returns whether a binding gives its clusters so many replicas: together, or in one copy if it is duplicated.
 fn has_placed(binding: &TrackedBinding, replicas: i32) -> bool {
     let spec = &binding.spec;
-    let mut shares = spec.clusters.iter().map(|one| i64::from(one.replicas));
+    let mut shares = spec
+        .clusters
+        .iter()
+        .map(|target| i64::from(target.replicas));
     if binding::is_divided(spec) {
         shares.sum::<i64>() >= replicas.into()
     } else {
@@ -61,7 +64,11 @@ fn has_placed(binding: &TrackedBinding, replicas: i32) -> bool {
 /// Returns what keeps the replicas that a template has from being placed, as its binding reports it.
 pub(crate) fn reported_obstacle(binding: &TrackedBinding, replicas: i32) -> Option<Obstacle> {
     let scheduled = condition::find(&binding.status.as_ref()?.conditions, "Scheduled")?;
-    (scheduled.status == "False" && !has_placed(binding, replicas)).then(|| Obstacle {
+    if scheduled.status != "False" || has_placed(binding, replicas) {
+        return None;
+    }
+
+    Some(Obstacle {
         reason: scheduled.reason.clone(),
         message: scheduled.message.clone(),
     })
@@ -69,10 +76,13 @@ pub(crate) fn reported_obstacle(binding: &TrackedBinding, replicas: i32) -> Opti
 
 /// Returns whether a member has rejected the last manifest that it was given, or refuses to create its pods.
 fn is_rejected(work: &TrackedWork) -> bool {
-    (work.status.iter().flat_map(|status| &status.conditions)).any(|one| {
-        (one.type_ == APPLIED && one.status == "False")
-            || (one.type_ == DEGRADED && one.reason == "FailedCreate")
-    })
+    work.status
+        .iter()
+        .flat_map(|status| &status.conditions)
+        .any(|condition| {
+            (condition.type_ == APPLIED && condition.status == "False")
+                || (condition.type_ == DEGRADED && condition.reason == "FailedCreate")
+        })
 }
 
 impl Scheduler {
@@ -88,7 +98,8 @@ impl Scheduler {
             name,
         } = reference;
         let table = self.inputs.registry.table();
-        let kind = (table.find_kind(reference.group(), kind_name))
+        let kind = table
+            .find_kind(reference.group(), kind_name)
             .and_then(|kind| table.find_resource(&kind.resource()))
             .filter(|kind| {
                 kind.scope == KindScope::Namespaced && is_template_kind(kind.group, kind.kind)
@@ -99,17 +110,17 @@ impl Scheduler {
                 )
             })?;
         let key = Key::new(kind.resource(), Some(namespace), name);
-        let template = (self
+        let template = self
             .inputs
             .read_template(&key)
-            .map_err(|error| error.message)?)
-        .filter(|template| template["metadata"]["deletionTimestamp"].is_null())
-        .ok_or_else(|| format!("{kind_name} {name} does not exist."))?;
+            .map_err(|error| error.message)?
+            .filter(|template| template["metadata"]["deletionTimestamp"].is_null())
+            .ok_or_else(|| format!("{kind_name} {name} does not exist."))?;
         if builtin::kind(&template) == Some("Job") {
             return Err("A Job is divided once, and cannot be scaled.".to_owned());
         }
         let (kind, interpreter) = self.inputs.interpreter(kind, &template);
-        let replicas = (interpreter.replicas(&template).map_err(|error| error.to_string())?)
+        let replicas = interpreter.replicas(&template).map_err(|error| error.to_string())?
             .filter(|_| interpreter.can_divide(&template))
             .ok_or_else(|| format!(
                 "The replicas of {kind_name} {name} are not known. A custom resource needs a value in its replicas field, and a scale subresource or a ResourceInterpreterCustomization with replicaResource and replicaRevision."
@@ -136,7 +147,9 @@ impl Scheduler {
         target: &ScaleTarget,
         binding: &'a TrackedBinding,
     ) -> BTreeMap<&'a str, Pin> {
-        let is_healthy = (binding.status.as_ref())
+        let is_healthy = binding
+            .status
+            .as_ref()
             .and_then(|status| condition::find(&status.conditions, READY))
             .is_some_and(|ready| ready.status == "True");
         let works = (!is_healthy || self.inputs.has_overrides(&target.template))
@@ -179,7 +192,10 @@ impl Scheduler {
             pins.into_iter()
                 .find_map(|(holds, pin)| holds.then_some(pin))
         };
-        (binding.spec.clusters.iter())
+        binding
+            .spec
+            .clusters
+            .iter()
             .filter_map(|share| Some((share.name.as_str(), pin(share)?)))
             .collect()
     }
@@ -193,9 +209,12 @@ impl Scheduler {
     ) -> Vec<&'a str> {
         let grown = self.schedule_scaled(target, replicas).ok().flatten();
         let grown = grown.map_or_default(|(binding, ..)| binding.object.spec.clusters);
-        let full = (binding.spec.clusters.iter())
-            .filter(|one| binding::share(&grown, &one.name) <= one.replicas);
-        full.map(|one| one.name.as_str()).collect()
+        let full = binding
+            .spec
+            .clusters
+            .iter()
+            .filter(|target| binding::share(&grown, &target.name) <= target.replicas);
+        full.map(|target| target.name.as_str()).collect()
     }
 
     /// Schedules a template with other replicas, without writing anything. Also returns whether it may preempt.
@@ -235,7 +254,11 @@ impl Scheduler {
                 } else {
                     decision.reason
                 };
-                (!fits).then(|| Obstacle {
+                if fits {
+                    return None;
+                }
+
+                Some(Obstacle {
                     reason: reason.to_owned(),
                     message: decision.message,
                 })

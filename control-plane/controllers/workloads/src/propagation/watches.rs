@@ -106,7 +106,8 @@ impl Scheduler {
         for is_namespaced in [true, false] {
             handlers.push((rollouts::rollouts(is_namespaced), Self::rollout_changed));
         }
-        let (this, tasks) = (Arc::clone(self), runtime.clone());
+        let this = Arc::clone(self);
+        let tasks = runtime.clone();
         runtime.spawn_task(async move {
             while served.changed().await.is_ok() {
                 let table = Arc::clone(&served.borrow_and_update());
@@ -132,7 +133,8 @@ impl Scheduler {
     }
 
     async fn watch(self: &Arc<Self>, runtime: &Runtime, resource: Resource, handler: Handler) {
-        let (on_change, on_relist) = (Arc::clone(self), Arc::clone(self));
+        let on_change = Arc::clone(self);
+        let on_relist = Arc::clone(self);
         let handle = move |event: &Event| handler(&on_change, event);
         // A reconcile may have read an object that came and went while the watch was behind.
         let resync = move || on_relist.enqueue_bound("");
@@ -218,7 +220,8 @@ impl Scheduler {
 
     /// Enqueues the templates whose label selectors may have begun or ceased to select an object.
     fn enqueue_selecting_dependents(&self, event: &Event) {
-        let (object, previous) = (&event.object, event.previous.as_ref());
+        let object = &event.object;
+        let previous = event.previous.as_ref();
         if event.kind != EventKind::Modified
             || previous.is_none_or(|before| before.attributes.labels != object.attributes.labels)
         {
@@ -236,7 +239,8 @@ impl Scheduler {
     fn enqueue_customized(&self, event: &Event) {
         for object in event.previous.iter().chain([&event.object]) {
             if let Ok(ResourceInterpreterCustomization { spec, .. }) = decode(&object.json) {
-                let (api_version, kind) = (spec.target.api_version, spec.target.kind);
+                let api_version = spec.target.api_version;
+                let kind = spec.target.kind;
                 self.enqueue_selected(
                     "",
                     &[ResourceSelector {
@@ -271,10 +275,11 @@ impl Scheduler {
 
     /// A request that names a default changes the authorship of a template, and not the template.
     fn authorship_changed(&self, event: &Event) {
-        let previous = event
-            .previous
-            .as_deref()
-            .filter(|_| event.kind == EventKind::Modified);
+        let previous = if event.kind == EventKind::Modified {
+            event.previous.as_deref()
+        } else {
+            None
+        };
         if authorship::concerns_delivery(&event.object, previous)
             && let Some(template) = authorship::subject(&event.object)
                 .filter(|key| key.resource.group() != "policy.karmada.io")
@@ -294,10 +299,11 @@ impl Scheduler {
                 .ok()
                 .map(|quota| quota.spec)
         };
-        let before = event
-            .previous
-            .as_deref()
-            .filter(|_| event.kind == EventKind::Modified);
+        let before = if event.kind == EventKind::Modified {
+            event.previous.as_deref()
+        } else {
+            None
+        };
         // Most changes are updates of the status.
         if before.is_none_or(|before| limits(before) != limits(&event.object)) {
             let namespace = event.object.key.namespace().unwrap_or_default();
@@ -372,7 +378,9 @@ impl Scheduler {
     }
 
     fn binding_changed(&self, event: &Event) {
-        let (change, object, key) = (event.kind, &*event.object, &event.object.key);
+        let change = event.kind;
+        let object = &*event.object;
+        let key = &event.object.key;
         let template = if change == EventKind::Deleted {
             self.inputs.index.remove_binding(&key.path)
         } else {
@@ -479,7 +487,9 @@ impl Scheduler {
     }
 
     fn work_changed(&self, event: &Event) {
-        let (change, object, key) = (event.kind, &*event.object, &event.object.key);
+        let change = event.kind;
+        let object = &*event.object;
+        let key = &event.object.key;
         let template = if change == EventKind::Deleted {
             self.inputs.index.remove_work(key)
         } else {

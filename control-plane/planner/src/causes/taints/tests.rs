@@ -110,7 +110,8 @@ fn untolerated_taints_evict() {
         let causes = due(
             &spec,
             observed,
-            (FailoverRules::default(), None),
+            FailoverRules::default(),
+            None,
             &mut requeue,
         );
         let evictions: Vec<_> = causes

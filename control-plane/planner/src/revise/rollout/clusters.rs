@@ -18,7 +18,9 @@ use crate::{input::failover::APPLICATION_PRODUCER, observe::tasks, revise::selec
 /// Takes a revision that is held back from a cluster once its window has closed, because the hold may end at any time.
 fn end_with_window(draft: &mut Draft, stage: &Stage, cluster: &mut ClusterRolloutStatus) {
     let is_starting = matches!(cluster.state, Some(State::Updating | State::Pending));
-    let previous = (cluster.previous_revision).filter(|one| is_starting && *one < cluster.revision);
+    let previous = cluster
+        .previous_revision
+        .filter(|number| is_starting && *number < cluster.revision);
     let Some(previous) = previous else { return };
     if stage.windows().is_open(draft.now) {
         return draft.await_closing(stage);
@@ -59,16 +61,16 @@ pub(super) fn update_clusters(
             cluster.message.clear();
         }
         if let Some(strategy) = strategy {
-            follow_stage(draft, (&before, strategy), participant, &mut cluster);
+            follow_stage(draft, &before, strategy, participant, &mut cluster);
         }
         clusters.push(cluster);
     }
     clusters.extend(
-        (before
+        before
             .clusters
             .iter()
-            .filter(|one| !participants.contains_key(one.name.as_str())))
-        .filter_map(|one| left(selector, &before, one)),
+            .filter(|cluster| !participants.contains_key(cluster.name.as_str()))
+            .filter_map(|cluster| left(selector, &before, cluster)),
     );
     clusters.sort_by(|a, b| a.name.cmp(&b.name));
     // A revision that no cluster of a stage has applied is not why the workload has left that stage.
@@ -76,19 +78,20 @@ pub(super) fn update_clusters(
         let mut left = before
             .clusters
             .iter()
-            .filter(|one| one.stage == stage.name)
+            .filter(|cluster| cluster.stage == stage.name)
             .peekable();
-        let is_untouched = |one: &ClusterRolloutStatus| {
-            one.state == Some(State::Pending) || one.previous_revision.is_some()
+        let is_untouched = |cluster: &ClusterRolloutStatus| {
+            cluster.state == Some(State::Pending) || cluster.previous_revision.is_some()
         };
         stage.end_time.is_some()
-            || clusters.iter().any(|one| one.stage == stage.name)
+            || clusters.iter().any(|cluster| cluster.stage == stage.name)
             || left.peek().is_none()
             || !left.all(is_untouched)
     });
-    let has_failed = |one: &ClusterRolloutStatus| one.state == Some(State::Failed);
-    let failed = (clusters.iter())
-        .filter(|one| has_failed(one) && !before.cluster(&one.name).is_some_and(has_failed));
+    let has_failed = |cluster: &ClusterRolloutStatus| cluster.state == Some(State::Failed);
+    let failed = clusters.iter().filter(|cluster| {
+        has_failed(cluster) && !before.cluster(&cluster.name).is_some_and(has_failed)
+    });
     draft.notes.extend(failed.cloned().map(Note::ClusterFailed));
     draft.status.clusters = clusters;
 }
@@ -96,7 +99,8 @@ pub(super) fn update_clusters(
 /// Gives a cluster its stage and the stable revision where it may have that, and advances its clock.
 fn follow_stage(
     draft: &mut Draft,
-    (before, strategy): (&StagedRolloutStatus, &Strategy),
+    before: &StagedRolloutStatus,
+    strategy: &Strategy,
     participant: &Participant<'_>,
     cluster: &mut ClusterRolloutStatus,
 ) {

@@ -13,8 +13,10 @@ use crate::memory::rollout::{Blame, Failure};
 
 /// Returns why a stored rollout is rolled back.
 pub(super) fn stored(rollout: &crate::memory::TrackedRollout) -> Option<Failure> {
-    let status =
-        (rollout.status.as_ref()).filter(|one| one.phase == Some(RolloutPhase::RolledBack))?;
+    let status = rollout
+        .status
+        .as_ref()
+        .filter(|status| status.phase == Some(RolloutPhase::RolledBack))?;
     let failure = rollout.memory.failure.clone()?;
     (failure.revision == status.revision).then_some(failure)
 }
@@ -22,7 +24,7 @@ pub(super) fn stored(rollout: &crate::memory::TrackedRollout) -> Option<Failure>
 /// Ends the latest revision in a stage: rolls it back if `rolls_back` and there is a stable one, and else pauses it.
 pub(super) fn fail(draft: &mut Draft, rolls_back: bool, stage: &str, blame: Blame) {
     let status = &mut draft.status;
-    if let Some(proven) = draft.proven.take_if(|_| rolls_back) {
+    if rolls_back && let Some(proven) = draft.proven.take() {
         status.stable_revision = proven;
     }
     let stable = status.stable_revision;
@@ -84,19 +86,29 @@ pub(super) fn return_to_stable(
 /// Names the clusters that are not healthy with the stable revision. One may have been unreachable during the rollback.
 pub(super) fn watch_rollback(draft: &mut Draft, participants: &Participants<'_>) {
     let stable = draft.status.stable_revision;
-    let is_unapproved = |one: &ClusterRolloutStatus| draft.unapproved.stages.contains(&one.stage);
+    let is_unapproved =
+        |cluster: &ClusterRolloutStatus| draft.unapproved.stages.contains(&cluster.stage);
     let watched = || {
-        participants.iter().filter(|(name, one)| {
-            one.is_available
-                && (draft.status.cluster(name)).is_some_and(|cluster| cluster.revision == stable)
+        participants.iter().filter(|(name, participant)| {
+            participant.is_available
+                && draft
+                    .status
+                    .cluster(name)
+                    .is_some_and(|cluster| cluster.revision == stable)
         })
     };
-    let waiting =
-        (draft.status.clusters.iter()).filter(|one| one.revision != stable && !is_unapproved(one));
+    let waiting = draft
+        .status
+        .clusters
+        .iter()
+        .filter(|cluster| cluster.revision != stable && !is_unapproved(cluster));
     let pending = watched()
-        .filter_map(|(name, one)| Some(Named::new(name, one.problem.as_deref()?)))
+        .filter_map(|(name, participant)| Some(Named::new(name, participant.problem.as_deref()?)))
         .chain(draft.unapproved.passed_by(&draft.status))
         .chain(Named::all(waiting))
         .collect();
-    draft.state = (draft.failure.clone()).map(|failure| Note::Failed(failure, pending));
+    draft.state = draft
+        .failure
+        .clone()
+        .map(|failure| Note::Failed(failure, pending));
 }

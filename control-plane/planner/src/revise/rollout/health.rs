@@ -62,14 +62,17 @@ pub(super) type Participants<'a> = BTreeMap<&'a str, Participant<'a>>;
 
 /// Returns the clusters that follow the template's own rollout, with their health.
 pub(super) fn observe<'a>(facts: Facts<'a>, revision: &'a Revision<'a>) -> Participants<'a> {
-    let (selector, empty) = (&revision.selector, StagedRolloutStatus::default());
+    let selector = &revision.selector;
+    let empty = StagedRolloutStatus::default();
     let status = selector.stored.unwrap_or(&empty);
     let awaits_purge = awaits_purge(revision.binding, facts.observed, facts.rules);
     let participant = |name: &'a str| {
-        let view = (facts.observed.cluster(name))
+        let view = facts
+            .observed
+            .cluster(name)
             .filter(|view| !view.terminating && !selector.follows_dependents(view))?;
         let number = selector.own().revision_for(status, view);
-        let work = (facts.snapshot.works.get(name)).filter(|work| {
+        let work = facts.snapshot.works.get(name).filter(|work| {
             selector
                 .content_of(status, number)
                 .is_some_and(|content| content.is_in(work))
@@ -88,14 +91,19 @@ pub(super) fn observe<'a>(facts: Facts<'a>, revision: &'a Revision<'a>) -> Parti
             work,
             awaited: selector.awaited_dependency(status, number, name),
             is_held: matches!(next, Some(Err(Wait::Quota))),
-            error: (facts.snapshot.rejected.get(name).cloned())
+            error: facts
+                .snapshot
+                .rejected
+                .get(name)
+                .cloned()
                 .or_else(|| next.as_ref()?.as_ref().err()?.error()),
             is_outdated: matches!(&next, Some(Ok(next)) if work.is_none_or(|work| work.spec != next.spec)),
             awaits_purge,
         };
         Some((name, member.participant()))
     };
-    (binding::desired_clusters(&revision.binding.spec).into_iter())
+    binding::desired_clusters(&revision.binding.spec)
+        .into_iter()
         .filter_map(participant)
         .collect()
 }
@@ -139,8 +147,9 @@ impl<'a> Member<'_, 'a> {
         {
             untrusted_for = Some(AWAITED_RECHECK_SECONDS);
         }
-        let reported =
-            (self.wait()).map_or_else(|| self.health(), |why| Health::Waiting(why.to_string()));
+        let reported = self
+            .wait()
+            .map_or_else(|| self.health(), |why| Health::Waiting(why.to_string()));
         Participant {
             view,
             is_available: view.ready
@@ -152,7 +161,7 @@ impl<'a> Member<'_, 'a> {
             has_work: self.work.is_some(),
             is_held: (self.work.is_none() || lacks_dependency.is_some()) && is_limited,
             has_applied: self.awaited.is_none() && self.work.is_some_and(|work| work.is_applied()),
-            generation: (self.work.filter(|_| !self.is_outdated)).and_then(|work| {
+            generation: self.work.filter(|_| !self.is_outdated).and_then(|work| {
                 Some(
                     work.metadata
                         .generation?
@@ -178,7 +187,11 @@ impl<'a> Member<'_, 'a> {
     /// Checks judge pods, so the other objects of a policy pass without them.
     fn verdict(&self) -> Verdict {
         let is_judged = self.status.is_running() && binding::runs_pods(&self.selector.binding.spec);
-        let strategy = self.selector.own().strategy.as_ref().filter(|_| is_judged);
+        let strategy = if is_judged {
+            self.selector.own().strategy.as_ref()
+        } else {
+            None
+        };
         let all = strategy.map_or(&[][..], |strategy| strategy.stage_of(self.view).checks());
         let subject = (self.view.name.as_str(), self.status.revision);
         checks::judge(all, &self.status.checks, subject, self.facts.now)
@@ -234,8 +247,8 @@ impl<'a> Member<'_, 'a> {
         let forbidding = snapshot
             .restrictions
             .forbidding(self.view, &selector.binding.spec);
-        if let Some(restriction) =
-            forbidding.filter(|_| self.awaited.is_some() || self.error.is_some())
+        if (self.awaited.is_some() || self.error.is_some())
+            && let Some(restriction) = forbidding
         {
             return Some(Remark::Forbidden(restriction));
         }
@@ -253,7 +266,8 @@ impl<'a> Member<'_, 'a> {
     }
 
     fn health(&self) -> Health {
-        let (status, name) = (self.status, self.view.name.as_str());
+        let status = self.status;
+        let name = self.view.name.as_str();
         // The caller decides whether the last report counts yet.
         let observed = ObservedState {
             recently_ready: &RecentlyReady::default(),
@@ -295,16 +309,23 @@ fn changes_shared_dependency(
     status: &StagedRolloutStatus,
     cluster: &str,
 ) -> bool {
-    let Some((revision, previous)) =
-        (status.cluster(cluster)).and_then(|one| Some((one.revision, one.previous_revision?)))
+    let Some((revision, previous)) = status
+        .cluster(cluster)
+        .and_then(|cluster| Some((cluster.revision, cluster.previous_revision?)))
     else {
         return false;
     };
-    let mut changed =
-        (status.objects(revision).iter()).filter(|one| !status.objects(previous).contains(one));
+    let mut changed = status
+        .objects(revision)
+        .iter()
+        .filter(|object| !status.objects(previous).contains(object));
     changed.any(|object| {
-        (selector.snapshot.rollout.dependencies.iter())
-            .any(|one| one.is_shared && object.is_same_object(&one.reference))
+        selector
+            .snapshot
+            .rollout
+            .dependencies
+            .iter()
+            .any(|dependency| dependency.is_shared && object.is_same_object(&dependency.reference))
     })
 }
 
@@ -313,9 +334,9 @@ fn changes_shared_dependency(
 fn is_unproven(selector: &Selector<'_>, status: &StagedRolloutStatus, cluster: &str) -> bool {
     selector.info.replicas == Some(0)
         && status.is_running()
-        && status.cluster(cluster).is_some_and(|one| {
-            one.state == Some(State::Failed)
-                || (one.revision == status.revision
+        && status.cluster(cluster).is_some_and(|cluster| {
+            cluster.state == Some(State::Failed)
+                || (cluster.revision == status.revision
                     && selector.own().had_replicas(status.revision)
                     && status.stages.iter().all(|stage| stage.end_time.is_none()))
         })
@@ -330,11 +351,12 @@ fn is_stage_idle(
     cluster: &str,
 ) -> bool {
     let latest = selector.content_of(status, status.revision);
-    let partition = latest.and_then(|one| {
-        one.object["spec"]["updateStrategy"]["rollingUpdate"]["partition"].as_i64()
+    let partition = latest.and_then(|content| {
+        content.object["spec"]["updateStrategy"]["rollingUpdate"]["partition"].as_i64()
     });
     let is_idle = |name: &str| {
-        (observed.copy(name))
+        observed
+            .copy(name)
             .is_some_and(|copy| copy.has_count && copy.wanted <= partition.unwrap_or(0))
     };
     let Some(own) = status
@@ -343,11 +365,13 @@ fn is_stage_idle(
     else {
         return false;
     };
-    let mut busy = (status.clusters.iter())
-        .filter(|one| {
-            one.state != Some(State::Unchanged)
-                && observed.has_live_work(&one.name)
-                && !is_idle(&one.name)
+    let mut busy = status
+        .clusters
+        .iter()
+        .filter(|cluster| {
+            cluster.state != Some(State::Unchanged)
+                && observed.has_live_work(&cluster.name)
+                && !is_idle(&cluster.name)
         })
         .peekable();
     status.is_running()
@@ -355,21 +379,24 @@ fn is_stage_idle(
         && selector.info.replicas.is_some()
         && is_idle(cluster)
         && busy.peek().is_some()
-        && busy.all(|one| one.stage != own.stage)
+        && busy.all(|cluster| cluster.stage != own.stage)
 }
 
 /// Returns the clusters in which the rollout of another workload has given a shared dependency an earlier content.
 pub(super) fn set_back(participants: &Participants<'_>) -> Vec<Named> {
-    (participants.iter())
-        .filter(|(_, one)| one.is_blocked && one.is_available)
-        .filter_map(|(name, one)| Some(Named::new(name, one.problem.as_deref()?)))
+    participants
+        .iter()
+        .filter(|(_, participant)| participant.is_blocked && participant.is_available)
+        .filter_map(|(name, participant)| Some(Named::new(name, participant.problem.as_deref()?)))
         .collect()
 }
 
 /// Returns whether the last report of any cluster shows an update that has not ended. A cluster that is not Ready, or that the workload
 /// is leaving, still runs its old pods.
 pub(super) fn is_any_updating(snapshot: &Snapshot<'_>) -> bool {
-    (snapshot.works.values())
+    snapshot
+        .works
+        .values()
         .map(|work| CopyView::of(work, false))
         .filter(|copy| !copy.awaits_pods)
         .any(|copy| copy.has_old_pods || copy.health == evenkeel_shared::work::Health::Unhealthy)

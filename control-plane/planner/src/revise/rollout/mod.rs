@@ -105,8 +105,11 @@ struct Draft {
 
 impl Draft {
     fn of(own: &Rollout, now: Timestamp) -> Self {
-        let status =
-            (own.stored.as_ref().and_then(|stored| stored.status.clone())).unwrap_or_default();
+        let status = own
+            .stored
+            .as_ref()
+            .and_then(|stored| stored.status.clone())
+            .unwrap_or_default();
         let memory = own.memory();
         Self {
             unapproved: Unapproved::of(own, &status, now),
@@ -133,7 +136,9 @@ impl Draft {
         snapshots: Vec<RolloutSnapshot>,
         set_back: Vec<Named>,
     ) -> Advanced {
-        let (own, binding, status) = (selector.own(), selector.binding, self.status);
+        let own = selector.own();
+        let binding = selector.binding;
+        let status = self.status;
         let spec = StagedRolloutSpec {
             resource: binding.spec.resource.clone(),
             strategy_name: strategy_name.to_owned(),
@@ -213,12 +218,17 @@ pub(crate) fn advance<'a>(facts: Facts<'a>, revision: &'a Revision<'a>) -> Outco
     let is_recreated = before.is_none() && own.stored.is_some();
     let can_begin =
         !is_recreated || (info.error.is_none() && own.memory().template_deleted_at.is_some());
-    let Some(strategy_name) = strategy_name(revision.binding).filter(|_| can_begin) else {
+    if !can_begin {
+        return Outcome::None;
+    }
+    let Some(strategy_name) = strategy_name(revision.binding) else {
         return Outcome::None;
     };
     // A cluster that is not Ready may still have the terminating Work of a predecessor.
-    let is_new_to_fleet =
-        (snapshot.works.values()).all(|work| work.metadata.deletion_timestamp.is_some());
+    let is_new_to_fleet = snapshot
+        .works
+        .values()
+        .all(|work| work.metadata.deletion_timestamp.is_some());
     if own.strategy.is_none() && own.stored.is_none() && is_new_to_fleet {
         return Outcome::AwaitsStrategy(strategy_name);
     }
@@ -232,12 +242,17 @@ pub(crate) fn advance<'a>(facts: Facts<'a>, revision: &'a Revision<'a>) -> Outco
     let is_staged_anew =
         is_recreated || (stages_first_revision && own.stored.is_none() && is_new_to_fleet);
     // Without its script, a template's replicas cannot be told from the rest of it.
-    let snapshots =
-        (info.error.is_none()).then(|| revisions::update(&mut draft, selector, is_staged_anew));
+    let snapshots = info
+        .error
+        .is_none()
+        .then(|| revisions::update(&mut draft, selector, is_staged_anew));
     let is_next = before.is_none_or(|before| before.revision != draft.status.revision);
     if is_next && before.is_some_and(|before| !before.is_running()) {
         // The next revision does not wait for the leaving copies that the last one has held.
-        (draft.status.clusters).retain(|one| clusters.contains_key(one.name.as_str()));
+        draft
+            .status
+            .clusters
+            .retain(|cluster| clusters.contains_key(cluster.name.as_str()));
     }
     if draft.status.phase != Some(RolloutPhase::RolledBack) {
         neighbours::give_up_superseded(&mut draft.status, &clusters);
@@ -246,7 +261,9 @@ pub(crate) fn advance<'a>(facts: Facts<'a>, revision: &'a Revision<'a>) -> Outco
     proof::update(&mut draft, selector);
     rejected::record(&mut draft, selector);
     let may_have_old_pods = is_next
-        || (clusters.values()).any(|one| one.is_available && !one.is_healthy())
+        || clusters
+            .values()
+            .any(|participant| participant.is_available && !participant.is_healthy())
         || health::is_any_updating(snapshot);
     draft.unapproved.prune(&draft.status);
     // What the gates have found out about one revision says nothing about the next.
@@ -260,7 +277,8 @@ pub(crate) fn advance<'a>(facts: Facts<'a>, revision: &'a Revision<'a>) -> Outco
     if draft.status.revision == 0 {
         return Outcome::None;
     }
-    let (snapshots, set_back) = (snapshots.unwrap_or_default(), health::set_back(&clusters));
+    let snapshots = snapshots.unwrap_or_default();
+    let set_back = health::set_back(&clusters);
     Outcome::Advanced(
         draft
             .finish(selector, strategy_name, snapshots, set_back)

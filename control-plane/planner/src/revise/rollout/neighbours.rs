@@ -33,7 +33,8 @@ pub fn changes(status: &StagedRolloutStatus, dependency: &RevisionObject) -> boo
         let object = objects.find(|object| object.is_same_object(dependency))?;
         Some(&object.snapshot).filter(|name| !name.is_empty())
     };
-    (snapshot(status.revision).zip(snapshot(status.stable_revision)))
+    snapshot(status.revision)
+        .zip(snapshot(status.stable_revision))
         .is_some_and(|(latest, stable)| latest != stable)
 }
 
@@ -43,8 +44,14 @@ fn shared<'a>(
     other: &StagedRolloutStatus,
 ) -> Option<&'a RevisionObject> {
     let mut dependencies = own.objects(own.revision).iter().skip(1);
-    (dependencies.find(|one| changes(own, one) && changes(other, one)))
-        .filter(|_| (other.clusters.iter()).any(|one| own.cluster(&one.name).is_some()))
+    let shares_cluster = other
+        .clusters
+        .iter()
+        .any(|cluster| own.cluster(&cluster.name).is_some());
+    if !shares_cluster {
+        return None;
+    }
+    dependencies.find(|object| changes(own, object) && changes(other, object))
 }
 
 /// Returns the nearest neighbour of `own` among `others` whose status satisfies `matches`.
@@ -53,12 +60,15 @@ fn find(
     others: &[StagedRollout],
     matches: impl Fn(&StagedRolloutStatus) -> bool,
 ) -> Option<Neighbour> {
-    let mut unseen: Vec<_> = (others.iter())
+    let mut unseen: Vec<_> = others
+        .iter()
         .filter_map(|other| Some((&other.spec.resource, other.status.as_ref()?)))
         .collect();
     let mut reached = VecDeque::from([(None, own)]);
     while let Some((nearer, from)) = reached.pop_front() {
-        for (workload, status) in unseen.extract_if(.., |(_, one)| shared(from, one).is_some()) {
+        for (workload, status) in
+            unseen.extract_if(.., |(_, status)| shared(from, status).is_some())
+        {
             let workload = format!("{} {}", workload.kind, workload.name);
             if matches(status) {
                 let object = shared(from, status)?.clone();
@@ -88,7 +98,9 @@ pub(super) fn give_up_superseded(
 ) {
     for cluster in &mut status.clusters {
         if is(cluster, &State::Pending)
-            && (participants.get(cluster.name.as_str())).is_some_and(|one| one.is_blocked)
+            && participants
+                .get(cluster.name.as_str())
+                .is_some_and(|participant| participant.is_blocked)
             && let Some(previous) = cluster.previous_revision.take()
         {
             cluster.revision = previous;
@@ -108,7 +120,10 @@ pub(super) fn sharing<'a>(
             .as_ref()
             .filter(|status| shared(own, status).is_some())?;
         let is_open = status.stages.iter().any(|stage| stage.name == status.stage);
-        let is_approved = status.approvals.iter().any(|one| one.stage == status.stage);
+        let is_approved = status
+            .approvals
+            .iter()
+            .any(|approval| approval.stage == status.stage);
         let is_gated = !(is_open || is_approved || status.stage.is_empty());
         Some((
             format!("{} {}", workload.kind, workload.name),
@@ -127,9 +142,11 @@ pub(super) fn follow_rollback(draft: &mut Draft, others: &[StagedRollout], first
         return false;
     };
     let stable = status.stable_revision;
-    (status.clusters.iter_mut())
-        .filter(|one| one.revision > 0 && !is(one, &State::Unchanged))
-        .for_each(|one| return_to_stable(one, stable, &draft.unapproved));
+    status
+        .clusters
+        .iter_mut()
+        .filter(|cluster| cluster.revision > 0 && !is(cluster, &State::Unchanged))
+        .for_each(|cluster| return_to_stable(cluster, stable, &draft.unapproved));
     status.phase = Some(RolloutPhase::Progressing);
     status.stages.clear();
     first.clone_into(&mut status.stage);

@@ -73,7 +73,7 @@ pub(crate) struct Named {
 impl Named {
     pub(crate) fn all<'a>(clusters: impl Iterator<Item = &'a ClusterRolloutStatus>) -> Vec<Self> {
         clusters
-            .map(|one| Self::new(&one.name, &one.message))
+            .map(|cluster| Self::new(&cluster.name, &cluster.message))
             .collect()
     }
 

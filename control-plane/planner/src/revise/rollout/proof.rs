@@ -20,9 +20,15 @@ pub(super) fn lacks_proof<'a>(
     else {
         return false;
     };
-    let since = (status.stages.first()).and_then(|stage| Some(stage.start_time.as_ref()?.0));
-    let has_run = |one: &ClusterRolloutStatus| {
-        (selector.snapshot.works.get(&one.name))
+    let since = status
+        .stages
+        .first()
+        .and_then(|stage| Some(stage.start_time.as_ref()?.0));
+    let has_run = |cluster: &ClusterRolloutStatus| {
+        selector
+            .snapshot
+            .works
+            .get(&cluster.name)
             .is_some_and(|work| latest.is_in(work) && has_run_manifest(work, since))
     };
     Interpreter::pod_templates(&latest.object) != Interpreter::pod_templates(&proven.object)

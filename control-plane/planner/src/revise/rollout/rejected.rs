@@ -24,20 +24,29 @@ pub(super) fn record(
         status.objects(status.revision).first() != status.objects(status.stable_revision).first();
     let is_excused = |object: &RevisionObject| {
         has_new_template
-            && (selector.snapshot.rollout.dependencies.iter())
-                .any(|one| one.is_shared && object.is_same_object(&one.reference))
+            && selector
+                .snapshot
+                .rollout
+                .dependencies
+                .iter()
+                .any(|dependency| {
+                    dependency.is_shared && object.is_same_object(&dependency.reference)
+                })
     };
-    let failed = (status.objects(status.revision).iter().enumerate())
+    let failed = status
+        .objects(status.revision)
+        .iter()
+        .enumerate()
         .filter(|_| status.phase == Some(RolloutPhase::RolledBack));
-    for (index, one) in failed {
-        let is_new = !status.objects(status.stable_revision).contains(one)
+    for (index, object) in failed {
+        let is_new = !status.objects(status.stable_revision).contains(object)
             || (index == 0 && rejected.is_empty());
         if is_new
-            && !is_excused(one)
-            && !one.snapshot.is_empty()
-            && !rejected.contains(&one.snapshot)
+            && !is_excused(object)
+            && !object.snapshot.is_empty()
+            && !rejected.contains(&object.snapshot)
         {
-            rejected.push(one.snapshot.clone());
+            rejected.push(object.snapshot.clone());
         }
     }
 }
@@ -50,8 +59,10 @@ struct Stored<'a> {
 
 impl<'a> Stored<'a> {
     fn listed(&self, number: i64, reference: &RevisionObject) -> Option<&'a RevisionObject> {
-        (self.status.objects(number).iter())
-            .find(|one| one.is_same_object(reference) && !one.snapshot.is_empty())
+        self.status
+            .objects(number)
+            .iter()
+            .find(|object| object.is_same_object(reference) && !object.snapshot.is_empty())
     }
 
     fn stable(&self, reference: &RevisionObject) -> Option<&'a Content> {
@@ -63,13 +74,16 @@ impl<'a> Stored<'a> {
     }
 
     fn has(&self, snapshot: &str, content: Option<&Content>) -> bool {
-        (self.own.snapshots.get(snapshot).zip(content))
+        self.own
+            .snapshots
+            .get(snapshot)
+            .zip(content)
             .is_some_and(|(stored, content)| stored.digest == content.digest)
     }
 
     fn is_in(&self, number: i64, (reference, content): &Present<'_>) -> bool {
         self.listed(number, reference)
-            .is_some_and(|one| self.has(&one.snapshot, *content))
+            .is_some_and(|object| self.has(&object.snapshot, *content))
     }
 
     /// Returns whether an object has a rejected content. For any but the template, an edit of its metadata does not change that.
@@ -91,7 +105,8 @@ impl<'a> Stored<'a> {
             })
         };
         !self.is_in(self.status.stable_revision, one)
-            && (rejected.iter())
+            && rejected
+                .iter()
                 .any(|name| self.has(name, *content) || (!is_template && has_rejected_body(name)))
     }
 
@@ -103,19 +118,21 @@ impl<'a> Stored<'a> {
         present: &[Present<'_>],
         interpreter: &Interpreter,
     ) {
-        let (status, (reference, template)) = (self.status, present[0]);
+        let status = self.status;
+        let (reference, template) = present[0];
         let Some(first) = rejected.first_mut() else {
             return;
         };
         let is_undone = || {
-            (self.stable(reference).zip(template))
+            self.stable(reference)
+                .zip(template)
                 .is_some_and(|(stable, template)| stable.is_like(template, interpreter))
         };
-        let is_retried = |one: &Present<'_>| {
-            self.stable(one.0).is_none()
-                && self.listed(status.revision, one.0).is_some()
-                && one.1.is_some()
-                && !self.is_in(status.revision, one)
+        let is_retried = |pair: &Present<'_>| {
+            self.stable(pair.0).is_none()
+                && self.listed(status.revision, pair.0).is_some()
+                && pair.1.is_some()
+                && !self.is_in(status.revision, pair)
         };
         match self.listed(status.stable_revision, reference) {
             _ if present.iter().any(is_retried) => rejected.clear(),
@@ -150,8 +167,9 @@ pub(super) fn leave_out<'a>(
     };
     let stored = Stored { own, status };
     stored.revise(&mut draft.rejected, present, &selector.snapshot.interpreter);
-    let (mut next, mut objects, mut is_edited) =
-        (Vec::new(), Vec::new(), draft.rejected.is_empty());
+    let mut next = Vec::new();
+    let mut objects = Vec::new();
+    let mut is_edited = draft.rejected.is_empty();
     for one @ (reference, content) in present {
         let stable = stored.stable(reference);
         if stable.is_some() && stored.is_rejected(&draft.rejected, one) {

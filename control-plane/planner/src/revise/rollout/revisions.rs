@@ -41,7 +41,8 @@ pub(super) fn update(
     is_staged_anew: bool,
 ) -> Vec<RolloutSnapshot> {
     let dependencies = selector.snapshot.rollout.dependencies.iter();
-    let dependencies = dependencies.map(|one| (&one.reference, one.content.as_ref()));
+    let dependencies =
+        dependencies.map(|dependency| (&dependency.reference, dependency.content.as_ref()));
     let mut comparison = Comparison {
         selector,
         present: [(&selector.reference, selector.latest.as_ref())]
@@ -60,12 +61,18 @@ pub(super) fn update(
     comparison.add_created_dependencies(&mut draft.status);
     // An object that no longer selects the workload's pods leaves its revisions.
     let is_known = |object: &RevisionObject| {
-        (selector.snapshot.rollout.dependencies.iter())
-            .any(|one| object.is_same_object(&one.reference))
+        selector
+            .snapshot
+            .rollout
+            .dependencies
+            .iter()
+            .any(|dependency| object.is_same_object(&dependency.reference))
             || object.is_same_object(&selector.reference)
     };
     for revision in &mut draft.status.revisions {
-        (revision.objects).retain(|one| !selects_pods(&one.group, &one.kind) || is_known(one));
+        revision
+            .objects
+            .retain(|object| !selects_pods(&object.group, &object.kind) || is_known(object));
     }
     comparison.snapshots
 }
@@ -202,7 +209,7 @@ impl Comparison<'_> {
                 let mut objects = status.objects(status.stable_revision).iter();
                 Some(
                     objects
-                        .find(|one| one.is_same_object(reference))?
+                        .find(|object| object.is_same_object(reference))?
                         .snapshot
                         .clone(),
                 )
@@ -214,7 +221,8 @@ impl Comparison<'_> {
                 ..reference.clone()
             });
         }
-        let (number, stable) = (status.revision, status.stable_revision);
+        let number = status.revision;
+        let stable = status.stable_revision;
         status.revisions.push(Revision { number, objects });
         status.stages.clear();
         status.approvals.clear();
@@ -252,7 +260,8 @@ impl Comparison<'_> {
         }: &mut Draft,
         is_stable: bool,
     ) {
-        let (number, stable) = (status.revision, status.stable_revision);
+        let number = status.revision;
+        let stable = status.stable_revision;
         let stable_objects = status.objects(stable).to_vec();
         for cluster in &mut status.clusters {
             let view = find_cluster(self.selector.snapshot.fleet, &cluster.name);
@@ -326,19 +335,24 @@ impl Comparison<'_> {
 /// Drops the revisions that are neither the latest, nor in a cluster, nor what a rollback gives. One that names a dependency which the
 /// latest does not stays too: if it is recent and a cluster may have old pods, or if a cluster that the workload is leaving runs it.
 pub(super) fn drop_unused(draft: &mut Draft, selector: &Selector<'_>, may_have_old_pods: bool) {
-    let (status, snapshot) = (&mut draft.status, selector.snapshot);
+    let status = &mut draft.status;
+    let snapshot = selector.snapshot;
     let leaving = snapshot.works.iter().filter(|(name, work)| {
-        status.cluster(name).is_none_or(|one| one.revision == 0)
+        status
+            .cluster(name)
+            .is_none_or(|cluster| cluster.revision == 0)
             && (work.metadata.deletion_timestamp.is_none()
                 || find_cluster(snapshot.fleet, name).is_some_and(|view| view.ready))
     });
     let leaving: Vec<_> = leaving.map(|(_, work)| work).collect();
     let is_leaving = |objects: &[RevisionObject]| {
-        (objects.first())
+        objects
+            .first()
             .and_then(|template| selector.own().snapshots.get(&template.snapshot))
             .is_some_and(|content| leaving.iter().any(|work| content.is_in(work)))
     };
-    let (clusters, kept) = (&status.clusters, [status.revision, status.stable_revision]);
+    let clusters = &status.clusters;
+    let kept = [status.revision, status.stable_revision];
     let latest = status.objects(status.revision).to_vec();
     let oldest = status.revision - MAX_SUPERSEDED;
     let is_dropped =
@@ -349,8 +363,8 @@ pub(super) fn drop_unused(draft: &mut Draft, selector: &Selector<'_>, may_have_o
             || draft.unapproved.falls_back_to(*number)
             || (((may_have_old_pods && *number >= oldest) || is_leaving(objects))
                 && objects.iter().any(is_dropped))
-            || clusters
-                .iter()
-                .any(|one| one.revision == *number || one.previous_revision == Some(*number))
+            || clusters.iter().any(|cluster| {
+                cluster.revision == *number || cluster.previous_revision == Some(*number)
+            })
     });
 }

@@ -21,7 +21,7 @@ pub(super) fn plan(stored: &crate::memory::TrackedRollout, now: Timestamp) -> Pl
             revisions: before
                 .revisions
                 .into_iter()
-                .filter(|one| one.number == before.stable_revision)
+                .filter(|revision| revision.number == before.stable_revision)
                 .collect(),
             message: Note::TemplateDeleted.sentence(before.revision),
             ..StagedRolloutStatus::default()

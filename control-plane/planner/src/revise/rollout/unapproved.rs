@@ -21,25 +21,41 @@ pub(super) struct Unapproved {
 
 /// Returns the revision of a cluster's Work, as far as its status tells.
 fn running(cluster: &ClusterRolloutStatus) -> i64 {
-    (cluster.previous_revision.filter(|previous| *previous > 0)).unwrap_or(cluster.revision)
+    cluster
+        .previous_revision
+        .filter(|previous| *previous > 0)
+        .unwrap_or(cluster.revision)
 }
 
 impl Unapproved {
     /// Reads a stored rollout, whose `status` may have got an approval since.
     pub(super) fn of(own: &Rollout, status: &StagedRolloutStatus, now: Timestamp) -> Self {
         let is_gated = |strategy: &Strategy, stage: &str| {
-            (strategy.stages.iter()).any(|one| one.name == stage && one.requires_approval)
+            strategy
+                .stages
+                .iter()
+                .any(|other| other.name == stage && other.requires_approval)
         };
         let is_approved = |stage: &str| {
-            (own.strategy.as_deref()).is_some_and(|strategy| !is_gated(strategy, stage))
+            own.strategy
+                .as_deref()
+                .is_some_and(|strategy| !is_gated(strategy, stage))
                 || (status.revision == status.stable_revision
-                    && status.approvals.iter().any(|one| one.stage == stage))
+                    && status
+                        .approvals
+                        .iter()
+                        .any(|approval| approval.stage == stage))
         };
         Self {
-            stages: (own.unapproved().filter(|stage| !is_approved(stage)))
+            stages: own
+                .unapproved()
+                .filter(|stage| !is_approved(stage))
                 .map(str::to_owned)
                 .collect(),
-            closed: (own.strategy.iter().flat_map(|strategy| &strategy.stages))
+            closed: own
+                .strategy
+                .iter()
+                .flat_map(|strategy| &strategy.stages)
                 .filter(|stage| !stage.windows().is_open(now))
                 .map(|stage| stage.name.clone())
                 .collect(),
@@ -57,8 +73,11 @@ impl Unapproved {
     /// the stable revision does so only in its window.
     pub(super) fn fallback(&self, cluster: &ClusterRolloutStatus, stable: i64) -> i64 {
         let is_unapproved = self.stages.contains(&cluster.stage);
-        let earlier = (self.earlier.get(&cluster.name))
-            .filter(|_| is_unapproved && cluster.revision > stable);
+        let earlier = if is_unapproved && cluster.revision > stable {
+            self.earlier.get(&cluster.name)
+        } else {
+            None
+        };
         match earlier {
             Some(0) => cluster.previous_revision.unwrap_or(cluster.revision),
             Some(earlier) => *earlier,
@@ -89,10 +108,12 @@ impl Unapproved {
     /// Names the clusters that a rollback has passed by, each with the approval that it needs.
     pub(crate) fn passed_by(&self, status: &StagedRolloutStatus) -> Vec<Named> {
         let stable = status.stable_revision;
-        (status.clusters.iter())
-            .filter(|one| one.revision != stable && self.stages.contains(&one.stage))
-            .filter(|one| one.state != Some(ClusterRolloutState::Unchanged))
-            .map(|one| Named::new(&one.name, &Remark::Approve(&one.stage, stable)))
+        status
+            .clusters
+            .iter()
+            .filter(|cluster| cluster.revision != stable && self.stages.contains(&cluster.stage))
+            .filter(|cluster| cluster.state != Some(ClusterRolloutState::Unchanged))
+            .map(|cluster| Named::new(&cluster.name, &Remark::Approve(&cluster.stage, stable)))
             .collect()
     }
 
@@ -100,7 +121,9 @@ impl Unapproved {
     pub(super) fn prune(&mut self, status: &StagedRolloutStatus) {
         self.earlier.retain(|name, _| {
             !self.stages.is_empty()
-                && (status.cluster(name)).is_some_and(|one| one.revision > status.stable_revision)
+                && status
+                    .cluster(name)
+                    .is_some_and(|cluster| cluster.revision > status.stable_revision)
         });
     }
 

@@ -14,10 +14,11 @@ use crate::{
 /// Returns the deletion of a StagedRollout that is no longer needed, or of the RolloutSnapshots that it does not refer to.
 /// `planned` are the other steps of the plan.
 pub(crate) fn clean_up(snapshot: &Snapshot<'_>, planned: &[PlannedAction], now: Timestamp) -> Plan {
-    let (own, mut plan) = (&snapshot.rollout.own, Plan::default());
+    let own = &snapshot.rollout.own;
+    let mut plan = Plan::default();
     if planned
         .iter()
-        .any(|one| matches!(one.action, Action::WriteRollout { .. }))
+        .any(|step| matches!(step.action, Action::WriteRollout { .. }))
     {
         return plan;
     }
@@ -46,7 +47,10 @@ pub(crate) fn clean_up(snapshot: &Snapshot<'_>, planned: &[PlannedAction], now: 
             && !snapshot.quotas.quotas.is_empty()
             && strategy_name(binding).is_none()
     };
-    let granted = (snapshot.binding.as_ref().filter(is_limited))
+    let granted = snapshot
+        .binding
+        .as_ref()
+        .filter(is_limited)
         .and_then(|binding| own.granted(&binding.spec.resource.uid));
     let revisions = own
         .stored

@@ -106,12 +106,14 @@ impl Index {
         let mut inner = self.inner.write();
         let cluster = inner.intern_cluster(cluster);
         match inner.works.get_mut(name) {
-            Some(clusters) => drop(clusters.insert(cluster, template.clone())),
-            None => drop(
+            Some(clusters) => {
+                clusters.insert(cluster, template.clone());
+            }
+            None => {
                 inner
                     .works
-                    .insert(name.into(), [(cluster, template.clone())].into()),
-            ),
+                    .insert(name.into(), [(cluster, template.clone())].into());
+            }
         }
         Some(template)
     }
@@ -158,7 +160,8 @@ impl Index {
 
     /// Returns the templates that have a Work in any of the clusters.
     pub(crate) fn templates_in_any(&self, clusters: &BTreeSet<&str>) -> BTreeSet<TemplateKey> {
-        let (inner, mut found) = (self.inner.read(), BTreeSet::new());
+        let inner = self.inner.read();
+        let mut found = BTreeSet::new();
         for works in inner.works.values() {
             if clusters.len() < works.len() {
                 found.extend(clusters.iter().filter_map(|cluster| works.get(*cluster)));

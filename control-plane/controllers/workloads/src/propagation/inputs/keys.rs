@@ -46,7 +46,8 @@ impl Inputs {
         template: &Kind,
         key: &TemplateKey,
     ) -> Result<(BindingKeys, Option<TrackedBinding>), StatusError> {
-        let (namespace, name) = (key.namespace().unwrap_or_default(), key.name());
+        let namespace = key.namespace().unwrap_or_default();
+        let name = key.name();
         let kind = match key.namespace() {
             Some(_) => &self.kinds.bindings,
             None => &self.kinds.cluster_bindings,
@@ -111,13 +112,16 @@ impl Inputs {
 
     /// Returns the name of a template's Work in a cluster, if it has one.
     pub(super) fn work_name_in(&self, key: &TemplateKey, cluster: &str) -> Option<String> {
-        let (namespace, name) = (key.namespace().unwrap_or_default(), key.name());
+        let namespace = key.namespace().unwrap_or_default();
+        let name = key.name();
         let kind = self.kind_of(key)?;
         let names = [
             names::unique_name(kind.group, kind.kind, namespace, name),
             names::work_name(kind.kind, name, namespace),
         ];
-        (names.into_iter()).find(|name| self.index.has_work(name, cluster))
+        names
+            .into_iter()
+            .find(|name| self.index.has_work(name, cluster))
     }
 
     /// Returns the key under which a namespace is reconciled, if it is propagated.

@@ -40,10 +40,13 @@ impl Inputs {
             kinds.map(move |kind| (selector, kind))
         });
         for (selector, kind) in selected {
-            let namespace = [namespace, selector.namespace.as_str()]
-                .into_iter()
-                .find(|namespace| !namespace.is_empty())
-                .filter(|_| kind.scope == KindScope::Namespaced);
+            let namespace = if kind.scope == KindScope::Namespaced {
+                [namespace, selector.namespace.as_str()]
+                    .into_iter()
+                    .find(|namespace| !namespace.is_empty())
+            } else {
+                None
+            };
             let scope = match namespace {
                 Some(namespace) => Scope::namespace(kind.resource(), namespace),
                 None => Scope::all(kind.resource()),
@@ -65,7 +68,11 @@ impl Inputs {
         let placement = &claim.spec.placement;
         let uses_defaults = placement.inherit_topology_spread_constraints
             && placement.topology_spread_constraints.is_empty();
-        let pod = uses_defaults.then(|| template::pod(object)).flatten();
+        let pod = if uses_defaults {
+            template::pod(object)
+        } else {
+            None
+        };
         let Some(pod) = pod.filter(|pod| !pod.selected && pod.constraints.is_empty()) else {
             return false;
         };

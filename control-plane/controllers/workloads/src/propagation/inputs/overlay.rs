@@ -98,7 +98,10 @@ impl Inputs {
         let lacks_pods = binding.status.as_ref().is_some_and(|status| {
             let created = created_replicas(&binding.spec.resource.kind, status);
             binding.spec.clusters.iter().any(|target| {
-                (created.get(target.name.as_str()).copied().flatten())
+                created
+                    .get(target.name.as_str())
+                    .copied()
+                    .flatten()
                     .is_some_and(|count| count < target.replicas.into())
             })
         });
@@ -112,10 +115,14 @@ impl Inputs {
                         || template["spec"]["paused"] == true))
         });
         // The capacity of a copy whose deletion is refused is the workload's own.
-        let is_out_of_sync = (binding.status.iter())
+        let is_out_of_sync = binding
+            .status
+            .iter()
             .any(|status| condition::find(&status.conditions, IN_SYNC).is_some());
         // Pods that are pending already need capacity too.
-        let is_degraded = (binding.status.iter())
+        let is_degraded = binding
+            .status
+            .iter()
             .filter_map(|status| condition::find(&status.conditions, well_known::DEGRADED))
             .any(|degraded| degraded.status == "True");
         if has_failover

@@ -4,7 +4,10 @@ use std::sync::Arc;
 
 use evenkeel_api::{authorship, status::StatusError};
 use evenkeel_planner::relations::source::Rendering;
-use evenkeel_render::{overrides, render_inputs::RenderInputs, template::TemplateInfo};
+use evenkeel_render::{
+    overrides::{self, render_inputs::RenderInputs},
+    template::TemplateInfo,
+};
 use evenkeel_shared::delivery::Authorship;
 use serde_json::Value;
 

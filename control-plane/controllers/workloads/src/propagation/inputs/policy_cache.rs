@@ -128,9 +128,11 @@ impl<T: CachedPolicy> PolicyCache<T> {
     /// Returns the policies of a namespace and the cluster-wide policies. The empty namespace yields only the latter.
     pub(crate) fn in_namespace(&self, namespace: &str) -> Vec<Arc<T>> {
         let by_namespace = self.by_namespace.read();
-        let own = by_namespace
-            .get(namespace)
-            .filter(|_| !namespace.is_empty());
+        let own = if namespace.is_empty() {
+            None
+        } else {
+            by_namespace.get(namespace)
+        };
         own.into_iter()
             .chain(by_namespace.get(""))
             .flat_map(BTreeMap::values)

@@ -96,7 +96,7 @@ impl Preemptions {
             let earlier = nominations.remove(key).map(|earlier| earlier.all_victims);
             let mut all_victims = earlier.unwrap_or_default();
             all_victims.retain(|_, at| at.elapsed() < UPDATE_TIME);
-            all_victims.extend(victims.iter().map(|one| (one.clone(), Instant::now())));
+            all_victims.extend(victims.iter().map(|entry| (entry.clone(), Instant::now())));
             nominations.insert(
                 key.clone(),
                 Nominated {
@@ -115,12 +115,11 @@ impl Preemptions {
 
     /// Returns the binding that a template will have once the victims that it waits for have left.
     pub(crate) fn nominated_binding(&self, key: &TemplateKey) -> Option<Box<TrackedBinding>> {
-        (self
-            .nominations
+        self.nominations
             .read()
             .get(key)
-            .filter(|one| one.is_current() && one.ended.is_none()))
-        .map(|one| one.binding.clone())
+            .filter(|nominated| nominated.is_current() && nominated.ended.is_none())
+            .map(|nominated| nominated.binding.clone())
     }
 
     /// Returns whether a template has just been waiting for its victims.
@@ -133,20 +132,26 @@ impl Preemptions {
 
     /// Returns the clusters in which preemptors above a priority wait, or have just been placed.
     fn contested(&self, priority: i32) -> BTreeSet<String> {
-        (self.nominations.read().values())
-            .filter(|one| one.priority > priority && one.is_current())
-            .filter(|one| one.ended.is_none_or(|at| at.elapsed() < HEAD_START))
-            .flat_map(|one| &one.binding.spec.clusters)
+        self.nominations
+            .read()
+            .values()
+            .filter(|nominated| nominated.priority > priority && nominated.is_current())
+            .filter(|nominated| nominated.ended.is_none_or(|at| at.elapsed() < HEAD_START))
+            .flat_map(|nominated| &nominated.binding.spec.clusters)
             .map(|target| target.name.clone())
             .collect()
     }
 
     /// Returns the preemptors that have lately nominated a template of this priority, each with the cluster.
     fn recent_preemptors(&self, key: &TemplateKey, priority: i32) -> Vec<(TemplateKey, String)> {
-        (self.nominations.read().iter())
-            .filter(|(_, one)| one.priority > priority)
-            .flat_map(|(preemptor, one)| {
-                (one.all_victims.iter())
+        self.nominations
+            .read()
+            .iter()
+            .filter(|(_, nominated)| nominated.priority > priority)
+            .flat_map(|(preemptor, nominated)| {
+                nominated
+                    .all_victims
+                    .iter()
                     .filter(|((victim, _), at)| victim == key && at.elapsed() < UPDATE_TIME)
                     .map(|((_, cluster), _)| (preemptor.clone(), cluster.clone()))
             })
@@ -159,9 +164,11 @@ impl Preemptions {
         key: &TemplateKey,
         priority: i32,
     ) -> BTreeMap<String, WorkloadName> {
-        let (nominations, mut preemptors) = (self.nominations.read(), BTreeMap::new());
-        for nominated in
-            (nominations.values()).filter(|one| one.priority > priority && one.is_current())
+        let nominations = self.nominations.read();
+        let mut preemptors = BTreeMap::new();
+        for nominated in nominations
+            .values()
+            .filter(|nominated| nominated.priority > priority && nominated.is_current())
         {
             for (_, cluster) in nominated.victims.iter().filter(|(victim, _)| victim == key) {
                 preemptors.insert(cluster.clone(), nominated.preemptor.clone());
@@ -174,16 +181,14 @@ impl Preemptions {
 impl Inputs {
     /// Returns the clusters whose free capacity a victim leaves to the workloads above its priority.
     pub(super) fn contested(&self, key: &TemplateKey, priority: i32) -> BTreeSet<String> {
-        let (mut recent, mut contested) = (
-            self.preemptions.recent_preemptors(key, priority),
-            self.preemptions.contested(priority),
-        );
+        let mut recent = self.preemptions.recent_preemptors(key, priority);
+        let mut contested = self.preemptions.contested(priority);
         recent.retain(|(preemptor, cluster)| {
             let binding = self
                 .kind_of(preemptor)
                 .and_then(|kind| self.locate(&kind, preemptor).ok()?.1);
-            binding.is_some_and(|one| {
-                awaits_nodes(&one, cluster, self.work(preemptor, cluster).as_ref())
+            binding.is_some_and(|binding| {
+                awaits_nodes(&binding, cluster, self.work(preemptor, cluster).as_ref())
             })
         });
         contested.extend(recent.into_iter().map(|(_, cluster)| cluster));
@@ -193,7 +198,10 @@ impl Inputs {
     /// Returns the templates of which a pod waits for a node in a cluster.
     pub(crate) fn pending_in(&self, cluster: &str) -> Vec<TemplateKey> {
         let mut keys = self.index.templates_in_cluster(cluster);
-        keys.retain(|key| (self.work(key, cluster)).is_some_and(|work| has_pending_pods(&work)));
+        keys.retain(|key| {
+            self.work(key, cluster)
+                .is_some_and(|work| has_pending_pods(&work))
+        });
         keys
     }
 

@@ -113,7 +113,11 @@ impl Inputs {
         if kind.builtin && interpreter.has_script(Operation::AggregateStatus) {
             template = whole()?;
         }
-        (generation_of(&template) == generation).then(|| SteadySubject {
+        if generation_of(&template) != generation {
+            return None;
+        }
+
+        Some(SteadySubject {
             kind,
             template,
             interpreter,

@@ -55,7 +55,8 @@ impl RolloutIndex {
             &object.metadata.namespace,
             &object.metadata.name,
         );
-        let (owner, name) = (TemplateId::of(&owner), &event.object.key.path);
+        let owner = TemplateId::of(&owner);
+        let name = &event.object.key.path;
         for (links, (from, to)) in self
             .links
             .write()

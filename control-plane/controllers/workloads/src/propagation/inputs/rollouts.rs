@@ -37,10 +37,8 @@ impl Inputs {
         id: &TemplateId,
         binding: Option<&TrackedBinding>,
     ) -> Result<Rollout, StatusError> {
-        let (indexed, strategy) = (
-            self.rollout_index.snapshots_of(id),
-            binding.and_then(strategy_name),
-        );
+        let indexed = self.rollout_index.snapshots_of(id);
+        let strategy = binding.and_then(strategy_name);
         if indexed.is_empty() && strategy.is_none() {
             return Ok(Rollout::default());
         }

@@ -44,25 +44,23 @@ pub fn templates_behind(endpoint: &GlobalEndpoint) -> BTreeSet<TemplateKey> {
 impl Inputs {
     /// Takes an event of a GlobalEndpoint. Returns the templates whose moves it may concern.
     pub(crate) fn see_endpoint(&self, event: &Event) -> BTreeSet<TemplateKey> {
-        let is_live = |one: &GlobalEndpoint| {
-            event.kind != EventKind::Deleted && one.metadata.deletion_timestamp.is_none()
+        let is_live = |endpoint: &GlobalEndpoint| {
+            event.kind != EventKind::Deleted && endpoint.metadata.deletion_timestamp.is_none()
         };
         let endpoint = decode(&event.object.json)
             .ok()
             .filter(is_live)
             .unwrap_or_default();
-        let (templates, mut targets) = (
-            templates_behind(&endpoint),
-            endpoint.status.iter().flat_map(|one| &one.targets),
-        );
+        let templates = templates_behind(&endpoint);
+        let mut targets = endpoint.status.iter().flat_map(|status| &status.targets);
         let mut concerned = self
             .relations
             .edges(Edge::LeadsTo)
             .set(&event.object.key, &templates);
-        let has_move = |one: &Target| {
-            one.deadline.is_some()
-                || one.reason == Some(TargetReason::Leaving)
-                || !one.may_leave.is_empty()
+        let has_move = |target: &Target| {
+            target.deadline.is_some()
+                || target.reason == Some(TargetReason::Leaving)
+                || !target.may_leave.is_empty()
         };
         if targets.any(has_move) {
             concerned.extend(templates);
@@ -76,30 +74,32 @@ impl Inputs {
         key: &TemplateKey,
         snapshot: &Snapshot<'_>,
     ) -> Option<TrafficInputs> {
-        let (endpoints, spec) = (
-            self.relations.edges(Edge::LeadsTo).sources_of(key),
-            &snapshot.binding.as_ref()?.spec,
-        );
+        let endpoints = self.relations.edges(Edge::LeadsTo).sources_of(key);
+        let spec = &snapshot.binding.as_ref()?.spec;
         if endpoints.is_empty() || self.is_simulated() {
             return None;
         }
         // An override may take the replicas of any cluster.
-        let unwanted: Vec<_> = (snapshot.works.keys())
+        let unwanted: Vec<_> = snapshot
+            .works
+            .keys()
             .filter(|name| share(&spec.clusters, name) == 0 || !snapshot.overrides.is_empty())
             .collect();
         let mut inputs = TrafficInputs::new();
-        for endpoint in endpoints.iter().filter(|_| !unwanted.is_empty()) {
-            let Some(endpoint) = self
-                .store
-                .get(endpoint)
-                .and_then(|one| decode::<GlobalEndpoint>(&one.json).ok())
-            else {
-                continue;
-            };
-            let entry = template_entry(key, endpoint.namespace());
-            for cluster in &unwanted {
-                if let Some(traffic) = Traffic::of(&endpoint, cluster, &entry) {
-                    inputs.entry((*cluster).clone()).or_insert(traffic);
+        if !unwanted.is_empty() {
+            for endpoint in &endpoints {
+                let Some(endpoint) = self
+                    .store
+                    .get(endpoint)
+                    .and_then(|object| decode::<GlobalEndpoint>(&object.json).ok())
+                else {
+                    continue;
+                };
+                let entry = template_entry(key, endpoint.namespace());
+                for cluster in &unwanted {
+                    if let Some(traffic) = Traffic::of(&endpoint, cluster, &entry) {
+                        inputs.entry((*cluster).clone()).or_insert(traffic);
+                    }
                 }
             }
         }

@@ -89,7 +89,8 @@ impl Reservations {
 
     /// Locks the reservations. Their holder may be running a script, so a longer wait leaves the worker thread.
     fn tracker(&self) -> MutexGuard<'_, ReservationTracker<TemplateKey>> {
-        (self.tracker.try_lock_for(SHORT_WAIT))
+        self.tracker
+            .try_lock_for(SHORT_WAIT)
             .unwrap_or_else(|| off_worker_thread(|| self.tracker.lock()))
     }
 
@@ -118,7 +119,8 @@ impl Reservations {
         if !snapshot.quotas.quotas.is_empty() {
             snapshot.quotas.used_by_others = self.quota_used_by_others(key);
         }
-        let (mut declined, mut others) = (None, None);
+        let mut declined = None;
+        let mut others = None;
         let request = ReservationRequest {
             key,
             moment,
@@ -139,7 +141,10 @@ impl Reservations {
                 {
                     declined = admit_move().err().map(Declined::RateLimited);
                 }
-                let Some(placed) = placed.filter(|_| declined.is_none()) else {
+                if declined.is_some() {
+                    return Reserve::Current;
+                }
+                let Some(placed) = placed else {
                     return Reserve::Current;
                 };
                 if !lacks_capacity(snapshot, template, placed)
@@ -154,7 +159,9 @@ impl Reservations {
                     ..snapshot.others.clone()
                 });
                 // Earlier victims must not take their capacity back during the search.
-                (self.inputs.preemptions.nominated_binding(key))
+                self.inputs
+                    .preemptions
+                    .nominated_binding(key)
                     .map_or(Reserve::Placed, Reserve::Nominated)
             },
         );
@@ -189,7 +196,8 @@ impl Reservations {
                 let (placed, affected) = confirm_and_reserve(
                     &mut tracker,
                     &request,
-                    (snapshot, template),
+                    snapshot,
+                    template,
                     placed,
                     &mut nomination,
                 );
@@ -210,12 +218,15 @@ impl Reservations {
         nomination: Option<Nomination<TemplateKey>>,
     ) -> Option<Placed> {
         if let Some((nomination, placed)) = nomination.as_ref().zip(placed.as_mut()) {
-            let (victims, clusters) = (&nomination.victims, &nomination.binding.spec.clusters);
+            let victims = &nomination.victims;
+            let clusters = &nomination.binding.spec.clusters;
             tracing::debug!(?victims, ?clusters, "nominated victims");
             nomination.announce(placed);
         }
-        let binding = (nomination.as_ref().map(|one| &one.binding))
-            .or(placed.as_ref().map(|one| &one.binding));
+        let binding = nomination
+            .as_ref()
+            .map(|nomination| &nomination.binding)
+            .or(placed.as_ref().map(|placed| &placed.binding));
         let waits = placed.as_ref().is_some_and(Placed::watches_quota);
         self.record_quota_usage(key, binding.or(snapshot.binding.as_ref()), Some(waits));
         self.queue
@@ -254,8 +265,13 @@ impl Reservations {
     pub(super) fn restore(&self, key: &TemplateKey, binding: &TrackedBinding) {
         let mut tracker = self.tracker();
         self.record_quota_usage(key, Some(binding), None);
-        let time = (self.monotonic_seconds(), clock::now());
-        reservation::restore(&mut tracker, key, binding, time);
+        reservation::restore(
+            &mut tracker,
+            key,
+            binding,
+            self.monotonic_seconds(),
+            clock::now(),
+        );
     }
 
     /// Takes note of the replicas that the clusters of a steady template have created. `binding` has its new status.
@@ -304,7 +320,8 @@ impl Reservations {
 
     /// Returns a copy of the reservations, and the time on their clock.
     pub(super) fn copy(&self) -> (ReservationTracker<TemplateKey>, i64) {
-        let (mut copy, moment) = (self.tracker().clone(), self.monotonic_seconds());
+        let mut copy = self.tracker().clone();
+        let moment = self.monotonic_seconds();
         copy.settle(moment, |cluster| self.reported(cluster));
         (copy, moment)
     }

@@ -41,7 +41,8 @@ impl Reservations {
         let namespace = key.namespace().unwrap_or_default();
         let mut ledger = self.quota_ledger.lock();
         let usage = ledger.0.entry(namespace.to_owned()).or_insert_with(|| {
-            let (mut usage, table) = (NamespaceUsage::default(), self.inputs.registry.table());
+            let mut usage = NamespaceUsage::default();
+            let table = self.inputs.registry.table();
             for (binding, used) in quotas::usage_by_binding(&self.inputs.store, namespace) {
                 if let Some(template) = self.inputs.index.template_of(&binding, &table) {
                     usage.set(&template, used);
@@ -69,8 +70,12 @@ impl Reservations {
             return;
         };
         match waits {
-            Some(true) => drop(usage.waiting.insert(key.clone())),
-            Some(false) => drop(usage.waiting.remove(key)),
+            Some(true) => {
+                usage.waiting.insert(key.clone());
+            }
+            Some(false) => {
+                usage.waiting.remove(key);
+            }
             None => {}
         }
         if usage.set(key, binding.map_or_default(quota::usage_of_binding)) {

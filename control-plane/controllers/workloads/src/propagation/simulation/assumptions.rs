@@ -52,15 +52,17 @@ pub(super) struct Assumptions {
 /// Returns the waiting templates with a spread, which may be satisfied once a cluster stops counting.
 fn waiting_for_spread(scheduler: &Scheduler) -> impl Iterator<Item = TemplateKey> {
     let inputs = &scheduler.inputs;
-    (scheduler.reservations.waiting().into_iter()).filter(|key| {
-        let binding = (inputs.kind_of(key)).and_then(|kind| inputs.locate(&kind, key).ok()?.1);
+    scheduler.reservations.waiting().into_iter().filter(|key| {
+        let binding = inputs
+            .kind_of(key)
+            .and_then(|kind| inputs.locate(&kind, key).ok()?.1);
         binding.is_some_and(|binding| {
             has_topology_spread(&binding)
                 || binding
                     .spec
                     .placement
                     .as_ref()
-                    .is_some_and(|one| !one.spread_constraints.is_empty())
+                    .is_some_and(|placement| !placement.spread_constraints.is_empty())
         })
     })
 }
@@ -117,9 +119,8 @@ impl Assumptions {
             text("namespace"),
             text("name").unwrap_or_default(),
         );
-        let (namespace, json) = (key.namespace().unwrap_or_default(), || {
-            object.to_string().into_bytes()
-        });
+        let namespace = key.namespace().unwrap_or_default();
+        let json = || object.to_string().into_bytes();
         if Policy::resources().contains(&key.resource) {
             let policy = Arc::new(
                 Policy::decode(&json(), POLICY_VERSION)
@@ -234,11 +235,11 @@ impl Assumptions {
         if self.losses.is_empty() {
             return;
         }
-        let names = (self
+        let names = self
             .losses
             .iter()
-            .map(|cluster| Arc::from(cluster.name.as_str())))
-        .collect();
+            .map(|cluster| Arc::from(cluster.name.as_str()))
+            .collect();
         self.affected
             .extend(scheduler.inputs.relations.presence.placed_in(&names));
         self.unblocked = waiting_for_spread(scheduler)

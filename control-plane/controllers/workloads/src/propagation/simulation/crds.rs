@@ -13,9 +13,13 @@ pub(super) fn assume_served(
     crd: &Value,
     binding: &TrackedBinding,
 ) -> Option<Resource> {
-    let (group, names) = (crd["spec"]["group"].as_str()?, &crd["spec"]["names"]);
-    let (kind, plural) = (names["kind"].as_str()?, names["plural"].as_str()?);
-    let versions = (crd["spec"]["versions"].as_array()?.iter())
+    let group = crd["spec"]["group"].as_str()?;
+    let names = &crd["spec"]["names"];
+    let kind = names["kind"].as_str()?;
+    let plural = names["plural"].as_str()?;
+    let versions = crd["spec"]["versions"]
+        .as_array()?
+        .iter()
         .filter(|version| version["served"] == true)
         .filter_map(|version| Some(format!("{group}/{}", version["name"].as_str()?)));
     let mut is_new = false;
@@ -29,5 +33,9 @@ pub(super) fn assume_served(
             }
         }
     }
-    is_new.then(|| Resource::new(group, plural))
+    if !is_new {
+        return None;
+    }
+
+    Some(Resource::new(group, plural))
 }

@@ -27,7 +27,7 @@ use evenkeel_shared::{
 const MAX_NAMES: usize = 5;
 
 pub(super) fn has_topology_spread(binding: &TrackedBinding) -> bool {
-    (binding.spec.placement.iter()).any(|placement| {
+    binding.spec.placement.iter().any(|placement| {
         !placement.topology_spread_constraints.is_empty()
             || placement.inherit_topology_spread_constraints
     })
@@ -50,10 +50,11 @@ fn fitting_later(
         let (binding, effect) = &workloads[*index];
         let is_wanted = effect.unplaced_replicas > 0
             && effect.reason != QUOTA_EXCEEDED
-            && (binding.spec.placement.as_ref()).is_some_and(|one| {
-                divides_by_capacity(one)
-                    && is_placed_in(one, cluster)
-                    && taint::first_untolerated(&cluster.taints, &one.cluster_tolerations).is_none()
+            && binding.spec.placement.as_ref().is_some_and(|placement| {
+                divides_by_capacity(placement)
+                    && is_placed_in(placement, cluster)
+                    && taint::first_untolerated(&cluster.taints, &placement.cluster_tolerations)
+                        .is_none()
             });
         is_wanted && {
             let own = share(&effect.after, &cluster.name) - share(&effect.before, &cluster.name);
@@ -82,7 +83,8 @@ pub(super) fn caveats(
             }
         }
     }
-    let (mut caveats, mut later) = (BTreeMap::new(), BTreeMap::<_, Vec<_>>::new());
+    let mut caveats = BTreeMap::new();
+    let mut later = BTreeMap::<_, Vec<_>>::new();
     for cluster in fleet {
         let Some((indexes, gains)) = by_cluster.get(cluster.name.as_str()) else {
             continue;
@@ -111,11 +113,13 @@ pub(super) fn caveats(
     }
     for (index, (binding, effect)) in workloads.iter().enumerate() {
         let is_shared = |target: &&TargetCluster| {
-            (by_cluster.get(target.name.as_str()))
+            by_cluster
+                .get(target.name.as_str())
                 .is_some_and(|(gaining, _)| gaining.iter().any(|other| *other != index))
         };
-        if let Some(TargetCluster { name, .. }) = (effect.after.iter().find(is_shared))
-            .filter(|_| has_topology_spread(binding) && effect.unplaced_replicas > 0)
+        if has_topology_spread(binding)
+            && effect.unplaced_replicas > 0
+            && let Some(TargetCluster { name, .. }) = effect.after.iter().find(is_shared)
         {
             let caveat = format!(
                 "What its topology spread allows depends on the nodes that the new pods of other workloads get in {name}."

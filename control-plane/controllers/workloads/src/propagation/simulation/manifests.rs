@@ -43,13 +43,15 @@ impl Simulations {
         user: &UserInfo,
         objects: Vec<Value>,
     ) -> Result<(impl Send + use<>, Vec<Rendered>), StatusError> {
-        let (ticket, table) = (self.admit_user(user)?, client.server().registry().table());
-        let (mut rendered, mut completed) = (Vec::new(), Vec::new());
+        let ticket = self.admit_user(user)?;
+        let table = client.server().registry().table();
+        let mut rendered = Vec::new();
+        let mut completed = Vec::new();
         let definitions = objects
             .iter()
-            .filter(|one| one["kind"] == "CustomResourceDefinition");
+            .filter(|object| object["kind"] == "CustomResourceDefinition");
         let redefined: Vec<_> = definitions
-            .map(|one| one["spec"]["names"]["kind"].clone())
+            .map(|object| object["spec"]["names"]["kind"].clone())
             .collect();
         for object in objects {
             let text = |pointer| {
@@ -59,9 +61,9 @@ impl Simulations {
                     .unwrap_or_default()
             };
             let title = format!("{} {}", text("/kind"), text("/metadata/name"));
-            match (table.kinds.iter())
-                .find(|one| one.kind == text("/kind") && one.api_version() == text("/apiVersion"))
-            {
+            match table.kinds.iter().find(|kind| {
+                kind.kind == text("/kind") && kind.api_version() == text("/apiVersion")
+            }) {
                 None => rendered.push(Rendered::nowhere(
                     title,
                     "the control plane does not serve its kind yet",
@@ -70,7 +72,7 @@ impl Simulations {
                 Some(kind) => match self.complete_anew(client, user, &title, object).await {
                     Err(failure)
                         if matches!(failure.code.as_u16(), 400 | 422)
-                            && redefined.iter().any(|one| one == kind.kind) =>
+                            && redefined.iter().any(|object| object == kind.kind) =>
                     {
                         rendered.push(Rendered::nowhere(
                             title,
@@ -91,7 +93,9 @@ impl Simulations {
             );
             let reading = get(&key.resource, key.namespace(), key.name());
             let stored = client.server().store().get(&key);
-            if let Some(stored) = stored.as_ref().filter(|_| kind.kind == "Namespace") {
+            if kind.kind == "Namespace"
+                && let Some(stored) = stored.as_ref()
+            {
                 let stored: Value = decode(&stored.json)?;
                 let mut labels = object["metadata"]["labels"]
                     .as_object()
@@ -112,12 +116,14 @@ impl Simulations {
                     ..reading
                 },
             };
-            (writing.require(&self.0.authorizers, user))
+            writing
+                .require(&self.0.authorizers, user)
                 .map_err(|why| StatusError::forbidden(kind.group, kind.plural, key.name(), &why))?;
         }
         let (permit, scheduler) = self.start_running().await?;
         off_worker_thread(|| {
-            let (_held, mut assumed) = (permit, Assumptions::new(&scheduler));
+            let _held = permit;
+            let mut assumed = Assumptions::new(&scheduler);
             for (kind, object) in completed {
                 if OverridePolicy::resources().contains(&kind.resource()) {
                     let namespace = object["metadata"]["namespace"].as_str().unwrap_or_default();
@@ -142,10 +148,8 @@ impl Simulations {
             let (inputs, bindings) = run::bindings(&scheduler, &mut assumed, SIMULATION)?;
             for key in wanted {
                 let kind: Arc<_> = inputs.served(&key.resource)?;
-                let (object, subject) = (
-                    format!("{} {}", kind.kind, key.name()),
-                    inputs.subject(&kind, &key)?,
-                );
+                let object = format!("{} {}", kind.kind, key.name());
+                let subject = inputs.subject(&kind, &key)?;
                 if key
                     .namespace()
                     .is_some_and(|name| relabelled.contains(name))
@@ -156,8 +160,10 @@ impl Simulations {
                 let (mut snapshot, _) = inputs.snapshot(&subject)?;
                 // The dry run is of the selector that a Service gets in the end.
                 snapshot.pod_labels = None;
-                let all = (bindings.get(&key).or(snapshot.binding.as_ref()))
-                    .map(|one| gates::manifests_of_template(&snapshot, one, clock::now()));
+                let all = bindings
+                    .get(&key)
+                    .or(snapshot.binding.as_ref())
+                    .map(|binding| gates::manifests_of_template(&snapshot, binding, clock::now()));
                 let all = all.unwrap_or_default();
                 if all.is_empty() && given.contains(&key) && kind.kind != "Namespace" {
                     rendered.push(Rendered::nowhere(

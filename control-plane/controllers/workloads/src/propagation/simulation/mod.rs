@@ -197,12 +197,10 @@ impl Simulations {
                 .unwrap_or_default()
                 .to_owned()
         };
-        let (api_version, kind, namespace, name) = (
-            text("/apiVersion"),
-            text("/kind"),
-            text("/metadata/namespace"),
-            text("/metadata/name"),
-        );
+        let api_version = text("/apiVersion");
+        let kind = text("/kind");
+        let namespace = text("/metadata/namespace");
+        let name = text("/metadata/name");
         let invalid = |why: &str| {
             invalid(&[FieldError::invalid(
                 format!("{path}.kind"),
@@ -291,7 +289,9 @@ impl Simulations {
     async fn start_running(&self) -> Result<(OwnedSemaphorePermit, Arc<Scheduler>), StatusError> {
         let permit =
             tokio::time::timeout(MAX_WAIT, Arc::clone(&self.0.running).acquire_owned()).await;
-        let permit = (permit.ok().and_then(Result::ok))
+        let permit = permit
+            .ok()
+            .and_then(Result::ok)
             .ok_or_else(|| StatusError::busy("other simulations are running; try again later"))?;
         let scheduler = self
             .scheduler()
@@ -350,7 +350,8 @@ impl Simulations {
         mut assumed: Assumptions,
     ) -> Result<Value, StatusError> {
         let effects = run::simulate(scheduler, &mut assumed, SIMULATION)?;
-        let traffic: Vec<_> = (traffic::effects(scheduler, &assumed, &effects).into_iter())
+        let traffic: Vec<_> = traffic::effects(scheduler, &assumed, &effects)
+            .into_iter()
             .filter(|(key, _)| self.may_get(user, &key.resource, key.namespace(), key.name()))
             .map(|(_, effect)| effect)
             .collect();
@@ -379,9 +380,10 @@ impl Simulations {
         attributes: &Attributes,
         object: &Value,
     ) -> Option<Vec<String>> {
-        let scheduler = self
-            .scheduler()
-            .filter(|_| attributes.subresource.is_empty())?;
+        if !attributes.subresource.is_empty() {
+            return None;
+        }
+        let scheduler = self.scheduler()?;
         let kind = scheduler
             .inputs
             .registry

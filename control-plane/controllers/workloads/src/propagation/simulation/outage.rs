@@ -23,8 +23,10 @@ impl Simulations {
         let mut assumed = Assumptions::new(&scheduler);
         assumed.drains_first = is_drained;
         clusters.retain(|name| assumed.fleet.iter().any(|view| view.name == *name));
-        for view in
-            (assumed.fleet.iter_mut()).filter(|view| is_drained && clusters.contains(&view.name))
+        for view in assumed
+            .fleet
+            .iter_mut()
+            .filter(|view| is_drained && clusters.contains(&view.name))
         {
             let view = Arc::make_mut(view);
             view.taints.push(Taint {

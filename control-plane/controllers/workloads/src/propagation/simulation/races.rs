@@ -38,8 +38,14 @@ pub(super) struct Races {
 impl Races {
     /// Records that a preemptor has a victim in a cluster.
     pub(crate) fn record_victim(&mut self, preemptor: &TemplateKey, priority: i32, cluster: &str) {
-        (self.rivals.entry(priority).or_default()).insert(preemptor.clone());
-        (self.preemptors.entry(cluster.to_owned()).or_default()).insert(preemptor.clone());
+        self.rivals
+            .entry(priority)
+            .or_default()
+            .insert(preemptor.clone());
+        self.preemptors
+            .entry(cluster.to_owned())
+            .or_default()
+            .insert(preemptor.clone());
     }
 
     /// Records the clusters in which a workload gets more replicas than fit, whatever is reserved for a preemptor.
@@ -63,7 +69,9 @@ impl Races {
         if !binding.spec.placement.as_ref().is_some_and(uses_capacity) {
             return;
         }
-        let chosen = (effect.after.iter())
+        let chosen = effect
+            .after
+            .iter()
             .filter(|new| effect.before.iter().all(|old| old.name != new.name));
         for (others, caveat) in [
             (&self.pending, WITH_REPORT),
@@ -87,14 +95,16 @@ impl Races {
         waiting: impl Iterator<Item = (&'a TemplateKey, &'a Placement)>,
     ) {
         for (rival, _) in waiting.filter(|(_, placement)| is_placed_in(placement, cluster)) {
-            (self.followers).extend([victim, rival].map(|side| (side.clone(), FOR_THE_REST)));
+            self.followers
+                .extend([victim, rival].map(|side| (side.clone(), FOR_THE_REST)));
         }
     }
 
     /// Records the workloads that are given what a preemptor leaves in a cluster in which pods of a workload are `pending`.
     pub(crate) fn record_takers(&mut self, pending: &TemplateKey, takers: &[&TemplateKey]) {
         let others = takers.iter().filter(|taker| **taker != pending);
-        (self.followers).extend(others.map(|taker| ((*taker).clone(), FOR_LEFTOVERS)));
+        self.followers
+            .extend(others.map(|taker| ((*taker).clone(), FOR_LEFTOVERS)));
     }
 
     /// Records that a waiting workload may get what a preemptor leaves of further victims.
@@ -106,23 +116,32 @@ impl Races {
     fn contests(&self) -> impl Iterator<Item = [&TemplateKey; 2]> {
         self.pending.iter().flat_map(|(cluster, keys)| {
             let preemptors = self.preemptors.get(cluster).into_iter().flatten();
-            (preemptors.flat_map(|preemptor| keys.iter().map(move |key| [key, preemptor])))
+            preemptors
+                .flat_map(|preemptor| keys.iter().map(move |key| [key, preemptor]))
                 .filter(|[key, preemptor]| key != preemptor)
         })
     }
 
     /// Returns the preemptors that may need further victims.
     pub(crate) fn unsure_preemptors(&self) -> BTreeSet<TemplateKey> {
-        (self.contests().map(|[_, preemptor]| preemptor.clone())).collect()
+        self.contests()
+            .map(|[_, preemptor]| preemptor.clone())
+            .collect()
     }
 
     /// Returns a sentence for each side of each race.
     pub(crate) fn caveats(&self) -> BTreeSet<(TemplateKey, &'static str)> {
         let rivals = self.rivals.values().filter(|rivals| rivals.len() > 1);
-        let mut caveats: BTreeSet<_> =
-            (rivals.flatten().map(|key| (key.clone(), FOR_VICTIMS))).collect();
+        let mut caveats: BTreeSet<_> = rivals
+            .flatten()
+            .map(|key| (key.clone(), FOR_VICTIMS))
+            .collect();
         caveats.extend(self.followers.iter().cloned());
-        caveats.extend((self.contests().flatten()).map(|side| (side.clone(), FOR_CAPACITY)));
+        caveats.extend(
+            self.contests()
+                .flatten()
+                .map(|side| (side.clone(), FOR_CAPACITY)),
+        );
         caveats
     }
 }

@@ -23,15 +23,17 @@ fn prospects(
     endpoint: &GlobalEndpoint,
     moved: &BTreeMap<&Key, &SimulatedWorkload>,
 ) -> BTreeMap<String, Prospect> {
-    let (mut all, source) = (BTreeMap::<String, Prospect>::new(), &endpoint.spec.source);
+    let mut all = BTreeMap::<String, Prospect>::new();
+    let source = &endpoint.spec.source;
     for key in templates_behind(endpoint) {
-        let (works, effect) = (scheduler.copies(&key).works, moved.get(&key));
+        let works = scheduler.copies(&key).works;
+        let effect = moved.get(&key);
         let mut clusters: BTreeSet<_> = works.keys().cloned().collect();
         clusters.extend(
             effect
                 .iter()
-                .flat_map(|one| &one.after)
-                .map(|one| one.name.clone()),
+                .flat_map(|workload| &workload.after)
+                .map(|target| target.name.clone()),
         );
         let kind = scheduler.inputs.kind_of(&key);
         let binding = kind
@@ -40,15 +42,26 @@ fn prospects(
         let is_source = key.name() == source.name
             && kind.is_some_and(|kind| source.kind == Some(kind.kind.into()));
         for cluster in clusters {
-            let [before, after] = [effect.map(|one| &one.before), effect.map(|one| &one.after)]
-                .map(|targets| Some(targets?.iter().find(|one| one.name == cluster)?.replicas));
-            let (work, prospect) = (works.get(&cluster), all.entry(cluster.clone()).or_default());
+            let [before, after] = [
+                effect.map(|workload| &workload.before),
+                effect.map(|workload| &workload.after),
+            ]
+            .map(|targets| {
+                Some(
+                    targets?
+                        .iter()
+                        .find(|target| target.name == cluster)?
+                        .replicas,
+                )
+            });
+            let work = works.get(&cluster);
+            let prospect = all.entry(cluster.clone()).or_default();
             if is_source {
                 (prospect.has_source, prospect.is_source_new) =
                     (after.is_some() || before.is_none(), work.is_none());
             } else if let Some(spec) = binding
                 .as_ref()
-                .map(|one| &one.spec)
+                .map(|binding| &binding.spec)
                 .filter(|spec| runs_pods(spec))
             {
                 // A DaemonSet has no count of replicas.
@@ -70,21 +83,25 @@ pub(super) fn effects(
     assumed: &Assumptions,
     workloads: &[(Key, SimulatedWorkload)],
 ) -> Vec<(Key, TrafficEffect)> {
-    let (inputs, moved) = (
-        &scheduler.inputs,
-        workloads.iter().map(|(key, one)| (key, one)).collect(),
-    );
-    let lost: BTreeSet<_> = (assumed.losses.iter().filter(|one| one.lost))
-        .map(|one| one.name.as_str())
+    let inputs = &scheduler.inputs;
+    let moved = workloads
+        .iter()
+        .map(|(key, workload)| (key, workload))
+        .collect();
+    let lost: BTreeSet<_> = assumed
+        .losses
+        .iter()
+        .filter(|cluster| cluster.lost)
+        .map(|cluster| cluster.name.as_str())
         .collect();
     let is_ready = |name: &str| {
         inputs
             .fleet
             .get(name)
-            .is_some_and(|one| one.view.ready && !one.terminating)
+            .is_some_and(|cluster| cluster.view.ready && !cluster.terminating)
     };
     let (ready, all) = inputs.fleet.ready_counts();
-    let is_cut_off = (inputs.eviction_gate).is_unhealthy(
+    let is_cut_off = inputs.eviction_gate.is_unhealthy(
         ready.saturating_sub(lost.iter().filter(|name| is_ready(name)).count()),
         all,
     );
@@ -93,35 +110,73 @@ pub(super) fn effects(
         &ListQuery::default(),
         &|_| true,
     );
-    let effects = listing.iter().flat_map(|listing| &listing.objects).filter_map(|object| {
-        let endpoint: GlobalEndpoint = decode(&object.json).ok()?;
-        let status = (endpoint.status.as_ref()).filter(|one| !one.hostname.is_empty())?;
-        let is_concerned = status.targets.iter().any(|one| lost.contains(one.cluster.as_str()))
-            || templates_behind(&endpoint).iter().any(|key| BTreeMap::contains_key(&moved, key));
-        let mut prospects = is_concerned.then(|| prospects(scheduler, &endpoint, &moved))?;
-        for (name, prospect) in &mut prospects {
-            if lost.contains(name.as_str()) || !is_ready(name) {
-                prospect.readiness = Readiness::Unknown;
+    let effects = listing
+        .iter()
+        .flat_map(|listing| &listing.objects)
+        .filter_map(|object| {
+            let endpoint: GlobalEndpoint = decode(&object.json).ok()?;
+            let status = endpoint
+                .status
+                .as_ref()
+                .filter(|status| !status.hostname.is_empty())?;
+            let is_concerned = status
+                .targets
+                .iter()
+                .any(|target| lost.contains(target.cluster.as_str()))
+                || templates_behind(&endpoint)
+                    .iter()
+                    .any(|key| BTreeMap::contains_key(&moved, key));
+            if !is_concerned {
+                return None;
             }
-        }
-        let zone = inputs.store.get(&Key::new(Resource::new(GROUP, "dnszones"), None, &status.zone));
-        let zone = zone.and_then(|one| decode::<DNSZone>(&one.json).ok());
-        let (before, after) = (shares(&status.targets), forecast(&endpoint, zone.as_ref(), (prospects, is_cut_off), clock::now()));
-        let stays_in_lost = after.iter().any(|one| lost.contains(one.cluster.as_str()));
-        let message = match (stays_in_lost, is_cut_off) {
-            (true, true) => "Requests would still go to a lost cluster, because so many fail that the control plane seems cut off.",
-            (true, false) => "Requests would still go to a lost cluster, because no other would be available.",
-            _ => "",
-        };
-        let effect = TrafficEffect {
-            namespace: endpoint.namespace().to_owned(),
-            name: endpoint.name().to_owned(),
-            hostname: endpoint.spec.hostname.clone(),
-            message: message.to_owned(),
-            before,
-            after,
-        };
-        (stays_in_lost || effect.before != effect.after).then(|| (object.key.clone(), effect))
-    });
+            let mut prospects = prospects(scheduler, &endpoint, &moved);
+            for (name, prospect) in &mut prospects {
+                if lost.contains(name.as_str()) || !is_ready(name) {
+                    prospect.readiness = Readiness::Unknown;
+                }
+            }
+            let zone = inputs.store.get(&Key::new(
+                Resource::new(GROUP, "dnszones"),
+                None,
+                &status.zone,
+            ));
+            let zone = zone.and_then(|object| decode::<DNSZone>(&object.json).ok());
+            let before = shares(&status.targets);
+            let after = forecast(
+                &endpoint,
+                zone.as_ref(),
+                (prospects, is_cut_off),
+                clock::now(),
+            );
+            let stays_in_lost = after
+                .iter()
+                .any(|share| lost.contains(share.cluster.as_str()));
+            let message = if stays_in_lost {
+                why_lost_stays(is_cut_off)
+            } else {
+                ""
+            };
+            let effect = TrafficEffect {
+                namespace: endpoint.namespace().to_owned(),
+                name: endpoint.name().to_owned(),
+                hostname: endpoint.spec.hostname.clone(),
+                message: message.to_owned(),
+                before,
+                after,
+            };
+            if !stays_in_lost && effect.before == effect.after {
+                return None;
+            }
+
+            Some((object.key.clone(), effect))
+        });
     effects.collect()
+}
+
+fn why_lost_stays(is_cut_off: bool) -> &'static str {
+    if is_cut_off {
+        "Requests would still go to a lost cluster, because so many fail that the control plane seems cut off."
+    } else {
+        "Requests would still go to a lost cluster, because no other would be available."
+    }
 }

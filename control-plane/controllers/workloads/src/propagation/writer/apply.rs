@@ -39,7 +39,8 @@ impl Writer {
     /// Applies one action. Most actions create a Work, and that future is far smaller than one for any action.
     pub(super) fn apply_action<'a>(
         &'a self,
-        (kind, keys): (&'a Arc<Kind>, &'a BindingKeys),
+        kind: &'a Arc<Kind>,
+        keys: &'a BindingKeys,
         snapshot: &'a Snapshot<'_>,
         action: Action,
         last: &mut LastStencil,
@@ -61,9 +62,12 @@ impl Writer {
         metadata.uid = Some(Uuid::new_v4().to_string());
         metadata.creation_timestamp = Some(Time(condition::whole_second(clock::now())));
         metadata.generation = Some(1);
-        (metadata.resource_version).clone_from(&terminating.metadata.resource_version);
+        metadata
+            .resource_version
+            .clone_from(&terminating.metadata.resource_version);
         let works = &self.inputs.kinds.works;
-        let (namespace, object) = (Some(work.namespace()), encode(&work)?);
+        let namespace = Some(work.namespace());
+        let object = encode(&work)?;
         self.client.put_as_is(works, namespace, object).await?;
         Ok(None)
     }
@@ -75,10 +79,11 @@ impl Writer {
         snapshot: &Snapshot<'_>,
         action: Action,
     ) -> Applied {
-        let (client, namespace) = (&self.client, keys.binding.namespace());
+        let client = &self.client;
+        let namespace = keys.binding.namespace();
         let metadata = snapshot
             .template
-            .map_or(&Value::Null, |one| &one["metadata"]);
+            .map_or(&Value::Null, |template| &template["metadata"]);
         let text = |field: &str| metadata[field].as_str().unwrap_or_default();
         match action {
             Action::CreateBinding(binding) => {
@@ -101,7 +106,10 @@ impl Writer {
             Action::UpdateBindingStatus(binding) => {
                 let replace = Operation::ReplaceStatus {
                     name: binding.name(),
-                    resource_version: (binding.metadata.resource_version.as_deref())
+                    resource_version: binding
+                        .metadata
+                        .resource_version
+                        .as_deref()
                         .unwrap_or_default(),
                     status: &|| json!(binding.status),
                 };

@@ -11,7 +11,8 @@ use super::{TemplateKey, Writer};
 /// Returns the approvals of the stored rollout's latest revision, and its failure.
 fn decisions(snapshot: &Snapshot<'_>) -> Option<Vec<Entry>> {
     let rollout = snapshot.rollout.own.stored.as_ref()?;
-    let (uid, status) = (rollout.metadata.uid.as_deref()?, rollout.status.as_ref()?);
+    let uid = rollout.metadata.uid.as_deref()?;
+    let status = rollout.status.as_ref()?;
     let entry = |time: Timestamp, cause: &str, subject: &str, message: String| Entry {
         time: condition::whole_second(time),
         cause: cause.to_owned(),
@@ -19,9 +20,14 @@ fn decisions(snapshot: &Snapshot<'_>) -> Option<Vec<Entry>> {
         message,
         id: format!("{uid:.8}/{}/{cause}/{subject}", status.revision),
     };
-    let approvals = status.approvals.iter().filter_map(|one| {
-        let message = format!("by {} for stage {}", one.user, one.stage);
-        Some(entry(one.time.as_ref()?.0, "Approved", &one.stage, message))
+    let approvals = status.approvals.iter().filter_map(|approval| {
+        let message = format!("by {} for stage {}", approval.user, approval.stage);
+        Some(entry(
+            approval.time.as_ref()?.0,
+            "Approved",
+            &approval.stage,
+            message,
+        ))
     });
     let failure = match status.phase {
         Some(RolloutPhase::RolledBack) => Some("RolledBack"),

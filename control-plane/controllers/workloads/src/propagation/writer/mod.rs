@@ -80,7 +80,9 @@ impl Writer {
     /// Makes the writes of a plan, which it takes out of it. `is_steady` says that no plan has to follow it.
     pub(super) async fn write(
         &self,
-        (key, kind, keys): (&TemplateKey, &Arc<Kind>, &BindingKeys),
+        key: &TemplateKey,
+        kind: &Arc<Kind>,
+        keys: &BindingKeys,
         snapshot: &Snapshot<'_>,
         plan: &mut Plan,
         is_steady: bool,
@@ -92,13 +94,15 @@ impl Writer {
             .store
             .get(key)
             .map_or(0, |object| object.json.len());
-        if let Some(template) = snapshot.template.filter(|_| plan.expired) {
+        if plan.expired
+            && let Some(template) = snapshot.template
+        {
             self.delete_template(kind, template).await?;
         }
         // This warning stands in for a gate, so a crash after the rollout's write must not lose it.
         let unstaged = plan
             .rollout_events
-            .extract_if(.., |one| one.event.reason == "RolloutUnstaged")
+            .extract_if(.., |event| event.event.reason == "RolloutUnstaged")
             .collect::<Vec<_>>();
         if !unstaged.is_empty() {
             Box::pin(self.record_rollout_events(snapshot, &unstaged)).await;
@@ -106,10 +110,13 @@ impl Writer {
         // Deliver the Namespace first, so that no agent has to wait for it.
         let without_namespace =
             Box::pin(self.ensure_namespace(key.namespace().unwrap_or_default(), &steps)).await?;
-        let (rejected, has_rollout) = (Mutex::new(BTreeMap::new()), AtomicBool::new(false));
-        let (revisions, mut stencil) = (Mutex::new(HashMap::new()), None);
-        let creates_binding =
-            (steps.iter()).any(|step| matches!(step.action, Action::CreateBinding(_)));
+        let rejected = Mutex::new(BTreeMap::new());
+        let has_rollout = AtomicBool::new(false);
+        let revisions = Mutex::new(HashMap::new());
+        let mut stencil = None;
+        let creates_binding = steps
+            .iter()
+            .any(|step| matches!(step.action, Action::CreateBinding(_)));
         let result = self
             .apply_all(steps, template_bytes, |step: PlannedAction| {
                 let action = step.action.name();
@@ -126,8 +133,10 @@ impl Writer {
                     Action::CreateBinding(_) => Some(FollowUp::Delivery),
                     _ => (is_steady || creates_binding).then_some(FollowUp::Nothing),
                 };
-                let (rejected, has_rollout, revisions) = (&rejected, &has_rollout, &revisions);
-                let written = self.apply_action((kind, keys), snapshot, step.action, &mut stencil);
+                let rejected = &rejected;
+                let has_rollout = &has_rollout;
+                let revisions = &revisions;
+                let written = self.apply_action(kind, keys, snapshot, step.action, &mut stencil);
                 let obstacle = without_namespace.get(&cluster);
                 async move {
                     let written = match obstacle {

@@ -82,7 +82,7 @@ impl Writer {
         for (cluster, work) in &works {
             if let Some(failed) = work
                 .current_condition(APPLIED)
-                .filter(|one| one.status == "False")
+                .filter(|condition| condition.status == "False")
                 && let Some(namespace) = self.inputs.namespace(name)?
             {
                 let message = format!("Not applied in {cluster} ({})", failed.message);

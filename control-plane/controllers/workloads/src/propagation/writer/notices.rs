@@ -51,10 +51,8 @@ fn note<'a>(object: &'a Value, notice: &'a TemplateEvent, key: &'a str) -> Event
 impl Writer {
     /// Records an event on an object. Events with the same `key` are counted as one.
     async fn record(&self, object: &Value, notice: &TemplateEvent, key: &str) {
-        let (note, namespace) = (
-            note(object, notice, key),
-            object["metadata"]["namespace"].as_str(),
-        );
+        let note = note(object, notice, key);
+        let namespace = object["metadata"]["namespace"].as_str();
         let written = note.write_in(&self.client, &self.events, namespace, clock::now());
         if let Err(failure) = written.await {
             tracing::warn!(object = note.name, reason = note.reason, error = %failure.message, "failed to record an event");
@@ -77,7 +75,8 @@ impl Writer {
         // Users look for the cause of a blocked deletion under the name of the deleted template.
         let deleted = snapshot.binding.as_ref().map(|binding| {
             let resource = serde_json::json!(binding.spec.resource);
-            let (version, kind) = (&resource["apiVersion"], &resource["kind"]);
+            let version = &resource["apiVersion"];
+            let kind = &resource["kind"];
             serde_json::json!({"apiVersion": version, "kind": kind, "metadata": resource})
         });
         let deleted = deleted.or_else(|| template_of(snapshot.works.values().next()?));
@@ -139,7 +138,10 @@ impl Writer {
         deferred: Option<&str>,
         now: Timestamp,
     ) -> Option<Duration> {
-        let template = snapshot.template.filter(|_| snapshot.binding.is_none())?;
+        if snapshot.binding.is_some() {
+            return None;
+        }
+        let template = snapshot.template?;
         let metadata = &template["metadata"];
         let namespace = metadata["namespace"].as_str();
         let is_skipped = namespace.filter(|name| self.inputs.skipped.contains(name));

@@ -70,8 +70,11 @@ impl Stencil {
     }
 
     fn fill(&self, identity: &Identity) -> Body {
-        let (from, old, new) = (&self.body.json, self.placeholders.texts(), identity.texts());
-        let (mut json, mut done) = (Vec::with_capacity(from.len() + 128), 0);
+        let from = &self.body.json;
+        let old = self.placeholders.texts();
+        let new = identity.texts();
+        let mut json = Vec::with_capacity(from.len() + 128);
+        let mut done = 0;
         for &(offset, index) in &self.places {
             json.extend_from_slice(&from[done..offset]);
             json.extend_from_slice(new[index].as_bytes());
@@ -132,7 +135,9 @@ impl Writer {
             }
         }
         let works = &self.inputs.kinds.works;
-        let body = (self.client).prepare(works, Some(&namespace), encode(&work)?, unchecked)?;
+        let body = self
+            .client
+            .prepare(works, Some(&namespace), encode(&work)?, unchecked)?;
         let Stored { uid } =
             metadata(&body.json).ok_or_else(|| StatusError::internal("a new Work has no UID"))?;
         let placeholders = Identity { namespace, id, uid };
@@ -146,6 +151,8 @@ impl Writer {
     ) -> Result<Option<Revision>, StatusError> {
         let create = Operation::CreatePrepared(&stencil.name, stencil.fill(identity));
         let works = &self.inputs.kinds.works;
-        (self.client.write(works, Some(&identity.namespace), create)).await
+        self.client
+            .write(works, Some(&identity.namespace), create)
+            .await
     }
 }

@@ -14,14 +14,22 @@ impl Progress<'_> {
     /// Lists the leaving copies that lack the revision which has just become stable. One that does not have the `replaced` revision
     /// either is listed with revision 0.
     pub(super) fn hold_leaving_copies(&mut self, replaced: i64) {
-        let (selector, status) = (self.selector, &mut self.draft.status);
+        let selector = self.selector;
+        let status = &mut self.draft.status;
         for (name, work) in &selector.snapshot.works {
-            let position = status.clusters.binary_search_by(|one| one.name.cmp(name));
-            let Some(index) = position.err().filter(|_| selector.is_leaving(name)) else {
+            let position = status
+                .clusters
+                .binary_search_by(|cluster| cluster.name.cmp(name));
+            if !selector.is_leaving(name) {
+                continue;
+            }
+            let Some(index) = position.err() else {
                 continue;
             };
             let has = |revision: i64| {
-                (selector.content_of(status, revision)).is_some_and(|content| content.is_in(work))
+                selector
+                    .content_of(status, revision)
+                    .is_some_and(|content| content.is_in(work))
                     && selector
                         .awaited_dependency(status, revision, name)
                         .is_none()
@@ -49,10 +57,15 @@ impl Progress<'_> {
     }
 
     fn keeps_holding(&mut self, cluster: &mut ClusterRolloutStatus) -> bool {
-        let (selector, strategy, now) = (self.selector, self.strategy, self.draft.now);
+        let selector = self.selector;
+        let strategy = self.strategy;
+        let now = self.draft.now;
         // Scaling to zero has to reach the copy, which then starts no pod.
         let view = find_cluster(selector.snapshot.fleet, &cluster.name);
-        let Some(view) = view.filter(|_| selector.info.replicas != Some(0)) else {
+        if selector.info.replicas == Some(0) {
+            return false;
+        }
+        let Some(view) = view else {
             return false;
         };
         let stage = strategy.stage_of(view);
@@ -62,7 +75,13 @@ impl Progress<'_> {
                 .is_some()
         {
             Gate::Cluster
-        } else if (self.draft.status.stages.iter()).all(|one| one.end_time.is_none()) {
+        } else if self
+            .draft
+            .status
+            .stages
+            .iter()
+            .all(|stage| stage.end_time.is_none())
+        {
             Gate::Proof
         } else if self.draft.unapproved.stages.contains(&stage.name) {
             Gate::Approval(&stage.name)

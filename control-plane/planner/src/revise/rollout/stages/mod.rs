@@ -67,9 +67,9 @@ pub(super) fn advance(
         .stored
         .as_ref()
         .and_then(|binding| moves::rejection(binding));
-    if let Some(rejection) =
-        rejection.filter(|one| one.revision == draft.status.revision && draft.status.is_running())
-    {
+    if let Some(rejection) = rejection.filter(|rejection| {
+        rejection.revision == draft.status.revision && draft.status.is_running()
+    }) {
         return fail(draft, true, &rejection.stage, Blame::User(rejection.user));
     }
     let Some(strategy) = selector.own().strategy.as_deref() else {
@@ -95,13 +95,15 @@ pub(super) fn advance(
             &failed.stage,
             Blame::Cluster(failed.name, failed.message),
         );
-    } else if (strategy.stages.first()).is_some_and(|first| {
+    } else if strategy.stages.first().is_some_and(|first| {
         neighbours::follow_rollback(progress.draft, &selector.snapshot.neighbours, &first.name)
     }) {
         let stable = progress.draft.status.stable_revision;
         for stage in &strategy.stages {
             if !stage.windows().is_open(progress.draft.now)
-                && progress.members(stage).any(|one| one.revision < stable)
+                && progress
+                    .members(stage)
+                    .any(|cluster| cluster.revision < stable)
             {
                 progress.draft.await_window(stage);
             }
@@ -155,8 +157,9 @@ impl Progress<'_> {
         self.members(stage).filter(|cluster| {
             let participant = self.participants.get(cluster.name.as_str());
             is(cluster, &State::Updating)
-                && participant
-                    .is_some_and(|one| one.is_available || (one.has_applied && !one.view.ready))
+                && participant.is_some_and(|participant| {
+                    participant.is_available || (participant.has_applied && !participant.view.ready)
+                })
         })
     }
 
@@ -190,9 +193,11 @@ impl Progress<'_> {
         }
         self.release_leaving_copies();
         let status = &mut self.draft.status;
-        let needs_approval = |one: &ClusterRolloutStatus| {
-            self.draft.unapproved.withholds(one, status.stable_revision)
-                && self.participants.contains_key(one.name.as_str())
+        let needs_approval = |cluster: &ClusterRolloutStatus| {
+            self.draft
+                .unapproved
+                .withholds(cluster, status.stable_revision)
+                && self.participants.contains_key(cluster.name.as_str())
         };
         if status.clusters.iter().any(needs_approval) {
             self.draft.obstacle = Some(WorkloadState::NeedsApproval);
@@ -210,7 +215,8 @@ impl Progress<'_> {
         {
             self.draft.notes.push(Note::Resumed);
         }
-        let (strategy, now) = (self.strategy, self.draft.now);
+        let strategy = self.strategy;
+        let now = self.draft.now;
         if let Some((stage, wait)) = sequence::advance(self, strategy, now) {
             self.draft.state = Some(match wait {
                 Wait::Approval => {
@@ -234,7 +240,7 @@ impl Progress<'_> {
             return;
         }
         // The workload may later reach its last stage, for which the ones before have proven nothing.
-        let last = (strategy.stages.iter()).rposition(|stage| {
+        let last = strategy.stages.iter().rposition(|stage| {
             coverage::allowed(self.selector, strategy, stage)
                 .next()
                 .is_some()
@@ -252,11 +258,14 @@ impl Progress<'_> {
         let status = &mut self.draft.status;
         self.draft.proven =
             is_unproven.then(|| self.draft.proven.unwrap_or(status.stable_revision));
-        self.draft.unchanged = (status.clusters.iter())
-            .filter(|one| {
-                is(one, &State::Unchanged) && self.draft.unapproved.stages.contains(&one.stage)
+        self.draft.unchanged = status
+            .clusters
+            .iter()
+            .filter(|cluster| {
+                is(cluster, &State::Unchanged)
+                    && self.draft.unapproved.stages.contains(&cluster.stage)
             })
-            .map(|one| one.name.clone())
+            .map(|cluster| cluster.name.clone())
             .collect();
         let replaced = std::mem::replace(&mut status.stable_revision, revision);
         status.phase = Some(RolloutPhase::Succeeded);
@@ -275,10 +284,15 @@ impl Progress<'_> {
     /// Warns of the empty stages between the last one that has passed and the one at the index `end`.
     fn warn_of_left_out(&mut self, end: usize) {
         let earlier = &self.strategy.stages[..end];
-        let passed = (earlier.iter()).rposition(|one| self.draft.status.has_passed(&one.name));
-        let empty = (earlier[passed.map_or(0, |index| index + 1)..].iter())
+        let passed = earlier
+            .iter()
+            .rposition(|stage| self.draft.status.has_passed(&stage.name));
+        let empty = earlier[passed.map_or(0, |index| index + 1)..]
+            .iter()
             .filter(|stage| coverage::is_empty(self.selector, self.strategy, stage));
-        (self.draft.notes).extend(empty.map(|stage| Note::HasNoReplica(stage.name.clone())));
+        self.draft
+            .notes
+            .extend(empty.map(|stage| Note::HasNoReplica(stage.name.clone())));
     }
 
     /// Returns whether a stage whose clusters are not Ready need not be waited for: an earlier one has passed, no later one would get the
@@ -289,16 +303,16 @@ impl Progress<'_> {
             .strategy
             .stages
             .iter()
-            .skip_while(|one| one.name != stage.name)
+            .skip_while(|other| other.name != stage.name)
             .skip(1);
         let is_ready = |cluster: &ClusterRolloutStatus| {
             self.participants
                 .get(cluster.name.as_str())
-                .is_some_and(|one| one.view.ready)
+                .is_some_and(|participant| participant.view.ready)
         };
         status.stages.iter().any(|opened| opened.end_time.is_some())
             && later
-                .flat_map(|one| self.members(one))
+                .flat_map(|stage| self.members(stage))
                 .all(|cluster| is(cluster, &State::Unchanged))
             && self.members(stage).all(|cluster| {
                 is(cluster, &State::Unchanged)
@@ -313,7 +327,7 @@ impl Progress<'_> {
         // A cluster that returns keeps its taint for a moment.
         let is_down = |view: &ClusterView| {
             !view.ready
-                || (view.taints.iter()).any(|taint| {
+                || view.taints.iter().any(|taint| {
                     [well_known::TAINT_NOT_READY, well_known::TAINT_UNREACHABLE]
                         .contains(&taint.key.as_str())
                 })
@@ -325,7 +339,8 @@ impl Progress<'_> {
 
     /// Returns whether a stage still has a copy that is on its way out. It is not empty until then, and the move may yet be cancelled.
     fn is_emptying(&self, stage: &Stage) -> bool {
-        let (binding, works) = (self.selector.binding, &self.selector.snapshot.works);
+        let binding = self.selector.binding;
+        let works = &self.selector.snapshot.works;
         let goes = |view: &ClusterView| {
             let is_kept = binding::is_suspended(&binding.spec, &view.name)
                 || tasks::of(&binding.spec, &view.name)
@@ -351,8 +366,9 @@ impl Progress<'_> {
                 .filter(move |cluster| is(cluster, &state))
         };
         let lacks_data = |cluster: &&ClusterRolloutStatus| {
-            (self.participants.get(cluster.name.as_str()))
-                .is_some_and(|one| matches!(one.verdict, Verdict::NoData(_)))
+            self.participants
+                .get(cluster.name.as_str())
+                .is_some_and(|participant| matches!(participant.verdict, Verdict::NoData(_)))
         };
         if let Some(clusters) = named(in_state(State::Soaking).filter(lacks_data)) {
             return Some(Note::AwaitsData(clusters));
@@ -449,7 +465,7 @@ impl Staged for Progress<'_> {
         if self.provers(stage).next().is_none() && !self.is_dispensable(stage) {
             let is_ailing = |cluster: &&ClusterRolloutStatus| {
                 let participant = self.participants.get(cluster.name.as_str());
-                participant.is_some_and(|one| one.was_degraded_before)
+                participant.is_some_and(|participant| participant.was_degraded_before)
             };
             return Some(match named(self.members(stage).filter(is_ailing)) {
                 Some(clusters) => Note::AwaitsHealth(clusters),
@@ -468,8 +484,9 @@ impl Staged for Progress<'_> {
     }
 
     fn on_open(&mut self, stage: &Stage) {
-        let (name, mut stages) = (&stage.name, self.strategy.stages.iter());
-        self.warn_of_left_out(stages.position(|one| one.name == *name).unwrap_or(0));
+        let name = &stage.name;
+        let mut stages = self.strategy.stages.iter();
+        self.warn_of_left_out(stages.position(|stage| stage.name == *name).unwrap_or(0));
         self.warn_of_unchecked();
         let approver = self.approver(stage).map(str::to_owned);
         self.draft.notes.push(Note::Entered {

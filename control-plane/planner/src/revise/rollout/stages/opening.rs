@@ -85,8 +85,11 @@ impl Progress<'_> {
             {
                 let cluster = &mut clusters[index];
                 // A superseded revision that was held back has never been there.
-                let previous =
-                    (cluster.previous_revision.filter(|_| participant.is_held)).or(previous);
+                let previous = if participant.is_held {
+                    cluster.previous_revision.or(previous)
+                } else {
+                    previous
+                };
                 (cluster.revision, cluster.previous_revision) = (revision, previous);
                 (cluster.state, cluster.since) =
                     (Some(State::Updating), Some(Time(self.draft.now)));

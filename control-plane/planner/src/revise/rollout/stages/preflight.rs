@@ -13,21 +13,25 @@ impl Progress<'_> {
     fn dry_runs(&self) -> impl Iterator<Item = (&ClusterRolloutStatus, Option<&PreflightStatus>)> {
         let status = &self.draft.status;
         let is_due = self.strategy.has_preflight && status.stages.is_empty();
-        (status.clusters.iter())
+        status
+            .clusters
+            .iter()
             .filter(move |cluster| is_due && is(cluster, &State::Pending))
             .map(|cluster| {
                 let mut answers = status.preflight.iter();
                 (
                     cluster,
-                    answers
-                        .find(|one| one.cluster == cluster.name && one.revision == status.revision),
+                    answers.find(|answer| {
+                        answer.cluster == cluster.name && answer.revision == status.revision
+                    }),
                 )
             })
     }
 
     /// Returns whether the preflight keeps the revision out, and says why. A rejection pauses the rollout for as long as it lasts.
     pub(super) fn awaits_preflight(&mut self) -> bool {
-        let (mut rejecting, mut silent) = (Vec::new(), Vec::new());
+        let mut rejecting = Vec::new();
+        let mut silent = Vec::new();
         for (cluster, answer) in self
             .dry_runs()
             .filter(|(cluster, _)| self.is_available(cluster))
@@ -52,16 +56,17 @@ impl Progress<'_> {
 
     /// Warns of the clusters whose dry run has proven nothing, when the first stage opens.
     pub(super) fn warn_of_unchecked(&mut self) {
-        let unchecked: Vec<_> = (self.dry_runs())
+        let unchecked: Vec<_> = self
+            .dry_runs()
             .filter(|(_, answer)| {
-                answer.is_none_or(|one| one.result != Some(PreflightResult::Accepted))
+                answer.is_none_or(|answer| answer.result != Some(PreflightResult::Accepted))
             })
             .map(|(cluster, answer)| {
-                Named::new(&cluster.name, answer.map_or("", |one| &one.message))
+                Named::new(&cluster.name, answer.map_or("", |answer| &answer.message))
             })
             .collect();
-        self.draft
-            .notes
-            .extend((!unchecked.is_empty()).then_some(Note::PreflightIncomplete(unchecked)));
+        if !unchecked.is_empty() {
+            self.draft.notes.push(Note::PreflightIncomplete(unchecked));
+        }
     }
 }

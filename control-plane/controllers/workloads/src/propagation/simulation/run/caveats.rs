@@ -28,11 +28,18 @@ impl Simulated {
     }
 
     fn lacks_capacity(&self) -> bool {
-        self.waits && (self.effect.as_ref()).is_some_and(|effect| effect.reason != QUOTA_EXCEEDED)
+        self.waits
+            && self
+                .effect
+                .as_ref()
+                .is_some_and(|effect| effect.reason != QUOTA_EXCEEDED)
     }
 
     fn is_in(&self, cluster: &str) -> bool {
-        let mut targets = self.binding.iter().flat_map(|one| &one.spec.clusters);
+        let mut targets = self
+            .binding
+            .iter()
+            .flat_map(|binding| &binding.spec.clusters);
         targets.any(|target| target.name == cluster)
     }
 }
@@ -52,8 +59,10 @@ impl Run {
                 add_caveat(effect, caveat);
             }
         }
-        let mut changed: Vec<_> = (self.simulated.values_mut())
-            .filter_map(|one| one.binding.as_ref().zip(one.effect.as_mut()))
+        let mut changed: Vec<_> = self
+            .simulated
+            .values_mut()
+            .filter_map(|outcome| outcome.binding.as_ref().zip(outcome.effect.as_mut()))
             .collect();
         for (index, caveat) in gaps::caveats(&self.simulator.fleet, &changed) {
             add_caveat(changed[index].1, &caveat);
@@ -66,15 +75,23 @@ impl Run {
     }
 
     fn is_victim(&self, key: &TemplateKey, cluster: &str) -> bool {
-        (self.preemptors.get(key)).is_some_and(|all| all.contains_key(cluster))
+        self.preemptors
+            .get(key)
+            .is_some_and(|all| all.contains_key(cluster))
     }
 
     /// Records the pods that are pending already, in the clusters with victims. Capacity that is released otherwise goes to them first.
     fn record_reported_pending(&mut self) -> Result<(), Failure> {
         let vacated = self.preemptors.values().flat_map(BTreeMap::keys);
         let mut takers: BTreeMap<_, _> = vacated.map(|name| (name, Vec::new())).collect();
-        for (key, one) in self.simulated.iter().filter(|(_, one)| one.is_retried) {
-            let Some(effect) = &one.effect else { continue };
+        for (key, simulated) in self
+            .simulated
+            .iter()
+            .filter(|(_, outcome)| outcome.is_retried)
+        {
+            let Some(effect) = &simulated.effect else {
+                continue;
+            };
             for TargetCluster { name, replicas, .. } in &effect.after {
                 if let Some(takers) = takers.get_mut(name)
                     && (self.is_victim(key, name) || *replicas > share(&effect.before, name))
@@ -87,7 +104,10 @@ impl Run {
             self.check_time()?;
             for key in self.inputs.pending_in(cluster) {
                 if !self.is_victim(&key, cluster)
-                    && (self.simulated.get(&key)).is_none_or(|one| one.is_in(cluster))
+                    && self
+                        .simulated
+                        .get(&key)
+                        .is_none_or(|outcome| outcome.is_in(cluster))
                 {
                     self.races.record_pending(&key, vec![cluster.clone()]);
                     self.races.record_takers(&key, &takers);
@@ -100,18 +120,28 @@ impl Run {
     /// Records the waiting workloads that may be placed where a preemptor may look for further victims.
     fn record_further_victims(&mut self) {
         let unsure = self.races.unsure_preemptors();
-        let placements: Vec<_> = (unsure.iter())
+        let placements: Vec<_> = unsure
+            .iter()
             .filter_map(|key| self.simulated.get(key)?.placement())
             .collect();
-        let clusters: Vec<_> = (self.simulator.fleet.iter())
+        let clusters: Vec<_> = self
+            .simulator
+            .fleet
+            .iter()
             .filter(|cluster| cluster.ready)
-            .filter(|cluster| placements.iter().any(|one| is_placed_in(one, cluster)))
+            .filter(|cluster| {
+                placements
+                    .iter()
+                    .any(|placement| is_placed_in(placement, cluster))
+            })
             .collect();
-        for (key, one) in &self.simulated {
-            if let Some(placement) = one
-                .placement()
-                .filter(|_| one.lacks_capacity() && !unsure.contains(key))
-                && (clusters.iter()).any(|cluster| is_placed_in(placement, cluster))
+        for (key, outcome) in &self.simulated {
+            if outcome.lacks_capacity()
+                && !unsure.contains(key)
+                && let Some(placement) = outcome.placement()
+                && clusters
+                    .iter()
+                    .any(|cluster| is_placed_in(placement, cluster))
             {
                 self.races.record_further_rest(key);
             }
@@ -125,10 +155,19 @@ impl Run {
         };
         let has_returned =
             |cluster: &str| preemptors.contains_key(cluster) && victim.is_in(cluster);
-        let rivals = (self.simulated.iter())
-            .filter(|(other, one)| one.waits && one.priority == victim.priority && *other != key)
-            .filter_map(|(other, one)| Some((other, one.placement()?)));
-        for cluster in (self.simulator.fleet.iter()).filter(|one| has_returned(&one.name)) {
+        let rivals = self
+            .simulated
+            .iter()
+            .filter(|(other, outcome)| {
+                outcome.waits && outcome.priority == victim.priority && *other != key
+            })
+            .filter_map(|(other, outcome)| Some((other, outcome.placement()?)));
+        for cluster in self
+            .simulator
+            .fleet
+            .iter()
+            .filter(|view| has_returned(&view.name))
+        {
             self.races.record_return(key, cluster, rivals.clone());
         }
     }

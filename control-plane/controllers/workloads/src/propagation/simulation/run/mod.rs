@@ -79,14 +79,17 @@ impl Simulated {
         let Some((effect, binding)) = self.effect.as_mut().zip(self.binding.as_ref()) else {
             return;
         };
-        let shares = effect.before.iter().map(|one| i64::from(one.replicas));
+        let shares = effect
+            .before
+            .iter()
+            .map(|target| i64::from(target.replicas));
         let placed = if is_divided(&binding.spec) {
             shares.sum()
         } else {
             shares.max().unwrap_or(0)
         };
         let never_placed = self.wanted.unwrap_or(binding.spec.replicas.into()) - placed;
-        let only_gains = (effect.before.iter()).all(|had| {
+        let only_gains = effect.before.iter().all(|had| {
             effect
                 .after
                 .iter()
@@ -95,12 +98,12 @@ impl Simulated {
         if never_placed > 0 && placed > 0 && !only_gains {
             effect.unplaced_replicas = (effect.unplaced_replicas - never_placed).max(0);
             let count = u32::try_from(effect.unplaced_replicas).unwrap_or(u32::MAX);
-            let requests = (binding
+            let requests = binding
                 .spec
                 .replica_requirements
                 .iter()
-                .filter(|_| count > 0))
-            .flat_map(|one| &one.resource_request);
+                .filter(|_| count > 0)
+                .flat_map(|requirements| &requirements.resource_request);
             effect.unplaced_requests = requests
                 .map(|(name, amount)| (name.clone(), amount.times(count)))
                 .collect();
@@ -147,7 +150,7 @@ pub(super) fn simulate(
     }
     let simulated = run(scheduler, assumed, limits)?.simulated.into_iter();
     Ok(simulated
-        .filter_map(|(key, one)| Some((key, one.effect?)))
+        .filter_map(|(key, outcome)| Some((key, outcome.effect?)))
         .collect())
 }
 
@@ -164,7 +167,7 @@ pub(super) fn bindings(
         inputs,
         simulated
             .into_iter()
-            .filter_map(|(key, one)| Some((key, one.binding?)))
+            .filter_map(|(key, outcome)| Some((key, outcome.binding?)))
             .collect(),
     ))
 }
@@ -175,7 +178,11 @@ fn run(scheduler: &Scheduler, assumed: &mut Assumptions, limits: Limits) -> Resu
         .objects
         .keys()
         .any(|key| key.resource.plural() == "priorityclasses");
-    let is_outage = (assumed.overlay.objects.keys()).all(|key| key.resource.plural() == "clusters");
+    let is_outage = assumed
+        .overlay
+        .objects
+        .keys()
+        .all(|key| key.resource.plural() == "clusters");
     let mut run = Run {
         inputs: scheduler
             .inputs
@@ -292,7 +299,8 @@ impl Run {
     fn short(&self, is_wanted: fn(&SimulatedWorkload) -> bool) -> Vec<TemplateKey> {
         let is_short =
             |effect: &SimulatedWorkload| effect.unplaced_replicas > 0 && is_wanted(effect);
-        (self.simulated.iter())
+        self.simulated
+            .iter()
             .filter(|(_, simulated)| simulated.effect.as_ref().is_some_and(is_short))
             .map(|(key, _)| key.clone())
             .collect()
@@ -300,8 +308,10 @@ impl Run {
 
     /// Returns the templates that a quota holds in a namespace in which some has been freed.
     fn held_by_freed_quota(&self) -> Vec<TemplateKey> {
-        let (inputs, table) = (&self.inputs, self.inputs.registry.table());
-        (self.relieved.iter())
+        let inputs = &self.inputs;
+        let table = self.inputs.registry.table();
+        self.relieved
+            .iter()
             .flat_map(|namespace| quotas::usage_by_binding(&inputs.store, namespace))
             .filter(|(object, _)| decode(&object.json).is_ok_and(|one| quota::is_held(&one)))
             .filter_map(|(object, _)| inputs.index.template_of(&object, &table))

@@ -42,20 +42,19 @@ impl Run {
         let Some(template) = snapshot.template else {
             return Ok(Vec::new());
         };
-        let (stored, priority) = (snapshot.binding.clone(), snapshot.priority.value());
+        let stored = snapshot.binding.clone();
+        let priority = snapshot.priority.value();
         let wanted = template["spec"]["replicas"].as_i64();
         let known = self.simulated.remove(key).unwrap_or_default();
         snapshot.binding = known.binding.or(snapshot.binding);
         for (name, required) in self.required_by.get(key).into_iter().flatten() {
             snapshot.required_by.retain(|other| other.name != *name);
-            snapshot
-                .required_by
-                .extend((!required.clusters.is_empty()).then(|| required.clone()));
+            if !required.clusters.is_empty() {
+                snapshot.required_by.push(required.clone());
+            }
         }
-        let (namespace, binding_name) = (
-            key.namespace().unwrap_or_default(),
-            context.keys.binding.name(),
-        );
+        let namespace = key.namespace().unwrap_or_default();
+        let binding_name = context.keys.binding.name();
         if !snapshot.quotas.quotas.is_empty() {
             let stored = || {
                 quotas::usage_by_binding(&inputs.store, namespace)
@@ -72,11 +71,14 @@ impl Run {
         }
         // The dependencies that the template had may lose their last dependent.
         let mut dependencies = BTreeMap::new();
-        let had = inputs.store.get(key).filter(|_| {
-            stored
-                .as_ref()
-                .is_some_and(|stored| stored.spec.propagate_deps)
-        });
+        let had = if stored
+            .as_ref()
+            .is_some_and(|stored| stored.spec.propagate_deps)
+        {
+            inputs.store.get(key)
+        } else {
+            None
+        };
         let had = had
             .map(|object| decode::<Value>(&object.json))
             .transpose()?;
@@ -121,12 +123,17 @@ impl Run {
         let (mut outcome, nomination, mut pending) =
             self.simulator.place(&simulated, snapshot, owner);
         // A victim returns only after its preemptor has started.
-        pending.retain(|name| (self.preemptors.get(key)).is_none_or(|all| !all.contains_key(name)));
+        pending.retain(|name| {
+            self.preemptors
+                .get(key)
+                .is_none_or(|all| !all.contains_key(name))
+        });
         self.races.record_pending(key, pending);
         if let Some((binding, effect)) = outcome.binding.as_ref().zip(outcome.effect.as_ref()) {
             self.races.record_choice(key, binding, effect);
         }
-        if let Some(binding) = outcome.binding.as_ref().filter(|_| key.resource == crds())
+        if key.resource == crds()
+            && let Some(binding) = outcome.binding.as_ref()
             && let Some(resource) = assume_served(&mut self.simulator.fleet, template, binding)
         {
             let bound = inputs.index.bound().into_iter();
@@ -134,15 +141,20 @@ impl Run {
                 .affected
                 .extend(bound.filter(|key| key.resource == resource));
         }
-        if let Some(binding) = outcome.binding.as_mut().filter(|_| is_victim) {
+        if is_victim && let Some(binding) = outcome.binding.as_mut() {
             end_preemptions(binding);
             self.returning.insert(key.clone());
         }
-        for (nomination, (victim, cluster)) in
-            (nomination.iter()).flat_map(|one| one.victims.iter().map(move |victim| (one, victim)))
-        {
+        for (nomination, (victim, cluster)) in nomination.iter().flat_map(|nomination| {
+            nomination
+                .victims
+                .iter()
+                .map(move |victim| (nomination, victim))
+        }) {
             self.races.record_victim(key, nomination.priority, cluster);
-            (self.preemptors.entry(victim.clone()).or_default())
+            self.preemptors
+                .entry(victim.clone())
+                .or_default()
                 .insert(cluster.clone(), nomination.preemptor.clone());
             self.simulated.entry(victim.clone()).or_default().is_evicted = false;
             outcome.affected.push(victim.clone());
@@ -175,11 +187,14 @@ impl Run {
                     .as_ref()
                     .is_none_or(|stored| !stored.spec.propagate_deps)
         }) {
-            let clusters = outcome
-                .binding
-                .as_ref()
-                .filter(|_| is_needed)
-                .map(|binding| binding.spec.clusters.clone());
+            let clusters = if is_needed {
+                outcome
+                    .binding
+                    .as_ref()
+                    .map(|binding| binding.spec.clusters.clone())
+            } else {
+                None
+            };
             let required = BindingSnapshot {
                 namespace: namespace.to_owned(),
                 name: binding_name.to_owned(),
@@ -195,7 +210,10 @@ impl Run {
                 .binding
                 .as_ref()
                 .map_or_default(quota::usage_of_binding);
-            if (usage.get(binding_name)).is_some_and(|before| quota::grows(&used, before)) {
+            if usage
+                .get(binding_name)
+                .is_some_and(|before| quota::grows(&used, before))
+            {
                 self.relieved.insert(namespace.to_owned());
             }
             usage.insert(binding_name.to_owned(), used);

@@ -1,0 +1,574 @@
+//! The Work controller's state: cached Works and their applied objects, the work queue, retry timers and drift detection.
+//! Nothing in this module waits; the caller passes in the time.
+
+use std::{
+    collections::{BTreeSet, HashMap, HashSet, VecDeque},
+    time::Duration,
+};
+
+use evenkeel_interpreter::builtin::retention::drift_checked_fields;
+use evenkeel_shared::{coalesce::Coalescer, names, pause::Confirmation, work::Work};
+use serde_json::Value;
+use tokio::{task::AbortHandle, time::Instant};
+
+use super::{
+    cached_work::CachedWork,
+    census::Census,
+    fight::Fight,
+    gate::Gate,
+    queue::{Item, Queue, Urgency},
+};
+use crate::{
+    backoff::Backoff,
+    deliver::{
+        member::rest::RestMapping,
+        object::{
+            interpreter::Rules,
+            lost_field::LostField,
+            manifest::{ObjectKey, with_tracking_metadata},
+            projection::projection,
+            versions::{version, work_version},
+        },
+        report::{
+            applied::{AppliedObject, AppliedObjects, CachedStatus},
+            namespace::NamespaceState,
+        },
+    },
+    status::pod_locations::only_cells_changed,
+    watcher::Event,
+};
+
+const INITIAL_BACKOFF: Duration = Duration::from_millis(500);
+const MAX_BACKOFF: Duration = Duration::from_secs(30);
+/// An unhealthy workload is first diagnosed after this time, which an ordinary pod needs to be scheduled.
+const INITIAL_DIAGNOSIS_DELAY: Duration = Duration::from_secs(2);
+/// The number of deleted objects that are remembered in case a restore of the member brings them back.
+const REMEMBERED_DELETIONS: usize = 4096;
+/// The rate of status changes in the member above which those of one Work are joined.
+const IMMEDIATE_REPORTS_PER_SECOND: u32 = 10;
+
+/// A watch observation of one object in the member.
+#[derive(Clone, Debug)]
+pub(crate) enum Observation {
+    /// A list contains the object. A list is accepted whatever its resourceVersions are, since the member may have been restored.
+    Listed(Value),
+    Changed(Value),
+    /// The object was deleted in this final state.
+    Deleted(Value),
+    /// A complete list lacks the object.
+    Missing,
+    /// The watch reported no change, but the last apply may be outdated.
+    Recheck,
+}
+
+/// A cached Work with its applied objects and retry state.
+pub(crate) struct WorkEntry {
+    pub work: CachedWork,
+    /// The applied objects, ordered by key. Most Works have one, and a map has room for several.
+    objects: Box<[(ObjectKey, AppliedObject)]>,
+    pub running: bool,
+    /// Whether the Work is requeued when the running reconcile ends.
+    pub requeue: bool,
+    pub backoff: Backoff,
+    /// Whether the last reconcile failed.
+    pub is_failing: bool,
+    due: Option<(Instant, Urgency)>,
+    /// The observations that arrived during the running reconcile.
+    pub deferred: HashMap<ObjectKey, Observation>,
+    /// The time of the next diagnosis of pods that are not running.
+    pub next_diagnosis: Option<Instant>,
+    pub diagnosis_backoff: Backoff,
+    pub fight: Option<Box<Fight>>,
+}
+
+impl WorkEntry {
+    fn new(work: &Work) -> Self {
+        Self {
+            work: CachedWork::new(work),
+            objects: Box::default(),
+            running: false,
+            requeue: false,
+            backoff: Backoff::new(INITIAL_BACKOFF, MAX_BACKOFF),
+            due: None,
+            deferred: HashMap::new(),
+            next_diagnosis: None,
+            diagnosis_backoff: Backoff::new(INITIAL_DIAGNOSIS_DELAY, MAX_BACKOFF),
+            is_failing: false,
+            fight: None,
+        }
+    }
+
+    /// Defers an observation until the running reconcile ends. A later change never hides an earlier list, recheck or deletion.
+    pub(crate) fn defer_observation(&mut self, key: &ObjectKey, observation: Observation) {
+        let observation = match (self.deferred.remove(key), observation) {
+            (Some(Observation::Listed(_)), Observation::Changed(live)) => Observation::Listed(live),
+            (Some(Observation::Recheck), Observation::Changed(_) | Observation::Listed(_)) => {
+                Observation::Recheck
+            }
+            (
+                Some(deleted @ Observation::Deleted(_)),
+                Observation::Missing | Observation::Recheck,
+            ) => deleted,
+            (_, observation) => observation,
+        };
+        self.deferred.insert(key.clone(), observation);
+    }
+
+    /// Returns a copy of the applied objects, for a reconcile.
+    pub(crate) fn objects(&self) -> AppliedObjects {
+        self.objects.iter().cloned().collect()
+    }
+
+    fn position(&self, key: &ObjectKey) -> Option<usize> {
+        let found = self.objects.binary_search_by(|(other, _)| other.cmp(key));
+        found.ok()
+    }
+
+    /// Replaces the applied objects, and returns the keys of the new ones.
+    pub(crate) fn set_objects(
+        &mut self,
+        objects: AppliedObjects,
+        census: &mut Census,
+    ) -> Vec<ObjectKey> {
+        let added = objects.keys().filter(|key| self.position(key).is_none());
+        let added = added.cloned().collect();
+        let mut ordered = Vec::with_capacity(objects.len());
+        ordered.extend(objects);
+        ordered.sort_unstable_by(|(key, _), (other, _)| key.cmp(other));
+        census.remove(&self.objects);
+        census.add(&ordered);
+        self.objects = ordered.into();
+        added
+    }
+
+    /// Returns the manifest of an object in the form in which it is applied.
+    fn desired(&self, key: &ObjectKey) -> Option<Value> {
+        let work = self.work.decode();
+        let found = work.spec.workload.manifests.iter().find(|manifest| {
+            ObjectKey::of(manifest).is_ok_and(|other| {
+                other.api_version == key.api_version
+                    && other.kind == key.kind
+                    && other.name == key.name
+                    && (other.namespace == key.namespace || other.namespace.is_empty())
+            })
+        });
+        found.map(|manifest| with_tracking_metadata(manifest, &work))
+    }
+}
+
+/// The effect of an observation on the object's Work.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Effect {
+    Unchanged,
+    /// The object's status or health differs from the reported one.
+    StatusChanged,
+    /// The object was changed or deleted since it was applied. The text says how, for the case that it recurs.
+    Drift(String),
+    /// The object must be read and applied again.
+    Stale,
+}
+
+/// All Works of the cluster, with their queue and watches.
+#[derive(Default)]
+pub(crate) struct ControllerState {
+    /// The entries are boxed, because up to half of a map's slots are empty.
+    pub entries: HashMap<String, Box<WorkEntry>>,
+    pub census: Census,
+    pub queue: Queue,
+    pub timers: BTreeSet<(Instant, String)>,
+    /// The namespaces that have a Work, by the name of that Work.
+    pub namespaces: HashMap<String, NamespaceState>,
+    /// Whether a list of Works has ever been complete. Until then, the Work of a Namespace may be unseen.
+    pub has_listed: bool,
+    pub gate: Gate,
+    /// The restore that the Cluster named when the Works were last listed.
+    pub listed_restore: Option<String>,
+    /// Whether the member may have delivered objects that no Work names, and that have not been reported.
+    pub needs_scan: bool,
+    /// Whether nothing is reconciled until the first scan has testified to the revisions on the member's objects.
+    pub awaits_scan: bool,
+    /// The names of the Works seen so far by the list in progress.
+    listing: Option<HashSet<String>>,
+    /// The Works whose removals are deferred until the list of Works is complete.
+    awaiting_sync: BTreeSet<String>,
+    /// The objects seen so far by each list in progress.
+    pub seen: HashMap<RestMapping, HashSet<ObjectKey>>,
+    pub watches: HashMap<RestMapping, AbortHandle>,
+    pub autoscaler_watch: Option<AbortHandle>,
+    /// The uids of the objects that were deleted last, oldest first.
+    deleted: VecDeque<String>,
+    /// The kinds of those objects, which stay watched.
+    pub deleted_kinds: HashSet<RestMapping>,
+    /// The coalescer of status changes, and the start of its clock.
+    status_changes: Option<(Coalescer, Instant)>,
+}
+
+/// Records an observation in the cached state of an object, and returns its effect.
+pub(crate) fn observation_effect(
+    entry: &mut WorkEntry,
+    key: &ObjectKey,
+    observation: &Observation,
+) -> Effect {
+    let is_gone = matches!(observation, Observation::Deleted(_) | Observation::Missing);
+    // The Work may wait for the end of the object.
+    if entry.work.is_terminating || (entry.is_failing && entry.position(key).is_none()) {
+        return if is_gone {
+            Effect::Stale
+        } else {
+            Effect::Unchanged
+        };
+    }
+    let deleted = || Effect::Drift("it keeps being deleted".to_owned());
+    let (Some(position), Some(desired)) = (entry.position(key), entry.desired(key)) else {
+        return Effect::Unchanged;
+    };
+    let placed = &mut entry.objects[position].1;
+    let invalidate = |placed: &mut AppliedObject, observation_effect: Effect| {
+        placed.version = 0;
+        placed
+            .projection
+            .take()
+            .map_or(Effect::Unchanged, |_| observation_effect)
+    };
+    let live = match observation {
+        Observation::Deleted(last) => {
+            placed.status = CachedStatus::new(placed.rules.interpret(last).status.as_ref());
+            placed.deletion_observed = true;
+            return invalidate(placed, deleted());
+        }
+        Observation::Missing => return invalidate(placed, deleted()),
+        Observation::Recheck => return invalidate(placed, Effect::Stale),
+        Observation::Listed(live) if version(live) < placed.version => {
+            return invalidate(placed, Effect::Stale);
+        }
+        // The event is older than the response to the last apply.
+        Observation::Changed(live) if version(live) < placed.version => return Effect::Unchanged,
+        Observation::Listed(live) | Observation::Changed(live) => live,
+    };
+    let seen =
+        AppliedObject::from_live(placed.mapping.clone(), placed.rules.clone(), &desired, live);
+    placed.version = seen.version;
+    if placed.projection.is_none() {
+        return Effect::Unchanged;
+    }
+    if !live["metadata"]["deletionTimestamp"].is_null() {
+        return invalidate(placed, deleted());
+    }
+    if placed.projection != seen.projection {
+        // A change that a script retains is no drift.
+        let retained = placed.rules.retained(&desired, live).ok().flatten();
+        if retained
+            .as_ref()
+            .is_none_or(|retained| projection(&desired, retained) != projection(&desired, live))
+        {
+            placed.projection = None;
+            let lost = LostField::find(
+                &drift_checked_fields(retained.as_ref().unwrap_or(&desired), live),
+                live,
+            );
+            return match lost {
+                Some(field) => Effect::Drift(field.describe(live)),
+                // Another agent writes as the same field manager.
+                None if seen.record_hash != placed.record_hash => {
+                    Effect::Drift("the agent of another Cluster keeps applying it".to_owned())
+                }
+                None => Effect::Stale,
+            };
+        }
+        placed.projection = seen.projection;
+    }
+    if placed.status != seen.status
+        || placed.health != seen.health
+        || placed.script_error != seen.script_error
+        || placed.needs_diagnosis != seen.needs_diagnosis
+    {
+        placed.needs_diagnosis = seen.needs_diagnosis;
+        placed.script_error = seen.script_error;
+        placed.status = seen.status;
+        placed.health = seen.health;
+        return Effect::StatusChanged;
+    }
+    Effect::Unchanged
+}
+
+impl ControllerState {
+    /// Returns whether the list of Works is complete. Until then, an object that one Work dropped may belong to an unseen Work.
+    pub(crate) fn is_synced(&self) -> bool {
+        self.listing.is_none()
+    }
+
+    /// Takes a new state of the Cluster. When a pause ends, every Work is reconciled, which costs no request for one that is in sync.
+    pub(crate) fn set_gate(&mut self, gate: Gate) {
+        if std::mem::replace(&mut self.gate, gate).is_paused && !self.gate.is_paused {
+            for name in self.entries.keys().cloned().collect::<BTreeSet<_>>() {
+                self.enqueue(&name);
+            }
+        }
+    }
+
+    /// Requeues a Work with deferred removals as soon as the list of Works is complete.
+    pub(crate) fn enqueue_after_sync(&mut self, name: &str) {
+        if self.is_synced() {
+            self.enqueue(name);
+        } else {
+            self.awaiting_sync.insert(name.to_owned());
+        }
+    }
+
+    pub(crate) fn handle_work_event(&mut self, event: Event<Box<Work>>) {
+        match event {
+            Event::Restart => self.listing = Some(HashSet::new()),
+            Event::Listed(work) => {
+                if let Some(listing) = &mut self.listing {
+                    listing.insert(work.name().to_owned());
+                }
+                self.upsert(&work, true);
+            }
+            Event::Changed(work) => self.upsert(&work, false),
+            Event::Synced => {
+                let Some(listing) = self.listing.take() else {
+                    return;
+                };
+                self.needs_scan |= !self.has_listed;
+                self.has_listed = true;
+                let lost: Vec<_> = self
+                    .entries
+                    .keys()
+                    .filter(|name| !listing.contains(*name))
+                    .cloned()
+                    .collect();
+                for name in lost {
+                    // A real deletion would have waited for the agent's finalizer, so the objects were never asked to be
+                    // removed. A control plane that lost its data must not empty the member.
+                    tracing::warn!(
+                        work = name,
+                        "Work vanished from the control plane without a deletion; keeping its objects in the member cluster"
+                    );
+                    self.needs_scan = true;
+                    self.forget(&name);
+                }
+                for name in std::mem::take(&mut self.awaiting_sync) {
+                    self.enqueue(&name);
+                }
+            }
+            Event::Deleted(work) => {
+                // The agent had not finished with it, so a user has removed its finalizer.
+                let entry = self.entries.get(work.name());
+                self.needs_scan |=
+                    entry.is_some_and(|entry| !entry.running && !entry.objects.is_empty());
+                self.forget(work.name());
+            }
+        }
+    }
+
+    /// Caches a Work and enqueues it if needed. A Work from a list (`listed`) replaces even a newer cached one, because the
+    /// control plane may have been restored from a backup.
+    fn upsert(&mut self, work: &Work, listed: bool) {
+        let name = work.name().to_owned();
+        let cached = self.entries.get(&name);
+        if cached.is_some_and(|entry| entry.work.uid != work.metadata.uid) {
+            self.forget(&name);
+        }
+        match self.entries.get_mut(&name) {
+            Some(entry) => {
+                if !listed && work_version(work) < entry.work.version {
+                    return;
+                }
+                let before = std::mem::replace(&mut entry.work, CachedWork::new(work)).decode();
+                if before.spec != work.spec
+                    || Rules::of(&before) != Rules::of(work)
+                    || Confirmation::of(&before) != Confirmation::of(work)
+                    || before.metadata.generation != work.metadata.generation
+                    || before.metadata.deletion_timestamp != work.metadata.deletion_timestamp
+                    || (work.metadata.deletion_timestamp.is_some()
+                        && before.metadata.annotations != work.metadata.annotations)
+                {
+                    entry.backoff.reset();
+                    entry.diagnosis_backoff.reset();
+                    entry.next_diagnosis = None;
+                } else if entry.due.is_some()
+                    || entry.running
+                    || self.queue.contains(&name)
+                    || only_cells_changed(&before, work)
+                {
+                    // Only the status or labels changed, usually by the running reconcile. A reconcile depends on neither,
+                    // and a pending retry keeps its schedule.
+                    return;
+                }
+            }
+            None => {
+                self.entries
+                    .insert(name.clone(), Box::new(WorkEntry::new(work)));
+            }
+        }
+        self.enqueue(&name);
+    }
+
+    pub(crate) fn forget(&mut self, name: &str) {
+        if let Some(entry) = self.entries.remove(name) {
+            self.census.remove(&entry.objects);
+            if let Some((due, _)) = entry.due {
+                self.timers.remove(&(due, name.to_owned()));
+            }
+            self.queue.remove(name);
+            self.set_namespace(name, None);
+        }
+    }
+
+    /// Returns the name of the Work that delivers the namespace of another Work.
+    pub(crate) fn namespace_work(&self, name: &str) -> Option<String> {
+        Some(names::work_name(
+            "Namespace",
+            &self.entries.get(name)?.work.namespace,
+            "",
+        ))
+        .filter(|other| other != name)
+    }
+
+    /// Records the state of a Namespace's Work, and enqueues the Works in that namespace if they have something else to report.
+    pub(crate) fn set_namespace(&mut self, work: &str, state: Option<NamespaceState>) {
+        let before = self.namespaces.remove(work);
+        let [had, has] = [&before, &state]
+            .map(|state| state.as_ref().and_then(NamespaceState::failure).is_some());
+        if let Some(namespace) = state
+            .as_ref()
+            .or(before.as_ref())
+            .filter(|_| (had || has) && before != state)
+        {
+            let inside = self
+                .entries
+                .iter()
+                .filter(|(name, entry)| *name != work && *entry.work.namespace == namespace.name);
+            for name in inside
+                .map(|(name, _)| name.clone())
+                .collect::<BTreeSet<_>>()
+            {
+                self.enqueue(&name);
+            }
+        }
+        self.namespaces
+            .extend(state.map(|state| (work.to_owned(), state)));
+    }
+
+    pub(crate) fn enqueue(&mut self, name: &str) {
+        self.enqueue_as(name, Urgency::Change);
+    }
+
+    fn enqueue_as(&mut self, name: &str, urgency: Urgency) {
+        let Some(entry) = self.entries.get_mut(name) else {
+            return;
+        };
+        if let Some((due, _)) = entry.due.take() {
+            self.timers.remove(&(due, name.to_owned()));
+        }
+        if entry.running {
+            entry.requeue = true;
+        } else {
+            self.queue.add(Item {
+                name: name.to_owned(),
+                namespace: entry.work.namespace.to_string(),
+                urgency,
+                rank: entry.work.rank,
+                is_large: entry.work.is_abridged,
+                due: entry
+                    .next_diagnosis
+                    .filter(|_| urgency == Urgency::Diagnosis),
+            });
+        }
+    }
+
+    /// Enqueues a Work whose status is to be reported. While many change, it waits for its next changes, to save writes.
+    pub(crate) fn enqueue_status(&mut self, name: &str, now: Instant) {
+        // The reconcile would repeat the failing write, so it must not count as a change.
+        if self.entries.get(name).is_some_and(|entry| entry.is_failing) {
+            return self.enqueue_as(name, Urgency::Retry);
+        }
+        let (coalescer, since) = self
+            .status_changes
+            .get_or_insert_with(|| (Coalescer::new(IMMEDIATE_REPORTS_PER_SECOND), now));
+        match coalescer.aligned_delay(now - *since) {
+            None => self.enqueue(name),
+            Some(delay) => self.schedule(name, now + delay, Urgency::Change),
+        }
+    }
+
+    /// Enqueues a Work later. Of two timers, the earlier time and the higher urgency count.
+    pub(crate) fn schedule(&mut self, name: &str, due: Instant, urgency: Urgency) {
+        let Some(entry) = self.entries.get_mut(name) else {
+            return;
+        };
+        let (earlier, before) = entry.due.unwrap_or((due, urgency));
+        self.timers.remove(&(earlier, name.to_owned()));
+        entry.due = Some((earlier.min(due), before.min(urgency)));
+        self.timers.insert((earlier.min(due), name.to_owned()));
+    }
+
+    /// Enqueues the Works whose timers have expired.
+    pub(crate) fn enqueue_expired(&mut self, now: Instant) {
+        while let Some((due, _)) = self.timers.first()
+            && *due <= now
+            && let Some((_, name)) = self.timers.pop_first()
+        {
+            if let Some((_, urgency)) = self.entries.get(&name).and_then(|entry| entry.due) {
+                self.enqueue_as(&name, urgency);
+            }
+        }
+    }
+
+    /// Enqueues all Works that wait for a retry, after a change that may have unblocked them.
+    pub(crate) fn retry_all(&mut self) {
+        for name in self.failing(|_| true) {
+            if let Some(entry) = self.entries.get_mut(&name) {
+                entry.backoff.reset();
+            }
+            self.enqueue_as(&name, Urgency::Retry);
+        }
+    }
+
+    /// Enqueues the Works that wait for a retry in the namespace of one that has recovered. Its pods may need their objects.
+    pub(crate) fn retry_beside(&mut self, name: &str) {
+        let namespace = self.entries.get(name).map(|entry| &entry.work.namespace);
+        for name in self.failing(|entry| Some(&entry.work.namespace) == namespace) {
+            self.enqueue_as(&name, Urgency::Retry);
+        }
+    }
+
+    /// Returns the failing Works that are not queued. One that is running counts, because its request may hang for the cause that has ended.
+    fn failing(&self, filter: impl Fn(&WorkEntry) -> bool) -> Vec<String> {
+        let all = self.entries.iter();
+        let mut names: Vec<_> = all
+            .filter(|(_, entry)| {
+                entry.is_failing && (entry.running || entry.due.is_some()) && filter(entry)
+            })
+            .map(|(name, _)| name.clone())
+            .collect();
+        names.sort_unstable();
+        names
+    }
+
+    /// Returns the applied objects that match a filter, each with the name of its Work.
+    pub(crate) fn applied_objects(
+        &self,
+        filter: impl Fn(&ObjectKey, &AppliedObject) -> bool,
+    ) -> Vec<(String, ObjectKey)> {
+        let mut found = Vec::new();
+        for (name, entry) in &self.entries {
+            let objects = entry.objects.iter();
+            let matching = objects.filter(|(key, placed)| filter(key, placed));
+            found.extend(matching.map(|(key, _)| (name.clone(), key.clone())));
+        }
+        found
+    }
+
+    pub(crate) fn remember_deletion(&mut self, served: RestMapping, uid: String) {
+        if self.deleted.len() == REMEMBERED_DELETIONS {
+            self.deleted.pop_front();
+        }
+        self.deleted.push_back(uid);
+        self.deleted_kinds.insert(served);
+    }
+
+    pub(crate) fn was_deleted(&self, uid: &str) -> bool {
+        self.deleted.iter().any(|deleted| deleted == uid)
+    }
+}

@@ -1,0 +1,106 @@
+//! What the agent remembers of an object that it has applied. With that, a watch event shows drift without a request.
+
+use std::collections::HashMap;
+
+use evenkeel_interpreter::builtin::retention::{
+    drift_checked_fields, has_own_replicas, was_autoscaled,
+};
+use evenkeel_shared::{delivery::APPLIED_ANNOTATION, work::Health};
+use serde_json::Value;
+
+use super::{diagnosis, status};
+use crate::deliver::{
+    member::rest::RestMapping,
+    object::{
+        interpreter::{Interpretation, Rules},
+        manifest::{ObjectKey, digest},
+        projection::{ownership, projection},
+        versions::version,
+    },
+};
+
+/// The cached state of an object that the agent applied.
+#[derive(Clone, Debug)]
+pub(crate) struct AppliedObject {
+    pub mapping: RestMapping,
+    /// The hash of the applied manifest.
+    pub manifest_hash: u64,
+    /// The hash of the object's [record](crate::deliver::object::last_apply).
+    pub record_hash: u64,
+    /// The hash of the manifest's fields in the live object, and of their ownership. `None` means that the object has drifted or was deleted.
+    pub projection: Option<u64>,
+    /// The resourceVersion of the live object that this state was read from.
+    pub version: u64,
+    pub status: CachedStatus,
+    pub health: Health,
+    /// The failure of a script that interprets the status.
+    pub script_error: Option<String>,
+    /// The interpreter's rules with which the object was applied.
+    pub rules: Rules,
+    /// Whether the object is a pre-existing Namespace. It lacks the managed label, so the watch does not see it.
+    pub shared: bool,
+    /// Whether the replicas are left to a HorizontalPodAutoscaler.
+    pub autoscaled: bool,
+    /// Whether the watch delivered the object's deletion, so that `status` is its final status.
+    pub deletion_observed: bool,
+    /// Whether the object has pods that may not be running.
+    pub needs_diagnosis: bool,
+    /// What an apply has last reverted.
+    pub repair: Option<Box<status::Repair>>,
+}
+
+impl AppliedObject {
+    /// Builds the cached state from a live object.
+    pub(crate) fn from_live(
+        served: RestMapping,
+        rules: Rules,
+        desired: &Value,
+        live: &Value,
+    ) -> Self {
+        let Interpretation {
+            status,
+            health,
+            error,
+        } = rules.interpret(live);
+        let replicas = |object: &Value| object["spec"]["replicas"].as_i64();
+        let is_larger = replicas(desired)
+            .zip(replicas(live))
+            .is_some_and(|(desired, live)| desired < live);
+        Self {
+            mapping: served,
+            manifest_hash: digest(desired),
+            record_hash: digest(&live["metadata"]["annotations"][APPLIED_ANNOTATION]),
+            projection: Some(
+                projection(&drift_checked_fields(desired, live), live) ^ ownership(live),
+            ),
+            version: version(live),
+            status: CachedStatus::new(status.as_ref()),
+            needs_diagnosis: diagnosis::needs_diagnosis(live, &health),
+            health,
+            script_error: error,
+            rules,
+            shared: false,
+            autoscaled: was_autoscaled(desired, live)
+                || (is_larger && has_own_replicas(desired, live)),
+            deletion_observed: false,
+            repair: None,
+        }
+    }
+}
+
+/// The applied objects of one Work.
+pub(crate) type AppliedObjects = HashMap<ObjectKey, AppliedObject>;
+
+/// The encoded status of an applied object, if it has one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct CachedStatus(Option<Box<str>>);
+
+impl CachedStatus {
+    pub(crate) fn new(status: Option<&Value>) -> Self {
+        Self(status.map(|status| status.to_string().as_str().into()))
+    }
+
+    pub(crate) fn decode(&self) -> Option<Value> {
+        serde_json::from_str(self.0.as_ref()?).ok()
+    }
+}
