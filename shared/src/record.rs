@@ -12,6 +12,9 @@ pub const GROUP: &str = "work.evenkeel.io";
 /// On a claim that a move has detached from its owner: the name of that owner's Work.
 pub const DETACHED_FROM_ANNOTATION: &str = "work.evenkeel.io/detached-from";
 
+/// On a Work that is being deleted with its claims: its policy has `purgeMode: Directly`. Any other such Work asks for a foreground deletion.
+pub const SINGLE_WRITER_ANNOTATION: &str = "work.evenkeel.io/single-writer";
+
 /// Returns the store's resource for WorkRecords.
 pub fn resource() -> Resource {
     Resource::new(GROUP, "workrecords")

@@ -9,7 +9,7 @@ use jiff::Timestamp;
 use serde_json::Value;
 
 use crate::{
-    input::{Snapshot, depends_on::Unmet, find_cluster, rollouts::selects_pods},
+    input::{Snapshot, find_cluster, rollouts::selects_pods},
     memory::TrackedBinding,
     objects::{binding, restriction},
     observe::interpret,
@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// Calls `read` with the contents of a binding's Works, unless its template is not to be propagated.
-fn with_revision<T>(
+pub(crate) fn with_revision<T>(
     snapshot: &Snapshot<'_>,
     binding: &TrackedBinding,
     now: Timestamp,
@@ -35,54 +35,6 @@ fn with_revision<T>(
         ChangeLimit::Nothing,
         false,
     )))
-}
-
-/// Returns the clusters whose next content has to wait for the policies in the `dependsOn`.
-pub fn due_clusters(snapshot: &Snapshot<'_>, now: Timestamp) -> Vec<String> {
-    let due = snapshot.binding.as_ref().and_then(|binding| {
-        with_revision(snapshot, binding, now, |revision| {
-            let views = binding::targets(&binding.spec)
-                .into_iter()
-                .filter_map(|name| find_cluster(snapshot.fleet, name));
-            views
-                .filter(|view| revision.is_due_content(view))
-                .map(|view| view.name.clone())
-                .collect()
-        })
-    });
-    due.unwrap_or_default()
-}
-
-/// Returns those of some clusters in which a template has a part, each with why it is not ready there.
-pub fn readiness<'a>(
-    snapshot: &Snapshot<'_>,
-    clusters: &'a [String],
-    now: Timestamp,
-) -> BTreeMap<&'a str, Option<Unmet>> {
-    let names = clusters.iter().map(String::as_str);
-    let is_scheduled = |binding: &&TrackedBinding| {
-        let observed = binding
-            .status
-            .as_ref()
-            .map(|status| status.scheduler_observed_generation);
-        binding::is_placed(binding) || observed == binding.metadata.generation
-    };
-    let found = snapshot
-        .binding
-        .as_ref()
-        .filter(is_scheduled)
-        .and_then(|binding| {
-            with_revision(snapshot, binding, now, |revision| {
-                let in_cluster = |name| {
-                    Some((
-                        name,
-                        revision.readiness(find_cluster(snapshot.fleet, name)?)?,
-                    ))
-                };
-                names.clone().filter_map(in_cluster).collect()
-            })
-        });
-    found.unwrap_or_else(|| names.map(|name| (name, Some(Unmet::NotCurrent))).collect())
 }
 
 /// The manifests that a cluster would get, or why it would get none.

@@ -194,3 +194,25 @@ fn a_finished_job_holds_neither_a_move_nor_a_release_after_its_deletion() {
         fleet.m[1].wait_for_value(WEB, IMAGE, "second").await;
     });
 }
+
+#[test]
+fn a_workload_does_not_wait_for_an_object_whose_policy_depends_on_its_own() {
+    case(1, &[], async |fleet| {
+        let first = policy("PropagationPolicy", "first", DEPLOYMENT, "m1", "", "");
+        let second = policy(
+            "PropagationPolicy",
+            "second",
+            "v1/ConfigMap",
+            "m1",
+            "",
+            "dependsOn: [{name: first}]",
+        );
+        let optional = using("late").replace("name: late", "name: late, optional: true");
+        fleet
+            .hub
+            .apply(&[first, second, config_map("late", 1), optional].join("\n---\n"))
+            .await;
+        fleet.m[0].wait_for_object(WEB).await;
+        fleet.m[0].wait_for_object("v1/configmaps/late").await;
+    });
+}

@@ -4,7 +4,7 @@ use evenkeel_planner::{
     input::{Snapshot, find_cluster},
     memory::TrackedBinding,
     objects::binding,
-    observe::{Interpreted, copy::awaits_pods, tasks::awaits_fence},
+    observe::{Interpreted, copy::awaits_pods, single_writer::awaits_fence},
     place::Placed,
     revise::Revision,
     wait::Wait,

@@ -12,7 +12,7 @@ use super::{Writes, update};
 use crate::{
     memory::{TrackedWork, work::HeldWork},
     objects::binding,
-    observe::{Facts, holds},
+    observe::{Facts, confirmation},
     output::{Action, PlannedAction},
     pace::Pace,
 };
@@ -54,7 +54,7 @@ fn confirmation_cause(facts: Facts<'_>) -> Option<String> {
     {
         return Some(cause.clone());
     }
-    let cluster = holds::delivered_since_backup(facts.snapshot)?;
+    let cluster = confirmation::delivered_since_backup(facts.snapshot)?;
     Some(format!("{cluster} has got it since the backup."))
 }
 
@@ -85,13 +85,9 @@ pub(super) fn release_unwritten(
         .iter()
         .filter_map(|step| cluster_of(&step.action))
         .collect();
-    // A rollout would go on to steps that the members have passed already.
-    let is_rolling_out = snapshot.rollout.own.is_in_motion() || !writes.staged.is_empty();
+    let is_at_rest = written.is_empty() && writes.kept.is_empty() && writes.staged.is_empty();
     let needs_no_confirmation = facts.holds.awaits_confirmation
-        && written.is_empty()
-        && writes.kept.is_empty()
-        && !is_rolling_out
-        && holds::members_agree(snapshot, &pace.binding.spec);
+        && confirmation::ends_by_itself(snapshot, &pace.binding.spec, is_at_rest);
     let mut steps = Vec::new();
     for (cluster, current) in &snapshot.works {
         if !is_marked(current) || written.contains(cluster.as_str()) {
@@ -112,8 +108,6 @@ pub(super) fn release_unwritten(
 }
 
 /// Moves the [`Confirmation`] of a cluster's `next` Work on, once a user has edited or confirmed the template.
-///
-/// The agent applies a Work as soon as the label is gone. So that is removed only from a Work which the binding still wants.
 pub(super) fn advance_confirmation(
     facts: Facts<'_>,
     pace: &Pace<'_>,
@@ -123,9 +117,9 @@ pub(super) fn advance_confirmation(
     let Some(current) = facts.snapshot.works.get(cluster) else {
         return;
     };
-    let Some(before) = Confirmation::of(current) else {
+    if Confirmation::of(current).is_none() {
         return;
-    };
+    }
     let is_kept = facts
         .holds
         .imposed(cluster)
@@ -133,19 +127,10 @@ pub(super) fn advance_confirmation(
     if facts.holds.awaits_confirmation || is_kept {
         return;
     }
-    // Under a staged rollout, a cluster gets the edit only in its stage, and until then a scaled earlier revision.
-    let generation = facts.object["metadata"]["generation"].as_i64();
-    let has_edit = next.spec.workload != current.spec.workload
-        && generation.is_none_or(|own| work::template_generation(next) == Some(own));
-    let is_wanted = binding::desired_clusters(&pace.binding.spec).contains(cluster);
-    let after = if before != Confirmation::Given && !has_edit {
-        Some(Confirmation::Edited)
-    } else if is_wanted && pace.rival.is_none() {
-        None
-    } else {
-        Some(Confirmation::Given)
-    };
-    set_confirmation(next, after);
+    let may_run =
+        binding::desired_clusters(&pace.binding.spec).contains(cluster) && pace.rival.is_none();
+    let label = confirmation::next_label(facts.object, current, next, may_run);
+    set_confirmation(next, label);
 }
 
 /// Returns the write that has to precede the deletion of a Work which awaited a confirmation. The agent would not carry that out.

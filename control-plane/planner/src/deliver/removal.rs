@@ -137,7 +137,7 @@ pub(crate) fn remove_work(
     binding: Option<&TrackedBinding>,
     permit: Permit,
 ) -> Option<PlannedAction> {
-    if crate::observe::holds::is_awaited(existing) {
+    if crate::observe::confirmation::is_awaited(existing) {
         if Holds::of(snapshot).awaits_confirmation {
             return None;
         }
@@ -189,6 +189,14 @@ pub(crate) fn remove_work(
             .annotations
             .get_or_insert_default()
             .insert(ORPHANED_ANNOTATION.to_owned(), "true".to_owned());
+    }
+    let is_purged = binding.is_some_and(|binding| purge_mode(&binding.spec) == PurgeMode::Directly);
+    if is_purged && how.as_deref() == Some(Deletion::WithClaims.as_str()) {
+        work::annotate(
+            &mut work,
+            evenkeel_shared::record::SINGLE_WRITER_ANNOTATION,
+            Some("true".to_owned()),
+        );
     }
     work::annotate(&mut work, DELETION_ANNOTATION, how);
     Some(step(Action::UpdateWork { cluster, work }, cause.reason()))

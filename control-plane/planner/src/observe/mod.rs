@@ -1,6 +1,7 @@
 //! Observe: what is true? This pass alone decodes the status of Works, the messages of members and the planner's [`memory`].
 
 pub mod capacity;
+pub mod confirmation;
 pub mod copy;
 mod decode;
 pub mod desired_binding;
@@ -14,6 +15,7 @@ pub mod memory;
 pub mod overflow;
 pub mod policy;
 pub mod reports;
+pub mod single_writer;
 pub mod state;
 pub(crate) mod state_preservation;
 pub mod tasks;

@@ -70,8 +70,9 @@ impl<'a> ObservedState<'a> {
         let status = work.status.as_ref()?;
         let applied = condition::find(&status.conditions, well_known::APPLIED)?;
         // A member that is ahead of a restored store must not count against a rollout or an application.
-        let is_trusted =
-            self.is_fresh(cluster) && applied.status == "True" && !super::holds::is_awaited(work);
+        let is_trusted = self.is_fresh(cluster)
+            && applied.status == "True"
+            && !super::confirmation::is_awaited(work);
         is_trusted.then_some((work, status.manifest_statuses.first()?))
     }
 

@@ -10,16 +10,11 @@ use evenkeel_shared::{
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
-use super::{policy::is_out_of_service, state::ObservedState};
-use crate::wait::Purge;
+use super::state::ObservedState;
 use crate::{
-    input::{
-        Snapshot,
-        failover::{FailoverRules, PREEMPTION_PRODUCER},
-        find_cluster,
-    },
-    memory::{TrackedBinding, TrackedWork, moves::MoveMemory},
-    objects::binding::{self, FENCING_ANNOTATION, has},
+    input::failover::{FailoverRules, PREEMPTION_PRODUCER},
+    memory::{TrackedWork, moves::MoveMemory},
+    objects::binding::{self},
 };
 
 /// The maximum length of a task's message.
@@ -207,54 +202,6 @@ pub(crate) fn has_handed_over(
         && spec.clusters.iter().any(|target| runs(&target.name))
 }
 
-/// Returns what the purge of a task's copy waits for. `is_fenced` says that the policy has `fencing: Required`.
-pub(crate) fn awaited_purge(
-    spec: &ResourceBindingSpec,
-    task: &GracefulEvictionTask,
-    observed: ObservedState<'_>,
-    rules: FailoverRules,
-    is_fenced: bool,
-) -> Option<Purge> {
-    let from = task.from_cluster.as_str();
-    if !is_direct(task) || !observed.works.contains_key(from) {
-        return None;
-    }
-    // The objects of a deleted cluster that is not Ready are given up.
-    let cluster = observed
-        .cluster(from)
-        .filter(|view| view.ready || !view.terminating)?;
-    if cluster.ready {
-        let is_required = spec
-            .required_by
-            .iter()
-            .any(|dependent| has(&dependent.clusters, from));
-        return Some(if is_required {
-            Purge::Dependents
-        } else {
-            Purge::OldPods
-        });
-    }
-    (!is_out_of_service(cluster) && (is_fenced || fenced_seconds(task, observed, rules) > 0))
-        .then_some(Purge::Fence {
-            has_timeout: !is_fenced,
-        })
-}
-
-pub(crate) fn is_fenced(binding: &TrackedBinding) -> bool {
-    binding::annotation(binding, FENCING_ANNOTATION).is_some()
-}
-
-/// Returns whether no replica may start, because an old copy has to end first.
-pub(crate) fn awaits_purge(
-    binding: &TrackedBinding,
-    observed: ObservedState<'_>,
-    rules: FailoverRules,
-) -> bool {
-    binding.spec.graceful_eviction_tasks.iter().any(|task| {
-        awaited_purge(&binding.spec, task, observed, rules, is_fenced(binding)).is_some()
-    })
-}
-
 /// Returns the replicas that each target cluster runs beyond its share while it replaces a copy.
 pub(crate) fn inherited_surplus<'a>(
     spec: &'a ResourceBindingSpec,
@@ -290,20 +237,6 @@ pub(crate) fn inherited_surplus<'a>(
         }
     }
     added
-}
-
-/// Returns whether a move with `fencing: Required` leaves a cluster that is not Ready. Unlike [`awaits_purge`], it reads no Works.
-pub fn awaits_fence(snapshot: &Snapshot<'_>, binding: &TrackedBinding) -> bool {
-    let is_unfenced = |name: &str| {
-        find_cluster(snapshot.fleet, name)
-            .is_some_and(|view| !view.ready && !is_out_of_service(view))
-    };
-    is_fenced(binding)
-        && binding
-            .spec
-            .graceful_eviction_tasks
-            .iter()
-            .any(|task| is_direct(task) && is_unfenced(&task.from_cluster))
 }
 
 #[cfg(test)]

@@ -32,9 +32,8 @@ use crate::{
     observe::{
         Facts,
         reports::is_refused,
-        tasks::{
-            self, DueEviction, awaits_purge, is_fenced, is_stopped, next_expiry, remaining_seconds,
-        },
+        single_writer::{awaits_purge, is_fenced},
+        tasks::{self, DueEviction, is_stopped, next_expiry, remaining_seconds},
     },
     output::{EndReason, Requeue},
     permit::Permit,
@@ -124,7 +123,7 @@ pub fn pace<'a>(facts: Facts<'a>, goal: Option<&Goal>, revision: &'a Revision<'a
         targets,
         awaits_purge: awaits_purge(binding, observed, facts.rules),
         may_start: true,
-        rival: crate::observe::holds::rival_writer(facts.snapshot, &binding.spec),
+        rival: crate::observe::single_writer::rival_writer(facts.snapshot, &binding.spec),
         handover: handover::plan(&exits.floor, facts.rules),
         waits: Vec::new(),
         blocked,

@@ -3,6 +3,7 @@
 //! [`place`] has the steps in their order.
 
 mod homes;
+mod last_resort;
 mod ledger;
 pub mod need;
 pub(crate) mod offers;

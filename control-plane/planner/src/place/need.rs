@@ -13,7 +13,6 @@ use evenkeel_shared::{
 };
 
 use super::{ChangeLimit, Placed, solver::Solver};
-use crate::wait::Wait;
 use crate::{
     causes::{Cause, Due},
     input::find_cluster,
@@ -26,8 +25,9 @@ use crate::{
         overflow::overflow,
         policy::is_closed,
         reports::{has_failing_pod, has_unproven_pods, reported_status, unschedulable},
-        tasks::awaits_fence,
+        single_writer::awaits_fence,
     },
+    wait::Wait,
 };
 
 /// What is known about the pods in the members.

@@ -1,7 +1,7 @@
 //! Turns facts and causes into one offer for each cluster.
 //!
 //! 1. A cluster with an untolerated taint, or without the workload's API version, keeps what it has, gains nothing, and shrinks first.
-//! 2. A cluster in which the workload has failed or is stuck, or that is held, gains replicas only as a last resort.
+//! 2. A cluster in which the workload has failed or is stuck, or that is held, gains replicas only as a [last resort](super::last_resort).
 //! 3. Stuck replicas leave as far as they fit elsewhere. If the policy does not divide by capacity, the whole copy does.
 //! 4. A victim of preemption goes only where it fits, so it cannot take the capacity back.
 //! 5. The first member of an affinity group that has to leave chooses freely, and the others follow it.
@@ -29,10 +29,7 @@ use crate::{
     objects::binding::{self, has},
     observe::{
         Facts,
-        policy::{
-            is_allowed, is_by_capacity, is_closed, is_force_drained, is_indivisible, open_clusters,
-        },
-        reports::stuck_cause,
+        policy::{is_allowed, is_by_capacity, is_closed, is_force_drained, is_indivisible},
         state::ObservedState,
         tasks::{self, has_handed_over, has_joined},
     },
@@ -105,7 +102,7 @@ impl Offered {
         };
         terms.close(facts, spec);
         terms.reopen(facts, spec);
-        terms.avoid(facts, spec, memory, due);
+        terms.avoid_failures(facts, spec, memory, due);
         terms.avoid_holds(facts, spec);
         terms.prefer(facts.observed, spec, due);
         terms.follow_group(facts, spec);
@@ -114,7 +111,8 @@ impl Offered {
 
     pub(crate) fn limit(&mut self, cluster: &str, max: i64, last_resort: i64) {
         let offer = self.offers.entry(cluster);
-        (offer.max, offer.last_resort) = (offer.max.min(max), offer.last_resort.min(last_resort));
+        offer.max = offer.max.min(max);
+        offer.last_resort = offer.last_resort.min(last_resort);
     }
 
     fn close(&mut self, facts: Facts<'_>, spec: &ResourceBindingSpec) {
@@ -176,67 +174,6 @@ impl Offered {
         }
     }
 
-    fn avoid(
-        &mut self,
-        facts: Facts<'_>,
-        spec: &ResourceBindingSpec,
-        memory: &MoveMemory,
-        due: &[Due],
-    ) {
-        let share = |name: &str| i64::from(binding::share(&spec.clusters, name));
-        // Replicas do not flee from one such cluster to the next.
-        let is_flight = !due.is_empty()
-            && due.iter().all(|due| {
-                matches!(
-                    due.cause,
-                    Cause::Failing(_) | Cause::Stuck(_) | Cause::Unfit(_)
-                )
-            });
-        let failing = spec
-            .graceful_eviction_tasks
-            .iter()
-            .filter(|task| task.producer == APPLICATION_PRODUCER)
-            .map(|task| &task.from_cluster);
-        // A copy that is leaving may have stuck pods too.
-        let stuck = facts
-            .snapshot
-            .works
-            .iter()
-            .filter(|(name, work)| {
-                is_flight && !has(&spec.clusters, name) && stuck_cause(work).is_some()
-            })
-            .map(|(name, _)| name);
-        let avoided: BTreeSet<_> = memory
-            .avoided(facts.now)
-            .map(|(name, _)| name)
-            .chain(memory.stuck.keys())
-            .chain(stuck)
-            .chain(failing)
-            .collect();
-        for name in avoided
-            .into_iter()
-            .filter(|name| is_by_capacity(spec) || !has(&spec.clusters, name))
-        {
-            self.limit(
-                name,
-                share(name),
-                if is_flight { share(name) } else { i64::MAX },
-            );
-            self.offers.entry(name).rank = Rank::LastResort;
-        }
-        for Due { cluster, cause, .. } in due {
-            match *cause {
-                Cause::Stuck(count) | Cause::Unfit(count) if moves_in_part(spec) => self.limit(
-                    cluster,
-                    (share(cluster) - i64::from(count)).max(0),
-                    share(cluster),
-                ),
-                Cause::Stuck(_) | Cause::Unfit(_) => self.limit(cluster, 0, 0),
-                _ => {}
-            }
-        }
-    }
-
     /// While copies leave or return, the scheduler would otherwise give up any of the clusters that the workload has too many.
     fn prefer(&mut self, observed: ObservedState<'_>, spec: &ResourceBindingSpec, due: &[Due]) {
         let returning: Vec<_> = due
@@ -255,42 +192,6 @@ impl Offered {
             let standing = &mut self.offers.entry(name).standing;
             standing.is_original = first_task.is_none_or(|task| !has_joined(task, name));
             standing.is_serving = observed.copy(name).is_some_and(|copy| copy.serving > 0);
-        }
-    }
-
-    /// Replicas that go to a held cluster would not start, as new pods avoid a cordoned node. They go there only if no other takes them.
-    fn avoid_holds(&mut self, facts: Facts<'_>, spec: &ResourceBindingSpec) {
-        let is_divided = binding::is_divided(spec);
-        let has_groups = spec
-            .placement
-            .iter()
-            .any(|placement| !placement.spread_constraints.is_empty());
-        // Each cluster gets a copy anyway, and starts it when its hold ends.
-        if !is_divided && !has_groups {
-            return;
-        }
-        let is_held = |view: &ClusterView| {
-            !view.terminating && facts.holds.in_cluster(spec, &view.name).is_some()
-        };
-        let held: Vec<_> = facts
-            .snapshot
-            .fleet
-            .iter()
-            .filter(|view| is_held(view))
-            .collect();
-        // If all are held, the placement stays what it will be afterwards, so that `resume --dry-run` can show it.
-        if held.is_empty()
-            || !open_clusters(facts.snapshot, spec).any(|view| view.ready && !is_held(view))
-        {
-            return;
-        }
-        // To wait beside its data is better than to start without it.
-        let homes = super::homes::previous_placement(facts, spec);
-        for view in held.into_iter().filter(|view| !has(&homes, &view.name)) {
-            if is_divided || !has(&spec.clusters, &view.name) {
-                let share = binding::share(&spec.clusters, &view.name);
-                self.limit(&view.name, share.into(), i64::MAX);
-            }
         }
     }
 

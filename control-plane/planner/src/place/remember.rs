@@ -1,6 +1,5 @@
 //! Brings the memory up to date with a placement.
 
-use evenkeel_placement::capacity::estimate::Estimator;
 use evenkeel_shared::{
     binding::{ResourceBindingSpec, TargetCluster},
     well_known::TAINT_DRAIN,
@@ -10,17 +9,13 @@ use k8s_openapi::api::core::v1::Taint;
 
 use super::{need, offers::lost_clusters, solver::Solver, trial::Trial};
 use crate::{
-    causes::{Cause, Due},
     input::failover::{DRAIN_FOR_UPGRADE, PREEMPTION_PRODUCER, TAINT_PRODUCER},
-    memory::moves::{Backoff, Evacuation, MoveMemory},
+    memory::moves::{Evacuation, MoveMemory},
     objects::binding::{self, has},
-    observe::{Facts, capacity::has_room, reports::refused_by_quota},
+    observe::{Facts, capacity::has_room},
     output::Requeue,
 };
 
-/// The first backoff. Each further one is twice as long, up to [`LONGEST_BACKOFF`].
-const FIRST_BACKOFF: SignedDuration = SignedDuration::from_mins(30);
-const LONGEST_BACKOFF: SignedDuration = SignedDuration::from_hours(24);
 /// For how long after the end of a drain a workload tries to return to a cluster that has the capacity.
 const PATIENCE: SignedDuration = SignedDuration::from_mins(5);
 
@@ -32,7 +27,7 @@ const RETURN_CHECK_SECONDS: i64 = 10;
 
 pub(super) fn update(solver: &Solver<'_>, trial: &mut Trial) {
     let facts = solver.facts;
-    backoffs(solver, trial);
+    super::last_resort::record_backoffs(solver, trial);
     let Trial {
         spec,
         solution,
@@ -91,59 +86,6 @@ pub(super) fn displaced(
     let most = facts.info.replicas.unwrap_or(0).max(spec.replicas);
     memory.before.placed =
         (is_strict && (is_evicted || is_short())).then(|| placed.max(before).min(most.into()));
-}
-
-/// Begins a backoff where the application has failed, or where replicas were stuck although the estimate had room for them.
-fn backoffs(solver: &Solver<'_>, Trial { spec, causes, .. }: &mut Trial) {
-    let Facts { observed, now, .. } = solver.facts;
-    let memory = &mut causes.memory;
-    memory.backoffs.retain(|cluster, backoff| {
-        let has_recovered = backoff.until <= now && observed.serves_fully(cluster);
-        observed.cluster(cluster).is_some()
-            && !has_recovered
-            && now.duration_since(backoff.until) < LONGEST_BACKOFF
-    });
-    memory
-        .stuck
-        .retain(|cluster, _| has(&spec.clusters, cluster));
-    for (cluster, record) in &mut memory.stuck {
-        record.is_held = causes.held.iter().any(|(due, _)| due.cluster == *cluster)
-            || (record.is_held && (causes.gated || !observed.is_fresh(cluster)));
-    }
-    for Due { cluster, cause, .. } in &causes.due {
-        let is_avoided = match *cause {
-            Cause::Failing(_) => true,
-            Cause::Stuck(count) => {
-                if let Some(record) = memory.stuck.get_mut(cluster) {
-                    record.since = Some(now);
-                }
-                let running = binding::share(solver.facts.stored_clusters(), cluster) - count;
-                // An estimate of zero would not show that a cluster is full, because the pending pods count against it.
-                let is_full = |view| {
-                    Estimator::new(spec, &solver.bounds, None).has_no_node(view, running.into())
-                };
-                observed.work(cluster).and_then(refused_by_quota).is_none()
-                    && !observed.cluster(cluster).is_some_and(is_full)
-            }
-            _ => false,
-        };
-        let known = memory.backoffs.get(cluster);
-        if is_avoided && known.is_none_or(|backoff| backoff.until <= now) {
-            let failures = known.map_or(0, |backoff| backoff.failures);
-            let until =
-                now.checked_add(LONGEST_BACKOFF.min(FIRST_BACKOFF * (1 << failures.min(8))));
-            let backoff = Backoff {
-                until: until.unwrap_or(now),
-                failures: failures.saturating_add(1),
-            };
-            memory.backoffs.insert(cluster.clone(), backoff);
-        }
-    }
-    causes.requeue.within(
-        memory
-            .avoided(now)
-            .map(|(_, until)| now.duration_until(until).as_secs()),
-    );
 }
 
 /// Records the clusters that a workload leaves for an upgrade, and forgets those that it has returned to or given up.

@@ -339,7 +339,8 @@ fn restore(spec: &mut ResourceBindingSpec, memory: &mut MoveMemory, cluster: &st
     spec.clusters.retain_mut(|target| {
         let gain = target.replicas - memory.before.shares.get(&target.name).unwrap_or(&0);
         let taken = gain.min(excess).max(0);
-        (target.replicas, excess) = (target.replicas - taken, excess - taken);
+        target.replicas -= taken;
+        excess -= taken;
         taken == 0 || target.replicas > 0
     });
 }

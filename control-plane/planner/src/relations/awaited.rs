@@ -19,6 +19,7 @@ use super::{
 use crate::{
     input::{
         AwaitedDependency, DependencyState, Snapshot,
+        depends_on::order_of,
         rollouts::{Rollout, is_staged_kind, selects_pods, strategy_name},
     },
     memory::{ByCluster, TrackedBinding},
@@ -153,7 +154,7 @@ impl Named {
         {
             return Some(DependencyState::Withheld);
         }
-        if !binding::runs_pods(&own.spec) {
+        if !binding::runs_pods(&own.spec) || self.waits_for(subject, own) {
             return None;
         }
         let Some(work) = work.filter(|work| work.metadata.deletion_timestamp.is_none()) else {
@@ -171,9 +172,27 @@ impl Named {
         };
         match applied {
             Some(applied) if applied.status == "True" => None,
+            // The member has our object, and has only refused an edit of it. That must not block a failover.
+            Some(_)
+                if work
+                    .status
+                    .as_ref()
+                    .is_some_and(|status| !status.manifest_statuses.is_empty()) =>
+            {
+                None
+            }
             Some(_) => Some(DependencyState::Failed),
             None => Some(DependencyState::Pending),
         }
+    }
+
+    /// Returns whether this template's policy depends on the workload's, as an application does on its migration.
+    fn waits_for(&self, subject: Subject<'_>, workload: &TrackedBinding) -> bool {
+        let Some(own_order) = self.binding.as_ref().and_then(|binding| order_of(binding)) else {
+            return false;
+        };
+        order_of(workload)
+            .is_some_and(|other| subject.source.index().order.leads_to(&own_order, &other))
     }
 
     /// A cluster may get an earlier revision of the workload, which names other objects than its template.

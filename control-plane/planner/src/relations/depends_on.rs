@@ -1,4 +1,6 @@
 //! What a policy's `dependsOn` means for a template: the policies that go before it, and the workloads that leave before it.
+//!
+//! Only a new content waits. A return to one that the cluster has had before is a rollback, and must not depend on anything.
 
 use std::collections::BTreeMap;
 
@@ -10,11 +12,11 @@ use evenkeel_shared::{
 };
 
 use super::{
+    readiness,
     source::ReadError,
     subject::{Subject, Watched},
 };
 use crate::{
-    gates,
     input::{
         KeptFor, Snapshot,
         depends_on::{Prerequisite, Unmet, order_of},
@@ -46,7 +48,7 @@ pub(super) fn prerequisites(
     let Some(first_policy) = order.depends_on.first() else {
         return Ok(unmet);
     };
-    let mut due = gates::due_clusters(snapshot, subject.now);
+    let mut due = readiness::due_clusters(snapshot, subject.now);
     for policy in &order.depends_on {
         if due.is_empty() {
             return Ok(unmet);
@@ -110,7 +112,7 @@ fn unmet_by_policy(
         }
         let mut readiness = BTreeMap::new();
         subject.source.with_snapshot(other, &mut |snapshot| {
-            readiness = gates::readiness(snapshot, due, subject.now);
+            readiness = readiness::readiness(snapshot, due, subject.now);
         })?;
         for (cluster, why) in readiness {
             without_object.remove(cluster);

@@ -22,6 +22,7 @@ mod homes;
 pub mod index;
 mod kept;
 pub mod priority;
+pub mod readiness;
 pub mod references;
 mod rollouts;
 pub mod services;

@@ -18,10 +18,7 @@ use crate::{
     input::Snapshot,
     memory::ANNOTATION,
     objects::binding,
-    observe::{
-        Facts,
-        holds::{self, Holds},
-    },
+    observe::{Facts, confirmation, holds::Holds},
     output::{Action, Plan, Requeue, step},
     pace::Pace,
     wait::Wait,
@@ -102,7 +99,7 @@ fn awaited_confirmation(
     let awaited = snapshot
         .works
         .values()
-        .find(|work| holds::is_awaited(work))?;
+        .find(|work| confirmation::is_awaited(work))?;
     let cause = work::annotation(awaited, CONFIRMATION_CAUSE_ANNOTATION).map_or("", String::as_str);
     let message = format!("{cause} Nothing of it changes until it is edited or confirmed.");
     Some((WorkloadState::AwaitingConfirmation, message))

@@ -1,32 +1,19 @@
-//! Keeps the content of a cluster while the policies in a `dependsOn` are not ready there.
-//!
-//! 1. Only content waits. Scaling and suspending do not.
-//! 2. A return to a content that the cluster has had before is a rollback, and does not wait either.
+//! Keeps the content of a cluster for which `relations::depends_on` has found an unmet prerequisite. Scaling and suspending go on.
 
 use evenkeel_interpreter::Interpreter;
-use evenkeel_placement::fleet::ClusterView;
 use evenkeel_render::work;
-use evenkeel_shared::{job, rollout::ClusterRolloutState as State};
-use serde_json::{Value, json};
+use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 
-use super::{Revision, selection::Selection};
+use super::Revision;
 use crate::wait::Wait;
-use crate::{
-    input::{
-        depends_on::{Unmet, order_of},
-        failover::RecentlyReady,
-    },
-    memory::TrackedWork,
-    objects::binding,
-    observe::{reports::reported_status, state::ObservedState},
-};
+use crate::{input::depends_on::order_of, memory::TrackedWork};
 
 /// How many earlier contents a Work remembers.
 const MAX_EARLIER: usize = 5;
 
 /// Returns the manifest of a Work without its metadata, and without what says how many pods run.
-fn body(work: &TrackedWork, interpreter: &Interpreter) -> Value {
+pub(crate) fn body(work: &TrackedWork, interpreter: &Interpreter) -> Value {
     let mut manifest = work
         .spec
         .workload
@@ -47,30 +34,10 @@ fn body(work: &TrackedWork, interpreter: &Interpreter) -> Value {
     manifest
 }
 
-fn digest(body: &Value) -> String {
+pub(crate) fn digest(body: &Value) -> String {
     let mut first = [0; 8];
     first.copy_from_slice(&Sha256::digest(body.to_string())[..8]);
     format!("{:016x}", u64::from_be_bytes(first))
-}
-
-/// Returns the labels and annotations that users have given to the manifest of a Work.
-fn users_metadata(work: &TrackedWork) -> Value {
-    let is_bookkeeping = |key: &str| {
-        ["karmada.io/", "evenkeel.io/", "kubectl.kubernetes.io/"]
-            .iter()
-            .any(|ours| key.contains(ours))
-    };
-    json!(["labels", "annotations"].map(|field| {
-        let all = work
-            .spec
-            .workload
-            .manifests
-            .iter()
-            .filter_map(|manifest| manifest["metadata"][field].as_object());
-        all.flatten()
-            .filter(|(key, _)| !is_bookkeeping(key))
-            .collect::<Vec<_>>()
-    }))
 }
 
 impl Revision<'_> {
@@ -109,105 +76,5 @@ impl Revision<'_> {
             earlier.drain(..earlier.len().saturating_sub(MAX_EARLIER));
         }
         Ok(next)
-    }
-
-    fn is_same_content(&self, current: &TrackedWork, next: &TrackedWork) -> bool {
-        let interpreter = &self.facts.snapshot.interpreter;
-        current.spec == next.spec
-            || (body(current, interpreter) == body(next, interpreter)
-                && users_metadata(current) == users_metadata(next))
-    }
-
-    /// Returns whether a cluster is due to get a content that has to wait for the policies in the `dependsOn`.
-    pub(crate) fn is_due_content(&self, cluster: &ClusterView) -> bool {
-        let Ok(next) = self.work(cluster, self.binding) else {
-            return false;
-        };
-        let Some(current) = self.facts.snapshot.works.get(&cluster.name) else {
-            return true;
-        };
-        // The other objects of a revision go first, and may be the ones that wait.
-        let awaits_others = self.selector.stored.is_some_and(|status| {
-            status.is_running()
-                && self
-                    .selector
-                    .awaited_dependency(
-                        status,
-                        self.selector.own().revision_for(status, cluster),
-                        &cluster.name,
-                    )
-                    .is_some()
-        });
-        let is_rollback = || {
-            self.selector.is_rolled_back()
-                || current
-                    .memory
-                    .earlier_contents
-                    .contains(&digest(&body(&next, &self.facts.snapshot.interpreter)))
-        };
-        awaits_others || !(self.is_same_content(current, &next) || is_rollback())
-    }
-
-    /// Returns why the template is not ready in a cluster, for those that depend on its policy. `None` within means that it is ready, and
-    /// `None` that it has no part there.
-    #[expect(clippy::option_option, reason = "both levels are documented")]
-    pub(crate) fn readiness(&self, cluster: &ClusterView) -> Option<Option<Unmet>> {
-        let spec = &self.binding.spec;
-        let name = cluster.name.as_str();
-        let is_job = job::is_job(self.facts.object);
-        // A Job is healthy while it runs, but what follows a migration needs its end.
-        let incomplete = |status: Option<&Value>| {
-            status
-                .and_then(job::final_condition)
-                .is_none_or(|condition| condition["type"] != "Complete")
-                .then_some(Unmet::NotComplete)
-        };
-        if !binding::desired_clusters(spec).contains(name) {
-            // No move repeats a run, so the run in other clusters counts.
-            if is_job {
-                return Some(incomplete(self.facts.object.get("status")));
-            }
-            let is_needed = binding::runs_pods(spec) && self.facts.info.replicas != Some(0);
-            return is_needed.then_some(Some(Unmet::NotPlaced));
-        }
-        if self.job.idle.contains(name) {
-            return Some(None);
-        }
-        // The wait for fresh reports would hold each dependent of a cluster that has just joined.
-        let observed = ObservedState {
-            recently_ready: &RecentlyReady::default(),
-            ..self.facts.observed
-        };
-        let is_latest = matches!(
-            self.selector.select(cluster),
-            Selection::Unstaged | Selection::Latest(_)
-        );
-        let current = observed.work(name).filter(|current| {
-            is_latest
-                && self
-                    .work(cluster, self.binding)
-                    .is_ok_and(|next| self.is_same_content(current, &next))
-        });
-        let Some(current) = current.filter(|current| current.is_applied()) else {
-            return Some(Some(Unmet::NotCurrent));
-        };
-        if is_job {
-            return Some(incomplete(reported_status(current)));
-        }
-        if !observed.is_rolled_out(name) && !observed.is_applied_without_status(name) {
-            return Some(Some(Unmet::NotHealthy));
-        }
-        let is_on_trial = self
-            .selector
-            .stored
-            .filter(|status| status.is_running())
-            .and_then(|status| status.cluster(name))
-            .is_some_and(|cluster| {
-                matches!(
-                    cluster.state,
-                    Some(State::Updating | State::Soaking | State::Failed)
-                )
-            });
-        Some(is_on_trial.then_some(Unmet::Soaking))
     }
 }

@@ -1,7 +1,7 @@
 //! Revise: which content may each cluster have? This pass alone advances rollouts and chooses manifests.
 
 pub mod baseline;
-mod depends_on;
+pub(crate) mod depends_on;
 mod guards;
 pub mod paused;
 pub mod replacement;
@@ -41,7 +41,7 @@ use crate::{
 
 /// The contents of one binding's Works.
 pub struct Revision<'a> {
-    facts: Facts<'a>,
+    pub(crate) facts: Facts<'a>,
     pub binding: &'a TrackedBinding,
     hold: ChangeLimit,
     holds_content: bool,

@@ -39,7 +39,7 @@ pub struct Selector<'a> {
     pub(crate) info: &'a TemplateInfo,
     pub(crate) binding: &'a TrackedBinding,
     /// The stored status of the template's own rollout, if it has a strategy.
-    pub(super) stored: Option<&'a StagedRolloutStatus>,
+    pub(crate) stored: Option<&'a StagedRolloutStatus>,
     /// The template's present content, if any rollout concerns it.
     pub(super) latest: Option<Content>,
     pub(super) reference: RevisionObject,
@@ -297,7 +297,7 @@ impl<'a> Selector<'a> {
 
     /// Returns a dependency that is propagated to a cluster, but is not applied there as a revision has it. Also returns its Work,
     /// if that has the right content.
-    pub(super) fn awaited_dependency(
+    pub(crate) fn awaited_dependency(
         &self,
         status: &StagedRolloutStatus,
         revision: i64,

@@ -77,6 +77,33 @@ async fn a_member_that_comes_back_with_a_deleted_single_writer_loses_it_again() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_edit_of_a_dependency_that_the_member_refuses_blocks_no_start() {
+    let fleet = Fleet::start(1).await;
+    let hub = &fleet.hub;
+    fleet
+        .apply_policy("apps/v1/Deployment v1/ConfigMap", "m1", "", "")
+        .await;
+    hub.run("create configmap settings --from-literal=v=1")
+        .await;
+    fleet.m[0].wait_for_object("v1/configmaps/settings").await;
+    fleet.m[0]
+        .patch(
+            "v1/configmaps/settings",
+            serde_json::json!({"immutable": true}),
+        )
+        .await;
+    hub.patch(
+        "v1/configmaps/settings",
+        serde_json::json!({"data": {"v": "2"}}),
+    )
+    .await;
+    hub.wait_for_text(&binding("settings-configmap"), "ApplyFailed")
+        .await;
+    hub.apply(&using("settings")).await;
+    hub.wait_for_available("web", 1).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_replacement_does_not_start_on_a_foreign_config_map() {
     let fleet = Fleet::start(2).await;
     let hub = &fleet.hub;

@@ -16,7 +16,11 @@ use crate::{
     clock,
     deliver::{
         member::rest,
-        object::{last_apply::LastApply, ownership::belongs_to, tombstone},
+        object::{
+            last_apply::LastApply,
+            ownership::{belongs_to, is_managed},
+            tombstone,
+        },
         reconcile::{
             reconciler::Reconciler,
             record::{collection, path},
@@ -121,10 +125,15 @@ impl Keeper {
         rest::find(&self.member, &catalogue, &object.into()).await
     }
 
-    async fn existing(&self, objects: &[MemberObject]) -> Result<Vec<MemberObject>, RequestError> {
+    /// Returns those of some objects that the member has in a state that `counts`.
+    async fn existing(
+        &self,
+        objects: &[MemberObject],
+        counts: fn(&Value) -> bool,
+    ) -> Result<Vec<MemberObject>, RequestError> {
         let mut existing = Vec::new();
         for object in objects {
-            if self.read(object).await?.is_some() {
+            if self.read(object).await?.as_ref().is_some_and(counts) {
                 existing.push(object.clone());
             }
         }
@@ -151,8 +160,10 @@ impl Keeper {
             spec.single_writer = false;
             spec.mounted_claims.clear();
         }
-        spec.claims = self.existing(&spec.claims).await?;
-        spec.mounted_claims = self.existing(&spec.mounted_claims).await?;
+        spec.claims = self
+            .existing(&spec.claims, |claim| !is_managed(claim))
+            .await?;
+        spec.mounted_claims = self.existing(&spec.mounted_claims, |_| true).await?;
         if !spec.is_needed() {
             return self.delete(record).await;
         }
@@ -197,6 +208,14 @@ impl Keeper {
             fight: None,
             awaited_workload: None,
         };
+        // A round may take minutes, in which a user may have given the record up.
+        let stored: Option<WorkRecord> = self
+            .control
+            .find(&path(record.namespace(), record.name()))
+            .await?;
+        if stored.is_none_or(|stored| stored.spec.revision != record.spec.revision) {
+            return Ok(());
+        }
         // A Work that has returned adopts the object.
         if reconciler
             .find_work(record.namespace(), record.name())

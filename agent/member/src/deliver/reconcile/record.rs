@@ -53,7 +53,7 @@ impl Reconciler {
         let mut spec = WorkRecordSpec {
             object: key.clone().into(),
             outcome: Some(Outcome::Deleted),
-            single_writer: is_single_writer(cause, manifest),
+            single_writer: is_single_writer(work, manifest),
             replicas: manifest["spec"]["replicas"]
                 .as_i64()
                 .and_then(|count| count.try_into().ok()),
@@ -145,12 +145,21 @@ impl Reconciler {
 }
 
 /// Returns whether a second instance of a deleted object would do harm: it has a state, or its policy has `purgeMode: Directly`.
-fn is_single_writer(cause: RemovalCause<'_>, manifest: &Value) -> bool {
-    let is_purged = cause.asks_for(&Deletion::Foreground);
+fn is_single_writer(work: &Work, manifest: &Value) -> bool {
+    // Nobody has ordered its deletion, even if the member lacks it now.
+    if work.spec.preserve_resources_on_deletion {
+        return false;
+    }
+    let is_marked = work
+        .metadata
+        .annotations
+        .as_ref()
+        .is_some_and(|all| all.contains_key(evenkeel_shared::record::SINGLE_WRITER_ANNOTATION));
+    let is_purged = is_marked || RemovalCause::WorkDeleted(work).asks_for(&Deletion::Foreground);
     match builtin::kind(manifest) {
         Some("StatefulSet") => true,
         Some(_) => is_purged && runs_pods(manifest),
-        None => is_purged || (runs_pods(manifest) && cause.asks_for(&Deletion::WithClaims)),
+        None => is_purged,
     }
 }
 

@@ -106,6 +106,17 @@ impl Reconciler {
             let status = status::released(work, "DataProtected", message, clock::now());
             self.write_status(work, &status, &mut reconciled).await;
         }
+        if reconciled.error.is_none()
+            && let Err(failure) = self
+                .leave_record(reconciled.work.as_ref().unwrap_or(work))
+                .await
+        {
+            let why = format!("failed to record what the Work leaves behind: {failure}");
+            if RemovalCause::WorkDeleted(work).has_lasted(FINALIZER_WAIT_SECONDS) {
+                reconciled.blocked_deletion = Some(why.clone());
+            }
+            reconciled.fail(why);
+        }
         if reconciled.error.is_some() {
             let latest = reconciled.work.clone().unwrap_or_else(|| work.clone());
             let mut status = latest.status.clone().unwrap_or_default();
@@ -116,12 +127,6 @@ impl Reconciler {
         }
         own.retain(|name| name != EXECUTION_FINALIZER);
         let latest = reconciled.work.as_ref().unwrap_or(work);
-        if let Err(failure) = self.leave_record(latest).await {
-            reconciled.fail(format!(
-                "failed to record what the Work leaves behind: {failure}"
-            ));
-            return reconciled;
-        }
         match self.set_finalizers(latest, &own).await {
             Ok(_) => reconciled.finalized = true,
             Err(failure) if failure.is_not_found() => reconciled.finalized = true,

@@ -1,5 +1,5 @@
 //! Decides what becomes of an object that is to be removed. [`decide`] is the only function that allows the deletion of a Work's
-//! object, and [`is_replaced`] that of an orphaned one.
+//! object, and [`is_replaceable`] that of an orphaned one. While the cluster is paused, neither is asked.
 
 use evenkeel_shared::{
     delivery::{Authorship, ORPHANED_ANNOTATION},

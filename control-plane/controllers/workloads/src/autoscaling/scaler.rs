@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 use super::metrics::Metrics;
 use crate::propagation::Scheduler;
 
-pub(super) use crate::propagation::AUTOSCALER_MANAGER as MANAGER;
+pub(super) use evenkeel_planner::observe::confirmation::AUTOSCALER_MANAGER as MANAGER;
 /// How often a write is tried that the aggregation of the template's status keeps overtaking.
 const ATTEMPTS: usize = 10;
 const CONFLICT_RETRY_DELAY: std::time::Duration = std::time::Duration::from_millis(50);

@@ -77,8 +77,6 @@ pub(crate) use self::{
     traffic_inputs::Copies,
 };
 
-/// The field manager of the replicas and the bounds that an autoscaler sets, and the component of its events.
-pub(crate) const AUTOSCALER_MANAGER: &str = "evenkeel-autoscaler";
 /// The number of templates that are reconciled concurrently.
 const CONCURRENCY: usize = 32;
 /// The delay before a template is reconciled again after a write conflict.

@@ -12,9 +12,8 @@ use evenkeel_shared::{
 use evenkeel_store::{Event, EventKind, Object, Revision};
 use jiff::Timestamp;
 use parking_lot::Mutex;
-use serde_json::{Map, Value};
 
-use super::{AUTOSCALER_MANAGER, Scheduler, TemplateKey, decode};
+use super::{Scheduler, TemplateKey, decode};
 
 pub(super) struct RestoreWatch {
     /// The store's revision when the controller started. A restore comes with a start.
@@ -73,18 +72,9 @@ impl RestoreWatch {
     }
 }
 
-/// Returns whether a change is a user's. Tools annotate and label what they find, and a FederatedHPA scales it.
 fn is_edit(before: &Object, after: &Object) -> bool {
-    let [mut before, mut after] = [before, after]
-        .map(|object| decode::<Map<String, Value>>(&object.json).unwrap_or_default());
-    before.remove("metadata");
-    let metadata = after.remove("metadata").unwrap_or_default();
-    let before = Value::from(before);
-    let after = Value::from(after);
-    let mut entries = metadata["managedFields"].as_array().into_iter().flatten();
-    let is_autoscaled = before["spec"]["replicas"] != after["spec"]["replicas"]
-        && entries.any(|entry| entry["manager"] == AUTOSCALER_MANAGER);
-    before != after && !is_autoscaled
+    let fields = |template: &Object| decode(&template.json).unwrap_or_default();
+    evenkeel_planner::observe::confirmation::is_edit(fields(before), fields(after))
 }
 
 impl Scheduler {

@@ -66,6 +66,24 @@ impl PolicyOrders {
         self.select(|template| template.is_user && template.order.names(namespace, name))
     }
 
+    /// Returns whether the `dependsOn` of one policy leads to another, directly or through further ones.
+    pub(crate) fn leads_to(&self, from: &PolicyOrder, to: &PolicyOrder) -> bool {
+        let policies = self.policies.read();
+        let mut seen = BTreeSet::new();
+        let mut unread = vec![from];
+        while let Some(next) = unread.pop() {
+            if next.names(&to.namespace, &to.name) {
+                return true;
+            }
+            for (id, other) in policies.iter() {
+                if next.names(&other.namespace, &other.name) && seen.insert(id) {
+                    unread.push(other);
+                }
+            }
+        }
+        false
+    }
+
     fn select(&self, is_wanted: impl Fn(&OrderedTemplate) -> bool) -> BTreeSet<Key> {
         let templates = self.templates.read();
         let wanted = templates.iter().filter(|(_, template)| is_wanted(template));

@@ -18,7 +18,7 @@ use crate::{
     input::{Snapshot, depends_on::Prerequisite, failover::RecentlyReady, rollouts::Dependency},
     memory::TrackedWork,
     objects::binding,
-    observe::{Facts, copy::CopyView, reports, state::ObservedState, tasks::awaits_purge},
+    observe::{Facts, copy::CopyView, reports, single_writer::awaits_purge, state::ObservedState},
     revise::{Revision, Wait, baseline, paused::is_paused, selection::Selector},
 };
 
@@ -143,7 +143,7 @@ impl<'a> Member<'_, 'a> {
         if snapshot
             .works
             .get(name)
-            .is_some_and(crate::observe::holds::is_awaited)
+            .is_some_and(crate::observe::confirmation::is_awaited)
         {
             untrusted_for = Some(AWAITED_RECHECK_SECONDS);
         }
