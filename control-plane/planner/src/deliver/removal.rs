@@ -1,17 +1,16 @@
 //! Removes one Work. [`preserves`] tells the agent, through the Work, whether the member's object stays.
 
-use evenkeel_interpreter::builtin;
 use evenkeel_render::{
     template::{TemplateInfo, group_of, is_volume},
     work,
 };
 use evenkeel_shared::{
-    delivery::{Authorship, ORPHANED_ANNOTATION},
+    delivery::ORPHANED_ANNOTATION,
     moves::{DELETION_ANNOTATION, Deletion, SERVING_ELSEWHERE_ANNOTATION},
     policy::PurgeMode,
 };
 
-use super::update;
+use super::{update, volumes};
 use crate::{
     input::{Snapshot, find_cluster},
     memory::{TrackedBinding, TrackedWork},
@@ -61,7 +60,7 @@ impl RemovalCause {
 
 /// Returns whether the member's object outlives its Work.
 ///
-/// 1. A volume is deleted only with its template, and only if the policy does not preserve it.
+/// 1. Data [stays](volumes::outlives_work).
 /// 2. A flag of the control plane never deletes anything.
 /// 3. After a move the old object is deleted in spite of `preserveResourcesOnDeletion`. It would run beside its replacement, and
 ///    keep the workload out when it returns.
@@ -70,17 +69,16 @@ fn preserves(work: &TrackedWork, cause: RemovalCause, binding: Option<&TrackedBi
     let Some(spec) = binding.map(|binding| &binding.spec) else {
         return current || cause == RemovalCause::NamespaceSkipped;
     };
+    if volumes::outlives_work(spec, cause == RemovalCause::TemplateDeleted) {
+        return true;
+    }
     let policy_preserves = spec.preserve_resources_on_deletion == Some(true);
-    match (
-        cause,
-        is_volume(&spec.resource.api_version, &spec.resource.kind),
-    ) {
-        (RemovalCause::TemplateDeleted, true) => policy_preserves,
-        (_, true) | (RemovalCause::NamespaceSkipped, _) => true,
-        (RemovalCause::ClusterNotChosen, false) => false,
-        (RemovalCause::TemplateDeleted | RemovalCause::Unbound, false) => {
-            current || policy_preserves
-        }
+    // The Work of a volume is preserved as long as it lives, whatever the policy says.
+    let was_ordered = current && !is_volume(&spec.resource.api_version, &spec.resource.kind);
+    match cause {
+        RemovalCause::NamespaceSkipped => true,
+        RemovalCause::ClusterNotChosen => false,
+        RemovalCause::TemplateDeleted | RemovalCause::Unbound => was_ordered || policy_preserves,
     }
 }
 
@@ -92,17 +90,15 @@ fn deletion(
     cause: RemovalCause,
     binding: Option<&TrackedBinding>,
 ) -> Option<Deletion> {
+    if volumes::goes_with_claims(work, cause == RemovalCause::TemplateDeleted) {
+        return Some(Deletion::WithClaims);
+    }
     if cause == RemovalCause::TemplateDeleted {
-        let manifest = work.spec.workload.manifests.first()?;
-        let may_own_claims = matches!(builtin::kind(manifest), None | Some("StatefulSet"));
-        let has_finalizers = !Authorship::of(manifest).finalizers.is_empty();
         // The template may be created again, and its successor waits for these pods.
         let is_purged = binding.is_some_and(|binding| {
             binding::runs_pods(&binding.spec) && purge_mode(&binding.spec) == PurgeMode::Directly
         });
-        return (may_own_claims || has_finalizers)
-            .then_some(Deletion::WithClaims)
-            .or(is_purged.then_some(Deletion::Foreground));
+        return is_purged.then_some(Deletion::Foreground);
     }
     let spec = &binding?.spec;
     // A webhook or an aggregated API that has lost its backend would block the deletions that it waits for.

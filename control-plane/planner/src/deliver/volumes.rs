@@ -1,8 +1,16 @@
-//! Keeps the claims of a StatefulSet that a move shrinks. The agent keeps those of a workload that leaves.
+//! Only a user's deletion or scale-down deletes data. A move leaves it in the member, because nothing has copied it.
+//!
+//! | Claims | Rule | What the Work tells the agent |
+//! |---|---|---|
+//! | that are templates themselves | [`outlives_work`] | `preserveResourcesOnDeletion` |
+//! | that a workload owns | [`goes_with_claims`] | to detach them first, unless it says `WithClaims` |
+//! | of the replicas that a StatefulSet hands over | [`retain_claims`] | `whenScaled: Retain` |
 
 use evenkeel_interpreter::builtin;
-use evenkeel_render::work;
+use evenkeel_render::{template::is_volume, work};
 use evenkeel_shared::{
+    binding::ResourceBindingSpec,
+    delivery::Authorship,
     moves::{MOVED_ANNOTATION, SCALED_FROM_ANNOTATION},
     well_known::{CONFLICT_OVERWRITE, CONFLICT_RESOLUTION_ANNOTATION},
 };
@@ -18,6 +26,21 @@ const MAX_COUNTED_REPLICAS: usize = 10_000;
 pub struct Detached {
     pub cluster: String,
     pub claims: Vec<String>,
+}
+
+/// Returns whether the object of a binding is a claim or a volume that stays in the member when its Work goes.
+pub(super) fn outlives_work(spec: &ResourceBindingSpec, is_template_deleted: bool) -> bool {
+    is_volume(&spec.resource.api_version, &spec.resource.kind) && !is_template_deleted
+}
+
+/// Returns whether the deletion of an object takes what it owns with it. A finalizer may delete data too.
+pub(super) fn goes_with_claims(work: &TrackedWork, is_template_deleted: bool) -> bool {
+    let Some(manifest) = work.spec.workload.manifests.first() else {
+        return false;
+    };
+    let may_own_claims = matches!(builtin::kind(manifest), None | Some("StatefulSet"));
+    let has_finalizers = !Authorship::of(manifest).finalizers.is_empty();
+    is_template_deleted && (may_own_claims || has_finalizers)
 }
 
 /// Returns whether scaling a template down may delete claims in some cluster.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use evenkeel_shared::{
-    binding::{GracefulEvictionTask, ResourceBindingSpec, TargetCluster},
+    binding::{GracefulEvictionTask, ResourceBindingSpec},
     condition,
     policy::PurgeMode,
 };
@@ -75,38 +75,6 @@ pub(crate) fn remaining_seconds(
         .as_second()
         .saturating_sub(started.0.as_second());
     grace_period.saturating_sub(elapsed.max(0))
-}
-
-/// Cancels an eviction and restores the cluster as a target. Its replacements are dropped unless other evictions are running.
-pub(crate) fn cancel(spec: &mut ResourceBindingSpec, cluster: &str) {
-    let tasks = &mut spec.graceful_eviction_tasks;
-    let Some(index) = tasks.iter().position(|task| task.from_cluster == cluster) else {
-        return;
-    };
-    let task = tasks.remove(index);
-    let before = &task.clusters_before_failover;
-    // For an eviction that began later, this cluster is no replacement, and those that were to replace it may become one.
-    for later in &mut tasks[index..] {
-        let earlier = &mut later.clusters_before_failover;
-        if !before.is_empty() && !earlier.is_empty() {
-            earlier.retain(|name| {
-                name != cluster && (before.contains(name) || *name == later.from_cluster)
-            });
-            earlier.push(cluster.to_owned());
-            earlier.sort();
-        }
-    }
-    if tasks.is_empty() && !before.is_empty() {
-        spec.clusters.retain(|target| before.contains(&target.name));
-    }
-    if spec.clusters.iter().all(|target| target.name != cluster) {
-        spec.clusters.push(TargetCluster {
-            name: cluster.to_owned(),
-            replicas: task.replicas.unwrap_or(0),
-            ..TargetCluster::default()
-        });
-        spec.clusters.sort_by(|a, b| a.name.cmp(&b.name));
-    }
 }
 
 /// Returns the seconds for which `purgeMode: Directly` still waits for an unreachable cluster. The grace period of a victim is shortened

@@ -2,6 +2,7 @@
 //!
 //! [`place`] has the steps in their order.
 
+mod cancellation;
 mod homes;
 mod last_resort;
 mod ledger;

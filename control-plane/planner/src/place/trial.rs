@@ -16,6 +16,7 @@ use evenkeel_shared::{
 };
 
 use super::{
+    cancellation,
     offers::{Offered, moves_in_part},
     remember,
     solver::Solver,
@@ -24,7 +25,6 @@ use crate::wait::Wait;
 use crate::{
     causes::{Cause, Causes, Due},
     input::failover::PREEMPTION_PRODUCER,
-    memory::moves::MoveMemory,
     objects::binding::{self, has, shares_of},
     observe::{
         Facts,
@@ -163,7 +163,7 @@ impl Trial {
         let mut term = binding::affinity_in_use(solver.binding).to_owned();
         for due in &causes.due {
             match &due.cause {
-                Cause::Recovered => restore(&mut spec, memory, &due.cluster),
+                Cause::Recovered => cancellation::restore(&mut spec, memory, &due.cluster),
                 Cause::Return(division) => spec.clusters.clone_from(division),
                 _ => continue,
             }
@@ -319,30 +319,6 @@ impl Trial {
             .cloned()
             .collect()
     }
-}
-
-/// Cancels an eviction, and takes its replicas from the clusters that had gained them.
-fn restore(spec: &mut ResourceBindingSpec, memory: &mut MoveMemory, cluster: &str) {
-    tasks::cancel(spec, cluster);
-    memory.preempted.remove(cluster);
-
-    if memory.before.shares.is_empty() || !binding::is_divided(spec) {
-        return;
-    }
-    // If a topology spread held some replicas back, only the placed ones remain.
-    let placed = memory
-        .before
-        .placed
-        .unwrap_or(i64::MAX)
-        .min(spec.replicas.into());
-    let mut excess = i32::try_from(binding::total(&spec.clusters) - placed).unwrap_or(i32::MAX);
-    spec.clusters.retain_mut(|target| {
-        let gain = target.replicas - memory.before.shares.get(&target.name).unwrap_or(&0);
-        let taken = gain.min(excess).max(0);
-        target.replicas -= taken;
-        excess -= taken;
-        taken == 0 || target.replicas > 0
-    });
 }
 
 /// Returns an affinity term that has a cluster: the one `in_use`, or else the first.

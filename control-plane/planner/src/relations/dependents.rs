@@ -13,6 +13,7 @@ use serde_json::Value;
 use super::{
     attachment::Attachment,
     index::Edge,
+    leaving::clusters_of,
     references::{self, in_namespace_of},
     source::ReadError,
     subject::Subject,
@@ -47,23 +48,6 @@ fn target(cluster: &str) -> TargetCluster {
         name: cluster.to_owned(),
         ..TargetCluster::default()
     }
-}
-
-/// Returns the clusters of a binding, with those that it is leaving and that still have its Work.
-pub(super) fn clusters_of(binding: &TrackedBinding) -> Vec<TargetCluster> {
-    let mut clusters = BTreeMap::new();
-    for chosen in &binding.spec.clusters {
-        clusters.insert(chosen.name.as_str(), chosen.clone());
-    }
-    let reports = binding
-        .status
-        .iter()
-        .flat_map(|status| &status.aggregated_status);
-    let reported = reports.map(|item| item.cluster_name.as_str());
-    for name in binding::clusters_keeping_work(&binding.spec).chain(reported) {
-        clusters.entry(name).or_insert_with(|| target(name));
-    }
-    clusters.into_values().collect()
 }
 
 pub(super) fn find(subject: Subject<'_>, snapshot: &Snapshot<'_>) -> Result<Dependents, ReadError> {

@@ -1,35 +1,53 @@
-//! What a policy's `dependsOn` means for a template: the policies that go before it, and the workloads that leave before it.
+//! With `dependsOn`, a cluster gets a template's next content only once the templates of the named policies are ready there.
 //!
-//! Only a new content waits. A return to one that the cluster has had before is a rollback, and must not depend on anything.
+//! 1. [`Revision::is_due_content`] says what waits: a first delivery or a new content. Scaling does not, and neither does a rollback,
+//!    which must not depend on anything.
+//! 2. [`Revision::readiness`] says what is ready: current and rolled out, or for a Job complete.
+//! 3. [`prerequisites`] puts the two together. Revise leaves the content of each cluster in its result as it is.
 
 use std::collections::BTreeMap;
 
+use evenkeel_placement::fleet::ClusterView;
 use evenkeel_render::template::TemplateInfo;
 use evenkeel_shared::{
-    gates::order::PolicyOrder,
-    job,
-    key::{Key, Resource},
+    gates::order::PolicyOrder, job, key::Key, rollout::ClusterRolloutState as State,
 };
+use jiff::Timestamp;
+use serde_json::{Value, json};
 
 use super::{
-    readiness,
     source::ReadError,
     subject::{Subject, Watched},
 };
 use crate::{
+    gates::with_revision,
     input::{
-        KeptFor, Snapshot,
+        Snapshot,
         depends_on::{Prerequisite, Unmet, order_of},
+        failover::RecentlyReady,
+        find_cluster,
     },
-    memory::{ByCluster, TrackedBinding},
+    memory::{ByCluster, TrackedBinding, TrackedWork},
     objects::{binding, policies::ClaimState},
+    observe::{reports::reported_status, state::ObservedState},
+    revise::{
+        Revision,
+        depends_on::{body, digest},
+        selection::Selection,
+    },
 };
-
-/// The seconds for which a deleted object waits for dependents that stay. `kubectl delete -f` may be about to delete those too.
-const DELETION_GRACE_SECONDS: i64 = 10;
 
 /// The seconds for which an edit waits for those of its dependencies. Helm and kubectl apply a release one object at a time.
 const EDIT_GRACE_SECONDS: i64 = 5;
+
+/// What a template is in one cluster to those that depend on its policy.
+#[derive(Clone, Copy, PartialEq)]
+enum Readiness {
+    /// It is not in the cluster, and nobody misses it there.
+    NoPart,
+    Ready,
+    Unmet(Unmet),
+}
 
 /// Finds, for each cluster that is due to get the template's next content, the first policy that is not ready there.
 pub(super) fn prerequisites(
@@ -48,7 +66,7 @@ pub(super) fn prerequisites(
     let Some(first_policy) = order.depends_on.first() else {
         return Ok(unmet);
     };
-    let mut due = readiness::due_clusters(snapshot, subject.now);
+    let mut due = due_clusters(snapshot, subject.now);
     for policy in &order.depends_on {
         if due.is_empty() {
             return Ok(unmet);
@@ -110,13 +128,15 @@ fn unmet_by_policy(
         if !is_claimed_by(subject, snapshot, other, &namespace, policy)? {
             continue;
         }
-        let mut readiness = BTreeMap::new();
+        let mut found = BTreeMap::new();
         subject.source.with_snapshot(other, &mut |snapshot| {
-            readiness = readiness::readiness(snapshot, due, subject.now);
+            found = readiness(snapshot, due, subject.now);
         })?;
-        for (cluster, why) in readiness {
-            without_object.remove(cluster);
-            let Some(why) = why else {
+        for (cluster, readiness) in found {
+            if readiness != Readiness::NoPart {
+                without_object.remove(cluster);
+            }
+            let Readiness::Unmet(why) = readiness else {
                 continue;
             };
             // A soak must delay no failover, and may need the traffic of a dependent.
@@ -159,118 +179,184 @@ fn is_claimed_by(
     }
 }
 
-/// Adds the template's place in the order, and keeps it in the Ready clusters that have one of its dependents. A move waits until they
-/// have left. A deletion waits only for those that are being deleted too.
-pub(super) fn follow_dependents(
-    subject: Subject<'_>,
-    snapshot: &mut Snapshot<'_>,
-    watched: &mut Watched,
-) {
-    let orders = &subject.source.index().order;
-    if let Some(claim) = &snapshot.claim {
-        snapshot.order.policy = orders.place_of(claim, snapshot.binding.as_ref());
-    }
-    let Some(own) = &snapshot.binding else {
-        return;
-    };
-    let Some(order) = order_of(own) else {
-        return;
-    };
-    // The new template would wait behind the old one's binding, and its dependents for the new template.
-    if snapshot
-        .template
-        .is_some_and(|template| !binding::is_bound_to(own, &TemplateInfo::of(template)))
-    {
-        return;
-    }
-    let is_ready = |name: &str| {
-        subject
-            .source
-            .cluster(name)
-            .is_some_and(|view| view.ready && !view.terminating)
-    };
-    let mut copies = Vec::new();
-    for (cluster, work) in &snapshot.works {
-        if work.metadata.deletion_timestamp.is_none() && is_ready(cluster) {
-            copies.push(cluster);
-        }
-    }
-    let grace = deletion_grace(subject, own);
-    for dependent in orders.users(&order.namespace, &order.name) {
-        if dependent == *subject.key {
-            continue;
-        }
-        let shared: Vec<_> = copies
-            .iter()
-            .copied()
-            .filter(|cluster| runs_in(subject, &dependent, cluster))
-            .collect();
-        if shared.is_empty() {
-            continue;
-        }
-        if own.metadata.deletion_timestamp.is_none() {
-            if shared
-                .iter()
-                .any(|cluster| !binding::has(&own.spec.clusters, cluster))
-            {
-                watched.awaited.insert(dependent);
-            }
-            snapshot
-                .order
-                .dependents_in
-                .extend(shared.into_iter().cloned());
-        } else if grace.is_some() || is_deleted(subject, &dependent) {
-            for cluster in shared {
-                snapshot.kept_in.insert(
-                    cluster.clone(),
-                    KeptFor::Dependent(subject.title(&dependent)),
-                );
-            }
-            if let Some(seconds) = grace {
-                watched.within(seconds);
-            }
-            watched.awaited.insert(dependent);
-        }
-    }
+/// Returns the clusters whose next content has to wait for the policies in the `dependsOn`.
+fn due_clusters(snapshot: &Snapshot<'_>, now: Timestamp) -> Vec<String> {
+    let due = snapshot.binding.as_ref().and_then(|binding| {
+        with_revision(snapshot, binding, now, |revision| {
+            let views = binding::targets(&binding.spec)
+                .into_iter()
+                .filter_map(|name| find_cluster(snapshot.fleet, name));
+            views
+                .filter(|view| revision.is_due_content(view))
+                .map(|view| view.name.clone())
+                .collect()
+        })
+    });
+    due.unwrap_or_default()
 }
 
-/// Returns the seconds that remain of [`DELETION_GRACE_SECONDS`], if a binding is being deleted.
-fn deletion_grace(subject: Subject<'_>, binding: &TrackedBinding) -> Option<i64> {
-    let deleted_at = binding.metadata.deletion_timestamp.as_ref()?;
-    let age = subject.now.as_second() - deleted_at.0.as_second();
-    (0..DELETION_GRACE_SECONDS)
-        .contains(&age)
-        .then_some(DELETION_GRACE_SECONDS - age)
-}
-
-fn is_deleted(subject: Subject<'_>, key: &Key) -> bool {
-    !subject.source.is_stored(key)
-        || subject
-            .binding(key)
-            .is_none_or(|binding| binding.metadata.deletion_timestamp.is_some())
-}
-
-/// Returns whether a cluster has an object, unless that is a Job which has finished there.
-fn runs_in(subject: Subject<'_>, key: &Key, cluster: &str) -> bool {
-    if !subject.source.has_work(key, cluster) {
-        return false;
-    }
-    if key.resource != Resource::new("batch", "jobs") {
-        return true;
-    }
-    let Some(status) = subject
-        .source
-        .work(key, cluster)
-        .and_then(|work| work.object.status)
-    else {
-        return true;
-    };
-    let mut reports = status.manifest_statuses.iter();
-    reports.all(|report| {
-        report
+/// Returns the readiness of a template in each of some clusters.
+fn readiness<'a>(
+    snapshot: &Snapshot<'_>,
+    clusters: &'a [String],
+    now: Timestamp,
+) -> BTreeMap<&'a str, Readiness> {
+    let names = clusters.iter().map(String::as_str);
+    let is_scheduled = |binding: &&TrackedBinding| {
+        let observed = binding
             .status
             .as_ref()
-            .and_then(job::final_condition)
-            .is_none()
+            .map(|status| status.scheduler_observed_generation);
+        binding::is_placed(binding) || observed == binding.metadata.generation
+    };
+    let found = snapshot
+        .binding
+        .as_ref()
+        .filter(is_scheduled)
+        .and_then(|binding| {
+            with_revision(snapshot, binding, now, |revision| {
+                let views = names
+                    .clone()
+                    .filter_map(|name| Some((name, find_cluster(snapshot.fleet, name)?)));
+                views
+                    .map(|(name, view)| (name, revision.readiness(view)))
+                    .collect()
+            })
+        });
+    found.unwrap_or_else(|| {
+        names
+            .map(|name| (name, Readiness::Unmet(Unmet::NotCurrent)))
+            .collect()
     })
+}
+
+/// A Job is healthy while it runs, but what follows a migration needs its end.
+fn job_readiness(status: Option<&Value>) -> Readiness {
+    let ending = status.and_then(job::final_condition);
+    if ending.is_some_and(|condition| condition["type"] == "Complete") {
+        Readiness::Ready
+    } else {
+        Readiness::Unmet(Unmet::NotComplete)
+    }
+}
+
+/// Returns the labels and annotations that users have given to the manifest of a Work.
+fn users_metadata(work: &TrackedWork) -> Value {
+    let is_bookkeeping = |key: &str| {
+        ["karmada.io/", "evenkeel.io/", "kubectl.kubernetes.io/"]
+            .iter()
+            .any(|ours| key.contains(ours))
+    };
+    json!(["labels", "annotations"].map(|field| {
+        let all = work
+            .spec
+            .workload
+            .manifests
+            .iter()
+            .filter_map(|manifest| manifest["metadata"][field].as_object());
+        all.flatten()
+            .filter(|(key, _)| !is_bookkeeping(key))
+            .collect::<Vec<_>>()
+    }))
+}
+
+impl Revision<'_> {
+    fn is_same_content(&self, current: &TrackedWork, next: &TrackedWork) -> bool {
+        let interpreter = &self.facts.snapshot.interpreter;
+        current.spec == next.spec
+            || (body(current, interpreter) == body(next, interpreter)
+                && users_metadata(current) == users_metadata(next))
+    }
+
+    /// Returns whether a cluster is due to get a content that has to wait for the policies in the `dependsOn`.
+    fn is_due_content(&self, cluster: &ClusterView) -> bool {
+        let Ok(next) = self.work(cluster, self.binding) else {
+            return false;
+        };
+        let Some(current) = self.facts.snapshot.works.get(&cluster.name) else {
+            return true;
+        };
+        // The other objects of a revision go first, and may be the ones that wait.
+        let awaits_others = self.selector.stored.is_some_and(|status| {
+            status.is_running()
+                && self
+                    .selector
+                    .awaited_dependency(
+                        status,
+                        self.selector.own().revision_for(status, cluster),
+                        &cluster.name,
+                    )
+                    .is_some()
+        });
+        let is_rollback = || {
+            self.selector.is_rolled_back()
+                || current
+                    .memory
+                    .earlier_contents
+                    .contains(&digest(&body(&next, &self.facts.snapshot.interpreter)))
+        };
+        awaits_others || !(self.is_same_content(current, &next) || is_rollback())
+    }
+
+    /// Returns whether the template is ready in a cluster.
+    fn readiness(&self, cluster: &ClusterView) -> Readiness {
+        let spec = &self.binding.spec;
+        let name = cluster.name.as_str();
+        let is_job = job::is_job(self.facts.object);
+        if !binding::desired_clusters(spec).contains(name) {
+            // No move repeats a run, so the run in other clusters counts.
+            if is_job {
+                return job_readiness(self.facts.object.get("status"));
+            }
+            let is_needed = binding::runs_pods(spec) && self.facts.info.replicas != Some(0);
+            return if is_needed {
+                Readiness::Unmet(Unmet::NotPlaced)
+            } else {
+                Readiness::NoPart
+            };
+        }
+        if self.job.idle.contains(name) {
+            return Readiness::Ready;
+        }
+        // The wait for fresh reports would hold each dependent of a cluster that has just joined.
+        let observed = ObservedState {
+            recently_ready: &RecentlyReady::default(),
+            ..self.facts.observed
+        };
+        let is_latest = matches!(
+            self.selector.select(cluster),
+            Selection::Unstaged | Selection::Latest(_)
+        );
+        let current = observed.work(name).filter(|current| {
+            is_latest
+                && self
+                    .work(cluster, self.binding)
+                    .is_ok_and(|next| self.is_same_content(current, &next))
+        });
+        let Some(current) = current.filter(|current| current.is_applied()) else {
+            return Readiness::Unmet(Unmet::NotCurrent);
+        };
+        if is_job {
+            return job_readiness(reported_status(current));
+        }
+        if !observed.is_rolled_out(name) && !observed.is_applied_without_status(name) {
+            return Readiness::Unmet(Unmet::NotHealthy);
+        }
+        let is_on_trial = self
+            .selector
+            .stored
+            .filter(|status| status.is_running())
+            .and_then(|status| status.cluster(name))
+            .is_some_and(|cluster| {
+                matches!(
+                    cluster.state,
+                    Some(State::Updating | State::Soaking | State::Failed)
+                )
+            });
+        if is_on_trial {
+            Readiness::Unmet(Unmet::Soaking)
+        } else {
+            Readiness::Ready
+        }
+    }
 }

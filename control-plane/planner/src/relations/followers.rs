@@ -1,9 +1,7 @@
-//! Keeps applications whole. An object without pods, such as a Service or a ConfigMap, is wherever a workload of its policy is. It leaves
-//! a cluster only after the workloads that may use it.
+//! Keeps applications whole. An object without pods, such as a Service or a ConfigMap, is wherever a workload of its policy is.
 
 use std::collections::BTreeSet;
 
-use evenkeel_render::template::TemplateInfo;
 use evenkeel_shared::{
     binding::{BindingSnapshot, TargetCluster},
     condition,
@@ -14,11 +12,7 @@ use evenkeel_shared::{
 use serde_json::Value;
 
 use super::{
-    index::{
-        Edge,
-        presence::{Scope, Stay, Workload, can_finish},
-    },
-    references,
+    index::presence::{Scope, Workload, can_finish},
     subject::Subject,
 };
 use crate::{
@@ -46,57 +40,52 @@ pub fn is_follower(binding: &TrackedBinding) -> bool {
     (is_placed(binding) || fits_nowhere) && !is_leader(&binding.spec) && !is_purged
 }
 
-/// Adds to `required_by` the clusters to which a template follows a workload. Returns the clusters that it cannot leave yet.
-pub(super) fn follow(
-    subject: Subject<'_>,
-    snapshot: &Snapshot<'_>,
-    required_by: &mut Vec<BindingSnapshot>,
-) -> BTreeSet<String> {
-    let Some(template) = snapshot.template else {
-        return BTreeSet::new();
-    };
-    let Some(binding) = snapshot
-        .binding
-        .as_ref()
-        .filter(|binding| is_follower(binding))
-    else {
-        return BTreeSet::new();
-    };
-    let mut follower = Follower {
-        subject,
-        template,
-        binding,
-        chosen: binding
-            .spec
-            .clusters
-            .iter()
-            .map(|target| target.name.as_str())
-            .collect(),
-        required_by,
-        needed_in: BTreeSet::new(),
-    };
-    follower.stay_beside_workloads();
-    follower.join_workloads();
-    follower.leave_after_workloads();
-    follower.needed_in
-}
-
-struct Follower<'a> {
-    subject: Subject<'a>,
-    template: &'a Value,
-    binding: &'a TrackedBinding,
+/// An object that goes where its workloads are.
+pub(super) struct Follower<'a> {
+    pub subject: Subject<'a>,
+    pub template: &'a Value,
+    pub binding: &'a TrackedBinding,
     /// The clusters of its own placement.
-    chosen: BTreeSet<&'a str>,
+    pub chosen: BTreeSet<&'a str>,
     required_by: &'a mut Vec<BindingSnapshot>,
-    needed_in: BTreeSet<String>,
+    /// The clusters that it cannot leave yet.
+    pub needed_in: BTreeSet<String>,
 }
 
-impl Follower<'_> {
-    fn neighbours(&self) -> Scope {
+impl<'a> Follower<'a> {
+    /// Adds to `required_by` the clusters to which a template follows a workload. Returns `None` if it has a move of its own.
+    pub(super) fn follow(
+        subject: Subject<'a>,
+        snapshot: &'a Snapshot<'_>,
+        required_by: &'a mut Vec<BindingSnapshot>,
+    ) -> Option<Self> {
+        let binding = snapshot
+            .binding
+            .as_ref()
+            .filter(|binding| is_follower(binding))?;
+        let mut follower = Self {
+            subject,
+            template: snapshot.template?,
+            binding,
+            chosen: binding
+                .spec
+                .clusters
+                .iter()
+                .map(|target| target.name.as_str())
+                .collect(),
+            required_by,
+            needed_in: BTreeSet::new(),
+        };
+        follower.stay_beside_workloads();
+        follower.join_workloads();
+        Some(follower)
+    }
+
+    pub(super) fn neighbours(&self) -> Scope {
         Scope::of_namespace(self.binding.namespace())
     }
 
-    fn is_required_in(&self, cluster: &str) -> bool {
+    pub(super) fn is_required_in(&self, cluster: &str) -> bool {
         self.required_by
             .iter()
             .any(|dependent| has(&dependent.clusters, cluster))
@@ -150,116 +139,7 @@ impl Follower<'_> {
         })
     }
 
-    /// Stays in the clusters that it is leaving for as long as a workload there holds it back. Its pods would otherwise lose their
-    /// configuration or their traffic before they end.
-    fn leave_after_workloads(&mut self) {
-        let spec = &self.binding.spec;
-        let evicted: BTreeSet<_> = spec
-            .graceful_eviction_tasks
-            .iter()
-            .map(|task| &task.from_cluster)
-            .collect();
-        let mut leaving = evicted.clone();
-        // A cluster that the object has only followed a workload to gets no eviction task.
-        for followed in spec
-            .required_by
-            .iter()
-            .flat_map(|dependent| &dependent.clusters)
-        {
-            if !self.chosen.contains(followed.name.as_str()) && !self.is_required_in(&followed.name)
-            {
-                leaving.insert(&followed.name);
-            }
-        }
-        if leaving.is_empty() {
-            return;
-        }
-        let index = self.subject.source.index();
-        for (key, workload) in index.presence.workloads(&self.neighbours()) {
-            // With `Directly`, a custom resource waits for those that depend on it, so none of them may wait for it.
-            if !workload.runs_pods && index.edges(Edge::Names).reaches(self.subject.key, &key) {
-                continue;
-            }
-            for &cluster in &leaving {
-                if self.needed_in.contains(cluster)
-                    || !self.is_held_back_by(&key, &workload, cluster)
-                {
-                    continue;
-                }
-                self.needed_in.insert(cluster.clone());
-                if !evicted.contains(cluster) {
-                    self.require(&key, &workload, cluster);
-                }
-            }
-        }
-    }
-
-    fn is_held_back_by(&self, key: &Key, workload: &Workload, cluster: &str) -> bool {
-        let source = self.subject.source;
-        let Some(view) = source.cluster(cluster).filter(|view| !view.terminating) else {
-            return false;
-        };
-        let is_evicting = view
-            .taints
-            .iter()
-            .any(|taint| taint.effect == well_known::NO_EXECUTE);
-        let holds = match workload.stay_in(cluster) {
-            // Not every use can be seen in a manifest, and this wait ends by itself.
-            Some(Stay::Leaving) => true,
-            Some(Stay::Chosen) => is_evicting || self.may_be_used_by(key, workload, cluster),
-            // The agent is still deleting the workload, or the member refused that before it went away.
-            None => {
-                source.has_work(key, cluster) && (view.ready || self.is_reported_in(key, cluster))
-            }
-        };
-        holds && !self.has_finished(key)
-    }
-
-    fn may_be_used_by(&self, key: &Key, workload: &Workload, cluster: &str) -> bool {
-        if self.is_required_in(cluster) {
-            return false;
-        }
-        if references::may_use(
-            self.subject.source,
-            key,
-            cluster,
-            self.subject.key,
-            self.template,
-        ) {
-            return true;
-        }
-        let mut listed = self.binding.spec.required_by.iter();
-        let has_followed = listed.any(|dependent| {
-            *dependent.name == *workload.binding && has(&dependent.clusters, cluster)
-        });
-        has_followed && self.stays_together_with(key)
-    }
-
-    /// Returns whether no policy takes a workload apart from this object: theirs is deleted, or is being replaced.
-    fn stays_together_with(&self, workload: &Key) -> bool {
-        let policy_of =
-            |object: &Value| Some(self.subject.best_match(&TemplateInfo::of(object))?.id);
-        let Some(workload) = self.subject.template(workload) else {
-            return false;
-        };
-        policy_of(&workload).is_none_or(|policy| Some(policy) == policy_of(self.template))
-    }
-
-    /// Returns whether the status of a workload's binding lists a cluster.
-    fn is_reported_in(&self, workload: &Key, cluster: &str) -> bool {
-        let status = self
-            .subject
-            .binding(workload)
-            .and_then(|binding| binding.object.status);
-        status.is_some_and(|status| {
-            status
-                .aggregated_status
-                .iter()
-                .any(|item| item.cluster_name == cluster)
-        })
-    }
-
-    fn has_finished(&self, workload: &Key) -> bool {
+    pub(super) fn has_finished(&self, workload: &Key) -> bool {
         can_finish(workload)
             && self
                 .subject
@@ -269,7 +149,7 @@ impl Follower<'_> {
 
     /// Adds a cluster to the entry of a workload in `required_by`. Entries and clusters stay sorted, so that the binding does not change
     /// with the order of events.
-    fn require(&mut self, key: &Key, workload: &Workload, cluster: &str) {
+    pub(super) fn require(&mut self, key: &Key, workload: &Workload, cluster: &str) {
         let namespace = key.namespace().unwrap_or_default();
         let name = &*workload.binding;
         let found = self

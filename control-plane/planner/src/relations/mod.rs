@@ -6,6 +6,7 @@
 //! | What does an object name, and whose pods does it select? | [`references`], [`attachment`] |
 //! | Which policy claims it, and with which priority? | [`claim`], [`priority`] |
 //! | Which workloads need it in their clusters? | [`dependents`], [`followers`] |
+//! | For whom does it stay in a cluster that it is leaving? | [`leaving`], [`depended_on`] |
 //! | Where does it stay although it is deleted? | [`kept`] |
 //! | What has to be in a cluster before it starts there? | [`awaited`], [`depends_on`] |
 //! | Which rollouts include it, and what do its revisions include? | [`rollouts`] |
@@ -15,14 +16,15 @@
 pub mod attachment;
 mod awaited;
 pub mod claim;
+mod depended_on;
 pub mod dependents;
 mod depends_on;
 pub mod followers;
 mod homes;
 pub mod index;
 mod kept;
+mod leaving;
 pub mod priority;
-pub mod readiness;
 pub mod references;
 mod rollouts;
 pub mod services;
@@ -33,7 +35,7 @@ use std::collections::BTreeSet;
 
 use evenkeel_shared::key::Key;
 
-use self::{claim::Claimed, index::Edge};
+use self::{claim::Claimed, followers::Follower, index::Edge};
 pub use self::{
     source::{ReadError, Source},
     subject::{Subject, Watched},
@@ -55,7 +57,10 @@ pub fn resolve(
     snapshot
         .undecodable_policy
         .clone_from(&claimed.undecodable_policy);
-    snapshot.needed_in = followers::follow(subject, snapshot, &mut dependents.required_by);
+    if let Some(mut follower) = Follower::follow(subject, snapshot, &mut dependents.required_by) {
+        follower.leave_after_workloads();
+        snapshot.needed_in = follower.needed_in;
+    }
     if !subject.source.is_simulated() {
         snapshot.rollout.dependents = rollouts::of_dependents(subject, snapshot, &dependents)?;
     }
@@ -68,7 +73,7 @@ pub fn resolve(
     snapshot.kept_in = kept::clusters(subject, snapshot, &mut watched);
     snapshot.has_orphaned_user = kept::has_orphaned_user(subject, snapshot, &watched.awaited);
     snapshot.has_unaware_dependency = kept::has_unaware_dependency(subject, snapshot);
-    depends_on::follow_dependents(subject, snapshot, &mut watched);
+    depended_on::follow_dependents(subject, snapshot, &mut watched);
 
     snapshot.neighbours = rollouts::neighbours(subject, &snapshot.rollout.own)?;
     snapshot.deleted_dependency = rollouts::deleted_dependency(subject, snapshot)?;

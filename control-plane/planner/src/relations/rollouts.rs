@@ -16,8 +16,9 @@ use serde_json::Value;
 
 use super::{
     attachment::Attachment,
-    dependents::{Dependents, clusters_of},
+    dependents::Dependents,
     index::Edge,
+    leaving::clusters_of,
     references,
     source::{ReadError, Source},
     subject::Subject,

@@ -1,6 +1,8 @@
 //! What outlives a Work, and what a workload waits for, with real members.
 
-use evenkeel_tests::harness::Target;
+use std::time::Duration;
+
+use evenkeel_tests::harness::{Target, throughout};
 use serde_json::Value;
 
 use super::{
@@ -74,6 +76,51 @@ async fn a_member_that_comes_back_with_a_deleted_single_writer_loses_it_again() 
     fleet.m[0].wait_for_object(DB).await;
     fleet.agents[0].restart();
     fleet.m[0].wait_for_deletion(DB).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_emergency_stop_ends_the_attempts_to_delete_a_restored_object() {
+    const SECRET: &str = "v1/secrets/deleted";
+    const KEEP_SECRETS: &str = "
+        {apiVersion: admissionregistration.k8s.io/v1, kind: ValidatingAdmissionPolicy, metadata: {name: keep}, spec: {
+          matchConstraints: {resourceRules: [{apiGroups: [''], apiVersions: [v1], operations: [DELETE], resources: [secrets]}]},
+          validations: [{expression: 'false'}]}}";
+    const ENFORCED: &str = "
+        {apiVersion: admissionregistration.k8s.io/v1, kind: ValidatingAdmissionPolicyBinding, metadata: {name: keep},
+         spec: {policyName: keep, validationActions: [Deny]}}";
+    const ALLOW: &str = "delete validatingadmissionpolicybinding keep";
+    let mut fleet = Fleet::with_members(vec![Target::dedicated("m1").await], &[]).await;
+    fleet.apply_policy("v1/Secret", "m1", "", "").await;
+    fleet.hub.run("create secret generic deleted").await;
+    fleet.m[0].wait_for_object(SECRET).await;
+    fleet.m[0].apply(KEEP_SECRETS).await;
+    fleet.m[0].apply(ENFORCED).await;
+    fleet.members[0].kubernetes().back_up();
+    fleet.m[0].run(ALLOW).await;
+    fleet.hub.run("delete secret deleted").await;
+    fleet.m[0].wait_for_deletion(SECRET).await;
+
+    fleet.members[0].kubernetes().restore().await;
+    let agent = fleet.agents[0].process();
+    agent
+        .wait_for_log("failed to delete a restored object")
+        .await;
+    fleet
+        .control_plane
+        .command(&["pause", "--reason", "a test"]);
+    fleet.m[0]
+        .assert_stays(SECRET, "/metadata/name", "deleted")
+        .await;
+    fleet.m[0].run(ALLOW).await;
+    throughout("the Secret stays", Duration::from_secs(12), async || {
+        let secret = fleet.m[0].get(SECRET).await;
+        if secret.is_null() {
+            Err(secret)
+        } else {
+            Ok(())
+        }
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

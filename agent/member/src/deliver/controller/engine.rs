@@ -157,6 +157,7 @@ impl WorkController {
         );
         let mut watched = Gate::default();
         let mut testimonies = JoinSet::new();
+        let mut second_deletions = JoinSet::new();
         // An agent without a memory has only the revisions on the member's objects, which its first scan reads.
         state.awaits_scan = self.witness.memory.borrow().works == 0;
         loop {
@@ -178,6 +179,10 @@ impl WorkController {
                 if gate.follows(&state.gate) {
                     state.set_gate(gate);
                 }
+            }
+            // A deletion that the member refuses is tried for minutes, and would reach into an emergency stop.
+            if state.gate.is_paused {
+                second_deletions.abort_all();
             }
             state.awaits_scan &= !(state.has_listed && state.entries.is_empty());
             scanner.start(&mut state);
@@ -207,7 +212,7 @@ impl WorkController {
                     Some(ControllerEvent::Object(served, event)) => {
                         let restored = self.handle_object_event(&mut state, &served, event);
                         if !state.gate.is_paused && let Some((key, uid)) = restored {
-                            watchers.spawn(self.reconciler(&state).remove_restored(key, uid));
+                            second_deletions.spawn(self.reconciler(&state).remove_restored(key, uid));
                         }
                     }
                     None => return,
@@ -231,6 +236,7 @@ impl WorkController {
                     }
                 },
                 Some(Ok(step)) = scanner.tasks.join_next() => scanner.finish(&mut state, step),
+                Some(_) = second_deletions.join_next() => {}
                 Ok(()) = cluster.changed() => {}
                 // Both senders live as long as the agent.
                 Ok(()) = self.served.changed() => self.apis_changed(&mut state),
