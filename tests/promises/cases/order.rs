@@ -216,3 +216,35 @@ fn a_workload_does_not_wait_for_an_object_whose_policy_depends_on_its_own() {
         fleet.m[0].wait_for_object("v1/configmaps/late").await;
     });
 }
+
+#[test]
+fn an_edit_waits_for_an_object_that_it_newly_names_and_scaling_does_not() {
+    const SOURCE: &str = "/spec/template/spec/containers/0/envFrom/0/configMapRef/name";
+    case(1, &[], async |fleet| {
+        let hub = &fleet.hub;
+        let member = &fleet.m[0];
+        fleet
+            .apply_policy(DEPLOYMENT, "m1", "", "propagateDeps: true")
+            .await;
+        hub.apply(&config_map("first", 1)).await;
+        hub.apply(&using("first")).await;
+        member.wait_for_value(WEB, SOURCE, "first").await;
+
+        member.apply(&config_map("second", 99)).await;
+        hub.apply(&config_map("second", 2)).await;
+        hub.apply(&using("second").replace("replicas: 1", "replicas: 2"))
+            .await;
+        hub.wait_for_text(
+            &binding("web-deployment"),
+            "waits for ConfigMap second, which could not be applied",
+        )
+        .await;
+        member.wait_for_value(WEB, "/status/readyReplicas", 2).await;
+        member.assert_stays(WEB, SOURCE, "first").await;
+        assert_ne!(member.get("v1/configmaps/first").await, Value::Null);
+
+        member.delete("v1/configmaps/second").await;
+        member.wait_for_value(WEB, SOURCE, "second").await;
+        member.wait_for_deletion("v1/configmaps/first").await;
+    });
+}

@@ -88,6 +88,35 @@ fn a_template_that_is_created_again_returns_to_its_latest_data() {
 }
 
 #[test]
+fn a_workload_wakes_from_zero_beside_its_data() {
+    const AGGREGATED: &str = "replicaScheduling: {replicaSchedulingType: Divided, replicaDivisionPreference: Aggregated}";
+    for (home, other) in [(0, 1), (1, 0)] {
+        case(2, &[], async |fleet| {
+            let hub = &fleet.hub;
+            hub.apply(&database(1)).await;
+            for clusters in [["m1", "m2"][home], "m1, m2"] {
+                fleet
+                    .apply_policy(STATEFUL_SET, clusters, AGGREGATED, "")
+                    .await;
+                fleet.wait_for_database(home, 1).await;
+            }
+            for is_deleted in [false, true, true, true] {
+                if is_deleted {
+                    hub.delete(DB).await;
+                    sleep(Duration::from_secs(20)).await;
+                }
+                for replicas in [0, 1] {
+                    hub.apply(&database(replicas)).await;
+                    sleep(Duration::from_secs(20)).await;
+                }
+                assert_eq!(fleet.m[other].get(DB).await, Value::Null);
+                fleet.wait_for_database(home, 1).await;
+            }
+        });
+    }
+}
+
+#[test]
 fn claims_are_listed_until_they_are_gone_or_used_again() {
     case(2, &[], async |fleet| {
         fleet.hub.apply(&database(2)).await;

@@ -10,15 +10,25 @@ use evenkeel_shared::{
 use crate::{
     input::find_cluster,
     objects::binding,
-    observe::{Facts, policy::is_allowed},
+    observe::{
+        Facts,
+        policy::{has_claims, is_allowed, open_clusters},
+    },
 };
 
-/// Returns the placement that the workload had, or nothing if it has no home or is placed already.
+/// Returns the placement that the workload had, or nothing if it has no home or has replicas somewhere.
 pub(super) fn previous_placement(
     facts: Facts<'_>,
     spec: &ResourceBindingSpec,
 ) -> Vec<TargetCluster> {
     let snapshot = facts.snapshot;
+    if wakes_beside_data(facts, spec) {
+        let seeded = |target: &TargetCluster| TargetCluster {
+            replicas: 1,
+            ..target.clone()
+        };
+        return spec.clusters.iter().map(seeded).collect();
+    }
     let is_placed = !spec.clusters.is_empty() || !spec.graceful_eviction_tasks.is_empty();
     // A victim would take the capacity back from its preemptor.
     let is_victim = snapshot
@@ -56,6 +66,17 @@ pub(super) fn previous_placement(
     }
     clusters.sort_by(|a, b| a.name.cmp(&b.name));
     clusters
+}
+
+/// Returns whether a workload with claims is scaled up from zero. Its shares of zero would not hold it where it has run. One that has
+/// never run is in all open clusters, and has no reason to prefer any.
+fn wakes_beside_data(facts: Facts<'_>, spec: &ResourceBindingSpec) -> bool {
+    let is_waking = binding::is_divided(spec)
+        && !spec.clusters.is_empty()
+        && binding::total(&spec.clusters) == 0;
+    is_waking
+        && has_claims(facts.object)
+        && open_clusters(facts.snapshot, spec).any(|view| !binding::has(&spec.clusters, &view.name))
 }
 
 fn max_clusters(placement: &Placement) -> Option<usize> {

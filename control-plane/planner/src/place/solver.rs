@@ -12,7 +12,7 @@ use evenkeel_placement::{
     reservations::OtherWorkloads,
 };
 use evenkeel_shared::{
-    binding::{ResourceBindingSpec, TargetCluster},
+    binding::{ReplicaRequirements, ResourceBindingSpec, TargetCluster},
     delivery::FORMER_UID_ANNOTATION,
     well_known,
 };
@@ -125,6 +125,10 @@ impl<'a> Solver<'a> {
                 .to_mut()
                 .graceful_eviction_tasks
                 .retain(|task| !terms.reopened.contains(&task.from_cluster));
+        }
+        // Without replicas and requests, a workload would pass for an object without pods, and spread to every cluster.
+        if info.replicas == Some(0) && spec.replica_requirements.is_none() {
+            asked.to_mut().replica_requirements = Some(ReplicaRequirements::default());
         }
         let alone = terms.leads_group.then(|| OtherWorkloads {
             near: None,

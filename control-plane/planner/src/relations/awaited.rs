@@ -1,12 +1,13 @@
 //! A workload starts in a cluster only after what it names has been applied there. It could otherwise start on somebody else's ConfigMap
 //! of that name, look healthy, and replace the copy that has the right one.
 //!
-//! Only what this control plane is to deliver to that cluster is waited for. Anything else may be the member's own.
+//! An edit waits likewise for what it newly names, unless a rollout orders the two. Only what this control plane is to deliver to that
+//! cluster is waited for. Anything else may be the member's own.
 
 use std::{collections::BTreeSet, sync::Arc};
 
 use evenkeel_placement::fleet::ClusterView;
-use evenkeel_render::template::TemplateInfo;
+use evenkeel_render::{template::TemplateInfo, work};
 use evenkeel_shared::{condition, key::Key, policy::PurgeMode, well_known};
 
 use super::{
@@ -26,7 +27,7 @@ use crate::{
     objects::binding,
 };
 
-/// Returns, for each cluster in which the template has yet to start, the first object that it waits for.
+/// Returns, for each cluster in which the template or its edit has yet to start, the first object that it waits for.
 pub(super) fn dependencies(
     subject: Subject<'_>,
     snapshot: &Snapshot<'_>,
@@ -36,28 +37,39 @@ pub(super) fn dependencies(
     let Some(own) = &snapshot.binding else {
         return Ok(awaited);
     };
-    let new_clusters: Vec<Arc<ClusterView>> = own
+    let generation = snapshot
+        .template
+        .and_then(|template| template["metadata"]["generation"].as_i64());
+    let is_staged = strategy_name(own).is_some();
+    let is_due = |cluster: &str| match snapshot.works.get(cluster) {
+        Some(current) => !is_staged && work::template_generation(current) != generation,
+        None => true,
+    };
+    let due_clusters: Vec<Arc<ClusterView>> = own
         .spec
         .clusters
         .iter()
-        .filter(|target| !snapshot.works.contains_key(&target.name))
+        .filter(|target| is_due(&target.name))
         .filter_map(|target| subject.source.cluster(&target.name))
         .collect();
-    if new_clusters.is_empty() {
+    if due_clusters.is_empty() {
         return Ok(awaited);
     }
 
     let in_template = named_in(subject, snapshot, None);
     let mut read = std::collections::BTreeMap::new();
-    for cluster in &new_clusters {
+    for cluster in &due_clusters {
         let mut named = if snapshot.overrides.is_empty() {
             in_template.clone()
         } else {
             named_in(subject, snapshot, Some(cluster))
         };
         // With overrides, a revision has the dependencies of all clusters, and each gets only those that the template names there.
-        if strategy_name(own).is_some() && snapshot.overrides.is_empty() {
+        if is_staged && snapshot.overrides.is_empty() {
             named.extend(subject.source.staged_dependencies(subject.key));
+        }
+        if !named.is_empty() {
+            named = &named - &named_by_copy(subject, snapshot, &cluster.name);
         }
         for key in named {
             if !read.contains_key(&key) {
@@ -94,6 +106,20 @@ fn named_in(
         .map(|manifest| in_namespace_of(template, manifest));
     let object = overridden.as_ref().unwrap_or(template);
     references::of(subject.source, &snapshot.interpreter, object).map_or_default(|named| named.keys)
+}
+
+/// Returns what the manifest names that a cluster has already.
+fn named_by_copy(subject: Subject<'_>, snapshot: &Snapshot<'_>, cluster: &str) -> BTreeSet<Key> {
+    let manifest = snapshot
+        .works
+        .get(cluster)
+        .and_then(|work| work.spec.workload.manifests.first());
+    let Some((template, manifest)) = snapshot.template.zip(manifest) else {
+        return BTreeSet::new();
+    };
+    let manifest = in_namespace_of(template, manifest.clone());
+    references::of(subject.source, &snapshot.interpreter, &manifest)
+        .map_or_default(|named| named.keys)
 }
 
 /// A template that the workload names.

@@ -2,7 +2,8 @@
 //! their traffic before they end. A workload has left when its Work is gone.
 //!
 //! - An object that `propagateDeps` has brought stays placed in all of [`clusters_of`] its workload.
-//! - An object that a policy places stays in the clusters that [`Follower::leave_after_workloads`] finds, where Pace keeps its copy.
+//! - An object that a policy places stays in the clusters that [`Follower::leave_after_workloads`] finds, where Pace keeps its copy
+//!   unless the object's own eviction is `Directly`.
 //!
 //! A silent cluster cannot report that a workload has left. Its Works are then deleted together, and its agent keeps the order.
 

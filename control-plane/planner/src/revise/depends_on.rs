@@ -55,11 +55,7 @@ impl Revision<'_> {
             };
         };
         if prerequisite.is_some() {
-            let mut kept = self
-                .resized(current, &next)
-                .unwrap_or_else(|| current.without_status());
-            kept.spec.suspend_dispatching = next.spec.suspend_dispatching;
-            return Ok(kept);
+            return Ok(self.with_content_of(current, &next));
         }
         if current.spec != next.spec
             && order_of(self.binding).is_some_and(|order| !order.depends_on.is_empty())

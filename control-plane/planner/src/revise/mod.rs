@@ -218,7 +218,15 @@ impl<'a> Revision<'a> {
             self.render(selection, cluster, sized)
                 .map_err(Wait::Unrenderable)?
         };
-        let work = self.in_order(name, work)?;
+        let mut work = self.in_order(name, work)?;
+        if let Some(current) = current
+            && let Some(dependency) = snapshot.awaited_dependencies.get(name)
+        {
+            work = self.with_content_of(current, &work);
+            if work.spec == current.spec {
+                return Err(Wait::Dependency(dependency.clone()));
+            }
+        }
         guards::check(snapshot, current, &work)?;
         if !is_stand_in && current.is_some_and(|current| current.spec == work.spec) {
             return Ok(work);
@@ -245,10 +253,7 @@ impl<'a> Revision<'a> {
             _ if self.hold == ChangeLimit::Everything && grows => Err(Wait::Quota),
             _ if !is_stand_in => Ok(work),
             Some(current) => {
-                let mut kept = self
-                    .resized(current, &work)
-                    .unwrap_or_else(|| current.without_status());
-                kept.spec.suspend_dispatching = work.spec.suspend_dispatching;
+                let kept = self.with_content_of(current, &work);
                 (kept.spec != current.spec)
                     .then_some(kept)
                     .ok_or(Wait::Quota)
@@ -362,6 +367,15 @@ impl<'a> Revision<'a> {
             return None;
         }
         self.resized(current, next)
+    }
+
+    /// Returns the `current` Work with what of the `next` no wait for a content holds back: its replicas and its suspension.
+    fn with_content_of(&self, current: &TrackedWork, next: &TrackedWork) -> TrackedWork {
+        let mut kept = self
+            .resized(current, next)
+            .unwrap_or_else(|| current.without_status());
+        kept.spec.suspend_dispatching = next.spec.suspend_dispatching;
+        kept
     }
 
     /// Returns the `current` Work with the replicas of the `next`, and no other change.

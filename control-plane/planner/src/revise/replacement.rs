@@ -46,7 +46,9 @@ impl Revision<'_> {
         if self.selector.is_withheld(view) {
             return Some(Wait::Rollout);
         }
-        if let Some(dependency) = snapshot.awaited_dependencies.get(name) {
+        if !snapshot.works.contains_key(name)
+            && let Some(dependency) = snapshot.awaited_dependencies.get(name)
+        {
             return Some(Wait::Dependency(dependency.clone()));
         }
         if has_only_running_parts {
