@@ -149,6 +149,11 @@ leader() {
     return 1
 }
 
+# Replicas that start together have to find the key. One that began without it could not read what another has written since.
+if [ ! -e "$data_dir/encryption.key" ]; then
+    (umask 077 && head -c 32 /dev/urandom | base64 >"$data_dir/encryption.key")
+fi
+
 say "Starting three etcd members and three control plane replicas"
 for n in "${numbers[@]}"; do start_member "$n"; done
 for n in "${numbers[@]}"; do start_replica "$n"; done

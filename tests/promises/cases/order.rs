@@ -241,6 +241,8 @@ fn an_edit_waits_for_an_object_that_it_newly_names_and_scaling_does_not() {
         .await;
         member.wait_for_value(WEB, "/status/readyReplicas", 2).await;
         member.assert_stays(WEB, SOURCE, "first").await;
+        hub.wait_for_condition(&binding("web-deployment"), "FullyApplied", "False")
+            .await;
         assert_ne!(member.get("v1/configmaps/first").await, Value::Null);
 
         member.delete("v1/configmaps/second").await;

@@ -97,6 +97,13 @@ pub fn works<'a>(facts: Facts<'a>, revision: &'a Revision<'a>, pace: &'a Pace<'a
                 }
                 None
             }
+            // A hold must not make a cluster look current that a rollout has yet to reach.
+            (Step::Hold, Some(_)) if binding::has(&binding.spec.clusters, name) => {
+                if view.is_some_and(|view| writer.has_earlier_content(view)) {
+                    writer.writes.staged.insert(name.to_owned());
+                }
+                None
+            }
             (Step::Remove(permit), Some(current)) => {
                 let cause = if view.is_some_and(|view| !view.terminating) {
                     RemovalCause::ClusterNotChosen
@@ -204,15 +211,8 @@ impl<'a> Writer<'a> {
         self.writes
             .earlier_selectors
             .extend(held_for.map(|labels| (name.to_owned(), labels.workload.clone())));
-        let is_behind = matches!(selection, Selection::Earlier(_))
+        let is_behind = self.has_earlier_content(view)
             || held_for.is_some()
-            || snapshot
-                .awaited_dependencies
-                .get(name)
-                .is_some_and(|dependency| dependency.state == DependencyState::Withheld)
-            || snapshot.order.prerequisites.contains_key(name)
-            || selector.is_behind(name)
-            || selector.is_withheld(view)
             || (matches!(next, Err(Wait::Rollout))
                 && (selector.is_left_over(view) || selector.is_frozen(view)));
         if is_behind && !matches!(next, Err(Wait::Terminating)) {
@@ -224,6 +224,24 @@ impl<'a> Writer<'a> {
                 self.writes.kept.insert(name.to_owned(), keep);
             }
         }
+    }
+
+    /// Returns whether a rollout, a `dependsOn` or a dependency keeps the latest content from a cluster.
+    fn has_earlier_content(&self, view: &ClusterView) -> bool {
+        let snapshot = self.facts.snapshot;
+        let selector = &self.revision.selector;
+        let name = view.name.as_str();
+        let awaits_dependency = snapshot
+            .awaited_dependencies
+            .get(name)
+            .is_some_and(|dependency| {
+                dependency.state == DependencyState::Withheld || snapshot.works.contains_key(name)
+            });
+        matches!(selector.select(view), Selection::Earlier(_))
+            || awaits_dependency
+            || snapshot.order.prerequisites.contains_key(name)
+            || selector.is_behind(name)
+            || selector.is_withheld(view)
     }
 
     fn write(&mut self, view: &ClusterView, mut work: TrackedWork) {

@@ -4,7 +4,11 @@
 //! An edit waits likewise for what it newly names, unless a rollout orders the two. Only what this control plane is to deliver to that
 //! cluster is waited for. Anything else may be the member's own.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    borrow::Cow,
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use evenkeel_placement::fleet::ClusterView;
 use evenkeel_render::{template::TemplateInfo, work};
@@ -57,7 +61,7 @@ pub(super) fn dependencies(
     }
 
     let in_template = named_in(subject, snapshot, None);
-    let mut read = std::collections::BTreeMap::new();
+    let mut read = BTreeMap::new();
     for cluster in &due_clusters {
         let mut named = if snapshot.overrides.is_empty() {
             in_template.clone()
@@ -97,15 +101,19 @@ fn named_in(
     let Some(template) = snapshot.template else {
         return BTreeSet::new();
     };
-    let overridden = cluster
-        .and_then(|cluster| {
-            snapshot
-                .render_inputs
-                .overridden(template, &snapshot.overrides, cluster)
-        })
-        .map(|manifest| in_namespace_of(template, manifest));
-    let object = overridden.as_ref().unwrap_or(template);
-    references::of(subject.source, &snapshot.interpreter, object).map_or_default(|named| named.keys)
+    let object = match cluster {
+        None => Cow::Borrowed(template),
+        Some(cluster) => {
+            let inputs = &snapshot.render_inputs;
+            // A wait would hide the error of the overrides.
+            let Some(manifest) = inputs.overridden(template, &snapshot.overrides, cluster) else {
+                return BTreeSet::new();
+            };
+            Cow::Owned(in_namespace_of(template, manifest))
+        }
+    };
+    references::of(subject.source, &snapshot.interpreter, &object)
+        .map_or_default(|named| named.keys)
 }
 
 /// Returns what the manifest names that a cluster has already.

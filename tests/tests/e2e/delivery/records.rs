@@ -161,6 +161,7 @@ async fn a_replacement_does_not_start_on_a_foreign_config_map() {
         .apply_policy("apps/v1/Deployment", "m1", "", "propagateDeps: true")
         .await;
     hub.wait_for_available("web", 1).await;
+    fleet.m[1].run("create namespace $NS").await;
     fleet.m[1]
         .run("create configmap settings --from-literal=v=foreign")
         .await;
