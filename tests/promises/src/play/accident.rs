@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use evenkeel_shared::well_known::AGENT_MANAGER;
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
@@ -114,12 +115,11 @@ impl Player<'_> {
                 object["metadata"][field].take();
             }
             let member = &self.fleet.members[cluster.0].objects;
+            // As in a backup, the agent is the manager of its fields.
+            let path =
+                format!("{root}/namespaces/{namespace}/{plural}?fieldManager={AGENT_MANAGER}");
             // A member refuses the generated selector of a Job.
-            drop(
-                member
-                    .create(&format!("{root}/namespaces/{namespace}/{plural}"), &object)
-                    .await,
-            );
+            drop(member.create(&path, &object).await);
         }
         for member in &self.fleet.members {
             let restart = Crash {

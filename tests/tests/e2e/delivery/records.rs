@@ -79,6 +79,35 @@ async fn a_member_that_comes_back_with_a_deleted_single_writer_loses_it_again() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn what_a_restore_of_a_member_brings_back_is_listed_by_an_agent_that_kept_running() {
+    let mut fleet = Fleet::with_members(vec![Target::dedicated("m1").await], &[]).await;
+    fleet
+        .apply_policy("v1/Secret v1/ConfigMap", "m1", "", "")
+        .await;
+    fleet.hub.run("create secret generic deleted").await;
+    fleet.m[0].wait_for_object("v1/secrets/deleted").await;
+    fleet.members[0].kubernetes().back_up();
+    fleet.hub.run("delete secret deleted").await;
+    fleet
+        .hub
+        .wait_for_deletion(&binding("deleted-secret"))
+        .await;
+    // The next process does not know of the deletion, and delivers only after its first scan.
+    fleet.agents[0].kill();
+    fleet.agents[0].restart();
+    fleet.hub.run("create configmap later").await;
+    fleet.m[0].wait_for_object("v1/configmaps/later").await;
+
+    fleet.members[0].kubernetes().restore().await;
+    wait_for_output(
+        &fleet.control_plane,
+        &["status", "-A"],
+        "m1 has this delivered object",
+    )
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_emergency_stop_ends_the_attempts_to_delete_a_restored_object() {
     const SECRET: &str = "v1/secrets/deleted";
     const KEEP_SECRETS: &str = "

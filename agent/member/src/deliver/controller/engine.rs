@@ -200,53 +200,55 @@ impl WorkController {
             };
             let timer = [timer, diagnosis, scanner.due].into_iter().flatten().min();
             tokio::select! {
-                event = events.recv() => match event {
-                    Some(ControllerEvent::Work(event)) => state.handle_work_event(event),
-                    Some(ControllerEvent::Cluster(gate)) => {
-                        state.needs_scan |= gate.restored.is_some();
-                        state.listed_restore.clone_from(&gate.restored);
-                        if gate.follows(&watched) {
-                            state.set_gate(gate);
-                        }
-                    }
-                    Some(ControllerEvent::Object(served, event)) => {
-                        let restored = self.handle_object_event(&mut state, &served, event);
-                        if !state.gate.is_paused && let Some((key, uid)) = restored {
-                            second_deletions.spawn(self.reconciler(&state).remove_restored(key, uid));
-                        }
-                    }
-                    None => return,
-                },
-                Some(testified) = testimonies.join_next() => match testified {
-                    Ok(Some(gate)) if gate.follows(&watched) => state.set_gate(gate),
-                    Ok(_) => state.set_gate(watched.clone()),
-                    Err(_) => {}
-                },
-                Some(namespace) = autoscaler_changes.recv() => self.autoscalers_changed(&mut state, namespace.as_ref()),
-                Some(done) = reconciles.join_next_with_id() => match done {
-                    Ok((id, (work, outcome))) => {
-                        state.queue.finish(&running.remove(&id).unwrap_or_default());
-                        self.finish_reconcile(&mut state, &work, outcome);
-                        self.sync_object_watches(&mut state, &mut watchers, &sender);
-                        self.watch_autoscalers(&mut state, &mut watchers, &autoscaler_sender);
-                    }
-                    Err(error) => {
-                        tracing::error!(%error, "Work reconcile task failed");
-                        state.queue.finish(&running.remove(&error.id()).unwrap_or_default());
-                    }
-                },
-                Some(Ok(step)) = scanner.tasks.join_next() => scanner.finish(&mut state, step),
-                Some(_) = second_deletions.join_next() => {}
-                Ok(()) = cluster.changed() => {}
-                // Both senders live as long as the agent.
-                Ok(()) = self.served.changed() => self.apis_changed(&mut state),
-                Ok(()) = self.ready.changed() => {
-                    if *self.ready.borrow_and_update() {
-                        state.retry_all();
-                    }
-                }
-                () = sleep_until(timer) => {}
-            }
+                           event = events.recv() => match event {
+                               Some(ControllerEvent::Work(event)) => state.handle_work_event(event),
+                               Some(ControllerEvent::Cluster(gate)) => {
+                                   state.needs_scan |= gate.restored.is_some();
+                                   state.listed_restore.clone_from(&gate.restored);
+                                   if gate.follows(&watched) {
+                                       state.set_gate(gate);
+                                   }
+                               }
+                               Some(ControllerEvent::Object(served, event)) => {
+                                   let restored = self.handle_object_event(&mut state, &served, event);
+                                   if !state.gate.is_paused && let Some((key, uid)) = restored {
+                                       second_deletions.spawn(self.reconciler(&state).remove_restored(key, uid));
+                                   }
+                               }
+                               None => return,
+                           },
+                           Some(testified) = testimonies.join_next() => match testified {
+                               Ok(Some(gate)) if gate.follows(&watched) => state.set_gate(gate),
+                               Ok(_) => state.set_gate(watched.clone()),
+                               Err(_) => {}
+                           },
+                           Some(namespace) = autoscaler_changes.recv() => self.autoscalers_changed(&mut state, namespace.as_ref()),
+                           Some(done) = reconciles.join_next_with_id() => match done {
+                               Ok((id, (work, outcome))) => {
+                                   state.queue.finish(&running.remove(&id).unwrap_or_default());
+                                   self.finish_reconcile(&mut state, &work, outcome);
+                                   self.sync_object_watches(&mut state, &mut watchers, &sender);
+                                   self.watch_autoscalers(&mut state, &mut watchers, &autoscaler_sender);
+                               }
+                               Err(error) => {
+                                   tracing::error!(%error, "Work reconcile task failed");
+                                   state.queue.finish(&running.remove(&error.id()).unwrap_or_default());
+                               }
+                           },
+                           Some(Ok(step)) = scanner.tasks.join_next() => scanner.finish(&mut state, step),
+                           Some(_) = second_deletions.join_next() => {}
+                           Ok(()) = cluster.changed() => {}
+                           // Both senders live as long as the agent.
+                           Ok(()) = self.served.changed() => self.apis_changed(&mut state),
+                           Ok(()) = self.ready.changed() => {
+                               if *self.ready.borrow_and_update() {
+                                   state.retry_all();
+            // It may come back from a backup, with objects whose Works have ended.
+            state.needs_scan = true;
+                               }
+                           }
+                           () = sleep_until(timer) => {}
+                       }
         }
     }
 
@@ -509,6 +511,7 @@ impl WorkController {
             if !needed {
                 watch.abort();
                 state.seen.remove(served);
+                state.listed_kinds.remove(served);
             }
             needed
         });

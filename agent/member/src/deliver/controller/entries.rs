@@ -193,6 +193,8 @@ pub(crate) struct ControllerState {
     awaiting_sync: BTreeSet<String>,
     /// The objects seen so far by each list in progress.
     pub seen: HashMap<RestMapping, HashSet<ObjectKey>>,
+    /// The kinds whose watch has completed a list.
+    pub listed_kinds: HashSet<RestMapping>,
     pub watches: HashMap<RestMapping, AbortHandle>,
     pub autoscaler_watch: Option<AbortHandle>,
     /// The uids of the objects that were deleted last, oldest first.

@@ -1,7 +1,8 @@
 //! Reports the delivered objects that no Work names and, after a restore of the control plane, those that are newer than their Works.
 //!
-//! A scan lists the metadata of the managed objects of every kind. So it runs only when Works may have been lost: after a complete
-//! list of Works that is the first or lacks a cached one, and after a restore. The kinds of leftovers are listed again while there are any.
+//! A scan lists the metadata of the managed objects of every kind. So it runs only when Works may have been lost or objects may have
+//! returned: after a complete list of Works that is the first or lacks a cached one, after a restore, and after an outage of the member.
+//! The kinds of leftovers are listed again while there are any.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

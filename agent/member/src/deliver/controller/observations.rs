@@ -38,6 +38,9 @@ impl WorkController {
             }
             Event::Synced => {
                 let seen = state.seen.remove(served)?;
+                // A restore of the member interrupts every watch, and may be over between two probes.
+                let is_first_list = state.listed_kinds.insert(served.clone());
+                state.needs_scan |= !is_first_list;
                 // A shared namespace lacks the managed label, so the list never includes it.
                 for (shared, observation) in
                     [(false, Observation::Missing), (true, Observation::Recheck)]
