@@ -1,5 +1,9 @@
 //! Moves that wait for a timer, or for something that does not come.
 
+use std::time::Duration;
+
+use tokio::time::sleep;
+
 use crate::fleet::*;
 
 #[test]
@@ -252,4 +256,24 @@ fn replicas_that_inherited_constraints_divide_fail_over() {
             fleet.m[1].wait_for_available("web", 4).await;
         },
     );
+}
+
+#[test]
+fn a_restart_does_not_rewrite_why_an_eviction_waits() {
+    case(1, &[], async |fleet| {
+        let hub = &fleet.hub;
+        let address = binding("web-deployment");
+        fleet.apply_policy(DEPLOYMENT, "m1", "", "").await;
+        hub.apply(&deployment("replicas: 1", APP)).await;
+        hub.wait_for_available("web", 1).await;
+        hub.drain(M1).await;
+        sleep(Duration::from_mins(2)).await;
+        let before = hub.get(&address).await;
+        assert_eq!(before["status"]["waits"][0]["step"], "Eviction");
+
+        fleet.restart_control_plane().await;
+        sleep(Duration::from_mins(2)).await;
+        let version = hub.field(&address, "/metadata/resourceVersion").await;
+        assert_eq!(version, before["metadata"]["resourceVersion"]);
+    });
 }

@@ -12,10 +12,11 @@ use evenkeel_render::{
     text,
 };
 use evenkeel_shared::{
-    binding::{AggregatedStatusItem, ResourceBindingStatus},
+    binding::{AggregatedStatusItem, BindingWait, ResourceBindingStatus},
     condition,
     delivery::IN_SYNC,
     job,
+    moves::MoveStep,
     state::WorkloadState,
     well_known,
 };
@@ -123,6 +124,18 @@ pub(crate) fn update(
             .or(progress.unplaced);
     }
     status.waits = progress.listed_waits;
+    if let Some(before) = standing {
+        // Why an eviction waits is known again only once it has been tried.
+        let is_eviction = |wait: &BindingWait| wait.step == Some(MoveStep::Eviction);
+        status.waits.retain(|wait| !is_eviction(wait));
+        status.waits.extend(
+            before
+                .waits
+                .iter()
+                .filter(|wait| is_eviction(wait))
+                .cloned(),
+        );
+    }
     conditions::set_moving(&mut status, progress.moving, now);
     conditions::name_earlier_selectors(
         &mut status,

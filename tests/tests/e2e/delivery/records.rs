@@ -92,11 +92,14 @@ async fn what_a_restore_of_a_member_brings_back_is_listed_by_an_agent_that_kept_
         .hub
         .wait_for_deletion(&binding("deleted-secret"))
         .await;
-    // The next process does not know of the deletion, and delivers only after its first scan.
+    // The next process does not know of the deletion, and its first scan finds nothing.
     fleet.agents[0].kill();
     fleet.agents[0].restart();
     fleet.hub.run("create configmap later").await;
     fleet.m[0].wait_for_object("v1/configmaps/later").await;
+    fleet.m[0]
+        .assert_stays("v1/secrets/deleted", "/metadata", Value::Null)
+        .await;
 
     fleet.members[0].kubernetes().restore().await;
     wait_for_output(
