@@ -357,7 +357,6 @@ metadata:
 spec:
   resourceSelectors:
   - {apiVersion: "*", kind: "*"}
-  statusAggregation: Worst
   placement: {}
 MANIFESTS
     hub create deployment cache -n tools --image "$image" --replicas 2

@@ -1,4 +1,4 @@
-# Runs a Deployment in paris and moves it to ohio on a failure. The control plane must run with --failover.
+# Runs a Deployment in paris and moves it to ohio on a failure.
 # See docs/concepts/failover.md.
 apiVersion: v1
 kind: Namespace

@@ -9,6 +9,8 @@ use serde_json::Value;
 pub const IN_SYNC: &str = "InSync";
 /// The reason of [`IN_SYNC`] while a member rejects a deletion, or a finalizer holds it.
 pub const DELETION_BLOCKED: &str = "DeletionBlocked";
+/// The reason of [`IN_SYNC`] while something in the member keeps undoing the agent's writes.
+pub const FIELD_CONTESTED: &str = "FieldContested";
 /// In the message of [`DELETION_BLOCKED`]: the member has accepted the deletion, so the object cannot be kept any longer.
 pub const BEING_DELETED: &str = "is being deleted";
 /// The condition of a Work that names the last edits in the member that its agent has reverted, and the reason of the event for each.

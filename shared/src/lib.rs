@@ -17,6 +17,7 @@ pub mod capacity;
 pub mod cluster;
 pub mod coalesce;
 pub mod condition;
+pub mod confirmed;
 pub mod costly;
 pub mod customization;
 pub mod decode;

@@ -10,6 +10,14 @@ use crate::{
 pub const TAINT_OUT_OF_SERVICE: &str = "cluster.evenkeel.io/out-of-service";
 /// The value of the drain taint with which workloads leave without a replacement.
 pub const DRAIN_FORCE: &str = "force";
+/// The value of the drain taint with which objects also leave their data behind.
+pub const DRAIN_LEAVE_DATA: &str = "leave-data";
+/// The condition of a Work whose custom resource owns claims, or has a finalizer of the member. It is True or absent.
+pub const HOLDS_DATA: &str = "HoldsData";
+/// On a Work: its template is being deleted in the foreground, so the Work stays until the object's pods have ended.
+pub const FOREGROUND_ANNOTATION: &str = "work.evenkeel.io/foreground";
+/// On a Work: a value that changes when a user changes the replicas. The agent then applies them once, even beside an autoscaler.
+pub const SCALED_ANNOTATION: &str = "work.evenkeel.io/scaled";
 /// On a Cluster: `Cordoned`, `Draining` or [`DRAINED`], as the control plane has last recorded it in an event.
 pub const MAINTENANCE_ANNOTATION: &str = "cluster.evenkeel.io/maintenance";
 /// The state of a draining cluster that has nothing left to evict.
@@ -79,7 +87,7 @@ words! {
     pub enum Fencing {
         /// The graceful eviction timeout.
         Timeout = "Timeout",
-        /// The taint `cluster.evenkeel.io/out-of-service`.
+        /// The taint `cluster.evenkeel.io/out-of-service`. This is the default.
         Required = "Required",
     }
 }

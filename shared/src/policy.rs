@@ -103,7 +103,7 @@ wire! {
         pub dependent_overrides: Vec<String>,
         /// The scheduler for the resources. Evenkeel only schedules for `default-scheduler`, the default. Immutable.
         pub scheduler_name: String,
-        /// How workloads fail over when a cluster or the application fails.
+        /// How workloads fail over when a cluster or the application fails. With it they do so without `--failover`, also if they hold data.
         pub failover: Option<FailoverBehavior>,
         /// How to handle an object that already exists in a member cluster: `Abort` (default) or `Overwrite`.
         pub conflict_resolution: Option<ConflictResolution>,
@@ -115,9 +115,8 @@ wire! {
         pub preserve_resources_on_deletion: Option<bool>,
         /// The PriorityClass that determines which workloads are scheduled first.
         pub schedule_priority: Option<SchedulePriority>,
-        /// How a workload's replicas show in its template's status: `Sum` over all clusters, or those of the `Worst`
-        /// cluster, which Helm and Flux need to wait for it. `WorstReady` leaves out clusters that are not Ready. Defaults to the
-        /// control plane's `--status-aggregation`.
+        /// How a workload's replicas show in its template's status: `Sum` over all clusters, or those of the `Worst` cluster.
+        /// `WorstReady`, the default of `--status-aggregation`, leaves out the copies in clusters that are not Ready.
         pub status_aggregation: Option<StatusAggregation>,
         /// The RolloutStrategy whose stages a change of the selected templates passes. If unset, all clusters get it at once.
         pub rollout_strategy_name: String,
@@ -193,8 +192,8 @@ wire! {
         pub purge_mode: Option<PurgeMode>,
         /// The state to take from the evicted workload's status and set as labels on its replacement.
         pub state_preservation: Option<StatePreservation>,
-        /// With `purgeMode: Directly`, what lets a replacement start while the old cluster is not Ready: the `Timeout` (default), or
-        /// with `Required` only the taint `cluster.evenkeel.io/out-of-service` or the deletion of the Cluster. Only policies have it.
+        /// With `purgeMode: Directly`, what lets a replacement start while the old cluster is not Ready: with `Required` (default) only
+        /// the taint `cluster.evenkeel.io/out-of-service`, and with `Timeout` also the graceful eviction timeout. Only policies have it.
         pub fencing: Option<Fencing>,
     }
 

@@ -1,6 +1,7 @@
 //! `work.evenkeel.io/v1alpha1`: the record that outlives a Work.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use serde_json::Value;
 
 use crate::{
     key::Resource,
@@ -89,4 +90,23 @@ impl WorkRecordSpec {
         objects.extend(&self.claims);
         objects
     }
+}
+
+/// Returns whether a claim has the name that a StatefulSet gives to that of one of its pods: `TEMPLATE-SET-ORDINAL`.
+pub fn is_made_by(set: &Value, claim: &str) -> bool {
+    let Some((prefix, ordinal)) = claim.rsplit_once('-') else {
+        return false;
+    };
+    let name_of = |object: &Value| {
+        object["metadata"]["name"]
+            .as_str()
+            .unwrap_or_default()
+            .to_owned()
+    };
+    let mut templates = set["spec"]["volumeClaimTemplates"]
+        .as_array()
+        .into_iter()
+        .flatten();
+    ordinal.parse::<u32>().is_ok()
+        && templates.any(|template| prefix == format!("{}-{}", name_of(template), name_of(set)))
 }

@@ -12,7 +12,7 @@ use serde::{
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub enum WorkloadState {
-    /// A restore would take a member back.
+    /// A restore would take a member back, or a move would leave data behind.
     AwaitingConfirmation,
     /// The latest revision has failed or was rejected, and the clusters have the stable one.
     RolledBack,
@@ -24,7 +24,7 @@ pub enum WorkloadState {
     ApplyFailed,
     /// Pods do not run, or a controller in a member reports a failure.
     Degraded,
-    /// A member blocks a deletion, or keeps changing a field.
+    /// A member blocks a deletion, has an edit of its own, or lacks an object that the workload uses.
     OutOfSync,
     /// A FederatedResourceQuota blocks a change, and the clusters keep what they have.
     QuotaExceeded,

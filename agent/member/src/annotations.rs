@@ -38,8 +38,45 @@ pub(crate) async fn write(
         };
         tracing::debug!(%error, annotation = key, "failed to annotate the Cluster");
         if !error.is_passing() && !error.is_conflict() {
+            // The earlier report would be believed, and a missing one is shown as such.
+            let withdrawal = json!({"metadata": {"annotations": {key: null}}});
+            if !read(&cluster.borrow(), key).is_empty() {
+                drop(
+                    control
+                        .merge::<_, serde::de::IgnoredAny>(&path, &withdrawal)
+                        .await,
+                );
+            }
             break;
         }
         tokio::time::sleep(WRITE_RETRY).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::fake::{FakeApiServer, MAX_ANNOTATION_BYTES};
+
+    #[tokio::test]
+    async fn a_report_that_is_refused_takes_the_earlier_one_back() {
+        const PATH: &str = "/apis/cluster.karmada.io/v1alpha1/clusters/m1";
+        let control = FakeApiServer::default();
+        let object = json!({"apiVersion": "cluster.karmada.io/v1alpha1", "kind": "Cluster", "metadata": {"name": "m1", "annotations": {"report": "old"}}});
+        control.put(PATH, object.clone());
+        let (_sender, cluster) = watch::channel(ClusterState {
+            cluster: Arc::new(serde_json::from_value(object).unwrap()),
+            removed: false,
+        });
+        write(
+            &control.client(),
+            &cluster,
+            "report",
+            &"x".repeat(MAX_ANNOTATION_BYTES),
+        )
+        .await;
+        assert!(control.get(PATH).unwrap()["metadata"]["annotations"]["report"].is_null());
     }
 }

@@ -83,7 +83,8 @@ impl FakeApiServer {
                     .collect()
                     .await
                     .map(http_body_util::Collected::to_bytes);
-                let body = serde_json::from_slice(&bytes.unwrap_or_default()).unwrap_or_default();
+                let body: Value =
+                    serde_json::from_slice(&bytes.unwrap_or_default()).unwrap_or_default();
                 let kind = parts
                     .headers
                     .get(http::header::CONTENT_TYPE)
@@ -96,8 +97,11 @@ impl FakeApiServer {
                     .is_some_and(|query| query.contains("force=true"));
                 let path = parts.uri.path();
                 let conflict = fake.0.lock().conflict(path, &kind, forced);
+                let annotations = &body["metadata"]["annotations"];
+                let is_too_long = annotations.to_string().len() > MAX_ANNOTATION_BYTES;
                 let (code, response) = match conflict {
                     Some(rejected) => rejected,
+                    None if is_too_long => failure(422, "Invalid"),
                     None => fake.0.lock().handle(&parts.method, path, &kind, body),
                 };
                 let mut response = Response::new(Full::new(Bytes::from(response.to_string())));
@@ -111,6 +115,9 @@ impl FakeApiServer {
         )
     }
 }
+
+/// The limit of Kubernetes on the annotations of one object.
+pub(crate) const MAX_ANNOTATION_BYTES: usize = 256 * 1024;
 
 fn failure(code: u16, reason: &str) -> (u16, Value) {
     let status = json!({"kind": "Status", "status": "Failure", "code": code, "reason": reason, "message": reason});

@@ -70,7 +70,7 @@ impl Client {
             } => {
                 let request = self.request(kind, "update", namespace, name, Some("status"));
                 let replace = update::replace_status(server, &request, resource_version, status);
-                Box::pin(replace).await?
+                self.tracked(&request, name, Box::pin(replace)).await?
             }
         };
         Ok(match response.payload {

@@ -17,6 +17,7 @@
 //! - [`patch`]: JSON patch, merge patch, strategic merge and server-side apply, as pure functions
 //! - [`protobuf`]: the envelope of protobuf bodies
 //! - [`loopback`]: the client for in-process controllers
+//! - [`failed_writes`]: its writes that keep failing
 //! - [`lifecycle`]: the garbage collector and the namespace controller
 
 #![warn(unreachable_pub)]
@@ -29,6 +30,7 @@ mod by_name;
 pub mod clock;
 pub mod controller_write;
 pub mod crd;
+pub mod failed_writes;
 mod json_type;
 pub mod kind;
 pub mod lifecycle;

@@ -116,6 +116,20 @@ impl Client {
         }
     }
 
+    /// Awaits a write to the object `name`, and records whether it has failed.
+    pub(crate) async fn tracked<T>(
+        &self,
+        request: &ResourceRequest,
+        name: &str,
+        write: impl Future<Output = Result<T, StatusError>>,
+    ) -> Result<T, StatusError> {
+        let result = write.await;
+        self.server
+            .failed_writes()
+            .record(request, name, result.as_ref().err());
+        result
+    }
+
     /// Gets an object. Fails with code 404 if it does not exist.
     pub async fn get(
         &self,
@@ -177,13 +191,15 @@ impl Client {
     ) -> Result<ObjectResponse, StatusError> {
         let request = self.request(kind, "create", namespace, "", None);
         let object = with_type_meta(object, kind);
-        Box::pin(create::create(
+        let name = meta::name(&object).to_owned();
+        let options = WriteOptions::default();
+        let create = Box::pin(create::create(
             &self.server,
             &request,
-            &WriteOptions::default(),
+            &options,
             object.into(),
-        ))
-        .await
+        ));
+        self.tracked(&request, &name, create).await
     }
 
     /// Updates an object, conditionally if it has a `metadata.resourceVersion`. A conflict has code 409.
@@ -239,13 +255,14 @@ impl Client {
         let name = meta::name(&object).to_owned();
         let request = self.request(kind, "update", namespace, &name, subresource);
         let object = with_type_meta(object, &request.kind);
-        Box::pin(update::update(
+        let options = WriteOptions::default();
+        let update = Box::pin(update::update(
             &self.server,
             &request,
-            &WriteOptions::default(),
+            &options,
             object.into(),
-        ))
-        .await
+        ));
+        self.tracked(&request, &name, update).await
     }
 
     /// Returns an object as a create would store it or, if it has a `metadata.resourceVersion`, an update. Nothing is stored, the
@@ -325,7 +342,8 @@ impl Client {
         field_manager: &str,
     ) -> Result<Value, StatusError> {
         let request = self.request(kind, "patch", namespace, name, subresource);
-        let response = self.merge(&request, patch, field_manager).await?;
+        let merge = self.merge(&request, patch, field_manager);
+        let response = self.tracked(&request, name, merge).await?;
         Ok(response.into_value(kind))
     }
 
@@ -368,14 +386,14 @@ impl Client {
             ..WriteOptions::default()
         };
         let request = self.request(kind, "patch", namespace, &name, subresource);
-        let response = Box::pin(patch::patch(
+        let apply = Box::pin(patch::patch(
             &self.server,
             &request,
             &options,
             MediaType::ApplyYaml,
             text.as_bytes(),
-        ))
-        .await?;
+        ));
+        let response = self.tracked(&request, &name, apply).await?;
         Ok(response.into_value(kind))
     }
 
@@ -421,7 +439,8 @@ impl Client {
             resource_version: preconditions.resource_version.clone(),
         };
         let request = self.request(kind, "delete", namespace, name, None);
-        Box::pin(delete::delete(&self.server, &request, &options)).await?;
+        let delete = Box::pin(delete::delete(&self.server, &request, &options));
+        self.tracked(&request, name, delete).await?;
         Ok(())
     }
 }

@@ -5,6 +5,7 @@ use std::error::Error;
 use clap::Args;
 use evenkeel_shared::{
     moves::DRAIN_FORCE,
+    moves::DRAIN_LEAVE_DATA,
     upgrade::TAINTS_ANNOTATION,
     well_known::{NO_EXECUTE, NO_SCHEDULE, TAINT_DRAIN, TAINT_UNSCHEDULABLE},
 };
@@ -19,6 +20,7 @@ use super::remote::{
 pub(super) type Taint = (&'static str, &'static str, Option<&'static str>);
 pub(super) const CORDON: Taint = (TAINT_UNSCHEDULABLE, NO_SCHEDULE, None);
 pub(super) const DRAIN: Taint = (TAINT_DRAIN, NO_EXECUTE, None);
+pub(super) const CONFIRMED_DRAIN: Taint = (TAINT_DRAIN, NO_EXECUTE, Some(DRAIN_LEAVE_DATA));
 pub(super) const FORCED_DRAIN: Taint = (TAINT_DRAIN, NO_EXECUTE, Some(DRAIN_FORCE));
 const MAX_CONFLICTS: usize = 20;
 

@@ -1,17 +1,23 @@
 //! The `drain` command. It taints the cluster, and watches the control plane move the workloads.
 
-use std::{collections::BTreeMap, error::Error, time::Duration};
+use std::{collections::BTreeMap, error::Error, io::IsTerminal, time::Duration};
 
 use clap::Args;
-use evenkeel_control_plane_clusters::drain::progress::{self, Drain, Progress};
+use evenkeel_control_plane_clusters::drain::progress::{self, Drain, Progress, Stage};
 use evenkeel_control_plane_server::config::value::Span;
-use evenkeel_shared::{binding::ResourceBinding, names, pause::PAUSED_ANNOTATION, well_known};
+use evenkeel_shared::{
+    binding::ResourceBinding,
+    moves::{DRAIN_FORCE, DRAIN_LEAVE_DATA},
+    names,
+    pause::PAUSED_ANNOTATION,
+    well_known,
+};
 use serde::Deserialize as _;
 use serde_json::Value;
 use tokio::time::Instant;
 
 use super::{
-    cordon::{CORDON, ClusterFlags, DRAIN, FORCED_DRAIN, change_taints},
+    cordon::{CONFIRMED_DRAIN, CORDON, ClusterFlags, DRAIN, FORCED_DRAIN, change_taints},
     remote::{AdminClient, AdminClientError, CLUSTERS, condition},
     reports::{fetch, text},
     terminal::print,
@@ -35,7 +41,10 @@ pub struct DrainFlags {
     /// Show what would move, be deleted, be preempted or block the drain, and which claims would stay, and change nothing
     #[arg(long, env = "EVENKEEL_DRAIN_DRY_RUN")]
     pub dry_run: bool,
-    /// Delete the workloads in the cluster at once, even those whose replacement is not available or that no other cluster can take
+    /// Also move what holds data in the cluster, without asking. The data stays behind, and the replacements start without it
+    #[arg(long, env = "EVENKEEL_DRAIN_LEAVE_DATA")]
+    pub leave_data: bool,
+    /// Delete the workloads in the cluster at once, even those that hold data, whose replacement is not available or that no other cluster can take
     #[arg(long, env = "EVENKEEL_DRAIN_FORCE")]
     pub force: bool,
 }
@@ -95,10 +104,45 @@ async fn progress_of(
     Ok(found)
 }
 
+/// Lists the objects that hold data in the cluster, and asks once whether they may leave it. Without a terminal, they may not.
+async fn may_leave_data(client: &AdminClient, cluster: &str) -> Result<bool, Box<dyn Error>> {
+    let object = client.get(&format!("{CLUSTERS}/{cluster}")).await?;
+    let value = drain_taint(&object)["value"].as_str();
+    if matches!(value, Some(DRAIN_FORCE | DRAIN_LEAVE_DATA)) {
+        return Ok(false);
+    }
+    let mut held = bindings(client, cluster).await?;
+    let progress = progress::of_cluster((cluster, value), held.clone());
+    held.retain(|binding| {
+        let stays = matches!(
+            progress.get(&progress::description(binding)),
+            Some(Progress::Stays(_))
+        );
+        !stays && progress::is_held_by_data(binding, cluster)
+    });
+    if held.is_empty() {
+        return Ok(false);
+    }
+    print(&format!(
+        "These objects hold data in {cluster}. No move takes it along, and an operator may destroy it:"
+    ));
+    for binding in &held {
+        print(&format!("  {}", progress::description(binding)));
+    }
+    if !std::io::stdin().is_terminal() {
+        return Ok(false);
+    }
+    super::approve::confirm(
+        "Move them, and start their replacements without their data?",
+        "",
+    )?;
+    Ok(true)
+}
+
 /// Prints each change, and returns the last line.
 pub(crate) async fn run(flags: &DrainFlags) -> Result<String, Box<dyn Error>> {
     let (client, cluster) = (flags.target.data.open().await?, &flags.target.cluster);
-    let taints = [CORDON, if flags.force { FORCED_DRAIN } else { DRAIN }];
+
     if flags.dry_run {
         let parameters = [
             ("cluster", &**cluster),
@@ -110,7 +154,14 @@ pub(crate) async fn run(flags: &DrainFlags) -> Result<String, Box<dyn Error>> {
         }
         return Ok(format!("cluster/{cluster} is unchanged (dry run)"));
     }
-    change_taints(&client, cluster, &taints, &[]).await?;
+    let drain = if flags.force {
+        FORCED_DRAIN
+    } else if flags.leave_data || may_leave_data(&client, cluster).await? {
+        CONFIRMED_DRAIN
+    } else {
+        DRAIN
+    };
+    change_taints(&client, cluster, &[CORDON, drain], &[]).await?;
     print(&format!("cluster/{cluster} cordoned"));
     let (deadline, mut known) = (Instant::now() + flags.timeout.0, BTreeMap::new());
     loop {
@@ -140,6 +191,17 @@ pub(crate) async fn run(flags: &DrainFlags) -> Result<String, Box<dyn Error>> {
         known = current;
         if left == 0 {
             return Ok(format!("cluster/{cluster} drained"));
+        }
+        let is_unconfirmed =
+            |progress: &&Progress| matches!(progress, Progress::Leaving(Stage::Unconfirmed, _));
+        let unconfirmed = known.values().filter(is_unconfirmed).count();
+        let is_rest_done = known.values().all(|progress| {
+            is_unconfirmed(&progress) || !matches!(progress, Progress::Leaving(..))
+        });
+        // The bindings show a confirmation only a moment after the taint.
+        let is_confirmed = matches!(drain.1, Some(DRAIN_FORCE | DRAIN_LEAVE_DATA));
+        if unconfirmed > 0 && is_rest_done && !is_confirmed {
+            return Err(format!("{unconfirmed} object(s) stay in {cluster}, because they hold data. `drain {cluster} --leave-data` moves them without it, and `uncordon {cluster}` ends the drain").into());
         }
         if drain_taint(&object).is_null() {
             return Err(

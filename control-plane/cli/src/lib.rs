@@ -33,6 +33,7 @@ mod terminal;
 pub mod token;
 pub mod ui;
 pub mod unjoin;
+mod waits;
 
 use std::path::PathBuf;
 
@@ -108,7 +109,7 @@ pub enum Command {
     Pause(pause::PauseFlags),
     /// Let changes reach paused clusters again, or list them first
     Resume(pause::ResumeFlags),
-    /// After a restore, let the store replace what is newer in the members, or list that first
+    /// End a wait that needs a person: let a workload leave its data, or after a restore let the store replace what is newer in the members
     Confirm(recover::ConfirmFlags),
     /// Delete a delivered object that no Work names from its member
     DeleteLeftover(recover::DeleteLeftoverFlags),

@@ -1,4 +1,4 @@
-//! The commands for what a restore leaves: `confirm` and `delete-leftover`.
+//! The commands `confirm` and `delete-leftover`.
 
 use std::{collections::BTreeSet, error::Error};
 
@@ -6,6 +6,7 @@ use clap::Args;
 use evenkeel_explain::pending::Change;
 use evenkeel_member::watcher::escape;
 use evenkeel_shared::{
+    binding::ResourceBinding,
     holdings::{self, Holdings},
     moves::{DELETION_ANNOTATION, Deletion},
     names::{self, execution_namespace},
@@ -22,7 +23,7 @@ use serde_json::{Value, json};
 use crate::{
     pause::patch_all,
     remote::{AdminClient, Connection, REQUEST_TIMEOUT, cluster_name},
-    reports,
+    reports, waits,
 };
 
 const WORK_API: &str = "/apis/work.karmada.io/v1alpha1";
@@ -99,13 +100,14 @@ pub(crate) async fn confirm(flags: &ConfirmFlags) -> Result<String, Box<dyn Erro
     let named = (flags.object.as_deref())
         .map(|object| Named::parse(object, flags.namespace.as_ref(), &client))
         .transpose()?;
-    let is_meant = |one: &Change| match &named {
-        Some(named) => named.is(&one.kind, &one.namespace, &one.name),
+    let is_template_meant = |kind: &str, namespace: &str, name: &str| match &named {
+        Some(named) => named.is(kind, namespace, name),
         None => flags
             .namespace
             .as_ref()
-            .is_none_or(|namespace| one.namespace == *namespace),
+            .is_none_or(|meant| namespace == meant),
     };
+    let is_meant = |one: &Change| is_template_meant(&one.kind, &one.namespace, &one.name);
     let selector = escape(&format!(
         "{CONFIRMATION_LABEL},{CONFIRMATION_LABEL}!={}",
         Confirmation::Given.as_str()
@@ -117,6 +119,13 @@ pub(crate) async fn confirm(flags: &ConfirmFlags) -> Result<String, Box<dyn Erro
             .then(|| (work.namespace().to_owned(), work.name().to_owned()))
     });
     let works = works.await?;
+    // What is confirmed after a restore decides which moves are due, so those come with the next call.
+    if works.is_empty() {
+        let waiting = waits::find(&client, is_template_meant).await?;
+        if !waiting.is_empty() {
+            return confirm_waits(&client, &waiting, flags.dry_run).await;
+        }
+    }
     match &flags.object {
         Some(object) if works.is_empty() => {
             return Err(format!("{object} awaits no confirmation").into());
@@ -149,6 +158,21 @@ pub(crate) async fn confirm(flags: &ConfirmFlags) -> Result<String, Box<dyn Erro
             .collect::<BTreeSet<_>>()
             .len()
     ))
+}
+
+async fn confirm_waits(
+    client: &AdminClient,
+    waiting: &[ResourceBinding],
+    is_dry_run: bool,
+) -> Result<String, Box<dyn Error>> {
+    let mut lines: Vec<_> = waiting.iter().flat_map(waits::describe).collect();
+    if !is_dry_run {
+        for binding in waiting {
+            waits::confirm(client, binding).await?;
+        }
+        lines.push(format!("{} object(s) confirmed.", waiting.len()));
+    }
+    Ok(lines.join("\n"))
 }
 
 /// Creates the Work that a leftover names, without dispatching it, and deletes that. The agent then deletes the object as after a move,

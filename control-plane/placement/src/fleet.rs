@@ -10,6 +10,7 @@ use evenkeel_shared::{
     cluster::{
         AllocatableModeling, Cluster, ClusterStatus, ResourceList, ResourceModel, ResourceSummary,
     },
+    delivery::{ORPHANED_ANNOTATION, PURGE_ANNOTATION},
     quantity::Quantity,
     taint, well_known,
 };
@@ -101,6 +102,8 @@ pub struct ClusterView {
     pub ready: bool,
     /// Whether the cluster is being deleted.
     pub terminating: bool,
+    /// What its deletion does to the objects in its member.
+    pub removal: Removal,
     /// Why nothing may be changed in the cluster.
     pub pause: Option<evenkeel_shared::pause::Pause>,
     /// The kinds that the cluster serves.
@@ -111,6 +114,31 @@ pub struct ClusterView {
     pub resources: Option<Arc<Resources>>,
     /// The cluster's node topology; `None` if it is not reported.
     pub topology: Option<Arc<Topology>>,
+}
+
+/// What the deletion of a Cluster does to the objects in its member.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Removal {
+    /// Those that are available elsewhere are deleted.
+    #[default]
+    Replaced,
+    /// All stay.
+    Orphan,
+    /// All are deleted, also those that hold data.
+    Purge,
+}
+
+impl Removal {
+    fn of(cluster: &Cluster) -> Self {
+        let annotation = |key: &str| cluster.metadata.annotations.as_ref()?.get(key);
+        if annotation(ORPHANED_ANNOTATION).is_some() {
+            Self::Orphan
+        } else if annotation(PURGE_ANNOTATION).is_some_and(|value| value == "true") {
+            Self::Purge
+        } else {
+            Self::Replaced
+        }
+    }
 }
 
 impl ClusterView {
@@ -154,6 +182,7 @@ impl ClusterView {
             taints,
             ready: ready == Some("True"),
             terminating: cluster.metadata.deletion_timestamp.is_some(),
+            removal: Removal::of(cluster),
             apis: Arc::new(cluster.status.as_ref().map_or_default(apis_of)),
             apis_complete: cluster
                 .condition(well_known::COMPLETE_API_ENABLEMENTS)
@@ -174,6 +203,7 @@ impl ClusterView {
             taints,
             ready,
             terminating,
+            removal,
             pause,
             apis,
             apis_complete,
@@ -188,6 +218,7 @@ impl ClusterView {
             && *taints == other.taints
             && *ready == other.ready
             && *terminating == other.terminating
+            && *removal == other.removal
             && *pause == other.pause
             && *apis_complete == other.apis_complete
             && (Arc::ptr_eq(apis, &other.apis) || *apis == other.apis)

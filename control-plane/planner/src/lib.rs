@@ -29,6 +29,7 @@ pub mod pace;
 pub mod permit;
 pub mod place;
 mod plan;
+pub mod quiet;
 pub mod relations;
 pub mod report;
 pub mod reservation;

@@ -34,6 +34,12 @@ pub fn plan<'a, S: Borrow<Snapshot<'a>>, E>(
     if let Some(object) = crate::observe::unreadable_record(snapshot.borrow()) {
         return Ok(report::holds::unreadable(snapshot.borrow(), &object, now));
     }
+    if let Some(seconds) = crate::quiet::remaining_seconds(snapshot.borrow(), now) {
+        return Ok(Plan {
+            requeue_after: Some(seconds),
+            ..Plan::default()
+        });
+    }
     let template = interpret(snapshot.borrow(), now);
     let placed = place(&mut snapshot, &template)?;
     Ok(render_and_aggregate(

@@ -49,6 +49,7 @@ pub fn binding_after<'a>(snapshot: &'a Snapshot<'_>, plan: &'a Plan) -> Option<&
         && !plan.gated
         && snapshot.quotas.quotas.is_empty()
         && snapshot.rejected.is_empty()
+        && snapshot.lacking.is_empty()
         && rollout.own.stored.is_none()
         && rollout.dependents.is_empty()
         && !job::is_job(template)

@@ -55,6 +55,8 @@ pub enum Wait {
     // A move that is due does not begin.
     /// Too many clusters are not Ready at once.
     Partition,
+    /// The object holds data in the cluster, and nobody has allowed it to leave that.
+    Data,
     /// The first revision has yet to pass its stage in the cluster.
     FirstRevision,
     State(StateError),
@@ -89,6 +91,10 @@ pub enum Wait {
     Leftover(String),
     /// This other cluster runs the orphan of the single writer.
     Orphan(String),
+    /// The member of this deleted Cluster keeps the object's data, or may still run its single writer.
+    Abandoned(String),
+    /// The pods would mount this claim, which is from an earlier namespace of the same name.
+    EarlierData(String),
 
     // A copy stays.
     /// The replacements in these clusters have to serve.
@@ -103,6 +109,8 @@ pub enum Wait {
     Labels,
     FreshReport,
     ActiveJobs,
+    /// This Service or Ingress has an address for the copy, and none for its replacements.
+    Address(String),
     Traffic(Traffic),
     /// The copy keeps more than its share until the other clusters serve theirs.
     Handover,

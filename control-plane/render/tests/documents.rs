@@ -364,3 +364,18 @@ fn aliases_that_expand_without_end_are_refused() {
         assert!(replace_level(&text).is_err());
     }
 }
+
+#[test]
+fn an_addition_leaves_the_block_scalar_at_the_end_of_a_file_as_it_is() {
+    let addition = json!([{"subPath": "/b", "operator": "add", "value": 1}]);
+    for text in ["a: |\n  line", "a:\n  inner: >\n    line", "a: |-\n  line"] {
+        let mut expected: Value = serde_saphyr::from_str(text).unwrap();
+        expected["b"] = json!(1);
+        let edited = overridden("yaml", text, &addition).unwrap();
+        assert_eq!(
+            serde_saphyr::from_str::<Value>(&edited).unwrap(),
+            expected,
+            "{edited}"
+        );
+    }
+}

@@ -15,7 +15,10 @@ use evenkeel_control_plane_common::{cache::decoded::DecodedCache, clock};
 use evenkeel_planner::objects::{binding, skipped::SkippedNamespaces};
 use evenkeel_render::{template::group_of, text};
 use evenkeel_runtime::off_worker_thread;
-use evenkeel_shared::{binding::ResourceBinding, condition, state::WorkloadState, well_known};
+use evenkeel_shared::{
+    binding::ResourceBinding, condition, confirmed, moves::AWAITS_FENCE, state::WorkloadState,
+    well_known,
+};
 use evenkeel_store::{ListQuery, Object, Resource, Scope, Store};
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
@@ -67,9 +70,16 @@ pub struct Summary {
     /// Whether it is a workload that stays placed although no policy claims it any longer.
     #[serde(skip)]
     pub has_lost_policy: bool,
-    /// Whether its move goes on only when a silent cluster returns, or is declared out of service.
+    /// A wait that only a person, or the return of a cluster, ends.
     #[serde(skip)]
-    pub awaits_fence: bool,
+    pub awaited: Option<Awaited>,
+}
+
+/// A wait that may last for good.
+#[derive(Clone, Debug)]
+pub struct Awaited {
+    pub reason: String,
+    pub cluster: String,
 }
 
 impl Summary {
@@ -98,10 +108,14 @@ impl Summary {
             state,
             message: ready.map_or_default(|ready| ready.message.clone()),
             since: since.map(|time| time.0),
-            awaits_fence: status
+            awaited: status
                 .iter()
                 .flat_map(|status| &status.waits)
-                .any(|wait| wait.reason == evenkeel_shared::moves::AWAITS_FENCE),
+                .find(|wait| wait.reason == AWAITS_FENCE || confirmed::is_confirmable(&wait.reason))
+                .map(|wait| Awaited {
+                    reason: wait.reason.clone(),
+                    cluster: wait.cluster_name.clone(),
+                }),
             has_lost_policy: binding::claiming_policy(binding).is_none()
                 && binding.spec.placement.is_some()
                 && binding::runs_pods(&binding.spec),

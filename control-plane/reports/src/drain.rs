@@ -16,6 +16,7 @@ use evenkeel_planner::{
 use evenkeel_render::{template::group_of, text::full_name};
 use evenkeel_shared::{
     binding::{ResourceBinding, TargetCluster},
+    moves::DRAIN_LEAVE_DATA,
     moves::{DRAIN_FORCE, REPLACEMENT_BLOCKED},
     policy::PurgeMode,
     simulation::{PlacementSimulationStatus, SimulatedWorkload},
@@ -52,6 +53,8 @@ pub struct Row {
     /// The PersistentVolumeClaims that stay in the cluster when the workload leaves.
     pub claims: Vec<String>,
     pub plan: String,
+    /// Whether it leaves only after a confirmation, because it holds data in the cluster.
+    pub holds_data: bool,
 }
 
 /// Says what a drain would do to one object that is in the cluster. With `is_direct`, the object does not wait for its replacement.
@@ -110,7 +113,7 @@ fn describe_unchanged(progress: Progress) -> String {
         Progress::Leaving(Stage::Underway, state) => {
             format!("is leaving already: {state}")
         }
-        Progress::Leaving(Stage::Tolerated | Stage::Blocked, state) => {
+        Progress::Leaving(Stage::Tolerated | Stage::Unconfirmed | Stage::Blocked, state) => {
             format!("would block the drain: {state}")
         }
     }
@@ -206,8 +209,11 @@ async fn simulate(
         .iter_mut()
         .find(|one| one["key"] == TAINT_DRAIN)
         .and_then(|taint| {
+            // The plan shows what a confirmation would lead to.
             if is_forced {
                 taint["value"] = DRAIN_FORCE.into();
+            } else if taint["value"] != DRAIN_FORCE {
+                taint["value"] = DRAIN_LEAVE_DATA.into();
             }
             taint["value"].as_str().map(str::to_owned)
         });
@@ -369,11 +375,19 @@ fn tabulate(
         let claims = bound
             .filter(|_| !is_in(&effect.after))
             .and_then(|one| reader.claims_of(one, cluster));
+        let holds_data = !is_in(&effect.after)
+            && bound.is_some_and(|one| progress::is_held_by_data(one, cluster));
+        let plan = if holds_data && !is_forced {
+            format!("holds data that would stay behind. After a confirmation, it {plan}")
+        } else {
+            plan
+        };
         rows.insert(
             name.clone(),
             Row {
                 replicas: shares(effect),
                 claims: claims.unwrap_or_default(),
+                holds_data,
                 ..row(&name, plan).1
             },
         );
@@ -392,6 +406,10 @@ fn tabulate(
                 .get(cluster)
                 .is_some_and(|one| !one.view.ready),
             "The cluster is not Ready. Nothing is deleted there, and the drain does not end, until it returns.",
+        ),
+        (
+            !is_forced && rows.iter().any(|row| row.holds_data),
+            "What holds data leaves only after a confirmation: answer the drain's question, or pass --leave-data.",
         ),
         (
             rows.iter().any(|row| !row.claims.is_empty()),

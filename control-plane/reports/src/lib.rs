@@ -22,6 +22,7 @@ pub mod autoscaling;
 pub mod census;
 mod credentials;
 pub mod drain;
+mod failed_writes;
 mod fleet;
 pub mod left_behind;
 pub mod live;
@@ -110,6 +111,16 @@ impl Reader<'_> {
             ("/live", Some(server)) => {
                 json!(live::diff(&Workload::find(self, query)?, server, cluster).await?)
             }
+            ("/status", server) => {
+                let now = clock::now();
+                let failed = server.map_or_default(|server| server.failed_writes().lasting(now));
+                json!(off_worker_thread(|| status::report(
+                    self,
+                    query.text("namespace"),
+                    failed,
+                    now
+                ))?)
+            }
             ("/drain", Some(server)) => {
                 json!(drain::plan(self, server, cluster, query.text("force") == "true").await?)
             }
@@ -121,7 +132,6 @@ impl Reader<'_> {
         let (namespace, cluster) = (query.text("namespace"), query.text("cluster"));
         let workload = || Workload::find(self, query);
         Ok(match route {
-            "/status" => json!(status::report(self, namespace, clock::now())?),
             "/pending" => json!(accidents::pending_changes(
                 self,
                 query.text("confirmed") == "true",

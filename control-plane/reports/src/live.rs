@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use evenkeel_api::{Server, status::StatusError};
 use evenkeel_control_plane_proxy::escaped;
-use evenkeel_explain::copies::live::{self, Difference};
+use evenkeel_interpreter::drift::{self, Difference};
 use evenkeel_planner::memory::TrackedWork;
 use futures::StreamExt as _;
 use http::StatusCode;
@@ -89,7 +89,7 @@ pub(super) async fn diff(
             .read(server, &reader.user.name, (&cluster, &path))
             .await
         {
-            Ok(object) => live::compare(&work, &object)
+            Ok(object) => drift::compare(&work, &object)
                 .ok_or_else(|| "An object of its name exists, and has another owner.".to_owned()),
             Err(error) if error.code == StatusCode::NOT_FOUND => {
                 Err("The object does not exist.".to_owned())

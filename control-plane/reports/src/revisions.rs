@@ -9,10 +9,10 @@ use evenkeel_explain::{
     copies::{
         self,
         diff::{self, Diff, Group, ObjectChange, Objects},
-        fields,
     },
     history,
 };
+use evenkeel_interpreter::drift::fields;
 use evenkeel_planner::{
     input::Snapshot,
     memory::{TrackedBinding, binding::Entry},

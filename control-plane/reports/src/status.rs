@@ -2,17 +2,20 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use evenkeel_api::status::StatusError;
+use evenkeel_api::{failed_writes::FailedWrite, status::StatusError};
 use evenkeel_shared::{
-    moves::TAINT_OUT_OF_SERVICE, rollout, state::WorkloadState as State, upgrade::FleetUpgrade,
+    confirmed, moves::AWAITS_FENCE, moves::TAINT_OUT_OF_SERVICE, rollout,
+    state::WorkloadState as State, upgrade::FleetUpgrade,
 };
 use evenkeel_store::{Key, ListQuery, Resource, Scope};
 use http::StatusCode;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
+use serde_json::json;
 
 use super::{
     Reader,
+    census::Awaited,
     census::{LOST_POLICY, Summary, WORKLOAD_KINDS, bindings},
     fleet,
 };
@@ -20,6 +23,8 @@ use super::{
 /// How long a move, an update or a deletion may take before it is a problem: the default of the eviction timeout and of a
 /// Deployment's progress deadline.
 pub(super) const STUCK_SECONDS: i64 = 600;
+/// How long a load balancer may take to get its address before that is a problem.
+const ADDRESS_SECONDS: i64 = 60;
 const MAX_PROBLEMS: usize = 500;
 const MAX_AFFECTED: usize = 50;
 const MAX_MESSAGE_CHARS: usize = 2000;
@@ -155,16 +160,50 @@ pub(super) fn require_scope(reader: &Reader<'_>, namespace: &str) -> Result<(), 
         .ok_or_else(missing)
 }
 
+/// Returns the command that ends a template's wait.
+fn end_of_wait(one: &Summary, now: Timestamp) -> Option<String> {
+    let Awaited { reason, cluster } = one.awaited.as_ref()?;
+    let confirm = format!("kubectl evenkeel confirm {}", one.arguments());
+    let has_lasted = one
+        .since
+        .is_some_and(|since| now.as_second() - since.as_second() >= ADDRESS_SECONDS);
+    Some(match reason.as_str() {
+        AWAITS_FENCE => {
+            let taint = json!([{"op": "add", "path": "/spec/taints/-", "value": {"key": TAINT_OUT_OF_SERVICE, "effect": "NoExecute"}}]);
+            format!(
+                "Make sure that the old pods have stopped, and then: kubectl patch cluster {cluster} --type json -p '{taint}'"
+            )
+        }
+        confirmed::DATA => format!("{confirm} moves it, and leaves its data in {cluster}"),
+        confirmed::ABANDONED => format!(
+            "Make sure that its pods in the member of {cluster} have stopped, and then: {confirm}"
+        ),
+        confirmed::EARLIER_DATA => {
+            format!("Delete the claim in {cluster}, or let the workload have it: {confirm}")
+        }
+        confirmed::ADDRESS if !has_lasted => return None,
+        _ => format!("{confirm} deletes it in {cluster}"),
+    })
+}
+
 /// Returns the next step for a template that needs attention, or whose state has lasted too long.
 pub(super) fn next_step(one: &Summary, now: Timestamp) -> Option<String> {
+    let Some(end) = end_of_wait(one, now) else {
+        return step_for_state(one, now);
+    };
+    if matches!(one.state, State::Moving | State::AwaitingConfirmation) {
+        return Some(end);
+    }
+    match step_for_state(one, now) {
+        Some(step) => Some(format!("{step}. {end}")),
+        None => Some(end),
+    }
+}
+
+fn step_for_state(one: &Summary, now: Timestamp) -> Option<String> {
     let is_stuck = one
         .since
         .is_some_and(|since| now.as_second() - since.as_second() >= STUCK_SECONDS);
-    if one.state == State::Moving && one.awaits_fence {
-        return Some(format!(
-            "Make sure that the old pods have stopped, and then give their cluster the taint {TAINT_OUT_OF_SERVICE}:NoExecute"
-        ));
-    }
     let (command, then) = match one.state {
         State::RolledBack => (
             "diff",
@@ -205,6 +244,7 @@ pub(super) fn next_step(one: &Summary, now: Timestamp) -> Option<String> {
 pub(super) fn report(
     reader: &Reader<'_>,
     namespace: &str,
+    failed_writes: Vec<FailedWrite>,
     now: Timestamp,
 ) -> Result<Status, StatusError> {
     let mut status = Status {
@@ -230,6 +270,7 @@ pub(super) fn report(
         }
         // One dead cluster is one problem.
         let is_consequence = !one.stale_clusters.is_empty()
+            && one.awaited.is_none()
             && matches!(one.state, State::Unplaced | State::Moving | State::Deleting);
         if one.has_lost_policy && one.state != State::Deleting {
             problems.push(Problem {
@@ -291,6 +332,11 @@ pub(super) fn report(
     problems.extend(super::traffic::problems(reader, namespace));
     problems.extend(status.upgrades.iter().filter_map(super::upgrades::problem));
     problems.extend(super::accidents::problems(reader, namespace, now));
+    problems.extend(super::failed_writes::problems(
+        reader,
+        namespace,
+        failed_writes,
+    ));
     let first = ["NotWritable", "SecondInstance", fleet::NOT_READY, "Paused"];
     problems.sort_by_key(|one| {
         (

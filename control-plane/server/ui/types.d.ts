@@ -362,7 +362,7 @@ interface LiveDiff {
 }
 
 interface DrainPlan {
-  rows: { object: string; replicas: string[]; claims: string[]; plan: string }[];
+  rows: { object: string; replicas: string[]; claims: string[]; plan: string; holdsData: boolean }[];
   traffic: TrafficEffect[];
   notes: string[];
 }

@@ -39,7 +39,6 @@ fn replace(world: &mut World, spec: &Value) {
 fn disabled_failover_evicts_nothing_and_the_condition_says_so() {
     let spec = json!({
         "placement": {"spreadConstraints": [{"spreadByField": "cluster", "minGroups": 1, "maxGroups": 1}]},
-        "failover": {"cluster": {"purgeMode": "Gracefully"}},
     });
     let mut world = World::new(3, 2, &spec);
     world.rules = FailoverRules::default();

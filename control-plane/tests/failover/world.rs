@@ -136,7 +136,8 @@ impl World {
                 "spec": {"replicas": replicas, "template": {}},
             }),
             claim: Claim {
-                requires_fencing: false,
+                // Nobody here declares a cluster out of service.
+                fencing: Some(evenkeel_shared::moves::Fencing::Timeout),
                 namespace: "shop".into(),
                 name: "p".into(),
                 id: "p-1".into(),
@@ -401,9 +402,7 @@ impl World {
             let status_of_ready = if ready { Ready::True } else { Ready::Unknown };
             let changed = member.ready != ready;
             member.ready = ready;
-            if let Some(taints) =
-                conditions::taints(&member.taints, status_of_ready, self.rules.enabled, wall)
-            {
+            if let Some(taints) = conditions::taints(&member.taints, status_of_ready, true, wall) {
                 member.taints = taints;
                 self.dirty = true;
             }

@@ -164,7 +164,8 @@ impl World {
             name: "p".into(),
             id: "p".into(),
             spec: serde_json::from_value(policy.clone()).unwrap(),
-            requires_fencing: false,
+            // Nobody here declares a cluster out of service.
+            fencing: Some(evenkeel_shared::moves::Fencing::Timeout),
         };
         claim.spec.propagate_deps = true;
         claim.spec.rollout_strategy_name = "staged".into();

@@ -57,7 +57,10 @@ impl Interpreter {
         mut reports: Vec<Report>,
         how: &Aggregation,
     ) -> Result<Option<Value>, ScriptError> {
-        let has_script = self.has_status && self.has_script(Operation::AggregateStatus);
+        // Without a subresource, only a report shows that the kind has a status.
+        let has_status =
+            self.has_status || reports.iter().any(|report| report.item.status.is_some());
+        let has_script = has_status && self.has_script(Operation::AggregateStatus);
         let has_rule = aggregate::has_rule(template);
         for report in &mut reports {
             if has_script {
@@ -80,7 +83,7 @@ impl Interpreter {
                 aggregate::rollout::mark_failed(status, template, message, self.now);
             }
             status
-        } else if self.has_status && builtin::follows_conventions(template) {
+        } else if has_status && builtin::follows_conventions(template) {
             conventions::status::aggregate(template, &items, &counters, how.is_held)
         } else {
             None
@@ -264,6 +267,15 @@ fn keep_worst(
             .filter_map(|report| report.item.status.as_mut()?.pointer_mut(pointer))
         {
             *counter = worst.take().unwrap_or(0).into();
+        }
+        // Kubernetes omits a counter that is zero, as all are in a workload that a scaler has stopped.
+        if let Some(worst) = worst.filter(|worst| *worst > 0)
+            && let Some(name) = pointer.strip_prefix('/').filter(|name| !name.contains('/'))
+            && let Some(status) = reports
+                .iter_mut()
+                .find_map(|report| report.item.status.as_mut()?.as_object_mut())
+        {
+            status.insert(name.to_owned(), worst.into());
         }
     }
 }

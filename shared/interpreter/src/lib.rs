@@ -14,6 +14,7 @@
 mod aggregation;
 pub mod builtin;
 mod conventions;
+pub mod drift;
 mod lua;
 mod member;
 pub mod script;

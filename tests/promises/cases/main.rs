@@ -2,6 +2,7 @@
 //! in one process and in paused time, against the model of a member. What depends on Kubernetes' own behaviour is an end-to-end test.
 
 mod accidents;
+mod defaults;
 mod fleet;
 mod followers;
 mod moves;

@@ -61,12 +61,47 @@ fn a_move_delivers_no_part_of_an_edit_that_a_quota_holds() {
 }
 
 #[test]
+fn a_workload_whose_edit_a_quota_holds_moves_with_the_config_map_that_the_edit_has_dropped() {
+    case(2, &[], async |fleet| {
+        const SETTINGS: &str = "v1/configmaps/settings";
+        let hub = &fleet.hub;
+        let place_in = async |cluster| {
+            fleet
+                .apply_policy(DEPLOYMENT, cluster, "", "propagateDeps: true")
+                .await;
+        };
+        hub.apply("{apiVersion: policy.karmada.io/v1alpha1, kind: FederatedResourceQuota, metadata: {name: team}, spec: {overall: {cpu: 1}}}").await;
+        hub.apply(&config_map("settings", 1)).await;
+        let pod = requesting(1, "app, envFrom: [{configMapRef: {name: settings}}]");
+        hub.apply(&deployment("replicas: 1", &pod)).await;
+        place_in("m1").await;
+        hub.wait_for_available("web", 1).await;
+        hub.apply(&deployment("replicas: 1", &requesting(2, "next")))
+            .await;
+        hub.wait_for_text(&binding("web-deployment"), "QuotaExceeded")
+            .await;
+        hub.delete(SETTINGS).await;
+
+        place_in("m2").await;
+        fleet.m[1].wait_for_object(SETTINGS).await;
+        fleet.m[0].wait_for_deletion(WEB).await;
+        hub.delete("policy.karmada.io/v1alpha1/federatedresourcequotas/team")
+            .await;
+        fleet.m[1].wait_for_value(WEB, IMAGE, "next").await;
+        fleet.m[1].wait_for_deletion(SETTINGS).await;
+    });
+}
+
+#[test]
 fn a_suspended_copy_that_has_stopped_serving_replaces_no_other() {
     case(2, &[], async |fleet| {
         let (kind, state) = ("apps/v1/Deployment", binding("web-deployment"));
-        let suspended = "suspension: {dispatchingOnClusters: {clusterNames: [m2]}}";
+        let suspended =
+            "statusAggregation: Sum, suspension: {dispatchingOnClusters: {clusterNames: [m2]}}";
         fleet.hub.apply(&deployment("replicas: 1", APP)).await;
-        fleet.apply_policy(kind, "m1, m2", "", "").await;
+        fleet
+            .apply_policy(kind, "m1, m2", "", "statusAggregation: Sum")
+            .await;
         fleet
             .hub
             .wait_for_value(WEB, "/status/availableReplicas", 2)

@@ -6,6 +6,8 @@ use tokio::time::sleep;
 
 use crate::fleet::*;
 
+/// It allows a workload to leave its data.
+const FAILOVER: &str = "failover: {}";
 const DB: &str = "apps/v1/statefulsets/db";
 const STATEFUL_SET: &str = "apps/v1/StatefulSet";
 const DIRECTLY: &str = "failover: {cluster: {purgeMode: Directly}}";
@@ -65,7 +67,7 @@ fn a_template_that_is_created_again_returns_to_its_latest_data() {
             hub.apply(&database(1)).await;
             for member in [earlier, latest] {
                 fleet
-                    .apply_policy(STATEFUL_SET, ["m1", "m2"][member], ONE_CLUSTER, "")
+                    .apply_policy(STATEFUL_SET, ["m1", "m2"][member], ONE_CLUSTER, FAILOVER)
                     .await;
                 fleet.wait_for_database(member, 1).await;
             }
@@ -122,7 +124,7 @@ fn claims_are_listed_until_they_are_gone_or_used_again() {
         fleet.hub.apply(&database(2)).await;
         fleet.apply_policy(STATEFUL_SET, "m1", "", "").await;
         fleet.wait_for_database(0, 2).await;
-        fleet.apply_policy(STATEFUL_SET, "m2", "", "").await;
+        fleet.apply_policy(STATEFUL_SET, "m2", "", FAILOVER).await;
         fleet
             .wait_for_left_behind(&["m1 data-db-0", "m1 data-db-1"])
             .await;
@@ -134,7 +136,7 @@ fn claims_are_listed_until_they_are_gone_or_used_again() {
             .delete("v1/persistentvolumeclaims/data-db-1")
             .await;
         fleet.wait_for_left_behind(&["m1 data-db-0"]).await;
-        fleet.apply_policy(STATEFUL_SET, "m1", "", "").await;
+        fleet.apply_policy(STATEFUL_SET, "m1", "", FAILOVER).await;
         fleet
             .wait_for_left_behind(&["m2 data-db-0", "m2 data-db-1"])
             .await;

@@ -87,7 +87,10 @@ async fn a_cluster_turns_unknown_in_time_when_its_agent_stops_and_ready_when_it_
     wait_for_taints(
         &control_plane,
         "alpha",
-        &["cluster.karmada.io/unreachable:NoSchedule"],
+        &[
+            "cluster.karmada.io/unreachable:NoSchedule",
+            "cluster.karmada.io/unreachable:NoExecute",
+        ],
     )
     .await;
 
@@ -172,7 +175,10 @@ async fn a_member_that_returns_500_is_not_ready_and_an_unresponsive_one_is_not_r
     wait_for_taints(
         &control_plane,
         "alpha",
-        &["cluster.karmada.io/not-ready:NoSchedule"],
+        &[
+            "cluster.karmada.io/not-ready:NoSchedule",
+            "cluster.karmada.io/not-ready:NoExecute",
+        ],
     )
     .await;
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use evenkeel_tests::{
-    harness::{Agent, ControlPlane, Limits, Target, eventually, throughout},
+    harness::{Limits, Target, eventually, throughout},
     watch::Watch,
 };
 use k8s_openapi::api::apps::v1::Deployment;
@@ -14,7 +14,7 @@ use crate::e2e::{
     ARRIVES, JOINS,
     explanation::wait_for_watch_event,
     fleet::Fleet,
-    propagation::{create, deployment, deployments_path, wait_for_deployment},
+    propagation::{deployment, wait_for_deployment},
 };
 
 fn no_execute_taints() -> Value {
@@ -283,47 +283,4 @@ async fn purge_mode_never_keeps_the_workload_until_deletion_is_allowed() {
     fleet.allow_deletion().await;
     fleet.wait_until_pruned(from).await;
     fleet.invariants.assert_holds().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_binding_reports_that_failover_is_disabled() {
-    let control_plane = ControlPlane::start().await;
-    let member = Target::start("alpha").await;
-    let _agent = Agent::join(&control_plane, &member);
-    control_plane
-        .wait_for_ready_status("alpha", "True", JOINS)
-        .await;
-    let namespace = &member.namespace;
-    let body = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace}});
-    create(&control_plane, "/api/v1/namespaces", &body).await;
-    create(
-        &control_plane,
-        &deployments_path(namespace),
-        &deployment(namespace, "web", 1),
-    )
-    .await;
-    let policies =
-        format!("/apis/policy.karmada.io/v1alpha1/namespaces/{namespace}/propagationpolicies");
-    let policy = json!({
-        "apiVersion": "policy.karmada.io/v1alpha1", "kind": "PropagationPolicy", "metadata": {"name": "web"},
-        "spec": {
-            "resourceSelectors": [{"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"}],
-            "failover": {"cluster": {"purgeMode": "Gracefully"}},
-        },
-    });
-    create(&control_plane, &policies, &policy).await;
-    wait_for_deployment(&member, "web", 1).await;
-    let path = format!(
-        "/apis/work.karmada.io/v1alpha2/namespaces/{namespace}/resourcebindings/web-deployment"
-    );
-    eventually("the binding reports it", ARRIVES, async || {
-        let binding = control_plane.object(&path).await?;
-        let conditions = binding["status"]["conditions"].to_string();
-        if conditions.contains("Failover is disabled") {
-            Ok(())
-        } else {
-            Err(conditions)
-        }
-    })
-    .await;
 }

@@ -17,6 +17,7 @@ const LAYERS: [(&str, &[&str]); 7] = [
             "reservation",
             "steady",
             "plan",
+            "quiet",
             "report",
             "deliver",
             "pace",

@@ -17,6 +17,7 @@ use super::{
 use crate::{
     audit::Audit,
     auth::{Admission, Authenticator, Authorizer, Observer},
+    failed_writes::FailedWrites,
     kind::Registry,
     openapi::{Definitions, Packed, cache},
 };
@@ -69,6 +70,7 @@ impl ServerBuilder {
                 controller_metrics: evenkeel_runtime::Metrics::register(&mut metrics_registry),
                 metrics_registry: Arc::new(Mutex::new(metrics_registry)),
                 metrics,
+                failed_writes: FailedWrites::default(),
                 discovery: discovery::Cache::default(),
                 openapi: cache::Cache::new(Packed::pack(b"")),
                 drain_token: Mutex::new(shutdown.child_token()),

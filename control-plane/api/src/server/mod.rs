@@ -59,6 +59,7 @@ pub use self::{builder::ServerBuilder, limits::Limits, version::VersionInfo};
 use crate::{
     audit::Audit,
     auth::{Admission, Authenticator, Authorizer, Observer, UserInfo},
+    failed_writes::FailedWrites,
     kind::{Conversion, Kind, Registry},
 };
 
@@ -140,6 +141,7 @@ pub struct Server {
     routes: Vec<(String, Arc<dyn NonResourceHandler>)>,
     metrics_registry: Arc<Mutex<MetricsRegistry>>,
     metrics: metrics::Metrics,
+    failed_writes: FailedWrites,
     controller_metrics: evenkeel_runtime::Metrics,
     discovery: discovery::Cache,
     openapi: crate::openapi::cache::Cache,
@@ -193,6 +195,11 @@ impl Server {
     /// Returns the metrics registry, in which other components register their metrics before the server starts.
     pub fn metrics_registry(&self) -> Arc<Mutex<MetricsRegistry>> {
         Arc::clone(&self.metrics_registry)
+    }
+
+    /// Returns the writes of the loopback clients that fail.
+    pub fn failed_writes(&self) -> &FailedWrites {
+        &self.failed_writes
     }
 
     /// Handles one request as if it had arrived on a connection without TLS. This is for tests and in-process HTTP clients.

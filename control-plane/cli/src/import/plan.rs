@@ -417,6 +417,13 @@ pub(super) fn plan(mut objects: BTreeMap<Resource, Vec<Value>>, served: &[Resour
                     .push(format!("{} loses its ownerReferences.", describe(&object))),
                 _ => {}
             }
+            // Karmada adds the replicas up, and whatever reads the templates expects that.
+            if resource.kind.ends_with("PropagationPolicy")
+                && object["spec"].is_object()
+                && object["spec"]["statusAggregation"].is_null()
+            {
+                object["spec"]["statusAggregation"] = "Sum".into();
+            }
             let mut managed_fields = clean(&mut object);
             managed_fields.retain(|_| !matches!(stage, Stage::Clusters | Stage::Bindings));
             plan.items.push(Item {

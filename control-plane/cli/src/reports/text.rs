@@ -11,9 +11,10 @@ use evenkeel_control_plane_reports::{
     workload::{Reasons, WorkloadReport},
 };
 use evenkeel_explain::{
-    copies::{ClusterReport, diff::Diff, fields::FieldChange},
+    copies::{ClusterReport, diff::Diff},
     pending::Change,
 };
+use evenkeel_interpreter::drift::fields::FieldChange;
 use evenkeel_planner::memory::binding::Entry;
 use evenkeel_render::text::full_name;
 use evenkeel_shared::{traffic::Target, upgrade::FleetUpgrade};

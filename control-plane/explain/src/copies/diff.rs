@@ -2,6 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use evenkeel_interpreter::drift::{
+    fields::{self, FieldChange},
+    remove_bookkeeping,
+};
 use evenkeel_placement::fleet::ClusterView;
 use evenkeel_planner::input::{Snapshot, find_cluster};
 use evenkeel_render::{
@@ -10,8 +14,6 @@ use evenkeel_render::{
 use evenkeel_shared::rollout::{RevisionObject, StagedRolloutStatus};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-
-use super::fields::{self, FieldChange};
 
 /// The changes of one revision.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -195,7 +197,7 @@ impl Comparison<'_> {
             (Some(cluster), false) => content.overridden(cluster)?,
             (None, _) => content.object.clone(),
         };
-        super::remove_bookkeeping(&mut rendered);
+        remove_bookkeeping(&mut rendered);
         // Scaling is no part of a revision.
         if cluster.is_none()
             && let Some(Value::Object(spec)) = rendered.get_mut("spec")

@@ -3,12 +3,16 @@
 //! [`diff`] says what a rollout changes, as [`fields`] of each object, and [`live`] how the object in a member differs from its manifest.
 
 pub mod diff;
-pub mod fields;
-pub mod live;
 
 use std::collections::BTreeSet;
 
-use evenkeel_interpreter::{Interpreter, builtin};
+use evenkeel_interpreter::{
+    Interpreter, builtin,
+    drift::{
+        fields::{self, is_secret},
+        remove_bookkeeping,
+    },
+};
 use evenkeel_planner::{
     input::{Snapshot, find_cluster},
     memory::TrackedWork,
@@ -16,11 +20,10 @@ use evenkeel_planner::{
     observe::copy::CopyView,
 };
 use evenkeel_render::{content::digest_in, overrides::APPLIED_ANNOTATIONS, text, work};
-use evenkeel_shared::{delivery::AUTHORSHIP_ANNOTATION, well_known, work::Health};
+use evenkeel_shared::{well_known, work::Health};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-const LAST_APPLIED_ANNOTATION: &str = "kubectl.kubernetes.io/last-applied-configuration";
 const MAX_MESSAGE_CHARS: usize = 1024;
 
 /// A template in one cluster.
@@ -262,15 +265,4 @@ pub fn manifest(snapshot: &Snapshot<'_>, cluster: &str) -> Option<Value> {
         }
     }
     Some(manifest)
-}
-
-fn is_secret(object: &Value) -> bool {
-    object["kind"] == "Secret" && object["apiVersion"] == "v1"
-}
-
-/// Removes the annotations that repeat the object, or that only the agent reads.
-fn remove_bookkeeping(object: &mut Value) {
-    if let Some(Value::Object(annotations)) = object.pointer_mut("/metadata/annotations") {
-        annotations.retain(|key, _| key != AUTHORSHIP_ANNOTATION && key != LAST_APPLIED_ANNOTATION);
-    }
 }

@@ -10,9 +10,11 @@ use evenkeel_planner::{
     observe::policy::{self, application_failover},
     place::Placed,
     report::shortages::describe_shortages,
+    wait::Wait,
 };
 use evenkeel_shared::{
     binding::{AggregatedStatusItem, TargetCluster},
+    confirmed,
     moves::{DESIRED_REPLICAS_FIELD, REPLACEMENT_BLOCKED},
     simulation::SimulatedWorkload,
 };
@@ -25,6 +27,8 @@ pub(super) const INSUFFICIENT_CAPACITY: &str = "InsufficientCapacity";
 const CLUSTER_LOST: &str = "ClusterLost";
 /// The reason for replicas that an override takes away from a cluster that replaces another.
 const REPLICAS_OVERRIDDEN: &str = "ReplicasOverridden";
+/// The reason for an object that stays with its data until a user confirms its move.
+const HELD_BY_DATA: &str = "HeldByData";
 const MAY_FAIL_OVER: &str =
     "Application failover moves it again if the new pods are not Ready within its toleration.";
 const MAY_REBALANCE: &str = "Rebalancing moves replicas again if the pods that the members then run violate the topology spread.";
@@ -69,7 +73,21 @@ impl<K> Simulator<K> {
         let decision = placed.decision();
         let is_new_problem =
             !decision.scheduled && stored.is_none_or(|stored| !has_reason(stored, decision.reason));
+        let waits = || {
+            stored
+                .iter()
+                .flat_map(|stored| &stored.status)
+                .flat_map(|status| &status.waits)
+        };
+        let newly_held: Vec<_> = placed
+            .held_by_data()
+            .filter(|cluster| {
+                !waits().any(|wait| wait.reason == confirmed::DATA && wait.cluster_name == *cluster)
+            })
+            .map(str::to_owned)
+            .collect();
         if effect.before == effect.after
+            && newly_held.is_empty()
             && stuck.is_empty()
             && overflow == 0
             && !is_new_problem
@@ -120,6 +138,10 @@ impl<K> Simulator<K> {
                     placed.problem.as_ref().unwrap_or(&decision.message)
                 ),
             )
+        } else if !newly_held.is_empty() {
+            effect.needs_user = true;
+            let clusters = evenkeel_render::text::join_truncated(newly_held);
+            (HELD_BY_DATA, format!("In {clusters}, it {}.", Wait::Data))
         } else if effect.unplaced_replicas > 0 {
             (reason::UNSCHEDULABLE, decision.message.clone())
         } else {
@@ -135,15 +157,14 @@ impl<K> Simulator<K> {
     /// Names the moves that may follow a change. Only the members decide how long a pod takes to start, on which node it runs, and
     /// which pods a scale-down removes.
     pub(super) fn add_caveats(
-        &self,
         effect: &mut SimulatedWorkload,
         binding: &TrackedBinding,
         rebalances: bool,
         has_claims: bool,
     ) {
         let spec = &binding.spec;
-        let rules = self.failover.rules;
-        let may_fail_over = rules.enabled && application_failover(spec).is_some();
+
+        let may_fail_over = application_failover(spec).is_some();
         let may_rebalance = rebalances && policy::rebalances(spec);
         let is_autoscaled = effect.before.iter().any(|target| {
             let status = report(binding, &target.name).and_then(|item| item.status.as_ref());

@@ -33,9 +33,10 @@ use evenkeel_planner::{
     objects::binding::{has, is_divided, total},
     observe::{
         capacity::with_placement,
+        data::has_claims,
         interpret, jobs,
         overflow::{forget_pending, overflow},
-        policy::{has_claims, purge_mode},
+        policy::purge_mode,
     },
     place::{
         need::Reports,
@@ -224,7 +225,7 @@ impl<K: Clone + Eq + Hash + Ord> Simulator<K> {
                 }
                 effect = self.effect(snapshot, stored, placed, wanted, is_finished, &overflowing);
                 if let Some((effect, placed)) = effect.as_mut().zip(placed) {
-                    self.add_caveats(
+                    Self::add_caveats(
                         effect,
                         &placed.binding,
                         simulated.rebalances,

@@ -84,7 +84,7 @@ pub(super) fn obstacles_of(
         needs_user: true,
         keeps_from_starting: true,
         replicas: 0,
-        message: format!("With fencing: Required, the replacement waits for the cluster to return, or for its taint {TAINT_OUT_OF_SERVICE}."),
+        message: format!("With purgeMode Directly, the replacement waits for the cluster to return, or for its taint {TAINT_OUT_OF_SERVICE}."),
     });
     unserving(snapshot, binding)
         .into_iter()
@@ -108,8 +108,10 @@ fn unserving(snapshot: &Snapshot<'_>, binding: &TrackedBinding) -> Option<Obstac
         return Some(Obstacle {
             is_blocking: true,
             needs_user: true,
-            keeps_from_starting: false, replicas: 0,
-            message: "With purgeMode Never, the workload stays until you set suppressDeletion: false in the binding.".to_owned(),
+            keeps_from_starting: false,
+            replicas: 0,
+            message: "With purgeMode Never, the workload stays until you confirm its deletion."
+                .to_owned(),
         });
     }
     let is_divided = binding::is_divided(spec);

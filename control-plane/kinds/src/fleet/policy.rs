@@ -126,7 +126,7 @@ impl Strategy for PolicyStrategy {
         let is_direct = ["cluster", "application"]
             .iter()
             .any(|cause| failover[cause]["purgeMode"] == "Directly");
-        if failover["cluster"]["fencing"] == Fencing::Required.as_str() && !is_direct {
+        if failover["cluster"]["fencing"].is_string() && !is_direct {
             warnings.push(
                 "spec.failover.cluster.fencing has no effect without purgeMode: Directly"
                     .to_owned(),

@@ -43,6 +43,8 @@ pub const REGION: &str = "topology.kubernetes.io/region";
 /// The topology key for a cell's zone.
 pub const ZONE: &str = "topology.kubernetes.io/zone";
 
+const HOSTNAME: &str = "kubernetes.io/hostname";
+
 /// The parts of a workload's pod template that topology spread reads.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct PodTemplateInfo {
@@ -127,7 +129,8 @@ pub(crate) fn constraints(
             other.topology_key == constraint.topology_key
                 && other.when_unsatisfiable == constraint.when_unsatisfiable
         };
-        if !list.iter().any(same) {
+        // A cell is many hosts, so it has no such label. The scheduler of each member spreads its pods over its own.
+        if !list.iter().any(same) && constraint.topology_key != HOSTNAME {
             list.push(constraint.clone());
         }
     }

@@ -66,6 +66,13 @@ pub(crate) fn observe(
         let Some(health) = observed.availability(name) else {
             continue;
         };
+        // A start of the control plane says nothing about the workload, and nothing is evicted until its reports count.
+        if observed.recently_ready.all.is_some()
+            && let Some(timer) = timers.get(name)
+        {
+            after.insert(name.clone(), timer.clone());
+            continue;
+        }
         let existing = timers.get(name).cloned().map(|timer| Timer {
             // The clock was set back.
             since: timer.since.min(condition::whole_second(observed.now)),

@@ -57,6 +57,8 @@ pub enum Cause {
     Unfit(i32),
     /// This many pods have found no node for `--rebalance-after`.
     Stuck(i32),
+    /// The policy or the fleet asks for another placement. Only a move that is held has this cause.
+    Placement,
 }
 
 #[derive(Clone, Debug)]
@@ -77,7 +79,7 @@ pub struct Causes {
     pub requeue: Requeue,
     /// Whether the eviction gate holds something back.
     pub gated: bool,
-    /// Whether something would move with `--failover`, or the policy asks for that.
+    /// Whether something would move if the policy had `failover`.
     pub lacks_failover: bool,
 }
 
@@ -145,11 +147,7 @@ pub(crate) fn find(facts: Facts<'_>, intent: &Intent) -> Causes {
     }
     let spec = &intent.binding.spec;
     let observed = facts.observed;
-    let timers = facts
-        .rules
-        .enabled
-        .then(|| application::observe(&intent.memory.timers, spec, observed));
-    causes.memory.timers = timers.unwrap_or_default();
+    causes.memory.timers = application::observe(&intent.memory.timers, spec, observed);
     application::credit_progress(&mut causes.memory, observed);
     causes.due = returns::due(facts, spec, &causes.memory);
     let mut tainted = taints::due(
@@ -166,7 +164,7 @@ pub(crate) fn find(facts: Facts<'_>, intent: &Intent) -> Causes {
                 .cluster(&due.cluster)
                 .is_some_and(|view| is_drained(view, spec, observed.now))
         };
-        causes.lacks_failover = spec.failover.is_some() || !tainted.iter().all(is_ordered);
+        causes.lacks_failover = !tainted.iter().all(is_ordered);
         tainted.retain(is_ordered);
     }
     let failing = application::due(&causes.memory.timers, spec, observed, &mut causes.requeue);
@@ -188,7 +186,8 @@ pub(crate) fn find(facts: Facts<'_>, intent: &Intent) -> Causes {
 fn preempted(facts: Facts<'_>, binding: &TrackedBinding) -> Vec<Due> {
     let spec = &binding.spec;
     let preemptors = &facts.snapshot.preemption.preemptors;
-    if preemptors.is_empty() || binding::annotation(binding, PREEMPTIBLE_ANNOTATION).is_none() {
+    if preemptors.is_empty() || binding::annotation(binding, PREEMPTIBLE_ANNOTATION) != Some("true")
+    {
         return Vec::new();
     }
     // The parts of a Job cannot be divided again, so it leaves all its clusters.
@@ -211,6 +210,11 @@ fn preempted(facts: Facts<'_>, binding: &TrackedBinding) -> Vec<Due> {
 }
 
 impl Causes {
+    /// Returns whether a move waits for a user, because it would leave data behind.
+    pub(crate) fn waits_for_data(&self) -> bool {
+        self.held.iter().any(|(_, wait)| *wait == Wait::Data)
+    }
+
     /// Passes a cause through the eviction gate, and reads the state that its replacement needs.
     fn admit(&mut self, facts: Facts<'_>, intent: &Intent, mut due: Due) {
         let spec = &intent.binding.spec;

@@ -1,6 +1,6 @@
 //! Finds the replicas that a member cannot schedule, or that a ResourceQuota there refuses.
 //!
-//! They move only if the policy leaves a choice. A replica with a volume claim leaves its data behind, so it moves only with `--failover`.
+//! They move only if the policy leaves a choice.
 //! A Job moves only if none of its pods has run.
 
 use evenkeel_render::overrides;
@@ -20,7 +20,7 @@ use crate::{
         Facts,
         intent::Intent,
         overflow::overflow,
-        policy::{has_claims, is_by_capacity},
+        policy::is_by_capacity,
         reports::{has_unproven_pods, located_pods, reported_status, stuck_cause},
     },
     output::Requeue,
@@ -36,7 +36,7 @@ pub(super) fn due(
     let assumed = &facts.snapshot.assumed_stuck;
     let observed = facts.observed;
     let mut known = std::mem::take(&mut memory.stuck);
-    if !has_choice(&binding.spec) || (!facts.rules.enabled && has_claims(facts.object)) {
+    if !has_choice(&binding.spec) {
         return Vec::new();
     }
     let stored = facts.snapshot.binding.as_ref();

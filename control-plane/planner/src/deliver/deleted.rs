@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use evenkeel_interpreter::builtin;
 use evenkeel_placement::fleet::ClusterView;
 use evenkeel_render::{
+    content::Content,
     content::digest_in,
+    overrides,
     renderer::{Renderer, WorkParams},
     template::TemplateInfo,
 };
@@ -111,83 +113,65 @@ pub(crate) fn awaits_delivery(snapshot: &Snapshot<'_>) -> bool {
         })
 }
 
-/// Returns the Works that deliver a deleted dependency from its snapshot, to the clusters that a workload has joined with a revision that
-/// still names it. Another Work of the dependency shows that it is propagated, or else `deleted` does.
+/// Returns the Works that deliver a deleted dependency to the clusters that a workload has joined with a manifest that still names it.
+/// Another Work of the dependency shows that it is propagated, or else `deleted` does.
 pub(crate) fn deliver_deleted(
     snapshot: &Snapshot<'_>,
     deleted: Option<&Value>,
 ) -> Vec<PlannedAction> {
+    if snapshot.template.is_some() {
+        return Vec::new();
+    }
     let sibling = snapshot
         .works
         .values()
         .find(|work| work.metadata.deletion_timestamp.is_none());
-    if snapshot.template.is_some() {
-        return Vec::new();
-    }
     let Some(manifest) = sibling
         .and_then(|work| work.spec.workload.manifests.first())
         .or(deleted)
     else {
         return Vec::new();
     };
-    let mut steps = BTreeMap::new();
+    let lacking = |name: &String| {
+        if snapshot.works.contains_key(name) || snapshot.work_name_taken.contains(name) {
+            return None;
+        }
+        find_cluster(snapshot.fleet, name)
+            .filter(|view| crate::observe::holds::of_cluster(view).is_none())
+    };
+    let mut works = BTreeMap::new();
+    // Without a snapshot only another cluster's manifest is left, and what overrides have put into that is not for this one.
+    if !snapshot.kept_for_clusters.is_empty()
+        && sibling.is_some_and(|work| !overrides::has_overrides(work))
+    {
+        let content = snapshot.content_of(manifest);
+        for view in snapshot.kept_for_clusters.iter().filter_map(lacking) {
+            let work = render_deleted(snapshot, sibling, manifest, &content, view);
+            works.extend(work.map(|work| (view.name.clone(), work)));
+        }
+    }
     for dependent in snapshot
         .rollout
         .dependents
         .iter()
         .filter(|dependent| dependent.has_dropped)
     {
-        let joined = dependent.clusters.iter().filter(|name| {
-            !snapshot.works.contains_key(*name) && !snapshot.work_name_taken.contains(*name)
-        });
-        let render = |view: &ClusterView| {
-            let content = dependent
+        for view in dependent.clusters.iter().filter_map(lacking) {
+            if let Some(content) = dependent
                 .rollout
-                .content_for(view, &TemplateInfo::of(manifest))?;
-            let mut object = content.object.clone();
-            object["metadata"]["uid"] =
-                manifest["metadata"]["annotations"][TEMPLATE_UID_ANNOTATION].clone();
-            let info = TemplateInfo::of(&object);
-            let mut binding = desired_binding::attached(&info, None);
-            binding.metadata.name.clone_from(&snapshot.binding_name);
-            let names = WorkNames::of(&binding);
-            let params = WorkParams {
-                name: sibling.map_or_else(
-                    || names.for_new_work(snapshot, &view.name),
-                    |work| work.name(),
-                ),
-                share: binding::manifest_share(&binding, &view.name),
-                is_suspended: false,
-                state_labels: BTreeMap::new(),
-                completions: None,
-                generation: Some(content.generation),
-                current: None,
-            };
-            let mut work = Renderer::new(
-                &object,
-                &info,
-                &content.inputs,
-                &snapshot.interpreter,
-                &content.overrides,
-            )
-            .render(&binding, view, params)
-            .map(TrackedWork::from)
-            .ok()?;
-            snapshot.restrictions.limit_conflict_resolution(&mut work);
-            work.metadata
-                .annotations
-                .get_or_insert_default()
-                .insert(DIGEST_ANNOTATION.to_owned(), content.digest.clone());
-            Some((view.name.clone(), work))
-        };
-        steps.extend(
-            joined
-                .filter_map(|name| find_cluster(snapshot.fleet, name))
-                .filter(|view| crate::observe::holds::of_cluster(view).is_none())
-                .filter_map(render),
-        );
+                .content_for(view, &TemplateInfo::of(manifest))
+                && let Some(mut work) = render_deleted(snapshot, sibling, manifest, content, view)
+            {
+                evenkeel_render::work::annotate(
+                    &mut work,
+                    DIGEST_ANNOTATION,
+                    Some(content.digest.clone()),
+                );
+                works.insert(view.name.clone(), work);
+            }
+        }
     }
-    steps
+    works
         .into_iter()
         .map(|(cluster, work)| {
             step(
@@ -196,4 +180,43 @@ pub(crate) fn deliver_deleted(
             )
         })
         .collect()
+}
+
+/// Renders a content of a deleted template for a cluster. `manifest` is any manifest of it.
+fn render_deleted(
+    snapshot: &Snapshot<'_>,
+    sibling: Option<&TrackedWork>,
+    manifest: &Value,
+    content: &Content,
+    view: &ClusterView,
+) -> Option<TrackedWork> {
+    let mut object = content.object.clone();
+    object["metadata"]["uid"] =
+        manifest["metadata"]["annotations"][TEMPLATE_UID_ANNOTATION].clone();
+    let info = TemplateInfo::of(&object);
+    let mut binding = desired_binding::attached(&info, None);
+    binding.metadata.name.clone_from(&snapshot.binding_name);
+    let names = WorkNames::of(&binding);
+    let params = WorkParams {
+        name: sibling.map_or_else(
+            || names.for_new_work(snapshot, &view.name),
+            |work| work.name(),
+        ),
+        share: binding::manifest_share(&binding, &view.name),
+        is_suspended: false,
+        state_labels: BTreeMap::new(),
+        completions: None,
+        generation: Some(content.generation),
+        current: None,
+    };
+    let renderer = Renderer::new(
+        &object,
+        &info,
+        &content.inputs,
+        &snapshot.interpreter,
+        &content.overrides,
+    );
+    let mut work = TrackedWork::from(renderer.render(&binding, view, params).ok()?);
+    snapshot.restrictions.limit_conflict_resolution(&mut work);
+    Some(work)
 }

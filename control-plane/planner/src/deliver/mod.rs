@@ -16,6 +16,7 @@ use evenkeel_placement::fleet::ClusterView;
 use evenkeel_render::work;
 use evenkeel_shared::{
     binding::TargetCluster,
+    moves::SCALED_ANNOTATION,
     moves::{RAISE_ANNOTATION, SERVING_ELSEWHERE_ANNOTATION, raise_to},
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
@@ -239,6 +240,7 @@ impl<'a> Writer<'a> {
             });
         matches!(selector.select(view), Selection::Earlier(_))
             || awaits_dependency
+            || snapshot.earlier_claims.contains_key(name)
             || snapshot.order.prerequisites.contains_key(name)
             || selector.is_behind(name)
             || selector.is_withheld(view)
@@ -303,6 +305,8 @@ fn mark(
     let observed = facts.observed;
     removal::mark_live(work, binding);
     work.memory.handover_since = pace.handover.clusters.get(cluster).map(|(_, since)| *since);
+    let scaled = scaling_mark(pace, work, cluster);
+    work::annotate(work, SCALED_ANNOTATION, scaled);
     // An autoscaler in the member would ignore the count of a manifest that has gained replicas in a move.
     let is_moving = binding::is_divided(&binding.spec)
         && binding
@@ -339,6 +343,17 @@ fn mark(
             || binding.spec.clusters.iter().any(gains)
     };
     volumes::retain_claims(work, current, cluster, binding.spec.replicas, may_be_move)
+}
+
+/// Returns a value that changes when a user changes the replicas of a Work, in the template or by an override, and not in a move.
+fn scaling_mark(pace: &Pace<'_>, work: &TrackedWork, cluster: &str) -> Option<String> {
+    let share = binding::share(&pace.sizes.binding().spec.clusters, cluster);
+    let overridden_by = work::replicas(work)? - i64::from(share);
+    match (pace.binding.memory.scaled_in, overridden_by) {
+        (None, 0) => None,
+        (Some(generation), 0) => Some(generation.to_string()),
+        (generation, by) => Some(format!("{}{by:+}", generation.unwrap_or(0))),
+    }
 }
 
 /// Returns the successor of a Work whose deletion was refused: an equal one, which owns its object. Later plans change that like any other.

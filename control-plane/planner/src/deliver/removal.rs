@@ -6,6 +6,7 @@ use evenkeel_render::{
 };
 use evenkeel_shared::{
     delivery::ORPHANED_ANNOTATION,
+    moves::FOREGROUND_ANNOTATION,
     moves::{DELETION_ANNOTATION, Deletion, SERVING_ELSEWHERE_ANNOTATION},
     policy::PurgeMode,
 };
@@ -170,10 +171,14 @@ pub(crate) fn remove_work(
         .annotations
         .as_ref()
         .and_then(|all| all.get(DELETION_ANNOTATION));
+    let lacks_foreground = !preserves
+        && is_deleted_in_foreground(snapshot)
+        && work::annotation(existing, FOREGROUND_ANNOTATION).is_none();
     let cluster = cluster.to_owned();
     if preserves == existing.spec.preserve_resources_on_deletion
         && told == how.as_ref()
         && !lacks_mark
+        && !lacks_foreground
     {
         return Some(step(Action::DeleteWork { cluster, permit }, cause.reason()));
     }
@@ -194,8 +199,19 @@ pub(crate) fn remove_work(
             Some("true".to_owned()),
         );
     }
+    if lacks_foreground {
+        work::annotate(&mut work, FOREGROUND_ANNOTATION, Some("true".to_owned()));
+    }
     work::annotate(&mut work, DELETION_ANNOTATION, how);
     Some(step(Action::UpdateWork { cluster, work }, cause.reason()))
+}
+
+/// Returns whether the template stays until its dependents are gone. Those include the pods in the members.
+fn is_deleted_in_foreground(snapshot: &Snapshot<'_>) -> bool {
+    let finalizers = snapshot
+        .template
+        .and_then(|template| template["metadata"]["finalizers"].as_array());
+    finalizers.is_some_and(|all| all.iter().any(|name| name == "foregroundDeletion"))
 }
 
 /// Returns the steps that release a dependency together with a deleted workload that was preserved. They come before the

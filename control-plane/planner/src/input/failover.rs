@@ -28,7 +28,7 @@ pub const SPREAD_REASON: &str = "SpreadViolated";
 /// The failover settings that apply to all bindings. Durations are in seconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FailoverRules {
-    /// The value of `--failover`. If it is false, no failover starts, and running evictions finish.
+    /// The value of `--failover`, or in [`Facts`](crate::observe::Facts) whether that or the policy lets the template fail over.
     pub enabled: bool,
     /// How long a cluster that is not Ready is tolerated, unless the placement has its own toleration.
     pub toleration: i64,

@@ -74,7 +74,7 @@ pub struct Snapshot<'a> {
     pub binding_name: Option<String>,
     /// The clusters in which another template's Work has the name that Karmada would give to this template's Work.
     pub work_name_taken: BTreeSet<String>,
-    /// Why the control plane rejected the last write of a Work, by cluster.
+    /// Why the control plane rejected the last write of a Work, by cluster, and under the empty name any other write.
     pub rejected: BTreeMap<String, String>,
     /// The template's current binding.
     pub binding: Option<TrackedBinding>,
@@ -114,6 +114,14 @@ pub struct Snapshot<'a> {
     pub neighbours: Vec<StagedRollout>,
     /// By cluster, an object that the template names, and that has to be applied before it starts there.
     pub awaited_dependencies: BTreeMap<String, AwaitedDependency>,
+    /// By cluster that the workload leaves, a Service or an Ingress that has an address there, and none where its replacements run.
+    pub awaited_addresses: BTreeMap<String, String>,
+    /// By cluster, a claim that the workload would begin to mount there, and that an earlier namespace of this name has left.
+    pub earlier_claims: BTreeMap<String, String>,
+    /// What the workload uses, and one of its clusters does not have.
+    pub lacking: Vec<Lacking>,
+    /// What users have lately written in the template's namespace. It is `None` where nothing is delivered, as in a simulation.
+    pub recent_writes: Option<RecentWrites>,
     /// Where an earlier template of this name has left something, the most important first. It is empty once the template runs.
     pub homes: Vec<Home>,
     /// A deleted template as a workload's revision has it, if it would be propagated and has no Work.
@@ -137,6 +145,8 @@ pub struct Snapshot<'a> {
     pub frozen_in: BTreeSet<String>,
     /// The clusters that keep a template which is no longer propagated.
     pub kept_in: BTreeMap<String, KeptFor>,
+    /// The clusters that lack the deleted template, although a workload for which it stays has moved there.
+    pub kept_for_clusters: BTreeSet<String>,
     /// Whether a workload for which the deleted template stays is being orphaned.
     pub has_orphaned_user: bool,
     /// A disruption budget for the template's pods whose `minAvailable` is a number: its name and that number.
@@ -152,6 +162,15 @@ impl Snapshot<'_> {
             &self.interpreter,
             &self.overrides,
         )
+    }
+
+    /// Returns whether the template's policy has `failover` or, without a policy, its binding.
+    pub fn has_failover(&self) -> bool {
+        match (&self.claim, &self.binding) {
+            (Some(claim), _) => claim.spec.failover.is_some(),
+            (None, Some(binding)) => binding.spec.failover.is_some(),
+            (None, None) => false,
+        }
     }
 
     /// Returns whether `propagateDeps` is set in the template's policy or, without a policy, in its binding.
@@ -241,4 +260,22 @@ pub struct Home {
     pub replicas: i32,
     pub has_orphan: bool,
     pub left_at: Timestamp,
+}
+
+/// A template that a workload names or that selects it, and that a cluster does not have.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Lacking {
+    pub cluster: String,
+    /// Its kind and name.
+    pub object: String,
+    pub is_on_its_way: bool,
+}
+
+/// The last writes of users in a namespace, with those of cluster-scoped objects.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct RecentWrites {
+    /// The last write of a template or of a policy.
+    pub any: Option<Timestamp>,
+    pub policy_creation: Option<Timestamp>,
+    pub policy_deletion: Option<Timestamp>,
 }

@@ -70,7 +70,9 @@ pub struct Preemptible {
 impl Preemptible {
     /// Returns `None` for a binding that cannot be preempted.
     pub fn of(binding: &ResourceBinding) -> Option<Self> {
-        binding::annotation(binding, PREEMPTIBLE_ANNOTATION)?;
+        if binding::annotation(binding, PREEMPTIBLE_ANNOTATION) != Some("true") {
+            return None;
+        }
         let spec = &binding.spec;
         let (suspended, targets): (BTreeSet<_>, _) = spec
             .clusters

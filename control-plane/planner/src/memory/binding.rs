@@ -34,6 +34,14 @@ pub struct BindingMemory {
     pub preserved_in: BTreeSet<String>,
     /// For a volume: since when no workload needs it.
     pub unneeded_since: Option<Timestamp>,
+    /// The clusters of the placement in which the object holds data.
+    pub data_in: BTreeSet<String>,
+    /// The clusters whose data it may leave behind, until its copies there are gone.
+    pub data_left_in: BTreeSet<String>,
+    /// The deleted Clusters whose members keep its data or its single writer, each with the time at which that was first seen.
+    pub abandoned: ByCluster<Timestamp>,
+    /// The generation of the template in which a user last changed its replicas.
+    pub scaled_in: Option<i64>,
     /// The last placements, oldest first.
     pub history: Vec<Entry>,
 }

@@ -9,6 +9,8 @@ use evenkeel_render::{
 };
 use evenkeel_shared::{
     binding::{ResourceBinding, ResourceBindingSpec, TargetCluster, WorkloadAffinityGroups},
+    delivery::Authorship,
+    moves::Fencing,
     placement::{Placement, ReplicaSchedulingType, WorkloadAffinityTerm},
     policy::{ConflictResolution, PropagationSpec, PurgeMode, StatusAggregation},
     well_known,
@@ -25,8 +27,8 @@ pub struct Claim {
     /// The policy's permanent ID.
     pub id: String,
     pub spec: PropagationSpec,
-    /// Whether the policy has `failover.cluster.fencing: Required`.
-    pub requires_fencing: bool,
+    /// The policy's `failover.cluster.fencing`.
+    pub fencing: Option<Fencing>,
 }
 
 impl Claim {
@@ -71,7 +73,7 @@ pub(crate) fn status_aggregation(binding: &ResourceBinding) -> Option<StatusAggr
 /// On a binding: its policy's `rolloutStrategyName`. It outlives the policy, so that deleting that releases no change.
 pub(crate) const ROLLOUT_STRATEGY_ANNOTATION: &str = "policy.evenkeel.io/rollout-strategy";
 
-/// On a binding: its policy has `fencing: Required`.
+/// On a binding: its policy's `fencing`.
 pub(crate) const FENCING_ANNOTATION: &str = "failover.evenkeel.io/fencing";
 
 /// Returns the `rolloutStrategyName` that a binding has from its policy.
@@ -373,4 +375,19 @@ pub(crate) fn target(name: &str, replicas: i32) -> TargetCluster {
         replicas,
         ..TargetCluster::default()
     }
+}
+
+/// Returns the replicas of a divided workload whose template has only the default `count`. Dropping `replicas` for an autoscaler is no
+/// order to run one, which would take the workload from all its clusters but one.
+pub fn kept_replicas(
+    spec: &ResourceBindingSpec,
+    authorship: &Authorship,
+    count: Option<i32>,
+) -> Option<i32> {
+    let default = authorship.defaults.get("/spec/replicas")?;
+    // A dry run scales the template, and not the record of its defaults.
+    if default.as_i64() != count.map(i64::from) || !is_divided(spec) {
+        return None;
+    }
+    Some(spec.replicas)
 }

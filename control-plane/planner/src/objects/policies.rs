@@ -6,7 +6,6 @@ use evenkeel_placement::claim::{CandidatePolicy, claim, is_wildcard, reclaim};
 use evenkeel_render::{overrides, template::TemplateInfo, text};
 use evenkeel_shared::{
     binding::ResourceBinding,
-    moves::Fencing,
     policy::{ActivationPreference, PropagationPolicy, PropagationSpec},
     well_known,
 };
@@ -138,7 +137,7 @@ impl Policy {
             name: self.name.clone(),
             id: self.id.clone(),
             spec,
-            requires_fencing: fencing == Some(Fencing::Required),
+            fencing,
         }
     }
 

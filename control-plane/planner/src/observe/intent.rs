@@ -2,10 +2,10 @@
 
 use evenkeel_shared::{
     binding::BindingPriority, capacity::PREEMPTIBLE_ANNOTATION, gates::order::ORDER_ANNOTATION,
-    moves::Fencing, names, well_known,
+    names, well_known,
 };
 
-use super::{Facts, desired_binding, imported, inheritance, jobs, memory::estimate_shares};
+use super::{Facts, data, desired_binding, imported, inheritance, jobs, memory::estimate_shares};
 use crate::{
     input::{Priority, Snapshot},
     memory::{
@@ -148,6 +148,13 @@ fn claimed(facts: Facts<'_>, claim: &Claim) -> TrackedBinding {
     let info = facts.info;
     let mut binding = desired_binding::desired(info, claim, snapshot.binding.as_ref());
     inheritance::inherit(&mut binding, snapshot);
+    if snapshot
+        .binding
+        .as_ref()
+        .is_some_and(|stored| stored.spec.replicas != binding.spec.replicas)
+    {
+        binding.memory.scaled_in = Some(info.generation);
+    }
     let order = snapshot.order.policy.as_ref();
     binding::annotate(
         &mut binding,
@@ -157,9 +164,7 @@ fn claimed(facts: Facts<'_>, claim: &Claim) -> TrackedBinding {
     binding::annotate(
         &mut binding,
         FENCING_ANNOTATION,
-        claim
-            .requires_fencing
-            .then(|| Fencing::Required.to_string()),
+        claim.fencing.as_ref().map(ToString::to_string),
     );
     binding::annotate(
         &mut binding,
@@ -177,6 +182,9 @@ fn claimed(facts: Facts<'_>, claim: &Claim) -> TrackedBinding {
         }
     }
     // A victim that this scheduler does not place would get no replacement.
+    // One that its data holds may still preempt others, for which its agent has to report its pods.
+    let is_held_by_data =
+        !snapshot.has_failover() && (data::has_claims(object) || !data::clusters(facts).is_empty());
     let is_preemptible = snapshot.preemption.is_enabled
         && !is_incomplete(snapshot)
         && (spec.replicas > 0 || !spec.components.is_empty())
@@ -188,7 +196,7 @@ fn claimed(facts: Facts<'_>, claim: &Claim) -> TrackedBinding {
     binding::annotate(
         &mut binding,
         PREEMPTIBLE_ANNOTATION,
-        is_preemptible.then(|| "true".to_owned()),
+        is_preemptible.then(|| (!is_held_by_data).to_string()),
     );
     binding
 }

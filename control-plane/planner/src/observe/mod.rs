@@ -1,8 +1,10 @@
 //! Observe: what is true? This pass alone decodes the status of Works, the messages of members and the planner's [`memory`].
 
+pub(crate) mod abandoned;
 pub mod capacity;
 pub mod confirmation;
 pub mod copy;
+pub mod data;
 mod decode;
 pub mod desired_binding;
 pub mod former;
@@ -23,7 +25,7 @@ pub mod tasks;
 use std::collections::BTreeSet;
 
 use evenkeel_render::{renderer::Renderer, template::TemplateInfo};
-use evenkeel_shared::{binding::TargetCluster, condition};
+use evenkeel_shared::{binding::TargetCluster, condition, confirmed};
 use jiff::Timestamp;
 use serde_json::Value;
 
@@ -71,13 +73,15 @@ impl<'a> Facts<'a> {
             generation: info.generation,
             now,
         };
+        let mut rules = snapshot.failover.rules;
+        rules.enabled |= snapshot.has_failover();
         Self {
             snapshot,
             object,
             info,
             observed,
             holds: holds::Holds::of(snapshot),
-            rules: snapshot.failover.rules,
+            rules,
             now: condition::whole_second(now),
         }
     }
@@ -88,6 +92,12 @@ impl<'a> Facts<'a> {
             .binding
             .as_ref()
             .map_or(&[], |stored| &stored.spec.clusters)
+    }
+
+    /// Returns whether a user has ended a wait with `confirm`.
+    pub(crate) fn is_confirmed(&self, reason: &str, cluster: &str) -> bool {
+        let binding = self.snapshot.binding.as_ref();
+        binding.is_some_and(|binding| confirmed::is_given(binding, reason, cluster))
     }
 
     pub(crate) fn renderer(&self) -> Renderer<'a> {
@@ -165,6 +175,13 @@ impl Snapshot<'_> {
             &self.interpreter,
             self.propagates_dependencies(),
         );
+        if let Some(stored) = &self.binding
+            && binding::is_bound_to(stored, &info)
+            && let Some(kept) =
+                binding::kept_replicas(&stored.spec, &self.render_inputs.authorship, info.replicas)
+        {
+            info.replicas = Some(kept);
+        }
         let stable = self.rollout.own.stable_content(&info.uid);
         if let Some(Ok(stable)) = stable.map(|content| {
             evenkeel_render::renderer::with_replicas(content, &self.interpreter, info.replicas)

@@ -2,7 +2,6 @@
 
 use std::{borrow::Cow, collections::BTreeSet, sync::Arc};
 
-use evenkeel_interpreter::Interpreter;
 use evenkeel_placement::{decision::choice::divides_by_capacity, fleet::ClusterView};
 use evenkeel_shared::{
     binding::ResourceBindingSpec,
@@ -14,7 +13,6 @@ use evenkeel_shared::{
 };
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Taint, Toleration};
-use serde_json::Value;
 
 use crate::{
     input::{Snapshot, failover::FailoverRules},
@@ -215,17 +213,4 @@ pub(crate) fn open_clusters<'a>(
         .filter(move |view: &&ClusterView| {
             is_allowed(snapshot, spec, view) && !is_closed(spec, view)
         })
-}
-
-/// Returns whether a template's pods have volume claims, whose data stays in a cluster.
-pub fn has_claims(template: &Value) -> bool {
-    let volumes =
-        Interpreter::pod_template(template).and_then(|pod| pod["spec"]["volumes"].as_array());
-    template["spec"]["volumeClaimTemplates"]
-        .as_array()
-        .is_some_and(|claims| !claims.is_empty())
-        || volumes
-            .into_iter()
-            .flatten()
-            .any(|volume| !volume["persistentVolumeClaim"].is_null())
 }

@@ -5,6 +5,7 @@
 
 use evenkeel_shared::{
     binding::{GracefulEvictionTask, ResourceBindingSpec},
+    moves::Fencing,
     policy::PurgeMode,
 };
 
@@ -21,7 +22,7 @@ use crate::{
     wait::{Purge, Wait},
 };
 
-/// Returns what the purge of a task's copy waits for. `is_fenced` says that the policy has `fencing: Required`.
+/// Returns what the purge of a task's copy waits for. `is_fenced` says that the policy names no timeout.
 pub(crate) fn awaited_purge(
     spec: &ResourceBindingSpec,
     task: &GracefulEvictionTask,
@@ -33,7 +34,7 @@ pub(crate) fn awaited_purge(
     if !is_direct(task) || !observed.works.contains_key(from) {
         return None;
     }
-    // The objects of a deleted cluster that is not Ready are given up.
+    // A deleted cluster that is not Ready is abandoned, which is a wait of its own.
     let cluster = observed
         .cluster(from)
         .filter(|view| view.ready || !view.terminating)?;
@@ -48,7 +49,7 @@ pub(crate) fn awaited_purge(
             Purge::OldPods
         });
     }
-    // Without `fencing: Required`, the eviction timeout stands for the administrator's word.
+    // With `fencing: Timeout`, the eviction timeout stands for the administrator's word.
     let is_given_up =
         is_out_of_service(cluster) || (!is_fenced && fenced_seconds(task, observed, rules) <= 0);
     if is_given_up {
@@ -59,22 +60,24 @@ pub(crate) fn awaited_purge(
     })
 }
 
+/// Returns whether only evidence or a person ends the wait for an old copy. A silent cluster may still run it after any time.
 pub(crate) fn is_fenced(binding: &TrackedBinding) -> bool {
-    binding::annotation(binding, FENCING_ANNOTATION).is_some()
+    binding::annotation(binding, FENCING_ANNOTATION) != Some(Fencing::Timeout.as_str())
 }
 
-/// Returns whether no replica may start, because an old copy has to end first.
+/// Returns whether no replica may start, because an old copy has to end first or was abandoned.
 pub(crate) fn awaits_purge(
     binding: &TrackedBinding,
     observed: ObservedState<'_>,
     rules: FailoverRules,
 ) -> bool {
-    binding.spec.graceful_eviction_tasks.iter().any(|task| {
-        awaited_purge(&binding.spec, task, observed, rules, is_fenced(binding)).is_some()
-    })
+    super::abandoned::first(binding).is_some()
+        || binding.spec.graceful_eviction_tasks.iter().any(|task| {
+            awaited_purge(&binding.spec, task, observed, rules, is_fenced(binding)).is_some()
+        })
 }
 
-/// Returns whether a move with `fencing: Required` leaves a cluster that is not Ready. Unlike [`awaits_purge`], it reads no Works.
+/// Returns whether a move without a timeout leaves a cluster that is not Ready. Unlike [`awaits_purge`], it reads no Works.
 pub fn awaits_fence(snapshot: &Snapshot<'_>, binding: &TrackedBinding) -> bool {
     let is_unfenced = |name: &str| {
         find_cluster(snapshot.fleet, name)
@@ -97,7 +100,7 @@ pub(crate) fn rival_writer(snapshot: &Snapshot<'_>, spec: &ResourceBindingSpec) 
         return Some(Wait::Leftover(cluster.clone()));
     }
     for home in snapshot.homes.iter().filter(|home| home.has_orphan) {
-        // Whoever deletes a Cluster with its orphans has given up their management.
+        // The orphans of a deleted Cluster are abandoned.
         let is_managed =
             find_cluster(snapshot.fleet, &home.cluster).is_some_and(|view| !view.terminating);
         let is_adopted = binding::desired_clusters(spec).contains(home.cluster.as_str());

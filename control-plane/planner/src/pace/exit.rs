@@ -27,6 +27,8 @@ use crate::{
 pub(crate) struct Exits<'f, 'a> {
     pub floor: Floor<'f, 'a>,
     pub holds: crate::observe::holds::Holds<'a>,
+    /// The clusters whose copy has data that nobody has given up, although the placement has left them.
+    pub unjudged_data: BTreeSet<&'a str>,
     pub rules: FailoverRules,
     /// The clusters in which workloads may still use the object.
     pub needed_in: &'a BTreeSet<String>,
@@ -105,6 +107,9 @@ impl Exits<'_, '_> {
             && let Err(hold) = self.permit(from)
         {
             return Some(Wait::Hold(hold));
+        }
+        if self.unjudged_data.contains(from) {
+            return Some(Wait::Data);
         }
         // No other cluster takes this part of the Job over, so it would never run.
         if self.job.is_some_and(|(_, job)| job.kept.contains(from)) {
@@ -215,7 +220,24 @@ impl Exits<'_, '_> {
         if self.is_late(task) && size.is_some_and(|size| size == 0 || is_met(size) || is_silent()) {
             return Ok(EndReason::TimedOut);
         }
-        Err(Wait::Replacement(replacements.lacking))
+        let is_only_unconfirmed = |name: &String| {
+            observed.is_ready(name)
+                && observed.copy(name).is_some_and(|copy| {
+                    !copy.is_fresh && copy.is_applied && copy.lacking(copy.assigned) == 0
+                })
+        };
+        let (unconfirmed, lacking): (Vec<_>, Vec<_>) = replacements
+            .lacking
+            .into_iter()
+            .partition(is_only_unconfirmed);
+        if lacking.is_empty() && !unconfirmed.is_empty() {
+            return Err(if self.is_late(task) {
+                Wait::Replacement(unconfirmed)
+            } else {
+                Wait::FreshReport
+            });
+        }
+        Err(Wait::Replacement(lacking))
     }
 
     /// Returns why a task ends whose copy is gone. It supplies the state and the size of its replacement, and lasts until that has started.

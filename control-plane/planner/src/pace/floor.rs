@@ -200,8 +200,15 @@ impl<'f, 'a> Floor<'f, 'a> {
         } else {
             i64::MAX
         };
-        serving_beside(self.observed, &task.from_cluster, going)
-            >= (self.departure(task).served + size).min(ordered)
+        // A copy that is leaving too keeps the floor, but replaces nothing.
+        let in_targets: i64 = spec
+            .clusters
+            .iter()
+            .map(|target| self.observed.available(&target.name))
+            .sum();
+        in_targets >= size.min(ordered)
+            && serving_beside(self.observed, &task.from_cluster, going)
+                >= (self.departure(task).served + size).min(ordered)
     }
 }
 

@@ -4,9 +4,10 @@
 //! 1. Copies grow at once, unless an old one has to end first.
 //! 2. Serving replicas go only as far as the [`floor`] allows.
 //! 3. A copy that the goal does not want has an eviction task for as long as it stays. The task ends after the deletion of its Work.
-//! 4. The last thing that a copy waits for is its [`traffic`].
+//! 4. The last things that a copy waits for are the [`address`] of its replacement, and its [`traffic`].
 //! 5. A held cluster loses nothing. Only a [`permit`] says otherwise.
 
+mod address;
 pub(crate) mod departures;
 pub(crate) mod exit;
 pub(crate) mod floor;
@@ -21,6 +22,7 @@ use std::{
 };
 
 use evenkeel_shared::{
+    binding::ResourceBindingSpec,
     binding::{GracefulEvictionTask, TargetCluster},
     policy::PurgeMode,
 };
@@ -29,6 +31,7 @@ use self::{exit::Exits, floor::Floor, handover::Handover};
 use crate::{
     memory::TrackedBinding,
     objects::binding::{self, has},
+    observe::data,
     observe::{
         Facts,
         reports::is_refused,
@@ -107,6 +110,12 @@ pub fn pace<'a>(facts: Facts<'a>, goal: Option<&Goal>, revision: &'a Revision<'a
     let mut exits = Exits {
         floor: Floor::new(&binding.spec, observed, &memory, &due),
         holds: facts.holds,
+        unjudged_data: observed
+            .works
+            .keys()
+            .map(String::as_str)
+            .filter(|name| data::is_unjudged(facts, binding, name))
+            .collect(),
         rules: facts.rules,
         needed_in: &facts.snapshot.needed_in,
         dependents_in: &facts.snapshot.order.dependents_in,
@@ -169,7 +178,7 @@ impl<'a> Pace<'a> {
                 exits.going.insert(from);
             }
             let verdict =
-                verdict.and_then(|reason| traffic::wait(facts, from).map_or(Ok(reason), Err));
+                verdict.and_then(|reason| last_wait(facts, spec, from).map_or(Ok(reason), Err));
             let step = match &verdict {
                 _ if desired.contains(from) => Step::Run,
                 Ok(_) => exits.permit(from).map_or(Step::Hold, Step::Remove),
@@ -223,7 +232,8 @@ impl<'a> Pace<'a> {
                     Err(Hold::ClusterDeletion) => None,
                     Err(hold) => Some(Wait::Hold(hold)),
                     Ok(_) if has_suspended_user => Some(Wait::Hold(Hold::Suspension)),
-                    Ok(_) => traffic::wait(facts, name),
+                    Ok(_) if exits.unjudged_data.contains(name.as_str()) => Some(Wait::Data),
+                    Ok(_) => last_wait(facts, &binding.spec, name),
                 };
                 let step = match permit {
                     Ok(permit) if wait.is_none() && eviction.is_none() => Step::Remove(permit),
@@ -288,6 +298,8 @@ impl<'a> Pace<'a> {
         let waits_for_others = !snapshot.frozen_in.is_empty()
             || !snapshot.awaited_dependencies.is_empty()
             || !snapshot.order.prerequisites.is_empty()
+            || !self.binding.memory.abandoned.is_empty()
+            || !snapshot.earlier_claims.is_empty()
             || self.rival.is_some();
         self.requeue
             .within(waits_for_others.then_some(OTHERS_CHECK_SECONDS));
@@ -319,6 +331,10 @@ impl<'a> Pace<'a> {
                 }]);
         }
     }
+}
+
+fn last_wait(facts: Facts<'_>, spec: &ResourceBindingSpec, cluster: &str) -> Option<Wait> {
+    address::wait(facts, spec, cluster).or_else(|| traffic::wait(facts, cluster))
 }
 
 /// Returns whether a copy gets the user's edits while it leaves. A Job cannot change, `purgeMode: Never` keeps a copy for inspection, and

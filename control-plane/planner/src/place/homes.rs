@@ -12,7 +12,8 @@ use crate::{
     objects::binding,
     observe::{
         Facts,
-        policy::{has_claims, is_allowed, open_clusters},
+        data::has_claims,
+        policy::{is_allowed, open_clusters},
     },
 };
 

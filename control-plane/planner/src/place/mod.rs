@@ -3,6 +3,8 @@
 //! [`place`] has the steps in their order.
 
 mod cancellation;
+mod confirmations;
+mod data;
 mod homes;
 mod last_resort;
 mod ledger;
@@ -29,10 +31,12 @@ use crate::{
     causes::{Cause, Causes, Due},
     memory::{TrackedBinding, moves::RebalanceState},
     objects::binding::{self, has},
+    observe::abandoned,
     observe::{
         Facts,
         intent::{Intent, Source},
     },
+    wait::Wait,
 };
 
 /// How much of a template's change is held back, because it does not fit a quota or a script fails on it.
@@ -87,6 +91,13 @@ impl Placed {
     /// does not, because a team's ConfigMaps would delay the failover of every workload.
     pub fn starts_move(&self) -> bool {
         self.goal.started() > 0 && !binding::only_serves_pods(&self.binding.spec)
+    }
+
+    /// Returns the clusters that the object would leave, or shrink in, if it had no data there.
+    pub fn held_by_data(&self) -> impl Iterator<Item = &str> {
+        let held = self.goal.causes.held.iter();
+        held.filter(|(_, wait)| *wait == Wait::Data)
+            .map(|(due, _)| due.cluster.as_str())
     }
 
     /// Returns whether the placement or its message may change when other workloads free quota.
@@ -178,13 +189,16 @@ pub(crate) fn place(facts: Facts<'_>, intent: Intent, causes: &Causes) -> Placed
     }
     let affinity = &trial.solution.decision.affinity_name;
     binding.memory.affinity = (!affinity.is_empty()).then(|| affinity.clone());
-    if intent.reschedules {
+    if intent.reschedules && !trial.causes.waits_for_data() {
         binding.memory.rescheduled_at = binding
             .spec
             .reschedule_triggered_at
             .as_ref()
             .map(|time| time.0);
     }
+    abandoned::record(facts, &mut binding);
+    data::record(facts, &mut binding);
+    confirmations::use_up(facts, &mut binding, trial.causes.gated);
     let has_evictions = !binding.spec.graceful_eviction_tasks.is_empty();
     trial.causes.memory.forget_unused_shares(has_evictions);
     binding.memory.moves.clone_from(&trial.causes.memory);

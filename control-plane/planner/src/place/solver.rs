@@ -26,6 +26,7 @@ use crate::{
         binding::{self, has, total},
         quota,
     },
+    observe::data::has_claims,
     observe::{
         Facts, capacity,
         intent::{AWAITING_OVERRIDES, AWAITING_PRIORITY},
@@ -217,12 +218,15 @@ impl<'a> Solver<'a> {
     /// Evaluates the spread of the running pods, and proposes moves of up to `max_moves` replicas that improve it.
     pub(crate) fn balance(&self, spec: &ResourceBindingSpec, max_moves: u64) -> Balance {
         let Facts { info, observed, .. } = self.facts;
-        // Pods with an identity (StatefulSets) or an end (Jobs) do not move, and a member's own autoscaler would undo a move.
+        // Pods with an identity (StatefulSets), data or an end (Jobs) do not move, and a member's own autoscaler would undo a move.
         let is_retained = info
             .labels
             .get(well_known::RETAIN_REPLICAS_LABEL)
             .is_some_and(|value| value == "true");
-        if is_retained || !["Deployment", "ReplicaSet"].contains(&info.kind.as_str()) {
+        if is_retained
+            || has_claims(self.facts.object)
+            || !["Deployment", "ReplicaSet"].contains(&info.kind.as_str())
+        {
             return Balance::Unknown;
         }
         let mut balance = self.with_request(spec, |request| {

@@ -16,7 +16,7 @@ use evenkeel_shared::{
 };
 
 use super::{
-    cancellation,
+    cancellation, data,
     offers::{Offered, moves_in_part},
     remember,
     solver::Solver,
@@ -75,8 +75,44 @@ enum Retreat {
     Nothing,
 }
 
-/// Solves with as many of the causes that are due as a solution covers. The others wait.
+/// Solves with the causes that are due, as far as that leaves no data behind unasked. A user is asked only about a move that could begin.
 pub(super) fn settle(solver: &Solver<'_>, causes: &Causes, request: Request<'_>) -> Trial {
+    let facts = solver.facts;
+    let mut trial = cover(solver, causes, request);
+    let wanted = data::losses(facts, &trial.spec);
+    if wanted.is_empty() {
+        return trial;
+    }
+    let mut causes = trial.causes.clone();
+    let (held, others): (Vec<_>, Vec<_>) = std::mem::take(&mut causes.due)
+        .into_iter()
+        .partition(|due| has(&wanted, &due.cluster) || matches!(due.cause, Cause::Return(_)));
+    if !held.is_empty() {
+        causes.due = others;
+        trial = cover(solver, &causes, request);
+    }
+    let losses = data::losses(facts, &trial.spec);
+    if !losses.is_empty() {
+        data::keep(facts, &mut trial.spec, &losses);
+        let decision = &mut trial.solution.decision;
+        decision.clusters.clone_from(&trial.spec.clusters);
+        binding::affinity_in_use(solver.binding).clone_into(&mut decision.affinity_name);
+    }
+    let clusters: BTreeSet<_> = wanted
+        .iter()
+        .chain(&losses)
+        .map(|target| &target.name)
+        .collect();
+    for cluster in clusters {
+        let due = held.iter().find(|due| due.cluster == *cluster).cloned();
+        let due = due.unwrap_or_else(|| Due::new(cluster, Cause::Placement));
+        trial.causes.held.push((due, Wait::Data));
+    }
+    trial
+}
+
+/// Solves with as many of the causes that are due as a solution covers. The others wait.
+fn cover(solver: &Solver<'_>, causes: &Causes, request: Request<'_>) -> Trial {
     let mut causes = causes.clone();
     // A quota may hold the edit back, and the pods that run do fit.
     let stored = solver.facts.snapshot.binding.as_ref();
@@ -282,6 +318,7 @@ impl Trial {
                     has(after, cluster) && !beside.into_iter().any(is_displaced)
                 }
                 Cause::Return(_) => is_scheduled && has(after, cluster),
+                Cause::Placement => true,
                 Cause::Stuck(_) | Cause::Unfit(_) if moves_in_part(spec) => {
                     is_whole && binding::share(after, cluster) < had
                 }

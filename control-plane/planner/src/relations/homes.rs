@@ -9,7 +9,7 @@ use crate::{
     input::{Home, Snapshot},
     memory::ByCluster,
     objects::binding,
-    observe::policy::has_claims,
+    observe::data::has_claims,
 };
 
 /// Returns the homes of a template that runs nowhere: those with an orphan first, and then those that it has left last.

@@ -15,6 +15,7 @@ use super::{
 use crate::{
     input::{KeptFor, Snapshot},
     memory::{ByCluster, TrackedBinding, TrackedWork},
+    objects::binding::rollout_strategy,
     objects::binding::{is_bound_to, is_orphaned},
     observe::former,
 };
@@ -101,6 +102,43 @@ fn for_workloads(
         }
     }
     kept
+}
+
+/// Returns the further clusters that need a deleted template. A workload whose edit a quota holds back moves with its earlier manifest.
+pub(super) fn needed_elsewhere(
+    subject: Subject<'_>,
+    snapshot: &Snapshot<'_>,
+    watched: &Watched,
+) -> BTreeSet<String> {
+    let mut clusters = BTreeSet::new();
+    let manifest = snapshot
+        .works
+        .values()
+        .find_map(|work| work.spec.workload.manifests.first());
+    let Some(kind) = manifest.and_then(|manifest| manifest["kind"].as_str()) else {
+        return clusters;
+    };
+    if snapshot.template.is_some() || snapshot.kept_in.is_empty() {
+        return clusters;
+    }
+    for user in &watched.awaited {
+        // Without `propagateDeps`, its own policy may have kept it from that cluster on purpose. A rollout delivers its own snapshots.
+        let Some(binding) = subject
+            .binding(user)
+            .filter(|binding| binding.spec.propagate_deps && rollout_strategy(binding).is_none())
+        else {
+            continue;
+        };
+        for target in &binding.spec.clusters {
+            let work = work_naming(subject, user, &target.name, subject.key, kind);
+            if work.is_some_and(|work| !is_deleted_on_purpose(subject, user, &work))
+                && !snapshot.works.contains_key(&target.name)
+            {
+                clusters.insert(target.name.clone());
+            }
+        }
+    }
+    clusters
 }
 
 /// Returns the Work of `user` in a cluster, if the member's object may name a dependency of some kind.

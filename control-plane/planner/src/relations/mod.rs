@@ -12,17 +12,23 @@
 //! | Which rollouts include it, and what do its revisions include? | [`rollouts`] |
 //! | Which pod labels does a Service's selector wait for? | [`services`] |
 //! | Where are the orphan and the data of an earlier template of its name? | [`homes`] |
+//! | Would it mount the claims of an earlier namespace? | [`earlier_claims`] |
+//! | Do its replacements have a load balancer? | [`addresses`] |
+//! | What does it run without? | [`lacking`] |
 
+mod addresses;
 pub mod attachment;
 mod awaited;
 pub mod claim;
 mod depended_on;
 pub mod dependents;
 mod depends_on;
+mod earlier_claims;
 pub mod followers;
 mod homes;
 pub mod index;
 mod kept;
+mod lacking;
 mod leaving;
 pub mod priority;
 pub mod references;
@@ -71,6 +77,7 @@ pub fn resolve(
     watched.awaited = dependents.former;
 
     snapshot.kept_in = kept::clusters(subject, snapshot, &mut watched);
+    snapshot.kept_for_clusters = kept::needed_elsewhere(subject, snapshot, &watched);
     snapshot.has_orphaned_user = kept::has_orphaned_user(subject, snapshot, &watched.awaited);
     snapshot.has_unaware_dependency = kept::has_unaware_dependency(subject, snapshot);
     depended_on::follow_dependents(subject, snapshot, &mut watched);
@@ -82,6 +89,9 @@ pub fn resolve(
     snapshot.homes = homes::find(subject, snapshot);
     if !subject.source.is_simulated() {
         snapshot.awaited_dependencies = awaited::dependencies(subject, snapshot, &mut watched)?;
+        snapshot.awaited_addresses = addresses::awaited(subject, snapshot, &mut watched);
+        snapshot.earlier_claims = earlier_claims::find(subject, snapshot)?;
+        snapshot.lacking = lacking::find(subject, snapshot, &mut watched)?;
     }
     Ok(watched)
 }

@@ -71,9 +71,11 @@ fn labels_if_selected(
     selectors: &[&Value],
 ) -> Option<PodLabels> {
     let is_selected = |labels: &Value| selectors.iter().any(|selector| selects(selector, labels));
+    // A copy outlasts its template, and the Service may be edited just before that is created again.
+    let template = subject.template(workload);
     let mut labels = PodLabels {
         workload: subject.title(workload),
-        in_template: labels_of(&subject.template(workload)?)?,
+        in_template: template.as_ref().and_then(labels_of).unwrap_or_default(),
         by_cluster: std::collections::BTreeMap::new(),
         deleted_in: std::collections::BTreeSet::new(),
     };
@@ -82,7 +84,7 @@ fn labels_if_selected(
         let Some(work) = subject.source.work(workload, cluster) else {
             continue;
         };
-        if work.metadata.deletion_timestamp.is_some() {
+        if work.metadata.deletion_timestamp.is_some() || template.is_none() {
             labels.deleted_in.insert(cluster.to_owned());
         }
         let Some(in_cluster) = work.spec.workload.manifests.first().and_then(labels_of) else {

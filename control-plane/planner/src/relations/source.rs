@@ -123,6 +123,10 @@ pub trait Source {
     /// Returns what agents have recorded at the end of a template's Works.
     fn records(&self, key: &Key) -> ByCluster<WorkRecordSpec>;
 
+    /// Returns the records of a cluster that have claims in a namespace.
+    fn records_in(&self, cluster: &str, namespace: &str) -> Vec<WorkRecordSpec>;
+    /// Returns when a Namespace was created.
+    fn namespace_created(&self, name: &str) -> Result<Option<Timestamp>, ReadError>;
     /// Returns a template's rollout, with the strategy that `binding` names.
     fn rollout(&self, key: &Key, binding: Option<&TrackedBinding>) -> Result<Rollout, ReadError>;
 

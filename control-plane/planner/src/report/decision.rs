@@ -39,8 +39,7 @@ use crate::{
 /// The reason of the Scheduled condition while the policy that claims the template cannot be decoded.
 const UNREADABLE_POLICY: &str = "PolicyUnreadable";
 
-pub(super) const NO_FAILOVER: &str =
-    "Failover is disabled; start the control plane with --failover.";
+pub(super) const NO_FAILOVER: &str = "It does not fail over: give its policy a failover, or start the control plane with --failover.";
 
 impl<K> Nomination<K> {
     /// Says in the preemptor's decision what it waits for.

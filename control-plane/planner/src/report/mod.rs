@@ -76,6 +76,8 @@ pub(crate) struct Progress {
     pub rollout: RolloutPlan,
     /// The state that a hold gives the template.
     pub held: Option<(WorkloadState, String)>,
+    /// The first object that a cluster lacks although the workload uses it, in words.
+    pub lacking: Option<(WorkloadState, String)>,
     pub listed_waits: Vec<evenkeel_shared::binding::BindingWait>,
 }
 
@@ -157,6 +159,7 @@ impl Progress {
             frozen,
             held,
             listed_waits: waits::list(&placed.goal, revision, pace),
+            lacking: state::of_lacking(&facts.snapshot.lacking),
             rollout,
         }
     }

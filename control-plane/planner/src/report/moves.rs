@@ -13,6 +13,7 @@ use super::waits::describe_replacement;
 use crate::{
     causes::{Cause, Due},
     deliver::volumes::Detached,
+    input::failover::PLACEMENT_REASON,
     input::failover::{SPREAD_REASON, STUCK_REASON},
     objects::binding,
     observe::{
@@ -32,6 +33,7 @@ use crate::{
 impl fmt::Display for Cause {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Self::Placement => f.write_str("the placement changed"),
             Self::Recovered => f.write_str("the cause of the eviction has ended"),
             Self::Return(_) => f.write_str("the drain has ended"),
             Self::Preempted(preemptor) => write!(f, "preempted by {preemptor}"),
@@ -130,6 +132,14 @@ pub(super) fn describe_held(
         reason: reason.to_owned(),
         message,
     };
+    if *obstacle == Wait::Data {
+        let message = format!("{cause}; it {obstacle}");
+        let sentence = format!(" In {cluster} ({cause}), it {obstacle}.");
+        let reason = due
+            .eviction(spec)
+            .map_or(PLACEMENT_REASON, |eviction| eviction.reason);
+        return Some((sentence, event(Transition::Held, reason, message)));
+    }
     Some(if let Cause::Stuck(count) | Cause::Unfit(count) = cause {
         let why = format!(
             "{count} replica(s) cannot run in {cluster}, and no other cluster can take them"

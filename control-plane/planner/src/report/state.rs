@@ -7,7 +7,7 @@ use evenkeel_placement::decision::reason;
 use evenkeel_render::text::join_truncated;
 use evenkeel_shared::{
     binding::{AggregatedStatusItem, ResourceBindingStatus},
-    condition,
+    condition, confirmed,
     delivery::IN_SYNC,
     moves::MOVING,
     state::WorkloadState as State,
@@ -20,7 +20,7 @@ use super::{
     conditions::{Delivery, Problems},
     problem::{self, Cause},
 };
-use crate::objects::quota::QUOTA_EXCEEDED;
+use crate::{input::Lacking, objects::quota::QUOTA_EXCEEDED};
 
 /// What decides on a state, besides the binding's status.
 pub(crate) struct Facts<'a> {
@@ -35,6 +35,9 @@ pub(crate) struct Facts<'a> {
     pub suspended: Vec<String>,
     /// Why the policy is not satisfied, in fewer words than the `Scheduled` condition has.
     pub unplaced: Option<String>,
+    pub lacking: Option<(State, String)>,
+    /// Why the control plane has rejected a write of the last plan that was not of a Work.
+    pub rejected: Option<String>,
     /// What the move or the failover waits for.
     pub waits: Option<String>,
 }
@@ -43,6 +46,15 @@ pub(crate) struct Facts<'a> {
 pub(crate) fn update(status: &mut ResourceBindingStatus, mut facts: Facts<'_>, now: Timestamp) {
     let held = facts.held.take();
     let (mut state, mut message) = judge(status, facts);
+    if let Some(awaited) = awaited_confirmation(status) {
+        // A failure matters more than a move that it may have caused, but `confirm` would end that move's wait too.
+        if state.needs_person() {
+            message = format!("{message} {awaited}");
+        } else {
+            state = State::AwaitingConfirmation;
+            message = awaited;
+        }
+    }
     // A hold explains every state that would end by itself.
     if let Some(held) = held
         && !(state < held.0 && state.needs_person())
@@ -50,6 +62,54 @@ pub(crate) fn update(status: &mut ResourceBindingStatus, mut facts: Facts<'_>, n
         (state, message) = held;
     }
     set(status, state, &message, now);
+}
+
+/// Says what the object does not do without a person. An address may still come by itself, and `Never` is an order to stay.
+fn awaited_confirmation(status: &ResourceBindingStatus) -> Option<String> {
+    let mut clusters_by_wait: BTreeMap<(&str, &str), Vec<String>> = BTreeMap::new();
+    for wait in status
+        .waits
+        .iter()
+        .filter(|wait| confirmed::is_about_data(&wait.reason))
+    {
+        let clusters = clusters_by_wait
+            .entry((&wait.reason, &wait.message))
+            .or_default();
+        clusters.push(wait.cluster_name.clone());
+    }
+    if clusters_by_wait.is_empty() {
+        return None;
+    }
+    let mut sentences = Vec::new();
+    for ((reason, message), mut clusters) in clusters_by_wait {
+        clusters.dedup();
+        if reason == confirmed::ABANDONED {
+            sentences.push(format!("It {message}."));
+        } else {
+            sentences.push(format!("In {}, it {message}.", join_truncated(clusters)));
+        }
+    }
+    Some(sentences.join(" "))
+}
+
+/// Returns the state of a workload whose clusters lack an object that it uses.
+pub(super) fn of_lacking(lacking: &[Lacking]) -> Option<(State, String)> {
+    let worst = lacking.iter().min_by_key(|lacking| lacking.is_on_its_way)?;
+    let same = lacking.iter().filter(|other| other.object == worst.object);
+    let clusters = join_truncated(same.map(|other| other.cluster.clone()).collect());
+    let object = &worst.object;
+    if worst.is_on_its_way {
+        return Some((
+            State::Progressing,
+            format!("{object} has yet to be applied in {clusters}."),
+        ));
+    }
+    Some((
+        State::OutOfSync,
+        format!(
+            "Its pods run without {object} in {clusters}: no policy delivers that there, or the member rejects it."
+        ),
+    ))
 }
 
 /// Sets the `Ready` condition. Its time is that of the last change of the state.
@@ -192,9 +252,13 @@ fn judge(status: &ResourceBindingStatus, facts: Facts<'_>) -> (State, String) {
         unscheduled,
         because(State::ApplyFailed, INTERPRETED, "False").filter(|_| has_failed_script),
         unapplied(State::ApplyFailed, problems.has_failure),
+        facts
+            .rejected
+            .map(|why| (State::ApplyFailed, format!("The control plane {why}"))),
         because(State::Degraded, DEGRADED, "True"),
         Some(State::Degraded).zip(problem::describe(rejected)),
         because(State::OutOfSync, IN_SYNC, "False"),
+        facts.lacking,
         Some(State::ClusterNotReady).zip(not_ready),
         because(State::Moving, MOVING, "True")
             .map(|(state, all)| (state, facts.waits.unwrap_or(all))),

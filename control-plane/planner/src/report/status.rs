@@ -159,6 +159,8 @@ pub(crate) fn update(
         problems: &problems,
         rollout: progress.rollout.state,
         held: progress.held,
+        lacking: progress.lacking,
+        rejected: snapshot.rejected.get("").cloned(),
         unplaced: progress.unplaced,
         waits: progress.waits,
         is_finished: jobs::is_finished(object),

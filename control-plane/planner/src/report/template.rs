@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use evenkeel_interpreter::{Aggregation, script::ScriptError};
+use evenkeel_interpreter::{Aggregation, builtin, script::ScriptError};
 use evenkeel_render::claim_marks;
 use evenkeel_shared::{binding::AggregatedStatusItem, job, policy::StatusAggregation};
 use serde_json::Value;
@@ -89,10 +89,10 @@ fn aggregate(
         }));
     }
     let mode = binding::status_aggregation(current).or_else(|| snapshot.status_aggregation.clone());
-    let omits_unready = mode
-        .as_ref()
-        .is_some_and(|mode| *mode == StatusAggregation::WorstReady)
+    // The share of a divided workload is missing if its cluster is.
+    let omits_unready = mode == Some(StatusAggregation::WorstReady)
         && !is_job
+        && !has_shares(current)
         && staying
             .iter()
             .any(|item| observed.is_ready(&item.cluster_name));
@@ -115,11 +115,12 @@ fn aggregate(
             (report.desired_replicas, report.item.health) = (share, None);
         }
     }
-    snapshot.interpreter.aggregate_status(
-        object,
-        reports,
-        &aggregation(current, mode, is_held, rollout),
-    )
+    let mut how = aggregation(object, current, mode, is_held, rollout);
+    // In a move, the count that a cluster has is not its share, so only their sum says whether replicas are missing.
+    if !how.is_duplicated && !progress.moving.is_empty() {
+        how.worst_of = None;
+    }
+    snapshot.interpreter.aggregate_status(object, reports, &how)
 }
 
 /// Returns the step that gives a template the claim marks of its binding, if it lacks them.
@@ -131,7 +132,17 @@ pub(crate) fn mark_template(template: &Value, binding: &TrackedBinding) -> Optio
     ))
 }
 
+/// Returns whether some cluster of a binding runs only a part of its replicas.
+fn has_shares(binding: &TrackedBinding) -> bool {
+    binding
+        .spec
+        .clusters
+        .iter()
+        .any(|target| target.replicas < binding.spec.replicas)
+}
+
 fn aggregation(
+    template: &Value,
     binding: &TrackedBinding,
     mode: Option<StatusAggregation>,
     is_held: bool,
@@ -148,9 +159,12 @@ fn aggregation(
     });
     let runs_all = assigned == i64::from(replicas)
         || clusters.iter().all(|target| target.replicas == replicas);
+    // A template without a count of its own has the default of 1, whatever its clusters keep.
+    let in_spec =
+        builtin::replicas::replicas(template).map_or(replicas, |written| written.min(replicas));
     Aggregation {
         is_duplicated: assigned > replicas.into(),
-        worst_of: (is_worst && replicas > 0 && runs_all).then_some(replicas.into()),
+        worst_of: (is_worst && replicas > 0 && runs_all).then_some(in_spec.into()),
         is_held: is_held || rollout.is_unfinished,
         is_rolling_out: rollout.is_unfinished,
         rollout_failure: rollout.failure.clone(),

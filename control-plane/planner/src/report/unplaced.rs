@@ -209,7 +209,11 @@ fn staying(goal: &Goal) -> Option<String> {
     if goal.causes.lacks_failover {
         return Some(NO_FAILOVER.to_owned());
     }
-    let why = goal.causes.held.first()?.1.to_string();
+    let (due, wait) = goal.causes.held.first()?;
+    if *wait == Wait::Data {
+        return Some(format!("In {}, it {wait}.", due.cluster));
+    }
+    let why = wait.to_string();
     let same = goal
         .causes
         .held

@@ -5,6 +5,7 @@ use std::fmt;
 use evenkeel_render::text::join_truncated;
 use evenkeel_shared::{
     binding::BindingWait,
+    confirmed,
     moves::{AWAITS_DEPENDENTS, AWAITS_FENCE, MoveStep, TAINT_OUT_OF_SERVICE},
 };
 
@@ -48,6 +49,22 @@ impl fmt::Display for Wait {
             ),
             Self::Quota => write!(f, "is blocked by a quota"),
             Self::Partition => write!(f, "too many clusters are not Ready at once"),
+            Self::Data => write!(
+                f,
+                "holds data that no move takes along, and waits for a confirmation to leave it"
+            ),
+            Self::Abandoned(cluster) => write!(
+                f,
+                "starts no replica without a confirmation, because the Cluster {cluster} was deleted, and its member keeps the data or may still run the pods"
+            ),
+            Self::EarlierData(claim) => write!(
+                f,
+                "waits for a confirmation, because it would mount the claim {claim} of an earlier namespace of this name"
+            ),
+            Self::Address(object) => write!(
+                f,
+                "waits for {object} to get an address where the replacement runs"
+            ),
             Self::FirstRevision => write!(f, "the first revision has yet to pass its stage there"),
             Self::State(error) => write!(f, "{error}"),
             Self::NoGain => write!(f, "every eligible cluster already has the workload"),
@@ -113,7 +130,7 @@ impl fmt::Display for Wait {
             Self::Dependents => write!(f, "waits for the workloads that may use it to leave"),
             Self::Release => write!(
                 f,
-                "waits for you to set suppressDeletion: false in the binding"
+                "waits for a confirmation, or for suppressDeletion: false in the binding"
             ),
             Self::Choice => write!(f, "waits for another cluster to be chosen"),
             Self::Labels => write!(
@@ -122,7 +139,7 @@ impl fmt::Display for Wait {
             ),
             Self::FreshReport => write!(
                 f,
-                "waits for a current report, because the cluster has returned"
+                "waits for current reports, because a cluster or the control plane has just returned"
             ),
             Self::ActiveJobs => write!(f, "waits for its active Jobs to end"),
             Self::Traffic(Traffic {
@@ -179,7 +196,11 @@ impl Wait {
             Self::Purge(Purge::Fence { has_timeout: true }) | Self::FreshReport => "Cluster",
             Self::Purge(Purge::Dependents) | Self::Dependents => AWAITS_DEPENDENTS,
             Self::Replacement(_) | Self::Handover => "Replacement",
-            Self::Release => "Release",
+            Self::Release => confirmed::RELEASE,
+            Self::Data => confirmed::DATA,
+            Self::Abandoned(_) => confirmed::ABANDONED,
+            Self::EarlierData(_) => confirmed::EARLIER_DATA,
+            Self::Address(_) => confirmed::ADDRESS,
             Self::ActiveJobs => "ActiveJobs",
             Self::Traffic(_) => "Traffic",
         }
@@ -214,8 +235,22 @@ pub(super) fn list(goal: &Goal, revision: &Revision<'_>, pace: &Pace<'_>) -> Vec
     for (target, wait) in &pace.blocked {
         waits.push(entry(MoveStep::Replacement, &target.name, wait));
     }
+    for (cluster, claim) in revision.earlier_claims() {
+        waits.push(entry(
+            MoveStep::Replacement,
+            cluster,
+            &Wait::EarlierData(claim.clone()),
+        ));
+    }
     for (due, wait) in &goal.causes.held {
         waits.push(entry(MoveStep::Eviction, &due.cluster, wait));
+    }
+    for cluster in pace.binding.memory.abandoned.keys() {
+        waits.push(entry(
+            MoveStep::Departure,
+            cluster,
+            &Wait::Abandoned(cluster.clone()),
+        ));
     }
     for cluster in &revision.job.kept {
         waits.push(BindingWait {
@@ -223,6 +258,7 @@ pub(super) fn list(goal: &Goal, revision: &Revision<'_>, pace: &Pace<'_>) -> Vec
             ..entry(MoveStep::Eviction, cluster, &Wait::JobPart)
         });
     }
+    waits.dedup();
     waits.truncate(MAX_LISTED);
     waits
 }

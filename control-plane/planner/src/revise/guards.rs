@@ -48,7 +48,7 @@ fn lost_override(
     })
 }
 
-fn applied_policies(work: &TrackedWork) -> BTreeSet<String> {
+pub(crate) fn applied_policies(work: &TrackedWork) -> BTreeSet<String> {
     let mut names = BTreeSet::new();
     for text in APPLIED_ANNOTATIONS
         .iter()

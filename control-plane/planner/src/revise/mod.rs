@@ -2,7 +2,7 @@
 
 pub mod baseline;
 pub(crate) mod depends_on;
-mod guards;
+pub(crate) mod guards;
 pub mod paused;
 pub mod replacement;
 pub mod rollout;
@@ -153,7 +153,13 @@ impl<'a> Revision<'a> {
             && self.job.completions.is_empty()
             && self.facts.snapshot.pod_labels.is_none()
             && self.facts.snapshot.awaited_dependencies.is_empty()
+            && self.earlier_claims().is_empty()
             && self.facts.snapshot.order.prerequisites.is_empty()
+    }
+
+    /// Returns, by cluster, a claim of an earlier namespace that keeps the latest content from it.
+    pub(crate) fn earlier_claims(&self) -> &BTreeMap<String, String> {
+        &self.facts.snapshot.earlier_claims
     }
 
     pub(crate) fn name_in(&self, cluster: &str) -> &str {
@@ -200,6 +206,9 @@ impl<'a> Revision<'a> {
         if matches!(selection, Selection::Undecided(content) if current.is_none_or(|current| !content.is_in(current)))
         {
             return Err(Wait::Rollout);
+        }
+        if let Some(claim) = self.earlier_claims().get(name) {
+            return Err(Wait::EarlierData(claim.clone()));
         }
         if current.is_none()
             && let Some(dependency) = snapshot.awaited_dependencies.get(name)

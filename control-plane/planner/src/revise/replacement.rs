@@ -72,7 +72,9 @@ impl Revision<'_> {
             return None;
         }
         match self.work(view, self.binding).err()? {
-            wait @ (Wait::Unrenderable(_) | Wait::Prerequisite(_)) => Some(wait),
+            wait @ (Wait::Unrenderable(_) | Wait::Prerequisite(_) | Wait::EarlierData(_)) => {
+                Some(wait)
+            }
             // An override may have set the count that the Work has, and that is then no shortfall.
             Wait::Quota if !current.is_some_and(|work| overrides::has_overrides(work)) => {
                 Some(Wait::Quota)

@@ -73,7 +73,7 @@ fn deployment(generation: i64) -> Value {
 
 fn claim(placement: &Value) -> Claim {
     Claim {
-        requires_fencing: false,
+        fencing: None,
         namespace: "shop".into(),
         name: "everywhere".into(),
         id: "p-1".into(),

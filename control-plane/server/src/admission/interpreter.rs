@@ -115,17 +115,12 @@ impl InterpreterChecks {
             ));
         };
         let stored = storage_version(kind);
-        if stored != *api_version {
-            Some(format!(
-                "spec.target.apiVersion: {name} is stored as {stored:?}, and the scripts apply only to objects that are stored as {api_version:?}"
-            ))
-        } else if spec.customizations.status_aggregation.is_some() && !kind.has_status() {
-            Some(format!(
-                "spec.customizations.statusAggregation: has no effect, because {name} has no status subresource"
-            ))
-        } else {
-            None
+        if stored == *api_version {
+            return None;
         }
+        Some(format!(
+            "spec.target.apiVersion: {name} is stored as {stored:?}, and the scripts apply only to objects that are stored as {api_version:?}"
+        ))
     }
 
     fn policy_warnings(&self, spec: &Value) -> Vec<String> {

@@ -336,8 +336,8 @@ pub struct ServeFlags {
     )]
     pub cluster_failure_threshold: Option<Span>,
 
-    /// Evict workloads from clusters that are not Ready or have a NoExecute taint, and enable application failover for
-    /// workloads that are unhealthy in a cluster [default: false]
+    /// Fail over also the workloads whose policy has no `failover`, from clusters that are not Ready or have a NoExecute taint.
+    /// Those that hold data wait for a confirmation [default: false]
     #[arg(
         long,
         env = "EVENKEEL_FAILOVER",
@@ -348,7 +348,7 @@ pub struct ServeFlags {
     )]
     pub failover: Option<bool>,
 
-    /// How long a workload tolerates a cluster that is not Ready, if its policy sets no time. Requires --failover [default: 5m]
+    /// How long a workload tolerates a cluster that is not Ready, if its policy sets no time. [default: 5m]
     #[arg(
         long,
         env = "EVENKEEL_FAILOVER_TOLERATION",
@@ -358,7 +358,7 @@ pub struct ServeFlags {
     pub failover_toleration: Option<Span>,
 
     /// How long a graceful eviction waits for all replacements to become healthy. After that, one healthy replacement is enough
-    /// to remove the workload from the old cluster. Requires --failover [default: 10m]
+    /// to remove the workload from the old cluster. [default: 10m]
     #[arg(
         long,
         env = "EVENKEEL_GRACEFUL_EVICTION_TIMEOUT",
@@ -368,7 +368,7 @@ pub struct ServeFlags {
     pub graceful_eviction_timeout: Option<Span>,
 
     /// The time between the evictions of two workloads. Less than 1s is kept on average. If it is unset, the default applies to every ten Ready clusters.
-    /// Requires --failover [default: 2s]
+    /// [default: 2s]
     #[arg(
         long,
         env = "EVENKEEL_FAILOVER_INTERVAL",
@@ -378,7 +378,7 @@ pub struct ServeFlags {
     pub failover_interval: Option<Span>,
 
     /// With fewer Ready clusters than this percentage, nothing is evicted from those that are not Ready. 0 never holds evictions.
-    /// Requires --failover [default: 55]
+    /// [default: 55]
     #[arg(
         long,
         env = "EVENKEEL_FAILOVER_MIN_READY_PERCENT",
@@ -450,7 +450,7 @@ pub struct ServeFlags {
     pub skipped_propagating_namespaces: Option<String>,
 
     /// The statusAggregation of policies that set none: Sum adds up the replicas of a duplicated workload, and Worst shows those of
-    /// its worst cluster, which Helm and Flux need to wait for it. WorstReady leaves out clusters that are not Ready [default: Sum]
+    /// its worst cluster. WorstReady leaves out the copies in clusters that are not Ready [default: WorstReady]
     #[arg(
         long,
         env = "EVENKEEL_STATUS_AGGREGATION",

@@ -50,7 +50,7 @@ pub(crate) fn min_ready_percent(flags: &ServeFlags) -> Result<usize, SettingsErr
     const FLAG: &str = "failover-min-ready-percent";
     match flags.failover_min_ready_percent {
         None => Ok(MIN_READY_PERCENT),
-        Some(_) if flags.failover != Some(true) => invalid_flag(FLAG, "needs --failover"),
+
         Some(percent @ 0..=100) => Ok(percent),
         Some(percent) => invalid_flag(FLAG, format!("{percent} is not between 0 and 100")),
     }
@@ -58,7 +58,7 @@ pub(crate) fn min_ready_percent(flags: &ServeFlags) -> Result<usize, SettingsErr
 
 /// Returns the `statusAggregation` of policies that set none.
 pub(crate) fn status_aggregation(flags: &ServeFlags) -> Result<StatusAggregation, SettingsError> {
-    let given = flags.status_aggregation.as_deref().unwrap_or("Sum");
+    let given = flags.status_aggregation.as_deref().unwrap_or("WorstReady");
     match StatusAggregation::KNOWN
         .iter()
         .find(|known| known.eq_ignore_ascii_case(given))

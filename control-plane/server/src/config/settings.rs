@@ -399,7 +399,7 @@ fn push_mode(flags: &ServeFlags) -> Result<push::ProbeConfig, SettingsError> {
     Ok(config)
 }
 
-/// Validates the failover flags. They are rejected without `--failover`, because they would silently have no effect.
+/// Validates the failover flags.
 fn failover(
     flags: &ServeFlags,
     cluster_health: MonitorConfig,
@@ -408,7 +408,7 @@ fn failover(
     let defaults = FailoverRules::default();
     let seconds = |flag, given: Option<super::value::Span>, default: i64| match given {
         None => Ok(default),
-        Some(_) if !enabled => invalid_flag(flag, "needs --failover"),
+
         Some(span) if (MIN_FAILOVER..=MAX_FAILOVER).contains(&span.0) => {
             Ok(i64::try_from(span.0.as_secs()).unwrap_or(default))
         }
@@ -422,13 +422,10 @@ fn failover(
         ),
     };
     let spacing = flags.failover_interval;
-    if let Some(spacing) = spacing {
-        if !enabled {
-            return invalid_flag("failover-interval", "needs --failover");
-        }
-        if spacing.0 > Duration::from_mins(10) {
-            return invalid_flag("failover-interval", format!("{spacing} is more than 10m"));
-        }
+    if let Some(spacing) = spacing
+        && spacing.0 > Duration::from_mins(10)
+    {
+        return invalid_flag("failover-interval", format!("{spacing} is more than 10m"));
     }
     Ok(FailoverConfig {
         rules: FailoverRules {

@@ -380,12 +380,13 @@ impl ControllerContext {
             client: self.client.clone(),
             fleet: Arc::clone(&self.fleet),
             kinds: kinds.clone(),
-            failover: self.settings.failover.rules.enabled,
+
             removal_timeout: self.settings.cluster_removal_timeout,
             events: self.kind("", "Event")?,
             stopwatch: self.stopwatch,
             cluster_index: Arc::clone(&self.cluster_index),
             deletion_times: parking_lot::Mutex::default(),
+            deletions_seen: parking_lot::Mutex::default(),
             condition_history: parking_lot::Mutex::default(),
             policies: parking_lot::RwLock::default(),
         };

@@ -112,7 +112,11 @@ export function clusterPage(page, name) {
   function drainQuestion(cluster) {
     return notice("warn", [
       h("p", `Draining moves the workloads of ${name} to other clusters. Each leaves once its replacement is available. A duplicated workload that no further cluster can take is deleted here without a replacement.`),
-      reported(page.ask(`${REPORTS}/drain`, { query: { cluster: name, asked: plan ?? "" } }), "the plan", (/** @type {DrainPlan} */ value) => planView(page, value)),
+      reported(page.ask(`${REPORTS}/drain`, { query: { cluster: name, asked: plan ?? "" } }), "the plan", (/** @type {DrainPlan} */ value) => [
+        planView(page, value),
+        value.rows.some((row) => row.holdsData) &&
+          h("div.actions", button(page, `Drain ${name}, and leave the data behind`, () => setTaints(cluster, [CORDON, { ...DRAIN, value: "leave-data" }], `Cluster ${name} is being drained.`))),
+      ]),
       h(
         "div.actions",
         button(page, `Drain ${name}`, () => setTaints(cluster, [CORDON, DRAIN], `Cluster ${name} is being drained.`), { style: "primary" }),

@@ -1,4 +1,5 @@
-//! Retains the fields that the member controls although the manifest names them: the replicas of an autoscaled workload, the size
+//! Retains the fields that the member controls although the manifest names them: the replicas of an autoscaled workload, the
+//! suspension of a queued one, the size
 //! of a grown volume, and the generated selector of a Job. An apply preserves them, and a change to them is not drift.
 
 use std::borrow::Cow;
@@ -11,8 +12,16 @@ use evenkeel_shared::{
 use serde::Deserialize as _;
 use serde_json::Value;
 
-/// The field manager of the HorizontalPodAutoscaler controller.
-const AUTOSCALER_MANAGER: &str = "kube-controller-manager";
+/// How the field manager of KEDA begins. It also scales a workload while that has no HorizontalPodAutoscaler.
+const KEDA_MANAGER: &str = "keda";
+/// The label of a workload that Kueue starts and stops.
+const QUEUE_LABEL: &str = "kueue.x-k8s.io/queue-name";
+/// How the field managers of Kueue begin.
+const QUEUE_MANAGER: &str = "kueue";
+
+fn manager(entry: &Value) -> &str {
+    entry["manager"].as_str().unwrap_or_default()
+}
 
 /// Returns the managedFields entries of other managers that own `spec.replicas`.
 fn replica_managers(live: &Value) -> impl Iterator<Item = &Value> {
@@ -28,12 +37,55 @@ fn has_retain_label(manifest: &Value) -> bool {
     manifest["metadata"]["labels"][RETAIN_REPLICAS_LABEL] == "true"
 }
 
-/// Returns whether a HorizontalPodAutoscaler set the replicas last, and retention depends on it. Its entry in managedFields
-/// outlives it, so the caller has to check that it still exists. A person who scales by hand does not count.
+/// Returns whether a scaler set the replicas last, and retention depends on it. Its entry in managedFields outlives it, so the caller has
+/// to check that it still exists. A person who scales by hand does not count.
 pub fn was_autoscaled(manifest: &Value, live: &Value) -> bool {
     let scales =
-        |entry: &Value| entry["subresource"] == "scale" && entry["manager"] == AUTOSCALER_MANAGER;
+        |entry: &Value| entry["subresource"] == "scale" && !crate::drift::is_person(manager(entry));
     !has_retain_label(manifest) && replica_managers(live).any(scales)
+}
+
+pub fn was_scaled_by_keda(live: &Value) -> bool {
+    replica_managers(live).any(|entry| manager(entry).starts_with(KEDA_MANAGER))
+}
+
+/// Returns the managedFields entries of other managers that own `spec.suspend`.
+fn suspension_managers(live: &Value) -> impl Iterator<Item = &Value> {
+    let entries = live["metadata"]["managedFields"]
+        .as_array()
+        .into_iter()
+        .flatten();
+    entries.filter(|entry| {
+        entry.pointer("/fieldsV1/f:spec/f:suspend").is_some() && entry["manager"] != AGENT_MANAGER
+    })
+}
+
+/// Returns whether a queue in the member decides when a workload runs. Reverting that would start it unadmitted, or stop it for good.
+fn is_queued(live: &Value) -> bool {
+    live["metadata"]["labels"][QUEUE_LABEL].is_string()
+        || suspension_managers(live).any(|entry| manager(entry).starts_with(QUEUE_MANAGER))
+}
+
+/// Adjusts a manifest so that applying it takes no suspension from the member. `is_ordered` says that the manifest's has just changed.
+pub fn retain_suspension(manifest: &mut Value, live: &Value, is_ordered: bool) {
+    let Some(spec) = manifest.get_mut("spec").and_then(Value::as_object_mut) else {
+        return;
+    };
+    let Some(suspend) = spec.get("suspend") else {
+        return;
+    };
+    let current = &live["spec"]["suspend"];
+    let is_members = suspension_managers(live).next().is_some();
+    // If the agent took over a suspension that the member has too, that would end with ours.
+    let is_shared = is_members && suspend == true && current == true;
+    if !is_shared && (is_ordered || !is_queued(live)) {
+        return;
+    }
+    if is_members || current.is_null() {
+        spec.remove("suspend");
+    } else {
+        spec.insert("suspend".to_owned(), current.clone());
+    }
 }
 
 /// Returns whether only the agent has set the replicas, and the manifest does not leave them to the member.
@@ -177,12 +229,19 @@ pub fn drift_checked_fields<'a>(manifest: &'a Value, live: &Value) -> Cow<'a, Va
         grown.set(&mut manifest, None);
         return Cow::Owned(manifest);
     }
-    if manifest.pointer("/spec/replicas").is_none() || !is_scaled_by_member(manifest, live) {
-        return Cow::Borrowed(manifest);
+    let mut checked = Cow::Borrowed(manifest);
+    for (field, is_members) in [
+        ("replicas", is_scaled_by_member(manifest, live)),
+        ("suspend", is_queued(live)),
+    ] {
+        if is_members
+            && manifest["spec"].get(field).is_some()
+            && let Some(spec) = checked.to_mut()["spec"].as_object_mut()
+        {
+            spec.remove(field);
+        }
     }
-    let mut manifest = manifest.clone();
-    remove_replicas(&mut manifest);
-    Cow::Owned(manifest)
+    checked
 }
 
 /// Adjusts a manifest so that applying it preserves a replica count that the member controls, or a size that has grown there.
@@ -246,7 +305,7 @@ mod tests {
             (
                 "an autoscaler",
                 "false",
-                vec![holder(AUTOSCALER_MANAGER, "scale")],
+                vec![holder("kube-controller-manager", "scale")],
                 json!(null),
                 false,
             ),

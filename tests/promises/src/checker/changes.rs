@@ -179,11 +179,14 @@ impl Checker {
         }
     }
 
-    /// Promise 10: the replicas that a member's autoscaler has set stay, unless the workload stops.
+    /// Promise 10: the replicas that a member's autoscaler has set stay, unless the workload stops or a user changes its count.
     fn check_autoscaler_stays(&mut self, cluster: Cluster, app: &str, before: &Copy, after: &Copy) {
         let key = (app.to_owned(), cluster);
         let is_pinned = |intent: &Intent| intent.autoscalers.get(&key) == Some(&before.replicas);
-        if ![0, before.replicas].contains(&after.replicas)
+        let counts = || self.counts_since(app, self.horizon(cluster));
+        let is_ordered = counts().min() != counts().max();
+        if !is_ordered
+            && ![0, before.replicas].contains(&after.replicas)
             && self.intent.always(self.now - REACTION, is_pinned)
         {
             let message = format!(

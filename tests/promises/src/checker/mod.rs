@@ -5,6 +5,7 @@
 //! - [`changes`]: what a single change in a member must not do
 //! - [`service`]: when serving replicas may go
 //! - [`moves`]: what a change in a binding must not do
+//! - [`data`]: when a workload may leave its claims
 //! - [`gates`]: stages, approvals, windows, checks, the preflight and the order between policies
 //! - [`lasting`]: differences that may not last
 //! - [`whole`]: what pods need in their cluster
@@ -20,6 +21,7 @@ pub mod accident;
 mod autoscaling;
 mod changes;
 mod circumstances;
+mod data;
 mod gates;
 mod lasting;
 mod moves;
@@ -81,6 +83,8 @@ pub struct Checker {
     /// When the last step was taken, or the readiness of a cluster changed.
     disturbed: Time,
     is_restarting: bool,
+    /// The applications that a user has allowed to leave their data in a cluster, and that have yet to do so.
+    confirmed: BTreeSet<(String, Cluster)>,
     /// Since when each difference has lasted.
     differences: BTreeMap<(Rule, String, Cluster), Time>,
     violations: Vec<Violation>,
@@ -104,6 +108,7 @@ impl Checker {
             changed: BTreeMap::new(),
             disturbed: 0,
             is_restarting: false,
+            confirmed: BTreeSet::new(),
             differences: BTreeMap::new(),
             violations: Vec::new(),
             digest: DefaultHasher::new(),

@@ -78,6 +78,7 @@ impl Checker {
     }
 
     pub(super) fn check_binding_change(&mut self, app: &str, before: &Binding, after: &Binding) {
+        self.check_data_stays(app, before, after);
         for cluster in self.setup.clusters() {
             let has = |one: &Binding| {
                 one.clusters.contains_key(&cluster) || one.evictions.contains_key(&cluster)

@@ -56,7 +56,10 @@ impl<'a> Search<'a> {
             let moves_along = other.active.grouped
                 && self.written.active.grouped
                 && other.app.team == self.written.app.team;
+            let is_held_by_data =
+                other.app.kind == Kind::StatefulSet && !other.active.has_failover();
             !moves_along
+                && !is_held_by_data
                 && !self.checker.may_preempt(other)
                 && (self.checker.binding(other)).is_some_and(|binding| binding.share(cluster) > 0)
         })

@@ -10,6 +10,7 @@ use crate::history::Time;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Rule {
     ClaimDeleted,
+    DataLeft,
     CopyDeletedWithoutCause,
     ServingReplicasRemoved,
     JobPodsRemoved,
@@ -89,7 +90,7 @@ impl Rule {
     pub fn promise(self) -> (u8, &'static str) {
         use Rule::*;
         match self {
-            ClaimDeleted | CopyDeletedWithoutCause => (1, "Data stays"),
+            ClaimDeleted | DataLeft | CopyDeletedWithoutCause => (1, "Data stays"),
             ServingReplicasRemoved
             | JobPodsRemoved
             | EvictedWhileServing

@@ -13,6 +13,8 @@ use crate::{
     kubelet::Pod,
 };
 
+pub const CONFIRMED: &str = "placement.evenkeel.io/confirmed";
+
 pub fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }
@@ -195,6 +197,8 @@ pub struct Binding {
     pub state: String,
     pub healthy: BTreeSet<Cluster>,
     pub waits_for_quota: bool,
+    /// The clusters whose data it leaves only after a confirmation that it does not have.
+    pub held_by_data: BTreeSet<Cluster>,
     /// Whether it says that an autoscaler exceeds a quota.
     pub blames_autoscaler: bool,
 }
@@ -238,6 +242,13 @@ impl Binding {
                 .find(|one| one["type"] == "Ready")
                 .map_or("", |one| text(&one["reason"]))
                 .to_owned(),
+            held_by_data: items(&status["waits"])
+                .filter(|wait| {
+                    wait["reason"] == "Data"
+                        && object["metadata"]["annotations"][CONFIRMED].is_null()
+                })
+                .filter_map(|wait| cluster(&wait["clusterName"]))
+                .collect(),
             waits_for_quota: items(&status["conditions"])
                 .any(|one| one["reason"] == "QuotaExceeded"),
             blames_autoscaler: items(&status["conditions"])

@@ -282,6 +282,13 @@ impl fmt::Display for App {
     }
 }
 
+impl Policy {
+    /// Returns whether it has a `failover`, which lets its workload fail over without the flag, and leave its data.
+    pub fn has_failover(&self) -> bool {
+        self.directly || self.application_failover
+    }
+}
+
 impl fmt::Display for Policy {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(formatter, "{:?}", self.mode)?;

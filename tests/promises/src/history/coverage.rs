@@ -128,6 +128,10 @@ impl<'a> Used<'a> {
                 Setting::StagedFirstRevision => self.has(Feature::Strategies),
                 Setting::ScalingDeletesClaims => self.app(|app| app.kind == Kind::StatefulSet),
                 Setting::ManifestFinalizers => self.app(|app| app.kind == Kind::Database),
+                Setting::LateConfirmations => {
+                    self.app(|app| app.kind == Kind::StatefulSet && !app.policy.has_failover())
+                        && self.has(Feature::Drains)
+                }
                 Setting::Substitution => self.has(Feature::Overrides),
                 Setting::Fights => self.has(Feature::PullSecrets),
                 Setting::Gpus => self.app(|app| app.gpu),

@@ -117,7 +117,7 @@ pub const FREQUENT: [Feature; 5] = [
     Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize,
 )]
 pub enum Setting {
-    /// Every policy with `Directly` has `fencing: Required`.
+    /// No policy with `Directly` has `fencing: Timeout`.
     Fencing,
     /// Every drain is forced.
     ForcedDrains,
@@ -171,6 +171,8 @@ pub enum Setting {
     Ordered,
     /// Every Service is a LoadBalancer, with a GlobalEndpoint.
     Traffic,
+    /// A user lets workloads leave their data only after the last step, and not as soon as they wait for that.
+    LateConfirmations,
 }
 
 /// Each setting, with the percentage of the seeds that have it.
@@ -204,12 +206,13 @@ pub const SETTINGS: [(Setting, u32); 23] = {
     ]
 };
 
-/// The settings of [`super::gates`] and [`super::traffic`], which only simulated histories have.
-pub const GATES: [(Setting, u32); 4] = [
+/// The further settings, which only simulated histories have.
+pub const GATES: [(Setting, u32); 5] = [
     (Setting::MetricChecks, 35),
     (Setting::Preflight, 35),
     (Setting::Ordered, 20),
     (Setting::Traffic, 35),
+    (Setting::LateConfirmations, 50),
 ];
 
 impl Setting {

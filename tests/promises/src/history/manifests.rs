@@ -124,11 +124,10 @@ pub fn all(setup: &Setup, intent: &Intent) -> Vec<Value> {
                 format!("${{cluster.name}}.${{cluster.labels.registry:={OVERRIDDEN_REGISTRY}}}")
                     .into();
         }
-        if let Some(failover) = object
-            .pointer_mut("/spec/failover/cluster")
-            .filter(|_| setup.has(Setting::Fencing))
+        if !setup.has(Setting::Fencing)
+            && let Some(failover) = object.pointer_mut("/spec/failover/cluster")
         {
-            failover["fencing"] = "Required".into();
+            failover["fencing"] = "Timeout".into();
         }
         if object["kind"] == "StatefulSet" && setup.has(Setting::ScalingDeletesClaims) {
             object["spec"]["persistentVolumeClaimRetentionPolicy"]["whenScaled"] = "Delete".into();

@@ -147,7 +147,7 @@ impl Setup {
             .all(|earlier| earlier != cluster)
     }
 
-    /// Returns the timeout of a move. Without failover it cannot be set.
+    /// Returns the timeout of a move. Histories without the flag have the default.
     pub fn eviction_timeout(&self) -> Time {
         if self.failover { EVICTION_TIMEOUT } else { 600 }
     }
@@ -159,11 +159,13 @@ impl Setup {
 
     /// Returns the flags of the control plane. Its timeouts are short, so that real members get through a history in minutes.
     pub fn control_plane_flags(&self) -> Vec<String> {
-        let mut flags = vec!["--rebalance-after=30s".to_owned()];
+        let mut flags = vec![
+            "--rebalance-after=30s".to_owned(),
+            format!("--failover-toleration={FAILOVER_TOLERATION}s"),
+        ];
         if self.failover {
             flags.push("--failover".to_owned());
             flags.push(format!("--graceful-eviction-timeout={EVICTION_TIMEOUT}s"));
-            flags.push(format!("--failover-toleration={FAILOVER_TOLERATION}s"));
         }
         if self.has(Setting::Upgrades) {
             flags.push("--hosted-refresh-interval=20s".to_owned());

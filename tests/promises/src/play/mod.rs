@@ -15,6 +15,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::history::accident::Accident;
 use crate::{
+    checker::world::CONFIRMED,
     checker::{Checker, Violation},
     fleet::{Fleet, Observation},
     history::{
@@ -50,6 +51,8 @@ struct Player<'a> {
     start: Instant,
     /// The time until which workloads try to return to a cluster that an upgrade has drained.
     returns_until: Time,
+    /// Whether a user lets the workloads that wait for it leave their data.
+    confirms: bool,
 }
 
 /// Returns an error if the history could not be played, which is a fault of the driver or the generator.
@@ -63,6 +66,7 @@ pub async fn play(history: &History, fleet: Fleet) -> Result<Outcome, String> {
         applied: Vec::new(),
         start: Instant::now(),
         returns_until: 0,
+        confirms: !setup.has(Setting::LateConfirmations),
     };
     player.prepare().await?;
     let mut backup = None;
@@ -86,6 +90,7 @@ pub async fn play(history: &History, fleet: Fleet) -> Result<Outcome, String> {
         }
         player.take(&step.action).await?;
     }
+    player.confirms = true;
     if setup.has(Setting::Windows) {
         player
             .wait(LAST_OPENING + setup.quiet_period() - player.now())
@@ -113,6 +118,8 @@ pub async fn play(history: &History, fleet: Fleet) -> Result<Outcome, String> {
         player.rehearse(action).await?;
     }
     if let Some(accident) = setup.accident.filter(|_| !history.steps.is_empty()) {
+        // Whatever moves then is the accident's doing.
+        player.confirms = false;
         player.play_accident(accident, backup.as_ref()).await?;
     }
     Ok(player.checker.finish())
@@ -162,9 +169,28 @@ impl Player<'_> {
             sleep(Duration::from_secs(1)).await;
             self.observe();
             self.checker.check_lasting();
+            if self.confirms {
+                self.confirm_moves().await;
+            }
             for (cluster, member) in self.setup.clusters().zip(&self.fleet.members) {
                 member_admin::run_controllers(member, self.checker.held(cluster)).await;
             }
+        }
+    }
+
+    /// Confirms what waits for that. A write that fails is made again in the next second.
+    async fn confirm_moves(&mut self) {
+        for (app, path, clusters) in self.checker.held_by_data() {
+            let entries: Vec<_> = clusters
+                .iter()
+                .map(|cluster| format!("Data/{cluster}"))
+                .collect();
+            let patch = json!({"metadata": {"annotations": {CONFIRMED: entries.join(",")}}});
+            // A control plane that crashes may store the write and not answer.
+            for cluster in clusters {
+                self.checker.confirm(&app, cluster);
+            }
+            drop(self.fleet.control_plane.merge(&path, &patch).await);
         }
     }
 
@@ -481,9 +507,17 @@ impl Player<'_> {
             .request(async |fleet| fleet.control_plane.create(path, &simulation).await)
             .await?;
         let predicted = self.checker.predict(&predicted);
+        let deadline = self.now() + PROGRESS_BOUND * self.setup.quiet_period();
+        // A simulation does not know what users will confirm.
+        self.confirms = false;
         self.take(action).await?;
-        self.settle().await?;
+        while !self.checker.can_be_judged() && self.now() < deadline {
+            self.wait(1).await;
+        }
         self.checker.check_prediction(&predicted);
+        self.confirms = true;
+        self.wait(2).await;
+        self.settle().await?;
         Ok(())
     }
 }

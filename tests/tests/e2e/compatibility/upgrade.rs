@@ -338,15 +338,16 @@ async fn assert_hosted_operation_completes(
 /// The timer pauses until the agent reports again, and keeps the time that it counted before the upgrade.
 async fn assert_failover_timer_continues(fixture: &Fixture, control_plane: &ControlPlane) {
     let path = format!("{BINDINGS}/unhealthy-deployment");
-    let recorded = record_in(&fixture.objects[&path], TIMERS)["alpha"]["unhealthySeconds"]
-        .as_i64()
-        .unwrap();
-    eventually("the failover timer pauses", ARRIVES, async || {
+    let recorded = record_in(&fixture.objects[&path], TIMERS)["alpha"].take();
+    eventually("the failover timer is kept", ARRIVES, async || {
         let timer =
             record_in(&control_plane.object(&path).await?, MEMORY)["timers"]["alpha"].take();
-        let continued = timer["unhealthySeconds"].as_i64() > Some(recorded);
-        let paused = timer["health"] == "Unknown";
-        (continued && paused).then_some(()).ok_or(timer.to_string())
+        let is_kept = timer["health"] == "Unhealthy" && timer["since"] == recorded["since"];
+        let has_paused = timer["health"] == "Unknown"
+            && timer["unhealthySeconds"].as_i64() > recorded["unhealthySeconds"].as_i64();
+        (is_kept || has_paused)
+            .then_some(())
+            .ok_or(timer.to_string())
     })
     .await;
 }

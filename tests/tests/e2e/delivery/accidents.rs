@@ -242,7 +242,7 @@ async fn a_toleration_keeps_its_remaining_time_when_the_clock_steps() {
     fleet
         .apply_policy(DEPLOYMENT, "m1, m2", tolerating, "")
         .await;
-    fleet.hub.wait_for_available("web", 2).await;
+    fleet.wait_for_each(WEB, 1).await;
     let cluster = "/cluster.karmada.io/v1alpha1/clusters/m1";
     fleet
         .hub
@@ -368,4 +368,44 @@ async fn a_push_mode_cluster_without_its_secret_gets_no_taint_that_evicts() {
         }
     })
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_step_of_the_clock_ends_no_removal_timeout() {
+    const CLUSTER: &str = "/cluster.karmada.io/v1alpha1/clusters/m1";
+    let folder = tempfile::tempdir().unwrap();
+    let clock = FakeTime::new(folder.path().join("clock"));
+    let flags = ["--cluster-removal-timeout=2m"];
+    let fleet = Fleet::with_env(vec![Target::real("m1", 0).await], clock.variables(), &flags).await;
+    fleet.hub.apply(&web(1, "web:1")).await;
+    fleet.apply_policy(DEPLOYMENT, "m1", "", "").await;
+    fleet.hub.wait_for_available("web", 1).await;
+    fleet.m[0]
+        .patch(WEB, json!({"metadata": {"finalizers": ["slow.test/end"]}}))
+        .await;
+    fleet
+        .hub
+        .run("annotate cluster m1 cluster.evenkeel.io/purge=true")
+        .await;
+    fleet.hub.run("delete cluster m1 --wait=false").await;
+    fleet.m[0].wait_for_text(WEB, "deletionTimestamp").await;
+
+    clock.set("+3m");
+    throughout(
+        "the Cluster waits for its agent",
+        Duration::from_secs(8),
+        async || {
+            let cluster = fleet.hub.get(CLUSTER).await;
+            if cluster.is_null() {
+                Err("it is gone")
+            } else {
+                Ok(())
+            }
+        },
+    )
+    .await;
+    fleet.m[0]
+        .patch(WEB, json!({"metadata": {"finalizers": null}}))
+        .await;
+    fleet.hub.wait_for_deletion(CLUSTER).await;
 }

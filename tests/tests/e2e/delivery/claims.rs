@@ -10,11 +10,14 @@ const STATEFUL_SET: &str = "apps/v1/StatefulSet";
 const DB: &str = "apps/v1/statefulsets/db";
 const WHEN_SCALED: &str = "/spec/persistentVolumeClaimRetentionPolicy/whenScaled";
 
+/// It allows a workload to leave its data.
+const FAILOVER: &str = "failover: {}";
+
 fn claim(ordinal: u8) -> String {
     format!("v1/persistentvolumeclaims/data-db-{ordinal}")
 }
 
-fn stateful_set(cpu: &str) -> String {
+pub(super) fn stateful_set(cpu: &str) -> String {
     let spec = "replicas: 2, persistentVolumeClaimRetentionPolicy: {whenDeleted: Delete, whenScaled: Delete}, volumeClaimTemplates: [
         {metadata: {name: data}, spec: {accessModes: [ReadWriteOnce], storageClassName: $NS, resources: {requests: {storage: 1Gi}}}}]";
     let pod =
@@ -23,7 +26,7 @@ fn stateful_set(cpu: &str) -> String {
 }
 
 /// Starts a fleet with volumes for two replicas in each member.
-async fn with_volumes() -> Fleet {
+pub(super) async fn with_volumes() -> Fleet {
     let fleet = Fleet::start(2).await;
     // The members have no provisioner, and a pod does not start before its claim is bound.
     for (member, api) in fleet.members.iter().zip(&fleet.m) {
@@ -72,7 +75,7 @@ async fn assert_stays(fleet: &Fleet, ordinal: u8) {
 async fn the_claims_of_a_stateful_set_go_only_with_its_template() {
     let fleet = start().await;
     fleet
-        .apply_policy(STATEFUL_SET, "m1, m2", DIVIDED, "")
+        .apply_policy(STATEFUL_SET, "m1, m2", DIVIDED, FAILOVER)
         .await;
     fleet.m[0].wait_for_deletion("v1/pods/db-1").await;
     fleet
@@ -85,7 +88,9 @@ async fn the_claims_of_a_stateful_set_go_only_with_its_template() {
         .await;
     fleet.m[0].wait_for_value(DB, WHEN_SCALED, "Delete").await;
 
-    fleet.apply_policy(STATEFUL_SET, "m2", DIVIDED, "").await;
+    fleet
+        .apply_policy(STATEFUL_SET, "m2", DIVIDED, FAILOVER)
+        .await;
     fleet.m[0].wait_for_deletion("v1/pods/db-0").await;
     fleet
         .hub
@@ -117,7 +122,7 @@ async fn a_move_keeps_the_claims_while_a_quota_holds_an_edit() {
     hub.apply(&stateful_set("100m")).await;
     (hub.wait_for_text(&binding("db-statefulset"), "QuotaExceeded")).await;
 
-    (fleet.apply_policy(STATEFUL_SET, "m1, m2", DIVIDED, "")).await;
+    (fleet.apply_policy(STATEFUL_SET, "m1, m2", DIVIDED, FAILOVER)).await;
     fleet.m[0].wait_for_deletion("v1/pods/db-1").await;
     assert_stays(&fleet, 1).await;
     (hub.wait_for_event("StatefulSet", "ClaimsDetached", "data-db-1 stay")).await;
@@ -166,7 +171,9 @@ async fn a_move_detaches_a_claim_that_a_custom_resource_owns_through_another_obj
     )))
     .await;
 
-    fleet.apply_policy("$NS.test/v1/Widget", "m2", "", "").await;
+    fleet
+        .apply_policy("$NS.test/v1/Widget", "m2", "", FAILOVER)
+        .await;
     member.wait_for_deletion(WIDGET).await;
     (member.wait_for_value(CLAIM, "/metadata/ownerReferences", Value::Null)).await;
     (fleet.hub.wait_for_event("Widget", "ClaimsDetached", "disk")).await;
@@ -198,7 +205,7 @@ async fn a_move_keeps_the_claims_although_the_member_has_set_the_policy() {
     let policy = json!({"persistentVolumeClaimRetentionPolicy": {"whenScaled": "Delete"}});
     member.patch(DB, json!({"spec": policy})).await;
 
-    (fleet.apply_policy(STATEFUL_SET, "m1, m2", DIVIDED, "")).await;
+    (fleet.apply_policy(STATEFUL_SET, "m1, m2", DIVIDED, FAILOVER)).await;
     member.wait_for_deletion("v1/pods/db-1").await;
     assert_stays(&fleet, 1).await;
     member.wait_for_value(DB, WHEN_SCALED, "Delete").await;
@@ -217,7 +224,7 @@ async fn claims_are_retained_while_a_moved_pod_waits_for_a_missing_one() {
     member.run("delete pod db-0").await;
     member.wait_for_value(DB, "/status/replicas", 1).await;
 
-    (fleet.apply_policy(STATEFUL_SET, "m1, m2", DIVIDED, "")).await;
+    (fleet.apply_policy(STATEFUL_SET, "m1, m2", DIVIDED, FAILOVER)).await;
     let works = "/work.karmada.io/v1alpha1/namespaces/karmada-es-m1/works";
     member.wait_for_value(DB, "/spec/replicas", 1).await;
     (hub.wait_for_text(works, r#""whenScaled":"Delete""#)).await;
@@ -279,7 +286,7 @@ async fn a_stateful_set_does_not_shrink_while_a_webhook_insists_on_deleting_its_
         json!({"allowed": true, "patchType": "JSONPatch", "patch": STANDARD.encode(patch.to_string())})
     };
     fleet.install_webhook(insist).await;
-    (fleet.apply_policy(STATEFUL_SET, "m1, m2", DIVIDED, "")).await;
+    (fleet.apply_policy(STATEFUL_SET, "m1, m2", DIVIDED, FAILOVER)).await;
     (fleet
         .hub
         .wait_for_text(&binding("db-statefulset"), "whenScaled at Delete"))

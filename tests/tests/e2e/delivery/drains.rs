@@ -77,9 +77,8 @@ async fn a_dry_run_names_a_replacement_that_does_not_fit() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_dry_run_names_a_fence() {
     let mut fleet = Fleet::start(2).await;
-    let fenced = "failover: {cluster: {purgeMode: Directly, fencing: Required}}";
     fleet.hub.apply(&deployment("replicas: 2", APP)).await;
-    (fleet.apply_policy(DEPLOYMENT, "m1, m2", DIVIDED, fenced)).await;
+    (fleet.apply_policy(DEPLOYMENT, "m1, m2", DIVIDED, DIRECTLY)).await;
     (fleet
         .hub
         .wait_for_value(WEB, "/status/availableReplicas", 2))
@@ -88,7 +87,7 @@ async fn a_dry_run_names_a_fence() {
     fleet.hub.wait_for_condition(M1, "Ready", "Unknown").await;
     for arguments in ["drain m1 --dry-run", "drain m1 --dry-run --force"] {
         let expected = [
-            "/web: would block the drain: With fencing: Required",
+            "/web: would block the drain: With purgeMode Directly, the replacement waits for the cluster to return",
             "The cluster is not Ready",
         ];
         assert_prints(&fleet, arguments, &expected).await;

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::fixture::{Fleet, WEB, binding, deployment};
+use super::fixture::{APP, Fleet, WEB, binding, deployment};
 
 const CONTAINER: &str = "/spec/template/spec/containers/0";
 
@@ -58,7 +58,7 @@ async fn only_the_additions_that_are_in_the_way_are_removed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_edit_that_cannot_be_reverted_is_named() {
+async fn an_immutable_config_map_with_other_data_is_created_anew() {
     let fleet = Fleet::start(1).await;
     fleet
         .hub
@@ -69,10 +69,8 @@ async fn an_edit_that_cannot_be_reverted_is_named() {
     fleet.m[0]
         .run(r#"patch configmap settings -p {"immutable":true,"data":{"a":"2"}}"#)
         .await;
-    let named = r#"failed to revert the change of .data.a by \"kubectl-patch\""#;
-    fleet
-        .hub
-        .wait_for_text(&binding("settings-configmap"), named)
+    fleet.m[0]
+        .wait_for_value("v1/configmaps/settings", "/data/a", "1")
         .await;
 }
 
@@ -151,4 +149,21 @@ async fn edits_that_the_member_would_accept_beside_the_manifest_are_reverted() {
     member
         .wait_for_value(SERVICE, "/spec/selector", json!({"app": "web"}))
         .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_kubectl_adds_in_a_member_is_reported_until_it_is_gone() {
+    let fleet = Fleet::start(1).await;
+    let (hub, member) = (&fleet.hub, &fleet.m[0]);
+    let state = binding("web-deployment");
+    hub.apply(&deployment("replicas: 1", APP)).await;
+    fleet.apply_policy("apps/v1/Deployment", "m1", "", "").await;
+    hub.wait_for_condition(&state, "Ready", "True").await;
+
+    member.run("set env deployment/web DEBUG=1").await;
+    let message = hub.wait_for_condition(&state, "InSync", "False").await;
+    assert!(message.contains("kubectl-set"), "{message}");
+    member.run("set env deployment/web DEBUG-").await;
+    member.run("rollout restart deployment/web").await;
+    hub.wait_for_condition(&state, "Ready", "True").await;
 }

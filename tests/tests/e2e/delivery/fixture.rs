@@ -162,6 +162,14 @@ impl Fleet {
         }
     }
 
+    /// Waits until the template says that every member has this many replicas of a duplicated workload available.
+    pub async fn wait_for_each(&self, address: &str, replicas: i64) {
+        for api in self.m.iter().chain([&self.hub]) {
+            api.wait_for_value(address, "/status/availableReplicas", replicas)
+                .await;
+        }
+    }
+
     /// Applies the PropagationPolicy `p`, and returns the warnings. `kinds` are `API_VERSION/KIND`, separated by spaces.
     pub async fn apply_policy(
         &self,

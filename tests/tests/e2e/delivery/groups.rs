@@ -83,7 +83,7 @@ async fn a_workload_that_joins_a_group_keeps_its_copy_in_the_groups_cluster() {
         (hub.wait_for_condition(&binding("peer-statefulset"), "FullyApplied", "True")).await;
         hub.apply(&labelled(&deployment("replicas: 1", APP))).await;
         (fleet.apply_policy("apps/v1/Deployment", "m1, m2", "", "")).await;
-        (hub.wait_for_value(WEB, "/status/availableReplicas", 2)).await;
+        fleet.wait_for_each(WEB, 1).await;
         let uid = fleet.m[index].field(WEB, "/metadata/uid").await;
 
         let joined = policy(

@@ -177,10 +177,7 @@ async fn a_dry_run_names_a_copy_that_is_never_purged() {
     fleet
         .apply_policy("apps/v1/Deployment", "m1, m2", "", never)
         .await;
-    fleet
-        .hub
-        .wait_for_value(WEB, "/status/availableReplicas", 2)
-        .await;
+    fleet.wait_for_each(WEB, 1).await;
     for arguments in ["drain m1 --dry-run", "drain m1 --dry-run --force"] {
         assert_has(
             &remote(&fleet.control_plane, arguments).await.unwrap(),

@@ -3,7 +3,8 @@
 use serde_json::{Value, json};
 
 use super::fixture::{
-    APP, DIVIDED, Fleet, ONE_CLUSTER, WEB, binding, broken_in, deployment, replacing, workload,
+    APP, DIVIDED, Fleet, IMAGE, ONE_CLUSTER, WEB, binding, broken_in, deployment, replacing,
+    workload,
 };
 use crate::e2e::operations::{assert_has, remote};
 
@@ -160,7 +161,7 @@ async fn a_replacement_starts_at_the_size_that_was_serving() {
     fleet.m[0].run(r#"patch deployment web --subresource=scale --type=merge --field-manager=kube-controller-manager -p {"spec":{"replicas":3}}"#).await;
     fleet
         .hub
-        .wait_for_value(WEB, "/status/availableReplicas", 3)
+        .wait_for_text(&binding("web-deployment"), r#""availableReplicas":3"#)
         .await;
 
     fleet.apply_policy(kinds, "m2", "", "").await;
@@ -199,7 +200,7 @@ async fn a_move_raises_a_copy_that_has_its_own_autoscaler() {
     fleet.m[1].run(r#"patch deployment web --subresource=scale --type=merge --field-manager=kube-controller-manager -p {"spec":{"replicas":3}}"#).await;
     fleet
         .hub
-        .wait_for_value(WEB, "/status/availableReplicas", 4)
+        .wait_for_text(&binding("web-deployment"), r#""availableReplicas":3"#)
         .await;
 
     fleet
@@ -322,16 +323,11 @@ async fn a_drain_does_not_wait_for_a_claim_or_a_budget_that_no_pod_uses_yet() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_dead_cluster_gains_no_replicas_and_fails_no_release() {
+async fn a_dead_cluster_gains_no_replicas_and_its_share_is_missing_until_it_moves() {
     let mut fleet = Fleet::start(2).await;
     fleet.hub.apply(&deployment("replicas: 2,", APP)).await;
     fleet
-        .apply_policy(
-            "apps/v1/Deployment",
-            "m1, m2",
-            DIVIDED,
-            "statusAggregation: WorstReady",
-        )
+        .apply_policy("apps/v1/Deployment", "m1, m2", DIVIDED, "")
         .await;
     fleet
         .hub
@@ -349,11 +345,12 @@ async fn a_dead_cluster_gains_no_replicas_and_fails_no_release() {
 
     fleet.hub.run("scale deployment web --replicas=4").await;
     fleet.hub.run("set image deployment/web app=next").await;
-    fleet
-        .hub
+    fleet.m[0].wait_for_value(WEB, IMAGE, "next").await;
+    fleet.m[0]
         .run("rollout status deployment/web --timeout=60s")
         .await;
     assert_eq!(fleet.m[0].field(WEB, "/status/updatedReplicas").await, 3);
+    fleet.hub.wait_for_available("web", 3).await;
 
     // Failover is off, and the taint is an order all the same.
     let taint = r#"[{"op":"add","path":"/spec/taints/-","value":{"key":"cluster.evenkeel.io/out-of-service","effect":"NoExecute"}}]"#;
@@ -361,9 +358,11 @@ async fn a_dead_cluster_gains_no_replicas_and_fails_no_release() {
         .hub
         .run(&format!("patch cluster m2 --type=json -p {taint}"))
         .await;
-    fleet.m[0]
-        .wait_for_value(WEB, "/status/availableReplicas", 4)
+    fleet
+        .hub
+        .run("rollout status deployment/web --timeout=60s")
         .await;
+    assert_eq!(fleet.m[0].field(WEB, "/status/availableReplicas").await, 4);
 }
 
 #[tokio::test(flavor = "multi_thread")]

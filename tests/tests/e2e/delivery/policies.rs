@@ -270,6 +270,7 @@ async fn a_large_override_arrives_and_a_work_that_cannot_be_stored_is_reported()
         .wait_for_condition(&binding("large-configmap"), "FullyApplied", "False")
         .await;
     assert!(message.contains("m1"), "{message}");
+    super::accidents::wait_for_output(&fleet.control_plane, &["status", "-A"], "WriteFailed").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

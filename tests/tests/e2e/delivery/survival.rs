@@ -154,9 +154,9 @@ async fn a_simulation_says_that_a_replacement_starts_with_the_replicas_of_an_aut
     };
     assert!(!is_mentioned().await);
     (fleet.m[0].run("autoscale deployment web --min=3 --max=5")).await;
-    (fleet
+    fleet
         .hub
-        .wait_for_value(WEB, "/status/availableReplicas", 3))
-    .await;
+        .wait_for_text(&binding("web-deployment"), r#""availableReplicas":3"#)
+        .await;
     assert!(is_mentioned().await);
 }

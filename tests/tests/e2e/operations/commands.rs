@@ -137,10 +137,7 @@ async fn doctor_finds_a_dead_agent_and_unjoin_removes_its_cluster() {
     fleet
         .apply_policy("apps/v1/Deployment", "m1, m2", "", "")
         .await;
-    fleet
-        .hub
-        .wait_for_value(WEB, "/status/readyReplicas", 2)
-        .await;
+    fleet.wait_for_each(WEB, 1).await;
     let report = remote(&fleet.control_plane, "doctor").await.unwrap();
     assert_has(
         &report,

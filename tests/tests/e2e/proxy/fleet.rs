@@ -178,10 +178,7 @@ async fn everyday_commands_reach_jobs_events_metrics_and_pods_of_one_name() {
         .apply(&workload("StatefulSet", "db", "serviceName: db,", APP))
         .await;
     fleet.hub.run("create job task --image=app").await;
-    fleet
-        .hub
-        .wait_for_value("apps/v1/statefulsets/db", "/status/readyReplicas", 2)
-        .await;
+    fleet.wait_for_each("apps/v1/statefulsets/db", 1).await;
     let (ann, member) = (fleet.person("--user=ann"), &fleet.m[0]);
     member.run("run stray --image=app").await;
     member.wait_for_text("v1/events", "stray").await;

@@ -133,13 +133,7 @@ impl Fleet {
         self.hub.apply(&deployment("replicas: 1,", APP)).await;
         self.apply_policy("apps/v1/Deployment apps/v1/StatefulSet", clusters, "", "")
             .await;
-        self.hub
-            .wait_for_value(
-                "apps/v1/deployments/web",
-                "/status/readyReplicas",
-                clusters.split(',').count(),
-            )
-            .await;
+        self.hub.wait_for_available("web", 1).await;
     }
 }
 

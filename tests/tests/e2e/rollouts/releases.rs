@@ -74,8 +74,7 @@ async fn a_rollback_skips_a_revision_that_no_pod_has_run() {
     fleet
         .apply_policy("apps/v1/StatefulSet", "m1, m2", "", STAGED)
         .await;
-    hub.wait_for_value(SET, "/status/availableReplicas", 2)
-        .await;
+    fleet.wait_for_each(SET, 1).await;
     hub.wait_for_value(SET_ROLLOUT, "/status/phase", "Succeeded")
         .await;
 

@@ -162,7 +162,7 @@ async fn a_user_sees_only_what_they_may_read_and_mistakes_are_named() {
         (unplaced(&seen), &seen["clusters"], &seen["partial"]),
         (vec![2], &Value::Null, &json!(true))
     );
-    assert_has(&seen.to_string(), &["ClusterLost", "Failover is disabled"]);
+    assert_has(&seen.to_string(), &["ClusterLost", "It does not fail over"]);
     assert_has(
         &ask("bob", json!({"apply": [deployment("web", 1, "1")]}))
             .await

@@ -86,7 +86,7 @@ async fn one_clusters_nonsense_does_not_freeze_the_aggregated_status() {
     let mut fleet = Fleet::start(2).await;
     fleet.hub.apply(&deployment("replicas: 1", APP)).await;
     fleet
-        .apply_policy("apps/v1/Deployment", "m1, m2", "", "")
+        .apply_policy("apps/v1/Deployment", "m1, m2", "", "statusAggregation: Sum")
         .await;
     fleet
         .hub

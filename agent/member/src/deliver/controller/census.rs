@@ -14,6 +14,7 @@ use crate::deliver::{
 pub(crate) struct Census {
     pub total: usize,
     pub autoscaled: usize,
+    pub custom: usize,
     kinds: HashMap<RestMapping, usize>,
     /// The number of Works that applied an object, by the hash of its key.
     owners: HashMap<u64, usize>,
@@ -33,6 +34,7 @@ impl Census {
     pub(crate) fn add(&mut self, objects: &[(ObjectKey, AppliedObject)]) {
         for (key, applied) in objects {
             self.total += 1;
+            self.custom += usize::from(applied.custom.is_some());
             self.autoscaled += usize::from(applied.autoscaled);
             *self.kinds.entry(applied.mapping.clone()).or_default() += 1;
             *self.owners.entry(self.hasher.hash_one(key)).or_default() += 1;
@@ -43,6 +45,7 @@ impl Census {
     pub(crate) fn remove(&mut self, objects: &[(ObjectKey, AppliedObject)]) {
         for (key, applied) in objects {
             self.total -= 1;
+            self.custom -= usize::from(applied.custom.is_some());
             self.autoscaled -= usize::from(applied.autoscaled);
             decrement(&mut self.kinds, &applied.mapping);
             decrement(&mut self.owners, &self.hasher.hash_one(key));

@@ -28,6 +28,7 @@ use super::{
 };
 use crate::{
     client::{ApiClient, RequestError},
+    deliver::member::data_owners::{self, DataOwners},
     deliver::{
         member::{
             autoscaler::{self, AutoscalerSink},
@@ -147,6 +148,7 @@ impl WorkController {
         watchers.spawn(keeper.run(self.cluster.clone(), self.metrics.clone()));
         let (autoscaler_sender, mut autoscaler_changes) =
             mpsc::channel::<Option<String>>(CHANNEL_CAPACITY);
+        let (owners_sender, mut data_owners) = mpsc::channel(1);
         let mut reconciles: JoinSet<(Arc<Work>, ReconcileOutcome)> = JoinSet::new();
         let mut state = ControllerState::default();
         let mut running = HashMap::new();
@@ -223,12 +225,14 @@ impl WorkController {
                                Err(_) => {}
                            },
                            Some(namespace) = autoscaler_changes.recv() => self.autoscalers_changed(&mut state, namespace.as_ref()),
-                           Some(done) = reconciles.join_next_with_id() => match done {
+                           Some(owners) = data_owners.recv() => state.set_data_owners(owners),
+                Some(done) = reconciles.join_next_with_id() => match done {
                                Ok((id, (work, outcome))) => {
                                    state.queue.finish(&running.remove(&id).unwrap_or_default());
                                    self.finish_reconcile(&mut state, &work, outcome);
                                    self.sync_object_watches(&mut state, &mut watchers, &sender);
                                    self.watch_autoscalers(&mut state, &mut watchers, &autoscaler_sender);
+                        self.watch_data(&mut state, &mut watchers, &owners_sender);
                                }
                                Err(error) => {
                                    tracing::error!(%error, "Work reconcile task failed");
@@ -285,6 +289,7 @@ impl WorkController {
             namespace: None,
             fight: None,
             awaited_workload: None,
+            data_owners: state.data_owners.clone(),
         }
     }
 
@@ -309,7 +314,7 @@ impl WorkController {
             };
             entry.running = true;
             let diagnosis = entry.next_diagnosis.take_if(|due| {
-                item.urgency != Urgency::Change && *due <= now && state.queue.admit_diagnosis(now)
+                item.urgency > Urgency::Report && *due <= now && state.queue.admit_diagnosis(now)
             });
             reconciler.diagnose = diagnosis.is_some();
             entry
@@ -403,9 +408,14 @@ impl WorkController {
             } else if entry.next_diagnosis.is_none() {
                 entry.next_diagnosis = Some(now + entry.diagnosis_backoff.wait());
             }
+            let urgency = if reconciled.has_only_failed_report {
+                Urgency::Report
+            } else {
+                Urgency::Retry
+            };
             // A retry makes an overdue diagnosis too, and ends a fight that is over.
             let due = retry
-                .map(|wait| (now + wait, Urgency::Retry))
+                .map(|wait| (now + wait, urgency))
                 .or(entry.next_diagnosis.map(|due| (due, Urgency::Diagnosis)))
                 .or_else(|| Some((entry.fight.as_ref()?.report()?.1, Urgency::Retry)));
             for (key, observation) in std::mem::take(&mut entry.deferred) {
@@ -480,6 +490,24 @@ impl WorkController {
             });
         } else if let Some(watch) = state.autoscaler_watch.take() {
             watch.abort();
+        }
+    }
+
+    /// Watches the member's claims from the first custom resource on.
+    fn watch_data(
+        &self,
+        state: &mut ControllerState,
+        watchers: &mut JoinSet<()>,
+        owners: &mpsc::Sender<DataOwners>,
+    ) {
+        if state.census.custom > 0 && state.data_watch.is_none() {
+            let watch = data_owners::watch(
+                self.member.clone(),
+                self.served.clone(),
+                self.metrics.clone(),
+                owners.clone(),
+            );
+            state.data_watch = Some(watchers.spawn(watch));
         }
     }
 

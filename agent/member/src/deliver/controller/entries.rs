@@ -20,6 +20,7 @@ use super::{
 };
 use crate::{
     backoff::Backoff,
+    deliver::member::data_owners::DataOwners,
     deliver::{
         member::rest::RestMapping,
         object::{
@@ -94,7 +95,7 @@ impl WorkEntry {
             next_diagnosis: None,
             diagnosis_backoff: Backoff::new(INITIAL_DIAGNOSIS_DELAY, MAX_BACKOFF),
             is_failing: false,
-            fight: None,
+            fight: Fight::reported_in(work, Instant::now()).map(Box::new),
         }
     }
 
@@ -197,6 +198,9 @@ pub(crate) struct ControllerState {
     pub listed_kinds: HashSet<RestMapping>,
     pub watches: HashMap<RestMapping, AbortHandle>,
     pub autoscaler_watch: Option<AbortHandle>,
+    pub data_watch: Option<AbortHandle>,
+    /// The objects that own claims, once those are known.
+    pub data_owners: Option<DataOwners>,
     /// The uids of the objects that were deleted last, oldest first.
     deleted: VecDeque<String>,
     /// The kinds of those objects, which stay watched.
@@ -283,7 +287,9 @@ pub(crate) fn observation_effect(
         || placed.health != seen.health
         || placed.script_error != seen.script_error
         || placed.needs_diagnosis != seen.needs_diagnosis
+        || placed.custom != seen.custom
     {
+        placed.custom = seen.custom;
         placed.needs_diagnosis = seen.needs_diagnosis;
         placed.script_error = seen.script_error;
         placed.status = seen.status;
@@ -489,8 +495,8 @@ impl ControllerState {
             .status_changes
             .get_or_insert_with(|| (Coalescer::new(IMMEDIATE_REPORTS_PER_SECOND), now));
         match coalescer.aligned_delay(now - *since) {
-            None => self.enqueue(name),
-            Some(delay) => self.schedule(name, now + delay, Urgency::Change),
+            None => self.enqueue_as(name, Urgency::Report),
+            Some(delay) => self.schedule(name, now + delay, Urgency::Report),
         }
     }
 
@@ -560,6 +566,23 @@ impl ControllerState {
             found.extend(matching.map(|(key, _)| (name.clone(), key.clone())));
         }
         found
+    }
+
+    /// Takes the objects that own claims, and enqueues the Works of the custom resources that have begun or ceased to.
+    pub(crate) fn set_data_owners(&mut self, owners: DataOwners) {
+        let changed = self.applied_objects(|_, placed| {
+            placed.custom.as_ref().is_some_and(|custom| {
+                let before = self
+                    .data_owners
+                    .as_ref()
+                    .map(|known| known.contains(&custom.uid));
+                before != Some(owners.contains(&custom.uid))
+            })
+        });
+        self.data_owners = Some(owners);
+        for name in BTreeSet::from_iter(changed.into_iter().map(|(name, _)| name)) {
+            self.enqueue(&name);
+        }
     }
 
     pub(crate) fn remember_deletion(&mut self, served: RestMapping, uid: String) {

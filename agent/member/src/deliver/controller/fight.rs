@@ -2,7 +2,11 @@
 
 use std::time::Duration;
 
-use evenkeel_shared::backoff;
+use evenkeel_shared::{
+    backoff,
+    delivery::{FIELD_CONTESTED, IN_SYNC},
+    work::Work,
+};
 use tokio::time::Instant;
 
 /// The drifts in a row that are corrected at once, and not reported.
@@ -21,10 +25,11 @@ pub(crate) struct Fight {
 }
 
 impl Fight {
-    /// Counts a drift.
+    /// Counts a drift. One of another field or by another manager is a new one, unless it comes during a fight.
     pub(crate) fn after(before: Option<&Self>, cause: String, now: Instant) -> Self {
         let drifts = before
             .filter(|fight| now < fight.due + QUIET)
+            .filter(|fight| fight.cause == cause || fight.drifts > TOLERATED)
             .map_or(0, |fight| fight.drifts);
         let delay = drifts
             .checked_sub(TOLERATED)
@@ -34,6 +39,18 @@ impl Fight {
             cause,
             due: now + delay.unwrap_or_default(),
         }
+    }
+
+    /// Returns the fight that an earlier process has reported in a Work. It is over only once a correction has lasted.
+    pub(crate) fn reported_in(work: &Work, now: Instant) -> Option<Self> {
+        let reported = work
+            .current_condition(IN_SYNC)
+            .filter(|condition| condition.reason == FIELD_CONTESTED)?;
+        Some(Self {
+            drifts: TOLERATED + 1,
+            cause: reported.message.clone(),
+            due: now,
+        })
     }
 
     /// Returns the cause of a lasting fight, and the time at which it counts as over.
@@ -66,5 +83,28 @@ mod tests {
                 .report()
                 .is_none()
         );
+    }
+
+    fn is_reported_after(causes: [&str; 4]) -> bool {
+        let mut fight = None;
+        for cause in causes {
+            fight = Some(Fight::after(
+                fight.as_ref(),
+                cause.to_owned(),
+                Instant::now(),
+            ));
+        }
+        fight.unwrap().report().is_some()
+    }
+
+    #[test]
+    fn edits_of_different_fields_or_by_different_managers_are_no_fight() {
+        assert!(is_reported_after(["image by a"; 4]));
+        assert!(!is_reported_after([
+            "image by a",
+            "image by b",
+            "replicas by b",
+            "image by c"
+        ]));
     }
 }

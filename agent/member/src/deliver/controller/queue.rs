@@ -1,7 +1,7 @@
 //! The work queue of the Work controller. It is fair between the member's namespaces.
 //!
-//! 1. Changes go before retries, and retries before diagnoses. Among equals, the namespace with the fewest running reconciles is next.
-//! 2. One namespace holds at most half of the slots, and so do all retries together.
+//! 1. Changes go before reports, those before retries, and retries before diagnoses. Among equals, the namespace with the fewest running reconciles is next.
+//! 2. One namespace holds at most half of the slots, and so do all retries together. Its reports do not wait for its applies.
 //! 3. Nothing starts in a namespace while a change of the Namespace itself is applied.
 //! 4. Diagnoses have one budget for the whole member, and wait for the changes of their namespace.
 //! 5. Large Works are applied one at a time, because an apply holds several copies of its manifest.
@@ -22,6 +22,8 @@ const DIAGNOSIS_INTERVAL: Duration = Duration::from_millis(500);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Urgency {
     Change,
+    /// Only the status has to be written, which takes no request that a webhook of the member could hang.
+    Report,
     Retry,
     Diagnosis,
 }
@@ -151,9 +153,8 @@ impl Queue {
                 .iter()
                 .filter(|item| item.namespace == namespace)
         };
-        if own().count() >= SLOTS / 2
-            || own().any(|item| item.rank == 0 && item.urgency == Urgency::Change)
-        {
+        let is_full = own().filter(|item| item.urgency != Urgency::Report).count() >= SLOTS / 2;
+        if own().any(|item| item.rank == 0 && item.urgency == Urgency::Change) {
             return None;
         }
         let running = |urgency| {
@@ -163,6 +164,8 @@ impl Queue {
             )
         };
         let has_slot = |urgency: &Urgency| match (urgency, running(*urgency)) {
+            (Urgency::Report, (own, _)) => own < SLOTS / 2,
+            _ if is_full => false,
             (Urgency::Change, _) => true,
             (Urgency::Retry, (own, all)) => own < SLOTS / 4 && all < SLOTS / 2,
             (Urgency::Diagnosis, (_, all)) => {
@@ -170,17 +173,22 @@ impl Queue {
             }
         };
         let admits_large = self.count(|item| item.is_large) == 0;
-        [Urgency::Change, Urgency::Retry, Urgency::Diagnosis]
-            .into_iter()
-            .filter(has_slot)
-            .flat_map(|urgency| {
-                waiting
-                    .items
-                    .range((urgency, 0, None, 0)..(urgency, u8::MAX, None, 0))
-            })
-            .map(|(_, item)| item)
-            .filter(|item| self.running.iter().all(|other| other.name != item.name))
-            .find(|item| admits_large || !item.is_large)
+        [
+            Urgency::Change,
+            Urgency::Report,
+            Urgency::Retry,
+            Urgency::Diagnosis,
+        ]
+        .into_iter()
+        .filter(has_slot)
+        .flat_map(|urgency| {
+            waiting
+                .items
+                .range((urgency, 0, None, 0)..(urgency, u8::MAX, None, 0))
+        })
+        .map(|(_, item)| item)
+        .filter(|item| self.running.iter().all(|other| other.name != item.name))
+        .find(|item| admits_large || !item.is_large)
     }
 }
 
@@ -218,6 +226,15 @@ mod tests {
             add(&mut queue, "z", Change, 2, 1);
             assert_eq!(start_all(&mut queue), ["z-Change-2-0"]);
         }
+    }
+
+    #[test]
+    fn a_report_does_not_wait_for_the_applies_of_its_namespace() {
+        let mut queue = Queue::default();
+        add(&mut queue, "a", Change, 2, 60);
+        assert_eq!(start_all(&mut queue).len(), SLOTS / 2);
+        add(&mut queue, "a", Report, 2, 1);
+        assert_eq!(start_all(&mut queue), ["a-Report-2-0"]);
     }
 
     #[test]

@@ -207,6 +207,7 @@ impl Keeper {
             namespace: None,
             fight: None,
             awaited_workload: None,
+            data_owners: None,
         };
         // A round may take minutes, in which a user may have given the record up.
         let stored: Option<WorkRecord> = self

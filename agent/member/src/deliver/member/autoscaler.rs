@@ -25,6 +25,14 @@ pub(crate) struct Autoscaler {
 struct Metadata {
     namespace: String,
     name: String,
+    #[serde(rename = "ownerReferences")]
+    owners: Vec<Owner>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Deserialize)]
+#[serde(default)]
+struct Owner {
+    kind: String,
 }
 
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -65,18 +73,36 @@ impl Autoscaler {
 
     /// Returns the replica count that the agent sets in spite of this autoscaler, or `None` if the autoscaler decides.
     ///
-    /// 1. An autoscaler neither scales a workload up from zero nor stops it, so the template decides both.
+    /// 1. An autoscaler does not scale a workload up that the agent has stopped, so the template decides that.
     /// 2. An autoscaler without metrics only enforces its bounds. The template may then raise the count within them. It never
     ///    lowers the count, because a short outage of the metrics would shrink a busy workload.
     /// 3. A move raises the count to `raise_to` within the bounds, because the load arrives only after the old copy is gone.
-    pub(crate) fn replica_override(&self, template: i64, live: i64, raise_to: i64) -> Option<i64> {
-        if template == 0 || (live == 0 && self.spec.min_replicas != Some(0)) {
+    pub(crate) fn replica_override(
+        &self,
+        template: i64,
+        live: i64,
+        raise_to: i64,
+        was_autoscaled: bool,
+    ) -> Option<i64> {
+        // Kubernetes records no manager for a count of zero, so only the autoscaler can show who has set it.
+        let is_kedas = self
+            .metadata
+            .owners
+            .iter()
+            .any(|owner| owner.kind == "ScaledObject");
+        let scales_to_zero = self.spec.min_replicas == Some(0) || is_kedas;
+        if live == 0 && !was_autoscaled && !scales_to_zero {
             return Some(template);
         }
         let mut conditions = self.status.conditions.iter().flatten();
         let lacks_metrics = conditions
             .any(|condition| condition.r#type == "ScalingActive" && condition.status == "False");
-        let floor = if lacks_metrics { template } else { 0 };
+        // KEDA stops a workload, and its autoscaler then reports that it is not active.
+        let floor = if lacks_metrics && live > 0 {
+            template
+        } else {
+            0
+        };
         let raised = floor.max(raise_to).min(self.spec.max_replicas);
         (raised > live).then_some(raised)
     }
@@ -160,7 +186,7 @@ mod tests {
     fn the_template_decides_where_the_autoscaler_cannot_act() {
         for (name, active, template, live, raise_to, expected) in [
             ("the autoscaler is active", "True", 9, 3, 0, None),
-            ("the template stops the workload", "True", 0, 3, 0, Some(0)),
+            ("a scaler has started it", "True", 0, 3, 0, None),
             ("the workload was stopped", "False", 2, 0, 0, Some(2)),
             ("no metrics, fewer in the template", "False", 1, 3, 0, None),
             (
@@ -178,7 +204,7 @@ mod tests {
                 "status": {"conditions": [{"type": "ScalingActive", "status": active}]}}))
             .unwrap();
             assert_eq!(
-                autoscaler.replica_override(template, live, raise_to),
+                autoscaler.replica_override(template, live, raise_to, live > 0),
                 expected,
                 "{name}"
             );

@@ -1,6 +1,9 @@
 //! Detaches the PersistentVolumeClaims that a workload owns, so that the member's garbage collector leaves them when the workload moves.
 
-use std::collections::{BTreeSet, HashMap};
+use std::{
+    collections::HashSet,
+    collections::{BTreeSet, HashMap},
+};
 
 use evenkeel_interpreter::builtin;
 use serde_json::{Value, json};
@@ -189,6 +192,48 @@ impl Ancestors<'_> {
         }
         Ok(None)
     }
+}
+
+/// Returns the uids of the objects that own a claim of a namespace, also through others. A StatefulSet with claim templates stands for its
+/// claims, which name no owner by default.
+pub(crate) async fn owners_of_data(
+    member: &ApiClient,
+    catalogue: &DiscoveredApis,
+    namespace: &str,
+) -> Result<HashSet<String>, RequestError> {
+    let mut holders = list_claims(member, namespace).await?;
+    if holders.is_empty() {
+        return Ok(HashSet::new());
+    }
+    let sets = list(
+        member,
+        &format!(
+            "/apis/apps/v1/namespaces/{}/statefulsets",
+            escape(namespace)
+        ),
+    )
+    .await?;
+    holders.extend(
+        sets.into_iter()
+            .filter(|set| set["spec"]["volumeClaimTemplates"][0].is_object()),
+    );
+    let mut ancestors = Ancestors {
+        member,
+        catalogue,
+        namespace,
+        by_kind: HashMap::new(),
+    };
+    let mut unread: Vec<Value> = holders.iter().flat_map(owners).cloned().collect();
+    let mut uids = HashSet::new();
+    while let Some(owner) = unread.pop() {
+        let uid = owner["uid"].as_str().unwrap_or_default();
+        if uids.insert(uid.to_owned())
+            && let Some((object, _)) = ancestors.read(&owner).await?
+        {
+            unread.extend(owners(&object).cloned());
+        }
+    }
+    Ok(uids)
 }
 
 impl OwnedClaims {

@@ -2,6 +2,7 @@
 
 pub(crate) mod autoscaler;
 pub(crate) mod claims;
+pub(crate) mod data_owners;
 pub(crate) mod finalizers;
 pub(crate) mod rest;
 pub(crate) mod shrink;

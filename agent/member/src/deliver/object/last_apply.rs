@@ -3,6 +3,7 @@
 use evenkeel_shared::{
     delivery::APPLIED_ANNOTATION,
     job::is_job,
+    moves::SCALED_ANNOTATION,
     well_known::{APPLIED, PLACED_BY_ANNOTATION, TEMPLATE_GENERATION_ANNOTATION},
     work::Work,
 };
@@ -33,6 +34,42 @@ pub(crate) struct LastApply {
     /// The `imagePullSecrets` of a ServiceAccount's manifest.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pull_secrets: Vec<Value>,
+    #[serde(flatten)]
+    orders: Orders,
+}
+
+/// The fields that a scaler or a queue may control. A change of one in the manifest is applied once, and then it is theirs again.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+struct Orders {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    replicas: Option<i64>,
+    /// The Work's [`SCALED_ANNOTATION`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    scaled: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    suspend: Option<bool>,
+    /// The digest of a workload's manifest without its count, and without the values of its annotations.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    unscaled: Option<String>,
+}
+
+fn digest_without_count(manifest: &Value) -> Option<String> {
+    if manifest["apiVersion"] != "apps/v1" {
+        return None;
+    }
+    let mut spec = manifest["spec"].as_object()?.clone();
+    spec.remove("replicas");
+    let metadata = &manifest["metadata"];
+    let annotations = metadata["annotations"]
+        .as_object()
+        .map(|all| Vec::from_iter(all.keys()));
+    Some(digest(&(
+        spec,
+        annotations,
+        &metadata["labels"],
+        &metadata["finalizers"],
+    )))
 }
 
 /// Returns a digest that stays the same in every release.
@@ -63,12 +100,59 @@ impl LastApply {
         let earlier = live
             .and_then(Self::of)
             .filter(|last| last.manifest == own && last.cluster == cluster);
+        let orders = Orders {
+            replicas: manifest["spec"]["replicas"].as_i64(),
+            scaled: work
+                .metadata
+                .annotations
+                .as_ref()
+                .and_then(|all| all.get(SCALED_ANNOTATION))
+                .cloned(),
+            suspend: manifest["spec"]["suspend"].as_bool(),
+            unscaled: digest_without_count(manifest),
+        };
         Self {
+            // The same manifest orders nothing anew, and an upgrade of the agent must not rewrite the record.
+            orders: earlier.as_ref().map_or(orders, |last| last.orders.clone()),
             cluster: cluster.to_owned(),
             manifest: own,
             revision: earlier.map_or(Some(work_version(work)), |last| last.revision),
             pods: is_job(manifest).then(|| digest(&manifest["spec"]["template"])),
             pull_secrets: pull_secrets(manifest).to_vec(),
+        }
+    }
+
+    /// Returns whether this apply brings a count that a user has changed, or a stop. A move's share is no such order.
+    pub(crate) fn orders_replicas(&self, live: &Value) -> bool {
+        let Some(replicas) = self.orders.replicas else {
+            return false;
+        };
+        match Self::of(live) {
+            Some(last) if last.orders.replicas == Some(replicas) => false,
+            Some(last) => replicas == 0 || last.orders.scaled != self.orders.scaled,
+            None => replicas == 0,
+        }
+    }
+
+    /// Returns whether this apply changes no more of a workload's spec than its count.
+    pub(crate) fn only_scales(&self, live: &Value) -> bool {
+        self.orders.unscaled.is_some()
+            && Self::of(live).is_some_and(|last| {
+                last.orders.unscaled == self.orders.unscaled
+                    && last.orders.replicas != self.orders.replicas
+            })
+    }
+
+    /// Returns whether this apply changes the manifest's `suspend`.
+    pub(crate) fn orders_suspension(&self, live: &Value) -> bool {
+        Self::of(live).is_some_and(|last| last.orders.suspend != self.orders.suspend)
+    }
+
+    /// Returns this record as one that vouches for no manifest.
+    pub(crate) fn voided(self) -> Self {
+        Self {
+            manifest: String::new(),
+            ..self
         }
     }
 

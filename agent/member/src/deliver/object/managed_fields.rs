@@ -45,6 +45,25 @@ pub(crate) fn owns(live: &Value, pointer: &str) -> bool {
         .any(|entry| is_agents_apply(entry) && entry["fieldsV1"].pointer(pointer).is_some())
 }
 
+/// Returns the entries of the commands that people type.
+pub(crate) fn by_hand(live: &Value) -> impl Iterator<Item = &Value> {
+    entries(live).iter().filter(|entry| {
+        entry["subresource"] != "status"
+            && entry["manager"]
+                .as_str()
+                .is_some_and(evenkeel_interpreter::drift::is_person)
+    })
+}
+
+/// Returns whether only others have written this object. A duplicate key makes the agent create or patch it, and not apply it.
+pub(crate) fn is_foreign(live: &Value) -> bool {
+    let entries = entries(live);
+    !entries.is_empty()
+        && entries
+            .iter()
+            .all(|entry| entry["manager"] != AGENT_MANAGER)
+}
+
 /// Returns whether the agent has ever applied this object.
 pub(crate) fn was_applied(live: &Value) -> bool {
     entries(live).iter().any(is_agents_apply)

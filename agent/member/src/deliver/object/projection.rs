@@ -17,11 +17,14 @@ pub(crate) fn projection(manifest: &Value, live: &Value) -> u64 {
     hasher.finish()
 }
 
-/// Hashes the set of the agent's fields. It changes when someone adds to a map that is owned as a whole, such as a Service's selector.
+/// Hashes the sets of the agent's fields and of those that people have set. The first changes when someone adds to a map that is owned as a whole, such as a Service's selector.
 pub(crate) fn ownership(live: &Value) -> u64 {
     let mut hasher = DefaultHasher::new();
     let own = entries(live).iter().find(|entry| is_agents_apply(entry));
     own.map(|entry| &entry["fieldsV1"]).hash(&mut hasher);
+    for entry in super::managed_fields::by_hand(live) {
+        entry["fieldsV1"].hash(&mut hasher);
+    }
     hasher.finish()
 }
 

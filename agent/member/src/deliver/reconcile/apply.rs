@@ -1,6 +1,9 @@
 //! Applies one manifest to the member.
 
-use evenkeel_interpreter::builtin::{self, retention::drift_checked_fields};
+use evenkeel_interpreter::{
+    builtin::{self, retention::drift_checked_fields},
+    drift,
+};
 use evenkeel_shared::{
     moves,
     well_known::{CONFLICT_OVERWRITE, CONFLICT_RESOLUTION_ANNOTATION},
@@ -11,10 +14,13 @@ use serde_json::Value;
 use super::{
     job,
     reconciler::{ReconcileOutcome, Reconciler},
+    removal_decision::is_irreparable,
     removal_decision::is_replaceable,
 };
 use crate::{
     client::RequestError,
+    deliver::object::last_apply::LastApply,
+    deliver::object::managed_fields,
     deliver::{
         member::rest::{self, RestMapping, with_effective_namespace},
         object::{
@@ -103,6 +109,23 @@ impl Reconciler {
                 return Err(outcome);
             }
             attempts -= 1;
+            if let Some(live) = live
+                && attempts > 0
+                && is_irreparable(work, &manifest, live)
+                && rest::is_valid(&self.member, &path, &manifest).await
+            {
+                let deleted = self
+                    .member
+                    .delete(&path, &rest::delete_options(live, false))
+                    .await;
+                deleted.map_err(|failure| {
+                    ApplyOutcome::Failed(format!(
+                        "failed to replace the edited object, which is immutable: {failure}"
+                    ))
+                })?;
+                reverted.push("its replacement by an immutable object with other data".to_owned());
+                continue;
+            }
             // Once the agent has seen an object, only an autoscaler leads here without a reason to doubt the Work's status.
             let trusts_status = reconciled
                 .objects
@@ -123,7 +146,11 @@ impl Reconciler {
                     &mut reverted,
                 )
                 .await;
-            if live.is_none() && written.is_ok() && reconciled.objects.contains_key(key) {
+            if live.is_none()
+                && written.is_ok()
+                && reconciled.objects.contains_key(key)
+                && reverted.is_empty()
+            {
                 reverted.push("its deletion".to_owned());
             }
             let repair = reconciled.remember_repair(key, &reverted);
@@ -138,6 +165,7 @@ impl Reconciler {
                         manifest_hash: if retains_claims { 0 } else { digest(desired) },
                         repair,
                         shared,
+                        additions: describe_additions(work, key, &applied),
                         ..AppliedObject::from_live(mapping.clone(), rules, &manifest, &applied)
                     });
                 }
@@ -179,9 +207,7 @@ impl Reconciler {
                             lost_field::edits(
                                 &drift_checked_fields(&manifest, live),
                                 live,
-                                crate::deliver::object::last_apply::LastApply::was_applied(
-                                    work, &manifest, live,
-                                ),
+                                LastApply::was_applied(work, &manifest, live),
                             )
                         })
                     } else {
@@ -257,7 +283,11 @@ impl Reconciler {
             && manifest["apiVersion"] == "apps/v1"
         {
             let mut sent = manifest.clone();
-            let is_retained = self.retain(work, key, &mut sent, live).await.is_ok()
+            let record = LastApply::new(&self.cluster_uid, work, manifest, Some(live));
+            let is_retained = self
+                .retain(work, &record, key, &mut sent, live)
+                .await
+                .is_ok()
                 && sent["spec"]["replicas"] != *asked;
             if is_retained || asked.is_null() {
                 status.insert(moves::AUTOSCALED_FIELD.to_owned(), true.into());
@@ -358,4 +388,21 @@ fn failure_outcome(
         },
         None => ApplyOutcome::Failed(why),
     }
+}
+
+/// Names the fields that people have added to an object. They stay, because the manifest does not set them, and so have to be reported.
+fn describe_additions(work: &Work, key: &ObjectKey, live: &Value) -> Option<Box<str>> {
+    if work.spec.workload.manifests.len() != 1 || managed_fields::by_hand(live).next().is_none() {
+        return None;
+    }
+    let difference = drift::compare(work, live)?;
+    let additions: Vec<_> = difference
+        .added_by_hand()
+        .map(|(manager, change)| format!("{} by {manager}", change.path))
+        .collect();
+    if additions.is_empty() {
+        return None;
+    }
+    let additions = lost_field::join(&additions);
+    Some(format!("{key} has fields that its manifest does not set: {additions}. Remove them in the member, or add them to the template").into())
 }

@@ -7,6 +7,7 @@ use serde_json::json;
 
 use crate::{
     client::{ApiClient, RequestError},
+    deliver::member::data_owners::DataOwners,
     deliver::{
         member::rest::RestMapping,
         object::manifest::ObjectKey,
@@ -33,6 +34,8 @@ pub(crate) struct ReconcileOutcome {
     pub work: Option<Work>,
     /// The error for which the Work must be requeued.
     pub error: Option<String>,
+    /// Whether that error is of the write of the status, and all else has succeeded.
+    pub has_only_failed_report: bool,
     /// Whether a kind was missing from API discovery, which should therefore be refreshed.
     pub needs_discovery: bool,
     /// Whether a Namespace or a CRD was applied for the first time, which may unblock other Works.
@@ -108,6 +111,8 @@ pub(crate) struct Reconciler {
     /// The cause of a lasting fight over one of the Work's objects.
     pub fight: Option<String>,
     pub awaited_workload: Option<AwaitedWorkload>,
+    /// The objects that own claims, once those are known.
+    pub data_owners: Option<DataOwners>,
 }
 
 fn work_path(namespace: &str, name: &str) -> String {
@@ -153,7 +158,10 @@ impl Reconciler {
         match self.control.merge::<_, Work>(&path, &patch).await {
             Ok(newer) => reconciled.work = Some(newer),
             Err(failure) if failure.is_not_found() => {}
-            Err(failure) => reconciled.fail(format!("failed to update Work status: {failure}")),
+            Err(failure) => {
+                reconciled.has_only_failed_report = reconciled.error.is_none();
+                reconciled.fail(format!("failed to update Work status: {failure}"));
+            }
         }
     }
 }

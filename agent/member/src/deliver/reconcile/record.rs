@@ -4,6 +4,7 @@ use evenkeel_interpreter::{Interpreter, builtin};
 use evenkeel_shared::{
     condition,
     moves::{CLAIMS_DETACHED, Deletion},
+    record::is_made_by,
     record::{DETACHED_FROM_ANNOTATION, MemberObject, Outcome, WorkRecord, WorkRecordSpec},
     well_known::{RELEASED, RELEASED_FROM_ANNOTATION},
     work::Work,
@@ -174,25 +175,6 @@ fn mounted_claims(manifest: &Value) -> Vec<&str> {
         .flatten()
         .filter_map(|volume| volume["persistentVolumeClaim"]["claimName"].as_str())
         .collect()
-}
-
-/// Returns whether a claim has the name that a StatefulSet gives to that of one of its pods: `TEMPLATE-SET-ORDINAL`.
-fn is_made_by(set: &Value, claim: &str) -> bool {
-    let Some((prefix, ordinal)) = claim.rsplit_once('-') else {
-        return false;
-    };
-    let name_of = |object: &Value| {
-        object["metadata"]["name"]
-            .as_str()
-            .unwrap_or_default()
-            .to_owned()
-    };
-    let mut templates = set["spec"]["volumeClaimTemplates"]
-        .as_array()
-        .into_iter()
-        .flatten();
-    ordinal.parse::<u32>().is_ok()
-        && templates.any(|template| prefix == format!("{}-{}", name_of(template), name_of(set)))
 }
 
 pub(crate) fn collection(namespace: &str) -> String {

@@ -259,7 +259,7 @@ impl Reconciler {
                 rest::release(&self.member, &mapping, &key, template).await?;
             }
             Removal::Delete => {
-                let foreground = cause.asks_for(&Deletion::Foreground);
+                let foreground = cause.is_foreground();
                 let mut options = rest::delete_options(&live, foreground);
                 if cause.keeps_data() {
                     let claims =

@@ -1,8 +1,9 @@
 //! Decides what becomes of an object that is to be removed. [`decide`] is the only function that allows the deletion of a Work's
-//! object, and [`is_replaceable`] that of an orphaned one. While the cluster is paused, neither is asked.
+//! object, [`is_replaceable`] that of an orphaned one, and [`is_irreparable`] that of an edited one. While the cluster is paused, none is asked.
 
 use evenkeel_shared::{
     delivery::{Authorship, ORPHANED_ANNOTATION},
+    moves::FOREGROUND_ANNOTATION,
     moves::{DELETION_ANNOTATION, Deletion, SERVING_ELSEWHERE_ANNOTATION},
     well_known::{
         BINDING_NAME_ANNOTATION, CLUSTER_BINDING_NAME_ANNOTATION, RELEASED_FROM_ANNOTATION,
@@ -13,6 +14,10 @@ use serde_json::Value;
 
 use crate::{
     clock,
+    deliver::object::{
+        last_apply::LastApply,
+        lost_field::{LostField, has_all},
+    },
     deliver::{
         member::finalizers,
         object::{
@@ -67,6 +72,11 @@ impl<'a> RemovalCause<'a> {
     pub(crate) fn asks_for(self, deletion: &Deletion) -> bool {
         matches!(self, Self::WorkDeleted(_))
             && self.annotation(DELETION_ANNOTATION).as_deref() == Some(deletion.as_str())
+    }
+
+    /// Returns whether the Work stays until the object's pods have ended.
+    pub(crate) fn is_foreground(self) -> bool {
+        self.asks_for(&Deletion::Foreground) || self.annotation(FOREGROUND_ANNOTATION).is_some()
     }
 
     /// Returns whether the object comes from a template, and not from a Work that a user has written.
@@ -195,6 +205,18 @@ pub(crate) fn is_replaceable(live: &Value) -> bool {
         && !is_never_moved(live)
         && live["kind"] != "CustomResourceDefinition"
         && finalizers::of(live).is_empty()
+}
+
+/// Returns whether someone has given a ConfigMap or a Secret other data since its manifest was applied, and it is immutable now. Only a
+/// new object can take that back.
+pub(crate) fn is_irreparable(work: &Work, manifest: &Value, live: &Value) -> bool {
+    let differs = |field: &str| !has_all(&manifest[field], &live[field]);
+    matches!(evenkeel_interpreter::builtin::kind(live), Some("ConfigMap" | "Secret"))
+        && live["immutable"] == true
+        && ["data", "binaryData"].into_iter().any(differs)
+        && LastApply::was_applied(work, manifest, live)
+        // What a webhook has made of the agent's own write is no edit.
+        && LostField::find(manifest, live).is_some()
 }
 
 pub(crate) fn serving(live: &Value) -> i64 {

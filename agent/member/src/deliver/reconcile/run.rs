@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use evenkeel_shared::{
-    delivery::DELETION_BLOCKED, pause::Confirmation, rollout::DIGEST_ANNOTATION,
-    well_known::EXECUTION_FINALIZER, work::Work,
+    condition, delivery::DELETION_BLOCKED, delivery::FIELD_CONTESTED, moves::HOLDS_DATA,
+    pause::Confirmation, rollout::DIGEST_ANNOTATION, well_known::EXECUTION_FINALIZER, work::Work,
+    work::WorkStatus,
 };
 use serde_json::Value;
 
@@ -111,16 +112,24 @@ impl Reconciler {
             .retain(|known| known.type_ != evenkeel_shared::pause::COMPARED);
         let differences = [
             (DELETION_BLOCKED, reconciled.blocked_deletion.as_deref()),
-            ("FieldContested", self.fight.as_deref()),
+            (FIELD_CONTESTED, self.fight.as_deref()),
             (
                 "NamespaceIncomplete",
                 self.namespace.as_ref().and_then(NamespaceState::difference),
+            ),
+            (
+                "EditedInMember",
+                reconciled
+                    .objects
+                    .values()
+                    .find_map(|object| object.additions.as_deref()),
             ),
         ];
         let difference = differences
             .into_iter()
             .find_map(|(reason, message)| Some((reason, message?)));
         status::set_difference(&mut status, &work, difference, clock::now());
+        self.report_data(&mut status, &reconciled);
         status::set_repair(
             &mut status,
             &work,
@@ -131,6 +140,32 @@ impl Reconciler {
         );
         self.write_status(&work, &status, &mut reconciled).await;
         reconciled
+    }
+
+    /// Says in a status whether the Work's custom resource holds data. Without evidence of the contrary, the last report stays.
+    fn report_data(&self, status: &mut WorkStatus, reconciled: &ReconcileOutcome) {
+        let Some(custom) = reconciled
+            .objects
+            .values()
+            .find_map(|object| object.custom.as_ref())
+        else {
+            return;
+        };
+        let (reason, message) = match (&custom.finalizer, &self.data_owners) {
+            (Some(name), _) => (
+                "Finalizer",
+                format!("The member has given it the finalizer {name}."),
+            ),
+            (None, Some(owners)) if owners.contains(&custom.uid) => {
+                ("Claims", "It owns volume claims.".to_owned())
+            }
+            (None, Some(_)) => return status.conditions.retain(|known| known.type_ != HOLDS_DATA),
+            (None, None) => return,
+        };
+        condition::set(
+            &mut status.conditions,
+            condition::new(HOLDS_DATA, "True", reason, &message, clock::now()),
+        );
     }
 
     /// Finds the first workload for which the member reports why its pods are not running.

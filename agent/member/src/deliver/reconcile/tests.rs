@@ -82,6 +82,7 @@ impl Fixture {
             namespace: None,
             fight: None,
             awaited_workload: None,
+            data_owners: None,
         };
         let reconcile = reconciler
             .run(Arc::new(self.work()), self.cached.clone())

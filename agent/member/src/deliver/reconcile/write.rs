@@ -91,6 +91,11 @@ impl Reconciler {
         if let Some(found) = live.take() {
             // An object of karmada-agent has the managed label, and is adopted without Overwrite.
             let takeover = *claim == Ownership::Adopt || !managed_fields::was_applied(&found);
+            let found = if takeover {
+                self.void_record(path, found).await?
+            } else {
+                found
+            };
             let entries = managed_fields::inherit(&found, &sent, takeover);
             let inherited = rest::set_managed_fields(&self.member, path, found, entries).await?;
             // Retention depends on who owns the replicas now: the apply removes an inherited field that it does not name.
@@ -102,7 +107,8 @@ impl Reconciler {
                 sent["metadata"]["resourceVersion"] =
                     inherited["metadata"]["resourceVersion"].clone();
             }
-            self.retain(work, key, &mut sent, &inherited).await?;
+            self.retain(work, &record, key, &mut sent, &inherited)
+                .await?;
             let mut inherited = self
                 .release_rolling_update(work, path, &sent, inherited)
                 .await?;
@@ -130,16 +136,23 @@ impl Reconciler {
             live = Some(inherited);
         }
         record.annotate(&mut sent);
-        let stored = self
-            .store(
-                key,
-                path,
-                &mut sent,
-                live.as_ref(),
-                (&record, overwrite),
-                reverted,
-            )
-            .await?;
+        let scaling = live
+            .as_ref()
+            .and_then(|live| scaling_patch(&record, &sent, live));
+        let stored = match scaling {
+            Some(patch) => self.member.merge(path, &patch).await?,
+            None => {
+                self.store(
+                    key,
+                    path,
+                    &mut sent,
+                    live.as_ref(),
+                    (&record, overwrite),
+                    reverted,
+                )
+                .await?
+            }
+        };
         let remaining = if lost.is_empty() {
             Vec::new()
         } else {
@@ -156,6 +169,21 @@ impl Reconciler {
         let entries = managed_fields::disown_others(&stored, overwrite);
         let stored = rest::set_managed_fields(&self.member, path, stored, entries).await?;
         Ok((stored, retains_claims))
+    }
+
+    /// Makes the record on an object that the agent has not written vouch for nothing. It has been copied from an earlier object, and once the
+    /// agent owns the fields, it would hide that the apply fails.
+    async fn void_record(&self, path: &str, live: Value) -> Result<Value, RequestError> {
+        if !managed_fields::is_foreign(&live) {
+            return Ok(live);
+        }
+        let Some(copied) = LastApply::of(&live) else {
+            return Ok(live);
+        };
+        let mut patch =
+            json!({"metadata": {"resourceVersion": live["metadata"]["resourceVersion"]}});
+        copied.voided().annotate(&mut patch);
+        self.member.merge(path, &patch).await
     }
 
     /// Applies a manifest, and removes the obstacles for which the member rejects it.
@@ -268,11 +296,13 @@ impl Reconciler {
     pub(crate) async fn retain(
         &self,
         work: &Work,
+        record: &LastApply,
         key: &ObjectKey,
         sent: &mut Value,
         live: &Value,
     ) -> Result<(), RequestError> {
         retention::retain_job_selector(sent, live);
+        retention::retain_suspension(sent, live, record.orders_suspension(live));
         let replicas = |object: &Value| object["spec"]["replicas"].as_i64();
         last_apply::retain_pull_secrets(sent, live);
         let is_retained = sent["metadata"]["labels"][RETAIN_REPLICAS_LABEL] == "true";
@@ -295,17 +325,22 @@ impl Reconciler {
                 return Ok(());
             }
         }
+        if !is_retained && record.orders_replicas(live) {
+            return Ok(());
+        }
         let was_autoscaled = retention::was_autoscaled(sent, live);
         let raise_to = moves::raise_to(work).unwrap_or(0);
         // An autoscaler that is content with the count has never written it, as when a replacement starts at the size that was serving.
         if let Some((template, current)) = replicas(sent).zip(replicas(live))
             && (was_autoscaled
-                || (template < current.max(raise_to) && retention::has_own_replicas(sent, live)))
+                || ((template != current || raise_to > current)
+                    && retention::has_own_replicas(sent, live)))
         {
             let overridden = match autoscaler::find(&self.member, key).await {
                 Ok(Some(autoscaler)) => autoscaler
-                    .replica_override(template, current, raise_to)
-                    .or((!was_autoscaled).then_some(current.max(template))),
+                    .replica_override(template, current, raise_to, was_autoscaled)
+                    .or((!was_autoscaled).then_some(current)),
+                Ok(None) if retention::was_scaled_by_keda(live) => None,
                 Ok(None) => Some(template),
                 Err(failure) if failure.is_passing() => return Err(failure),
                 // An agent that may not list autoscalers assumes that the one that wrote the count exists.
@@ -345,6 +380,30 @@ impl Reconciler {
         patch["metadata"]["resourceVersion"] = live["metadata"]["resourceVersion"].clone();
         self.member.merge(path, &patch).await
     }
+}
+
+/// Returns the patch that only scales a workload, if an apply would also undo what a webhook has changed in its pod template at its
+/// creation. That would replace every pod.
+fn scaling_patch(record: &LastApply, sent: &Value, live: &Value) -> Option<Value> {
+    let is_mutated = !has_all(&sent["spec"]["template"], &live["spec"]["template"]);
+    if !is_mutated || !record.only_scales(live) {
+        return None;
+    }
+    let mut patch = json!({"metadata": {"resourceVersion": live["metadata"]["resourceVersion"], "annotations": sent["metadata"]["annotations"]}});
+    for field in ["replicas", "persistentVolumeClaimRetentionPolicy"] {
+        if let Some(value) = sent["spec"].get(field) {
+            patch["spec"][field] = value.clone();
+        }
+    }
+    // An edit in the member, or a count that is dropped, needs the apply.
+    let mut spec = sent["spec"].as_object()?.clone();
+    let is_counted =
+        spec.remove("replicas").is_some() || !managed_fields::owns(live, "/f:spec/f:replicas");
+    let rest = json!({"metadata": {"labels": sent["metadata"]["labels"]}, "spec": spec});
+    if LostField::find(&rest, live).is_some() || !is_counted {
+        return None;
+    }
+    Some(patch)
 }
 
 /// Returns the parts of a rejected manifest that keep their live values. A Job or a Pod that has finished is not run otherwise any more,

@@ -9,13 +9,16 @@ use evenkeel_shared::{delivery::APPLIED_ANNOTATION, work::Health};
 use serde_json::Value;
 
 use super::{diagnosis, status};
-use crate::deliver::{
-    member::rest::RestMapping,
-    object::{
-        interpreter::{Interpretation, Rules},
-        manifest::{ObjectKey, digest},
-        projection::{ownership, projection},
-        versions::version,
+use crate::{
+    deliver::member::finalizers,
+    deliver::{
+        member::rest::RestMapping,
+        object::{
+            interpreter::{Interpretation, Rules},
+            manifest::{ObjectKey, digest},
+            projection::{ownership, projection},
+            versions::version,
+        },
     },
 };
 
@@ -47,6 +50,32 @@ pub(crate) struct AppliedObject {
     pub needs_diagnosis: bool,
     /// What an apply has last reverted.
     pub repair: Option<Box<status::Repair>>,
+    /// What people have added to it, in words.
+    pub additions: Option<Box<str>>,
+    /// It is `None` for Kubernetes' own kinds.
+    pub custom: Option<Box<CustomResource>>,
+}
+
+/// What tells whether a custom resource holds data.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct CustomResource {
+    pub uid: String,
+    /// A finalizer that the member has added. It lets an operator destroy what the resource stands for.
+    pub finalizer: Option<String>,
+}
+
+impl CustomResource {
+    fn of(live: &Value) -> Option<Box<Self>> {
+        if evenkeel_interpreter::builtin::kind(live).is_some() {
+            return None;
+        }
+        let mut names = finalizers::of(live).into_iter();
+        let finalizer = names.find(|name| !finalizers::is_delivered(live, name));
+        Some(Box::new(Self {
+            uid: live["metadata"]["uid"].as_str()?.to_owned(),
+            finalizer: finalizer.map(str::to_owned),
+        }))
+    }
 }
 
 impl AppliedObject {
@@ -63,9 +92,9 @@ impl AppliedObject {
             error,
         } = rules.interpret(live);
         let replicas = |object: &Value| object["spec"]["replicas"].as_i64();
-        let is_larger = replicas(desired)
+        let differs = replicas(desired)
             .zip(replicas(live))
-            .is_some_and(|(desired, live)| desired < live);
+            .is_some_and(|(desired, live)| desired != live);
         Self {
             mapping: served,
             manifest_hash: digest(desired),
@@ -81,9 +110,11 @@ impl AppliedObject {
             rules,
             shared: false,
             autoscaled: was_autoscaled(desired, live)
-                || (is_larger && has_own_replicas(desired, live)),
+                || (differs && has_own_replicas(desired, live)),
             deletion_observed: false,
             repair: None,
+            additions: None,
+            custom: CustomResource::of(live),
         }
     }
 }

@@ -104,6 +104,7 @@ impl Controller {
                 let kind = &self.kinds.clusters;
                 self.remove_finalizer(kind, None, name, well_known::CLUSTER_FINALIZER)
                     .await?;
+                self.deletions_seen.lock().remove(name);
                 tracing::info!(cluster = name, "cluster removed");
             }
         }

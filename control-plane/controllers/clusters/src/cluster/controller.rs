@@ -18,6 +18,7 @@ use evenkeel_control_plane_common::{
 use evenkeel_control_plane_identity::registration::ClusterIndex;
 use evenkeel_runtime::{ReconcileResult, Runtime, WorkQueue};
 use evenkeel_shared::{
+    delivery::ORPHANED_ANNOTATION,
     moves::TAINT_OUT_OF_SERVICE,
     names,
     policy::{ClusterTaintPolicy, ClusterTaintPolicySpec},
@@ -50,8 +51,6 @@ pub struct Controller {
     pub client: Client,
     pub fleet: Arc<Fleet>,
     pub kinds: Kinds,
-    /// Whether `--failover` is on, which adds `NoExecute` taints to clusters that are not Ready.
-    pub failover: bool,
     /// How long an agent may take to clean up its member after its Cluster is deleted.
     pub removal_timeout: Duration,
     pub events: Arc<Kind>,
@@ -60,6 +59,8 @@ pub struct Controller {
     pub cluster_index: Arc<ClusterIndex>,
     /// The deletion timestamp of each terminating cluster.
     pub deletion_times: Mutex<HashMap<Arc<str>, Timestamp>>,
+    /// The stopwatch's reading when each deletion was first seen. A step of the wall clock must not end its timeout.
+    pub deletions_seen: Mutex<HashMap<Arc<str>, Duration>>,
     /// How long each condition of each cluster has had its status.
     pub condition_history: Mutex<ConditionHistory>,
     /// The ClusterTaintPolicies, by name.
@@ -105,6 +106,7 @@ impl evenkeel_runtime::Controller for Controller {
         let key = Key::new(fleet::resource(), None, &name);
         let Some(object) = self.store.get(&key) else {
             self.condition_history.lock().forget(&name);
+            self.deletions_seen.lock().remove(&name);
             return self.reconcile_missing(&name).await;
         };
         // The cache may lag, so summarize the stored object: writes are conditional on its revision.
@@ -117,7 +119,12 @@ impl evenkeel_runtime::Controller for Controller {
                 .and_then(|cluster| cluster.metadata.deletion_timestamp?.parse().ok())
                 .unwrap_or_else(clock::now);
             self.deletion_times.lock().insert(Arc::clone(&name), since);
+            self.deletions_seen
+                .lock()
+                .entry(Arc::clone(&name))
+                .or_insert_with(|| self.stopwatch.read());
         } else {
+            self.deletions_seen.lock().remove(&name);
             self.deletion_times.lock().remove(&name);
         }
         let (mut taint_changes, requeue_after) = self.requested_taints(&name, &summary);
@@ -215,7 +222,7 @@ impl Controller {
     fn state(&self, name: &str, summary: &ClusterSummary, taint_changes: TaintChanges) -> State {
         let namespace = names::execution_namespace(name);
         let mut state = State {
-            failover: self.failover && !summary.lacks_credentials(),
+            may_evict: !summary.lacks_credentials(),
             ready: summary.readiness(),
             terminating: summary.terminating,
             is_stopped: summary.is_stopped(),
@@ -231,13 +238,13 @@ impl Controller {
             leftovers: Vec::new(),
         };
         if let Some(since) = self.deletion_times.lock().get(name).copied() {
-            state.is_overdue = since
-                .checked_add(self.removal_timeout.max(DEPARTURE_DELAY * 2))
-                .is_ok_and(|deadline| clock::now() > deadline)
+            let seen = self.deletions_seen.lock().get(name).copied();
+            let age = seen.map_or_default(|seen| self.stopwatch.read().saturating_sub(seen));
+            state.is_overdue = age > self.removal_timeout.max(DEPARTURE_DELAY * 2)
                 && !self.awaits_purge(name, summary);
             let removal = self.cluster_index.removals().of(name);
             state.is_revoked = removal.is_some_and(|removal| removal.asked >= since);
-            let age = clock::now().duration_since(since).unsigned_abs();
+
             let is_final =
                 state.ready != Ready::True || age > (self.removal_timeout / 2).max(DEPARTURE_DELAY);
             state.departures = (is_final || age >= DEPARTURE_DELAY)
@@ -245,8 +252,14 @@ impl Controller {
         }
         if summary.terminating {
             state.works = self.works(&namespace);
-            state.bound =
-                self.any_binding(|spec| spec.clusters.iter().any(|target| target.name == name));
+            // The planner has to see the deletion of a cluster in which a single writer may outlast its Work.
+            let may_abandon =
+                state.ready != Ready::True || summary.annotations.contains_key(ORPHANED_ANNOTATION);
+            state.bound = self.any_binding(|spec| {
+                let mut tasks = spec.graceful_eviction_tasks.iter();
+                spec.clusters.iter().any(|target| target.name == name)
+                    || (may_abandon && tasks.any(|task| is_purge_in(task, name)))
+            });
             state.leftovers = self.leftovers(name);
         }
         state
@@ -293,8 +306,7 @@ impl Controller {
 
     /// Returns whether replacements wait for pods to end in a cluster, with `purgeMode: Directly`. Giving its Works up would start them.
     fn awaits_purge(&self, name: &str, summary: &ClusterSummary) -> bool {
-        let is_direct =
-            |task: &Value| task["fromCluster"] == name && task["purgeMode"] == "Directly";
+        let is_direct = |task: &Value| is_purge_in(task, name);
         summary.readiness() == Ready::True
             && (summary.taints.iter()).all(|taint| taint.key != TAINT_OUT_OF_SERVICE)
             && self.any_binding(|spec| spec.graceful_eviction_tasks.iter().any(is_direct))
@@ -333,6 +345,10 @@ impl Controller {
             .list(scope, &ListQuery::default(), &|_| true)
             .map_or_default(|listing| listing.objects)
     }
+}
+
+fn is_purge_in(task: &Value, cluster: &str) -> bool {
+    task["fromCluster"] == cluster && task["purgeMode"] == "Directly"
 }
 
 #[derive(Deserialize)]

@@ -4,13 +4,14 @@
 //! 2. A workload with `purgeMode: Directly` that another cluster takes over is deleted at once, because its replacement waits for that.
 //! 3. A protected object stays.
 //! 4. With a purge, all others are deleted.
-//! 5. An object is deleted if it is available in another cluster, or becomes so within half of the removal timeout. Otherwise it stays.
-//! 6. If a workload stays, so do the objects without pods in its namespace, and those without a namespace.
+//! 5. An object that holds data stays, unless its policy has `failover`.
+//! 6. An object is deleted if it is available in another cluster, or becomes so within half of the removal timeout. Otherwise it stays.
+//! 7. If a workload stays, so do the objects without pods in its namespace, and those without a namespace.
 
 use std::collections::BTreeSet;
 
 use evenkeel_control_plane_common::cache::fleet::{ClusterSummary, Fleet};
-use evenkeel_planner::objects::binding;
+use evenkeel_planner::{objects::binding, observe::data};
 use evenkeel_shared::{
     binding::ResourceBinding,
     delivery::{ORPHANED_ANNOTATION, PURGE_ANNOTATION},
@@ -45,7 +46,7 @@ pub struct Departure {
     pub fate: Fate,
     /// Whether the Work tells the agent to leave its object.
     pub is_preserved: bool,
-    /// The object's kind and name, if it runs pods.
+    /// The object's kind and name, if it runs pods or holds data.
     pub workload: Option<String>,
     pub namespace: String,
 }
@@ -67,7 +68,7 @@ fn binding_of(work: &Work) -> Option<Key> {
     ))
 }
 
-/// Applies rule 5 to the object of a binding. `is_overdue` says that nothing is waited for any longer.
+/// Applies rule 6 to the object of a binding. `is_overdue` says that nothing is waited for any longer.
 fn by_availability(
     binding: &ResourceBinding,
     cluster: &str,
@@ -151,6 +152,7 @@ pub(crate) fn decide(
             }
             _ if manifest["metadata"]["labels"][DELETION_PROTECTED_LABEL] == "Always" => Fate::Stay,
             _ if is_purged => Fate::Delete,
+            Some(binding) if binding.spec.failover.is_none() && data::is_in(&work) => Fate::Stay,
             Some(binding) => by_availability(binding, name, fleet, is_overdue),
             // Its template has been deleted.
             None if key.is_some() => Fate::Delete,
@@ -158,12 +160,13 @@ pub(crate) fn decide(
         };
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
         let namespace = text(&manifest["metadata"]["namespace"]);
-        let runs_pods = binding.is_some_and(|binding| binding::runs_pods(&binding.spec));
+        let is_workload =
+            data::is_in(&work) || binding.is_some_and(|binding| binding::runs_pods(&binding.spec));
         Departure {
             work: work.name().to_owned(),
             fate,
             is_preserved: work.spec.preserve_resources_on_deletion,
-            workload: runs_pods.then(|| {
+            workload: is_workload.then(|| {
                 format!(
                     "{} {namespace}/{}",
                     text(&manifest["kind"]),

@@ -29,8 +29,8 @@ pub struct WorkState {
 /// The input of the planner for one cluster.
 #[derive(Clone, Debug, PartialEq)]
 pub struct State {
-    /// Whether `--failover` is on, which adds `NoExecute` taints to clusters that are not Ready.
-    pub failover: bool,
+    /// Whether the cluster gets a `NoExecute` taint while it is not Ready. One that only lacks a credential may be healthy.
+    pub may_evict: bool,
     pub ready: Ready,
     pub terminating: bool,
     /// Whether an emergency stop holds the cluster.
@@ -117,7 +117,7 @@ pub(crate) fn plan_cluster(state: &State, now: Timestamp) -> Vec<PlannedAction> 
         )),
         NamespaceState::Active | NamespaceState::Terminating => {}
     }
-    let implied = conditions::taints(&state.taints, state.ready, state.failover, now);
+    let implied = conditions::taints(&state.taints, state.ready, state.may_evict, now);
     let mut taints = implied.unwrap_or_else(|| state.taints.clone());
     taints::apply(&mut taints, &state.taints, &state.taint_changes, now);
     let taints = (taints != state.taints).then_some(taints);
@@ -206,7 +206,7 @@ mod tests {
 
     fn reconciled() -> State {
         State {
-            failover: false,
+            may_evict: false,
             ready: Ready::True,
             terminating: false,
             is_stopped: false,

@@ -50,12 +50,12 @@ fn describe_heartbeat(last_heartbeat: Option<Timestamp>, heartbeat_age: Duration
 /// Returns the taints for a cluster with this Ready status, or `None` if they need no change. Only the `not-ready` and
 /// `unreachable` taints are managed here. All others, including `unschedulable`, belong to the user.
 ///
-/// With `failover`, a cluster whose status is False or Unknown also gets a `NoExecute` taint. Its `timeAdded` carries over when
+/// With `may_evict`, a cluster whose status is False or Unknown also gets a `NoExecute` taint. Its `timeAdded` carries over when
 /// the status moves between False and Unknown, because that is still the same outage.
 pub fn taints(
     current: &[Taint],
     ready: Ready,
-    failover: bool,
+    may_evict: bool,
     now: Timestamp,
 ) -> Option<Vec<Taint>> {
     let status = (ready != Ready::Never).then(|| ready.as_str());
@@ -79,7 +79,7 @@ pub fn taints(
         };
         if !desired {
             changed |= taint::remove(&mut taints, key, well_known::NO_EXECUTE);
-        } else if failover && ready != Ready::Never {
+        } else if may_evict && ready != Ready::Never {
             let since = since.unwrap_or(now);
             changed |= taint::add(&mut taints, key, well_known::NO_EXECUTE, since);
         }

@@ -2,10 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use evenkeel_planner::observe::policy::is_leader;
+use evenkeel_planner::{memory::TrackedBinding, observe::policy::is_leader};
 use evenkeel_render::text::full_name;
 use evenkeel_shared::{
     binding::BindingWait,
+    confirmed,
     moves::{AWAITS_CLUSTER, AWAITS_DEPENDENTS, MoveStep},
 };
 use evenkeel_shared::{
@@ -37,6 +38,8 @@ pub enum Stage {
     /// Its policy tolerates the drain for a time.
     Tolerated,
     Underway,
+    /// It holds data, and nobody has allowed it to leave that.
+    Unconfirmed,
     /// It stays until a person acts, or until another cluster returns.
     Blocked,
 }
@@ -64,6 +67,15 @@ pub fn is_due_in(binding: &ResourceBinding, cluster: &str) -> bool {
     is_leader(&binding.spec) && binding.spec.clusters.iter().any(|one| one.name == cluster)
 }
 
+/// Returns whether an object leaves a cluster only after a confirmation.
+pub fn is_held_by_data(binding: &ResourceBinding, cluster: &str) -> bool {
+    binding.spec.failover.is_none()
+        && TrackedBinding::from(binding.clone())
+            .memory
+            .data_in
+            .contains(cluster)
+}
+
 /// Returns the progress of a binding in the cluster, or `None` for a dependency, which follows its workloads.
 fn progress(binding: &ResourceBinding, (cluster, value): Drain<'_>) -> Option<Progress> {
     let spec = &binding.spec;
@@ -86,6 +98,14 @@ fn progress(binding: &ResourceBinding, (cluster, value): Drain<'_>) -> Option<Pr
     let wait_of = |step: MoveStep| {
         waits().find(|wait| wait.cluster_name == cluster && wait.step.as_ref() == Some(&step))
     };
+    if let Some(wait) =
+        waits().find(|wait| wait.cluster_name == cluster && wait.reason == confirmed::DATA)
+    {
+        return Some(Progress::Leaving(
+            Stage::Unconfirmed,
+            format!("it {}", wait.message),
+        ));
+    }
     let departure = wait_of(MoveStep::Departure);
     if departure.is_some()
         && let Some(blocked) = waits().find(|wait| wait.step == Some(MoveStep::Replacement))

@@ -252,7 +252,8 @@ impl Controller {
         let (names, shares): (Vec<_>, Vec<_>) = assigned.chain(leaving).unzip();
         let query = query::of(autoscaler, (target, binding), &self.scaler.registry.table());
         let has_selector = !query.selector.is_empty();
-        let sights = self.exchange.ask(key, query, &names);
+        let member_names = self.scaler.scheduler.member_names(target);
+        let sights = self.exchange.ask(key, query, &names, &member_names);
         let bounds = autoscaler.spec.min_replicas.unwrap_or(1)..=autoscaler.spec.max_replicas;
         let scheduler = &self.scaler.scheduler;
         let (pinned, mut clusters) = (scheduler.pinned_clusters(target, binding), Vec::new());

@@ -81,12 +81,14 @@ impl Exchange {
         self.state.lock().clusters.contains_key(cluster)
     }
 
-    /// Makes `query` the autoscaler's query in these clusters and in no others. Returns what is known of each.
+    /// Makes `query` the autoscaler's query in these clusters and in no others. Returns what is known of each. `member_names` has the
+    /// namespace and the name that the workload has in a member.
     pub(super) fn ask(
         &self,
         autoscaler: &Key,
         query: WorkloadQuery,
         clusters: &[&str],
+        member_names: &BTreeMap<String, (String, String)>,
     ) -> Vec<Sight> {
         let (mut state, query) = (self.state.lock(), Arc::new(query));
         let names = clusters.iter().map(|name| (*name).to_owned()).collect();
@@ -102,6 +104,13 @@ impl Exchange {
                 since: Instant::now(),
                 sample: None,
             });
+            let own = (query.namespace.clone(), query.target.name.clone());
+            let (namespace, name) = member_names.get(*cluster).cloned().unwrap_or(own);
+            if slot.query.namespace != namespace || slot.query.target.name != name {
+                let renamed = Arc::make_mut(&mut slot.query);
+                renamed.namespace = namespace;
+                renamed.target.name = name;
+            }
             match (&slot.sample, slot.since.elapsed() <= self.lifetime()) {
                 (Some(sample), true) => Sight::Sample(Arc::clone(sample)),
                 (Some(_), false) => Sight::Expired,

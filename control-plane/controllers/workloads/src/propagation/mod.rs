@@ -16,6 +16,7 @@ mod left_behind;
 pub mod metrics;
 mod pacing;
 mod queue;
+mod recent_writes;
 mod repairs;
 mod reservations;
 mod restores;
@@ -92,6 +93,7 @@ pub struct Scheduler {
     left_behind: LeftBehindTracker,
     repairs: repairs::RepairTracker,
     restores: restores::RestoreWatch,
+    recent_writes: recent_writes::WriteLog,
     /// Whether the informers have delivered the objects that existed at the start.
     synced: AtomicBool,
     /// Notifies the watchers of explanations when an input of the scheduler changes.
@@ -111,6 +113,7 @@ impl Scheduler {
             metrics,
             left_behind: LeftBehindTracker::default(),
             repairs: repairs::RepairTracker::default(),
+            recent_writes: recent_writes::WriteLog::default(),
             synced: AtomicBool::default(),
             explanation_changes: Arc::default(),
             observer: std::sync::OnceLock::new(),
@@ -137,7 +140,13 @@ impl Scheduler {
     /// Reads the snapshot for a reconcile, and records what the template waits for, so that a change of that enqueues it.
     fn read<'a>(&self, subject: &'a Subject<'_>) -> Result<(Snapshot<'a>, Context), StatusError> {
         let key = subject.key;
+        // A Service that changes during this read then finds the workload.
+        self.inputs
+            .relations
+            .pod_labels
+            .set(key, subject.template());
         let (mut snapshot, mut context) = self.inputs.snapshot(subject)?;
+        snapshot.recent_writes = Some(self.recent_writes.of(key));
         snapshot.restore = self.restore_inputs(key, &snapshot);
         self.follow_references(subject, &mut snapshot)?;
         relations::resolve_order(

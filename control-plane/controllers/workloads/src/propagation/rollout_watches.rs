@@ -44,6 +44,7 @@ impl Scheduler {
                 .set(key, selector_after(event))
         {
             self.enqueue_staged(key.namespace().unwrap_or_default());
+            self.enqueue_selected_workloads(key);
         }
         if event.kind == EventKind::Added && !self.inputs.rollout_index.is_empty() {
             self.queue

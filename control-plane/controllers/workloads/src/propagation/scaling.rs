@@ -14,6 +14,7 @@ use evenkeel_planner::{
     dry_run,
     memory::{TrackedBinding, TrackedWork},
     objects::{binding, quota},
+    relations::Source,
 };
 use evenkeel_render::{overrides::APPLIED_ANNOTATIONS, template::is_template_kind};
 use evenkeel_shared::{
@@ -125,13 +126,27 @@ impl Scheduler {
             .ok_or_else(|| format!(
                 "The replicas of {kind_name} {name} are not known. A custom resource needs a value in its replicas field, and a scale subresource or a ResourceInterpreterCustomization with replicaResource and replicaRevision."
             ))?;
-        Ok(ScaleTarget {
+        let mut target = ScaleTarget {
             kind,
             key,
             template,
             replicas: replicas.count,
             interpreter,
-        })
+        };
+        if let Some(kept) = self.kept_replicas(&target).map_err(|error| error.message)? {
+            target.template = target.with_replicas(kept)?;
+            target.replicas = kept;
+        }
+        Ok(target)
+    }
+
+    /// Returns the replicas that run although the template has dropped its count.
+    fn kept_replicas(&self, target: &ScaleTarget) -> Result<Option<i32>, StatusError> {
+        let authorship = evenkeel_api::authorship::read(&self.inputs.store, &target.template);
+        let stored = self.binding_of(target)?;
+        Ok(stored.and_then(|stored| {
+            binding::kept_replicas(&stored.spec, &authorship, Some(target.replicas))
+        }))
     }
 
     pub(crate) fn binding_of(
@@ -198,6 +213,21 @@ impl Scheduler {
             .iter()
             .filter_map(|share| Some((share.name.as_str(), pin(share)?)))
             .collect()
+    }
+
+    /// Returns the namespace and the name of the workload in each cluster, if overrides may have changed those.
+    pub(crate) fn member_names(&self, target: &ScaleTarget) -> BTreeMap<String, (String, String)> {
+        if !self.inputs.has_overrides(&target.template) {
+            return BTreeMap::new();
+        }
+        let works = self.inputs.works_of(&target.key).unwrap_or_default();
+        let name_in = |(cluster, work): (String, TrackedWork)| {
+            let metadata = &work.spec.workload.manifests.first()?["metadata"];
+            let namespace = metadata["namespace"].as_str()?.to_owned();
+            let name = metadata["name"].as_str()?.to_owned();
+            Some((cluster, (namespace, name)))
+        };
+        works.into_iter().filter_map(name_in).collect()
     }
 
     /// Returns the clusters whose share would not grow if the template had more replicas.

@@ -172,6 +172,13 @@ impl Scheduler {
             Cause::Status
         } else {
             self.restores.see(event);
+            if self.is_synced() {
+                self.recent_writes.see_template(event);
+            }
+            if event.kind != EventKind::Modified {
+                self.queue
+                    .add_all(self.inputs.relations.edges(Edge::Awaits).sources_of(key));
+            }
             self.enqueue_selecting_services(key);
             if !is_leaf(key) {
                 // Its dependencies are also those of its dependents.
@@ -313,6 +320,9 @@ impl Scheduler {
     }
 
     fn policy_changed(&self, event: &Event) {
+        if self.is_synced() {
+            self.recent_writes.see_policy(event);
+        }
         let key = &event.object.key;
         let namespace = key.namespace().unwrap_or_default();
         let mut named = Vec::new();
@@ -357,6 +367,9 @@ impl Scheduler {
     }
 
     fn override_policy_changed(&self, event: &Event) {
+        if self.is_synced() {
+            self.recent_writes.see_policy(event);
+        }
         self.inputs
             .overrides
             .apply(event, |namespace, before, after| {
@@ -444,6 +457,10 @@ impl Scheduler {
                     self.enqueue_selecting_services(&template);
                 }
             }
+            // The workloads that it selects may have begun to run without it.
+            if !is_status_update || has_failure_changed(event) {
+                self.enqueue_selected_workloads(&template);
+            }
             // The dependencies have to follow the binding's clusters.
             let mut affected = Vec::from_iter(
                 self.inputs
@@ -473,6 +490,16 @@ impl Scheduler {
         {
             self.queue
                 .add_all(self.inputs.namespace_key(key.namespace()));
+        }
+    }
+
+    /// Enqueues the workloads whose pods a Service, a disruption budget or a NetworkPolicy selects.
+    pub(super) fn enqueue_selected_workloads(&self, key: &TemplateKey) {
+        let relations = &self.inputs.relations;
+        if let Some(selector) = relations.selectors.of(key) {
+            let namespace = key.namespace().unwrap_or_default();
+            self.queue
+                .add_affected(relations.pod_labels.selected_by(namespace, &selector), true);
         }
     }
 
@@ -624,4 +651,12 @@ impl Scheduler {
     fn is_fleet_unhealthy(&self) -> bool {
         self.inputs.eviction_gate.state().0.gate == GateState::FleetUnhealthy
     }
+}
+
+/// Returns whether a binding has entered or left the state `ApplyFailed`, without decoding it.
+fn has_failure_changed(event: &Event) -> bool {
+    let has_failed = |binding: &Object| {
+        memchr::memmem::find(&binding.json, br#""reason":"ApplyFailed""#).is_some()
+    };
+    event.previous.as_deref().is_some_and(has_failed) != has_failed(&event.object)
 }

@@ -31,6 +31,7 @@ pub struct Index {
     /// The policies and the templates that depend on a policy.
     pub order: PolicyOrders,
     pub selectors: PodSelectors,
+    pub pod_labels: selectors::PodLabelIndex,
 }
 
 impl Index {

@@ -43,7 +43,41 @@ pub(super) fn edit(text: &str, edits: &[Edit], result: &Value) -> Option<String>
     for edit in edits {
         mark(&mut root, &edit.path, &edit.operation)?;
     }
+    if !text.ends_with('\n') {
+        close_last_scalar(text, &mut root, false);
+    }
     writer::write(text, &root, result)
+}
+
+/// Has a block scalar at the very end of a text written anew if something is added after it. The line break before that would become
+/// a part of its value. Returns whether it has.
+fn close_last_scalar(text: &str, entry: &mut Entry, mut is_followed: bool) -> bool {
+    if entry.change != Change::None {
+        return false;
+    }
+    let Some(collection) = entry.collection.as_mut() else {
+        let mut tokens = text[entry.value_start..entry.end].split_whitespace();
+        let header = tokens
+            .find(|token| !token.starts_with(['&', '!']))
+            .unwrap_or_default();
+        let is_open = header.starts_with(['|', '>'])
+            && !header.contains('-')
+            && entry.end == text.trim_end_matches(' ').len();
+        if is_followed && is_open {
+            entry.change = Change::Replaced;
+        }
+        return entry.change == Change::Replaced;
+    };
+    for last in collection.entries.iter_mut().rev() {
+        if last.change == Change::Added {
+            is_followed = true;
+            continue;
+        }
+        let is_closed = close_last_scalar(text, last, is_followed);
+        collection.is_edited |= is_closed;
+        return is_closed;
+    }
+    false
 }
 
 /// Records an operation at a path below an entry.

@@ -106,11 +106,8 @@ fn failover_is_off_by_default() {
             ],
             Ok((true, 60, 120)),
         ),
-        (
-            &["--failover-toleration=1m"],
-            Err("--failover-toleration: needs --failover"),
-        ),
-        (&["--failover-interval=1m"], Err("needs --failover")),
+        (&["--failover-toleration=1m"], Ok((false, 60, 600))),
+        (&["--failover-interval=1m"], Ok((false, 300, 600))),
         (
             &["--failover", "--graceful-eviction-timeout=10ms"],
             Err("10ms is not between 1s and 30days"),

@@ -164,7 +164,8 @@ impl Settled<'_> {
     }
 
     fn can_fail_over(&self) -> bool {
-        self.checker.setup.failover && !self.checker.is_outage(self.checker.reported.ready.now())
+        (self.checker.setup.failover || self.written.active.has_failover())
+            && !self.checker.is_outage(self.checker.reported.ready.now())
     }
 
     fn check_deletion(&mut self) {

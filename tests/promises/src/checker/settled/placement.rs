@@ -192,8 +192,6 @@ impl Settled<'_> {
                 .rollouts
                 .get(&self.written.app.binding_name()))
             .is_some_and(|status| status["phase"] == "Paused");
-            // By promise 1, a replica leaves its claim behind only if failover is on.
-            let is_bound = self.written.app.kind == Kind::StatefulSet && !checker.setup.failover;
             // A cluster in which the application has failed, or was stuck as a whole, is avoided for longer than a history lasts.
             let left = checker.setup.clusters().filter(|cluster| {
                 checker.held(*cluster).unschedulable.contains(name)
@@ -212,7 +210,7 @@ impl Settled<'_> {
                     Rule::CapacityOverbooked,
                     format!("has {pending} pods for which no node has capacity"),
                 ));
-            } else if best == wanted && !is_paused && !is_bound && !is_avoiding {
+            } else if best == wanted && !is_paused && !is_avoiding {
                 self.found.push((
                     Rule::ReplicasPending,
                     format!("has {pending} pending pods, although all {wanted} fit"),
@@ -288,11 +286,14 @@ impl Settled<'_> {
         let is_peer =
             |other: &&Written| other.active.grouped && other.app.team == self.written.app.team;
         let is_apart = |other: &&Written| {
+            // By promise 5, a dead cluster neither gains a member of the group nor keeps one from running.
+            let ready = self.checker.reported.ready.now();
             self.checker.binding(other).is_some_and(|binding| {
-                binding
-                    .clusters
-                    .keys()
-                    .any(|cluster| !targets.contains_key(cluster))
+                targets.keys().any(|cluster| ready.contains(cluster))
+                    && binding
+                        .clusters
+                        .keys()
+                        .any(|cluster| ready.contains(cluster) && !targets.contains_key(cluster))
             })
         };
         let problems = [

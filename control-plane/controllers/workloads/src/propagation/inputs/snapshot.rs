@@ -34,6 +34,10 @@ pub(crate) struct Subject<'a> {
 }
 
 impl Subject<'_> {
+    pub(crate) fn template(&self) -> Option<&Value> {
+        self.template.as_ref()
+    }
+
     /// Returns the fleet's change counter at the time of the snapshot.
     pub(crate) fn fleet_changes(&self) -> u64 {
         self.fleet.get().map_or(0, |(_, changes)| *changes)

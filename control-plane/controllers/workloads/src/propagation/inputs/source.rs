@@ -289,6 +289,35 @@ impl Source for Inputs {
         records
     }
 
+    fn records_in(&self, cluster: &str, namespace: &str) -> Vec<WorkRecordSpec> {
+        let scope = Scope::namespace(record::resource(), &names::execution_namespace(cluster));
+        let quoted = format!("\"{namespace}\"");
+        self.list(&scope, &|stored| {
+            memmem::find(&stored.json, quoted.as_bytes()).is_some()
+        })
+        .iter()
+        .filter_map(|stored| decode::<WorkRecord>(&stored.json).ok())
+        .map(|record| record.spec)
+        .filter(|record| {
+            record
+                .claims
+                .iter()
+                .any(|claim| claim.namespace == namespace)
+        })
+        .collect()
+    }
+
+    fn namespace_created(&self, name: &str) -> Result<Option<Timestamp>, ReadError> {
+        let namespace =
+            self.stored_template(&Key::new(self.kinds.namespaces.resource(), None, name))?;
+        Ok(namespace.and_then(|object| {
+            object["metadata"]["creationTimestamp"]
+                .as_str()?
+                .parse()
+                .ok()
+        }))
+    }
+
     fn rollout(&self, key: &Key, binding: Option<&TrackedBinding>) -> Result<Rollout, ReadError> {
         let Some(kind) = self.kind_of(key) else {
             return Ok(Rollout::default());

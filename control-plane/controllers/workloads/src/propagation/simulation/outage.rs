@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use evenkeel_explain::simulation::losses;
 use evenkeel_shared::{
+    moves::DRAIN_LEAVE_DATA,
     simulation::{Losses, SimulatedWorkload},
     well_known::{NO_EXECUTE, TAINT_DRAIN},
 };
@@ -32,6 +33,8 @@ impl Simulations {
             view.taints.push(Taint {
                 key: TAINT_DRAIN.to_owned(),
                 effect: NO_EXECUTE.to_owned(),
+                // The drain itself asks for that.
+                value: Some(DRAIN_LEAVE_DATA.to_owned()),
                 ..Taint::default()
             });
             losses::expire_tolerations(view);

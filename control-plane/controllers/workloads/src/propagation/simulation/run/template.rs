@@ -109,7 +109,7 @@ impl Run {
         if self.drains_first
             && let Some(claim) = &mut snapshot.claim
         {
-            claim.requires_fencing = false;
+            claim.fencing = Some(evenkeel_shared::moves::Fencing::Timeout);
         }
         forget_waits(&mut snapshot);
         let simulated = SimulatedTemplate {

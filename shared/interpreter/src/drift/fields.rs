@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 /// Stands for a value of a Secret.
-pub(crate) const HIDDEN: &str = "(hidden)";
+pub const HIDDEN: &str = "(hidden)";
 
 /// A field that is added, changed or removed. Of a text with several lines, `before` and `after` have those that differ.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -30,7 +30,7 @@ pub fn compare(before: &Value, after: &Value) -> Vec<FieldChange> {
             !["apiVersion", "kind", "metadata.name", "metadata.namespace"].contains(&&*change.path)
         });
     }
-    if super::is_secret(before) || super::is_secret(after) {
+    if is_secret(before) || is_secret(after) {
         for change in &mut changes {
             change.lines.clear();
             for value in [&mut change.before, &mut change.after]
@@ -42,6 +42,10 @@ pub fn compare(before: &Value, after: &Value) -> Vec<FieldChange> {
         }
     }
     changes
+}
+
+pub fn is_secret(object: &Value) -> bool {
+    object["kind"] == "Secret" && object["apiVersion"] == "v1"
 }
 
 /// Returns the items of a list by name, if each has a name of its own.

@@ -1,18 +1,22 @@
-//! Compares the object in a member with the manifest of its Work. The object's managedFields tell edits from defaults.
+//! The one judgement of drift, which the agent and `diff --live` share. It compares the object in a member with the manifest of its Work.
+//! The object's managedFields tell edits from defaults.
 
-use evenkeel_planner::memory::TrackedWork;
+pub mod fields;
+
 use evenkeel_shared::{
-    delivery::reduce_to_written,
+    delivery::{AUTHORSHIP_ANNOTATION, reduce_to_written},
     quantity::Quantity,
-    well_known::{
-        AGENT_MANAGER, RETAIN_REPLICAS_LABEL, WORK_NAME_ANNOTATION, WORK_NAMESPACE_ANNOTATION,
-    },
+    well_known::{AGENT_MANAGER, WORK_NAME_ANNOTATION, WORK_NAMESPACE_ANNOTATION},
+    work::Work,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use super::fields::{self, FieldChange};
+use self::fields::FieldChange;
+use crate::builtin::retention;
 
+const LAST_APPLIED_ANNOTATION: &str = "kubectl.kubernetes.io/last-applied-configuration";
+const RESTART_ANNOTATION: &str = "kubectl.kubernetes.io/restartedAt";
 const CONTROLLER_MANAGER: &str = "kube-controller-manager";
 const MAX_MANAGERS: usize = 16;
 
@@ -29,16 +33,35 @@ pub struct Difference {
 impl Difference {
     /// Returns whether the object is as it was written. Controllers may add to it, and people may not.
     pub fn is_in_sync(&self) -> bool {
-        self.fields.is_empty()
-            && !self
-                .additions
-                .iter()
-                .any(|(manager, _)| manager.starts_with("kubectl"))
+        self.fields.is_empty() && self.added_by_hand().next().is_none()
+    }
+
+    /// Returns the fields that people have added, each with its field manager. A restart of the pods changes nothing that they run.
+    pub fn added_by_hand(&self) -> impl Iterator<Item = (&str, &FieldChange)> {
+        self.additions
+            .iter()
+            .filter(|(manager, _)| is_person(manager))
+            .flat_map(|(manager, changes)| {
+                changes.iter().map(move |change| (manager.as_str(), change))
+            })
+            .filter(|(_, change)| !change.path.contains(RESTART_ANNOTATION))
+    }
+}
+
+/// Returns whether a field manager is a command that people type, as opposed to a controller.
+pub fn is_person(manager: &str) -> bool {
+    manager.starts_with("kubectl")
+}
+
+/// Removes the annotations that repeat the object, or that only the agent reads.
+pub fn remove_bookkeeping(object: &mut Value) {
+    if let Some(Value::Object(annotations)) = object.pointer_mut("/metadata/annotations") {
+        annotations.retain(|key, _| key != AUTHORSHIP_ANNOTATION && key != LAST_APPLIED_ANNOTATION);
     }
 }
 
 /// Returns `None` if the object is not that of the Work, because the reader may then have no right to see it.
-pub fn compare(work: &TrackedWork, live: &Value) -> Option<Difference> {
+pub fn compare(work: &Work, live: &Value) -> Option<Difference> {
     let annotations = &live["metadata"]["annotations"];
     if annotations[WORK_NAME_ANNOTATION] != work.name()
         || annotations[WORK_NAMESPACE_ANNOTATION] != work.namespace()
@@ -52,13 +75,7 @@ pub fn compare(work: &TrackedWork, live: &Value) -> Option<Difference> {
         .as_array()
         .into_iter()
         .flatten();
-    let is_autoscaled = manifest["metadata"]["labels"][RETAIN_REPLICAS_LABEL] == "true"
-        || entries
-            .clone()
-            .any(|entry| entry["subresource"] == "scale" && entry["manager"] == CONTROLLER_MANAGER);
-    if is_autoscaled && let Some(Value::Object(spec)) = manifest.get_mut("spec") {
-        spec.remove("replicas");
-    }
+    let manifest = retention::drift_checked_fields(&manifest, live).into_owned();
     let own: Vec<_> = entries
         .clone()
         .filter(|entry| entry["manager"] == AGENT_MANAGER)
@@ -67,7 +84,7 @@ pub fn compare(work: &TrackedWork, live: &Value) -> Option<Difference> {
     let seen = |added: &[&Value]| {
         let mut shown = project(&manifest, live, &own, added, false);
         shown.as_object_mut().map(|fields| fields.remove("status"));
-        super::remove_bookkeeping(&mut shown);
+        remove_bookkeeping(&mut shown);
         shown
     };
     let changes = |before: &Value, after: &Value| {
@@ -228,7 +245,7 @@ mod tests {
         let container = json!({"name": "web", "image": "a", "args": [], "resources": {"requests": {"cpu": "0.5"}}});
         let manifest = json!({"metadata": {"name": "web"}, "spec": {"replicas": 2, "token": false, "from": [{"pods": {}}], "containers": [container]}});
         let work = json!({"metadata": {"name": "w", "namespace": "n"}, "spec": {"workload": {"manifests": [manifest]}}});
-        let work: TrackedWork = serde_json::from_value(work).unwrap();
+        let work: Work = serde_json::from_value(work).unwrap();
         let of_container = |fields| json!({"f:metadata": {"f:labels": {"f:a": {}}}, "f:spec": {"f:containers": {r#"k:{"name":"web"}"#: fields}}});
         let mut live = json!({
             "metadata": {

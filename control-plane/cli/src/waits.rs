@@ -1,0 +1,82 @@
+//! The part of `confirm` that ends the waits of moves.
+
+use std::error::Error;
+
+use evenkeel_control_plane_clusters::drain::progress;
+use evenkeel_member::watcher::escape;
+use evenkeel_shared::{
+    binding::{BindingWait, ResourceBinding},
+    confirmed,
+};
+use http::Method;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use crate::{
+    remote::{AdminClient, AdminClientError, REQUEST_TIMEOUT},
+    terminal,
+};
+
+const API: &str = "/apis/work.karmada.io/v1alpha2";
+
+fn confirmable(binding: &ResourceBinding) -> impl Iterator<Item = &BindingWait> {
+    let waits = binding.status.iter().flat_map(|status| &status.waits);
+    waits.filter(|wait| confirmed::is_confirmable(&wait.reason))
+}
+
+/// Returns the bindings that wait for a confirmation, and whose template `is_meant` by its kind, its namespace and its name.
+pub(super) async fn find(
+    client: &AdminClient,
+    is_meant: impl Fn(&str, &str, &str) -> bool,
+) -> Result<Vec<ResourceBinding>, AdminClientError> {
+    let waiting = |object: &Value| {
+        let binding = ResourceBinding::deserialize(object).ok()?;
+        let resource = &binding.spec.resource;
+        if confirmable(&binding).next().is_none()
+            || !is_meant(&resource.kind, &resource.namespace, &resource.name)
+        {
+            return None;
+        }
+        Some(binding)
+    };
+    let mut found = Vec::new();
+    for plural in ["resourcebindings", "clusterresourcebindings"] {
+        found.extend(client.list(&format!("{API}/{plural}"), &waiting).await?);
+    }
+    Ok(found)
+}
+
+/// Returns a line for each wait that a confirmation would end.
+pub(super) fn describe(binding: &ResourceBinding) -> Vec<String> {
+    let object = progress::description(binding);
+    confirmable(binding)
+        .map(|wait| {
+            terminal::plain(&format!(
+                "{object}, {}: it {}.",
+                wait.cluster_name, wait.message
+            ))
+        })
+        .collect()
+}
+
+/// Ends the waits that a binding had when it was read, and no later one.
+pub(super) async fn confirm(
+    client: &AdminClient,
+    binding: &ResourceBinding,
+) -> Result<(), Box<dyn Error>> {
+    let mut entries = confirmed::entries(binding);
+    entries.extend(
+        confirmable(binding).map(|wait| confirmed::entry(&wait.reason, &wait.cluster_name)),
+    );
+    let name = escape(binding.name());
+    let path = match binding.namespace() {
+        "" => format!("{API}/clusterresourcebindings/{name}"),
+        namespace => format!("{API}/namespaces/{namespace}/resourcebindings/{name}"),
+    };
+    let patch =
+        json!({"metadata": {"annotations": {confirmed::ANNOTATION: confirmed::text(entries)}}});
+    client
+        .call(Method::PATCH, &path, Some(&patch), REQUEST_TIMEOUT)
+        .await?;
+    Ok(())
+}
