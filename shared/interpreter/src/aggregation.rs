@@ -2,7 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use evenkeel_shared::{binding::AggregatedStatusItem, condition::whole_second, work::Health};
+use evenkeel_shared::{
+    binding::AggregatedStatusItem, condition::whole_second, moves::DESIRED_REPLICAS_FIELD,
+    work::Health,
+};
 use jiff::Timestamp;
 use serde_json::{Map, Value, json};
 
@@ -166,11 +169,27 @@ fn prepare(
     if let Some(status) = item.status.as_mut().filter(|_| has_rule) {
         sanitize(status);
     }
+    let is_settled = item.applied && item.health == Some(Health::Healthy);
     let is_in_progress =
         item.health != Some(Health::Healthy) && !aggregate::rollout::is_stuck(item);
     let Some(Value::Object(status)) = &mut item.status else {
         return;
     };
+    // Kubernetes omits a counter that is zero, so a workload that its scaler has stopped would seem to lack all its replicas.
+    if is_settled
+        && has_rule
+        && how.worst_of.is_some()
+        && status.contains_key(DESIRED_REPLICAS_FIELD)
+    {
+        for counter in [
+            "replicas",
+            "readyReplicas",
+            "availableReplicas",
+            "updatedReplicas",
+        ] {
+            status.entry(counter).or_insert(0.into());
+        }
+    }
     if (how.is_duplicated && is_in_progress) || how.is_rolling_out || *is_behind {
         status.remove("resourceTemplateGeneration");
     }
@@ -267,15 +286,6 @@ fn keep_worst(
             .filter_map(|report| report.item.status.as_mut()?.pointer_mut(pointer))
         {
             *counter = worst.take().unwrap_or(0).into();
-        }
-        // Kubernetes omits a counter that is zero, as all are in a workload that a scaler has stopped.
-        if let Some(worst) = worst.filter(|worst| *worst > 0)
-            && let Some(name) = pointer.strip_prefix('/').filter(|name| !name.contains('/'))
-            && let Some(status) = reports
-                .iter_mut()
-                .find_map(|report| report.item.status.as_mut()?.as_object_mut())
-        {
-            status.insert(name.to_owned(), worst.into());
         }
     }
 }
