@@ -130,8 +130,14 @@ impl Workload<'_> {
     /// Returns the replicas with which no fewer pods run once the members' own autoscalers are gone, or `None` if they have none.
     pub(crate) fn takeover_size(&self) -> Option<i32> {
         let staying = || self.clusters.iter().filter(|cluster| !cluster.is_leaving);
+        // A share that cannot grow still holds the pods that it has, or the template would fall and rise without end.
         let own = |cluster: &ClusterShare<'_>| {
-            cluster.self_scaled_pods().filter(|_| cluster.takes_growth)
+            let pods = cluster.self_scaled_pods()?;
+            Some(if cluster.takes_growth {
+                pods
+            } else {
+                pods.min(cluster.assigned)
+            })
         };
         let largest = staying().filter_map(own).max()?;
         let all = staying()

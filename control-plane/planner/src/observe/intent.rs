@@ -148,11 +148,8 @@ fn claimed(facts: Facts<'_>, claim: &Claim) -> TrackedBinding {
     let info = facts.info;
     let mut binding = desired_binding::desired(info, claim, snapshot.binding.as_ref());
     inheritance::inherit(&mut binding, snapshot);
-    if snapshot
-        .binding
-        .as_ref()
-        .is_some_and(|stored| stored.spec.replicas != binding.spec.replicas)
-    {
+    let stored_count = snapshot.binding.as_ref().map(|stored| stored.spec.replicas);
+    if stored_count.is_some_and(|count| count != binding.spec.replicas) && !snapshot.is_autoscaled {
         binding.memory.scaled_in = Some(info.generation);
     }
     let order = snapshot.order.policy.as_ref();

@@ -15,6 +15,7 @@
 //! | Would it mount the claims of an earlier namespace? | [`earlier_claims`] |
 //! | Do its replacements have a load balancer? | [`addresses`] |
 //! | What does it run without? | [`lacking`] |
+//! | Who has changed its count? | [`scalers`] |
 
 mod addresses;
 pub mod attachment;
@@ -33,6 +34,7 @@ mod leaving;
 pub mod priority;
 pub mod references;
 mod rollouts;
+mod scalers;
 pub mod services;
 pub mod source;
 mod subject;
@@ -92,6 +94,7 @@ pub fn resolve(
         snapshot.awaited_addresses = addresses::awaited(subject, snapshot, &mut watched);
         snapshot.earlier_claims = earlier_claims::find(subject, snapshot)?;
         snapshot.lacking = lacking::find(subject, snapshot, &mut watched)?;
+        snapshot.is_autoscaled = scalers::has_set_count(subject, snapshot);
     }
     Ok(watched)
 }

@@ -58,6 +58,12 @@ impl Settled<'_> {
             let Some(copy) = held.live(self.name) else {
                 continue;
             };
+            // A suspension freezes what its workload uses, also if another one shares that.
+            let is_secret_frozen = self.intent.apps.iter().any(|(name, other)| {
+                other.app.team == app.team
+                    && self.checker.reads_secret(name)
+                    && self.intent.is_suspended(name, *cluster)
+            });
             let config = held.get("configmaps", &app.config_name(app.config));
             let lacking = [
                 (copy.image != app.image, "image"),
@@ -89,6 +95,7 @@ impl Settled<'_> {
                 ),
                 (
                     is_secret_due
+                        && !is_secret_frozen
                         && held
                             .get("secrets", &app.team().to_string())
                             .is_some_and(|secret| {
