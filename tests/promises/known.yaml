@@ -67,6 +67,14 @@
   cause: >-
     Replicas that do not fit reserve capacity until their agent has reported them, so other workloads choose another cluster.
 
+# Promise 17: Traffic follows.
+- rule: RequestsLost
+  with: [ApplicationFailover, Restriction, Traffic]
+  history: returned-cluster-takes-traffic-and-gives-it-back
+  cause: >-
+    A workload fails over to a cluster whose old pods still serve, and their update begins. The clusters that it leaves are published
+    again in the second in which their pods are deleted.
+
 # These faults are open too. They have no entry, because no history is known in which a rule reports them.
 #
 # Packing and prediction:

@@ -4,8 +4,7 @@ use std::error::Error;
 
 use clap::Args;
 use evenkeel_shared::{
-    moves::DRAIN_FORCE,
-    moves::DRAIN_LEAVE_DATA,
+    moves::{DRAIN_FORCE, DRAIN_LEAVE_DATA},
     upgrade::TAINTS_ANNOTATION,
     well_known::{NO_EXECUTE, NO_SCHEDULE, TAINT_DRAIN, TAINT_UNSCHEDULABLE},
 };

@@ -16,8 +16,7 @@ use evenkeel_planner::{
 use evenkeel_render::{template::group_of, text::full_name};
 use evenkeel_shared::{
     binding::{ResourceBinding, TargetCluster},
-    moves::DRAIN_LEAVE_DATA,
-    moves::{DRAIN_FORCE, REPLACEMENT_BLOCKED},
+    moves::{DRAIN_FORCE, DRAIN_LEAVE_DATA, REPLACEMENT_BLOCKED},
     policy::PurgeMode,
     simulation::{PlacementSimulationStatus, SimulatedWorkload},
     traffic::TrafficEffect,

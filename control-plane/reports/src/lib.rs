@@ -44,9 +44,9 @@ use evenkeel_api::{
     server::NonResourceHandler,
     status::StatusError,
 };
-use evenkeel_control_plane_common::cache::fleet::Fleet;
 use evenkeel_control_plane_common::{
     admin_route::json_response,
+    cache::fleet::Fleet,
     clock,
     permission::{Authorizers, Permission},
 };

@@ -4,8 +4,11 @@ use std::collections::{BTreeMap, HashMap};
 
 use evenkeel_api::{failed_writes::FailedWrite, status::StatusError};
 use evenkeel_shared::{
-    confirmed, moves::AWAITS_FENCE, moves::TAINT_OUT_OF_SERVICE, rollout,
-    state::WorkloadState as State, upgrade::FleetUpgrade,
+    confirmed,
+    moves::{AWAITS_FENCE, TAINT_OUT_OF_SERVICE},
+    rollout,
+    state::WorkloadState as State,
+    upgrade::FleetUpgrade,
 };
 use evenkeel_store::{Key, ListQuery, Resource, Scope};
 use http::StatusCode;
@@ -15,8 +18,7 @@ use serde_json::json;
 
 use super::{
     Reader,
-    census::Awaited,
-    census::{LOST_POLICY, Summary, WORKLOAD_KINDS, bindings},
+    census::{Awaited, LOST_POLICY, Summary, WORKLOAD_KINDS, bindings},
     fleet,
 };
 

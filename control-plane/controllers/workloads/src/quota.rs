@@ -144,7 +144,13 @@ impl Controller {
                 (Err(error), _) => failure = Some(error),
             }
         }
-        let result = if assignments.is_empty() {
+        // An emergency stop holds deletions back, and its end is no event here.
+        let is_stopped = self
+            .fleet
+            .names()
+            .iter()
+            .any(|cluster| self.is_stopped(cluster));
+        let result = if assignments.is_empty() && !is_stopped {
             ReconcileResult::Done
         } else {
             ReconcileResult::RequeueAfter(ASSIGNMENT_PERIOD)
@@ -176,6 +182,12 @@ impl Controller {
         self.client
             .replace_status(&self.quotas, Some(quota.namespace()), json!(quota))
             .await
+    }
+
+    fn is_stopped(&self, cluster: &str) -> bool {
+        self.fleet
+            .get(cluster)
+            .is_some_and(|summary| summary.is_stopped())
     }
 
     /// Makes a cluster have a ResourceQuota with the limits `hard`, or none. Returns the status that the cluster reports for it.
@@ -211,6 +223,7 @@ impl Controller {
         });
         match (current, manifests) {
             (None, None) => {}
+            (Some(_), None) if self.is_stopped(cluster) => {}
             (Some(_), None) => {
                 self.client
                     .delete(

@@ -15,7 +15,6 @@ use evenkeel_shared::{
 };
 use k8s_openapi::api::core::v1::Taint;
 
-use crate::wait::Wait;
 use crate::{
     input::{
         Snapshot,
@@ -38,6 +37,7 @@ use crate::{
         tasks::DueEviction,
     },
     output::Requeue,
+    wait::Wait,
 };
 
 /// Why the replicas of one cluster move. Where several compete for capacity, the earlier variant has it.

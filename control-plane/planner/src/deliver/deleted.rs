@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 use evenkeel_interpreter::builtin;
 use evenkeel_placement::fleet::ClusterView;
 use evenkeel_render::{
-    content::Content,
-    content::digest_in,
+    content::{Content, digest_in},
     overrides,
     renderer::{Renderer, WorkParams},
     template::TemplateInfo,

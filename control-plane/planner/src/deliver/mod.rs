@@ -16,8 +16,7 @@ use evenkeel_placement::fleet::ClusterView;
 use evenkeel_render::work;
 use evenkeel_shared::{
     binding::TargetCluster,
-    moves::SCALED_ANNOTATION,
-    moves::{RAISE_ANNOTATION, SERVING_ELSEWHERE_ANNOTATION, raise_to},
+    moves::{RAISE_ANNOTATION, SCALED_ANNOTATION, SERVING_ELSEWHERE_ANNOTATION, raise_to},
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
@@ -26,7 +25,6 @@ use self::{
     twins::Twins,
     volumes::Detached,
 };
-use crate::wait::Wait;
 use crate::{
     input::{
         DependencyState, find_cluster,
@@ -42,6 +40,7 @@ use crate::{
     pace::{Pace, Step},
     place::Placed,
     revise::{Revision, selection::Selection, selectors},
+    wait::Wait,
 };
 
 /// The planned writes to a binding's Works, and what keeps others back.

@@ -6,8 +6,7 @@ use evenkeel_render::{
 };
 use evenkeel_shared::{
     delivery::ORPHANED_ANNOTATION,
-    moves::FOREGROUND_ANNOTATION,
-    moves::{DELETION_ANNOTATION, Deletion, SERVING_ELSEWHERE_ANNOTATION},
+    moves::{DELETION_ANNOTATION, Deletion, FOREGROUND_ANNOTATION, SERVING_ELSEWHERE_ANNOTATION},
     policy::PurgeMode,
 };
 
@@ -154,8 +153,9 @@ pub(crate) fn remove_work(
         }
         return limit_deletion(cluster, existing, None, permit);
     }
-    let is_still_used =
-        binding.is_some_and(|binding| binding.memory.preserved_in.contains(cluster));
+    let is_still_used = binding
+        .is_some_and(|binding| binding.memory.preserved_in.contains(cluster))
+        || (cause == RemovalCause::ClusterNotChosen && snapshot.orphans_in.contains(cluster));
     let is_orphaned = binding.is_some_and(|binding| binding::is_orphaned(binding));
     let preserves = is_still_used || is_orphaned || preserves(existing, cause, binding);
     let lacks_mark =

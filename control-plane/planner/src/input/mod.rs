@@ -120,6 +120,8 @@ pub struct Snapshot<'a> {
     pub earlier_claims: BTreeMap<String, String>,
     /// What the workload uses, and one of its clusters does not have.
     pub lacking: Vec<Lacking>,
+    /// The tainted clusters in which an orphaned workload may still use this object.
+    pub orphans_in: BTreeSet<String>,
     /// Whether the template has a new count, and a FederatedHPA that sets it.
     pub is_autoscaled: bool,
     /// What users have lately written in the template's namespace. It is `None` where nothing is delivered, as in a simulation.

@@ -276,7 +276,7 @@ fn depart(
     let before = facts.stored_clusters();
     let from = &task.from_cluster;
     let estimate =
-        Floor::new(spec, observed, memory, &|target| target.replicas.into()).departure(task);
+        Floor::new(spec, facts, memory, &|target| target.replicas.into()).departure(task);
     let counts = |target: &&TargetCluster| {
         observed.is_ready(&target.name) || target.name == *from || has(&spec.clusters, &target.name)
     };

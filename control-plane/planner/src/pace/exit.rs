@@ -181,7 +181,7 @@ impl Exits<'_, '_> {
             });
         // While replicas lack a cluster, the shares do not say how many have served.
         let is_placed = !binding::is_divided(spec)
-            || binding::total(&spec.clusters) >= spec.replicas.into()
+            || binding::total(&spec.clusters) >= self.floor.ordered.into()
             || !cluster.ready;
         let is_replaced =
             replacements.is_complete && (is_placed || is_met(observed.available(from)));

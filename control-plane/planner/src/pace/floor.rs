@@ -16,7 +16,7 @@ use evenkeel_shared::{
 use crate::{
     memory::moves::{Departure, MoveMemory},
     objects::binding::{self, has},
-    observe::{copy::CopyView, state::ObservedState, tasks::has_joined},
+    observe::{Facts, copy::CopyView, state::ObservedState, tasks::has_joined},
 };
 
 pub(crate) struct Floor<'f, 'a> {
@@ -25,6 +25,8 @@ pub(crate) struct Floor<'f, 'a> {
     pub memory: &'f MoveMemory,
     /// Returns the replicas that a target cluster is due, after overrides and with an inherited surplus.
     pub due: &'f dyn Fn(&TargetCluster) -> i64,
+    /// The template's replicas. A quota may hold the binding below them, which is no order to shrink.
+    pub ordered: i32,
     lacking: OnceCell<BTreeMap<&'a str, i64>>,
 }
 
@@ -41,15 +43,16 @@ pub(crate) struct Replacements {
 impl<'f, 'a> Floor<'f, 'a> {
     pub(crate) fn new(
         spec: &'a ResourceBindingSpec,
-        observed: ObservedState<'a>,
+        facts: Facts<'a>,
         memory: &'f MoveMemory,
         due: &'f dyn Fn(&TargetCluster) -> i64,
     ) -> Self {
         Self {
             spec,
-            observed,
+            observed: facts.observed,
             memory,
             due,
+            ordered: spec.replicas.max(facts.info.replicas.unwrap_or(0)),
             lacking: OnceCell::new(),
         }
     }
@@ -183,7 +186,7 @@ impl<'f, 'a> Floor<'f, 'a> {
         };
         let placed = self.departure(task).placed.min(most);
         binding::total(&ready)
-            >= (placed - lost.iter().map(had).sum::<i64>()).min(spec.replicas.into())
+            >= (placed - lost.iter().map(had).sum::<i64>()).min(self.ordered.into())
     }
 
     /// Returns whether the copies that are not `going` serve as many replicas as the floor asks for, if a task's copy counts with `size`.
@@ -196,7 +199,7 @@ impl<'f, 'a> Floor<'f, 'a> {
         let spec = self.spec;
         let due: i64 = spec.clusters.iter().map(self.due).sum();
         let ordered = if spec.replicas > 0 {
-            due.max(spec.replicas.into())
+            due.max(self.ordered.into())
         } else {
             i64::MAX
         };

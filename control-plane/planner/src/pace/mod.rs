@@ -22,8 +22,7 @@ use std::{
 };
 
 use evenkeel_shared::{
-    binding::ResourceBindingSpec,
-    binding::{GracefulEvictionTask, TargetCluster},
+    binding::{GracefulEvictionTask, ResourceBindingSpec, TargetCluster},
     policy::PurgeMode,
 };
 
@@ -31,9 +30,8 @@ use self::{exit::Exits, floor::Floor, handover::Handover};
 use crate::{
     memory::TrackedBinding,
     objects::binding::{self, has},
-    observe::data,
     observe::{
-        Facts,
+        Facts, data,
         reports::is_refused,
         single_writer::{awaits_purge, is_fenced},
         tasks::{self, DueEviction, is_stopped, next_expiry, remaining_seconds},
@@ -108,7 +106,7 @@ pub fn pace<'a>(facts: Facts<'a>, goal: Option<&Goal>, revision: &'a Revision<'a
             .unwrap_or(size.into())
     };
     let mut exits = Exits {
-        floor: Floor::new(&binding.spec, observed, &memory, &due),
+        floor: Floor::new(&binding.spec, facts, &memory, &due),
         holds: facts.holds,
         unjudged_data: observed
             .works

@@ -47,7 +47,7 @@ pub(super) fn due<'a>(
 
 /// Applies the handover and a purge to the sizes, and adds those of the leaving copies that get the user's edits.
 pub(super) fn adjust(
-    Facts { observed, .. }: Facts<'_>,
+    Facts { observed, info, .. }: Facts<'_>,
     sized: &mut Cow<'_, TrackedBinding>,
     pace: &Pace<'_>,
 ) {
@@ -88,7 +88,8 @@ pub(super) fn adjust(
         let replicas = if may_grow {
             spec.replicas
         } else {
-            current(from)?.min(spec.replicas)
+            // A quota may hold the binding below its template, which is no order to shrink.
+            current(from)?.min(spec.replicas.max(info.replicas.unwrap_or(0)))
         };
         runs.then(|| target(from, replicas))
     };

@@ -31,9 +31,8 @@ use crate::{
     causes::{Cause, Causes, Due},
     memory::{TrackedBinding, moves::RebalanceState},
     objects::binding::{self, has},
-    observe::abandoned,
     observe::{
-        Facts,
+        Facts, abandoned,
         intent::{Intent, Source},
     },
     wait::Wait,

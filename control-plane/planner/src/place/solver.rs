@@ -18,7 +18,6 @@ use evenkeel_shared::{
 };
 
 use super::{homes, offers::Offered};
-use crate::wait::Wait;
 use crate::{
     input::{Priority, find_cluster},
     memory::TrackedBinding,
@@ -26,15 +25,16 @@ use crate::{
         binding::{self, has, total},
         quota,
     },
-    observe::data::has_claims,
     observe::{
         Facts, capacity,
+        data::has_claims,
         intent::{AWAITING_OVERRIDES, AWAITING_PRIORITY},
         jobs,
         memory::is_preempted_in,
         policy::{is_closed, schedulable_fleet},
         reports,
     },
+    wait::Wait,
 };
 
 pub(crate) struct Solver<'a> {

@@ -21,7 +21,6 @@ use super::{
     remember,
     solver::Solver,
 };
-use crate::wait::Wait;
 use crate::{
     causes::{Cause, Causes, Due},
     input::failover::PREEMPTION_PRODUCER,
@@ -33,6 +32,7 @@ use crate::{
         state::ObservedState,
         tasks,
     },
+    wait::Wait,
 };
 
 /// A placement with the moves that lead to it.

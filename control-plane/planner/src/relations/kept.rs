@@ -15,8 +15,7 @@ use super::{
 use crate::{
     input::{KeptFor, Snapshot},
     memory::{ByCluster, TrackedBinding, TrackedWork},
-    objects::binding::rollout_strategy,
-    objects::binding::{is_bound_to, is_orphaned},
+    objects::binding::{is_bound_to, is_orphaned, rollout_strategy},
     observe::former,
 };
 

@@ -9,8 +9,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use evenkeel_placement::fleet::ClusterView;
 use evenkeel_render::template::TemplateInfo;
-use evenkeel_shared::{binding::TargetCluster, key::Key, well_known};
+use evenkeel_shared::{binding::TargetCluster, key::Key, record::Outcome, well_known};
 use serde_json::Value;
 
 use super::{
@@ -20,8 +21,10 @@ use super::{
         presence::{Stay, Workload},
     },
     references,
+    subject::Subject,
 };
 use crate::{
+    input::Snapshot,
     memory::TrackedBinding,
     objects::binding::{self, has},
 };
@@ -44,6 +47,44 @@ pub(super) fn clusters_of(binding: &TrackedBinding) -> Vec<TargetCluster> {
         });
     }
     clusters.into_values().collect()
+}
+
+/// Returns the tainted clusters that an object without pods is leaving, and in which a workload of its namespace is orphaned. That one
+/// never leaves, so the object is orphaned with it.
+pub(super) fn beside_orphans(subject: Subject<'_>, snapshot: &Snapshot<'_>) -> BTreeSet<String> {
+    let mut clusters = BTreeSet::new();
+    let Some(stored) = snapshot
+        .binding
+        .as_ref()
+        .filter(|stored| binding::only_serves_pods(&stored.spec))
+    else {
+        return clusters;
+    };
+    for cluster in snapshot.works.keys() {
+        if !subject
+            .source
+            .cluster(cluster)
+            .is_some_and(|view| is_evicting(&view))
+        {
+            continue;
+        }
+        let records = subject
+            .source
+            .records_in(cluster, &stored.spec.resource.namespace);
+        if records
+            .iter()
+            .any(|record| record.outcome == Some(Outcome::Orphaned) && record.replicas > Some(0))
+        {
+            clusters.insert(cluster.clone());
+        }
+    }
+    clusters
+}
+
+fn is_evicting(view: &ClusterView) -> bool {
+    view.taints
+        .iter()
+        .any(|taint| taint.effect == well_known::NO_EXECUTE)
 }
 
 impl Follower<'_> {
@@ -95,14 +136,10 @@ impl Follower<'_> {
         let Some(view) = source.cluster(cluster).filter(|view| !view.terminating) else {
             return false;
         };
-        let is_evicting = view
-            .taints
-            .iter()
-            .any(|taint| taint.effect == well_known::NO_EXECUTE);
         let holds = match workload.stay_in(cluster) {
             // Not every use can be seen in a manifest, and this wait ends by itself.
             Some(Stay::Leaving) => true,
-            Some(Stay::Chosen) => is_evicting || self.may_be_used_by(key, workload, cluster),
+            Some(Stay::Chosen) => is_evicting(&view) || self.may_be_used_by(key, workload, cluster),
             // The agent is still deleting the workload, or the member refused that before it went away.
             None => {
                 source.has_work(key, cluster) && (view.ready || self.is_reported_in(key, cluster))

@@ -94,6 +94,7 @@ pub fn resolve(
         snapshot.awaited_addresses = addresses::awaited(subject, snapshot, &mut watched);
         snapshot.earlier_claims = earlier_claims::find(subject, snapshot)?;
         snapshot.lacking = lacking::find(subject, snapshot, &mut watched)?;
+        snapshot.orphans_in = leaving::beside_orphans(subject, snapshot);
         snapshot.is_autoscaled = scalers::has_set_count(subject, snapshot);
     }
     Ok(watched)

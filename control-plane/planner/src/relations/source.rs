@@ -123,8 +123,9 @@ pub trait Source {
     /// Returns what agents have recorded at the end of a template's Works.
     fn records(&self, key: &Key) -> ByCluster<WorkRecordSpec>;
 
-    /// Returns the records of a cluster that have claims in a namespace.
+    /// Returns the records of a cluster that have their object or claims in a namespace.
     fn records_in(&self, cluster: &str, namespace: &str) -> Vec<WorkRecordSpec>;
+
     /// Returns when a Namespace was created.
     fn namespace_created(&self, name: &str) -> Result<Option<Timestamp>, ReadError>;
     /// Returns a template's rollout, with the strategy that `binding` names.

@@ -14,7 +14,6 @@ use evenkeel_shared::{binding::ResourceBindingSpec, taint};
 use jiff::Timestamp;
 
 use super::{moves::describe_held, shortages::describe_shortages};
-use crate::wait::Wait;
 use crate::{
     causes::Cause,
     input::Snapshot,
@@ -34,6 +33,7 @@ use crate::{
         Placed,
         preemption::{Nomination, RENEWAL_SECONDS},
     },
+    wait::Wait,
 };
 
 /// The reason of the Scheduled condition while the policy that claims the template cannot be decoded.

@@ -25,7 +25,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use evenkeel_shared::state::WorkloadState;
 
 use self::{conditions::Delivery, rollout::RolloutPlan};
-use crate::wait::Wait;
 use crate::{
     deliver::Writes,
     input::failover::GateState,
@@ -34,6 +33,7 @@ use crate::{
     pace::Pace,
     place::Placed,
     revise::{Revision, rollout::Outcome},
+    wait::Wait,
 };
 
 /// Starts a plan, without writes, with the events of a placement and its pace.

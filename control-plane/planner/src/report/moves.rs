@@ -8,13 +8,11 @@ use evenkeel_shared::{
     moves::CLAIMS_DETACHED,
 };
 
-use super::problem;
-use super::waits::describe_replacement;
+use super::{problem, waits::describe_replacement};
 use crate::{
     causes::{Cause, Due},
     deliver::volumes::Detached,
-    input::failover::PLACEMENT_REASON,
-    input::failover::{SPREAD_REASON, STUCK_REASON},
+    input::failover::{PLACEMENT_REASON, SPREAD_REASON, STUCK_REASON},
     objects::binding,
     observe::{
         Facts,

@@ -9,9 +9,8 @@ use evenkeel_shared::{
     moves::{AWAITS_DEPENDENTS, AWAITS_FENCE, MoveStep, TAINT_OUT_OF_SERVICE},
 };
 
-use crate::input::{AwaitedDependency, DependencyState, KeptFor};
 use crate::{
-    input::traffic::Traffic,
+    input::{AwaitedDependency, DependencyState, KeptFor, traffic::Traffic},
     objects::restriction,
     pace::Pace,
     place::Goal,

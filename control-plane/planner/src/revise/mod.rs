@@ -23,7 +23,6 @@ use evenkeel_render::{
 use evenkeel_shared::{names, rollout::DIGEST_ANNOTATION, topology::REPORT_CELLS_ANNOTATION};
 
 use self::selection::{Selection, Selector};
-use crate::wait::Wait;
 use crate::{
     input::Snapshot,
     memory::{TrackedBinding, TrackedWork},
@@ -37,6 +36,7 @@ use crate::{
         state_preservation,
     },
     place::{ChangeLimit, Placed},
+    wait::Wait,
 };
 
 /// The contents of one binding's Works.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 
 use super::{Checker, Rule, world::text};
-use crate::history::{Cluster, accident::Accident};
+use crate::history::{Cluster, accident::Accident, app::Mode, intent::Written};
 
 /// The delivered objects of all members, by their cluster and their kind, namespace and name.
 pub type Delivered = BTreeMap<(Cluster, String), Value>;
@@ -76,7 +76,9 @@ impl Checker {
         for ((cluster, name), object) in now.iter().filter(|(key, _)| !before.contains_key(key)) {
             let app = text(&object["metadata"]["name"]);
             let is_single_writer = object["spec"]["replicas"].as_i64() > Some(0)
-                && (self.intent.now().apps.get(app)).is_some_and(|one| one.active.directly);
+                && (self.intent.now().apps.get(app)).is_some_and(|one| {
+                    one.active.directly && !self.is_spread_by_autoscaler(one, name, before)
+                });
             let is_unknown =
                 |key: &(Cluster, String)| backup.is_none_or(|all| !all.contains_key(key));
             let rival = (before.keys())
@@ -90,6 +92,17 @@ impl Checker {
                 );
             }
         }
+    }
+
+    /// Returns whether a FederatedHPA may give a divided application a further cluster, beside those that its binding has adopted.
+    fn is_spread_by_autoscaler(&self, written: &Written, name: &str, before: &Delivered) -> bool {
+        let Some(binding) = self.binding(written) else {
+            return false;
+        };
+        let mut earlier = before.keys().filter(|key| key.1 == name);
+        written.app.is_fleet_autoscaled
+            && written.active.mode != Mode::Duplicated
+            && earlier.all(|(cluster, _)| binding.clusters.contains_key(cluster))
     }
 
     /// Checks that the single writers which a restore has brought back into a member are gone again.

@@ -42,6 +42,11 @@ impl Checker {
                 .into_iter()
                 .filter(|field| field.is_set(&before.object) && !field.is_set(&after.object))
             {
+                // A move suspends a CronJob too, and resumes it when it is cancelled.
+                let is_members = self.has_step(before.created, |step| matches!(step, Action::SetInMember(name, at, set) if name == app && *at == cluster && *set == field));
+                if field == MemberField::Suspend && !is_members {
+                    continue;
+                }
                 let message = format!("loses the field {field:?} that {cluster} has set");
                 self.report(Rule::MemberFieldOverwritten, app, Some(cluster), message);
                 self.add_circumstance(Rule::MemberFieldOverwritten, app, &format!("{field:?}"));

@@ -13,14 +13,12 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
-use crate::history::accident::Accident;
 use crate::{
-    checker::world::CONFIRMED,
-    checker::{Checker, Violation},
+    checker::{Checker, Violation, world::CONFIRMED},
     fleet::{Fleet, Observation},
     history::{
-        Action, Cluster, Crash, History, Program, Setting, Setup, Team, Time, app::Edit,
-        intent::Intent, manifests, upgrade::LAST_OPENING,
+        Action, Cluster, Crash, History, Program, Setting, Setup, Team, Time, accident::Accident,
+        app::Edit, intent::Intent, manifests, upgrade::LAST_OPENING,
     },
     member_admin,
 };

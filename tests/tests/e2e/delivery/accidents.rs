@@ -2,8 +2,10 @@
 
 use std::{fs, time::Duration};
 
-use evenkeel_tests::harness::{ControlPlane, FakeTime, Target, Timings, eventually, throughout};
-use evenkeel_tests::{harness::disk::Disk, real::objects::Objects};
+use evenkeel_tests::{
+    harness::{ControlPlane, FakeTime, Target, Timings, disk::Disk, eventually, throughout},
+    real::objects::Objects,
+};
 use serde_json::{Value, json};
 
 use super::fixture::{

@@ -28,10 +28,10 @@ use super::{
 };
 use crate::{
     client::{ApiClient, RequestError},
-    deliver::member::data_owners::{self, DataOwners},
     deliver::{
         member::{
             autoscaler::{self, AutoscalerSink},
+            data_owners::{self, DataOwners},
             rest::RestMapping,
         },
         object::{manifest::ObjectKey, versions::work_version},

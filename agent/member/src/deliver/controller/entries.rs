@@ -20,9 +20,8 @@ use super::{
 };
 use crate::{
     backoff::Backoff,
-    deliver::member::data_owners::DataOwners,
     deliver::{
-        member::rest::RestMapping,
+        member::{data_owners::DataOwners, rest::RestMapping},
         object::{
             interpreter::Rules,
             lost_field::LostField,

@@ -1,9 +1,6 @@
 //! Detaches the PersistentVolumeClaims that a workload owns, so that the member's garbage collector leaves them when the workload moves.
 
-use std::{
-    collections::HashSet,
-    collections::{BTreeSet, HashMap},
-};
+use std::collections::{BTreeSet, HashMap, HashSet};
 
 use evenkeel_interpreter::builtin;
 use serde_json::{Value, json};

@@ -14,19 +14,17 @@ use serde_json::Value;
 use super::{
     job,
     reconciler::{ReconcileOutcome, Reconciler},
-    removal_decision::is_irreparable,
-    removal_decision::is_replaceable,
+    removal_decision::{is_irreparable, is_replaceable},
 };
 use crate::{
     client::RequestError,
-    deliver::object::last_apply::LastApply,
-    deliver::object::managed_fields,
     deliver::{
         member::rest::{self, RestMapping, with_effective_namespace},
         object::{
             conflict::{Conflict, conflict},
             interpreter::{Interpretation, Rules},
-            lost_field,
+            last_apply::LastApply,
+            lost_field, managed_fields,
             manifest::{ObjectKey, digest, with_tracking_metadata, without_tracking_metadata},
             ownership::{Ownership, belongs_to, classify_ownership, other_cluster, owning_work},
             workload,

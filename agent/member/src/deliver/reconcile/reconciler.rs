@@ -7,9 +7,8 @@ use serde_json::json;
 
 use crate::{
     client::{ApiClient, RequestError},
-    deliver::member::data_owners::DataOwners,
     deliver::{
-        member::rest::RestMapping,
+        member::{data_owners::DataOwners, rest::RestMapping},
         object::manifest::ObjectKey,
         report::{applied::AppliedObjects, namespace::NamespaceState, status},
     },

@@ -4,8 +4,9 @@ use evenkeel_interpreter::{Interpreter, builtin};
 use evenkeel_shared::{
     condition,
     moves::{CLAIMS_DETACHED, Deletion},
-    record::is_made_by,
-    record::{DETACHED_FROM_ANNOTATION, MemberObject, Outcome, WorkRecord, WorkRecordSpec},
+    record::{
+        DETACHED_FROM_ANNOTATION, MemberObject, Outcome, WorkRecord, WorkRecordSpec, is_made_by,
+    },
     well_known::{RELEASED, RELEASED_FROM_ANNOTATION},
     work::Work,
 };

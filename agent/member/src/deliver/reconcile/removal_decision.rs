@@ -3,8 +3,7 @@
 
 use evenkeel_shared::{
     delivery::{Authorship, ORPHANED_ANNOTATION},
-    moves::FOREGROUND_ANNOTATION,
-    moves::{DELETION_ANNOTATION, Deletion, SERVING_ELSEWHERE_ANNOTATION},
+    moves::{DELETION_ANNOTATION, Deletion, FOREGROUND_ANNOTATION, SERVING_ELSEWHERE_ANNOTATION},
     well_known::{
         BINDING_NAME_ANNOTATION, CLUSTER_BINDING_NAME_ANNOTATION, RELEASED_FROM_ANNOTATION,
     },
@@ -14,13 +13,11 @@ use serde_json::Value;
 
 use crate::{
     clock,
-    deliver::object::{
-        last_apply::LastApply,
-        lost_field::{LostField, has_all},
-    },
     deliver::{
         member::finalizers,
         object::{
+            last_apply::LastApply,
+            lost_field::{LostField, has_all},
             manifest::with_tracking_metadata,
             ownership::{ANY_TEMPLATE, belongs_to, is_managed, other_cluster},
             tombstone,

@@ -3,9 +3,13 @@
 use std::sync::Arc;
 
 use evenkeel_shared::{
-    condition, delivery::DELETION_BLOCKED, delivery::FIELD_CONTESTED, moves::HOLDS_DATA,
-    pause::Confirmation, rollout::DIGEST_ANNOTATION, well_known::EXECUTION_FINALIZER, work::Work,
-    work::WorkStatus,
+    condition,
+    delivery::{DELETION_BLOCKED, FIELD_CONTESTED},
+    moves::HOLDS_DATA,
+    pause::Confirmation,
+    rollout::DIGEST_ANNOTATION,
+    well_known::EXECUTION_FINALIZER,
+    work::{Work, WorkStatus},
 };
 use serde_json::Value;
 

@@ -9,16 +9,13 @@ use evenkeel_shared::{delivery::APPLIED_ANNOTATION, work::Health};
 use serde_json::Value;
 
 use super::{diagnosis, status};
-use crate::{
-    deliver::member::finalizers,
-    deliver::{
-        member::rest::RestMapping,
-        object::{
-            interpreter::{Interpretation, Rules},
-            manifest::{ObjectKey, digest},
-            projection::{ownership, projection},
-            versions::version,
-        },
+use crate::deliver::{
+    member::{finalizers, rest::RestMapping},
+    object::{
+        interpreter::{Interpretation, Rules},
+        manifest::{ObjectKey, digest},
+        projection::{ownership, projection},
+        versions::version,
     },
 };
 

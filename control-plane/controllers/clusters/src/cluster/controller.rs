@@ -30,8 +30,8 @@ use parking_lot::{Mutex, RwLock};
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::departure;
 use super::{
+    departure,
     plan::{Leftover, NamespaceState, State, WorkState, plan_cluster},
     taints,
     taints::{ConditionHistory, TaintChanges},

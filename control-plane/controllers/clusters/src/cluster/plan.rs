@@ -4,8 +4,10 @@ use evenkeel_control_plane_common::cache::readiness::Ready;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Taint;
 
-use super::departure::{Departure, Fate};
-use super::taints::{self, TaintChanges};
+use super::{
+    departure::{Departure, Fate},
+    taints::{self, TaintChanges},
+};
 use crate::cluster_health::conditions;
 
 /// The state of a cluster's execution namespace, which holds its Works.

@@ -5,14 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use evenkeel_planner::{memory::TrackedBinding, observe::policy::is_leader};
 use evenkeel_render::text::full_name;
 use evenkeel_shared::{
-    binding::BindingWait,
-    confirmed,
-    moves::{AWAITS_CLUSTER, AWAITS_DEPENDENTS, MoveStep},
-};
-use evenkeel_shared::{
-    binding::{BindingSnapshot, ResourceBinding},
-    condition,
+    binding::{BindingSnapshot, BindingWait, ResourceBinding},
+    condition, confirmed,
     delivery::IN_SYNC,
+    moves::{AWAITS_CLUSTER, AWAITS_DEPENDENTS, MoveStep},
     state::WorkloadState,
     taint, well_known,
 };

@@ -1,8 +1,7 @@
 //! The queries for each cluster and their latest samples. They live in the leader's memory only, so a report causes no write.
 
-use std::collections::HashSet;
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, HashMap, HashSet},
     sync::Arc,
     time::Duration,
 };

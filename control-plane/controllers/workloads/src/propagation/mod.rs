@@ -55,9 +55,7 @@ use jiff::Timestamp;
 use serde_json::Value;
 use tokio::time::Instant;
 
-pub(crate) use self::inputs::traffic::template_entry;
-pub use self::inputs::traffic::templates_behind;
-pub use self::inputs::{Inputs, PlanningSettings};
+pub use self::inputs::{Inputs, PlanningSettings, traffic::templates_behind};
 use self::{
     cooldown::Cooldowns,
     inputs::{
@@ -74,6 +72,7 @@ use self::{
     writer::Writer,
 };
 pub(crate) use self::{
+    inputs::traffic::template_entry,
     scaling::{ScaleTarget, reported_obstacle},
     traffic_inputs::Copies,
 };

@@ -1,10 +1,11 @@
 //! Enqueues the templates that a staged rollout affects.
 
 use evenkeel_control_plane_common::cache::rollouts::TemplateId;
-use evenkeel_planner::relations::Source as _;
-use evenkeel_planner::relations::index::Edge;
 use evenkeel_planner::{
-    relations::{attachment, index::selectors::PodSelectors},
+    relations::{
+        Source as _, attachment,
+        index::{Edge, selectors::PodSelectors},
+    },
     revise::rollout::neighbours,
 };
 use evenkeel_shared::rollout::{RevisionObject, StagedRollout, StagedRolloutStatus};

@@ -1,7 +1,6 @@
 //! Watches the inputs of propagation, and enqueues the templates that a change affects.
 
-use evenkeel_planner::relations::Source as _;
-use evenkeel_planner::relations::index::Edge;
+use evenkeel_planner::relations::{Source as _, index::Edge};
 use std::{
     collections::{BTreeSet, HashMap, HashSet},
     sync::{Arc, atomic::Ordering},

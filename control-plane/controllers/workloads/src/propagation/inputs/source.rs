@@ -299,10 +299,11 @@ impl Source for Inputs {
         .filter_map(|stored| decode::<WorkRecord>(&stored.json).ok())
         .map(|record| record.spec)
         .filter(|record| {
-            record
-                .claims
-                .iter()
-                .any(|claim| claim.namespace == namespace)
+            record.object.namespace == namespace
+                || record
+                    .claims
+                    .iter()
+                    .any(|claim| claim.namespace == namespace)
         })
         .collect()
     }
