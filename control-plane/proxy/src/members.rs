@@ -39,9 +39,12 @@ fn read<T: serde::de::DeserializeOwned>(store: &Store, key: &Key) -> Option<T> {
 }
 
 /// Returns why the agent of a cluster cannot open a tunnel, if that is known without asking it.
-fn agent_problem(cluster: &Cluster) -> Option<String> {
+fn agent_problem(store: &Store, cluster: &Cluster) -> Option<String> {
     let ready = cluster.condition(well_known::READY);
-    if let Some(unknown) = ready.filter(|ready| ready.status == "Unknown") {
+    // A store that takes no writes cannot record that the agent is back.
+    if let Some(unknown) = ready.filter(|ready| ready.status == "Unknown")
+        && store.write_failure().is_none()
+    {
         return Some(format!(
             "is unreachable: the cluster's state has been Unknown since {}",
             unknown.last_transition_time.0
@@ -92,7 +95,7 @@ impl Members {
                 .forward(request)
                 .await
         } else {
-            let sent = match agent_problem(&cluster) {
+            let sent = match agent_problem(server.store(), &cluster) {
                 Some(problem) => Err(problem),
                 None => self.tunnels.send(server, name, request).await,
             };

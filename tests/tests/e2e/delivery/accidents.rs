@@ -314,6 +314,12 @@ async fn a_full_namespace_refuses_growth_and_names_its_limit() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_proxy_goes_on_while_the_disk_is_full() {
     let mut fleet = Fleet::start(1).await;
+    // The cluster stays Unknown in the store, which cannot record its return.
+    fleet.agents[0].kill();
+    fleet
+        .control_plane
+        .wait_for_ready_status("m1", "Unknown", SETTLE_TIMEOUT)
+        .await;
     fleet
         .control_plane
         .process()
@@ -332,6 +338,7 @@ async fn the_proxy_goes_on_while_the_disk_is_full() {
             .is_ok()
         {}
     }
+    fleet.agents[0].restart();
     let version = "/apis/cluster.karmada.io/v1alpha1/clusters/m1/proxy/version";
     eventually("the proxy answers", SETTLE_TIMEOUT, async || {
         control_plane.object(version).await
