@@ -26,6 +26,8 @@ pub const REMAINING_STAGE: &str = "remaining";
 pub const DEFAULT_PROGRESS_DEADLINE: &str = "10m";
 /// The annotation on a Work that identifies the content of the template from which a rollout rendered it.
 pub const DIGEST_ANNOTATION: &str = "rollout.evenkeel.io/digest";
+/// The annotation on a pod template in a member. It changes with the configuration that the pods read at their start.
+pub const CONFIGURATION_ANNOTATION: &str = "rollout.evenkeel.io/configuration";
 /// The label of the `ReplicaSet`s and `ControllerRevision`s that record a workload's history. They are never propagated.
 pub const HISTORY_LABEL: &str = "rollout.evenkeel.io/history";
 
@@ -151,7 +153,7 @@ wire! {
         pub blackout_dates: Vec<String>,
         /// The IANA time zone of `windows` and `blackoutDates`, such as `Europe/Paris`. Defaults to `UTC`.
         pub time_zone: String,
-        /// The metrics that judge each cluster of the stage during its soak. They apply to workloads and to FleetUpgrades.
+        /// The metrics that judge each cluster of the stage, from its soak until the change has ended. They apply to workloads and to FleetUpgrades.
         pub checks: Vec<MetricCheck>,
     }
 
@@ -231,6 +233,10 @@ wire! {
         pub unhealthy_seconds: Option<i64>,
         /// The generations of the Work and of the member's object, added up, when the cluster was last healthy.
         pub healthy_generation: Option<i64>,
+        /// When the soak began, in a stage with checks. No measurement of an earlier time counts.
+        pub soak_start_time: Option<Time>,
+        /// The earlier stages that do not have the workload, and whose soak and checks this cluster has taken over.
+        pub stands_in_for: Vec<String>,
     }
 
     /// One state of a template, its override policies and its dependencies.

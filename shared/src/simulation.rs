@@ -95,6 +95,23 @@ wire! {
     }
 }
 
+/// Validates the objects of a `spec.apply`.
+pub fn validate_objects(objects: &[Value]) -> Vec<FieldError> {
+    let mut errors = Vec::new();
+    for (i, object) in objects.iter().enumerate() {
+        for (field, value) in [
+            ("apiVersion", &object["apiVersion"]),
+            ("kind", &object["kind"]),
+            ("metadata.name", &object["metadata"]["name"]),
+        ] {
+            if value.as_str().is_none_or(str::is_empty) {
+                errors.push(FieldError::required(format!("spec.apply[{i}].{field}"), ""));
+            }
+        }
+    }
+    errors
+}
+
 /// Validates the spec of a PlacementSimulation.
 pub fn validate(spec: &PlacementSimulationSpec) -> Vec<FieldError> {
     let Losses { clusters, domains } = &spec.without;
@@ -113,17 +130,7 @@ pub fn validate(spec: &PlacementSimulationSpec) -> Vec<FieldError> {
             "set apply, without.clusters or without.domains",
         ));
     }
-    for (i, object) in spec.apply.iter().enumerate() {
-        for (field, value) in [
-            ("apiVersion", &object["apiVersion"]),
-            ("kind", &object["kind"]),
-            ("metadata.name", &object["metadata"]["name"]),
-        ] {
-            if value.as_str().is_none_or(str::is_empty) {
-                errors.push(FieldError::required(format!("spec.apply[{i}].{field}"), ""));
-            }
-        }
-    }
+    errors.extend(validate_objects(&spec.apply));
     for (i, domain) in domains.iter().enumerate() {
         for (field, _) in [("key", &domain.key), ("value", &domain.value)]
             .iter()

@@ -81,21 +81,10 @@
 # - A preemptor's update has evicted a victim in one cluster when that cluster reported a pending pod before the other did. The
 #   end-to-end test orders the two reports. The cause is suspected to be that race, and has not been confirmed.
 # - `resume --dry-run` says Update for an object that a suspension has kept from ever reaching its cluster.
-# - A simulation and a drain's plan do not foresee that a workload will wait for a policy of its `dependsOn` which its new cluster lacks.
 #
-# Gates:
-# - A NetworkPolicy or a Service that a staged release creates reaches all clusters at once, and stays after a rollback.
-# - A revision that has passed its stages at zero replicas is not judged when its first pods start, so a bad image stays everywhere.
-# - A CronJob's `suspend` is staged like any other edit, so it may wait for an approval while runs go on.
-# - A drain that is cancelled during an emergency stop takes a canary cluster back to the earlier revision until its stage reopens.
-# - A rollout under way may write its status at a restart, because reports do not count for 45 s. The checker exempts such a rollout.
-# - A preflight checks nothing in a namespace that a member does not have yet, accepts a pod that is larger than a whole ResourceQuota,
-#   and misses a cycle of `dependsOn` that only its files close.
-# - A stage's checks are left out without a warning for a template that runs no pods.
-# - A workload that waits for a rolled-back dependency stays `RollingOut`, so `status` lists only the dependency.
+# Upgrades:
 # - An upgrade judges disruption budgets by their status alone. It misses two budgets over one pod, which refuse every eviction. It blocks
 #   on a budget whose pods are finished, have no node, or are in a pool that no step replaces.
-# - If a measurement or a dry run cannot be stored, the rollout goes on saying that it waits for its soak or preflight. Only `status` has the cause.
 # - A step of the clock shifts the soak of a FleetUpgrade.
 #
 # Traffic:

@@ -15,8 +15,8 @@ const topologySpreadConstraints = ["topology.kubernetes.io/zone", "topology.even
 }));
 const patchCluster = (name, patch) => kubectl(["patch", "cluster", name, "--type=merge", "-p", JSON.stringify(patch)]);
 
-const answer = JSON.stringify({ status: "success", data: { resultType: "scalar", result: [0, "0.02"] } });
-createServer((_, response) => response.setHeader("Connection", "close").end(answer)).listen(Number(metricsPort), "127.0.0.1").unref();
+const answer = () => JSON.stringify({ status: "success", data: { resultType: "scalar", result: [Date.now() / 1000, "0.02"] } });
+createServer((_, response) => response.setHeader("Connection", "close").end(answer())).listen(Number(metricsPort), "127.0.0.1").unref();
 const checks = [{ name: "errors", provider: "metrics", query: "errors", max: 0.05, interval: "1s" }];
 
 await patchCluster("m1", { metadata: { labels: { ring: "canary" } }, spec: { region: "eu-west" } });
@@ -160,11 +160,23 @@ await scenario(async (open) => {
   await agree(page, "Healthy", /^.?Healthy/);
 
   await kubectl("delete cluster spare");
+  const cart = { app: "cart" };
+  await apply({ apiVersion: "apps/v1", kind: "Deployment", metadata: { name: "cart", namespace }, spec: { replicas: 2, selector: { matchLabels: cart }, template: { metadata: { labels: cart }, spec: pod } } });
+  await kubectl(`rollout status deployment/cart -n ${namespace}`);
+  await kubectl(`rollout restart deployment/cart -n ${namespace}`);
   await apply(
     { apiVersion: "v1", kind: "Service", metadata: { name: "front", namespace }, spec: { selector: labels, ports: [{ port: 80 }], externalIPs: ["192.0.2.7"] } },
     { apiVersion: "policy.karmada.io/v1alpha1", kind: "PropagationPolicy", metadata: { name: "front", namespace }, spec: { resourceSelectors: [{ apiVersion: "v1", kind: "Service" }], placement: {} } },
     { apiVersion: "traffic.evenkeel.io/v1alpha1", kind: "GlobalEndpoint", metadata: { name: "front", namespace }, spec: { hostname: "shop.example.com", source: { kind: "Service", name: "front" } } },
   );
+  await go(page, "overview");
+  await sees(section(page, "What needs attention"), "2 rollouts wait for an approval");
+  await page.getByText("What changes").click();
+  await sees(section(page, "What needs attention"), "restartedAt", "Service front");
+  await check(page, "release");
+  await page.getByRole("button", { name: "Approve 2 rollouts" }).click();
+  await kubectl(`rollout status deployment/cart -n ${namespace}`);
+  await kubectl(`delete deployment cart -n ${namespace}`);
   await go(page, "workloads", namespace, "web-deployment");
   for (const name of [/^m1/, /^m2/]) await sees(section(page, "Traffic to shop.example.com").getByRole("row", { name }), "50%", "Published", "192.0.2.7");
   await page.getByRole("link", { name: "What if" }).click();

@@ -200,6 +200,25 @@ impl ApiClient {
             .await
     }
 
+    /// Creates an object in the name of another user.
+    pub(crate) async fn create_as<B: Serialize>(
+        &self,
+        user: &str,
+        path: &str,
+        body: &B,
+    ) -> Result<(), RequestError> {
+        let request = Request::post(path)
+            .header(header::CONTENT_TYPE, "application/json")
+            .header("impersonate-user", user)
+            .body(encode(body)?)
+            .map_err(|error| RequestError::Garbled(error.to_string()))?;
+        let created = send_request::<serde::de::IgnoredAny>(&self.client, request);
+        tokio::time::timeout(self.timeout, created)
+            .await
+            .map_err(|_| RequestError::Late(self.timeout))?
+            .map(drop)
+    }
+
     /// Sends a JSON merge patch with the agent's field manager.
     pub async fn merge<B: Serialize, T: DeserializeOwned>(
         &self,

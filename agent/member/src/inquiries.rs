@@ -87,7 +87,10 @@ async fn answer(member: &ApiClient, served: &DiscoveryState, question: &Question
         )
         .await
         {
-            Ok(value) => answer.value = value,
+            Ok(sample) => {
+                answer.value = sample.value;
+                answer.time = sample.time;
+            }
             Err(why) => answer = Answer::failed(&why),
         }
     }

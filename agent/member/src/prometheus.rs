@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use evenkeel_shared::gates::checks::MemberService;
+use evenkeel_shared::gates::checks::{MemberService, Sample};
 use http::{Request, StatusCode};
 use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 use kube::client::Body;
@@ -29,9 +29,42 @@ pub(crate) fn path_of(service: &MemberService) -> String {
     )
 }
 
-/// Returns the value of an instant query as the API below `path` has written it, or why there is none.
-pub async fn query(client: &kube::Client, path: &str, query: &str) -> Result<String, String> {
-    let request = Request::get(format!("{path}/api/v1/query?query={}", escape(query)));
+/// Returns the path and the parameters of an instant query to the API below `base`.
+pub fn instant_query(base: &str, query: &str) -> String {
+    format!("{base}/api/v1/query?query={}", escape(query))
+}
+
+/// Returns the answer of the API below `base` to an instant query, or why there is none.
+pub async fn query(client: &kube::Client, base: &str, query: &str) -> Result<Sample, String> {
+    let path = instant_query(base, query);
+    // Without this parameter VictoriaMetrics answers as of 30 s ago, and labels that with the present time. Prometheus ignores it,
+    // and Google's API refuses what it does not know.
+    let (code, body) = get(client, &format!("{path}&nocache=1"), &[]).await?;
+    if code == StatusCode::BAD_REQUEST {
+        return send(client, &path, &[]).await;
+    }
+    read_sample(code, &body)
+}
+
+/// Sends an [`instant_query`] exactly as it is, because the `headers` may have signed it.
+pub async fn send(
+    client: &kube::Client,
+    path: &str,
+    headers: &[(String, String)],
+) -> Result<Sample, String> {
+    let (code, body) = get(client, path, headers).await?;
+    read_sample(code, &body)
+}
+
+async fn get(
+    client: &kube::Client,
+    path: &str,
+    headers: &[(String, String)],
+) -> Result<(StatusCode, Vec<u8>), String> {
+    let mut request = Request::get(path);
+    for (name, value) in headers {
+        request = request.header(name, value);
+    }
     let request = request
         .body(Body::empty())
         .map_err(|error| error.to_string())?;
@@ -48,7 +81,7 @@ pub async fn query(client: &kube::Client, path: &str, query: &str) -> Result<Str
             .collect()
             .await
         {
-            Ok(body) => read_value(code, &body.to_bytes()),
+            Ok(body) => Ok((code, body.to_bytes().into())),
             Err(error) if error.is::<LengthLimitError>() => Err(format!(
                 "the answer has more than {MAX_ANSWER_BYTES} bytes; aggregate its series"
             )),
@@ -63,7 +96,20 @@ pub async fn query(client: &kube::Client, path: &str, query: &str) -> Result<Str
     })
 }
 
-fn read_value(code: StatusCode, body: &[u8]) -> Result<String, String> {
+/// Returns why a successful answer may lack series.
+fn incompleteness(answer: &Value) -> Option<&str> {
+    if answer["isPartial"] == true {
+        return Some("some of its stores have not answered");
+    }
+    // Some releases of Prometheus list their hints on the style of a query among the warnings.
+    let mut warnings = answer["warnings"]
+        .as_array()?
+        .iter()
+        .filter_map(Value::as_str);
+    warnings.find(|warning| !warning.starts_with("PromQL info:"))
+}
+
+fn read_sample(code: StatusCode, body: &[u8]) -> Result<Sample, String> {
     let answer: Value = serde_json::from_slice(body).unwrap_or_default();
     if !code.is_success() || answer["status"] != "success" {
         // The second is the Status of a member's API server. Any other text may repeat the credentials.
@@ -72,6 +118,9 @@ fn read_value(code: StatusCode, body: &[u8]) -> Result<String, String> {
             Some(why) => format!("the provider answers {code}: {why}"),
             None => format!("the provider answers {code}, and not like Prometheus"),
         });
+    }
+    if let Some(why) = incompleteness(&answer) {
+        return Err(format!("the provider's answer is incomplete: {why}"));
     }
     let result = &answer["data"]["result"];
     let sample = match (
@@ -92,9 +141,17 @@ fn read_value(code: StatusCode, body: &[u8]) -> Result<String, String> {
     let value = sample[1]
         .as_str()
         .filter(|text| text.parse::<f64>().is_ok());
-    value
-        .map(str::to_owned)
-        .ok_or_else(|| "the query gives no single number".to_owned())
+    let value = value.ok_or("the query gives no single number")?;
+    // Zero stands for no time.
+    let time = sample[0]
+        .as_f64()
+        .and_then(|seconds| jiff::SignedDuration::try_from_secs_f64(seconds).ok());
+    Ok(Sample {
+        value: value.to_owned(),
+        time: time
+            .map(|time| time.as_secs())
+            .filter(|seconds| *seconds > 0),
+    })
 }
 
 #[cfg(test)]
@@ -106,10 +163,23 @@ mod tests {
         let data = |kind: &str, result: &str| {
             format!(r#"{{"status":"success","data":{{"resultType":"{kind}","result":{result}}}}}"#)
         };
+        let with =
+            |field: &str| data("scalar", r#"[1,"0"]"#).replacen('{', &format!("{{{field},"), 1);
         for (code, body, expected) in [
             (200, data("scalar", r#"[1,"+Inf"]"#), Ok("+Inf")),
             (200, data("vector", r#"[{"value":[1,"0.5"]}]"#), Ok("0.5")),
             (200, data("vector", "[]"), Err("no series")),
+            (
+                200,
+                with(r#""warnings":["no answer from a store"]"#),
+                Err("incomplete: no answer from a store"),
+            ),
+            (200, with(r#""isPartial":true"#), Err("incomplete")),
+            (
+                200,
+                with(r#""warnings":["PromQL info: metric might not be a counter"]"#),
+                Ok("0"),
+            ),
             (200, data("vector", "[{},{}]"), Err("2 series")),
             (
                 200,
@@ -124,7 +194,8 @@ mod tests {
             (200, "<html>".to_owned(), Err("not like Prometheus")),
         ] {
             match (
-                read_value(StatusCode::from_u16(code).unwrap(), body.as_bytes()),
+                read_sample(StatusCode::from_u16(code).unwrap(), body.as_bytes())
+                    .map(|sample| sample.value),
                 expected,
             ) {
                 (Err(why), Err(part)) => assert!(why.contains(part), "{why}"),

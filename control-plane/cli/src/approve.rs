@@ -18,7 +18,7 @@ use http::Method;
 use serde_json::json;
 
 use crate::{
-    approve_upgrade,
+    approve_release, approve_upgrade,
     remote::{AdminClient, Connection, REQUEST_TIMEOUT, cluster_name},
     reports::{chosen_namespace, fetch, text},
 };
@@ -37,9 +37,15 @@ pub struct ApproveFlags {
     /// The revision, which must be the latest. Without it, the diff is shown and has to be confirmed
     #[arg(long, env = "EVENKEEL_ROLLOUT_REVISION", value_name = "NUMBER")]
     pub revision: Option<i64>,
-    /// The stage [default: the one that waits]
+    /// The stage [default: the one that waits, or for a rejection the one that the revision is in]
     #[arg(long, env = "EVENKEEL_ROLLOUT_STAGE", value_name = "NAME")]
     pub stage: Option<String>,
+    /// Decide on all rollouts of the namespace at once. With --selector and no namespace, on those of all namespaces
+    #[arg(long, env = "EVENKEEL_ROLLOUT_ALL", conflicts_with_all = ["rollout", "revision"])]
+    pub all: bool,
+    /// Like --all, for the templates with these labels, such as app.kubernetes.io/instance=shop
+    #[arg(long, short = 'l', env = "EVENKEEL_ROLLOUT_SELECTOR", value_name = "SELECTOR", conflicts_with_all = ["rollout", "revision"])]
+    pub selector: Option<String>,
     /// Do not ask for a confirmation
     #[arg(long, short, env = "EVENKEEL_ROLLOUT_YES")]
     pub yes: bool,
@@ -69,19 +75,27 @@ async fn only_waiting(
             || "no rollout that you may read waits for an approval".into(),
             |next| format!("no rollout waits for an approval, but an upgrade does: {next}").into(),
         )),
-        [only] => Ok((only.namespace.clone(), only.binding.clone())),
+        [only] if only.affected_count == 0 => Ok((only.namespace.clone(), only.binding.clone())),
         several => {
-            let names = several.iter().map(|one| {
-                format!(
-                    "{}/{} in {}",
-                    one.kind.to_lowercase(),
-                    one.name,
-                    one.namespace
-                )
-            });
+            let mut names = Vec::new();
+            for problem in several {
+                let title = |kind: &str, name: &str, namespace: &str| {
+                    format!("{}/{name} in {namespace}", kind.to_lowercase())
+                };
+                names.extend(
+                    problem
+                        .affected
+                        .iter()
+                        .map(|one| title(&one.kind, &one.name, &one.namespace)),
+                );
+                names.extend(
+                    (problem.affected_count == 0)
+                        .then(|| title(&problem.kind, &problem.name, &problem.namespace)),
+                );
+            }
             Err(text::plain(&format!(
-                "several rollouts wait, so name one: {}",
-                names.collect::<Vec<_>>().join(", ")
+                "several rollouts wait, so name one, or pass --all: {}",
+                names.join(", ")
             ))
             .into())
         }
@@ -116,7 +130,7 @@ pub(super) fn confirm(question: &str, otherwise: &str) -> Result<(), Box<dyn Err
 async fn resolve(
     client: &AdminClient,
     flags: &ApproveFlags,
-    verb: &str,
+    rejects: bool,
 ) -> Result<(String, RolloutApprovalSpec), Box<dyn Error>> {
     let (namespace, name) = match (&flags.rollout(), flags.namespace.as_deref()) {
         (Some(name), namespace) => (
@@ -135,7 +149,16 @@ async fn resolve(
     let latest = report
         .revision
         .ok_or_else(|| format!("{subject} has no staged rollout"))?;
-    let stage = (flags.stage.clone().or(report.waiting_stage))
+    let verb = words(rejects).0;
+    if rejects && report.running_stage.is_none() {
+        return Err(format!(
+            "no revision of {subject} is under way; it is {}",
+            summary.state
+        )
+        .into());
+    }
+    let running_stage = report.running_stage.filter(|_| rejects);
+    let stage = (flags.stage.clone().or(report.waiting_stage).or(running_stage))
         .ok_or_else(|| format!("no stage of {subject} waits for an approval; it is {}. Name a later stage with --stage", summary.state))?;
     let (_, diff): (_, Diff) = fetch(client, "diff", &parameters).await?;
     // The server rejects the decision if the revision that is shown has been superseded.
@@ -169,11 +192,9 @@ pub(crate) async fn run(flags: &ApproveFlags, rejects: bool) -> Result<String, B
     if let Some(name) = flags.rollout().as_deref().and_then(approve_upgrade::named) {
         return approve_upgrade::run(&client, name, flags, rejects).await;
     }
-    let (verb, outcome) = if rejects {
-        ("Reject", "rejected")
-    } else {
-        ("Approve", "approved")
-    };
+    if flags.all || flags.selector.is_some() {
+        return approve_release::run(&client, flags, rejects).await;
+    }
     let (namespace, spec) = match (&flags.rollout(), flags.revision, &flags.stage) {
         (Some(rollout), Some(revision), Some(stage)) if !rollout.contains('/') => (
             flags.namespace.clone().unwrap_or_default(),
@@ -184,8 +205,28 @@ pub(crate) async fn run(flags: &ApproveFlags, rejects: bool) -> Result<String, B
                 ..RolloutApprovalSpec::default()
             },
         ),
-        _ => resolve(&client, flags, verb).await?,
+        _ => resolve(&client, flags, rejects).await?,
     };
+    decide(&client, &namespace, spec, rejects).await
+}
+
+/// Returns the verb of a decision, and its participle.
+pub(super) fn words(rejects: bool) -> (&'static str, &'static str) {
+    if rejects {
+        ("Reject", "rejected")
+    } else {
+        ("Approve", "approved")
+    }
+}
+
+/// Sends one decision, and says what it was. The namespace of a ClusterStagedRollout is empty.
+pub(super) async fn decide(
+    client: &AdminClient,
+    namespace: &str,
+    spec: RolloutApprovalSpec,
+    rejects: bool,
+) -> Result<String, Box<dyn Error>> {
+    let outcome = words(rejects).1;
     let RolloutApprovalSpec {
         rollout_name: rollout,
         revision,
@@ -196,7 +237,7 @@ pub(crate) async fn run(flags: &ApproveFlags, rejects: bool) -> Result<String, B
         reject: rejects,
         ..spec
     };
-    let (path, approval) = match namespace.as_str() {
+    let (path, approval) = match namespace {
         "" => (
             "clusterrolloutapprovals".to_owned(),
             json!(ClusterRolloutApproval::new(&rollout, spec)),

@@ -9,6 +9,7 @@
 )]
 
 pub mod approve;
+mod approve_release;
 mod approve_upgrade;
 pub mod backup;
 pub mod ca;

@@ -2,15 +2,20 @@
 
 use std::{
     error::Error,
+    fs::File,
     path::{Path, PathBuf},
     time::Duration,
 };
 
 use clap::Args;
-use evenkeel_shared::gates::preflight::{
-    Finding, PATH, Preflight, PreflightAnswer, PreflightResult, PreflightSpec,
+use evenkeel_program::text::read_at_most;
+use evenkeel_shared::{
+    gates::preflight::{
+        Finding, MAX_BYTES, MAX_OBJECTS, PATH, Preflight, PreflightAnswer, PreflightResult,
+        PreflightSpec,
+    },
+    json::{limits::Extent, parse::Untrusted},
 };
-use evenkeel_shared::json::parse::Untrusted;
 use http::{Method, StatusCode};
 use serde::Deserialize as _;
 use serde_json::{Value, json};
@@ -59,12 +64,21 @@ fn read(path: &Path) -> Result<Vec<Value>, Box<dyn Error>> {
             .concat());
     }
     let text = if path == Path::new("-") {
-        evenkeel_program::text::read_stdin()
+        read_at_most(std::io::stdin(), MAX_BYTES)
     } else {
-        evenkeel_program::text::read(path)
+        File::open(path).and_then(|file| read_at_most(file, MAX_BYTES))
     };
     // The error quotes no line, because the file may have Secrets.
-    let options = serde_saphyr::options! { legacy_octal_numbers: true };
+    let options = serde_saphyr::options! {
+        legacy_octal_numbers: true,
+        // The defaults suit configuration files. A chart has empty documents besides its objects, and may use one anchor often.
+        budget: serde_saphyr::budget! {
+            max_documents: MAX_BYTES,
+            max_events: MAX_BYTES / 4,
+            max_nodes: MAX_BYTES / 4,
+            enforce_alias_anchor_ratio: false,
+        },
+    };
     let documents: Vec<Untrusted> =
         serde_saphyr::from_multiple_with_options(&text.map_err(|error| failed(&error))?, options)
             .map_err(|error| {
@@ -139,6 +153,13 @@ pub(crate) async fn run(flags: &PreflightFlags) -> Result<Answer, Box<dyn Error>
     if apply.is_empty() {
         return Err("--filename: there is no object".into());
     }
+    if apply.len() > MAX_OBJECTS {
+        return Err(format!(
+            "--filename: there are {} objects, and the limit is {MAX_OBJECTS}",
+            apply.len()
+        )
+        .into());
+    }
     let client = flags.report.data.open().await?;
     let namespace = (flags.report.namespace.as_ref()).unwrap_or(&client.config().default_namespace);
     for object in apply
@@ -149,6 +170,13 @@ pub(crate) async fn run(flags: &PreflightFlags) -> Result<Answer, Box<dyn Error>
         object["metadata"]["namespace"] = json!(namespace);
     }
     let request = json!(Preflight::new("preflight", PreflightSpec { apply }));
+    if Extent::of(&request).bytes > MAX_BYTES {
+        return Err(format!(
+            "--filename: the objects are too large together: the limit is {} MiB",
+            MAX_BYTES >> 20
+        )
+        .into());
+    }
     let status = match client
         .call(Method::POST, PATH, Some(&request), TIMEOUT)
         .await

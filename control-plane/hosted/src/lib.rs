@@ -12,6 +12,7 @@ pub mod change;
 mod equality;
 mod intent;
 pub mod merge;
+pub mod metrics;
 pub mod operation;
 pub mod plan;
 pub mod provider;

@@ -46,6 +46,13 @@ impl fmt::Debug for Target {
 pub trait Clouds: Send + Sync {
     /// Builds the client for one cluster without sending a request. An unreadable credential is [`Class::Credentials`].
     fn connect(&self, target: &Target) -> Result<Box<dyn Cloud>, CloudError>;
+
+    /// Returns the headers that authenticate a GET of `url`, which is a query to the cloud's managed Prometheus.
+    fn query_headers<'a>(
+        &'a self,
+        target: &'a Target,
+        url: &'a str,
+    ) -> BoxFuture<'a, Result<Vec<(String, String)>, CloudError>>;
 }
 
 /// A cloud API client for one cluster. Each request has a timeout, but a method may send many requests, so the caller must

@@ -105,7 +105,7 @@ pub fn manifests_of_revision(
                     (binding.spec.propagate_deps && !selects_pods(&object.group, &object.kind))
                         || dependencies.any(|dependency| {
                             dependency.reference.is_same_object(object)
-                                && dependency.works.contains_key(&view.name)
+                                && dependency.targets.contains(&view.name)
                         })
                 };
                 let changed = others

@@ -52,6 +52,8 @@ pub fn binding_after<'a>(snapshot: &'a Snapshot<'_>, plan: &'a Plan) -> Option<&
         && snapshot.lacking.is_empty()
         && rollout.own.stored.is_none()
         && rollout.dependents.is_empty()
+        && !snapshot.order.has_dependents
+        && snapshot.order.prerequisites.is_empty()
         && !job::is_job(template)
         && !paused::is_paused(template)
         && !volumes::may_delete_claims(template, &snapshot.overrides)

@@ -27,7 +27,8 @@ pub struct Content {
     pub inputs: RenderInputs,
     pub overrides: Vec<Arc<Policy>>,
     pub generation: i64,
-    /// Equal digests give equal manifests, apart from the replicas. It is stored, so changing it starts a revision of every template.
+    /// Equal digests give equal manifests, apart from the replicas and `suspend`. It is stored, so changing it starts a revision of
+    /// every template.
     pub digest: String,
     /// The resourceVersion of the RolloutSnapshot, by which older content is recognized.
     pub stored_at: u64,
@@ -53,6 +54,7 @@ impl Content {
             interpreter.revise_replicas(&mut unscaled, 1).ok();
             unscaled_inputs.scale_like(&RenderInputs::default());
         }
+        crate::suspension::leave_out(&mut unscaled, &mut unscaled_inputs.authorship);
         Self {
             object,
             inputs: inputs.clone(),

@@ -100,11 +100,17 @@ impl<'a> Renderer<'a> {
         }
     }
 
-    /// Returns a renderer for an earlier state of the template, with the present number of replicas.
+    /// Returns a renderer for an earlier state of the template, with the present replicas and `suspend`.
     pub fn for_content(&self, content: &'a Content) -> Result<Self, ScriptError> {
-        let pruned = with_replicas(content, self.interpreter, self.replicas)?;
+        let mut pruned = with_replicas(content, self.interpreter, self.replicas)?;
         let mut inputs = content.inputs.clone();
         inputs.scale_like(&self.inputs);
+        crate::suspension::take_over(
+            &mut pruned,
+            &mut inputs.authorship,
+            &self.pruned,
+            &self.inputs.authorship,
+        );
         Ok(Self {
             inputs,
             agent_rules: self.interpreter.agent_rules(&pruned),

@@ -7,6 +7,7 @@
 //! - [`traffic`]: where the requests go
 //! - `accidents`: pauses, leftovers, and what would change after them
 //! - [`revisions`]: what changed
+//! - [`release`]: the rollouts that take one decision
 //! - [`live`]: how the members differ from their manifests
 //! - [`drain`]: what a drain would do
 //! - [`upgrades`]: what the Kubernetes upgrades wait for
@@ -26,6 +27,7 @@ mod failed_writes;
 mod fleet;
 pub mod left_behind;
 pub mod live;
+pub mod release;
 pub mod revisions;
 mod services;
 pub mod status;
@@ -139,6 +141,7 @@ impl Reader<'_> {
             )?),
             "/application" => json!(application::report(self, namespace)?),
             "/labelled" => json!(application::labelled(self, namespace, query.text("labels"))),
+            "/release" => json!(release::report(self, query)?),
             "/where" => json!(workload()?.report()?),
             "/why" => json!(workload()?.why(cluster)?),
             "/manifest" => workload()?.manifest(cluster)?,

@@ -54,7 +54,7 @@ pub struct Problem {
     pub message: String,
     pub since: Option<Timestamp>,
     pub next_step: String,
-    /// The first templates that a cluster's problem affects.
+    /// The first templates that the problem of a cluster or of a namespace affects.
     pub affected: Vec<Summary>,
     pub affected_count: usize,
 }
@@ -243,6 +243,36 @@ fn step_for_state(one: &Summary, now: Timestamp) -> Option<String> {
     ))
 }
 
+/// Returns the templates that wait for an approval, for each namespace that has several.
+fn waiting_releases(templates: &[std::sync::Arc<Summary>]) -> BTreeMap<String, Vec<Summary>> {
+    let mut by_namespace = BTreeMap::<String, Vec<Summary>>::new();
+    for summary in templates {
+        if summary.state == State::NeedsApproval && !summary.namespace.is_empty() {
+            by_namespace
+                .entry(summary.namespace.clone())
+                .or_default()
+                .push(Summary::clone(summary));
+        }
+    }
+    by_namespace.retain(|_, waiting| waiting.len() > 1);
+    by_namespace
+}
+
+/// A release of many services is one decision, and so one problem.
+fn release_problem(namespace: &str, waiting: &[Summary]) -> Problem {
+    Problem {
+        kind: "Namespace".to_owned(),
+        name: namespace.to_owned(),
+        state: State::NeedsApproval.to_string(),
+        message: format!("{} rollouts wait for an approval.", waiting.len()),
+        since: waiting.iter().filter_map(|summary| summary.since).min(),
+        next_step: format!("kubectl evenkeel approve --all -n {namespace}, or reject"),
+        affected: waiting.iter().take(MAX_AFFECTED).cloned().collect(),
+        affected_count: waiting.len(),
+        ..Problem::default()
+    }
+}
+
 pub(super) fn report(
     reader: &Reader<'_>,
     namespace: &str,
@@ -262,6 +292,12 @@ pub(super) fn report(
     {
         require_scope(reader, namespace)?;
     }
+    let releases = waiting_releases(&templates);
+    problems.extend(
+        releases
+            .iter()
+            .map(|(namespace, waiting)| release_problem(namespace, waiting)),
+    );
     for one in templates {
         *status.states.entry(one.state).or_default() += 1;
         for cluster in &one.stale_clusters {
@@ -286,7 +322,10 @@ pub(super) fn report(
                 ..Problem::default()
             });
         }
-        let Some(next_step) = next_step(&one, now).filter(|_| !is_consequence) else {
+        let is_in_release =
+            one.state == State::NeedsApproval && releases.contains_key(&one.namespace);
+        let Some(next_step) = next_step(&one, now).filter(|_| !is_consequence && !is_in_release)
+        else {
             continue;
         };
         let is_critical = matches!(

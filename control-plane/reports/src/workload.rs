@@ -37,6 +37,8 @@ pub struct WorkloadReport {
     pub revision: Option<i64>,
     /// The stage that waits for an approval of that revision.
     pub waiting_stage: Option<String>,
+    /// The stage that the revision is in or before, while it can be rejected.
+    pub running_stage: Option<String>,
     pub clusters: Vec<ClusterReport>,
     pub traffic: Vec<TrafficReport>,
     pub autoscalers: Vec<AutoscalerReport>,
@@ -299,6 +301,19 @@ impl<'a> Workload<'a> {
                 .cloned()
         };
         let awaited = status.filter(|status| snapshot.rollout.own.awaits_approval(status));
+        let running_stage = status
+            .filter(|status| status.is_running())
+            .and_then(|status| {
+                let stages = &snapshot.rollout.own.strategy.as_ref()?.stages;
+                Some(
+                    stages
+                        .iter()
+                        .find(|stage| stage.name == status.stage)
+                        .or(stages.first())?
+                        .name
+                        .clone(),
+                )
+            });
         let mut clusters = copies::clusters(snapshot);
         for cluster in clusters.iter_mut().filter(|_| !self.is_readable) {
             (cluster.images, cluster.overrides) = (Vec::new(), Vec::new());
@@ -310,6 +325,7 @@ impl<'a> Workload<'a> {
             waiting_stage: awaited.map(|status| status.stage.clone()).or_else(|| {
                 left_out().filter(|_| status.is_some_and(|one| one.revision == one.stable_revision))
             }),
+            running_stage,
             clusters,
             autoscalers: Vec::new(),
             traffic: Vec::new(),

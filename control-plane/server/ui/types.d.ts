@@ -278,6 +278,12 @@ interface Problem extends Omit<Summary, "policy" | "staleClusters"> {
   affectedCount: number;
 }
 
+interface Undecided extends Summary {
+  revision: number;
+  stage: string;
+  diff: Diff;
+}
+
 interface Status {
   problems: Problem[];
   problemCount: number;
@@ -305,6 +311,7 @@ interface WorkloadReport extends Summary {
   nextStep: string;
   revision: number | null;
   waitingStage: string | null;
+  runningStage: string | null;
   clusters: ClusterReport[];
   traffic?: TrafficReport[];
   autoscalers?: AutoscalerReport[];

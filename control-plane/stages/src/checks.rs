@@ -1,15 +1,16 @@
-//! Judges a soaking cluster by the measurements of its stage's checks.
+//! Judges a cluster by its heartbeats, and by the measurements of its stage's checks.
 //!
-//! 1. A check is measured once in each `interval`, for the first time one interval into the soak.
+//! 1. A check is measured once in each `interval`, from one interval into the soak until the whole change has ended.
 //! 2. A cluster fails when a check has more failed measurements than its `failureLimit`.
-//! 3. The soak stands still while a check has no data.
-//! 4. The soak ends only when the last measurement of each check is recent and has passed.
+//! 3. The soak stands still while a check has no data. A value from before the soak is none.
+//! 4. The soak ends with the first heartbeat after its time is up, if the last measurement of each check is recent and has passed.
 
 use evenkeel_shared::{
     condition::whole_second,
     gates::{
         checks::{
             CheckStatus, DEFAULT_INTERVAL, Measurement, MeasurementResult as Outcome, MetricCheck,
+            Sample,
         },
         shortened,
     },
@@ -25,8 +26,12 @@ use crate::clock::{self, Health};
 const RECENT_SECONDS: i64 = 30;
 /// The most measurements that a status lists: of one check in one cluster, and of all together.
 const MAX_MEASUREMENTS: (usize, usize) = (20, 400);
-/// The records of clusters that no longer soak are dropped above this number.
-const MAX_RECORDS: usize = 100;
+/// How many of a stage's clusters are still measured after they have passed: the first by name. A status has no room for all.
+pub const MAX_WATCHED: usize = 20;
+/// The age from which a provider's value says nothing about the present. Prometheus looks back that far itself.
+const MAX_SAMPLE_AGE_SECONDS: i64 = 300;
+/// No event marks a heartbeat, so whoever waits for one looks again this often.
+pub const HEARTBEAT_CHECK_SECONDS: i64 = 1;
 /// A soak that does not end.
 const ENDLESS: i64 = i64::MAX / 2;
 
@@ -50,6 +55,17 @@ pub enum Verdict {
     Failed(String),
 }
 
+/// What is known about a cluster that has a change.
+#[derive(Clone, Copy)]
+pub struct Evidence<'a> {
+    pub health: &'a Health,
+    /// A number that changes when the workload is scaled.
+    pub generation: Option<i64>,
+    pub verdict: &'a Verdict,
+    /// The seconds since its last heartbeat. It is `None` without one, and while its API server does not answer.
+    pub silence: Option<i64>,
+}
+
 /// A cluster with the revision that is measured in it.
 pub type Subject<'a> = (&'a str, i64);
 
@@ -58,6 +74,22 @@ fn seconds_of(measurement: &Measurement) -> i64 {
         .time
         .as_ref()
         .map_or(0, |time| time.0.as_second())
+}
+
+/// Returns the value of a sample, or why it says nothing about a change that came at the time `came`.
+pub fn value_of(sample: Sample, came: Option<Timestamp>, now: Timestamp) -> Result<String, String> {
+    let Some(time) = sample.time else {
+        return Ok(sample.value);
+    };
+    if came.is_some_and(|came| time < came.min(now).as_second()) {
+        return Err("the provider's value is older than the change".to_owned());
+    }
+    if now.as_second().saturating_sub(time) > MAX_SAMPLE_AGE_SECONDS {
+        return Err(format!(
+            "the provider's value is more than {MAX_SAMPLE_AGE_SECONDS} s old"
+        ));
+    }
+    Ok(sample.value)
 }
 
 /// Rounds a value to six significant digits.
@@ -187,67 +219,89 @@ impl Check {
 }
 
 /// Returns what some checks say about a cluster.
-pub fn judge(
-    checks: &[Check],
+pub fn judge<'a>(
+    checks: impl IntoIterator<Item = &'a Check>,
     records: &[CheckStatus],
     subject: Subject<'_>,
     now: Timestamp,
 ) -> Verdict {
     let verdicts = checks
-        .iter()
+        .into_iter()
         .map(|check| check.judge(records, subject, now));
     verdicts.max().unwrap_or(Verdict::Passed)
 }
 
-/// Keeps the records within the size of an object. Those of the clusters that `have_passed` go first.
-pub fn trim(records: &mut Vec<CheckStatus>, have_passed: impl Fn(&str) -> bool) {
-    let mut excess = records.len().saturating_sub(MAX_RECORDS);
-    records.retain(|record| {
-        let goes = excess > 0 && have_passed(&record.cluster);
-        excess -= usize::from(goes);
-        !goes
-    });
+/// Keeps the measurements within the size of an object.
+pub fn trim(records: &mut [CheckStatus]) {
     let kept = (MAX_MEASUREMENTS.1 / records.len().max(1)).clamp(1, MAX_MEASUREMENTS.0);
     for CheckStatus { measurements, .. } in records {
         measurements.drain(..measurements.len().saturating_sub(kept));
     }
 }
 
-/// Like [`clock::advance`], for a cluster whose checks have this verdict.
+/// Returns whether a cluster has sent a heartbeat since the time of its soak was up.
+fn is_heard_after_soak(
+    cluster: &ClusterRolloutStatus,
+    silence: Option<i64>,
+    soak: i64,
+    now: Timestamp,
+) -> bool {
+    let since = match &cluster.since {
+        Some(since) if cluster.state == Some(State::Soaking) => since.0,
+        _ => now,
+    };
+    let left = (soak - cluster.healthy_seconds.unwrap_or(0)).max(0);
+    let end = since.as_second().saturating_add(left);
+    silence.is_some_and(|silence| now.as_second() - silence >= end)
+}
+
+/// Moves a cluster to the state that the evidence calls for. Returns the seconds after which that may change by itself.
 pub fn advance(
     cluster: &mut ClusterRolloutStatus,
-    (health, generation): (&Health, Option<i64>),
-    verdict: &Verdict,
-    (soak, deadline): (i64, i64),
+    evidence: Evidence<'_>,
+    soak: i64,
+    deadline: i64,
     now: Timestamp,
 ) -> Option<i64> {
-    let is_soaking = |cluster: &ClusterRolloutStatus| cluster.state == Some(State::Soaking);
-    match verdict {
-        Verdict::Passed => clock::advance(cluster, (health, generation), soak, deadline, now),
-        Verdict::Failed(why) => {
-            (cluster.state, cluster.since, cluster.message) =
-                (Some(State::Failed), None, why.clone());
-            None
-        }
-        Verdict::NoData(why) if is_soaking(cluster) && *health == Health::Healthy => {
-            clock::advance(
-                cluster,
-                (&Health::Waiting(why.clone()), generation),
-                soak,
-                deadline,
-                now,
-            )
-        }
-        Verdict::NoData(_) | Verdict::Undecided => {
-            let left = clock::advance(cluster, (health, generation), ENDLESS, deadline, now)?;
-            Some(if is_soaking(cluster) {
-                left - (ENDLESS - soak.min(ENDLESS))
-            } else {
-                left
-            })
-            .filter(|left| *left > 0)
-        }
+    let Evidence {
+        health,
+        generation,
+        verdict,
+        silence,
+    } = evidence;
+    if let Verdict::Failed(why) = verdict {
+        cluster.state = Some(State::Failed);
+        cluster.since = None;
+        cluster.message.clone_from(why);
+        return None;
     }
+    // Without a soak, the report of its health is itself the sign of life.
+    let is_alive = soak == 0 || is_heard_after_soak(cluster, silence, soak, now);
+    if *health != Health::Healthy || (*verdict == Verdict::Passed && is_alive) {
+        return clock::advance(cluster, (health, generation), soak, deadline, now);
+    }
+    if let Verdict::NoData(why) = verdict
+        && cluster.state == Some(State::Soaking)
+    {
+        return clock::advance(
+            cluster,
+            (&Health::Waiting(why.clone()), generation),
+            soak,
+            deadline,
+            now,
+        );
+    }
+    let soaked = ENDLESS - clock::advance(cluster, (health, generation), ENDLESS, deadline, now)?;
+    if *verdict != Verdict::Passed {
+        cluster
+            .soak_start_time
+            .get_or_insert(Time(whole_second(now)));
+    }
+    if soaked < soak {
+        return Some(soak - soaked);
+    }
+    // A measurement is written into the status, which is an event.
+    (*verdict == Verdict::Passed).then_some(HEARTBEAT_CHECK_SECONDS)
 }
 
 #[cfg(test)]
@@ -270,6 +324,63 @@ mod tests {
         Timestamp::from_second(second).unwrap()
     }
 
+    fn healthy(verdict: &Verdict, silence: Option<i64>) -> Evidence<'_> {
+        Evidence {
+            health: &Health::Healthy,
+            generation: None,
+            verdict,
+            silence,
+        }
+    }
+
+    #[test]
+    fn a_soak_ends_with_the_first_heartbeat_after_its_time() {
+        let end = |heartbeats: &[i64]| {
+            let mut cluster = ClusterRolloutStatus::default();
+            (0..100).find(|second| {
+                let silence = heartbeats
+                    .iter()
+                    .rev()
+                    .find(|heard| *heard <= second)
+                    .map(|heard| second - heard);
+                advance(
+                    &mut cluster,
+                    healthy(&Verdict::Passed, silence),
+                    30,
+                    60,
+                    at(*second),
+                );
+                cluster.state == Some(State::Updated)
+            })
+        };
+        assert_eq!(end(&[7, 17, 27, 37]), Some(37));
+        assert_eq!(end(&[10, 20, 30]), Some(30));
+        assert_eq!(end(&[9, 19, 29]), None);
+        assert_eq!(end(&[]), None);
+    }
+
+    #[test]
+    fn a_value_from_before_the_change_or_from_long_ago_is_none() {
+        let value = |time, came: i64| {
+            value_of(
+                Sample {
+                    value: "0".to_owned(),
+                    time,
+                },
+                Some(at(came)),
+                at(1000),
+            )
+        };
+        assert!(value(Some(970), 970).is_ok());
+        assert!(value(None, 970).is_ok());
+        assert!(
+            value(Some(969), 970)
+                .unwrap_err()
+                .contains("older than the change")
+        );
+        assert!(value(Some(699), 0).unwrap_err().contains("300 s old"));
+    }
+
     /// Soaks a healthy cluster for 30 s with one answer in each interval, and returns its state and when it reached that.
     fn soak(answers: &[Result<&str, &str>]) -> (State, i64) {
         let (checks, mut records, mut answers) = ([check(0.05)], Vec::new(), answers.iter());
@@ -282,13 +393,7 @@ mod tests {
                 checks[0].record(&mut records, SUBJECT, *answer, at(second));
             }
             let verdict = judge(&checks, &records, SUBJECT, at(second));
-            advance(
-                &mut cluster,
-                (&Health::Healthy, None),
-                &verdict,
-                (30, 60),
-                at(second),
-            );
+            advance(&mut cluster, healthy(&verdict, Some(0)), 30, 60, at(second));
             if cluster.state != Some(State::Soaking) {
                 return (cluster.state.unwrap(), second);
             }
@@ -339,8 +444,8 @@ mod tests {
                 check(1.0).record(&mut records, (&cluster.to_string(), 2), Ok("2"), at(second));
             }
         }
-        trim(&mut records, |cluster| cluster.len() < 3);
-        assert_eq!(records.len(), 500);
+        trim(&mut records);
+        assert_eq!(records.len(), 600);
         assert!(
             records
                 .iter()

@@ -99,7 +99,9 @@ pub(crate) fn advance(
     match next {
         State::Soaking | State::Updated => cluster.healthy_generation = generation,
         State::Updating | State::Failed => {
-            (cluster.healthy_seconds, cluster.healthy_generation) = (None, None);
+            cluster.healthy_seconds = None;
+            cluster.healthy_generation = None;
+            cluster.soak_start_time = None;
         }
         _ => {}
     }

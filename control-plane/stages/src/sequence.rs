@@ -4,6 +4,7 @@
 //! 2. A cluster starts only inside a window of its stage. That holds for one that catches up in a stage that has passed, too.
 //! 3. A stage passes when it waits for no cluster any longer.
 //! 4. Nothing starts while a cluster of an earlier stage is unhealthy with the change.
+//! 5. The first cluster of a stage starts only on fresh evidence from the earlier stages.
 
 use evenkeel_shared::rollout::StageStatus;
 use jiff::Timestamp;
@@ -52,6 +53,11 @@ pub trait Staged {
 
     /// Returns the clusters of a stage that have the change, and are not healthy with it.
     fn unhealthy(&self, stage: &Stage) -> Option<Self::Why>;
+
+    /// Returns what the stages before this one have yet to show, now that its first cluster could start.
+    fn awaited_evidence(&mut self, _stage: &Stage) -> Option<Self::Why> {
+        None
+    }
 
     /// Is called before the stage is recorded as open.
     fn on_open(&mut self, _stage: &Stage) {}
@@ -138,10 +144,15 @@ fn run_stage<S: Staged>(
     if change.lacks_approval(stage) && (!is_open || change.has_pending(stage)) {
         return Some(Wait::Approval);
     }
+    if !is_open && awaits_window(change, stage, now) {
+        return Some(Wait::Window);
+    }
+    if change.has_pending(stage)
+        && let Some(why) = change.awaited_evidence(stage)
+    {
+        return Some(Wait::Clusters(why));
+    }
     if !is_open {
-        if awaits_window(change, stage, now) {
-            return Some(Wait::Window);
-        }
         change.on_open(stage);
         change.opened().push(StageStatus {
             name: stage.name.clone(),

@@ -64,6 +64,44 @@ impl Strategy {
         self.has_preflight || self.stages.iter().any(|stage| !stage.checks.is_empty())
     }
 
+    /// Returns whether a stage requires an approval.
+    pub fn has_approval(&self) -> bool {
+        self.stages.iter().any(|stage| stage.requires_approval)
+    }
+
+    /// Returns the stages that judge a cluster: its own, and the earlier ones that it stands in for.
+    fn judges<'a>(
+        &'a self,
+        own: &'a str,
+        stands_in_for: &'a [String],
+    ) -> impl Iterator<Item = &'a Stage> {
+        self.stages
+            .iter()
+            .filter(move |stage| stage.name == own || stands_in_for.contains(&stage.name))
+    }
+
+    /// Returns the soak of a cluster in the stage `own`.
+    pub fn soak_of(&self, own: &str, stands_in_for: &[String]) -> i64 {
+        self.judges(own, stands_in_for)
+            .map(|stage| stage.soak)
+            .max()
+            .unwrap_or(0)
+    }
+
+    /// Returns the checks of a cluster in the stage `own`. Of two with one name, that of the earlier stage counts.
+    pub fn checks_of<'a>(&'a self, own: &'a str, stands_in_for: &'a [String]) -> Vec<&'a Check> {
+        let mut checks: Vec<&Check> = Vec::new();
+        for check in self.judges(own, stands_in_for).flat_map(Stage::checks) {
+            if checks
+                .iter()
+                .all(|known| known.spec.name != check.spec.name)
+            {
+                checks.push(check);
+            }
+        }
+        checks
+    }
+
     /// Returns the first stage that selects a cluster.
     pub fn stage_of(&self, cluster: &ClusterView) -> &Stage {
         let found = self

@@ -79,6 +79,14 @@ pub fn error(class: Class, code: &str) -> CloudError {
 }
 
 impl Clouds for FakeClouds {
+    fn query_headers<'a>(
+        &'a self,
+        _: &'a Target,
+        _: &'a str,
+    ) -> BoxFuture<'a, Result<Vec<(String, String)>, CloudError>> {
+        Box::pin(async { Ok(Vec::new()) })
+    }
+
     fn connect(&self, target: &Target) -> Result<Box<dyn Cloud>, CloudError> {
         let key = target.credential.as_ref().and_then(|data| data.get("key"));
         Ok(Box::new(FakeClient {

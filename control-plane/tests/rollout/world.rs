@@ -543,6 +543,8 @@ impl World {
                 )),
                 works: config.works.clone(),
                 is_shared: self.templates.len() > 2,
+                targets: config.works.keys().cloned().collect(),
+                is_addition: false,
             });
             return (inputs, required_by);
         }

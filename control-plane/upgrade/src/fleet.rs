@@ -20,6 +20,8 @@ pub struct Member {
     pub unready_nodes: u64,
     /// Whether it has been Ready for so long that its reports describe the present.
     pub is_trusted: bool,
+    /// See [`evenkeel_stages::checks::Evidence::silence`].
+    pub silence: Option<i64>,
     /// Whether it has the drain taint, and all workloads that can leave have left.
     pub is_drained: bool,
     /// Whether it has taints from an upgrade.

@@ -98,8 +98,13 @@ impl Planner<'_> {
             ..ClusterRolloutStatus::default()
         };
         let verdict = checks::judge(stage.checks(), &self.status.checks, (&cluster.name, 0), now);
-        let limits = (soak, strategy.progress_deadline);
-        checks::advance(&mut clocks, (&health, None), &verdict, limits, now);
+        let evidence = checks::Evidence {
+            health: &health,
+            generation: None,
+            verdict: &verdict,
+            silence: member.silence,
+        };
+        checks::advance(&mut clocks, evidence, soak, strategy.progress_deadline, now);
         cluster.state = (states
             .into_iter()
             .find(|(_, clock)| Some(clock) == clocks.state.as_ref()))
@@ -112,7 +117,7 @@ impl Planner<'_> {
         {
             self.wait(cluster, Some(Wait::Workloads(why)));
         } else if let Verdict::NoData(why) = verdict
-            && is(cluster, &[State::Soaking])
+            && is(cluster, &[State::Soaking, State::Upgraded])
         {
             self.wait(cluster, Some(Wait::Metrics(why)));
         }

@@ -85,6 +85,11 @@ impl Interpreter {
         }
     }
 
+    /// Returns whether an object is a custom resource whose CRD has a status subresource.
+    pub fn expects_status(&self, object: &Value) -> bool {
+        self.has_status && builtin::kind(object).is_none()
+    }
+
     /// Returns the value of [`RULES_ANNOTATION`] for a Work with this manifest, or `None` if the agent needs nothing.
     pub fn agent_rules(&self, manifest: &Value) -> Option<String> {
         let scripts = self

@@ -7,25 +7,24 @@ use std::{
 };
 
 /// The size limit of a file, which keeps a wrong path such as `/dev/zero` from using up the memory.
-const MAX_BYTES: u64 = 1 << 20;
+const MAX_BYTES: usize = 1 << 20;
 
 /// Reads a file of at most 1 MiB, and [decodes](decode) it.
 pub fn read(path: &Path) -> io::Result<String> {
-    let mut bytes = Vec::new();
-    File::open(path)?
-        .take(MAX_BYTES + 1)
-        .read_to_end(&mut bytes)?;
-    if bytes.len() as u64 > MAX_BYTES {
-        return Err(io::Error::other("file too large: the limit is 1 MiB"));
-    }
-    decode(&bytes).map_err(|why| io::Error::new(io::ErrorKind::InvalidData, why))
+    read_at_most(File::open(path)?, MAX_BYTES)
 }
 
-/// Reads and [decodes](decode) the standard input.
-pub fn read_stdin() -> io::Result<String> {
+/// Reads a text of at most `limit` bytes, which are whole MiB, and [decodes](decode) it.
+pub fn read_at_most(source: impl io::Read, limit: usize) -> io::Result<String> {
     let mut bytes = Vec::new();
-    io::stdin().read_to_end(&mut bytes)?;
-    decode(&bytes).map_err(io::Error::other)
+    source.take(limit as u64 + 1).read_to_end(&mut bytes)?;
+    if bytes.len() > limit {
+        return Err(io::Error::other(format!(
+            "file too large: the limit is {} MiB",
+            limit >> 20
+        )));
+    }
+    decode(&bytes).map_err(|why| io::Error::new(io::ErrorKind::InvalidData, why))
 }
 
 /// Fails for a file that is missing, is no text or may never end, such as `/dev/zero`, before a library's reader gets it.

@@ -12,6 +12,15 @@ use crate::{
 /// The default of a check's `interval`.
 pub const DEFAULT_INTERVAL: &str = "1m";
 
+/// What a provider has answered to a query.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Sample {
+    /// The number, as the provider has written it.
+    pub value: String,
+    /// The time that it gives for the number, in seconds since 1970.
+    pub time: Option<i64>,
+}
+
 object! {
     /// MetricProvider names a Prometheus-compatible API, which the checks of a RolloutStrategy query.
     MetricProvider, "metricproviders" in "rollout.evenkeel.io" / "v1alpha1", ClusterResourceScope, MetricProviderSpec
@@ -35,6 +44,7 @@ wire! {
         /// The URL below which the control plane finds `/api/v1/query`.
         pub url: String,
         /// The Secret for `url`, with the key `token`, or `username` and `password`. Its `ca.crt` replaces the system's CAs.
+        /// For a cloud's managed Prometheus it is a cloud credential, as for a HostedCluster.
         pub secret_ref: Option<LocalSecretReference>,
         /// Further headers for `url`, such as `X-Scope-OrgID`.
         pub headers: BTreeMap<String, String>,

@@ -54,6 +54,8 @@ wire! {
         pub error: String,
         /// The value of the query.
         pub value: String,
+        /// The time that the provider gives for the value, in seconds since 1970.
+        pub time: Option<i64>,
         /// The outcome for each manifest.
         pub findings: Vec<Finding>,
     }

@@ -7,6 +7,11 @@ use crate::wire::{object, wire, words};
 /// The path to which a Preflight is posted.
 pub const PATH: &str = "/apis/rollout.evenkeel.io/v1alpha1/preflights";
 
+/// The most objects of one Preflight.
+pub const MAX_OBJECTS: usize = 2000;
+/// The most bytes of a Preflight, and of each file that goes into one.
+pub const MAX_BYTES: usize = 16 << 20;
+
 object! {
     /// Preflight asks the members whether they would accept what some objects lead to. It is answered at once, and is never stored.
     Preflight, "preflights" in "rollout.evenkeel.io" / "v1alpha1", ClusterResourceScope, PreflightSpec, PreflightAnswer

@@ -15,6 +15,14 @@ pub use self::{
 };
 use crate::{condition, well_known::READY};
 
+/// How the message of a Ready condition begins while a failure is being debounced.
+const FAILING: &str = "unhealthy for";
+
+/// Returns whether a Ready condition is true, and the last probe has succeeded too.
+pub fn is_answering(ready: &Condition) -> bool {
+    ready.status == "True" && !ready.message.starts_with(FAILING)
+}
+
 /// Returns the Ready condition for an observation. While a change is being debounced, the published status and reason stay,
 /// and the message describes the pending change.
 pub fn ready_condition(
@@ -38,7 +46,7 @@ pub fn ready_condition(
     let held = format!("{} of {}s", held.as_secs(), threshold.as_secs());
     let message = match observation.trouble() {
         None => format!("healthy again for {held}"),
-        Some(why) => format!("unhealthy for {held}: {why}"),
+        Some(why) => format!("{FAILING} {held}: {why}"),
     };
     let (status, reason) = match published {
         Some(published) => (published.status.as_str(), published.reason.as_str()),

@@ -2,8 +2,11 @@
 
 use std::{ops::Deref, time::Duration};
 
-use evenkeel_promises::simulated::stores::Stores;
-use evenkeel_promises::{Cluster, Crash, Nodes, fleet::Member, simulated::with_fleet};
+use evenkeel_promises::{
+    Cluster, Crash, Nodes,
+    fleet::Member,
+    simulated::{stores::Stores, with_fleet},
+};
 use evenkeel_shared::well_known::{NO_EXECUTE, NO_SCHEDULE, TAINT_DRAIN, TAINT_UNSCHEDULABLE};
 pub use evenkeel_tests::harness::manifests::*;
 use evenkeel_tests::{
@@ -55,7 +58,11 @@ pub fn case(size: usize, flags: &[&str], test: impl AsyncFnOnce(Fleet) + Send) {
             for index in 0..size {
                 fleet
                     .hub
-                    .wait_for_condition([M1, M2][index], "Ready", "True")
+                    .wait_for_condition(
+                        &M1.replace("m1", &format!("m{}", index + 1)),
+                        "Ready",
+                        "True",
+                    )
                     .await;
                 fleet.hub.wait_for_text(&topology(index), "cpu").await;
             }

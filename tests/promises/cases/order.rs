@@ -250,3 +250,179 @@ fn an_edit_waits_for_an_object_that_it_newly_names_and_scaling_does_not() {
         member.wait_for_deletion("v1/configmaps/first").await;
     });
 }
+
+#[test]
+fn new_content_waits_for_the_whole_chain() {
+    case(1, &[], async |fleet| {
+        let hub = &fleet.hub;
+        hub.apply(&own_policy("api", "", AFTER_DB)).await;
+        hub.apply(&workload("Deployment", "api", "replicas: 1", APP))
+            .await;
+        start(&fleet, "").await;
+        hub.apply(&own_policy("web", "", "dependsOn: [{name: api}]"))
+            .await;
+        hub.apply(&db("missing")).await;
+        hub.set_image("web", "second").await;
+        hub.wait_for_text(
+            &binding("web-deployment"),
+            "Deployment db is not healthy there",
+        )
+        .await;
+        fleet.restart_control_plane().await;
+        fleet.m[0].assert_stays(WEB, IMAGE, "app").await;
+        hub.apply(&db("second")).await;
+        fleet.m[0].wait_for_value(WEB, IMAGE, "second").await;
+    });
+}
+
+#[test]
+fn a_further_copy_waits_only_until_its_dependency_serves() {
+    for purge_mode in ["Gracefully", "Directly"] {
+        case(2, &[], async |fleet| {
+            let hub = &fleet.hub;
+            hub.apply(&strategy("", "", "progressDeadline: 20s")).await;
+            hub.apply(&own_policy("db", "", STAGED)).await;
+            hub.apply(&db("db")).await;
+            fleet.m[1]
+                .wait_for_value(DB, "/status/availableReplicas", 1)
+                .await;
+            hub.cordon(M2).await;
+            let spec = format!("{AFTER_DB}, failover: {{cluster: {{purgeMode: {purge_mode}}}}}");
+            hub.apply(&own_policy("web", ONE_CLUSTER, &spec)).await;
+            hub.apply(&deployment("replicas: 1", APP)).await;
+            hub.wait_for_available("web", 1).await;
+            hub.uncordon(M2).await;
+            hub.apply(&db("missing")).await;
+            hub.wait_for_value(
+                "rollout.evenkeel.io/v1alpha1/stagedrollouts/db-deployment",
+                "/status/phase",
+                "RolledBack",
+            )
+            .await;
+            hub.drain(M1).await;
+            fleet.m[1]
+                .wait_for_value(WEB, "/status/availableReplicas", 1)
+                .await;
+
+            hub.set_image("web", "second").await;
+            hub.wait_for_text(&binding("web-deployment"), "Deployment db is rolled back")
+                .await;
+            hub.wait_for_text(&binding("web-deployment"), "RolloutPaused")
+                .await;
+        });
+    }
+}
+
+#[test]
+fn the_result_of_a_job_outlives_the_job_and_a_restart() {
+    const JOB: &str = "batch/v1/jobs/db";
+    case(1, &[], async |fleet| {
+        let hub = &fleet.hub;
+        let member = &fleet.m[0];
+        hub.apply(&own_policy("db", "", "")).await;
+        hub.apply(&own_policy("web", "", AFTER_DB)).await;
+        hub.apply(&job("db").replacen("spec: {", "spec: {ttlSecondsAfterFinished: 0, ", 1))
+            .await;
+        hub.wait_for_deletion(JOB).await;
+        fleet.restart_control_plane().await;
+        hub.apply(&deployment("replicas: 1", APP)).await;
+        member.wait_for_object(WEB).await;
+
+        hub.apply(&job("db").replace("image: app", "image: missing"))
+            .await;
+        hub.set_image("web", "second").await;
+        member.wait_for_object(JOB).await;
+        hub.delete(JOB).await;
+        hub.wait_for_text(
+            &binding("web-deployment"),
+            "Job db was deleted without having completed",
+        )
+        .await;
+        fleet.restart_control_plane().await;
+        member.assert_stays(WEB, IMAGE, "app").await;
+        hub.apply(&job("db")).await;
+        member.wait_for_value(WEB, IMAGE, "second").await;
+    });
+}
+
+#[test]
+fn an_object_without_pods_leaves_before_what_it_depends_on() {
+    const SERVICE: &str = "v1/services/web";
+    for is_drain in [false, true] {
+        case(2, &[], async |fleet| {
+            let hub = &fleet.hub;
+            let member = &fleet.m[0];
+            hub.cordon(M2).await;
+            hub.apply(&own_policy("db", ONE_CLUSTER, "")).await;
+            hub.apply(&policy(
+                "PropagationPolicy",
+                "web",
+                "v1/Service",
+                "m1, m2",
+                ONE_CLUSTER,
+                AFTER_DB,
+            ))
+            .await;
+            hub.apply(&db("db")).await;
+            hub.apply(&service("web", "ClusterIP")).await;
+            member.wait_for_object(SERVICE).await;
+            member
+                .patch(
+                    SERVICE,
+                    json!({"metadata": {"finalizers": ["example.com/slow"]}}),
+                )
+                .await;
+            if is_drain {
+                hub.uncordon(M2).await;
+                hub.drain(M1).await;
+                fleet.m[1].wait_for_object(SERVICE).await;
+            } else {
+                hub.delete(DB).await;
+                hub.delete(SERVICE).await;
+            }
+            member.wait_for_text(SERVICE, "deletionTimestamp").await;
+            member
+                .assert_stays(DB, "/status/availableReplicas", 1)
+                .await;
+            member
+                .patch(SERVICE, json!({"metadata": {"finalizers": null}}))
+                .await;
+            member.wait_for_deletion(DB).await;
+        });
+    }
+}
+
+#[test]
+fn a_dependent_holds_no_workload_of_another_namespace() {
+    const LEDGER: &str = "/apps/v1/namespaces/bank/deployments/db";
+    case(2, &[], async |fleet| {
+        let hub = &fleet.hub;
+        let shared = |cluster: &str| {
+            policy(
+                "ClusterPropagationPolicy",
+                "db",
+                DEPLOYMENT,
+                cluster,
+                "",
+                "",
+            )
+            .replace("kind: 'Deployment'", "kind: Deployment, namespace: bank")
+        };
+        hub.apply("{apiVersion: v1, kind: Namespace, metadata: {name: bank}}")
+            .await;
+        hub.apply(&shared("m1")).await;
+        hub.objects
+            .create(
+                "/apis/apps/v1/namespaces/bank/deployments",
+                &serde_saphyr::from_str(&db("db")).unwrap(),
+            )
+            .await
+            .unwrap();
+        hub.apply(&own_policy("web", IN_M1, AFTER_DB)).await;
+        hub.apply(&deployment("replicas: 1", APP)).await;
+        hub.wait_for_available("web", 1).await;
+        fleet.m[0].wait_for_object(LEDGER).await;
+        hub.apply(&shared("m2")).await;
+        fleet.m[0].wait_for_deletion(LEDGER).await;
+    });
+}

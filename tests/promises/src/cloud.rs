@@ -189,6 +189,14 @@ impl Cloud {
 }
 
 impl Clouds for Cloud {
+    fn query_headers<'a>(
+        &'a self,
+        _: &'a Target,
+        _: &'a str,
+    ) -> BoxFuture<'a, Result<Vec<(String, String)>, CloudError>> {
+        Box::pin(async { Ok(Vec::new()) })
+    }
+
     fn connect(&self, target: &Target) -> Result<Box<dyn provider::Cloud>, CloudError> {
         let cluster = Cluster::named(target.provider.cluster_name(&target.config));
         let cluster = cluster.ok_or_else(|| error(Class::NotFound))?;

@@ -38,6 +38,7 @@ const LAYERS: [(&str, &[&str]); 7] = [
         &[
             "renderer",
             "content",
+            "suspension",
             "overrides",
             "work",
             "binding_marks",

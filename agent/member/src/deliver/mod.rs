@@ -14,6 +14,7 @@
 mod controller;
 mod member;
 mod object;
+mod offspring;
 pub(crate) mod preflight;
 mod reconcile;
 mod report;

@@ -1,4 +1,4 @@
-//! Asks the member by dry runs whether it would take a manifest and its pods. Nothing is stored.
+//! Asks the member by dry runs whether it would take a manifest, and what its controllers would create for that. Nothing is stored.
 
 use evenkeel_interpreter::builtin::{self, retention};
 use evenkeel_shared::{
@@ -6,7 +6,7 @@ use evenkeel_shared::{
     well_known::{AGENT_MANAGER, WORK_NAME_ANNOTATION, WORK_NAMESPACE_ANNOTATION},
     work::Work,
 };
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::{
     member::rest::{self, RestMapping},
@@ -14,12 +14,12 @@ use super::{
         manifest::{ObjectKey, with_tracking_metadata},
         ownership::{Ownership, classify_ownership},
     },
+    offspring,
     report::{namespace, redact::redact_secret_error},
 };
 use crate::{
     client::{ApiClient, RequestError},
     status::apis::DiscoveredApis,
-    watcher::escape,
 };
 
 /// Returns what the member says to a manifest.
@@ -66,21 +66,24 @@ pub(crate) async fn check(
     if let Err(failure) = try_object(member, &mapping, &key, sent.clone(), live).await {
         return judge(&key, "", failure);
     }
-    match try_pod(member, &key, &sent).await {
-        Ok(()) => Finding::new(PreflightResult::Accepted, ""),
-        // The member's controllers create the pods, and not the agent.
-        Err(failure)
-            if [
-                "cannot create resource",
-                "serviceaccount \"default\" not found",
-            ]
-            .iter()
-            .any(|text| failure.to_string().contains(text)) =>
-        {
-            unchecked(&format!("its pods: {failure}"))
+    for offspring in offspring::of(&key, &sent) {
+        let Err(failure) = offspring.try_in(member).await else {
+            continue;
+        };
+        let subject = format!("{}: ", offspring.title);
+        // Neither would keep the member's own controller from creating it.
+        let is_inconclusive = [
+            "cannot create resource",
+            "serviceaccount \"default\" not found",
+        ]
+        .iter()
+        .any(|text| failure.to_string().contains(text));
+        if is_inconclusive {
+            return unchecked(&format!("{subject}{failure}"));
         }
-        Err(failure) => judge(&key, "its pods: ", failure),
+        return judge(&key, &subject, failure);
     }
+    Finding::new(PreflightResult::Accepted, "")
 }
 
 /// Tells a rejection from a dry run that the member could not make.
@@ -142,74 +145,4 @@ async fn try_object(
         Err(_) if failure.code() == Some(422) => Err(failure),
         replaced => replaced,
     }
-}
-
-/// Returns a pod as a built-in workload's controller would create it. Policies may treat pods without an owner otherwise.
-fn pod_of(key: &ObjectKey, workload: &Value) -> Option<Value> {
-    let (spec, (api_version, kind)) = match builtin::kind(workload)? {
-        "CronJob" => (
-            &workload["spec"]["jobTemplate"]["spec"],
-            ("batch/v1", "Job"),
-        ),
-        "Deployment" => (&workload["spec"], ("apps/v1", "ReplicaSet")),
-        kind => (&workload["spec"], (key.api_version.as_str(), kind)),
-    };
-    let template = spec
-        .get("template")
-        .filter(|template| template["spec"]["containers"].is_array())?;
-    let name = key.name[..key.name.floor_char_boundary(52)].trim_end_matches(['.', '-']);
-    let owner = json!({"apiVersion": api_version, "kind": kind, "name": key.name, "controller": true, "uid": "00000000-0000-0000-0000-000000000000"});
-    let mut pod = json!({"apiVersion": "v1", "kind": "Pod", "spec": template["spec"], "metadata": {
-        "name": format!("{name}-preflight"), "ownerReferences": [owner],
-        "labels": template["metadata"]["labels"], "annotations": template["metadata"]["annotations"]}});
-    let mut volumes = pod["spec"]["volumes"]
-        .as_array()
-        .cloned()
-        .unwrap_or_default();
-    for claim in spec["volumeClaimTemplates"]
-        .as_array()
-        .into_iter()
-        .flatten()
-    {
-        let name = &claim["metadata"]["name"];
-        volumes.retain(|volume| volume["name"] != *name);
-        volumes.push(json!({"name": name, "persistentVolumeClaim": {"claimName": name}}));
-    }
-    pod["spec"]["volumes"] = volumes.into();
-    Some(pod)
-}
-
-/// Tries one pod of a workload. It replaces another, so a quota that is used up does not count.
-async fn try_pod(
-    member: &ApiClient,
-    key: &ObjectKey,
-    workload: &Value,
-) -> Result<(), RequestError> {
-    let Some(mut pod) = pod_of(key, workload) else {
-        return Ok(());
-    };
-    let path = format!(
-        "/api/v1/namespaces/{}/pods?dryRun=All",
-        escape(&key.namespace)
-    );
-    let create = async |pod: &Value| match member.create::<_, Value>(&path, pod).await {
-        Err(failure)
-            if !failure.is_conflict() && !failure.to_string().contains("exceeded quota") =>
-        {
-            Err(failure)
-        }
-        _ => Ok(()),
-    };
-    let created = create(&pod).await;
-    // The ServiceAccount may come with the revision, and its admission precedes Pod Security. So any other rejection counts first.
-    if created.as_ref().is_err_and(|failure| {
-        failure
-            .to_string()
-            .contains("error looking up service account")
-    }) {
-        pod["spec"]["serviceAccountName"] = "default".into();
-        pod["spec"]["serviceAccount"] = "default".into();
-        create(&pod).await?;
-    }
-    created
 }

@@ -16,8 +16,10 @@ use serde_json::{Value, json};
 
 pub(crate) use self::defaults::Sent;
 use crate::{
+    auth::{self, UserInfo},
     kind::Kind,
     object::{encode, meta},
+    server::Server,
 };
 
 /// The starts of the finalizers that belong to the server on which they are set.
@@ -38,6 +40,9 @@ struct Record {
     /// The user who last changed more than the object's metadata, its replicas and its status.
     #[serde(default)]
     editor: String,
+    /// Whether the object has a content or labels from a user who may approve no rollout of it.
+    #[serde(default, rename = "byNonApprover")]
+    is_by_non_approver: bool,
     #[serde(default)]
     journal: Vec<journal::Entry>,
 }
@@ -65,6 +70,28 @@ pub fn read(store: &Store, object: &Value) -> Authorship {
 pub fn last_editor(store: &Store, object: &Value) -> String {
     let record = decode(store.get(&key(meta::uid(object))).as_deref());
     record.map_or_default(|record| record.editor)
+}
+
+/// Returns whether an object has a content or labels from a user who could not approve its rollout at that time.
+pub fn is_by_non_approver(store: &Store, object: &Value) -> bool {
+    decode(store.get(&key(meta::uid(object))).as_deref())
+        .is_some_and(|record| record.is_by_non_approver)
+}
+
+/// Returns the request that only an approver of an object's rollout may make.
+pub fn approval_of(namespace: Option<&str>) -> auth::Attributes {
+    let resource = if namespace.is_some() {
+        "rolloutapprovals"
+    } else {
+        "clusterrolloutapprovals"
+    };
+    auth::Attributes {
+        verb: "create".to_owned(),
+        group: evenkeel_shared::rollout::GROUP.to_owned(),
+        resource: resource.to_owned(),
+        namespace: namespace.unwrap_or_default().to_owned(),
+        ..auth::Attributes::default()
+    }
 }
 
 /// Returns the journal of an object, oldest first.
@@ -144,18 +171,19 @@ pub(crate) fn deletion(store: &Store, of: &Key) -> Option<Write> {
 /// Returns the write that brings the record up to date with `new`, unless it is. `old` is the stored and the decoded object, and `user`
 /// is `None` for a controller.
 pub(crate) fn update(
-    store: &Store,
+    server: &Server,
     (kind, of): (&Kind, &Key),
-    (sent, user): (&Sent, Option<&str>),
+    (sent, user): (&Sent, Option<&UserInfo>),
     old: Option<(&Object, &Value)>,
     new: &Value,
     is_unchanged: bool,
 ) -> Option<Write> {
     let key = key(meta::uid(new));
-    let record = store.get(&key);
+    let record = server.store().get(&key);
     let Record {
         authorship: before,
         editor: last_editor,
+        is_by_non_approver: was_by_non_approver,
         mut journal,
         ..
     } = decode(record.as_deref()).unwrap_or_default();
@@ -179,6 +207,19 @@ pub(crate) fn update(
             .defaults
             .retain(|pointer, _| before.defaults.contains_key(pointer));
     }
+    let mut is_by_non_approver = was_by_non_approver;
+    if let Some(user) = user
+        && !is_unchanged
+    {
+        let is_approver = || server.allows(user, &approval_of(of.namespace()));
+        if old.is_none_or(|old| is_edit(old, new)) {
+            is_by_non_approver = !is_approver();
+        } else if old.is_some_and(|old| old["metadata"]["labels"] != new["metadata"]["labels"]) {
+            // Labels choose the policy, and vouch for no content.
+            is_by_non_approver |= !is_approver();
+        }
+    }
+    let user = user.map(|user| user.name.as_str());
     let editor = user
         .filter(|user| {
             *user != last_editor && !is_unchanged && old.is_none_or(|old| is_edit(old, new))
@@ -188,7 +229,7 @@ pub(crate) fn update(
     let entry = user
         .filter(|_| !is_unchanged)
         .and_then(|user| journal::Entry::of_write(user, old, new, now));
-    if authorship == before && entry.is_none() {
+    if authorship == before && entry.is_none() && is_by_non_approver == was_by_non_approver {
         return None;
     }
     if let Some(entry) = entry {
@@ -197,6 +238,7 @@ pub(crate) fn update(
     let next = Record {
         authorship,
         editor: editor.to_owned(),
+        is_by_non_approver,
         journal,
         ..Record::default()
     };
@@ -215,8 +257,13 @@ impl Record {
             json!(self.editor),
             json!(self.journal),
         );
+        let mark = if self.is_by_non_approver {
+            r#","byNonApprover":true"#
+        } else {
+            ""
+        };
         let json = format!(
-            r#"{head}"name":{name}}},"of":{of},"authorship":{authorship},"editor":{editor},"journal":{journal}}}"#
+            r#"{head}"name":{name}}},"of":{of},"authorship":{authorship},"editor":{editor}{mark},"journal":{journal}}}"#
         );
         Write {
             key,

@@ -370,6 +370,8 @@ pub struct Kind {
     pub openapi: Option<Packed>,
     /// Whether objects hold secrets, so that error messages must not quote a request body or an object.
     pub confidential: bool,
+    /// The size limit of a request body, if it is not that of the server.
+    pub max_body: Option<usize>,
     /// The decoder of the kind's protobuf message. With `None`, only JSON and YAML bodies are accepted.
     pub protobuf: Option<protobuf::Decoder>,
 }
@@ -422,6 +424,7 @@ impl Kind {
             replaced: None,
             openapi: None,
             confidential: false,
+            max_body: None,
             protobuf: None,
         }
     }

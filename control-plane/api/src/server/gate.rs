@@ -344,7 +344,7 @@ where
     read_at_most(server, parts, body, server.limits.max_body).await
 }
 
-async fn read_at_most<B>(
+pub(super) async fn read_at_most<B>(
     server: &Server,
     parts: &Parts,
     body: B,

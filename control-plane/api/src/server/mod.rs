@@ -167,6 +167,15 @@ pub struct Server {
 }
 
 impl Server {
+    /// Returns whether a user may make a request.
+    pub(crate) fn allows(
+        &self,
+        user: &crate::auth::UserInfo,
+        attributes: &crate::auth::Attributes,
+    ) -> bool {
+        crate::auth::chain::authorize(&self.authorizers, user, attributes).allowed
+    }
+
     /// Returns a builder for a server over `store` that serves the kinds in `registry`.
     pub fn builder(store: Store, registry: Arc<Registry>) -> ServerBuilder {
         ServerBuilder::new(store, registry)

@@ -309,7 +309,12 @@ impl ResourceHandler<'_> {
         B: http_body::Body<Data = Bytes> + Send + Unpin,
         B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
     {
-        let bytes = super::gate::read_body(self.server, self.parts, body).await?;
+        let limit = self
+            .call
+            .kind
+            .max_body
+            .unwrap_or(self.server.limits.max_body);
+        let bytes = super::gate::read_at_most(self.server, self.parts, body, limit).await?;
         if let Some(record) = self.audit_context {
             record.set_request_body(&bytes);
         }

@@ -2,9 +2,14 @@
 
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
-use evenkeel_hosted::provider::{Cloud, CloudError, Clouds, Target};
+use bytes::Bytes;
+use evenkeel_hosted::{
+    metrics,
+    provider::{Cloud, CloudError, Clouds, Target},
+};
 use evenkeel_program::dial::{Proxy, ProxyError};
 use evenkeel_shared::hosted::Provider;
+use futures::future::BoxFuture;
 use jiff::{SignedDuration, Timestamp};
 use parking_lot::Mutex;
 use serde_json::Value;
@@ -174,6 +179,33 @@ fn location_key(target: &Target) -> String {
 }
 
 impl Clouds for Providers {
+    fn query_headers<'a>(
+        &'a self,
+        target: &'a Target,
+        url: &'a str,
+    ) -> BoxFuture<'a, Result<Vec<(String, String)>, CloudError>> {
+        Box::pin(async move {
+            let request = http::Request::get(url)
+                .body(Bytes::new())
+                .map_err(|error| crate::invalid_request(&error))?;
+            let token = match self.client_for(target)? {
+                AccountClient::Aws(aws, _) => return aws.prometheus_headers(request).await,
+                AccountClient::Azure(azure) => {
+                    azure
+                        .token(&metrics::azure_audience(
+                            request.uri().host().unwrap_or_default(),
+                        ))
+                        .await?
+                }
+                AccountClient::Google(google) => google.token().await?,
+            };
+            Ok(vec![(
+                "authorization".to_owned(),
+                format!("Bearer {token}"),
+            )])
+        })
+    }
+
     fn connect(&self, target: &Target) -> Result<Box<dyn Cloud>, CloudError> {
         let config = target.config.clone();
         Ok(match self.client_for(target)? {

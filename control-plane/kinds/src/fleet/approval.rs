@@ -183,12 +183,19 @@ impl Approver {
         }
         let is_open = status.is_running()
             || (was_left_out && status.revision == status.stable_revision && !spec.reject);
-        let gated = strategy
+        // A revision can be rejected in any stage.
+        let decidable = strategy
             .spec
             .stages
             .iter()
-            .filter(|stage| stage.require_approval);
-        let gated: Vec<_> = gated.map(|stage| stage.name.as_str()).collect();
+            .filter(|stage| stage.require_approval || spec.reject);
+        let decidable: Vec<_> = decidable
+            .map(|stage| stage.name.as_str())
+            .chain(
+                spec.reject
+                    .then_some(evenkeel_shared::rollout::REMAINING_STAGE),
+            )
+            .collect();
         let is_approved = status
             .approvals
             .iter()
@@ -209,14 +216,14 @@ impl Approver {
         } else if !is_open {
             let phase = status.phase.as_ref().map_or_default(ToString::to_string);
             revision(&format!("its rollout has ended in the phase {phase}"))
-        } else if gated.is_empty() {
+        } else if decidable.is_empty() {
             let why = format!(
                 "no stage of RolloutStrategy {} requires an approval",
                 strategy.name()
             );
             FieldError::invalid("spec.stage", &spec.stage.as_str().into(), &why)
-        } else if !gated.contains(&spec.stage.as_str()) {
-            FieldError::not_supported("spec.stage", &spec.stage.as_str().into(), &gated)
+        } else if !decidable.contains(&spec.stage.as_str()) {
+            FieldError::not_supported("spec.stage", &spec.stage.as_str().into(), &decidable)
         } else {
             let (stage, user) = (spec.stage.clone(), context.user.name.clone());
             if spec.reject {

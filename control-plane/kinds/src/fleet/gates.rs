@@ -11,11 +11,12 @@ use evenkeel_shared::{
     gates::{
         checks::{MemberService, MetricCheck, MetricProvider, MetricProviderSpec},
         inquiry::InquiryReport,
+        preflight,
         preflight::{Preflight, PreflightAnswer, PreflightSpec},
     },
     openapi::Shape,
     rollout::{self, GROUP},
-    simulation::{self, PlacementSimulationSpec},
+    simulation::{self},
     validate::names::{dns_label, subdomain},
 };
 use evenkeel_stages::query;
@@ -45,10 +46,12 @@ const PREFLIGHT: Typed<PreflightSpec, PreflightAnswer> = Typed {
     default: |_| {},
     validate: |spec, _| match &spec.apply[..] {
         [] => vec![FieldError::required("spec.apply", "")],
-        apply => simulation::validate(&PlacementSimulationSpec {
-            apply: apply.to_vec(),
-            ..PlacementSimulationSpec::default()
-        }),
+        apply if apply.len() > preflight::MAX_OBJECTS => vec![FieldError::too_many(
+            "spec.apply",
+            apply.len(),
+            preflight::MAX_OBJECTS,
+        )],
+        apply => simulation::validate_objects(apply),
     },
     warn: None,
     status: Some(std::marker::PhantomData),
@@ -252,6 +255,7 @@ pub fn inquiries(reports: Arc<dyn Review>, preflights: Arc<dyn ActionHandler>) -
         Kind {
             storage: Storage::Deed(preflights),
             strategy: Arc::new(PREFLIGHT),
+            max_body: Some(preflight::MAX_BYTES),
             openapi: Some(Packed::of_value(&Preflight::shape())),
             confidential: true,
             ..cluster_kind(Preflight::KIND, "preflights")

@@ -13,9 +13,11 @@ use crate::objects::binding;
 pub struct OrderInputs {
     /// The place of the claiming policy in the order, if it has one.
     pub policy: Option<PolicyOrder>,
+    /// Whether other policies depend on that one.
+    pub has_dependents: bool,
     /// What keeps the next content out of a cluster, for each cluster that is due to get one.
     pub prerequisites: BTreeMap<String, Prerequisite>,
-    /// The Ready clusters that have a workload of a policy which depends on the template's.
+    /// The Ready clusters that it is leaving, and that still have an object of a policy which depends on its own.
     pub dependents_in: BTreeSet<String>,
 }
 
@@ -28,21 +30,36 @@ pub struct Prerequisite {
     pub why: Unmet,
 }
 
-/// Why a policy is not ready in a cluster. Up to `NotPlaced`, that does not end by itself.
+/// Why a policy is not ready in a cluster. The more lasting causes come first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Unmet {
     NoPolicy,
+    /// The policy has no object at all.
+    Empty,
     /// The policy places no object there.
     NoObject,
     /// The policy places one of its workloads only elsewhere.
     NotPlaced,
+    /// A Job was deleted, and had not completed.
+    JobLost,
+    RolledBack,
     NotCurrent,
+    /// A custom resource has no status yet.
+    NoStatus,
+    NotServing,
     NotHealthy,
     NotComplete,
     /// Its rollout may still take it back there.
     Soaking,
     /// The dependent has just been edited, and an edit of the policy's objects may be on its way.
     JustEdited,
+}
+
+impl Unmet {
+    /// Returns whether it does not end by itself.
+    pub(crate) fn is_lasting(self) -> bool {
+        self <= Self::RolledBack
+    }
 }
 
 /// Returns the place of a binding's policy in the order, if it has one.

@@ -55,6 +55,11 @@ pub struct Dependency {
     pub works: BTreeMap<String, TrackedWork>,
     /// Whether the rollout of another workload includes it too.
     pub is_shared: bool,
+    /// The clusters that are to have it. They are read together with its Works.
+    pub targets: BTreeSet<String>,
+    /// Whether it selects pods that serve without it, and is neither in the latest revision nor in the stable one.
+    /// It then starts one.
+    pub is_addition: bool,
 }
 
 /// What the planner reads about rollouts for one template.
@@ -63,9 +68,20 @@ pub struct RolloutInputs {
     pub own: Rollout,
     pub dependencies: Vec<Dependency>,
     pub dependents: Vec<Dependent>,
+    /// The clusters that may not have the template, because a revision adds it that has not reached them.
+    pub withheld_in: BTreeSet<String>,
+    /// See [`Self::silence_of`].
+    pub silences: BTreeMap<String, Option<i64>>,
+    /// Whether the user who last edited the template may approve no rollout.
+    pub is_by_non_approver: bool,
 }
 
 impl RolloutInputs {
+    /// Returns the seconds since the last heartbeat of one of the template's clusters, or `None` if it has given no sign of life.
+    pub(crate) fn silence_of(&self, cluster: &str) -> Option<i64> {
+        self.silences.get(cluster).copied().unwrap_or(Some(0))
+    }
+
     /// Returns whether the Work of a deleted template stays in a cluster, because a workload may still run or return to a revision
     /// that needs it. Kustomize and Helm delete a ConfigMap together with the change that replaces it.
     pub(crate) fn keeps_deleted(&self, cluster: &str) -> bool {
@@ -302,6 +318,22 @@ impl Rollout {
 pub fn is_staged_kind(api_version: &str, kind: &str) -> bool {
     (api_version, kind) != ("batch/v1", "Job")
         && !evenkeel_render::template::is_volume(api_version, kind)
+}
+
+/// Returns whether a revision has an object.
+pub(crate) fn lists(status: &StagedRolloutStatus, revision: i64, object: &RevisionObject) -> bool {
+    status
+        .objects(revision)
+        .iter()
+        .any(|listed| listed.is_same_object(object))
+}
+
+/// Returns whether the latest revision has an object that selects its pods, and the stable one has not.
+pub(crate) fn adds(status: &StagedRolloutStatus, object: &RevisionObject) -> bool {
+    selects_pods(&object.group, &object.kind)
+        && status.stable_revision > 0
+        && lists(status, status.revision, object)
+        && !lists(status, status.stable_revision, object)
 }
 
 /// Returns the name of the strategy that applies to a binding.

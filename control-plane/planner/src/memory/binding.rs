@@ -42,6 +42,8 @@ pub struct BindingMemory {
     pub abandoned: ByCluster<Timestamp>,
     /// The generation of the template in which a user last changed its replicas.
     pub scaled_in: Option<i64>,
+    /// With a `dependsOn`: the generation of the template that the last purged copy ran. Its replacement is no new content.
+    pub purged_generation: Option<i64>,
     /// The last placements, oldest first.
     pub history: Vec<Entry>,
 }

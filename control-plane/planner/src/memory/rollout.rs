@@ -18,6 +18,8 @@ pub struct RolloutMemory {
     pub proven_revision: Option<i64>,
     /// The running revision, if the template has had replicas since that began.
     pub revision_with_replicas: Option<i64>,
+    /// The revision that has begun its stages again when its first pods came.
+    pub reopened_revision: Option<i64>,
     /// The clusters whose stage is unapproved, and in which the stable revision changed nothing.
     pub unchanged_clusters: BTreeSet<String>,
     /// For the clusters that have got a later revision without ever having the stable one: the revision that they ran before, or 0.

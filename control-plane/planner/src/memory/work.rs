@@ -1,5 +1,7 @@
 //! The record on a Work. What the agent has to know is in annotations of its own.
 
+use std::collections::BTreeMap;
+
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -20,6 +22,8 @@ pub struct WorkMemory {
     pub former_dependencies: Vec<String>,
     /// The digests of earlier contents, oldest first. A return to one is a rollback, and waits for no `dependsOn`.
     pub earlier_contents: Vec<String>,
+    /// What the pods of a staged workload read at their start, by its kind, its name and its keys.
+    pub configuration: BTreeMap<String, Configuration>,
     /// How the object fared when it last had the stable revision.
     #[serde(flatten)]
     pub baseline: Baseline,
@@ -46,4 +50,17 @@ pub struct Baseline {
 pub struct HeldWork {
     /// The images of its last manifest before the hold, or `None` if it was created during the hold.
     pub images_before: Option<Vec<String>>,
+}
+
+/// What pods read of one ConfigMap or Secret at their start.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Configuration {
+    pub kind: String,
+    pub name: String,
+    /// The RolloutSnapshot of the object that the manifest is up to date with.
+    pub snapshot: String,
+    /// The keyed digests of the data: when the Work first read it, and now.
+    pub first: String,
+    pub current: String,
 }

@@ -153,8 +153,13 @@ pub(crate) fn reusable_pods(work: &TrackedWork) -> Option<i64> {
     Some(pods.max(copy.serving)).filter(|pods| *pods > 0)
 }
 
-/// Returns whether a healthy Work has pods of its own pod template. A CronJob needs a run that began after `since`, and has succeeded.
+/// Returns whether a Work [has pods of its manifest](has_pods_of_manifest), and is not unhealthy.
 pub(crate) fn has_run_manifest(work: &TrackedWork, since: Option<Timestamp>) -> bool {
+    has_pods_of_manifest(work, since) && CopyView::of(work, true).health != Health::Unhealthy
+}
+
+/// Returns whether a Work has pods of its own pod template. A CronJob needs a run that began after `since`, and has succeeded.
+pub(crate) fn has_pods_of_manifest(work: &TrackedWork, since: Option<Timestamp>) -> bool {
     let status = reported_status(work).unwrap_or(&Value::Null);
     let copy = CopyView::of(work, true);
     let time = |field: &str| status[field].as_str()?.parse::<Timestamp>().ok();
@@ -169,7 +174,7 @@ pub(crate) fn has_run_manifest(work: &TrackedWork, since: Option<Timestamp>) -> 
         Some("ReplicaSet" | "ReplicationController") => false,
         _ => copy.wanted > 0,
     };
-    has_pods && copy.is_applied && copy.health != Health::Unhealthy
+    has_pods && copy.is_applied
 }
 
 /// Returns the last reported number of replicas in each cluster.

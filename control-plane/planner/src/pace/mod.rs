@@ -21,6 +21,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
 };
 
+use evenkeel_render::work::template_generation;
 use evenkeel_shared::{
     binding::{GracefulEvictionTask, ResourceBindingSpec, TargetCluster},
     policy::PurgeMode,
@@ -37,7 +38,7 @@ use crate::{
         tasks::{self, DueEviction, is_stopped, next_expiry, remaining_seconds},
     },
     output::{EndReason, Requeue},
-    permit::Permit,
+    permit::{self, Permit, Removal},
     place::Goal,
     revise::Revision,
     wait::{Hold, Wait},
@@ -140,8 +141,10 @@ pub fn pace<'a>(facts: Facts<'a>, goal: Option<&Goal>, revision: &'a Revision<'a
     pace.step_leaving(facts, revision, &mut exits);
     let begun = pace.step_others(facts, goal, revision, &exits);
     departures::record(facts, &mut pace, &begun, memory.clone());
+    pace.remember_purged(facts);
     let emptied = traffic::hold_emptied(facts, &binding.spec, &due, &mut pace);
     traffic::record(facts, &mut pace, &emptied);
+    pace.step_withheld(facts);
     pace.step_targets(facts);
     pace.keep_compared_works(facts);
     sizes::adjust(facts, &mut sized, &pace);
@@ -250,6 +253,37 @@ impl<'a> Pace<'a> {
         begun
     }
 
+    /// Records what a copy runs that ends before its replacement starts. No Work will show that the replacement is a further copy.
+    fn remember_purged(&mut self, facts: Facts<'_>) {
+        let tasks = self.binding.spec.graceful_eviction_tasks.iter();
+        let purged = tasks.filter(|task| task.purge_mode == Some(PurgeMode::Directly));
+        let generation = purged
+            .filter_map(|task| template_generation(facts.snapshot.works.get(&task.from_cluster)?))
+            .max();
+        let has_depends_on = facts
+            .snapshot
+            .order
+            .policy
+            .as_ref()
+            .is_some_and(|order| !order.depends_on.is_empty());
+        if has_depends_on && generation > self.binding.memory.purged_generation {
+            self.binding.to_mut().memory.purged_generation = generation;
+        }
+    }
+
+    /// Takes back what a revision has added, when that is rolled back. A silent cluster would delete it only after its workloads.
+    fn step_withheld(&mut self, facts: Facts<'a>) {
+        for name in &facts.snapshot.rollout.withheld_in {
+            if let Some(work) = facts.observed.work(name)
+                && facts.observed.cluster(name).is_some_and(|view| view.ready)
+                && let Ok(permit) =
+                    permit::for_work(facts.holds, name, work, Removal::Move(&self.binding.spec))
+            {
+                self.steps.entry(name).or_insert(Step::Remove(permit));
+            }
+        }
+    }
+
     /// Lets the wanted copies run. A new one waits for a purge, and a new CronJob until the old one has stopped.
     fn step_targets(&mut self, facts: Facts<'a>) {
         let observed = facts.observed;
@@ -295,7 +329,6 @@ impl<'a> Pace<'a> {
         let rules = facts.rules;
         let waits_for_others = !snapshot.frozen_in.is_empty()
             || !snapshot.awaited_dependencies.is_empty()
-            || !snapshot.order.prerequisites.is_empty()
             || !self.binding.memory.abandoned.is_empty()
             || !snapshot.earlier_claims.is_empty()
             || self.rival.is_some();

@@ -24,7 +24,7 @@ use super::{
     subject::Subject,
 };
 use crate::{
-    input::Snapshot,
+    input::{Snapshot, depends_on::order_of},
     memory::TrackedBinding,
     objects::binding::{self, has},
 };
@@ -112,12 +112,28 @@ impl Follower<'_> {
             return;
         }
         let index = self.subject.source.index();
+        let has_depends_on =
+            order_of(self.binding).is_some_and(|order| !order.depends_on.is_empty());
         for (key, workload) in index.presence.workloads(&self.neighbours()) {
             // With `Directly`, a custom resource waits for those that depend on it, so none of them may wait for it.
             if !workload.runs_pods && index.edges(Edge::Names).reaches(self.subject.key, &key) {
                 continue;
             }
+            // What others depend on waits for them, so this object waits for such a workload only if that uses it.
+            let may_wait_for_this =
+                has_depends_on && index.standings.has(&key) && !self.shares_policy_with(&key);
             for &cluster in &leaving {
+                if may_wait_for_this
+                    && !references::may_use(
+                        self.subject.source,
+                        &key,
+                        cluster,
+                        self.subject.key,
+                        self.template,
+                    )
+                {
+                    continue;
+                }
                 if self.needed_in.contains(cluster)
                     || !self.is_held_back_by(&key, &workload, cluster)
                 {
@@ -129,6 +145,12 @@ impl Follower<'_> {
                 }
             }
         }
+    }
+
+    fn shares_policy_with(&self, workload: &Key) -> bool {
+        self.subject.binding(workload).is_some_and(|other| {
+            binding::claiming_policy(&other) == binding::claiming_policy(self.binding)
+        })
     }
 
     fn is_held_back_by(&self, key: &Key, workload: &Workload, cluster: &str) -> bool {

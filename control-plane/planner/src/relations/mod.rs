@@ -6,10 +6,10 @@
 //! | What does an object name, and whose pods does it select? | [`references`], [`attachment`] |
 //! | Which policy claims it, and with which priority? | [`claim`], [`priority`] |
 //! | Which workloads need it in their clusters? | [`dependents`], [`followers`] |
-//! | For whom does it stay in a cluster that it is leaving? | [`leaving`], [`depended_on`] |
+//! | For whom does it stay in a cluster that it is leaving? | [`leaving`], [`order`] |
 //! | Where does it stay although it is deleted? | [`kept`] |
-//! | What has to be in a cluster before it starts there? | [`awaited`], [`depends_on`] |
-//! | Which rollouts include it, and what do its revisions include? | [`rollouts`] |
+//! | What has to be in a cluster before it starts there? | [`awaited`], [`order`] |
+//! | Which rollouts include it, and what do its revisions include? | [`rollouts`], [`additions`] |
 //! | Which pod labels does a Service's selector wait for? | [`services`] |
 //! | Where are the orphan and the data of an earlier template of its name? | [`homes`] |
 //! | Would it mount the claims of an earlier namespace? | [`earlier_claims`] |
@@ -17,13 +17,12 @@
 //! | What does it run without? | [`lacking`] |
 //! | Who has changed its count? | [`scalers`] |
 
+mod additions;
 mod addresses;
 pub mod attachment;
 mod awaited;
 pub mod claim;
-mod depended_on;
 pub mod dependents;
-mod depends_on;
 mod earlier_claims;
 pub mod followers;
 mod homes;
@@ -31,6 +30,7 @@ pub mod index;
 mod kept;
 mod lacking;
 mod leaving;
+pub mod order;
 pub mod priority;
 pub mod references;
 mod rollouts;
@@ -82,7 +82,7 @@ pub fn resolve(
     snapshot.kept_for_clusters = kept::needed_elsewhere(subject, snapshot, &watched);
     snapshot.has_orphaned_user = kept::has_orphaned_user(subject, snapshot, &watched.awaited);
     snapshot.has_unaware_dependency = kept::has_unaware_dependency(subject, snapshot);
-    depended_on::follow_dependents(subject, snapshot, &mut watched);
+    order::removal::follow_dependents(subject, snapshot, &mut watched);
 
     snapshot.neighbours = rollouts::neighbours(subject, &snapshot.rollout.own)?;
     snapshot.deleted_dependency = rollouts::deleted_dependency(subject, snapshot)?;
@@ -90,6 +90,7 @@ pub fn resolve(
     snapshot.pod_labels = services::pod_labels(subject, snapshot, &mut watched);
     snapshot.homes = homes::find(subject, snapshot);
     if !subject.source.is_simulated() {
+        snapshot.rollout.withheld_in = additions::withheld_in(subject, snapshot, &mut watched)?;
         snapshot.awaited_dependencies = awaited::dependencies(subject, snapshot, &mut watched)?;
         snapshot.awaited_addresses = addresses::awaited(subject, snapshot, &mut watched);
         snapshot.earlier_claims = earlier_claims::find(subject, snapshot)?;
@@ -129,11 +130,6 @@ pub fn resolve_revision(
 }
 
 /// Adds what the `dependsOn` of a template's policy waits for. Only a plan that is carried out needs that.
-pub fn resolve_order(
-    subject: Subject<'_>,
-    snapshot: &mut Snapshot<'_>,
-    watched: &mut Watched,
-) -> Result<(), ReadError> {
-    snapshot.order.prerequisites = depends_on::prerequisites(subject, snapshot, watched)?;
-    Ok(())
+pub fn resolve_order(subject: Subject<'_>, snapshot: &mut Snapshot<'_>, watched: &mut Watched) {
+    snapshot.order.prerequisites = order::prerequisites::find(subject, snapshot, watched);
 }

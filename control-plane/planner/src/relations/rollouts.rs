@@ -15,6 +15,7 @@ use evenkeel_shared::{
 use serde_json::Value;
 
 use super::{
+    additions,
     attachment::Attachment,
     dependents::Dependents,
     index::Edge,
@@ -25,11 +26,14 @@ use super::{
 };
 use crate::{
     input::{
-        Snapshot,
-        rollouts::{Dependency, Dependent, Rollout, is_staged_kind, selects_pods, strategy_name},
+        Snapshot, find_cluster,
+        rollouts::{
+            Dependency, Dependent, Rollout, is_staged_kind, lists, selects_pods, strategy_name,
+        },
     },
     memory::TrackedBinding,
-    revise::rollout::neighbours,
+    objects::binding,
+    revise::{configuration, rollout::neighbours},
 };
 
 /// Returns the key of a template, if its kind is served.
@@ -221,19 +225,36 @@ pub(super) fn dependencies(
     );
     keys.extend(stable_dependencies(subject, snapshot));
     keys.retain(|key| !key.name().is_empty() && key != subject.key);
+    let needs_works = snapshot.rollout.own.is_in_motion() || has_unread_configuration(snapshot);
     let mut dependencies = Vec::new();
     for key in &keys {
-        dependencies.extend(dependency(subject.source, &snapshot.rollout.own, key)?);
+        dependencies.extend(dependency(subject, snapshot, key, needs_works)?);
     }
     Ok(dependencies)
 }
 
+/// Returns whether some pods wait for the configuration of their revision, as after a rollback.
+fn has_unread_configuration(snapshot: &Snapshot<'_>) -> bool {
+    let own = &snapshot.rollout.own;
+    let Some(status) = status_of(own) else {
+        return false;
+    };
+    snapshot.works.iter().any(|(name, work)| {
+        find_cluster(snapshot.fleet, name).is_some_and(|view| {
+            configuration::is_behind(work, status.objects(own.revision_for(status, view)))
+        })
+    })
+}
+
 /// Returns `None` for an object that cannot be staged.
 fn dependency(
-    source: &dyn Source,
-    own: &Rollout,
+    subject: Subject<'_>,
+    snapshot: &Snapshot<'_>,
     key: &Key,
+    needs_works: bool,
 ) -> Result<Option<Dependency>, ReadError> {
+    let source = subject.source;
+    let own = &snapshot.rollout.own;
     let Some(kind) = source
         .template_kind(key)
         .filter(|kind| is_staged_kind(&kind.api_version, kind.kind))
@@ -248,6 +269,20 @@ fn dependency(
         snapshot: String::new(),
     };
     let mut content = source.content(key)?;
+    let mut is_addition = false;
+    if let Some(status) = status_of(own)
+        && let Some(content) = &content
+        && selects_pods(&reference.group, &reference.kind)
+        && !lists(status, status.revision, &reference)
+        && !lists(status, status.stable_revision, &reference)
+    {
+        // It changes nothing in any member before a policy places it.
+        if source.binding_of(key)?.is_none() {
+            return Ok(None);
+        }
+        is_addition =
+            status.stable_revision > 0 && additions::is_addition(subject, snapshot, key, content);
+    }
     // An object enters the revisions unstaged, so it must not carry a change that its own rollout holds back.
     let is_entering = status_of(own).is_none_or(|status| {
         let mut listed = status.objects(status.revision).iter();
@@ -255,6 +290,7 @@ fn dependency(
             && listed.all(|object| object.kind != reference.kind || object.name != reference.name)
     });
     if is_entering
+        && !is_addition
         && content.is_some()
         && let Some(binding) = source.binding_of(key)?
         && let Some(stable) = source
@@ -267,13 +303,20 @@ fn dependency(
         reference,
         content,
         is_shared: source.staged_dependents(key).len() > 1,
+        is_addition,
         ..Dependency::default()
     };
     // Decoding the Works of every dependency in each plan would cost more than the plan.
-    if own.is_in_motion()
+    if needs_works
         || (dependency.is_shared && source.binding_of(key)?.as_ref().is_some_and(is_unsettled))
     {
         dependency.works = source.works_of(key)?;
+        if let Some(binding) = source.binding_of(key)? {
+            dependency.targets = binding::desired_clusters(&binding.spec)
+                .into_iter()
+                .map(str::to_owned)
+                .collect();
+        }
     }
     Ok(Some(dependency))
 }

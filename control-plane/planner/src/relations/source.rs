@@ -21,7 +21,7 @@ use serde_json::Value;
 
 use super::index::Index;
 use crate::{
-    input::{Snapshot, rollouts::Rollout},
+    input::rollouts::Rollout,
     memory::{ByCluster, TrackedBinding, TrackedWork},
     objects::policies::Policy,
 };
@@ -91,9 +91,6 @@ pub trait Source {
     /// Returns the propagation policies that may claim a template.
     fn policies_for(&self, template: &TemplateInfo) -> Vec<Arc<Policy>>;
 
-    /// Returns the namespace of the policy that a `dependsOn` in `namespace` means by a name, and the templates that it may claim.
-    fn named_policy(&self, namespace: &str, name: &str) -> Option<(String, Vec<Key>)>;
-
     fn binding_of(&self, key: &Key) -> Result<Option<TrackedBinding>, ReadError>;
 
     /// Returns the name that a template's binding has, or would get.
@@ -141,11 +138,4 @@ pub trait Source {
     fn staged_dependencies(&self, key: &Key) -> BTreeSet<Key>;
 
     fn autoscalers(&self, namespace: &str) -> Vec<FederatedHPA>;
-
-    /// Calls `read` with the snapshot of another template.
-    fn with_snapshot(
-        &self,
-        key: &Key,
-        read: &mut dyn FnMut(&Snapshot<'_>),
-    ) -> Result<(), ReadError>;
 }

@@ -24,8 +24,12 @@ impl fmt::Display for Prerequisite {
         write!(f, "waits for the policy {policy}, ")?;
         match why {
             Unmet::NoPolicy => write!(f, "which does not exist"),
-            Unmet::NoObject => write!(f, "which places nothing there"),
+            Unmet::Empty | Unmet::NoObject => write!(f, "which places nothing there"),
             Unmet::NotPlaced => write!(f, "which does not place {object} there"),
+            Unmet::JobLost => write!(f, "of which {object} was deleted without having completed"),
+            Unmet::RolledBack => write!(f, "of which {object} is rolled back"),
+            Unmet::NoStatus => write!(f, "of which {object} has no status there yet"),
+            Unmet::NotServing => write!(f, "of which {object} does not serve there"),
             Unmet::NotCurrent => write!(f, "of which {object} is not current there"),
             Unmet::NotHealthy => write!(f, "of which {object} is not healthy there"),
             Unmet::NotComplete => write!(f, "of which {object} is not complete"),
@@ -45,7 +49,7 @@ pub(super) fn state(
         .iter()
         .filter(|(_, prerequisite)| *prerequisite == first);
     let clusters = listed(clusters.map(|(name, _)| name.as_str()).collect::<Vec<_>>());
-    let state = if first.why <= Unmet::NotPlaced {
+    let state = if first.why.is_lasting() {
         WorkloadState::RolloutPaused
     } else {
         WorkloadState::RollingOut

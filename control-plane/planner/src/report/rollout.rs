@@ -244,6 +244,7 @@ impl Note {
             Self::ClusterFailed(one) => format!("Revision {} is not healthy in cluster {} of stage {}: {}", one.revision, one.name, one.stage, one.message),
             Self::Failed(failure, pending) if pending.is_empty() => failure.sentence(),
             Self::Failed(failure, pending) => format!("{} The rollback is not complete in {}.", failure.sentence(), list(pending)),
+            Self::HasFirstPods => format!("Revision {n} has its first pods, and is judged now."),
             Self::Resumed => format!("Revision {n} goes on, because what paused it has ended."),
             Self::Succeeded => format!("Revision {n} has passed all stages."),
             Self::FollowsRollback { neighbour, stable, except } => format!(
@@ -267,6 +268,7 @@ impl Note {
             Self::PreflightIncomplete(clusters) => format!("Revision {n} has had no preflight in {}.", list(clusters)),
             Self::AwaitsData(clusters) => format!("Waiting for the metrics of {}.", list(clusters)),
             Self::AwaitsMeasurement(clusters) => format!("Waiting for the checks to pass in {}.", list(clusters)),
+            Self::AwaitsHeartbeat(clusters) => format!("Waiting for a heartbeat from {}.", list(clusters)),
             Self::AwaitsSoak(Some(end)) => format!("Waiting for the soak to end at {end}."),
             Self::AwaitsSoak(None) => "Waiting for the soak to end.".to_owned(),
             Self::AwaitsNeighbour(neighbour) => format!("Revision {n} has passed all stages, and waits for the rollout of {}.", neighbour.clause()),
@@ -293,6 +295,7 @@ impl Note {
             Self::Failed(..) | Self::FollowsRollback { .. } | Self::PreflightRejected(_) => {
                 ("RolloutPaused", "", true)
             }
+            Self::HasFirstPods => ("RolloutStarted", "/pods", false),
             Self::Resumed => ("RolloutResumed", "", false),
             Self::Succeeded => ("RolloutSucceeded", "", false),
             _ => return None,

@@ -1,4 +1,4 @@
-//! Keeps the content of a cluster for which `relations::depends_on` has found an unmet prerequisite. Scaling and suspending go on.
+//! Keeps the content of a cluster for which `relations::order` has found an unmet prerequisite. Scaling and suspending go on.
 
 use evenkeel_interpreter::Interpreter;
 use evenkeel_render::work;
@@ -6,8 +6,7 @@ use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 
 use super::Revision;
-use crate::wait::Wait;
-use crate::{input::depends_on::order_of, memory::TrackedWork};
+use crate::{input::depends_on::order_of, memory::TrackedWork, wait::Wait};
 
 /// How many earlier contents a Work remembers.
 const MAX_EARLIER: usize = 5;

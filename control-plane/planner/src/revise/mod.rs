@@ -1,6 +1,7 @@
 //! Revise: which content may each cluster have? This pass alone advances rollouts and chooses manifests.
 
 pub mod baseline;
+pub(crate) mod configuration;
 pub(crate) mod depends_on;
 pub(crate) mod guards;
 pub mod paused;
@@ -153,6 +154,7 @@ impl<'a> Revision<'a> {
             && self.job.completions.is_empty()
             && self.facts.snapshot.pod_labels.is_none()
             && self.facts.snapshot.awaited_dependencies.is_empty()
+            && self.facts.snapshot.rollout.withheld_in.is_empty()
             && self.earlier_claims().is_empty()
             && self.facts.snapshot.order.prerequisites.is_empty()
     }
@@ -216,13 +218,14 @@ impl<'a> Revision<'a> {
             return Err(Wait::Dependency(dependency.clone()));
         }
         let work = if self.selector.is_withheld(cluster) {
-            let scaled = |current| {
-                self.only_scaled(
-                    current,
-                    &self.render(Selection::Unstaged, cluster, sized).ok()?,
-                )
-            };
-            current.and_then(scaled).ok_or(Wait::Rollout)?
+            let current = current.ok_or(Wait::Rollout)?;
+            let next = self
+                .render(Selection::Unstaged, cluster, sized)
+                .map_err(|_| Wait::Rollout)?;
+            match self.only_scaled(current, &next) {
+                Some(scaled) => scaled,
+                None => stopped_like(current.without_status(), &next).ok_or(Wait::Rollout)?,
+            }
         } else {
             self.render(selection, cluster, sized)
                 .map_err(Wait::Unrenderable)?
@@ -313,6 +316,7 @@ impl<'a> Revision<'a> {
         }
         let cells = needs_cells(sized, name, current).then(|| "true".to_owned());
         work::annotate(&mut work, REPORT_CELLS_ANNOTATION, cells);
+        configuration::mark(&mut work, &self.selector, cluster);
         paused::resume(&mut work, &self.selector, selection, name);
         snapshot.restrictions.limit_conflict_resolution(&mut work);
         if let Some(current) = current {
@@ -378,13 +382,13 @@ impl<'a> Revision<'a> {
         self.resized(current, next)
     }
 
-    /// Returns the `current` Work with what of the `next` no wait for a content holds back: its replicas and its suspension.
+    /// Returns the `current` Work with what of the `next` no wait for a content holds back: its replicas, and what stops it.
     fn with_content_of(&self, current: &TrackedWork, next: &TrackedWork) -> TrackedWork {
         let mut kept = self
             .resized(current, next)
             .unwrap_or_else(|| current.without_status());
         kept.spec.suspend_dispatching = next.spec.suspend_dispatching;
-        kept
+        stopped_like(kept.clone(), next).unwrap_or(kept)
     }
 
     /// Returns the `current` Work with the replicas of the `next`, and no other change.
@@ -406,6 +410,21 @@ impl<'a> Revision<'a> {
         );
         Some(work)
     }
+}
+
+/// Returns a Work with the `suspend` of the `next`, if that stops it.
+fn stopped_like(mut work: TrackedWork, next: &TrackedWork) -> Option<TrackedWork> {
+    if next.spec.workload.manifests.first()?["spec"]["suspend"] != true {
+        return None;
+    }
+    work.spec
+        .workload
+        .manifests
+        .first_mut()?
+        .get_mut("spec")?
+        .as_object_mut()?
+        .insert("suspend".to_owned(), true.into());
+    Some(work)
 }
 
 /// Returns whether the agent is to report where the pods of a cluster's copy are.

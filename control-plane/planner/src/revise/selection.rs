@@ -11,7 +11,7 @@ use serde_json::Value;
 use crate::{
     input::{
         Snapshot, find_cluster,
-        rollouts::{Dependency, Dependent, Rollout, selects_pods, strategy_name},
+        rollouts::{Dependency, Dependent, Rollout, adds, selects_pods, strategy_name},
     },
     memory::{TrackedBinding, TrackedWork},
     objects::binding::is_placed_in,
@@ -92,9 +92,11 @@ impl<'a> Selector<'a> {
 
     /// Returns whether a cluster may run no revision yet.
     pub(crate) fn is_withheld(&self, cluster: &ClusterView) -> bool {
-        self.stored
-            .is_some_and(|status| self.own().revision_for(status, cluster) == 0)
-            && !self.follows_dependents(cluster)
+        let has_no_revision = self
+            .stored
+            .is_some_and(|status| self.own().revision_for(status, cluster) == 0);
+        (has_no_revision && !self.follows_dependents(cluster))
+            || self.snapshot.rollout.withheld_in.contains(&cluster.name)
     }
 
     /// Returns whether the template's own rollout keeps its latest revision from a cluster.
@@ -126,6 +128,9 @@ impl<'a> Selector<'a> {
         let content = match (self.for_dependents(cluster), self.stored) {
             (Some(_), _) if self.is_frozen(cluster) => return Selection::Undecided(latest),
             (Some(content), _) => content,
+            (None, Some(status)) if self.has_returned_with_latest(status, cluster) => {
+                self.content_of(status, status.revision)
+            }
             (None, Some(status)) => {
                 self.content_of(status, self.effective_revision(status, cluster))
             }
@@ -139,6 +144,39 @@ impl<'a> Selector<'a> {
             Some(content) => Selection::Earlier(content),
             None => Selection::Missing,
         }
+    }
+
+    /// Returns whether a cluster has left an open stage with the running revision, and is in the placement again. It keeps that
+    /// revision, although the rollout has forgotten it.
+    pub(super) fn has_returned_with_latest(
+        &self,
+        status: &StagedRolloutStatus,
+        cluster: &ClusterView,
+    ) -> bool {
+        if !status.is_running() || status.cluster(&cluster.name).is_some() {
+            return false;
+        }
+        let objects = status.objects(status.revision);
+        let has_new_template = objects.first() != status.objects(status.stable_revision).first();
+        let stage = self
+            .own()
+            .strategy
+            .as_ref()
+            .map(|strategy| &strategy.stage_of(cluster).name);
+        let work = self
+            .snapshot
+            .works
+            .get(&cluster.name)
+            .filter(|work| work.metadata.deletion_timestamp.is_none());
+        has_new_template
+            && status
+                .stages
+                .iter()
+                .any(|opened| Some(&opened.name) == stage)
+            && self
+                .content_of(status, status.revision)
+                .zip(work)
+                .is_some_and(|(content, work)| content.is_in(work))
     }
 
     /// Returns the content that the rollouts of dependents want in a cluster, or `None` if none has the template there. The inner
@@ -256,6 +294,7 @@ impl<'a> Selector<'a> {
     /// Returns whether a cluster follows the rollout of a dependent, and therefore not the template's own.
     pub(super) fn follows_dependents(&self, cluster: &ClusterView) -> bool {
         self.for_dependents(cluster).is_some()
+            || self.snapshot.rollout.withheld_in.contains(&cluster.name)
     }
 
     /// Returns the template's content in a revision of its own rollout.
@@ -334,7 +373,9 @@ impl<'a> Selector<'a> {
                     .works
                     .get(cluster)
                     .filter(|work| work.metadata.deletion_timestamp.is_none());
+                let is_added = adds(status, object) && dependency.targets.contains(cluster);
                 if work.is_none()
+                    && !is_added
                     && !(self.binding.spec.propagate_deps
                         && !selects_pods(&object.group, &object.kind)
                         && self.own().is_in_motion()

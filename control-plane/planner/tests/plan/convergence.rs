@@ -95,8 +95,10 @@ proptest! {
                     let mut clusters = world.fleet.iter();
                     clusters.any(|cluster| cluster.name == *name && cluster.ready)
                 };
-                let replaced = !decided.is_empty() && decided.iter().all(is_ready);
-                prop_assert!(tasks.is_empty() || !replaced);
+                // A placement that has failed keeps what is left of the earlier one, which replaces nothing.
+let is_scheduled = world.condition("Scheduled").0 == "True";
+let replaced = is_scheduled && !decided.is_empty() && decided.iter().all(is_ready);
+                prop_assert!(tasks.is_empty() || !replaced, "{tasks:?}");
                 decided.extend(tasks.iter().map(|task| task.from_cluster.clone()));
                 decided.sort();
                 prop_assert_eq!(works, decided);

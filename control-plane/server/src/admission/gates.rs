@@ -17,7 +17,7 @@ const POLICY_GROUP: &str = "policy.karmada.io";
 
 pub(crate) struct GateChecks(pub Store);
 
-fn is_policy(attributes: &Attributes) -> bool {
+pub(super) fn is_policy(attributes: &Attributes) -> bool {
     attributes.group == POLICY_GROUP && attributes.resource.ends_with("propagationpolicies")
 }
 
@@ -30,7 +30,7 @@ fn policy_key(namespace: Option<&str>, name: &str) -> Key {
     Key::new(Resource::new(POLICY_GROUP, plural), namespace, name)
 }
 
-fn key_of(attributes: &Attributes, policy: &Value) -> Key {
+pub(super) fn key_of(attributes: &Attributes, policy: &Value) -> Key {
     policy_key(
         Some(&*attributes.namespace).filter(|name| !name.is_empty()),
         text(&policy["metadata"]["name"]),

@@ -1,5 +1,6 @@
 //! Admission rules that keep a user within their permissions, and one command from destroying data or from silently doing nothing.
 
+mod approvals;
 mod authorship;
 mod autoscaling;
 mod deletion;
@@ -20,6 +21,7 @@ mod upgrade;
 mod upgraded_versions;
 mod work;
 
+pub(crate) use approvals::ApprovalGuard;
 pub(crate) use authorship::PolicyAuthorship;
 
 pub(crate) use autoscaling::AutoscalerChecks;

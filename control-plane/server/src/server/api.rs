@@ -134,6 +134,10 @@ pub(super) fn build(
             confirms_deletion: settings.hosted_confirm_deletion,
         }))
         .admission(Arc::new(admission::WorkFinalizer(store.clone())))
+        .admission(Arc::new(admission::ApprovalGuard {
+            store: store.clone(),
+            authorizers: Arc::clone(&chains.authorizers),
+        }))
         .admission(Arc::new(admission::GateChecks(store.clone())))
         .admission(Arc::new(admission::TrafficChecks(store.clone())))
         .admission(Arc::new(admission::UpgradedVersions))

@@ -453,6 +453,7 @@ impl ControllerContext {
             &self.client,
             Arc::clone(&scheduler),
             &self.operations.inquiries,
+            Arc::clone(&self.operations.inspector.clouds),
         )
         .map_err(ServeError::MissingKind)?;
         traffic::start(&runtime, &self.client, &scheduler).map_err(ServeError::MissingKind)?;

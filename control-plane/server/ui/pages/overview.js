@@ -3,6 +3,7 @@
 import { h } from "../dom.js";
 import { ago, count } from "../format.js";
 import { address, badge, heading, link, muted, notice, reported, section } from "../widgets.js";
+import { releaseDecision } from "./release.js";
 import { stateBadge, templateLink, urgency } from "./state.js";
 import { emergencyStop } from "./stop.js";
 
@@ -11,13 +12,13 @@ function subject(problem, mayReadClusters) {
   const { kind, namespace, name } = problem;
   // An autoscaler and a GlobalEndpoint have no page of their own.
   const isFleet = !problem.binding && (!namespace || kind.endsWith("FederatedHPA") || kind === "GlobalEndpoint");
-  const page = { HostedCluster: ["hosted", name], FleetUpgrade: ["upgrades"], Cluster: mayReadClusters && ["clusters", name] }[kind];
+  const page = { HostedCluster: ["hosted", name], FleetUpgrade: ["upgrades"], Namespace: ["workloads", name], Cluster: mayReadClusters && ["clusters", name] }[kind];
   const own = !isFleet && !["Leftover", "SecondInstance"].includes(problem.state) ? templateLink(problem) : page ? link(page, name) : name;
   return h("strong", h("span.muted", `${kind} `), namespace && [link(["workloads", namespace], namespace), " / "], own);
 }
 
-/** @param {Problem} problem @param {boolean} mayReadClusters */
-function problemItem(problem, mayReadClusters) {
+/** @param {import("../page.js").Page} page @param {Problem} problem @param {boolean} mayReadClusters */
+function problemItem(page, problem, mayReadClusters) {
   const { kind, namespace, name, state, severity, message, since, nextStep, affected, affectedCount } = problem;
   const tone = severity === "Critical" ? "bad" : "warn";
   const item = (/** @type {Summary} */ one) => h("li", h("span", `${one.kind} ${one.namespace && `${one.namespace} / `}`, templateLink(one)), stateBadge(one.state));
@@ -29,6 +30,7 @@ function problemItem(problem, mayReadClusters) {
     message && h("p", message),
     affectedCount > 0 &&
       h("details", { open: affectedCount <= 5 }, h("summary", `It affects ${count(affectedCount, "object")}`), h("ul.affected", affected.map(item), affectedCount > affected.length && h("li", `and ${affectedCount - affected.length} more`))),
+    kind === "Namespace" && state === "NeedsApproval" && releaseDecision(page, name),
     h("small", "Next: ", command ? [h("code", command), rest] : nextStep),
   );
 }
@@ -76,7 +78,7 @@ export function overviewPage(page) {
       clusters === 0 && notice("neutral", ["No cluster has joined yet. ", link(["add-cluster"], "Add a cluster"), "."]),
       section(
         "What needs attention",
-        problemCount === 0 ? h("p", badge("good", "Nothing needs attention.")) : h("ul.problems", problems.map((problem) => problemItem(problem, typeof clusters === "number"))),
+        problemCount === 0 ? h("p", badge("good", "Nothing needs attention.")) : h("ul.problems", problems.map((problem) => problemItem(page, problem, typeof clusters === "number"))),
         problemCount > problems.length && muted(`${problemCount - problems.length} more are not shown.`),
       ),
       leftBehindSection(status),

@@ -29,6 +29,8 @@ export function rolloutSection(page, namespace, name, report, query) {
   /** @type {{value?: Diff, error?: import("../api.js").ApiError}} */
   const { value: diff, error } = page.report("diff", query);
   const waiting = report.revision === revision ? report.waitingStage : undefined;
+  const running = report.revision === revision ? report.runningStage : undefined;
+  const undecided = waiting ?? running;
 
   /** The buttons wait for the diff of their revision, so that nobody decides on another one. @param {string} stage */
   function decision(stage) {
@@ -41,9 +43,9 @@ export function rolloutSection(page, namespace, name, report, query) {
     return h(
       "div.actions.decision",
       { key: revision },
-      button(page, `Approve revision ${revision}`, decide(false), { style: "primary" }),
-      phase === "Progressing" && button(page, `Reject revision ${revision}`, decide(true), { style: "danger" }),
-      h("span.muted", `Approving opens the stage ${stage}.${phase === "Progressing" ? " Rejecting rolls the revision back." : ""}`),
+      waiting && button(page, `Approve revision ${revision}`, decide(false), { style: "primary" }),
+      running && button(page, `Reject revision ${revision}`, decide(true), { style: "danger" }),
+      h("span.muted", [waiting && `Approving opens the stage ${stage}.`, running && "Rejecting rolls the revision back."].filter(Boolean).join(" ")),
     );
   }
 
@@ -73,6 +75,6 @@ export function rolloutSection(page, namespace, name, report, query) {
     h("ol.stages", [...new Set(order)].map(stageItem)),
     checkPlots(rollout.status.checks?.filter((check) => check.revision === revision)),
     diff ? diff.isStaged && diffView(diff) : phase !== "Succeeded" && pending(error, "the diff"),
-    waiting && decision(waiting),
+    undecided && decision(undecided),
   );
 }

@@ -71,6 +71,7 @@ impl World {
                     version: "v1.34.0".into(),
                     nodes: Some(NodeReport::default()),
                     is_trusted: true,
+                    silence: Some(0),
                     ..Member::default()
                 },
             )

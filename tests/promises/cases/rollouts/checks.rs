@@ -2,7 +2,7 @@
 
 use super::*;
 
-const PROVIDER: &str =
+pub(super) const PROVIDER: &str =
     "{apiVersion: rollout.evenkeel.io/v1alpha1, kind: MetricProvider, metadata: {name: local},
     spec: {service: {namespace: monitoring, name: prometheus, port: 9090}}}";
 const FAILURES: &str = "/status/checks/0/failures";
@@ -14,7 +14,7 @@ async fn start(fleet: &Fleet, canary: &str, spec: &str) {
     wait_for_rollout(fleet).await;
 }
 
-fn checked(soak: &str, failure_limit: u32) -> String {
+pub(super) fn checked(soak: &str, failure_limit: u32) -> String {
     format!(
         "soak: {soak}, checks: [{{name: errors, provider: local, query: 'errors{{app=\"${{workload.name}}\"}}', max: 0.1, interval: 15s, failureLimit: {failure_limit}}}]"
     )

@@ -1,7 +1,10 @@
 //! Staged rollouts to a canary `m1` and a production cluster `m2`.
 
+mod additions;
 mod checks;
+mod configuration;
 mod dependencies;
+mod evidence;
 mod gates;
 mod services;
 mod stages;

@@ -75,7 +75,7 @@ impl Checker {
         }
         let Some(after) = after else { return };
         if before.is_none_or(|before| before.image != after.image) {
-            self.check_order(cluster, &written, after.image);
+            self.check_order(cluster, &written, after.image, before.is_none());
             if cluster != Cluster::CANARY {
                 self.check_gates(cluster, &written, after);
             }

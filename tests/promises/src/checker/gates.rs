@@ -12,6 +12,9 @@ use crate::history::{
     upgrade::is_window_open,
 };
 
+/// How old a heartbeat may be when a stage opens.
+const FRESH: Time = 15;
+
 impl Checker {
     /// Returns when a user wrote a version of an application, if that version has to pass the stages.
     fn staged_at(&self, app: &str, version: u32) -> Option<Time> {
@@ -67,7 +70,10 @@ impl Checker {
                 .setup
                 .stages_before(cluster)
                 .filter(|_| copy.replicas > 0);
-            earlier.find_map(|earlier| self.missing_proof(earlier, app, image.version, edited))
+            earlier.find_map(|earlier| {
+                self.missing_proof(earlier, app, image.version, edited)
+                    .or_else(|| self.stale_proof(earlier, cluster, app, copy, edited))
+            })
         };
         let Some((rule, why)) = found else { return };
         self.report(rule, app, None, format!("gets {image} in {cluster}, {why}"));
@@ -134,6 +140,60 @@ impl Checker {
         }
     }
 
+    /// Returns why the proof of an earlier stage, which has the one cluster `earlier`, is not fresh when a copy is updated in `cluster`.
+    fn stale_proof(
+        &self,
+        earlier: Cluster,
+        cluster: Cluster,
+        app: &str,
+        copy: &Copy,
+        edited: Time,
+    ) -> Option<(Rule, String)> {
+        let key = (app.to_owned(), copy.image.version);
+        let proven = *self.held(earlier).proven.get(&key)?;
+        let is_staged = |intent: &Intent, written: &Written| {
+            written.app.policy.strategy.is_some() && intent.allows(written, earlier)
+        };
+        let is_cut_off_since = |start: Time| {
+            self.intent
+                .always(start, |intent| intent.cut_off.contains(&earlier))
+        };
+        if !self.has_throughout(app, copy.image.version, edited, is_staged) {
+            return None;
+        }
+        if is_cut_off_since(proven + SOAK - 2) {
+            return Some((
+                Rule::StaleEvidence,
+                format!("although nothing has been heard of {earlier} since before its soak ended"),
+            ));
+        }
+        // Only the first cluster of a stage needs fresh evidence, and only an update that nothing has delayed was decided just now.
+        let is_first = self.setup.clusters().all(|other| {
+            let is_beside = other != cluster
+                && self.setup.stages_before(other).count()
+                    >= self.setup.stages_before(cluster).count();
+            !is_beside
+                || (self.horizon(other) == self.now - DELIVERY
+                    && self.held(other).live(app).is_some_and(|copy_there| {
+                        copy_there.created < edited && copy_there.image != copy.image
+                    }))
+        });
+        let team = self.written(app)?.app.team();
+        let may_be_held = self.setup.has(Setting::Ordered)
+            || self.setup.has(Setting::SharedSecrets)
+            || self.intent.ever(0, |intent| {
+                intent.quotas.contains_key(&team) || intent.restrictions.contains_key(&team)
+            });
+        let is_prompt =
+            self.horizon(cluster) == self.now - DELIVERY && copy.created < edited && !may_be_held;
+        (is_first && is_prompt && is_cut_off_since(self.now - DELIVERY - FRESH)).then(|| {
+            (
+                Rule::StaleEvidence,
+                format!("although {earlier} has long been silent"),
+            )
+        })
+    }
+
     /// No copy is updated to an image that one of the application's clusters would reject, if that cluster could always be asked.
     pub(super) fn check_preflight(&mut self, cluster: Cluster, app: &str, image: Image) {
         let is_tried = self.setup.has(Setting::Preflight) && image.is_rejected();
@@ -176,8 +236,15 @@ impl Checker {
         }
     }
 
-    /// A copy gets an image only in a cluster in which the base that was written with it, or a later one, has served.
-    pub(super) fn check_order(&mut self, cluster: Cluster, written: &Written, image: Image) {
+    /// A copy gets an image only in a cluster in which the base that was written with it, or a later one, has served. For a
+    /// further copy of an image that another cluster has had, any base will do.
+    pub(super) fn check_order(
+        &mut self,
+        cluster: Cluster,
+        written: &Written,
+        image: Image,
+        is_new_copy: bool,
+    ) {
         let app = written.app.name.as_str();
         let first = self
             .intent
@@ -189,8 +256,18 @@ impl Checker {
         else {
             return;
         };
+        let has_had_image = |other: Cluster| {
+            other != cluster
+                && self
+                    .held(other)
+                    .images
+                    .contains(&(app.to_owned(), image.version))
+        };
+        let is_further_copy = is_new_copy && self.setup.clusters().any(has_had_image);
         let mut proven = self.held(cluster).proven.keys();
-        if !proven.any(|(name, version)| *name == base.name && *version >= base.image.version) {
+        if !proven.any(|(name, version)| {
+            *name == base.name && (is_further_copy || *version >= base.image.version)
+        }) {
             let message = format!(
                 "gets {image} in {cluster}, where {} of its base has not served",
                 base.image

@@ -87,6 +87,11 @@ impl Checker {
             .extend(after.clone().map(|after| (app.to_owned(), after)));
         let [before, after] = [before, after].map(|copy| copy.filter(|copy| !copy.is_terminating));
         let held = &mut self.members[cluster.0];
+        held.images.extend(
+            after
+                .as_ref()
+                .map(|copy| (app.to_owned(), copy.image.version)),
+        );
         let replicas = after.as_ref().map_or(0, |copy| copy.replicas);
         (held.replicas.entry(app.to_owned()).or_default()).set(self.now, replicas);
         held.record_proof(app, self.now);

@@ -43,6 +43,7 @@ pub enum Rule {
     ApprovalSkipped,
     CanarySkipped,
     SoakSkipped,
+    StaleEvidence,
     ConcurrencyExceeded,
     SuspendedCopyChanged,
     DependencyUnapproved,
@@ -122,6 +123,7 @@ impl Rule {
             ApprovalSkipped
             | CanarySkipped
             | SoakSkipped
+            | StaleEvidence
             | ConcurrencyExceeded
             | SuspendedCopyChanged
             | DependencyUnapproved

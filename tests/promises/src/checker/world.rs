@@ -45,6 +45,8 @@ pub struct Held {
     pub replicas: BTreeMap<String, Series<u32>>,
     /// When each version of an application's image first served with all the replicas of its copy.
     pub proven: BTreeMap<(String, u32), Time>,
+    /// The versions of each application's image that its copy has had.
+    pub images: BTreeSet<(String, u32)>,
     /// When each pod of an application has succeeded.
     pub succeeded: BTreeMap<String, Vec<Time>>,
     /// The applications that have had a pod for which the scheduler found no node.

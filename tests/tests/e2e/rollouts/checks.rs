@@ -177,3 +177,67 @@ async fn ready_pods_that_err_are_rolled_back_by_both_kinds_of_provider() {
         &["Measured", "RolledBack", "is above 0.1"],
     );
 }
+
+/// Answers like a managed Prometheus, which refuses unknown parameters, and passes on the head of each request that it takes.
+async fn managed(listener: TcpListener, requests: tokio::sync::mpsc::UnboundedSender<String>) {
+    while let Ok((mut connection, _)) = listener.accept().await {
+        let mut head = vec![0; 16 << 10];
+        let length = connection.read(&mut head).await.unwrap();
+        let head = String::from_utf8_lossy(&head[..length]).into_owned();
+        let sample = json!([evenkeel_member::clock::now().as_second(), "0"]);
+        let body = json!({"status": "success", "data": {"resultType": "scalar", "result": sample}});
+        let code = if head.contains("nocache") { 400 } else { 200 };
+        drop(
+            connection
+                .write_all(format!("HTTP/1.0 {code} Done\r\n\r\n{body}").as_bytes())
+                .await,
+        );
+        if code == 200 {
+            drop(requests.send(head));
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_managed_prometheus_is_asked_with_the_credential_of_its_cloud() {
+    let fleet = start(&[], &checked("managed", "1h")).await;
+    let hub = &fleet.hub;
+    let port = free_port();
+    let (sender, mut requests) = tokio::sync::mpsc::unbounded_channel();
+    tokio::spawn(managed(
+        TcpListener::bind(("127.0.0.1", port)).await.unwrap(),
+        sender,
+    ));
+    let provider = |host: &str, data: &str| {
+        format!("{{apiVersion: v1, kind: Secret, metadata: {{name: {name}}}, stringData: {{{data}}}}}
+---
+{{apiVersion: rollout.evenkeel.io/v1alpha1, kind: MetricProvider, metadata: {{name: managed}},
+  spec: {{url: 'http://{host}:{port}/workspaces/ws-1', secretRef: {{namespace: $NS, name: {name}}}}}}}", name = format!("credential-{}", data.len()))
+    };
+    let keys = "amazonec2credentialConfig-accessKey: AKIAEXAMPLE, amazonec2credentialConfig-secretKey: secret, amazonec2credentialConfig-defaultRegion: eu-west-1";
+    hub.apply(&provider("localhost", keys)).await;
+    hub.apply(&deployment("replicas: 1", APP)).await;
+    fleet
+        .apply_policy("apps/v1/Deployment", "m1, m2", "", STAGED)
+        .await;
+    wait_for_rollout(&fleet).await;
+    hub.run("set image deployment/web app=next").await;
+    hub.wait_for_text(ROLLOUT, "a cloud credential is sent only to")
+        .await;
+
+    hub.apply(&provider("127.0.0.1", keys)).await;
+    let signed = requests.recv().await.unwrap();
+    assert_has(
+        &signed,
+        &[
+            "GET /workspaces/ws-1/api/v1/query?query=",
+            "AWS4-HMAC-SHA256 Credential=AKIAEXAMPLE/",
+            "/eu-west-1/aps/aws4_request",
+            "x-amz-date",
+        ],
+    );
+    hub.wait_for_text(ROLLOUT, "Waiting for the soak").await;
+    // A proxy in front of such an API needs no cloud credential, and may pass unknown parameters on.
+    hub.apply(&provider("127.0.0.1", "token: plain")).await;
+    while !requests.recv().await.unwrap().contains("Bearer plain") {}
+}

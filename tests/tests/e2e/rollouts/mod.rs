@@ -1,5 +1,6 @@
 //! Staged rollouts and the history of workloads, on real members.
 
+mod approvals;
 mod checks;
 mod history;
 mod input;

@@ -1,6 +1,6 @@
 //! Dry runs that the members' own admission answers.
 
-use evenkeel_tests::harness::eventually;
+use evenkeel_tests::harness::{eventually, manifests::own_policy};
 use serde_json::Value;
 
 use super::{
@@ -162,4 +162,103 @@ async fn files_are_judged_as_their_apply_would_end() {
             &[expected],
         );
     }
+}
+
+/// Lets only the controllers of Kubernetes create pods, and refuses a storage class.
+const BY_CONTROLLERS: &str = r#"
+{apiVersion: admissionregistration.k8s.io/v1, kind: ValidatingAdmissionPolicy, metadata: {name: $NS}, spec: {
+  matchConstraints: {resourceRules: [{apiGroups: [''], apiVersions: [v1], operations: [CREATE], resources: [pods, persistentvolumeclaims]}]},
+  validations: [{expression: "request.userInfo.username.startsWith('system:serviceaccount:kube-system:')", message: only for controllers},
+    {expression: "!has(object.spec.storageClassName)", message: no such class}]}}
+---
+{apiVersion: admissionregistration.k8s.io/v1, kind: ValidatingAdmissionPolicyBinding, metadata: {name: $NS}, spec: {policyName: $NS,
+  validationActions: [Deny], matchResources: {namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: $NS}}}}}"#;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_preflight_tries_what_the_controllers_would_create_for_a_whole_chart() {
+    let fleet = Fleet::start(1).await;
+    let member = &fleet.m[0];
+    let judged = async |manifests: &str| {
+        preflight(&fleet, manifests)
+            .await
+            .unwrap_or_else(|printed| printed)
+    };
+    let requesting = |cpus: &str| {
+        deployment(
+            "replicas: 1",
+            &format!(
+                "containers: [{{name: app, image: app, resources: {{requests: {{cpu: {cpus}}}}}}}]"
+            ),
+        )
+    };
+    fleet
+        .apply_policy(
+            "apps/v1/Deployment apps/v1/StatefulSet v1/ConfigMap",
+            "m1",
+            "",
+            "",
+        )
+        .await;
+    fleet.hub.apply(&requesting("100m")).await;
+    fleet.hub.wait_for_available("web", 1).await;
+    member.run("create quota q --hard requests.cpu=150m").await;
+    member
+        .wait_for_value("v1/resourcequotas/q", "/status/used/requests.cpu", "100m")
+        .await;
+    for resource in [
+        "validatingadmissionpolicies",
+        "validatingadmissionpolicybindings",
+    ] {
+        fleet.members[0].delete_on_drop(&format!("{ADMISSION}/{resource}/{}", fleet.hub.namespace));
+    }
+    member.apply(BY_CONTROLLERS).await;
+
+    let claims = "serviceName: db, volumeClaimTemplates: [{metadata: {name: data}, spec: {storageClassName: gold, accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}]";
+    let printed = eventually("the policy is in force", SETTLE_TIMEOUT, async || {
+        Some(judged(&workload("StatefulSet", "db", claims, APP)).await)
+            .filter(|printed| printed.contains("no such class"))
+            .ok_or("not yet".to_owned())
+    })
+    .await;
+    assert_has(&printed, &["in m1: its claims:"]);
+    assert_has(
+        &judged(&requesting("150m")).await,
+        &["1 accepted, 0 rejected"],
+    );
+    assert_has(
+        &judged(&requesting("151m")).await,
+        &["exceeded quota", "1 rejected"],
+    );
+    assert_has(
+        &judged(&requesting("1").replace("apps/v1", "apps/v2")).await,
+        &["Deployment web: no kind", "apps/v2"],
+    );
+    let after =
+        |name: &str, other: &str| own_policy(name, "", &format!("dependsOn: [{{name: {other}}}]"));
+    assert_has(
+        &judged(&[after("a", "b"), after("b", "a")].join("\n---\n")).await,
+        &["closes a cycle"],
+    );
+
+    let config_map = |index: usize, size: usize| {
+        format!(
+            "---\n{{apiVersion: v1, kind: ConfigMap, metadata: {{name: c{index}}}, data: {{text: {}}}}}\n",
+            "a".repeat(size)
+        )
+    };
+    let chart: String = (0..210)
+        .map(|index| config_map(index, if index < 5 { 700_000 } else { 1 }))
+        .collect();
+    assert_has(
+        &judged(&chart).await,
+        &["210 accepted, 0 rejected, 0 unchecked"],
+    );
+    assert_has(
+        &judged(&config_map(0, 1).repeat(2001)).await,
+        &["the limit is 2000"],
+    );
+    assert_has(
+        &judged(&config_map(0, 17 << 20)).await,
+        &["the limit is 16 MiB"],
+    );
 }

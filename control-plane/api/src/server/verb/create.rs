@@ -108,8 +108,8 @@ pub(crate) async fn insert(
     let is_recorded = request.is_external && sent.object.is_some();
     let record = is_recorded
         .then(|| {
-            let by = (&sent, Some(request.user.name.as_str()));
-            authorship::update(server.store(), (kind, &key), by, None, &object, false)
+            let by = (&sent, Some(&*request.user));
+            authorship::update(server, (kind, &key), by, None, &object, false)
         })
         .flatten();
     drop((object, sent));

@@ -468,9 +468,9 @@ pub(crate) async fn store(
     let record = is_recorded
         .then(|| {
             authorship::update(
-                server.store(),
+                server,
                 (kind, &current.key),
-                (&sent, request.is_external.then_some(&request.user.name)),
+                (&sent, request.is_external.then_some(&*request.user)),
                 Some((current, &old)),
                 &new,
                 is_unchanged,

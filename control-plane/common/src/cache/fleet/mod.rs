@@ -17,7 +17,10 @@ use std::{
 use evenkeel_placement::{capacity::nodes::NodeCapacity, fleet::ClusterView, topology::Topology};
 use evenkeel_planner::affected::{AffectedTemplates, affected_templates};
 use evenkeel_runtime::{Informer, Runtime, WorkQueue};
-use evenkeel_shared::pause::{EmergencyStop, Pause};
+use evenkeel_shared::{
+    health,
+    pause::{EmergencyStop, Pause},
+};
 use evenkeel_store::{Event, EventKind, Object, Resource};
 use parking_lot::{Mutex, RwLock};
 use tokio::{sync::watch, time::Instant};
@@ -55,6 +58,8 @@ pub struct Fleet {
     subscribers: Mutex<Vec<WorkQueue<Arc<str>>>>,
     /// When each cluster last became Ready, if this process observed the transition.
     ready_since: Mutex<HashMap<Arc<str>, Instant>>,
+    /// When each cluster last gave a sign of life to this leader.
+    heard: Mutex<HashMap<Arc<str>, Instant>>,
     /// Counts the changes that affect only a cluster's capacity or topology.
     capacity_changes: watch::Sender<u64>,
     /// When each cluster's resource summary last changed.
@@ -121,6 +126,28 @@ impl Fleet {
     /// Returns when a cluster last became Ready or was resumed, if this process observed the transition.
     pub fn ready_since(&self, name: &str) -> Option<Instant> {
         self.ready_since.lock().get(name).copied()
+    }
+
+    /// Records a heartbeat of a cluster that is `age` old, or a successful probe of one in push mode.
+    pub fn hear(&self, name: &str, age: Duration) {
+        let known = self
+            .clusters
+            .read()
+            .get_key_value(name)
+            .map(|(name, _)| Arc::clone(name));
+        if let Some((name, at)) = known.zip(Instant::now().checked_sub(age)) {
+            self.heard.lock().insert(name, at);
+        }
+    }
+
+    /// Returns the seconds since a cluster's last sign of life, rounded up. An agent renews its Lease whatever the state of its
+    /// member, so there is none while the member's API server does not answer.
+    pub fn silence(&self, name: &str) -> Option<i64> {
+        if !health::is_answering(self.get(name)?.ready.as_ref()?) {
+            return None;
+        }
+        let age = self.heard.lock().get(name)?.elapsed();
+        i64::try_from(age.as_secs() + 1).ok()
     }
 
     /// Identifies the last change by which a cluster may have become eligible for any template. Comparing two views does not show that
@@ -288,6 +315,7 @@ impl Fleet {
     fn remove(&self, name: &str) {
         self.capacity_reported.lock().remove(name);
         self.ready_since.lock().remove(name);
+        self.heard.lock().remove(name);
         let removed = {
             let mut clusters = self.clusters.write();
             *self.views.lock() = None;

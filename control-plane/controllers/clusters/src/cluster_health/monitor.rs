@@ -216,6 +216,7 @@ impl MonitorState {
             let ago = jiff::SignedDuration::try_from(now.saturating_sub(at)).unwrap_or_default();
             let last_heartbeat = wall.checked_sub(ago).unwrap_or(wall);
             self.tracker.record_heartbeat(&cluster, at, last_heartbeat);
+            monitor.fleet.hear(&cluster, now.saturating_sub(at));
         }
         if now >= self.next_check {
             self.next_check = now + monitor.config.period;

@@ -268,6 +268,9 @@ impl Prober {
             .probes
             .get_or_create(&Outcome { outcome })
             .inc();
+        if observation.is_healthy() {
+            self.fleet.hear(name, Duration::ZERO);
+        }
         if observation.is_healthy()
             && let Some(connection) = &mut state.connection
             && connection.agent.is_none()

@@ -190,6 +190,7 @@ impl Fleet for View<'_> {
                 .and_then(|text| serde_json::from_str(text).ok()),
             unready_nodes: nodes("totalNum").saturating_sub(nodes("readyNum")),
             is_trusted: simulations.trusts_reports_of(cluster),
+            silence: fleet.silence(cluster),
             is_drained: is_drained(&summary),
             has_upgrade_taints: object["metadata"]["annotations"][TAINTS_ANNOTATION].is_string(),
             hosted: hosted_of(store, cluster, &object).map(Arc::new),

@@ -1,6 +1,6 @@
 //! A running rollout or upgrade, as far as its gates concern it.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use evenkeel_control_plane_common::cache::{rollouts, upgrades};
 use evenkeel_shared::{
@@ -9,7 +9,7 @@ use evenkeel_shared::{
     rollout::{ClusterRolloutState, StagedRollout},
     upgrade::{FleetUpgrade, UpgradePhase, UpgradeState},
 };
-use evenkeel_stages::strategy::Strategy;
+use evenkeel_stages::{checks::MAX_WATCHED, strategy::Strategy};
 use evenkeel_store::{Key, Store};
 use jiff::Timestamp;
 use serde::Deserialize as _;
@@ -31,6 +31,10 @@ pub(super) struct Participant {
     pub name: String,
     pub stage: String,
     pub progress: Progress,
+    /// The earlier stages whose checks it has too.
+    pub stands_in_for: Vec<String>,
+    /// The time before which no measurement counts.
+    pub came: Option<Timestamp>,
 }
 
 pub(super) struct Change {
@@ -74,6 +78,8 @@ impl Change {
                 Some(ClusterRolloutState::Updated) => Progress::Passed,
                 _ => Progress::Other,
             },
+            stands_in_for: one.stands_in_for,
+            came: one.soak_start_time.map(|time| time.0),
             name: one.name,
             stage: one.stage,
         });
@@ -102,6 +108,8 @@ impl Change {
                 Some(UpgradeState::Upgraded) => Progress::Passed,
                 _ => Progress::Other,
             },
+            stands_in_for: Vec::new(),
+            came: one.return_time.or(one.start_time).map(|time| time.0),
             name: one.name,
             stage: one.stage,
         });
@@ -115,6 +123,18 @@ impl Change {
             checks: status.checks,
             preflight: Vec::new(),
         })
+    }
+
+    /// Returns the clusters that have passed, and are not measured any longer.
+    pub(super) fn unwatched(&self) -> BTreeSet<&str> {
+        let mut unwatched = BTreeSet::new();
+        for stage in &self.strategy.stages {
+            let passed = self.names(|cluster| {
+                cluster.stage == stage.name && cluster.progress == Progress::Passed
+            });
+            unwatched.extend(passed.into_iter().skip(MAX_WATCHED));
+        }
+        unwatched
     }
 
     /// Returns the names of some of the clusters.

@@ -1,4 +1,4 @@
-//! Measures the checks of soaking clusters, and dry-runs a revision in the clusters that have yet to get it.
+//! Measures the checks of the clusters that have a change, and dry-runs a revision in the clusters that have yet to get it.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -19,6 +19,7 @@ use evenkeel_stages::{
 use evenkeel_store::{Key, ListQuery, Scope, Store};
 use futures::{StreamExt as _, future::join_all, stream};
 use http::StatusCode;
+use jiff::Timestamp;
 use serde_json::json;
 
 use super::{
@@ -123,28 +124,31 @@ impl evenkeel_runtime::Controller for Controller {
 impl Controller {
     /// Measures the checks that are due. Also returns the time until the next of the others.
     async fn measure<'a>(&self, change: &'a Change) -> (Vec<Measured<'a>>, Option<Duration>) {
-        let (now, mut due, mut waits) = (clock::now(), Vec::new(), Vec::new());
+        let now = clock::now();
+        let unwatched = change.unwatched();
+        let mut due = Vec::new();
+        let mut waits = Vec::new();
         for cluster in &change.clusters {
-            let Progress::Soaking(since) = cluster.progress else {
-                continue;
+            let since = match cluster.progress {
+                Progress::Soaking(since) => since,
+                // A check that is added or edited after the soak is measured at once.
+                Progress::Passed if !unwatched.contains(cluster.name.as_str()) => {
+                    Some(Timestamp::UNIX_EPOCH)
+                }
+                _ => continue,
             };
-            let stage = change
+            let is_ready = self
+                .exchange
+                .fleet
+                .get(&cluster.name)
+                .is_some_and(|summary| summary.view.ready);
+            for check in change
                 .strategy
-                .stages
-                .iter()
-                .find(|one| one.name == cluster.stage);
-            for check in stage
-                .into_iter()
-                .flat_map(evenkeel_stages::strategy::Stage::checks)
+                .checks_of(&cluster.stage, &cluster.stands_in_for)
             {
                 match check.due_in(&change.checks, (&cluster.name, change.revision), since, now) {
                     // The metrics of a dead cluster say nothing about the change.
-                    Some(0)
-                        if (self.exchange.fleet.get(&cluster.name))
-                            .is_none_or(|one| !one.view.ready) =>
-                    {
-                        waits.push(RETRY_DELAY);
-                    }
+                    Some(0) if !is_ready => waits.push(RETRY_DELAY),
                     Some(0) => due.push((check, cluster)),
                     left => waits.extend(left.map(|left| Duration::from_secs(left.unsigned_abs()))),
                 }
@@ -159,22 +163,34 @@ impl Controller {
             return (Vec::new(), None);
         }
         let answers = due.into_iter().map(|(check, cluster)| async move {
-            let answer = match self.query(change, check, cluster) {
-                Ok(query) => {
-                    (self.providers.query(
-                        (&self.store, &self.exchange),
-                        &check.spec.provider,
-                        &cluster.name,
-                        query,
-                    ))
-                    .await
-                }
-                Err(why) => Err(why),
-            };
-            (check, cluster.name.as_str(), answer)
+            (
+                check,
+                cluster.name.as_str(),
+                self.ask(change, check, cluster).await,
+            )
         });
         let answers: Vec<_> = answers.collect();
         (join_all(answers).await, waits.into_iter().min())
+    }
+
+    /// Returns the value of a check in one cluster, or why there is none.
+    async fn ask(
+        &self,
+        change: &Change,
+        check: &Check,
+        cluster: &Participant,
+    ) -> Result<String, String> {
+        let query = self.query(change, check, cluster)?;
+        let sample = self
+            .providers
+            .query(
+                (&self.store, &self.exchange),
+                &check.spec.provider,
+                &cluster.name,
+                query,
+            )
+            .await?;
+        checks::value_of(sample, cluster.came, clock::now())
     }
 
     /// Returns the query of a check about one cluster.
@@ -307,8 +323,9 @@ impl Controller {
                     clock::now(),
                 );
             }
-            let unfinished = change.names(|one| one.progress != Progress::Passed);
-            checks::trim(&mut records, |cluster| !unfinished.contains(&cluster));
+            let unwatched = change.unwatched();
+            records.retain(|record| !unwatched.contains(record.cluster.as_str()));
+            checks::trim(&mut records);
             answers.retain(|known| tried.iter().all(|one| one.cluster != known.cluster));
             answers.extend_from_slice(tried);
             answers.sort_by(|a, b| a.cluster.cmp(&b.cluster));

@@ -16,6 +16,7 @@ mod requests;
 use std::{sync::Arc, time::Duration};
 
 use evenkeel_api::loopback::Client;
+use evenkeel_hosted::provider::Clouds;
 use evenkeel_planner::gates::{Manifests, Undeliverable};
 use evenkeel_runtime::Runtime;
 use evenkeel_shared::gates::{
@@ -36,6 +37,7 @@ pub fn start(
     client: &Client,
     scheduler: Arc<Scheduler>,
     endpoint: &Endpoint,
+    clouds: Arc<dyn Clouds>,
 ) -> Result<(), &'static str> {
     let table = client.server().registry().table();
     let exchange = Arc::new(Exchange::new(Arc::clone(scheduler.fleet())));
@@ -48,7 +50,7 @@ pub fn start(
     runtime.spawn(controller::Controller {
         store: runtime.store.clone(),
         client: client.clone(),
-        providers: providers::Providers::default(),
+        providers: providers::Providers::new(clouds),
         scheduler,
         exchange,
     });

@@ -1,16 +1,20 @@
 //! Sends a query to a MetricProvider: to its URL, or through the agent of the measured cluster to its Service.
 
-use std::collections::HashMap;
+use std::{collections::HashMap, sync::Arc};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use evenkeel_control_plane_common::cache::rollouts;
+use evenkeel_hosted::{
+    metrics::{self, SecretData},
+    provider::{Clouds, Target},
+};
 use evenkeel_member::{client::error_chain, prometheus};
 use evenkeel_shared::gates::{
-    checks::{MetricProvider, MetricProviderSpec},
+    checks::{MetricProvider, MetricProviderSpec, Sample},
     inquiry::Question,
 };
-use evenkeel_store::{Key, Resource, Revision, Store};
-use http::HeaderValue;
+use evenkeel_store::{Key, Object, Resource, Revision, Store};
+use http::{HeaderValue, Uri};
 use parking_lot::Mutex;
 use rustls::pki_types::{CertificateDer, pem::PemObject as _};
 use serde_json::Value;
@@ -26,14 +30,38 @@ struct Connection {
     built_from: (Revision, Option<Revision>),
     client: kube::Client,
     permits: Semaphore,
+    /// The credential of a managed Prometheus.
+    cloud: Option<Target>,
 }
 
-#[derive(Default)]
-pub(super) struct Providers(Mutex<HashMap<String, std::sync::Arc<Connection>>>);
+pub(super) struct Providers {
+    clouds: Arc<dyn Clouds>,
+    connections: Mutex<HashMap<String, Arc<Connection>>>,
+}
 
-fn connect(spec: &MetricProviderSpec, secret: Option<&Value>) -> Result<kube::Client, String> {
-    let url = spec.url.trim_end_matches('/').parse();
-    let mut config = kube::Config::new(url.map_err(|_| "its URL is invalid")?);
+fn data_of(secret: &Object) -> SecretData {
+    let secret: Value = serde_json::from_slice(&secret.json).unwrap_or_default();
+    let data = secret["data"].as_object().into_iter().flatten();
+    data.filter_map(|(key, value)| Some((key.clone(), STANDARD.decode(value.as_str()?).ok()?)))
+        .collect()
+}
+
+/// Returns the client of a provider, and its cloud credential if it has one.
+fn connect(
+    spec: &MetricProviderSpec,
+    secret: Option<&SecretData>,
+) -> Result<(kube::Client, Option<Target>), String> {
+    let url: Uri = spec
+        .url
+        .trim_end_matches('/')
+        .parse()
+        .map_err(|_| "its URL is invalid")?;
+    let cloud = metrics::target(
+        url.host().unwrap_or_default(),
+        url.scheme_str() == Some("https"),
+        secret,
+    )?;
+    let mut config = kube::Config::new(url);
     config.default_retry = false;
     let headers = spec.headers.iter().map(|(name, value)| {
         let value = HeaderValue::from_bytes(value.as_bytes()).ok()?;
@@ -43,9 +71,7 @@ fn connect(spec: &MetricProviderSpec, secret: Option<&Value>) -> Result<kube::Cl
         .collect::<Option<_>>()
         .ok_or("a header is invalid")?;
     if let Some(secret) = secret {
-        let read = |key: &str| {
-            String::from_utf8(STANDARD.decode(secret["data"][key].as_str()?).ok()?).ok()
-        };
+        let read = |key: &str| String::from_utf8(secret.get(key)?.clone()).ok();
         let user = &mut config.auth_info;
         user.token = read("token").map(|token| token.trim().to_owned().into());
         (user.username, user.password) = (read("username"), read("password").map(Into::into));
@@ -59,9 +85,9 @@ fn connect(spec: &MetricProviderSpec, secret: Option<&Value>) -> Result<kube::Cl
                 .filter(|all| !all.is_empty());
             config.root_cert =
                 Some(all.ok_or("the ca.crt of its Secret has no valid certificate")?);
-        } else if !has_credentials {
+        } else if !has_credentials && cloud.is_none() {
             return Err(
-                "its Secret has no token, no username with a password, and no ca.crt".to_owned(),
+                "its Secret has no token, no username with a password, no cloud credential and no ca.crt".to_owned(),
             );
         }
     }
@@ -69,10 +95,18 @@ fn connect(spec: &MetricProviderSpec, secret: Option<&Value>) -> Result<kube::Cl
     if spec.url.starts_with("http:") {
         config.root_cert = Some(Vec::new());
     }
-    kube::Client::try_from(config).map_err(|error| error_chain(&error))
+    let client = kube::Client::try_from(config).map_err(|error| error_chain(&error))?;
+    Ok((client, cloud))
 }
 
 impl Providers {
+    pub(super) fn new(clouds: Arc<dyn Clouds>) -> Self {
+        Self {
+            clouds,
+            connections: Mutex::default(),
+        }
+    }
+
     /// Returns the value of a query about a cluster, or why there is none.
     pub(super) async fn query(
         &self,
@@ -80,10 +114,10 @@ impl Providers {
         name: &str,
         cluster: &str,
         query: String,
-    ) -> Result<String, String> {
+    ) -> Result<Sample, String> {
         let stored = store.get(&Key::new(rollouts::providers(), None, name));
         let Some(stored) = stored else {
-            self.0.lock().remove(name);
+            self.connections.lock().remove(name);
             return Err(format!("the MetricProvider {name} does not exist"));
         };
         let unusable = |why: &str| format!("the MetricProvider {name} cannot be used: {why}");
@@ -101,7 +135,10 @@ impl Providers {
                 )
                 .await;
             return if answer.error.is_empty() {
-                Ok(answer.value)
+                Ok(Sample {
+                    value: answer.value,
+                    time: answer.time,
+                })
             } else {
                 Err(answer.error)
             };
@@ -119,13 +156,14 @@ impl Providers {
         let secret = secret.transpose()?;
         let built_from = (stored.revision, secret.as_ref().map(|one| one.revision));
         let connection = {
-            let mut connections = self.0.lock();
+            let mut connections = self.connections.lock();
             if connections
                 .get(name)
                 .is_none_or(|known| known.built_from != built_from)
             {
-                let secret = secret.and_then(|one| serde_json::from_slice(&one.json).ok());
-                let client = connect(&spec, secret.as_ref()).map_err(|why| unusable(&why))?;
+                let secret = secret.as_deref().map(data_of);
+                let (client, cloud) =
+                    connect(&spec, secret.as_ref()).map_err(|why| unusable(&why))?;
                 let permits = Semaphore::new(MAX_QUERIES);
                 connections.insert(
                     name.to_owned(),
@@ -133,6 +171,7 @@ impl Providers {
                         built_from,
                         client,
                         permits,
+                        cloud,
                     }
                     .into(),
                 );
@@ -143,6 +182,16 @@ impl Providers {
         let permit =
             tokio::time::timeout(super::ANSWER_TIMEOUT / 5, connection.permits.acquire()).await;
         let _permit = permit.map_err(|_| "the provider is too slow for all its queries")?;
-        prometheus::query(&connection.client, "", &query).await
+        let Some(target) = &connection.cloud else {
+            return prometheus::query(&connection.client, "", &query).await;
+        };
+        let path = prometheus::instant_query("", &query);
+        let url = format!("{}{path}", spec.url.trim_end_matches('/'));
+        let headers = self
+            .clouds
+            .query_headers(target, &url)
+            .await
+            .map_err(|error| unusable(&error.message))?;
+        prometheus::send(&connection.client, &path, &headers).await
     }
 }

@@ -14,6 +14,7 @@ mod gate_inputs;
 mod inputs;
 mod left_behind;
 pub mod metrics;
+mod order;
 mod pacing;
 mod queue;
 mod recent_writes;
@@ -152,8 +153,7 @@ impl Scheduler {
             self.inputs.related(subject),
             &mut snapshot,
             &mut context.watched,
-        )
-        .map_err(internal)?;
+        );
         for (edge, watched) in [
             (Edge::Awaits, &context.watched.awaited),
             (Edge::Selects, &context.watched.selected),
@@ -236,6 +236,8 @@ pub struct Controller {
     writer: Writer,
     cooldowns: Cooldowns,
     clock_steps: clock_step::ClockSteps,
+    /// Keeps an earlier state of the results from being stored after a later one.
+    job_results_lock: tokio::sync::Mutex<()>,
 }
 
 impl evenkeel_runtime::Controller for Controller {
@@ -326,6 +328,7 @@ impl Controller {
             scheduler,
             cooldowns: Cooldowns::default(),
             clock_steps: clock_step::ClockSteps::new(),
+            job_results_lock: tokio::sync::Mutex::default(),
         }
     }
 
@@ -358,6 +361,7 @@ impl Controller {
             return Ok(None);
         }
         let read_at = inputs.store.revision();
+        let ticket = inputs.relations.standings.ticket();
         let started_at = Instant::now();
         let mut watch = Stopwatch::start();
         let mut took = |stage| {
@@ -367,6 +371,7 @@ impl Controller {
 
         let subject = inputs.subject(kind, key)?;
         let (mut snapshot, context) = admission.run(|| self.scheduler.read(&subject))?;
+        Box::pin(self.publish_standing(key, ticket, &snapshot)).await?;
         took(Stage::Read);
         if let Some(plan) = self.next_shift(key, &snapshot) {
             drop(admission);
@@ -515,6 +520,8 @@ impl evenkeel_runtime::Controller for Standby {
         // The leader records the events.
         self.0.left_behind.take(&key);
         self.0.repairs.take(&key);
+        let standings = &self.0.inputs.relations.standings;
+        standings.publish(&key, standings.ticket(), None, true);
         self.0.queue.finish(&key, Outcome::default());
         self.0.invalidate_explanation(&key);
         self.0.reservations.follow_binding(&key);

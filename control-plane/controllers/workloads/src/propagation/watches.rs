@@ -86,6 +86,7 @@ impl Scheduler {
             handlers.push((resource, Self::override_policy_changed));
         }
         self.inputs.credentials.load(&self.inputs.store);
+        self.restore_job_results();
         let inputs = self.inputs.clone();
         runtime.spawn_task(async move { inputs.credentials.keep_stored(&inputs.store).await });
         for resource in credentials::referrers() {
@@ -171,6 +172,7 @@ impl Scheduler {
             Cause::Status
         } else {
             self.restores.see(event);
+            self.unsettle_standing(key);
             if self.is_synced() {
                 self.recent_writes.see_template(event);
             }
@@ -322,29 +324,11 @@ impl Scheduler {
         if self.is_synced() {
             self.recent_writes.see_policy(event);
         }
-        let key = &event.object.key;
-        let namespace = key.namespace().unwrap_or_default();
-        let mut named = Vec::new();
-        if event.kind != EventKind::Deleted
-            && let Ok(policy) =
-                decode::<evenkeel_shared::policy::PropagationPolicy>(&event.object.json)
-        {
-            named.extend(policy.spec.depends_on.into_iter().map(|other| other.name));
-        }
-        let is_reordered = self
-            .inputs
-            .relations
-            .order
-            .set_policy(namespace, key.name(), &named);
+        let is_edited = std::cell::Cell::new(false);
         self.inputs
             .policies
             .apply(event, |namespace, before, after| {
-                let dependents = self
-                    .inputs
-                    .relations
-                    .order
-                    .dependents(namespace, event.object.key.name());
-                self.queue.add_all(dependents);
+                is_edited.set(true);
                 for policy in before.into_iter().chain(after) {
                     if policy.undecodable {
                         // The selectors of an unreadable policy are unknown, so it may hold any template.
@@ -353,16 +337,7 @@ impl Scheduler {
                     self.enqueue_selected(namespace, &policy.spec.resource_selectors);
                 }
             });
-        // The cache does not have `dependsOn`. The bindings of the named policies record their place in the order too.
-        if is_reordered {
-            for name in named.iter().map(String::as_str).chain([key.name()]) {
-                let (_, templates) = self
-                    .inputs
-                    .named_policy(namespace, name)
-                    .unwrap_or_default();
-                self.queue.add_selected(templates);
-            }
-        }
+        self.follow_order(event, is_edited.get());
     }
 
     fn override_policy_changed(&self, event: &Event) {

@@ -248,6 +248,31 @@ impl Aws {
         sign::presign_url(request, &keys, Service::Sts, region, now, ttl)
     }
 
+    /// Returns the headers that sign a request to Amazon Managed Service for Prometheus.
+    pub(crate) async fn prometheus_headers(
+        &self,
+        request: Request<Bytes>,
+    ) -> Result<Vec<(String, String)>, CloudError> {
+        let keys = self.keys().await?;
+        let now = (self.shared.clock.0)();
+        let signed = sign::sign_request(
+            request,
+            &keys,
+            Service::Aps,
+            self.shared.endpoints.region(),
+            now,
+        )?;
+        let headers = signed.headers().iter();
+        Ok(headers
+            .map(|(name, value)| {
+                (
+                    name.to_string(),
+                    value.to_str().unwrap_or_default().to_owned(),
+                )
+            })
+            .collect())
+    }
+
     async fn keys(&self) -> Result<Arc<AccessKeys>, CloudError> {
         self.credential.keys(&self.shared).await
     }

@@ -49,6 +49,8 @@ pub enum Service {
     Sts,
     /// EC2, for subnets, images and launch templates.
     Ec2,
+    /// Amazon Managed Service for Prometheus, for the checks of rollouts.
+    Aps,
 }
 
 impl Service {
@@ -58,13 +60,14 @@ impl Service {
             Self::Eks => "eks",
             Self::Sts => "sts",
             Self::Ec2 => "ec2",
+            Self::Aps => "aps",
         }
     }
 
     /// Returns the version of the service's Query API, or an empty string for a REST API.
     pub(crate) const fn version(self) -> &'static str {
         match self {
-            Self::Eks => "",
+            Self::Eks | Self::Aps => "",
             Self::Sts => "2011-06-15",
             Self::Ec2 => "2016-11-15",
         }
@@ -75,6 +78,7 @@ impl Service {
             Self::Eks => "AWS_ENDPOINT_URL_EKS",
             Self::Sts => "AWS_ENDPOINT_URL_STS",
             Self::Ec2 => "AWS_ENDPOINT_URL_EC2",
+            Self::Aps => "AWS_ENDPOINT_URL_AMP",
         }
     }
 }

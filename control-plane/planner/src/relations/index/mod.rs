@@ -1,11 +1,12 @@
 //! The index of the relations between templates. It is in memory only, and is rebuilt from the store at a start.
 
 pub mod edges;
-pub mod order;
 pub mod presence;
 pub mod selectors;
 
-use self::{edges::Edges, order::PolicyOrders, presence::Presence, selectors::PodSelectors};
+use self::{edges::Edges, presence::Presence, selectors::PodSelectors};
+
+use super::order::{policies::PolicyOrders, standings::Standings};
 
 /// A relation from one object to others.
 #[derive(Clone, Copy)]
@@ -30,6 +31,7 @@ pub struct Index {
     pub presence: Presence,
     /// The policies and the templates that depend on a policy.
     pub order: PolicyOrders,
+    pub standings: Standings,
     pub selectors: PodSelectors,
     pub pod_labels: selectors::PodLabelIndex,
 }

@@ -1,6 +1,6 @@
 //! The policies and the templates that have a `dependsOn`.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque, hash_map::Entry};
 
 use evenkeel_shared::{gates::order::PolicyOrder, key::Key};
 use parking_lot::RwLock;
@@ -12,82 +12,201 @@ use crate::{
 };
 
 /// The namespace and the name of a policy. The namespace of a cluster-wide one is empty.
-type PolicyId = (String, String);
+pub type PolicyId = (String, String);
 
-struct OrderedTemplate {
-    order: PolicyOrder,
-    /// Whether it can use what it depends on, as a ConfigMap cannot.
-    is_user: bool,
+/// A policy that another depends on.
+pub(super) struct Link {
+    pub name: String,
+    /// The policy that the name means, if there is one.
+    pub policy: Option<PolicyId>,
+    /// Whether the dependent names it itself.
+    pub is_direct: bool,
+}
+
+/// A template whose policy has a `dependsOn`.
+#[derive(Clone)]
+pub(super) struct Dependent {
+    pub key: Key,
+    pub is_of_cluster_policy: bool,
+    /// Whether it runs pods or is a custom resource, as a ConfigMap or an Ingress is not.
+    pub is_workload: bool,
+}
+
+#[derive(Default)]
+struct Templates {
+    order_of: HashMap<Key, PolicyOrder>,
+    /// By each name in their `dependsOn`.
+    by_name: HashMap<String, BTreeMap<Key, Dependent>>,
 }
 
 #[derive(Default)]
 pub struct PolicyOrders {
+    existing: RwLock<BTreeSet<PolicyId>>,
+    /// The policies that have a `dependsOn`.
     policies: RwLock<BTreeMap<PolicyId, PolicyOrder>>,
-    templates: RwLock<HashMap<Key, OrderedTemplate>>,
+    templates: RwLock<Templates>,
+}
+
+fn leads_to(
+    policies: &BTreeMap<PolicyId, PolicyOrder>,
+    from: &PolicyOrder,
+    to: &PolicyOrder,
+) -> bool {
+    let mut seen = BTreeSet::new();
+    let mut unread = vec![from];
+    while let Some(next) = unread.pop() {
+        if next.names(&to.namespace, &to.name) {
+            return true;
+        }
+        for (id, other) in policies {
+            if next.names(&other.namespace, &other.name) && seen.insert(id) {
+                unread.push(other);
+            }
+        }
+    }
+    false
 }
 
 impl PolicyOrders {
-    /// Records the `dependsOn` of a policy, which is empty for a deleted one. Returns whether it has changed.
-    pub fn set_policy(&self, namespace: &str, name: &str, depends_on: &[String]) -> bool {
-        let id = (namespace.to_owned(), name.to_owned());
+    /// Records the `dependsOn` of a policy, or with `None` its deletion. Returns whether its `dependsOn` has changed.
+    pub fn set_policy(&self, id: &PolicyId, depends_on: Option<&[String]>) -> bool {
+        if depends_on.is_some() {
+            self.existing.write().insert(id.clone());
+        } else {
+            self.existing.write().remove(id);
+        }
+        let depends_on = depends_on.unwrap_or_default();
         let mut policies = self.policies.write();
-        let before = policies.remove(&id).unwrap_or_default();
+        let before = policies.remove(id).unwrap_or_default();
         if !depends_on.is_empty() {
-            let order = PolicyOrder {
-                namespace: namespace.to_owned(),
-                name: name.to_owned(),
-                depends_on: depends_on.to_vec(),
-            };
-            policies.insert(id, order);
+            let (namespace, name) = id.clone();
+            policies.insert(
+                id.clone(),
+                PolicyOrder {
+                    namespace,
+                    name,
+                    depends_on: depends_on.to_vec(),
+                },
+            );
         }
         before.depends_on != depends_on
     }
 
     /// Records the binding of a template, or that it has none.
     pub fn set_binding(&self, key: &Key, binding: Option<&TrackedBinding>) {
-        let mut templates = self.templates.write();
-        templates.remove(key);
+        let Templates {
+            order_of: orders,
+            by_name,
+        } = &mut *self.templates.write();
+        for name in orders
+            .remove(key)
+            .into_iter()
+            .flat_map(|before| before.depends_on)
+        {
+            if let Entry::Occupied(mut dependents) = by_name.entry(name) {
+                dependents.get_mut().remove(key);
+                if dependents.get().is_empty() {
+                    dependents.remove();
+                }
+            }
+        }
         if let Some(binding) = binding
             && let Some(order) = order_of(binding)
             && !order.depends_on.is_empty()
         {
-            let is_user = !binding::only_serves_pods(&binding.spec);
-            templates.insert(key.clone(), OrderedTemplate { order, is_user });
+            let dependent = Dependent {
+                key: key.clone(),
+                is_of_cluster_policy: order.namespace.is_empty(),
+                is_workload: !binding::only_serves_pods(&binding.spec),
+            };
+            for name in &order.depends_on {
+                by_name
+                    .entry(name.clone())
+                    .or_default()
+                    .insert(key.clone(), dependent.clone());
+            }
+            orders.insert(key.clone(), order);
         }
     }
 
-    /// Returns the templates whose `dependsOn` can mean a policy.
-    pub fn dependents(&self, namespace: &str, name: &str) -> BTreeSet<Key> {
-        self.select(|template| template.order.names(namespace, name))
+    /// Returns whether the `dependsOn` of any policy can mean this one.
+    pub fn is_named(&self, (namespace, name): &PolicyId) -> bool {
+        self.policies
+            .read()
+            .values()
+            .any(|other| other.names(namespace, name))
     }
 
-    /// Returns those of the [dependents](Self::dependents) that can use the policy's objects.
-    pub(crate) fn users(&self, namespace: &str, name: &str) -> BTreeSet<Key> {
-        self.select(|template| template.is_user && template.order.names(namespace, name))
+    /// Returns the templates whose `dependsOn` can mean a policy.
+    pub(super) fn dependents(&self, namespace: &str, name: &str) -> Vec<Dependent> {
+        let templates = self.templates.read();
+        let named = templates
+            .by_name
+            .get(name)
+            .into_iter()
+            .flat_map(BTreeMap::values);
+        named
+            .filter(|dependent| templates.order_of[&dependent.key].names(namespace, name))
+            .cloned()
+            .collect()
+    }
+
+    /// Returns the keys of the [dependents](Self::dependents) of a policy.
+    pub fn dependent_keys(&self, (namespace, name): &PolicyId) -> Vec<Key> {
+        self.dependents(namespace, name)
+            .into_iter()
+            .map(|dependent| dependent.key)
+            .collect()
+    }
+
+    /// Returns the policies that one depends on, the nearest first.
+    pub(super) fn chain(&self, order: &PolicyOrder) -> Vec<Link> {
+        let existing = self.existing.read();
+        let policies = self.policies.read();
+        let mut chain: Vec<Link> = Vec::new();
+        let mut unread = VecDeque::from([(order, true)]);
+        while let Some((next, is_direct)) = unread.pop_front() {
+            for name in &next.depends_on {
+                let meanings = [next.namespace.as_str(), ""]
+                    .map(|namespace| (namespace.to_owned(), name.clone()));
+                let policy = meanings.into_iter().find(|id| existing.contains(id));
+                if chain
+                    .iter()
+                    .all(|link| link.policy != policy || link.name != *name)
+                {
+                    unread.extend(
+                        policy
+                            .as_ref()
+                            .and_then(|id| policies.get(id))
+                            .map(|further| (further, false)),
+                    );
+                    chain.push(Link {
+                        name: name.clone(),
+                        policy,
+                        is_direct,
+                    });
+                }
+            }
+        }
+        chain
     }
 
     /// Returns whether the `dependsOn` of one policy leads to another, directly or through further ones.
     pub(crate) fn leads_to(&self, from: &PolicyOrder, to: &PolicyOrder) -> bool {
-        let policies = self.policies.read();
-        let mut seen = BTreeSet::new();
-        let mut unread = vec![from];
-        while let Some(next) = unread.pop() {
-            if next.names(&to.namespace, &to.name) {
-                return true;
-            }
-            for (id, other) in policies.iter() {
-                if next.names(&other.namespace, &other.name) && seen.insert(id) {
-                    unread.push(other);
-                }
-            }
-        }
-        false
+        leads_to(&self.policies.read(), from, to)
     }
 
-    fn select(&self, is_wanted: impl Fn(&OrderedTemplate) -> bool) -> BTreeSet<Key> {
-        let templates = self.templates.read();
-        let wanted = templates.iter().filter(|(_, template)| is_wanted(template));
-        wanted.map(|(key, _)| key.clone()).collect()
+    /// Returns one of some policies that would depend on itself, if they were all written.
+    pub fn in_cycle<'a>(&self, written: &'a [PolicyOrder]) -> Option<&'a PolicyOrder> {
+        let mut policies = self.policies.read().clone();
+        policies.extend(
+            written
+                .iter()
+                .map(|order| ((order.namespace.clone(), order.name.clone()), order.clone())),
+        );
+        written
+            .iter()
+            .find(|order| leads_to(&policies, order, order))
     }
 
     /// Returns the place of a claiming policy in the order, if it has one.

@@ -1,243 +1,145 @@
-//! With `dependsOn`, a cluster gets a template's next content only once the templates of the named policies are ready there.
+//! Finds what keeps a template's next content out of each cluster. Revise then leaves the content there as it is.
 //!
-//! 1. [`Revision::is_due_content`] says what waits: a first delivery or a new content. Scaling does not, and neither does a rollback,
-//!    which must not depend on anything.
-//! 2. [`Revision::readiness`] says what is ready: current and rolled out, or for a Job complete.
-//! 3. [`prerequisites`] puts the two together. Revise leaves the content of each cluster in its result as it is.
-
-use std::collections::BTreeMap;
+//! Scaling waits for nothing. Nor does a rollback, which must not depend on anything.
 
 use evenkeel_placement::fleet::ClusterView;
-use evenkeel_render::template::TemplateInfo;
-use evenkeel_shared::{
-    gates::order::PolicyOrder, job, key::Key, rollout::ClusterRolloutState as State,
-};
+use evenkeel_render::work::template_generation;
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
-use super::{
-    source::ReadError,
-    subject::{Subject, Watched},
-};
+use super::{policies::Link, standing::Need};
 use crate::{
     gates::with_revision,
     input::{
         Snapshot,
         depends_on::{Prerequisite, Unmet, order_of},
-        failover::RecentlyReady,
         find_cluster,
     },
-    memory::{ByCluster, TrackedBinding, TrackedWork},
-    objects::{binding, policies::ClaimState},
-    observe::{reports::reported_status, state::ObservedState},
+    memory::{ByCluster, TrackedWork},
+    objects::binding,
+    relations::subject::{Subject, Watched},
     revise::{
         Revision,
         depends_on::{body, digest},
-        selection::Selection,
     },
 };
 
 /// The seconds for which an edit waits for those of its dependencies. Helm and kubectl apply a release one object at a time.
 const EDIT_GRACE_SECONDS: i64 = 5;
-
-/// What a template is in one cluster to those that depend on its policy.
-#[derive(Clone, Copy, PartialEq)]
-enum Readiness {
-    /// It is not in the cluster, and nobody misses it there.
-    NoPart,
-    Ready,
-    Unmet(Unmet),
-}
+/// A dependent is woken when its wait ends. It looks this often which object it waits for, to say so.
+const MESSAGE_CHECK_SECONDS: i64 = 15;
 
 /// Finds, for each cluster that is due to get the template's next content, the first policy that is not ready there.
-pub(super) fn prerequisites(
+pub(crate) fn find(
     subject: Subject<'_>,
     snapshot: &Snapshot<'_>,
     watched: &mut Watched,
-) -> Result<ByCluster<Prerequisite>, ReadError> {
+) -> ByCluster<Prerequisite> {
     let mut unmet = ByCluster::new();
     let Some(order) = snapshot
         .binding
         .as_ref()
         .and_then(|binding| order_of(binding))
     else {
-        return Ok(unmet);
+        return unmet;
     };
     let Some(first_policy) = order.depends_on.first() else {
-        return Ok(unmet);
+        return unmet;
     };
-    let mut due = due_clusters(snapshot, subject.now);
-    for policy in &order.depends_on {
-        if due.is_empty() {
-            return Ok(unmet);
+    let needs = needs(snapshot, subject.now);
+    if needs.is_empty() {
+        return unmet;
+    }
+    let chain = subject.source.index().order.chain(&order);
+    let grace = grace_after_edit(subject, snapshot);
+    for (cluster, need) in needs {
+        if let Some(seconds) = grace
+            && need == Need::Current
+        {
+            watched.within(seconds);
+            unmet.insert(
+                cluster,
+                Prerequisite {
+                    policy: first_policy.clone(),
+                    object: String::new(),
+                    why: Unmet::JustEdited,
+                },
+            );
+        } else if let Some(first) = chain
+            .iter()
+            .find_map(|link| prerequisite(subject, snapshot, link, &cluster, need))
+        {
+            watched.within(MESSAGE_CHECK_SECONDS);
+            unmet.insert(cluster, first);
         }
-        unmet.extend(unmet_by_policy(
-            subject, snapshot, &order, policy, &due, watched,
-        )?);
-        due.retain(|cluster| !unmet.contains_key(cluster));
     }
-    if !due.is_empty() && is_just_edited(subject, snapshot) {
-        let wait = about_policy(first_policy, Unmet::JustEdited);
-        unmet.extend(due.into_iter().map(|cluster| (cluster, wait.clone())));
-    }
-    Ok(unmet)
+    unmet
 }
 
-fn about_policy(policy: &str, why: Unmet) -> Prerequisite {
-    Prerequisite {
-        policy: policy.to_owned(),
-        object: String::new(),
-        why,
-    }
-}
-
-fn is_just_edited(subject: Subject<'_>, snapshot: &Snapshot<'_>) -> bool {
-    let times = snapshot
-        .template
-        .map_or_default(|template| subject.source.edit_times(template));
-    times
+/// Returns the seconds that remain of [`EDIT_GRACE_SECONDS`].
+fn grace_after_edit(subject: Subject<'_>, snapshot: &Snapshot<'_>) -> Option<i64> {
+    let times = subject.source.edit_times(snapshot.template?);
+    let ages = times
         .iter()
-        .any(|time| (0..EDIT_GRACE_SECONDS).contains(&(subject.now.as_second() - time.as_second())))
+        .map(|time| subject.now.as_second() - time.as_second());
+    Some(
+        EDIT_GRACE_SECONDS
+            - ages
+                .filter(|age| (0..EDIT_GRACE_SECONDS).contains(age))
+                .min()?,
+    )
 }
 
-/// Returns why one policy is not ready, for those of the `due` clusters in which it is not.
-fn unmet_by_policy(
+/// Returns why one policy of the chain holds the template in a cluster.
+fn prerequisite(
     subject: Subject<'_>,
     snapshot: &Snapshot<'_>,
-    order: &PolicyOrder,
-    policy: &str,
-    due: &[String],
-    watched: &mut Watched,
-) -> Result<ByCluster<Prerequisite>, ReadError> {
-    let everywhere = |why: Unmet| -> ByCluster<Prerequisite> {
-        due.iter()
-            .map(|cluster| (cluster.clone(), about_policy(policy, why)))
-            .collect()
-    };
-    let Some((namespace, templates)) = subject.source.named_policy(&order.namespace, policy) else {
-        return Ok(everywhere(Unmet::NoPolicy));
-    };
-    // A Job's TTL may have emptied the policy, which must not block every later edit.
-    if templates.is_empty() && !snapshot.works.is_empty() {
-        return Ok(ByCluster::new());
+    link: &Link,
+    cluster: &str,
+    need: Need,
+) -> Option<Prerequisite> {
+    if need == Need::Serves && !link.is_direct {
+        return None;
     }
-
-    let mut without_object = everywhere(Unmet::NoObject);
-    let mut unmet = ByCluster::<Prerequisite>::new();
-    for other in &templates {
-        if !is_claimed_by(subject, snapshot, other, &namespace, policy)? {
-            continue;
+    let (why, object) = match &link.policy {
+        Some(policy) => {
+            subject
+                .source
+                .index()
+                .standings
+                .obstacle(policy, cluster, need, subject.key)?
         }
-        let mut found = BTreeMap::new();
-        subject.source.with_snapshot(other, &mut |snapshot| {
-            found = readiness(snapshot, due, subject.now);
-        })?;
-        for (cluster, readiness) in found {
-            if readiness != Readiness::NoPart {
-                without_object.remove(cluster);
-            }
-            let Readiness::Unmet(why) = readiness else {
-                continue;
-            };
-            // A soak must delay no failover, and may need the traffic of a dependent.
-            if why == Unmet::Soaking && !snapshot.works.contains_key(cluster) {
-                continue;
-            }
-            // The most lasting cause is the one to show.
-            if unmet.get(cluster).is_none_or(|known| why < known.why) {
-                let wait = Prerequisite {
-                    object: subject.title(other),
-                    ..about_policy(policy, why)
-                };
-                unmet.insert(cluster.to_owned(), wait);
-                watched.awaited.insert(other.clone());
-            }
-        }
-    }
-    unmet.append(&mut without_object);
-    Ok(unmet)
+        None => (Unmet::NoPolicy, None),
+    };
+    let is_excused = match why {
+        // The policy between them may be a Job that runs elsewhere.
+        Unmet::NoObject | Unmet::NotPlaced => !link.is_direct,
+        // A release need not have an object for each policy, as one without a migration.
+        Unmet::Empty => !link.is_direct || need == Need::Serves || !snapshot.works.is_empty(),
+        // A soak may need the traffic of a dependent.
+        Unmet::Soaking => !snapshot.works.contains_key(cluster),
+        _ => false,
+    };
+    (!is_excused).then(|| Prerequisite {
+        policy: link.name.clone(),
+        object: object.map_or_else(|| "an object".to_owned(), |key| subject.title(&key)),
+        why,
+    })
 }
 
-fn is_claimed_by(
-    subject: Subject<'_>,
-    snapshot: &Snapshot<'_>,
-    key: &Key,
-    namespace: &str,
-    policy: &str,
-) -> Result<bool, ReadError> {
-    let Some(template) = subject.source.template(key)? else {
-        return Ok(false);
-    };
-    let info = TemplateInfo::of(&template);
-    if snapshot.skipped.contains(&info.namespace) {
-        return Ok(false);
-    }
-    let binding = subject.source.binding_of(key)?;
-    match subject.claim_of(&template, &info, binding.as_ref()) {
-        Ok(ClaimState::By(claim)) => Ok(claim.namespace == namespace && claim.name == policy),
-        _ => Ok(false),
-    }
-}
-
-/// Returns the clusters whose next content has to wait for the policies in the `dependsOn`.
-fn due_clusters(snapshot: &Snapshot<'_>, now: Timestamp) -> Vec<String> {
-    let due = snapshot.binding.as_ref().and_then(|binding| {
+/// Returns what the next content of each cluster needs, as far as that has to wait.
+fn needs(snapshot: &Snapshot<'_>, now: Timestamp) -> ByCluster<Need> {
+    let needs = snapshot.binding.as_ref().and_then(|binding| {
         with_revision(snapshot, binding, now, |revision| {
             let views = binding::targets(&binding.spec)
                 .into_iter()
                 .filter_map(|name| find_cluster(snapshot.fleet, name));
             views
-                .filter(|view| revision.is_due_content(view))
-                .map(|view| view.name.clone())
+                .filter_map(|view| Some((view.name.clone(), revision.need_in(view)?)))
                 .collect()
         })
     });
-    due.unwrap_or_default()
-}
-
-/// Returns the readiness of a template in each of some clusters.
-fn readiness<'a>(
-    snapshot: &Snapshot<'_>,
-    clusters: &'a [String],
-    now: Timestamp,
-) -> BTreeMap<&'a str, Readiness> {
-    let names = clusters.iter().map(String::as_str);
-    let is_scheduled = |binding: &&TrackedBinding| {
-        let observed = binding
-            .status
-            .as_ref()
-            .map(|status| status.scheduler_observed_generation);
-        binding::is_placed(binding) || observed == binding.metadata.generation
-    };
-    let found = snapshot
-        .binding
-        .as_ref()
-        .filter(is_scheduled)
-        .and_then(|binding| {
-            with_revision(snapshot, binding, now, |revision| {
-                let views = names
-                    .clone()
-                    .filter_map(|name| Some((name, find_cluster(snapshot.fleet, name)?)));
-                views
-                    .map(|(name, view)| (name, revision.readiness(view)))
-                    .collect()
-            })
-        });
-    found.unwrap_or_else(|| {
-        names
-            .map(|name| (name, Readiness::Unmet(Unmet::NotCurrent)))
-            .collect()
-    })
-}
-
-/// A Job is healthy while it runs, but what follows a migration needs its end.
-fn job_readiness(status: Option<&Value>) -> Readiness {
-    let ending = status.and_then(job::final_condition);
-    if ending.is_some_and(|condition| condition["type"] == "Complete") {
-        Readiness::Ready
-    } else {
-        Readiness::Unmet(Unmet::NotComplete)
-    }
+    needs.unwrap_or_default()
 }
 
 /// Returns the labels and annotations that users have given to the manifest of a Work.
@@ -261,31 +163,29 @@ fn users_metadata(work: &TrackedWork) -> Value {
 }
 
 impl Revision<'_> {
-    fn is_same_content(&self, current: &TrackedWork, next: &TrackedWork) -> bool {
+    pub(super) fn is_same_content(&self, current: &TrackedWork, next: &TrackedWork) -> bool {
         let interpreter = &self.facts.snapshot.interpreter;
         current.spec == next.spec
             || (body(current, interpreter) == body(next, interpreter)
                 && users_metadata(current) == users_metadata(next))
     }
 
-    /// Returns whether a cluster is due to get a content that has to wait for the policies in the `dependsOn`.
-    fn is_due_content(&self, cluster: &ClusterView) -> bool {
-        let Ok(next) = self.work(cluster, self.binding) else {
-            return false;
-        };
+    fn need_in(&self, cluster: &ClusterView) -> Option<Need> {
+        let next = self.work(cluster, self.binding).ok()?;
         let Some(current) = self.facts.snapshot.works.get(&cluster.name) else {
-            return true;
+            return Some(if self.runs_already(&next) {
+                Need::Serves
+            } else {
+                Need::Current
+            });
         };
         // The other objects of a revision go first, and may be the ones that wait.
         let awaits_others = self.selector.stored.is_some_and(|status| {
+            let revision = self.selector.own().revision_for(status, cluster);
             status.is_running()
                 && self
                     .selector
-                    .awaited_dependency(
-                        status,
-                        self.selector.own().revision_for(status, cluster),
-                        &cluster.name,
-                    )
+                    .awaited_dependency(status, revision, &cluster.name)
                     .is_some()
         });
         let is_rollback = || {
@@ -295,68 +195,37 @@ impl Revision<'_> {
                     .earlier_contents
                     .contains(&digest(&body(&next, &self.facts.snapshot.interpreter)))
         };
-        awaits_others || !(self.is_same_content(current, &next) || is_rollback())
+        let is_new = awaits_others || !(self.is_same_content(current, &next) || is_rollback());
+        is_new.then_some(Need::Current)
     }
 
-    /// Returns whether the template is ready in a cluster.
-    fn readiness(&self, cluster: &ClusterView) -> Readiness {
-        let spec = &self.binding.spec;
-        let name = cluster.name.as_str();
-        let is_job = job::is_job(self.facts.object);
-        if !binding::desired_clusters(spec).contains(name) {
-            // No move repeats a run, so the run in other clusters counts.
-            if is_job {
-                return job_readiness(self.facts.object.get("status"));
-            }
-            let is_needed = binding::runs_pods(spec) && self.facts.info.replicas != Some(0);
-            return if is_needed {
-                Readiness::Unmet(Unmet::NotPlaced)
-            } else {
-                Readiness::NoPart
-            };
+    /// Returns whether the first Work of a cluster is a further copy: another cluster has had its content, and has been lost or had
+    /// it before this one was chosen. The clusters of one release are not copies of each other.
+    fn runs_already(&self, next: &TrackedWork) -> bool {
+        let generation = template_generation(next);
+        let is_as_new = |other: Option<i64>| generation.is_some() && other >= generation;
+        if is_as_new(self.binding.memory.purged_generation) {
+            return true;
         }
-        if self.job.idle.contains(name) {
-            return Readiness::Ready;
-        }
-        // The wait for fresh reports would hold each dependent of a cluster that has just joined.
-        let observed = ObservedState {
-            recently_ready: &RecentlyReady::default(),
-            ..self.facts.observed
-        };
-        let is_latest = matches!(
-            self.selector.select(cluster),
-            Selection::Unstaged | Selection::Latest(_)
-        );
-        let current = observed.work(name).filter(|current| {
-            is_latest
-                && self
-                    .work(cluster, self.binding)
-                    .is_ok_and(|next| self.is_same_content(current, &next))
-        });
-        let Some(current) = current.filter(|current| current.is_applied()) else {
-            return Readiness::Unmet(Unmet::NotCurrent);
-        };
-        if is_job {
-            return job_readiness(reported_status(current));
-        }
-        if !observed.is_rolled_out(name) && !observed.is_applied_without_status(name) {
-            return Readiness::Unmet(Unmet::NotHealthy);
-        }
-        let is_on_trial = self
-            .selector
-            .stored
-            .filter(|status| status.is_running())
-            .and_then(|status| status.cluster(name))
-            .is_some_and(|cluster| {
-                matches!(
-                    cluster.state,
-                    Some(State::Updating | State::Soaking | State::Failed)
-                )
-            });
-        if is_on_trial {
-            Readiness::Unmet(Unmet::Soaking)
-        } else {
-            Readiness::Ready
-        }
+        let placed_at = self
+            .binding
+            .status
+            .as_ref()
+            .and_then(|status| status.last_scheduled_time.as_ref());
+        self.facts.snapshot.works.iter().any(|(name, work)| {
+            let has_object = work
+                .status
+                .as_ref()
+                .is_some_and(|status| !status.manifest_statuses.is_empty());
+            let is_lost = self
+                .facts
+                .observed
+                .cluster(name)
+                .is_none_or(|view| !view.ready);
+            let is_earlier = work.metadata.creation_timestamp.as_ref() < placed_at;
+            has_object
+                && (is_lost || is_earlier)
+                && (is_as_new(template_generation(work)) || self.is_same_content(work, next))
+        })
     }
 }

@@ -1,16 +1,14 @@
 //! What a policy's `dependsOn` names leaves a cluster after its dependents. An operator that went first could not clean up behind them.
 
 use evenkeel_render::template::TemplateInfo;
-use evenkeel_shared::{
-    job,
-    key::{Key, Resource},
-};
+use evenkeel_shared::{job, key::{Key, Resource}};
 
-use super::subject::{Subject, Watched};
+use super::policies::Dependent;
 use crate::{
     input::{KeptFor, Snapshot, depends_on::order_of},
     memory::TrackedBinding,
     objects::binding,
+    relations::{references, subject::{Subject, Watched}},
 };
 
 /// The seconds for which a deleted object waits for dependents that stay. `kubectl delete -f` may be about to delete those too.
@@ -18,7 +16,7 @@ const DELETION_GRACE_SECONDS: i64 = 10;
 
 /// Adds the template's place in the order, and keeps it in the Ready clusters that have one of its dependents. A move waits until they
 /// have left. A deletion waits only for those that are being deleted too.
-pub(super) fn follow_dependents(
+pub(crate) fn follow_dependents(
     subject: Subject<'_>,
     snapshot: &mut Snapshot<'_>,
     watched: &mut Watched,
@@ -26,6 +24,7 @@ pub(super) fn follow_dependents(
     let orders = &subject.source.index().order;
     if let Some(claim) = &snapshot.claim {
         snapshot.order.policy = orders.place_of(claim, snapshot.binding.as_ref());
+        snapshot.order.has_dependents = subject.source.index().standings.is_watched(&(claim.namespace.clone(), claim.name.clone()));
     }
     let Some(own) = &snapshot.binding else {
         return;
@@ -46,49 +45,49 @@ pub(super) fn follow_dependents(
             .cluster(name)
             .is_some_and(|view| view.ready && !view.terminating)
     };
-    let mut copies = Vec::new();
+    let is_deleting = own.metadata.deletion_timestamp.is_some();
+    let mut leaving = Vec::new();
     for (cluster, work) in &snapshot.works {
-        if work.metadata.deletion_timestamp.is_none() && is_ready(cluster) {
-            copies.push(cluster);
+        if work.metadata.deletion_timestamp.is_none() && (is_deleting || !binding::has(&own.spec.clusters, cluster)) && is_ready(cluster) {
+            leaving.push(cluster.clone());
         }
     }
+    if leaving.is_empty() {
+        return;
+    }
+    let mut dependents = orders.dependents(&order.namespace, &order.name);
+    // A team's policy grants it nothing in other namespaces.
+    dependents.retain(|dependent| dependent.key != *subject.key && (dependent.is_of_cluster_policy || dependent.key.namespace() == subject.key.namespace()));
     let grace = deletion_grace(subject, own);
-    for dependent in orders.users(&order.namespace, &order.name) {
-        if dependent == *subject.key {
+    for cluster in leaving {
+        let holds = |dependent: &&Dependent| {
+            runs_in(subject, &dependent.key, &cluster)
+                && (!is_deleting || grace.is_some() || is_deleted(subject, &dependent.key))
+                && (dependent.is_workload || goes_first(subject, &dependent.key, &cluster, is_deleting))
+        };
+        let Some(Dependent { key, .. }) = dependents.iter().find(holds) else { continue };
+        watched.awaited.insert(key.clone());
+        if !is_deleting {
+            snapshot.order.dependents_in.insert(cluster);
             continue;
         }
-        let shared: Vec<_> = copies
-            .iter()
-            .copied()
-            .filter(|cluster| runs_in(subject, &dependent, cluster))
-            .collect();
-        if shared.is_empty() {
-            continue;
-        }
-        if own.metadata.deletion_timestamp.is_none() {
-            if shared
-                .iter()
-                .any(|cluster| !binding::has(&own.spec.clusters, cluster))
-            {
-                watched.awaited.insert(dependent);
-            }
-            snapshot
-                .order
-                .dependents_in
-                .extend(shared.into_iter().cloned());
-        } else if grace.is_some() || is_deleted(subject, &dependent) {
-            for cluster in shared {
-                snapshot.kept_in.insert(
-                    cluster.clone(),
-                    KeptFor::Dependent(subject.title(&dependent)),
-                );
-            }
-            if let Some(seconds) = grace {
-                watched.within(seconds);
-            }
-            watched.awaited.insert(dependent);
+        snapshot.kept_in.insert(cluster, KeptFor::Dependent(subject.title(key)));
+        if let Some(seconds) = grace {
+            watched.within(seconds);
         }
     }
+}
+
+/// Returns whether a dependent without pods leaves a cluster before the template. One that the template uses leaves after it, and one
+/// that is placed there by itself may never leave.
+fn goes_first(subject: Subject<'_>, dependent: &Key, cluster: &str, is_deleting: bool) -> bool {
+    if !is_deleting {
+        let stays = subject.binding(dependent).is_some_and(|binding| binding::has(&binding.spec.clusters, cluster));
+        let is_used = subject.template(dependent).is_some_and(|object| references::may_use(subject.source, subject.key, cluster, dependent, &object));
+        return !stays && !is_used;
+    }
+    // The pods of an earlier manifest may name it too.
+    !(references::is_named_by_pods(dependent) && subject.source.work_mentions(subject.key, cluster, dependent.name()))
 }
 
 /// Returns the seconds that remain of [`DELETION_GRACE_SECONDS`], if a binding is being deleted.

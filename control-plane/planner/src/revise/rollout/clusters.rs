@@ -28,6 +28,7 @@ fn end_with_window(draft: &mut Draft, stage: &Stage, cluster: &mut ClusterRollou
     (cluster.revision, cluster.previous_revision) = (previous, None);
     (cluster.state, cluster.since) = (Some(State::Pending), None);
     cluster.message.clear();
+    cluster.stands_in_for.clear();
 }
 
 /// Adds and removes the clusters of a rollout, and advances their clocks.
@@ -41,7 +42,11 @@ pub(super) fn update_clusters(
     let mut clusters = Vec::with_capacity(participants.len());
     for (&name, participant) in participants {
         let mut cluster = before.cluster(name).cloned().unwrap_or_else(|| {
-            let revision = selector.own().revision_for(&before, participant.view);
+            let revision = if selector.has_returned_with_latest(&before, participant.view) {
+                before.revision
+            } else {
+                selector.own().revision_for(&before, participant.view)
+            };
             let state = match (revision == before.revision, before.is_running()) {
                 (true, true) => State::Updating,
                 (true, false) => State::Updated,
@@ -138,8 +143,7 @@ fn follow_stage(
     if participant.is_held {
         end_with_window(draft, stage, cluster);
     }
-    // After a rollout has ended, only the clusters that catch up are watched, and they need no soak.
-    let soak = if before.is_running() { stage.soak } else { 0 };
+    // After a rollout has ended, only the clusters that catch up are watched.
     let is_watched = match cluster.state {
         Some(State::Pending | State::Unchanged) => false,
         Some(State::Updated) => before.is_running(),
@@ -148,9 +152,9 @@ fn follow_stage(
     if is_watched {
         let left = checks::advance(
             cluster,
-            (&participant.health, participant.generation),
-            &participant.verdict,
-            (soak, strategy.progress_deadline),
+            participant.evidence(),
+            participant.soak,
+            strategy.progress_deadline,
             draft.now,
         );
         draft.requeue_within(left.into_iter().chain(participant.untrusted_for).min());

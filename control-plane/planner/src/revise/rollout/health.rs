@@ -6,8 +6,9 @@ use evenkeel_placement::fleet::ClusterView;
 use evenkeel_render::work;
 use evenkeel_shared::rollout::{ClusterRolloutState as State, StagedRolloutStatus};
 use evenkeel_stages::{
-    checks::{self, Verdict},
+    checks::{self, Evidence, Verdict},
     clock::Health,
+    strategy::Strategy,
 };
 
 use super::{
@@ -19,7 +20,7 @@ use crate::{
     memory::TrackedWork,
     objects::binding,
     observe::{Facts, copy::CopyView, reports, single_writer::awaits_purge, state::ObservedState},
-    revise::{Revision, Wait, baseline, paused::is_paused, selection::Selector},
+    revise::{Revision, Wait, baseline, configuration, paused::is_paused, selection::Selector},
 };
 
 /// The seconds after which a cluster that awaits a confirmation is looked at again.
@@ -48,11 +49,24 @@ pub(super) struct Participant<'a> {
     pub health: Health,
     /// What the checks of its stage say about the running revision.
     pub verdict: Verdict,
+    /// The seconds for which it has to be healthy.
+    pub soak: i64,
+    /// See [`Evidence::silence`].
+    pub silence: Option<i64>,
     /// Why the cluster is not healthy with its revision by its last report, even if that does not count yet.
     pub problem: Option<String>,
 }
 
 impl Participant<'_> {
+    pub(super) fn evidence(&self) -> Evidence<'_> {
+        Evidence {
+            health: &self.health,
+            generation: self.generation,
+            verdict: &self.verdict,
+            silence: self.silence,
+        }
+    }
+
     pub(super) fn is_healthy(&self) -> bool {
         matches!(self.health, Health::Healthy)
     }
@@ -76,6 +90,7 @@ pub(super) fn observe<'a>(facts: Facts<'a>, revision: &'a Revision<'a>) -> Parti
             selector
                 .content_of(status, number)
                 .is_some_and(|content| content.is_in(work))
+                && !configuration::is_behind(work, status.objects(number))
         });
         let share = i64::from(binding::share(&revision.binding.spec.clusters, name));
         // A Work that has its content and its share is not about to change, and nothing can be in its way.
@@ -169,6 +184,8 @@ impl<'a> Member<'_, 'a> {
                 )
             }),
             verdict: self.verdict(),
+            soak: self.soak(),
+            silence: snapshot.rollout.silence_of(name),
             problem: reported.problem().map(str::to_owned),
             health: match reported {
                 Health::Healthy | Health::Unhealthy(_) if untrusted_for.is_some() => {
@@ -184,17 +201,44 @@ impl<'a> Member<'_, 'a> {
         self.facts.snapshot.order.prerequisites.get(&self.view.name)
     }
 
+    /// Returns the strategy, unless the cluster need not prove its revision: the rollout has ended, or has had no pods to judge.
+    fn judging_strategy(&self) -> Option<&'a Strategy> {
+        let own = self.selector.own();
+        let has_had_no_pods =
+            self.selector.info.replicas == Some(0) && !own.had_replicas(self.status.revision);
+        if !self.status.is_running() || has_had_no_pods {
+            return None;
+        }
+        own.strategy.as_deref()
+    }
+
+    fn stands_in_for(&self) -> &[String] {
+        self.status
+            .cluster(&self.view.name)
+            .map_or(&[], |cluster| &cluster.stands_in_for)
+    }
+
+    fn soak(&self) -> i64 {
+        self.judging_strategy().map_or(0, |strategy| {
+            strategy.soak_of(&strategy.stage_of(self.view).name, self.stands_in_for())
+        })
+    }
+
     /// Checks judge pods, so the other objects of a policy pass without them.
     fn verdict(&self) -> Verdict {
-        let is_judged = self.status.is_running() && binding::runs_pods(&self.selector.binding.spec);
-        let strategy = if is_judged {
-            self.selector.own().strategy.as_ref()
-        } else {
-            None
+        let Some(strategy) = self
+            .judging_strategy()
+            .filter(|_| binding::runs_pods(&self.selector.binding.spec))
+        else {
+            return Verdict::Passed;
         };
-        let all = strategy.map_or(&[][..], |strategy| strategy.stage_of(self.view).checks());
-        let subject = (self.view.name.as_str(), self.status.revision);
-        checks::judge(all, &self.status.checks, subject, self.facts.now)
+        let all = strategy.checks_of(&strategy.stage_of(self.view).name, self.stands_in_for());
+        checks::judge(
+            all,
+            &self.status.checks,
+            (&self.view.name, self.status.revision),
+            self.facts.now,
+        )
     }
 
     /// Returns whether the cluster has the new revision, whose pods do not run for a cause that is older. One with a superseded

@@ -6,8 +6,9 @@
 //! The rules:
 //!
 //! 1. Works are rendered from the stored StagedRollout only. A crash between two writes therefore gives no cluster a revision early.
-//! 2. The first revision of a template that is new to the fleet goes to all clusters at once, unless the strategy forbids that.
-//!    Otherwise it is staged from revision 0, with which a cluster has no Work.
+//! 2. The first revision of a template that is new to the fleet goes to all clusters at once, unless the strategy forbids that
+//!    or has an approval that the workload's author could not give. Otherwise it is staged from revision 0, with which a cluster
+//!    has no Work.
 //! 3. A cluster that joins the placement gets the latest revision if its stage has passed, and else the stable one. It gets revision 0
 //!    if its stage lacks the approval of that.
 //! 4. A dependency follows the rollouts of the workloads that use it in a cluster. If those disagree, the oldest content wins.
@@ -36,7 +37,7 @@ use evenkeel_shared::{
     },
     state::WorkloadState,
 };
-use evenkeel_stages::strategy::Stage;
+use evenkeel_stages::strategy::{Stage, Strategy};
 use jiff::Timestamp;
 
 use self::{
@@ -51,6 +52,7 @@ use crate::{
         TrackedRollout,
         rollout::{Failure, RolloutMemory},
     },
+    objects::binding,
     observe::Facts,
     output::{Action, PlannedAction, step},
 };
@@ -95,6 +97,8 @@ struct Draft {
     /// See [`RolloutMemory::rolled_back_contents`] and [`RolloutMemory::proven_revision`].
     rejected: Vec<String>,
     proven: Option<i64>,
+    /// See [`RolloutMemory::reopened_revision`].
+    reopened: Option<i64>,
     failure: Option<Failure>,
     withheld: Option<Withheld>,
     notes: Vec<Note>,
@@ -119,6 +123,9 @@ impl Draft {
             proven: memory
                 .proven_revision
                 .filter(|number| !status.objects(*number).is_empty()),
+            reopened: memory
+                .reopened_revision
+                .filter(|number| *number == status.revision),
             failure: own.stored.as_ref().and_then(failure::stored),
             withheld: None,
             notes: Vec::new(),
@@ -154,6 +161,7 @@ impl Draft {
             rolled_back_contents: self.rejected,
             proven_revision: self.proven,
             revision_with_replicas: has_replicas.then_some(status.revision),
+            reopened_revision: self.reopened,
             unchanged_clusters: self.unchanged,
             earlier_revisions: self.unapproved.earlier,
             template_deleted_at: None,
@@ -235,10 +243,12 @@ pub(crate) fn advance<'a>(facts: Facts<'a>, revision: &'a Revision<'a>) -> Outco
     let mut draft = Draft::of(own, facts.now);
     let clusters = health::observe(facts, revision);
     clusters::update_clusters(&mut draft, selector, &clusters);
-    let stages_first_revision = own
-        .strategy
-        .as_ref()
-        .is_some_and(|strategy| strategy.stages_first_revision);
+    let strategy = own.strategy.as_deref();
+    let needs_approval = snapshot.rollout.is_by_non_approver
+        && !binding::only_serves_pods(&revision.binding.spec)
+        && strategy.is_some_and(Strategy::has_approval);
+    let stages_first_revision =
+        needs_approval || strategy.is_some_and(|strategy| strategy.stages_first_revision);
     let is_staged_anew =
         is_recreated || (stages_first_revision && own.stored.is_none() && is_new_to_fleet);
     // Without its script, a template's replicas cannot be told from the rest of it.
@@ -246,6 +256,9 @@ pub(crate) fn advance<'a>(facts: Facts<'a>, revision: &'a Revision<'a>) -> Outco
         .error
         .is_none()
         .then(|| revisions::update(&mut draft, selector, is_staged_anew));
+    if needs_approval && before.is_none() && !is_staged_anew {
+        unapproved::keep_out_of_new_stages(&mut draft, selector);
+    }
     let is_next = before.is_none_or(|before| before.revision != draft.status.revision);
     if is_next && before.is_some_and(|before| !before.is_running()) {
         // The next revision does not wait for the leaving copies that the last one has held.
@@ -257,6 +270,7 @@ pub(crate) fn advance<'a>(facts: Facts<'a>, revision: &'a Revision<'a>) -> Outco
     if draft.status.phase != Some(RolloutPhase::RolledBack) {
         neighbours::give_up_superseded(&mut draft.status, &clusters);
     }
+    proof::judge_first_pods(&mut draft, selector);
     stages::advance(&mut draft, revision, strategy_name, &clusters);
     proof::update(&mut draft, selector);
     rejected::record(&mut draft, selector);

@@ -25,17 +25,19 @@ use super::{
     notes::{Neighbour, Note},
     stages::is,
 };
+use crate::input::rollouts::adds;
 
-/// Returns whether the latest revision has another content of a dependency than the stable one.
+/// Returns whether the latest revision adds a dependency, or has another content of it than the stable one.
 pub fn changes(status: &StagedRolloutStatus, dependency: &RevisionObject) -> bool {
     let snapshot = |revision: i64| {
         let mut objects = status.objects(revision).iter();
         let object = objects.find(|object| object.is_same_object(dependency))?;
         Some(&object.snapshot).filter(|name| !name.is_empty())
     };
-    snapshot(status.revision)
-        .zip(snapshot(status.stable_revision))
-        .is_some_and(|(latest, stable)| latest != stable)
+    adds(status, dependency)
+        || snapshot(status.revision)
+            .zip(snapshot(status.stable_revision))
+            .is_some_and(|(latest, stable)| latest != stable)
 }
 
 /// Returns a dependency that two rollouts both change, if they have a cluster in common.

@@ -30,6 +30,8 @@ pub(crate) enum Note {
     /// The revision has failed, and these clusters are not yet healthy with the stable one.
     Failed(Failure, Vec<Named>),
     Resumed,
+    /// The revision has passed stages without pods, and has some now.
+    HasFirstPods,
     Succeeded,
     /// The clusters return to the `stable` revision with a neighbour, except for those that lack an approval.
     FollowsRollback {
@@ -56,6 +58,8 @@ pub(crate) enum Note {
     AwaitsData(Vec<Named>),
     /// The soak of these clusters is over, and a check has yet to pass.
     AwaitsMeasurement(Vec<Named>),
+    /// These clusters have passed their soak, and have given no sign of life since.
+    AwaitsHeartbeat(Vec<Named>),
     AwaitsSoak(Option<Timestamp>),
     AwaitsNeighbour(Neighbour),
     /// The rollout has ended, and these clusters are behind.

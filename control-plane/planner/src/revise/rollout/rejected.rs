@@ -8,7 +8,10 @@ use evenkeel_render::content::Content;
 use evenkeel_shared::rollout::{RevisionObject, RolloutPhase, StagedRolloutStatus};
 
 use super::Draft;
-use crate::{input::rollouts::Rollout, revise::selection::Selector};
+use crate::{
+    input::rollouts::{Rollout, lists, selects_pods},
+    revise::selection::Selector,
+};
 
 /// An object with the content that the next revision is to have, or `None` if it does not exist.
 pub(super) type Present<'a> = (&'a RevisionObject, Option<&'a Content>);
@@ -159,6 +162,7 @@ pub(super) fn leave_out<'a>(
     draft: &mut Draft,
     selector: &Selector<'a>,
     present: &[Present<'a>],
+    additions: &[&RevisionObject],
 ) -> (Vec<Present<'a>>, bool) {
     record(draft, selector);
     let (own, Some(status)) = (selector.own(), selector.stored) else {
@@ -175,6 +179,13 @@ pub(super) fn leave_out<'a>(
         if stable.is_some() && stored.is_rejected(&draft.rejected, one) {
             objects.push((*reference).clone());
             next.push((*reference, stable));
+        } else if additions.contains(reference) {
+            if stored.is_rejected(&draft.rejected, one) {
+                objects.push((*reference).clone());
+            } else {
+                is_edited |= content.is_some();
+                next.push(*one);
+            }
         } else {
             let differs =
                 |number| stored.listed(number, reference).is_some() && !stored.is_in(number, one);
@@ -195,11 +206,17 @@ pub(super) fn leave_out<'a>(
                 .copied()
                 .unwrap_or((object, own.snapshots.get(&object.snapshot)))
         };
-        next = status
+        let mut of_stable: Vec<_> = status
             .objects(status.stable_revision)
             .iter()
             .map(content)
             .collect();
+        // What selects pods belongs to no template.
+        of_stable.extend(next.iter().filter(|(reference, _)| {
+            selects_pods(&reference.group, &reference.kind)
+                && !lists(status, status.stable_revision, reference)
+        }));
+        next = of_stable;
     }
     draft.withheld = (!objects.is_empty()).then_some(Withheld {
         objects,

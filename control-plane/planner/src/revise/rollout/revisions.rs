@@ -17,7 +17,10 @@ use super::{
     unapproved::Unapproved,
 };
 use crate::{
-    input::{find_cluster, rollouts::selects_pods},
+    input::{
+        find_cluster,
+        rollouts::{Dependency, adds, lists, selects_pods},
+    },
     revise::selection::Selector,
 };
 
@@ -31,6 +34,8 @@ struct Comparison<'a> {
     present: Vec<Present<'a>>,
     /// The RolloutSnapshots that have to be written.
     snapshots: Vec<RolloutSnapshot>,
+    /// The objects that select the pods, and that the stable revision does without.
+    additions: Vec<&'a RevisionObject>,
 }
 
 /// Starts a revision if the present state differs from the latest one. Returns the RolloutSnapshots that the status needs.
@@ -40,6 +45,23 @@ pub(super) fn update(
     selector: &Selector<'_>,
     is_staged_anew: bool,
 ) -> Vec<RolloutSnapshot> {
+    let mut additions = Vec::new();
+    let mut entering = Vec::new();
+    for Dependency {
+        reference,
+        is_addition,
+        ..
+    } in &selector.snapshot.rollout.dependencies
+    {
+        let status = &draft.status;
+        let is_listed = lists(status, status.revision, reference)
+            || lists(status, status.stable_revision, reference);
+        if *is_addition || adds(status, reference) {
+            additions.push(reference);
+        } else if !is_listed && selects_pods(&reference.group, &reference.kind) {
+            entering.push(reference);
+        }
+    }
     let dependencies = selector.snapshot.rollout.dependencies.iter();
     let dependencies =
         dependencies.map(|dependency| (&dependency.reference, dependency.content.as_ref()));
@@ -50,15 +72,17 @@ pub(super) fn update(
             .chain(dependencies)
             .collect(),
         snapshots: Vec::new(),
+        additions,
     };
     let is_edited;
-    (comparison.present, is_edited) = rejected::leave_out(draft, selector, &comparison.present);
+    (comparison.present, is_edited) =
+        rejected::leave_out(draft, selector, &comparison.present, &comparison.additions);
     let changed = comparison.differences(draft.status.objects(draft.status.revision));
     let is_rolled_back = draft.status.phase == Some(RolloutPhase::RolledBack);
     if (!changed.is_empty() && (is_edited || !is_rolled_back)) || is_staged_anew {
         comparison.start(draft, changed, is_staged_anew);
     }
-    comparison.add_created_dependencies(&mut draft.status);
+    comparison.add_created_dependencies(&mut draft.status, &entering);
     // An object that no longer selects the workload's pods leaves its revisions.
     let is_known = |object: &RevisionObject| {
         selector
@@ -89,15 +113,15 @@ impl Comparison<'_> {
         self.selector.own().snapshots.get(&object.snapshot)
     }
 
-    /// Returns the present objects that a revision has with another content. A dependency that is created or deleted is no change,
-    /// because neither can be staged.
+    /// Returns the present objects that a revision has with another content, and the additions that it lacks. Any other dependency that
+    /// is created or deleted is no change: the pods need it, or cannot have it.
     fn differences(&self, objects: &[RevisionObject]) -> Vec<RevisionObject> {
         let differs = |(index, (reference, present)): &(usize, &Present<'_>)| match self
             .content_in(objects, reference)
             .zip(*present)
         {
             Some((stored, present)) => stored.digest != present.digest,
-            None => *index == 0,
+            None => *index == 0 || (present.is_some() && self.additions.contains(reference)),
         };
         let changed = self.present.iter().enumerate().filter(differs);
         changed
@@ -149,7 +173,11 @@ impl Comparison<'_> {
     }
 
     /// Adds the dependencies that were created after a revision to that revision, so that their next change can be rolled back.
-    fn add_created_dependencies(&mut self, status: &mut StagedRolloutStatus) {
+    fn add_created_dependencies(
+        &mut self,
+        status: &mut StagedRolloutStatus,
+        entering: &[&RevisionObject],
+    ) {
         for (reference, content) in self.present.clone().into_iter().skip(1) {
             let Some(content) = content else { continue };
             for index in 0..status.revisions.len() {
@@ -159,7 +187,8 @@ impl Comparison<'_> {
                     .position(|object| object.is_same_object(reference));
                 // A label selector may have begun to select the object, or it the pods, which changes no template.
                 let is_missing = position.map_or(
-                    *number == status.revision || selects_pods(&reference.group, &reference.kind),
+                    (*number == status.revision && !self.additions.contains(&reference))
+                        || entering.contains(&reference),
                     |at| objects[at].snapshot.is_empty(),
                 );
                 if is_missing {
@@ -303,7 +332,7 @@ impl Comparison<'_> {
             .all(|(index, (reference, present))| {
                 let Some((stored, present)) = self.content_in(objects, reference).zip(*present)
                 else {
-                    return index > 0;
+                    return index > 0 && !self.additions.contains(reference);
                 };
                 if stored.digest == present.digest {
                     return true;

@@ -6,8 +6,14 @@ use evenkeel_shared::rollout::{ClusterRolloutState, ClusterRolloutStatus, Staged
 use evenkeel_stages::strategy::Strategy;
 use jiff::Timestamp;
 
-use super::notes::{Named, Remark};
-use crate::input::rollouts::Rollout;
+use super::{
+    Draft,
+    notes::{Named, Remark},
+};
+use crate::{
+    input::{find_cluster, rollouts::Rollout},
+    revise::selection::Selector,
+};
 
 #[derive(Default)]
 pub(super) struct Unapproved {
@@ -130,5 +136,31 @@ impl Unapproved {
     /// Returns whether a rollback would give a revision to a cluster in place of the stable one.
     pub(crate) fn falls_back_to(&self, revision: i64) -> bool {
         self.earlier.values().any(|earlier| *earlier == revision)
+    }
+}
+
+/// Keeps the first revision of a workload that is in the fleet already out of the stages with an approval in which it does not run.
+pub(super) fn keep_out_of_new_stages(draft: &mut Draft, selector: &Selector<'_>) {
+    let Some(strategy) = selector.own().strategy.as_deref() else {
+        return;
+    };
+    let snapshot = selector.snapshot;
+    let with_copies = snapshot
+        .works
+        .keys()
+        .filter_map(|name| find_cluster(snapshot.fleet, name));
+    let reached: BTreeSet<_> = with_copies
+        .map(|view| &strategy.stage_of(view).name)
+        .collect();
+    for stage in &strategy.stages {
+        if stage.requires_approval && !reached.contains(&stage.name) {
+            draft.unapproved.stages.insert(stage.name.clone());
+        }
+    }
+    for cluster in &mut draft.status.clusters {
+        if draft.unapproved.stages.contains(&cluster.stage) {
+            cluster.revision = 0;
+            cluster.state = Some(ClusterRolloutState::Pending);
+        }
     }
 }

@@ -38,7 +38,7 @@ pub async fn answer(
         // One scrape in five is missing.
         let scraped = errs.filter(|_| rand::random_ratio(4, 5));
         let series =
-            Vec::from_iter(scraped.map(|errs| json!({"value": [0, if errs { "1" } else { "0" }]})));
+            Vec::from_iter(scraped.map(|errs| json!({"value": [evenkeel_member::clock::now().as_second(), if errs { "1" } else { "0" }]})));
         return Some((
             StatusCode::OK,
             json!({"status": "success", "data": {"resultType": "vector", "result": series}}),

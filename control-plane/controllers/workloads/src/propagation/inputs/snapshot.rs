@@ -2,7 +2,9 @@
 
 use std::sync::{Arc, OnceLock};
 
-use evenkeel_api::{kind::Kind, object::encode::without_managed_fields, status::StatusError};
+use evenkeel_api::{
+    authorship, kind::Kind, object::encode::without_managed_fields, status::StatusError,
+};
 use evenkeel_control_plane_common::{
     cache::{fleet::Views, interpreters::stored_kind, quotas},
     clock,
@@ -171,6 +173,18 @@ impl Inputs {
             .keys()
             .chain(staged_targets(snapshot.binding.as_ref()));
         snapshot.recently_ready = self.eviction_gate.recently_ready(clusters);
+        for cluster in staged_targets(snapshot.binding.as_ref()) {
+            snapshot
+                .rollout
+                .silences
+                .insert(cluster.clone(), self.fleet.silence(cluster));
+        }
+        if let Some(template) = template
+            && snapshot.rollout.own.strategy.is_some()
+        {
+            snapshot.rollout.is_by_non_approver =
+                authorship::is_by_non_approver(&self.store, template);
+        }
         snapshot.fleet = &subject.fleet.get_or_init(|| self.fleet.views()).0;
         let context = Context {
             keys,

@@ -11,7 +11,7 @@ use evenkeel_api::{
 use evenkeel_interpreter::Interpreter;
 use evenkeel_placement::{fleet::ClusterView, selector};
 use evenkeel_planner::{
-    input::{Snapshot, rollouts::Rollout},
+    input::rollouts::Rollout,
     memory::{ByCluster, TrackedBinding, TrackedWork},
     objects::policies::Policy,
     relations::{
@@ -176,13 +176,6 @@ impl Source for Inputs {
             .iter()
             .map(|policy| Arc::new(policy.by_name_only()))
             .collect()
-    }
-
-    fn named_policy(&self, namespace: &str, name: &str) -> Option<(String, Vec<Key>)> {
-        let policies = self.policies.in_namespace(namespace);
-        let policy = policies.iter().find(|policy| policy.name == name)?;
-        let templates = self.selected_by(&policy.namespace, &policy.spec.resource_selectors);
-        Some((policy.namespace.clone(), templates))
     }
 
     fn binding_of(&self, key: &Key) -> Result<Option<TrackedBinding>, ReadError> {
@@ -359,19 +352,5 @@ impl Source for Inputs {
         all.iter()
             .filter_map(|autoscaler| decode(&autoscaler.json).ok())
             .collect()
-    }
-
-    fn with_snapshot(
-        &self,
-        key: &Key,
-        read: &mut dyn FnMut(&Snapshot<'_>),
-    ) -> Result<(), ReadError> {
-        let Some(kind) = self.kind_of(key) else {
-            return Ok(());
-        };
-        let subject = self.subject(&kind, key).map_err(unreadable)?;
-        let (snapshot, _) = self.snapshot(&subject).map_err(unreadable)?;
-        read(&snapshot);
-        Ok(())
     }
 }

@@ -34,7 +34,7 @@ use super::{
 };
 
 pub(super) struct Writer {
-    client: Client,
+    pub(super) client: Client,
     events: Arc<Kind>,
     inputs: Inputs,
     queue: TemplateQueue,

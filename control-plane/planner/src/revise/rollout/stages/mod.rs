@@ -10,9 +10,11 @@
 //! 4. A cluster that stops being Ready after it has applied the revision, and before it is healthy, still counts against the
 //!    concurrency. A revision that takes clusters down therefore cannot go from one to the next.
 
+mod evidence;
 mod leaving;
 mod opening;
 mod preflight;
+mod stand_in;
 
 use evenkeel_placement::fleet::ClusterView;
 use evenkeel_shared::{
@@ -178,9 +180,16 @@ impl Progress<'_> {
             .stages
             .iter()
             .filter(|stage| is_exceeded || is_hopeless(stage));
-        stages
-            .flat_map(|stage| self.members(stage))
-            .find(is_failed)
+        let failed = stages.flat_map(|stage| self.members(stage)).find(is_failed);
+        // A cluster that stands in is all that the earlier stages have.
+        failed
+            .or_else(|| {
+                status
+                    .clusters
+                    .iter()
+                    .filter(is_failed)
+                    .find(|cluster| !cluster.stands_in_for.is_empty())
+            })
             .cloned()
     }
 
@@ -373,6 +382,15 @@ impl Progress<'_> {
         if let Some(clusters) = named(in_state(State::Soaking).filter(lacks_data)) {
             return Some(Note::AwaitsData(clusters));
         }
+        if let Some(cluster) = self.stand_in(stage)
+            && self.awaits_stand_in(stage)
+            && !self.is_available(cluster)
+        {
+            return Some(Note::AwaitsReports(vec![Named::new(
+                &cluster.name,
+                &cluster.message,
+            )]));
+        }
         let is_blocked = in_state(State::Pending).next().is_some();
         let updating = self
             .updating(stage)
@@ -381,14 +399,29 @@ impl Progress<'_> {
             return Some(Note::AwaitsHealth(clusters));
         }
         let paused = in_state(State::Soaking).filter(|cluster| cluster.since.is_none());
-        if let Some(clusters) = named(in_state(State::Pending).chain(paused)) {
+        let awaits_stand_in = self.awaits_stand_in(stage);
+        let unstarted = in_state(State::Pending).filter(|_| !awaits_stand_in);
+        if let Some(clusters) = named(unstarted.chain(paused)) {
             return Some(Note::AwaitsReports(clusters));
         }
         let end = in_state(State::Soaking)
-            .map(|cluster| soak_end(cluster, stage.soak))
+            .map(|cluster| {
+                soak_end(
+                    cluster,
+                    self.strategy.soak_of(&stage.name, &cluster.stands_in_for),
+                )
+            })
             .max()?;
         if end.is_some_and(|end| end <= self.draft.now) {
-            return named(in_state(State::Soaking)).map(Note::AwaitsMeasurement);
+            let is_unmeasured = |cluster: &&ClusterRolloutStatus| {
+                self.participants
+                    .get(cluster.name.as_str())
+                    .is_some_and(|participant| participant.verdict != Verdict::Passed)
+            };
+            return match named(in_state(State::Soaking).filter(is_unmeasured)) {
+                Some(clusters) => Some(Note::AwaitsMeasurement(clusters)),
+                None => named(in_state(State::Soaking)).map(Note::AwaitsHeartbeat),
+            };
         }
         Some(Note::AwaitsSoak(end))
     }
@@ -481,6 +514,10 @@ impl Staged for Progress<'_> {
                 .filter(|cluster| is(cluster, &State::Updating)),
         )
         .map(Note::AwaitsHealth)
+    }
+
+    fn awaited_evidence(&mut self, stage: &Stage) -> Option<Note> {
+        self.evidence_before(stage)
     }
 
     fn on_open(&mut self, stage: &Stage) {

@@ -32,6 +32,7 @@ impl Progress<'_> {
             {
                 (cluster.revision, cluster.state, cluster.since) =
                     (previous, Some(State::Pending), None);
+                cluster.stands_in_for.clear();
                 cluster.message.clear();
             }
         }
@@ -40,11 +41,18 @@ impl Progress<'_> {
     /// Gives the latest revision to as many of a stage's waiting clusters as its concurrency allows.
     pub(super) fn open_clusters(&mut self, stage: &Stage) {
         self.give_way(stage);
+        self.choose_stand_in(stage);
+        if self.awaits_stand_in(stage) {
+            return;
+        }
         let revision = self.draft.status.revision;
         let stable = self.draft.status.stable_revision;
-        let free = stage
+        let mut free = stage
             .concurrency(self.members(stage).count())
             .saturating_sub(self.updating(stage).count());
+        if self.stand_in(stage).is_none() && !self.handed_over_to(stage).is_empty() {
+            free = free.min(1);
+        }
         let waiting = self
             .provers(stage)
             .filter(|cluster| is(cluster, &State::Pending));
@@ -96,5 +104,6 @@ impl Progress<'_> {
                 cluster.message.clear();
             }
         }
+        self.choose_stand_in(stage);
     }
 }

@@ -59,6 +59,11 @@ impl Run {
                 add_caveat(effect, caveat);
             }
         }
+        for (key, caveat) in self.order_caveats() {
+            if let Some(effect) = self.effect_mut(&key) {
+                add_caveat(effect, &caveat);
+            }
+        }
         let mut changed: Vec<_> = self
             .simulated
             .values_mut()

@@ -1,6 +1,7 @@
 //! Runs one simulation: schedules the affected templates by priority, then those that wait for capacity, then the dependencies.
 
 mod caveats;
+mod order;
 mod template;
 
 use std::{
