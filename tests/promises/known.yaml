@@ -16,13 +16,6 @@
   cause: >-
     A victim returns beside its preemptor, and an autoscaler in the member raises it before the preemptor's pods have their nodes.
 
-# Promise 7: Gates hold.
-- rule: CanarySkipped
-  with: [AffinityTerms, ApplicationFailover, Drain, NewCopy, ThreeStages]
-  history: new-copy-skips-canary
-  cause: >-
-    A new cluster gets a revision that has never served fully in an earlier stage. The cause is not known.
-
 # Promise 8: Limits hold.
 - rule: CapacityOverbooked
   with: [Gpu, LargePods]

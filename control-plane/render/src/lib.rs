@@ -8,7 +8,7 @@ pub mod claim_marks;
 pub mod content;
 pub mod overrides;
 pub mod renderer;
-mod suspension;
+pub mod suspension;
 pub mod template;
 pub mod text;
 pub mod work;

@@ -1,26 +1,31 @@
-//! The `spec.suspend` of a CronJob or a custom resource. Like the replicas it is no part of a revision: what stops work must not wait for
-//! a stage, and a rollback must not start that work again.
+//! The `spec.suspend` of a CronJob or a custom resource, and the `spec.paused` of a Deployment. Like the replicas they are no part of a
+//! revision: what stops work must not wait for a stage, and a rollback must not start that work again.
 
 use evenkeel_interpreter::builtin;
 use evenkeel_shared::delivery::Authorship;
 use serde_json::Value;
 
-const POINTER: &str = "/spec/suspend";
+/// Returns the field of `spec` that stops an object.
+pub fn field(object: &Value) -> Option<&'static str> {
+    match builtin::kind(object) {
+        None | Some("CronJob") => Some("suspend"),
+        Some("Deployment") => Some("paused"),
+        Some(_) => None,
+    }
+}
 
 fn set(
     object: &mut Value,
     authorship: &mut Authorship,
+    field: &str,
     value: Option<&Value>,
     default: Option<&Value>,
 ) {
-    if !matches!(builtin::kind(object), None | Some("CronJob")) {
-        return;
-    }
     let Some(Value::Object(spec)) = object.get_mut("spec") else {
         return;
     };
     if spec
-        .get("suspend")
+        .get(field)
         .into_iter()
         .chain(value)
         .any(|value| !value.is_boolean())
@@ -28,19 +33,27 @@ fn set(
         return;
     }
     match value {
-        Some(value) => spec.insert("suspend".to_owned(), value.clone()),
-        None => spec.remove("suspend"),
+        Some(value) => spec.insert(field.to_owned(), value.clone()),
+        None => spec.remove(field),
     };
-    authorship.defaults.remove(POINTER);
+    let pointer = format!("/spec/{field}");
+    authorship.defaults.remove(&pointer);
     authorship
         .defaults
-        .extend(default.map(|value| (POINTER.to_owned(), value.clone())));
+        .extend(default.map(|value| (pointer, value.clone())));
 }
 
 /// Makes an object what it would be if nobody had ever written the field.
 pub(crate) fn leave_out(object: &mut Value, authorship: &mut Authorship) {
-    let default = builtin::kind(object).map(|_| Value::Bool(false));
-    set(object, authorship, default.as_ref(), default.as_ref());
+    let Some(field) = field(object) else { return };
+    let default = (builtin::kind(object) == Some("CronJob")).then_some(Value::Bool(false));
+    set(
+        object,
+        authorship,
+        field,
+        default.as_ref(),
+        default.as_ref(),
+    );
 }
 
 /// Gives an earlier state of an object the field as the `present` one has it.
@@ -50,10 +63,13 @@ pub(crate) fn take_over(
     present: &Value,
     present_authorship: &Authorship,
 ) {
+    let Some(field) = field(object) else { return };
+    let pointer = format!("/spec/{field}");
     set(
         object,
         authorship,
-        present.pointer(POINTER),
-        present_authorship.defaults.get(POINTER),
+        field,
+        present.pointer(&pointer),
+        present_authorship.defaults.get(&pointer),
     );
 }

@@ -57,7 +57,7 @@ pub struct Dependency {
     pub is_shared: bool,
     /// The clusters that are to have it. They are read together with its Works.
     pub targets: BTreeSet<String>,
-    /// Whether it selects pods that serve without it, and is neither in the latest revision nor in the stable one.
+    /// Whether it is new to pods that serve without it, and is neither in the latest revision nor in the stable one.
     /// It then starts one.
     pub is_addition: bool,
 }
@@ -328,12 +328,27 @@ pub(crate) fn lists(status: &StagedRolloutStatus, revision: i64, object: &Revisi
         .any(|listed| listed.is_same_object(object))
 }
 
-/// Returns whether the latest revision has an object that selects its pods, and the stable one has not.
+/// Returns whether the pods of a revision run without an object that selects them, or that they name.
+pub(crate) fn lacks(status: &StagedRolloutStatus, revision: i64, object: &RevisionObject) -> bool {
+    let mut objects = status.objects(revision).iter();
+    let listed = objects.find(|listed| listed.is_same_object(object));
+    if selects_pods(&object.group, &object.kind) {
+        listed.is_none()
+    } else {
+        listed.is_some_and(|listed| listed.snapshot.is_empty())
+    }
+}
+
+/// Returns whether a revision has an object that existed then.
+pub(crate) fn has(status: &StagedRolloutStatus, revision: i64, object: &RevisionObject) -> bool {
+    lists(status, revision, object) && !lacks(status, revision, object)
+}
+
+/// Returns whether the latest revision has an object that the stable one runs without.
 pub(crate) fn adds(status: &StagedRolloutStatus, object: &RevisionObject) -> bool {
-    selects_pods(&object.group, &object.kind)
-        && status.stable_revision > 0
-        && lists(status, status.revision, object)
-        && !lists(status, status.stable_revision, object)
+    status.stable_revision > 0
+        && has(status, status.revision, object)
+        && lacks(status, status.stable_revision, object)
 }
 
 /// Returns the name of the strategy that applies to a binding.

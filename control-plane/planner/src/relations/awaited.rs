@@ -17,6 +17,7 @@ use evenkeel_shared::{condition, key::Key, policy::PurgeMode, well_known};
 use super::{
     followers::is_follower,
     index::presence::Scope,
+    lacking::optional_references,
     references::{self, in_namespace_of},
     source::ReadError,
     subject::{Subject, Watched},
@@ -177,7 +178,7 @@ impl Named {
         cluster: &ClusterView,
     ) -> Option<DependencyState> {
         let is_staged = strategy_name(own).is_some();
-        if is_staged && !self.is_in_revision(&snapshot.rollout.own, cluster) {
+        if is_staged && !self.is_in_revision(snapshot, cluster) {
             return None;
         }
         let work = subject.source.work(&self.key, &cluster.name);
@@ -230,12 +231,24 @@ impl Named {
     }
 
     /// A cluster may get an earlier revision of the workload, which names other objects than its template.
-    fn is_in_revision(&self, own: &Rollout, cluster: &ClusterView) -> bool {
+    fn is_in_revision(&self, snapshot: &Snapshot<'_>, cluster: &ClusterView) -> bool {
         if selects_pods(self.key.resource.group(), &self.info.kind) {
             return false;
         }
-        !is_staged_kind(&self.info.api_version, &self.info.kind)
-            || own.object_for(cluster, &self.info).is_some()
+        if !is_staged_kind(&self.info.api_version, &self.info.kind) {
+            return true;
+        }
+        let is_optional = || {
+            snapshot.template.is_some_and(|workload| {
+                optional_references(&self.info.namespace, workload).contains(&self.key)
+            })
+        };
+        // An optional object that the revision runs without comes only with a later one.
+        snapshot
+            .rollout
+            .own
+            .object_for(cluster, &self.info)
+            .is_some_and(|object| !object.snapshot.is_empty() || !is_optional())
     }
 
     /// Returns whether a cluster that has no Work of this template is going to get one.

@@ -11,7 +11,9 @@ use evenkeel_shared::{
 };
 use serde_json::Value;
 
-use super::{ReadError, Subject, Watched, followers::is_follower, index::presence::Scope};
+use super::{
+    ReadError, Subject, Watched, additions, followers::is_follower, index::presence::Scope,
+};
 use crate::{
     input::{Lacking, Snapshot},
     memory::TrackedBinding,
@@ -50,7 +52,9 @@ pub(super) fn find(
             else {
                 continue;
             };
-            if is_applied(used.as_ref(), cluster) {
+            if is_applied(used.as_ref(), cluster)
+                || additions::is_kept_from(subject, snapshot, key, cluster)
+            {
                 continue;
             }
             // An override or a rollout may give the cluster other references.
@@ -142,7 +146,7 @@ fn presence(
 }
 
 /// Returns the ConfigMaps and the Secrets that an object's pods name with `optional: true`.
-fn optional_references(namespace: &str, object: &Value) -> BTreeSet<Key> {
+pub(super) fn optional_references(namespace: &str, object: &Value) -> BTreeSet<Key> {
     let mut keys = BTreeSet::new();
     let mut unread: Vec<&Value> = Interpreter::pod_templates(object)
         .into_iter()

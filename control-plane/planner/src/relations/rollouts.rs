@@ -28,7 +28,7 @@ use crate::{
     input::{
         Snapshot, find_cluster,
         rollouts::{
-            Dependency, Dependent, Rollout, is_staged_kind, lists, selects_pods, strategy_name,
+            Dependency, Dependent, Rollout, is_staged_kind, lacks, selects_pods, strategy_name,
         },
     },
     memory::TrackedBinding,
@@ -49,7 +49,7 @@ fn key_of(
     Some(Key::new(resource, namespace, name))
 }
 
-fn key_of_object(source: &dyn Source, object: &RevisionObject) -> Option<Key> {
+pub(super) fn key_of_object(source: &dyn Source, object: &RevisionObject) -> Option<Key> {
     key_of(
         source,
         &object.group,
@@ -271,17 +271,22 @@ fn dependency(
     let mut content = source.content(key)?;
     let mut is_addition = false;
     if let Some(status) = status_of(own)
-        && let Some(content) = &content
-        && selects_pods(&reference.group, &reference.kind)
-        && !lists(status, status.revision, &reference)
-        && !lists(status, status.stable_revision, &reference)
+        && let Some(present) = &content
+        && lacks(status, status.revision, &reference)
+        && lacks(status, status.stable_revision, &reference)
+        && snapshot
+            .template
+            .is_some_and(|workload| additions::can_run_without(workload, key, &reference))
     {
         // It changes nothing in any member before a policy places it.
-        if source.binding_of(key)?.is_none() {
+        if source.binding_of(key)?.is_some() {
+            is_addition = status.stable_revision > 0
+                && additions::is_addition(subject, snapshot, key, present);
+        } else if selects_pods(&reference.group, &reference.kind) {
             return Ok(None);
+        } else {
+            content = None;
         }
-        is_addition =
-            status.stable_revision > 0 && additions::is_addition(subject, snapshot, key, content);
     }
     // An object enters the revisions unstaged, so it must not carry a change that its own rollout holds back.
     let is_entering = status_of(own).is_none_or(|status| {

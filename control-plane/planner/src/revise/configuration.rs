@@ -13,12 +13,17 @@ use evenkeel_shared::rollout::{CONFIGURATION_ANNOTATION, RevisionObject};
 use serde_json::{Value, json};
 
 use super::{depends_on::digest, selection::Selector};
-use crate::memory::{TrackedWork, work::Configuration};
+use crate::{
+    input::rollouts::adds,
+    memory::{TrackedWork, work::Configuration},
+};
 
 /// The keys that pods read at their start, by the kind and the name of their object. [`ALL_KEYS`] stands for the whole of it.
 type Reads = BTreeMap<(&'static str, String), BTreeSet<String>>;
 
 const ALL_KEYS: &str = "*";
+/// Stands for the digest of an optional object that the pods have started without.
+const ABSENT: &str = "absent";
 
 fn items(list: &Value) -> impl Iterator<Item = &Value> {
     list.as_array().into_iter().flatten()
@@ -85,19 +90,36 @@ fn read_at_start(pod: &Value) -> Reads {
 }
 
 fn listed<'a>(objects: &'a [RevisionObject], kind: &str, name: &str) -> Option<&'a RevisionObject> {
-    objects.iter().find(|object| {
-        object.group.is_empty()
-            && object.kind == kind
-            && object.name == name
-            && !object.snapshot.is_empty()
+    objects
+        .iter()
+        .find(|object| object.group.is_empty() && object.kind == kind && object.name == name)
+}
+
+/// Returns whether the pods of a Work have yet to follow the `objects` of a revision. A deletion concerns them only if it undoes an addition.
+pub(crate) fn is_behind(work: &TrackedWork, objects: &[RevisionObject]) -> bool {
+    work.memory.configuration.values().any(|known| {
+        listed(objects, &known.kind, &known.name).is_some_and(|object| {
+            object.snapshot != known.snapshot
+                && (!object.snapshot.is_empty() || known.first == ABSENT)
+        })
     })
 }
 
-/// Returns whether the pods of a Work have yet to follow the `objects` of a revision.
-pub(crate) fn is_behind(work: &TrackedWork, objects: &[RevisionObject]) -> bool {
-    work.memory.configuration.values().any(|known| {
-        listed(objects, &known.kind, &known.name)
-            .is_some_and(|object| object.snapshot != known.snapshot)
+fn absent(object: &RevisionObject) -> Configuration {
+    Configuration {
+        kind: object.kind.clone(),
+        name: object.name.clone(),
+        snapshot: String::new(),
+        first: ABSENT.to_owned(),
+        current: ABSENT.to_owned(),
+    }
+}
+
+/// Returns whether a member may still have an object. New pods would read it.
+fn is_delivered(selector: &Selector<'_>, object: &RevisionObject, cluster: &ClusterView) -> bool {
+    let mut dependencies = selector.snapshot.rollout.dependencies.iter();
+    dependencies.any(|dependency| {
+        dependency.reference.is_same_object(object) && dependency.works.contains_key(&cluster.name)
     })
 }
 
@@ -132,15 +154,23 @@ impl Source<'_> {
     /// Returns what the pods are to have read, given what they have.
     fn follow(&self, known: Option<Configuration>) -> Configuration {
         let snapshot = self.object.snapshot.clone();
-        let Some(known) = known else {
-            let first = self.digest();
-            return Configuration {
-                kind: self.object.kind.clone(),
-                name: self.object.name.clone(),
-                snapshot,
-                current: first.clone(),
-                first,
-            };
+        let is_added = self
+            .selector
+            .stored
+            .is_some_and(|status| adds(status, self.object));
+        let known = match known {
+            None if is_added => absent(self.object),
+            Some(known) if is_added || !known.snapshot.is_empty() => known,
+            // An object that no revision has added is part of the state that all have in common.
+            _ => {
+                let first = self.digest();
+                return Configuration {
+                    snapshot,
+                    current: first.clone(),
+                    first,
+                    ..absent(self.object)
+                };
+            }
         };
         if known.snapshot == snapshot {
             return known;
@@ -189,19 +219,23 @@ pub(super) fn mark(work: &mut TrackedWork, selector: &Selector<'_>, cluster: &Cl
     for ((kind, name), keys) in &reads {
         let id = digest(&json!([kind, name, keys]));
         let mut known = before.remove(&id);
-        if let Some(object) = listed(objects, kind, name)
-            && let Some(content) = selector.own().snapshots.get(&object.snapshot)
-        {
-            known = Some(
-                Source {
-                    selector,
-                    cluster,
-                    object,
-                    content,
-                    keys,
-                }
-                .follow(known),
-            );
+        if let Some(object) = listed(objects, kind, name) {
+            if let Some(content) = selector.own().snapshots.get(&object.snapshot) {
+                known = Some(
+                    Source {
+                        selector,
+                        cluster,
+                        object,
+                        content,
+                        keys,
+                    }
+                    .follow(known),
+                );
+            } else if object.snapshot.is_empty() && !is_delivered(selector, object, cluster) {
+                known = known
+                    .filter(|known| known.first != ABSENT)
+                    .or_else(|| Some(absent(object)));
+            }
         }
         work.memory
             .configuration

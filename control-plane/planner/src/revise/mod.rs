@@ -412,9 +412,11 @@ impl<'a> Revision<'a> {
     }
 }
 
-/// Returns a Work with the `suspend` of the `next`, if that stops it.
+/// Returns a Work with the `suspend` or the `paused` of the `next`, if that stops it.
 fn stopped_like(mut work: TrackedWork, next: &TrackedWork) -> Option<TrackedWork> {
-    if next.spec.workload.manifests.first()?["spec"]["suspend"] != true {
+    let manifest = next.spec.workload.manifests.first()?;
+    let field = evenkeel_render::suspension::field(manifest)?;
+    if manifest["spec"][field] != true {
         return None;
     }
     work.spec
@@ -423,7 +425,7 @@ fn stopped_like(mut work: TrackedWork, next: &TrackedWork) -> Option<TrackedWork
         .first_mut()?
         .get_mut("spec")?
         .as_object_mut()?
-        .insert("suspend".to_owned(), true.into());
+        .insert(field.to_owned(), true.into());
     Some(work)
 }
 

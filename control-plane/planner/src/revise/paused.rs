@@ -1,8 +1,8 @@
 //! A member starts no pod of a paused Deployment's new template, not even in a new copy. A Work therefore leaves `paused` out in three cases:
 //!
 //! 1. The cluster has no pods yet, and another runs exactly this template. So the pause holds no change back.
-//! 2. The cluster has no pods yet, another has some, and the cluster gets a stable revision that is paused.
-//! 3. The template is not paused, and has been rolled back to a revision that is. The member would keep the pods that have failed.
+//! 2. The cluster has no pods yet, another has some, and the cluster gets the stable revision.
+//! 3. The template has been rolled back. The member would keep the pods that have failed.
 
 use evenkeel_interpreter::builtin;
 use evenkeel_render::work::template_generation;
@@ -79,17 +79,17 @@ fn is_rolled_out(selector: &Selector<'_>) -> bool {
     })
 }
 
-/// Returns whether the content that a cluster gets is paused, and if so, whether one of the three cases applies.
+/// Returns whether the template is paused, and if so, whether one of the three cases applies.
 fn is_resumed(selector: &Selector<'_>, selection: Selection<'_>, cluster: &str) -> Option<bool> {
     let is_new = lacks_pods(selector.binding, cluster);
     let Selection::Earlier(content) = selection else {
         return is_paused(selector.template).then(|| is_new && is_rolled_out(selector));
     };
-    is_paused(&content.object).then(|| {
+    is_paused(selector.template).then(|| {
         let stable = selector.own().stable_content(&selector.info.uid);
         let has_run = stable.is_some_and(|stable| stable.digest == content.digest)
             && staying(selector.binding).next().is_some();
-        (is_new && has_run) || (selector.is_rolled_back() && !is_paused(selector.template))
+        (is_new && has_run) || selector.is_rolled_back()
     })
 }
 

@@ -94,12 +94,6 @@ rules:
   - apiGroups: ["*"]
     resources: ["*"]
     verbs: ["get", "list", "watch", "create", "update", "patch", "delete", "deletecollection", "escalate", "bind"]
-  # A preflight makes its dry runs as the controllers that would create the objects.
-  - apiGroups: [""]
-    resources: ["serviceaccounts"]
-    verbs: ["impersonate"]
-    resourceNames: ["cronjob-controller", "daemon-set-controller", "deployment-controller", "ephemeral-volume-controller", "job-controller",
-      "replicaset-controller", "replication-controller", "statefulset-controller"]
 {{- end }}
 {{- if include "evenkeel.isBound" "evenkeel-agent-deliver" }}
 ---

@@ -111,3 +111,63 @@ fn an_object_that_comes_with_the_installation_waits_for_no_approval() {
         assert_eq!(fleet.hub.field(ROLLOUT, "/status/revision").await, 1);
     });
 }
+
+#[test]
+fn the_deletion_of_an_added_object_ends_its_revision() {
+    case(2, &[], async |fleet| {
+        let hub = &fleet.hub;
+        start(&fleet).await;
+        fleet.m[1].assert_stays(SERVICE, NAME, Value::Null).await;
+        hub.apply(&exposing()).await;
+        hub.wait_for_text(ROLLOUT, "approval of revision 2").await;
+        hub.delete(SERVICE).await;
+        hub.wait_for_value(ROLLOUT, "/status/stableRevision", 3)
+            .await;
+        fleet.m[0].wait_for_deletion(SERVICE).await;
+    });
+}
+
+#[test]
+fn an_optional_object_that_is_created_later_passes_the_stages_and_is_read_there() {
+    const EXTRA: &str = "v1/configmaps/extra";
+    const POD: &str = "/spec/template";
+    for (kinds, more) in [
+        ("apps/v1/Deployment v1/ConfigMap", STAGED.to_owned()),
+        (DEPLOYMENT, format!("{STAGED}, propagateDeps: true")),
+    ] {
+        case(3, &[], async |fleet| {
+            let hub = &fleet.hub;
+            let canary = &fleet.m[0];
+            let production = &fleet.m[1];
+            stage(&fleet, &strategy("", "requireApproval: true", "")).await;
+            let pod = "containers: [{name: app, image: app, envFrom: [{configMapRef: {name: extra, optional: true}}]}]";
+            hub.apply(&deployment("replicas: 1", pod)).await;
+            fleet.apply_policy(kinds, "m1, m2", "", &more).await;
+            wait_for_rollout(&fleet).await;
+            production.assert_stays(EXTRA, NAME, Value::Null).await;
+            let first = canary.field(WEB, POD).await;
+
+            hub.apply(&config_map("extra", 1)).await;
+            hub.wait_for_text(ROLLOUT, "approval of revision 2").await;
+            assert_eq!(canary.field(EXTRA, "/data/value").await, "1");
+            assert_ne!(canary.field(WEB, POD).await, first);
+            production.assert_stays(EXTRA, NAME, Value::Null).await;
+
+            // A new copy of the stable revision does not wait for it.
+            fleet.apply_policy(kinds, "m1, m2, m3", "", &more).await;
+            fleet.m[2].wait_for_object(WEB).await;
+            fleet.m[2].assert_stays(EXTRA, NAME, Value::Null).await;
+
+            decide(&fleet, "production, reject: true").await;
+            canary.wait_for_value(WEB, POD, first.clone()).await;
+            assert_eq!(canary.get(EXTRA).await, Value::Null);
+            production.assert_stays(EXTRA, NAME, Value::Null).await;
+
+            hub.apply(&config_map("extra", 2)).await;
+            decide(&fleet, "production").await;
+            production.wait_for_object(EXTRA).await;
+            wait_for_rollout(&fleet).await;
+            assert_ne!(production.field(WEB, POD).await, first);
+        });
+    }
+}

@@ -139,3 +139,24 @@ fn the_suspension_of_a_cron_job_waits_for_no_stage_and_survives_a_rollback() {
         assert_eq!(hub.field(REPORT_ROLLOUT, "/status/revision").await, 2);
     });
 }
+
+#[test]
+fn the_pause_of_a_deployment_waits_for_no_stage_and_keeps_no_rollback_from_its_pods() {
+    const PAUSED: &str = "/spec/paused";
+    case(2, &[], async |fleet| {
+        let hub = &fleet.hub;
+        start(&fleet, &using("settings")).await;
+        hub.set_image("web", "next").await;
+        hub.wait_for_text(ROLLOUT, "approval of revision 2").await;
+        for value in [json!(true), Value::Null, json!(true)] {
+            hub.patch(WEB, json!({"spec": {"paused": value}})).await;
+            for member in &fleet.m {
+                member.wait_for_value(WEB, PAUSED, value.clone()).await;
+            }
+        }
+        assert_eq!(hub.field(ROLLOUT, "/status/revision").await, 2);
+        hub.approve(&approval(2, "production, reject: true")).await;
+        fleet.m[0].wait_for_value(WEB, IMAGE, "app").await;
+        assert_eq!(fleet.m[0].field(WEB, PAUSED).await, Value::Null);
+    });
+}

@@ -18,8 +18,8 @@ async fn a_paused_edit_waits_and_a_rollback_resumes_the_stable_revision() {
         .await;
     wait_for_rollout(&fleet).await;
     hub.run("rollout pause deployment/web").await;
-    hub.wait_for_value(ROLLOUT, "/status/stableRevision", 2)
-        .await;
+    fleet.m[1].wait_for_value(WEB, "/spec/paused", true).await;
+    assert_eq!(hub.field(ROLLOUT, "/status/revision").await, 1);
 
     hub.run("set image deployment/web app=missing").await;
     hub.wait_for_text(ROLLOUT, "the Deployment is paused").await;
@@ -33,17 +33,16 @@ async fn a_paused_edit_waits_and_a_rollback_resumes_the_stable_revision() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_new_cluster_starts_the_pods_of_a_stable_revision_that_is_paused() {
+async fn a_new_cluster_starts_the_stable_pods_of_a_paused_deployment() {
     let fleet = start(&[], &strategy("", "", "")).await;
     let hub = &fleet.hub;
     hub.apply(&deployment("replicas: 1", APP)).await;
     (fleet.apply_policy("apps/v1/Deployment", "m1", "", STAGED)).await;
     wait_for_rollout(&fleet).await;
     hub.run("rollout pause deployment/web").await;
-    hub.wait_for_text(ROLLOUT, "\"stableRevision\":2").await;
+
     hub.apply(&strategy("requireApproval: true", "", "")).await;
     hub.run("set image deployment/web app=next").await;
-    hub.run("rollout resume deployment/web").await;
     hub.wait_for_text(ROLLOUT, "Waiting for the approval").await;
 
     (fleet.apply_policy("apps/v1/Deployment", "m1, m2", "", STAGED)).await;

@@ -182,6 +182,10 @@ pub(super) fn leave_out<'a>(
         } else if additions.contains(reference) {
             if stored.is_rejected(&draft.rejected, one) {
                 objects.push((*reference).clone());
+                // The pods go on naming it.
+                if !selects_pods(&reference.group, &reference.kind) {
+                    next.push((*reference, None));
+                }
             } else {
                 is_edited |= content.is_some();
                 next.push(*one);

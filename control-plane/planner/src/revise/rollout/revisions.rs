@@ -34,7 +34,7 @@ struct Comparison<'a> {
     present: Vec<Present<'a>>,
     /// The RolloutSnapshots that have to be written.
     snapshots: Vec<RolloutSnapshot>,
-    /// The objects that select the pods, and that the stable revision does without.
+    /// The objects that the pods of the stable revision do without.
     additions: Vec<&'a RevisionObject>,
 }
 
@@ -113,15 +113,16 @@ impl Comparison<'_> {
         self.selector.own().snapshots.get(&object.snapshot)
     }
 
-    /// Returns the present objects that a revision has with another content, and the additions that it lacks. Any other dependency that
-    /// is created or deleted is no change: the pods need it, or cannot have it.
+    /// Returns the present objects that a revision has with another content, and the additions that it lacks or that are deleted again.
+    /// Any other dependency that is created or deleted is no change: the pods need it, or cannot have it.
     fn differences(&self, objects: &[RevisionObject]) -> Vec<RevisionObject> {
-        let differs = |(index, (reference, present)): &(usize, &Present<'_>)| match self
-            .content_in(objects, reference)
-            .zip(*present)
-        {
-            Some((stored, present)) => stored.digest != present.digest,
-            None => *index == 0 || (present.is_some() && self.additions.contains(reference)),
+        let differs = |(index, (reference, present)): &(usize, &Present<'_>)| match (
+            self.content_in(objects, reference),
+            present,
+        ) {
+            (Some(stored), Some(present)) => stored.digest != present.digest,
+            (None, None) => *index == 0,
+            _ => *index == 0 || self.additions.contains(reference),
         };
         let changed = self.present.iter().enumerate().filter(differs);
         changed
@@ -186,10 +187,10 @@ impl Comparison<'_> {
                     .iter()
                     .position(|object| object.is_same_object(reference));
                 // A label selector may have begun to select the object, or it the pods, which changes no template.
+                let is_addition = self.additions.contains(&reference);
                 let is_missing = position.map_or(
-                    (*number == status.revision && !self.additions.contains(&reference))
-                        || entering.contains(&reference),
-                    |at| objects[at].snapshot.is_empty(),
+                    (*number == status.revision && !is_addition) || entering.contains(&reference),
+                    |at| objects[at].snapshot.is_empty() && !is_addition,
                 );
                 if is_missing {
                     let snapshot = self.snapshot_of(status, reference, content);
@@ -332,7 +333,7 @@ impl Comparison<'_> {
             .all(|(index, (reference, present))| {
                 let Some((stored, present)) = self.content_in(objects, reference).zip(*present)
                 else {
-                    return index > 0 && !self.additions.contains(reference);
+                    return index > 0 && (present.is_none() || !self.additions.contains(reference));
                 };
                 if stored.digest == present.digest {
                     return true;
