@@ -1,14 +1,20 @@
 //! What a policy's `dependsOn` names leaves a cluster after its dependents. An operator that went first could not clean up behind them.
 
 use evenkeel_render::template::TemplateInfo;
-use evenkeel_shared::{job, key::{Key, Resource}};
+use evenkeel_shared::{
+    job,
+    key::{Key, Resource},
+};
 
 use super::policies::Dependent;
 use crate::{
     input::{KeptFor, Snapshot, depends_on::order_of},
     memory::TrackedBinding,
     objects::binding,
-    relations::{references, subject::{Subject, Watched}},
+    relations::{
+        references,
+        subject::{Subject, Watched},
+    },
 };
 
 /// The seconds for which a deleted object waits for dependents that stay. `kubectl delete -f` may be about to delete those too.
@@ -24,7 +30,11 @@ pub(crate) fn follow_dependents(
     let orders = &subject.source.index().order;
     if let Some(claim) = &snapshot.claim {
         snapshot.order.policy = orders.place_of(claim, snapshot.binding.as_ref());
-        snapshot.order.has_dependents = subject.source.index().standings.is_watched(&(claim.namespace.clone(), claim.name.clone()));
+        snapshot.order.has_dependents = subject
+            .source
+            .index()
+            .standings
+            .is_watched(&(claim.namespace.clone(), claim.name.clone()));
     }
     let Some(own) = &snapshot.binding else {
         return;
@@ -48,7 +58,10 @@ pub(crate) fn follow_dependents(
     let is_deleting = own.metadata.deletion_timestamp.is_some();
     let mut leaving = Vec::new();
     for (cluster, work) in &snapshot.works {
-        if work.metadata.deletion_timestamp.is_none() && (is_deleting || !binding::has(&own.spec.clusters, cluster)) && is_ready(cluster) {
+        if work.metadata.deletion_timestamp.is_none()
+            && (is_deleting || !binding::has(&own.spec.clusters, cluster))
+            && is_ready(cluster)
+        {
             leaving.push(cluster.clone());
         }
     }
@@ -57,21 +70,30 @@ pub(crate) fn follow_dependents(
     }
     let mut dependents = orders.dependents(&order.namespace, &order.name);
     // A team's policy grants it nothing in other namespaces.
-    dependents.retain(|dependent| dependent.key != *subject.key && (dependent.is_of_cluster_policy || dependent.key.namespace() == subject.key.namespace()));
+    dependents.retain(|dependent| {
+        dependent.key != *subject.key
+            && (dependent.is_of_cluster_policy
+                || dependent.key.namespace() == subject.key.namespace())
+    });
     let grace = deletion_grace(subject, own);
     for cluster in leaving {
         let holds = |dependent: &&Dependent| {
             runs_in(subject, &dependent.key, &cluster)
                 && (!is_deleting || grace.is_some() || is_deleted(subject, &dependent.key))
-                && (dependent.is_workload || goes_first(subject, &dependent.key, &cluster, is_deleting))
+                && (dependent.is_workload
+                    || goes_first(subject, &dependent.key, &cluster, is_deleting))
         };
-        let Some(Dependent { key, .. }) = dependents.iter().find(holds) else { continue };
+        let Some(Dependent { key, .. }) = dependents.iter().find(holds) else {
+            continue;
+        };
         watched.awaited.insert(key.clone());
         if !is_deleting {
             snapshot.order.dependents_in.insert(cluster);
             continue;
         }
-        snapshot.kept_in.insert(cluster, KeptFor::Dependent(subject.title(key)));
+        snapshot
+            .kept_in
+            .insert(cluster, KeptFor::Dependent(subject.title(key)));
         if let Some(seconds) = grace {
             watched.within(seconds);
         }
@@ -82,12 +104,19 @@ pub(crate) fn follow_dependents(
 /// that is placed there by itself may never leave.
 fn goes_first(subject: Subject<'_>, dependent: &Key, cluster: &str, is_deleting: bool) -> bool {
     if !is_deleting {
-        let stays = subject.binding(dependent).is_some_and(|binding| binding::has(&binding.spec.clusters, cluster));
-        let is_used = subject.template(dependent).is_some_and(|object| references::may_use(subject.source, subject.key, cluster, dependent, &object));
+        let stays = subject
+            .binding(dependent)
+            .is_some_and(|binding| binding::has(&binding.spec.clusters, cluster));
+        let is_used = subject.template(dependent).is_some_and(|object| {
+            references::may_use(subject.source, subject.key, cluster, dependent, &object)
+        });
         return !stays && !is_used;
     }
     // The pods of an earlier manifest may name it too.
-    !(references::is_named_by_pods(dependent) && subject.source.work_mentions(subject.key, cluster, dependent.name()))
+    !(references::is_named_by_pods(dependent)
+        && subject
+            .source
+            .work_mentions(subject.key, cluster, dependent.name()))
 }
 
 /// Returns the seconds that remain of [`DELETION_GRACE_SECONDS`], if a binding is being deleted.
