@@ -11,7 +11,10 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use super::{Draft, notes::Note};
 use crate::{
     input::rollouts::selects_pods,
-    observe::reports::{has_pods_of_manifest, has_run_manifest},
+    observe::{
+        copy::available_pods,
+        reports::{has_pods_of_manifest, has_run_manifest},
+    },
     revise::selection::Selector,
 };
 
@@ -73,7 +76,14 @@ fn has_first_pods(draft: &Draft, selector: &Selector<'_>) -> bool {
         return false;
     };
     if stored.is_running() {
-        return selector.info.replicas > Some(0) && !selector.own().had_replicas(revision);
+        // The record of an earlier release says nothing about replicas. Pods that serve already show that there were some.
+        let serves = selector.content_of(stored, revision).is_some_and(|latest| {
+            let mut works = selector.snapshot.works.values();
+            works.any(|work| latest.is_in(work) && available_pods(work) > 0)
+        });
+        return selector.info.replicas > Some(0)
+            && !selector.own().had_replicas(revision)
+            && !serves;
     }
     // The run that has succeeded is all the proof that a CronJob can give.
     let is_unjudged = stored.stable_revision == revision
