@@ -26,11 +26,11 @@ use crate::clock::{self, Health};
 const RECENT_SECONDS: i64 = 30;
 /// The most measurements that a status lists: of one check in one cluster, and of all together.
 const MAX_MEASUREMENTS: (usize, usize) = (20, 400);
-/// How many of a stage's clusters are still measured after they have passed: the first by name. A status has no room for all.
+/// How many of a stage's clusters are still measured after they have passed: the first by name. All would make the status too large.
 pub const MAX_WATCHED: usize = 20;
 /// The age from which a provider's value says nothing about the present. Prometheus looks back that far itself.
 const MAX_SAMPLE_AGE_SECONDS: i64 = 300;
-/// No event marks a heartbeat, so whoever waits for one looks again this often.
+/// No event marks a heartbeat, so a stage that waits for one looks again this often.
 pub const HEARTBEAT_CHECK_SECONDS: i64 = 1;
 /// A soak that does not end.
 const ENDLESS: i64 = i64::MAX / 2;

@@ -133,7 +133,7 @@ struct Source<'a> {
 }
 
 impl Source<'_> {
-    /// The digest is keyed, because whoever may read pods could otherwise guess a Secret.
+    /// The digest is keyed, because a user who may read pods could otherwise guess a Secret.
     fn digest(&self) -> String {
         let manifest = self.content.overridden(self.cluster).unwrap_or_default();
         let mut data = BTreeMap::new();
