@@ -12,6 +12,8 @@ pub const ANNOTATION: &str = "placement.evenkeel.io/confirmed";
 pub const DATA: &str = "Data";
 /// The pods in the cluster are behind a load balancer, and no replacement has an address.
 pub const ADDRESS: &str = "Address";
+/// The name of a GlobalEndpoint may still lead to the cluster.
+pub const TRAFFIC: &str = "Traffic";
 /// The Cluster was deleted, and its member still has the data or may still run the single writer.
 pub const ABANDONED: &str = "Abandoned";
 /// The pods would mount a claim from an earlier namespace of the same name.
@@ -21,7 +23,7 @@ pub const RELEASE: &str = "Release";
 
 /// Returns whether `confirm` ends the wait with this reason.
 pub fn is_confirmable(reason: &str) -> bool {
-    [DATA, ADDRESS, ABANDONED, EARLIER_DATA, RELEASE].contains(&reason)
+    [DATA, ADDRESS, TRAFFIC, ABANDONED, EARLIER_DATA, RELEASE].contains(&reason)
 }
 
 /// Returns whether the wait with this reason protects data, and so is shown at once and in every state.

@@ -59,7 +59,7 @@ wire! {
         pub clusters: Vec<SimulatedCluster>,
         /// Whether the caller may not read everything, so that workloads or clusters may be missing.
         pub partial: bool,
-        /// The GlobalEndpoints whose shares change, or that lead to a lost cluster.
+        /// The GlobalEndpoints whose shares change, or whose requests would be lost.
         pub traffic: Vec<TrafficEffect>,
     }
 

@@ -60,14 +60,6 @@
   cause: >-
     Replicas that do not fit reserve capacity until their agent has reported them, so other workloads choose another cluster.
 
-# Promise 17: Traffic follows.
-- rule: RequestsLost
-  with: [ApplicationFailover, Restriction, Traffic]
-  history: returned-cluster-takes-traffic-and-gives-it-back
-  cause: >-
-    A workload fails over to a cluster whose old pods still serve, and their update begins. The clusters that it leaves are published
-    again in the second in which their pods are deleted.
-
 # These faults are open too. They have no entry, because no history is known in which a rule reports them.
 #
 # Packing and prediction:
@@ -79,13 +71,6 @@
 # - An upgrade judges disruption budgets by their status alone. It misses two budgets over one pod, which refuse every eviction. It blocks
 #   on a budget whose pods are finished, have no node, or are in a pool that no step replaces.
 # - A step of the clock shifts the soak of a FleetUpgrade.
-#
-# Traffic:
-# - DNS records whose GlobalEndpoint a restore or a lost store has forgotten stay in their zone, and nothing reports them.
-# - A GlobalEndpoint that is deleted during a move lets the pods go at once, although resolvers may still have their address.
-# - A record's TTL that is changed in the zone is neither noticed nor restored, so a move may wait too briefly.
-# - A write that external-dns fails to make counts as confirmed, because it sets `observedGeneration` before it writes.
-# - A DNSZone without GlobalEndpoints is Ready even if its server cannot be reached or rejects its key.
 #
 # Batch jobs:
 # - A finished Job that is deleted and created again during an emergency stop takes over the old result, even with another image.

@@ -76,7 +76,7 @@ long=(hosted::crash::every_step_of_every_operation hosted::crash::every_step_of_
     failover::spread::the_spread_is_restored_after_random_faults e2e::simulation::property::
     e2e::delivery::drift_generated:: e2e::conformance::variants_of e2e::conformance::random_requests e2e::trust::random_policies::
     e2e::capacity::accuracy::the_estimate_matches_kube_scheduler e2e::ui::scenarios::a_large_fleet e2e::linearizable::operations_through_all
-    e2e::manual::commands::the_concept_pages e2e::cost:: e2e::trust::load:: hosted::load::a_hanging_cloud ::other_stores::)
+    e2e::manual::commands::the_concept_pages ::cost:: e2e::trust::load:: hosted::load::a_hanging_cloud ::other_stores::)
 
 # nextest FLAG…: runs the tests that are not long.
 nextest() {

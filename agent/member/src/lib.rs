@@ -4,6 +4,7 @@
 //! - [`member`]: starts all tasks for one member
 //! - [`status`]: collects the Cluster's status and topology
 //! - [`deliver`]: the Work controller
+//! - `traffic`: reports whether the sources of GlobalEndpoints can answer
 //! - [`proxy`]: the member's end of the cluster proxy
 //! - [`watcher`]: the list-and-watch loop
 //! - [`client`]: single API requests with a timeout
@@ -32,4 +33,5 @@ pub mod prometheus;
 pub mod proxy;
 mod response;
 pub mod status;
+mod traffic;
 pub mod watcher;

@@ -1,4 +1,4 @@
-//! Starts the watches, API discovery, the reporters of topology, metrics, nodes and deprecated APIs, and the Work controller for a member.
+//! Starts the watches, API discovery, the reporters of topology, metrics, endpoints, nodes and deprecated APIs, and the Work controller for a member.
 
 use std::{sync::Arc, time::Duration};
 
@@ -28,6 +28,7 @@ use crate::{
         topology::TopologyReporter,
         watchers::{CacheHandle, ClusterState, DiscoveryState, NodeSink, PodSink, run_discovery},
     },
+    traffic,
     watcher::{WatchTarget, list_and_watch},
 };
 
@@ -133,6 +134,11 @@ impl MemberRuntime {
             member.clone(),
             current.clone(),
             served.clone(),
+        ));
+        tasks.spawn(traffic::run(
+            control.clone(),
+            traffic::Watches::new(member.clone(), &cluster, served.clone(), metrics.clone()),
+            current.clone(),
         ));
         let pod_locations = Arc::new(PodLocationIndex::default());
         let reporter = TopologyReporter {

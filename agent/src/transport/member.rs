@@ -19,7 +19,7 @@ use kube::{
 use rustls::pki_types::ServerName;
 use tower::ServiceBuilder;
 
-use super::Connector;
+use super::{Connector, lanes::Lanes};
 
 /// The credentials for the member's API server.
 #[derive(Clone, Debug)]
@@ -88,6 +88,22 @@ fn read_config(paths: &[PathBuf], context: Option<&str>) -> Result<Config, Membe
     }
 }
 
+fn authenticated<S, B>(config: &Config, http: S) -> Result<kube::Client, MemberError>
+where
+    S: tower::Service<http::Request<Body>, Response = http::Response<B>> + Clone + Send + 'static,
+    S::Future: Send,
+    S::Error: Into<tower::BoxError>,
+    B: hyper::body::Body<Data = bytes::Bytes, Error = hyper::Error> + Send + 'static,
+{
+    let service = ServiceBuilder::new()
+        .layer(config.base_uri_layer())
+        .layer(config.extra_headers_layer()?)
+        .option_layer(config.auth_layer()?)
+        .map_err(Into::<tower::BoxError>::into)
+        .service(http);
+    Ok(kube::Client::new(service, &config.default_namespace))
+}
+
 /// Builds the clients of the member.
 pub(crate) fn connect(access: &MemberAccess) -> Result<MemberClients, MemberError> {
     let config = match access {
@@ -112,32 +128,24 @@ pub(crate) fn connect(access: &MemberAccess) -> Result<MemberClients, MemberErro
                 .buffered(PROXY_READ_BUFFER, 0),
         );
     tls.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
-    let http = Client::builder(TokioExecutor::new())
+    let mut builder = Client::builder(TokioExecutor::new());
+    builder
         .http2_initial_stream_window_size(STREAM_WINDOW)
         .http2_initial_connection_window_size(CONNECTION_WINDOW)
         .http2_keep_alive_interval(PING_INTERVAL)
         .http2_keep_alive_timeout(PING_INTERVAL)
         .http2_keep_alive_while_idle(true)
         .timer(TokioTimer::new())
-        .pool_timer(TokioTimer::new())
-        .build::<_, Body>(Connector::new(Some(Arc::new(tls)), server_name));
-    let authenticated = |http: Client<Connector, Body>| {
-        let service = ServiceBuilder::new()
-            .layer(config.base_uri_layer())
-            .layer(config.extra_headers_layer()?)
-            .option_layer(config.auth_layer()?)
-            .map_err(tower::BoxError::from)
-            .service(http);
-        Ok::<_, MemberError>(kube::Client::new(service, &config.default_namespace))
-    };
+        .pool_timer(TokioTimer::new());
+    let lanes = Lanes::new(builder, Connector::new(Some(Arc::new(tls)), server_name));
+    let http = tower::service_fn(move |request| Arc::clone(&lanes).send(request));
+    let mut for_proxy = None;
+    if config.auth_info.impersonate.is_none() {
+        for_proxy = Some(authenticated(&config, http1)?);
+    }
     Ok(MemberClients {
-        client: authenticated(http)?,
-        for_proxy: config
-            .auth_info
-            .impersonate
-            .is_none()
-            .then(|| authenticated(http1))
-            .transpose()?,
+        client: authenticated(&config, http)?,
+        for_proxy,
         url: config.cluster_url.clone(),
     })
 }

@@ -6,6 +6,7 @@ mod cancellable_body;
 mod channel;
 mod connector;
 mod endpoints;
+mod lanes;
 mod member;
 mod stream;
 mod trust;

@@ -121,7 +121,7 @@ pub(crate) async fn confirm(flags: &ConfirmFlags) -> Result<String, Box<dyn Erro
     let works = works.await?;
     // What is confirmed after a restore decides which moves are due, so those come with the next call.
     if works.is_empty() {
-        let waiting = waits::find(&client, is_template_meant).await?;
+        let waiting = waits::find(&client, is_template_meant, named.is_some()).await?;
         if !waiting.is_empty() {
             return confirm_waits(&client, &waiting, flags.dry_run).await;
         }

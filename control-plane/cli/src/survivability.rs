@@ -205,14 +205,25 @@ fn shortfall(status: &PlacementSimulationStatus) -> (String, Vec<String>) {
             format_amounts(&cluster.shortfall)
         ));
     }
-    let parts = [
-        (replicas > 0).then(|| format!("{replicas} replica(s)")),
-        (!amounts.is_empty()).then(|| format_amounts(&amounts)),
-    ];
-    (
-        parts.into_iter().flatten().collect::<Vec<_>>().join(", "),
-        causes,
-    )
+    let mut parts = Vec::new();
+    if replicas > 0 {
+        parts.push(format!("{replicas} replica(s)"));
+    }
+    if !amounts.is_empty() {
+        parts.push(format_amounts(&amounts));
+    }
+    let unanswered: Vec<_> = status
+        .traffic
+        .iter()
+        .filter(|effect| !effect.message.is_empty())
+        .collect();
+    if !unanswered.is_empty() {
+        parts.push(format!("{} host name(s)", unanswered.len()));
+    }
+    for effect in unanswered {
+        causes.push(format!("{}: {}", effect.hostname, effect.message));
+    }
+    (parts.join(", "), causes)
 }
 
 /// Prints a line for each loss. Returns the summary, which is an error if the fleet does not survive one.

@@ -25,12 +25,21 @@ fn confirmable(binding: &ResourceBinding) -> impl Iterator<Item = &BindingWait> 
 }
 
 /// Returns the bindings that wait for a confirmation, and whose template `is_meant` by its kind, its namespace and its name.
+/// Every move waits for its traffic, so that wait is ended only for a template that `is_named`.
 pub(super) async fn find(
     client: &AdminClient,
     is_meant: impl Fn(&str, &str, &str) -> bool,
+    is_named: bool,
 ) -> Result<Vec<ResourceBinding>, AdminClientError> {
     let waiting = |object: &Value| {
-        let binding = ResourceBinding::deserialize(object).ok()?;
+        let mut binding = ResourceBinding::deserialize(object).ok()?;
+        if !is_named {
+            binding
+                .status
+                .as_mut()?
+                .waits
+                .retain(|wait| wait.reason != confirmed::TRAFFIC);
+        }
         let resource = &binding.spec.resource;
         if confirmable(&binding).next().is_none()
             || !is_meant(&resource.kind, &resource.namespace, &resource.name)

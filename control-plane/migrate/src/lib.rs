@@ -17,6 +17,7 @@ mod quotas;
 mod rollouts;
 #[cfg(test)]
 mod tests;
+mod traffic;
 
 use std::time::Duration;
 
@@ -119,6 +120,7 @@ async fn convert(
         rollouts::convert(&objects).await?;
         quotas::convert(&objects).await?;
         hosted::convert(&objects).await?;
+        traffic::convert(&objects).await?;
         memory::convert(&objects).await?;
     }
     store

@@ -421,3 +421,38 @@ async fn the_digest_of_a_lazy_policy_gets_the_key_of_the_store() {
     );
     assert_ne!(key.apply("0123"), DigestKey::default().apply("0123"));
 }
+
+#[tokio::test]
+async fn only_the_names_that_a_store_has_published_get_its_mark() {
+    let zone = |owner: &str| {
+        (
+            ("traffic.evenkeel.io", "dnszones"),
+            json!({"metadata": {"name": "example"}, "spec": {"rfc2136": {"ownerID": owner}}}),
+        )
+    };
+    let endpoint = |ttl: Value, reason: &str| {
+        let status = json!({"zone": "example", "ttlSeconds": ttl, "conditions": [{"type": "Published", "reason": reason}]});
+        (
+            ("traffic.evenkeel.io", "globalendpoints"),
+            json!({"metadata": {"namespace": "shop", "name": "web"}, "status": status}),
+        )
+    };
+    for (endpoint, mark) in [
+        (endpoint(30.into(), "Published"), json!("default")),
+        (endpoint(30.into(), "ForeignRecords"), Value::Null),
+        (endpoint(Value::Null, "Pending"), Value::Null),
+    ] {
+        assert_eq!(
+            converted(&[endpoint, zone("default")]).await["status"]["ownerID"],
+            mark
+        );
+    }
+    assert_eq!(
+        converted(&[zone("default")]).await["spec"]["rfc2136"],
+        json!({})
+    );
+    assert_eq!(
+        converted(&[zone("production")]).await["spec"]["rfc2136"]["ownerID"],
+        "production"
+    );
+}

@@ -111,6 +111,8 @@ impl Summary {
             awaited: status
                 .iter()
                 .flat_map(|status| &status.waits)
+                // Every move waits for its traffic. The GlobalEndpoint reports one that waits too long.
+                .filter(|wait| wait.reason != confirmed::TRAFFIC)
                 .find(|wait| wait.reason == AWAITS_FENCE || confirmed::is_confirmable(&wait.reason))
                 .map(|wait| Awaited {
                     reason: wait.reason.clone(),

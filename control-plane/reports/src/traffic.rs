@@ -1,13 +1,17 @@
-//! Where the requests for a workload go, and which GlobalEndpoints need attention.
+//! Where the requests for a workload go, and which GlobalEndpoints and DNSZones need attention.
 
 use std::collections::BTreeMap;
 
 use evenkeel_api::object::encode::without_managed_fields;
 use evenkeel_control_plane_common::clock;
-use evenkeel_control_plane_workloads::{propagation::templates_behind, traffic::endpoints};
+use evenkeel_control_plane_workloads::{
+    propagation::templates_behind,
+    traffic::{endpoints, zones},
+};
 use evenkeel_shared::{
     condition,
-    traffic::{GlobalEndpoint, PUBLISHED, Target},
+    traffic::{DNSZone, GlobalEndpoint, PUBLISHED, Target},
+    well_known::READY,
 };
 use evenkeel_store::{ListQuery, Scope, Store};
 use evenkeel_traffic::report::problem;
@@ -31,7 +35,7 @@ pub struct TrafficReport {
     pub name: String,
     pub hostname: String,
     pub targets: Vec<Target>,
-    /// What needs attention, or else what the provider has.
+    /// What needs attention, or else what the name servers have.
     pub message: String,
     pub is_problem: bool,
 }
@@ -117,7 +121,65 @@ pub(super) fn problems(reader: &Reader<'_>, namespace: &str) -> Vec<Problem> {
                 ..Problem::default()
             })
         });
-    problems.collect()
+    problems.chain(zone_problems(reader)).collect()
+}
+
+fn zone_problems(reader: &Reader<'_>) -> Vec<Problem> {
+    const MAX_NAMED: usize = 5;
+    let listing =
+        reader
+            .reports
+            .census
+            .store
+            .list(&Scope::all(zones()), &ListQuery::default(), &|_| true);
+    let mut problems = Vec::new();
+    for object in listing.map_or_default(|listing| listing.objects) {
+        let name = object.key.name();
+        let status = serde_json::from_slice::<DNSZone>(&object.json)
+            .ok()
+            .and_then(|zone| zone.status);
+        let Some(status) = status.filter(|_| reader.may("get", &zones(), "", name)) else {
+            continue;
+        };
+        let about_zone = Problem {
+            severity: Severity::Warning,
+            kind: DNSZone::KIND.to_owned(),
+            name: name.to_owned(),
+            next_step: format!("kubectl describe dnszone {}", quoted(name)),
+            ..Problem::default()
+        };
+        if let Some(ready) =
+            condition::find(&status.conditions, READY).filter(|ready| ready.status == "False")
+        {
+            problems.push(Problem {
+                state: ready.reason.clone(),
+                message: ready.message.clone(),
+                since: Some(ready.last_transition_time.0),
+                ..about_zone
+            });
+        } else if !status.leftovers.is_empty() {
+            let names: Vec<_> = status
+                .leftovers
+                .iter()
+                .take(MAX_NAMED)
+                .map(|leftover| leftover.hostname.as_str())
+                .collect();
+            let more = if status.leftovers.len() > MAX_NAMED {
+                " and others"
+            } else {
+                ""
+            };
+            problems.push(Problem {
+                state: "Leftovers".to_owned(),
+                message: format!(
+                    "The records of {}{more} have no GlobalEndpoint, and may lead to addresses that were given up. Delete them, or create the GlobalEndpoint again.",
+                    names.join(", ")
+                ),
+                ..about_zone
+            });
+        }
+    }
+    problems
 }
 
 /// The gauge `evenkeel_global_endpoints`.

@@ -3,217 +3,141 @@
 //! 1. The available clusters are chosen in their order, as far as the records can combine them.
 //! 2. A cluster that has failed is chosen again only after a wait, unless no other is available.
 //! 3. A leaving cluster stays until those are published, and until those that have new pods can take requests.
-//! 4. If no cluster is available, the last ones stay.
+//! 4. A new host name is chosen only if nothing else serves.
+//! 5. If no cluster is available, the last ones stay with the addresses that they still hold.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use evenkeel_shared::traffic::{Target, TargetReason as Reason, TargetState, WeightingType};
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use evenkeel_shared::traffic::{GlobalEndpointSpec, TargetReason as Reason, WeightingType};
 
 use crate::{
-    input::{Inputs, Readiness, Site},
+    candidate::Candidate,
+    site::Readiness,
     zone::{Output, is_ip},
 };
 
-/// The seconds for which a cluster has to be available after its first failure. Each further one doubles them.
-const FIRST_WAIT: i64 = 10;
-const LONGEST_WAIT: i64 = 300;
-/// The seconds within which the clusters of a control plane that is cut off fall silent. Those that were withdrawn meanwhile return.
-const CUT_OFF_SPREAD: i64 = 30;
+/// A cluster that has been unable to take requests for this many seconds when another one is ready to leave is not its replacement.
+const LASTING_LACK: i64 = 600;
 
-pub(crate) fn second(time: Option<&Time>) -> Option<i64> {
-    time.map(|time| time.0.as_second())
-}
-
-/// Returns the seconds for which a cluster has to be available before it returns.
-pub(crate) fn recovery_seconds(failures: i64) -> i64 {
-    (FIRST_WAIT << (failures - 1).clamp(0, 5)).min(LONGEST_WAIT)
-}
-
-/// One cluster, and what is decided about it.
-pub(crate) struct Candidate<'a> {
-    pub cluster: &'a str,
-    pub site: &'a Site,
-    pub before: &'a Target,
-    pub addresses: Vec<String>,
-    /// The available pods behind the source, or the Service that has none.
-    pub pods: Result<i64, &'a str>,
-    /// Whether some of them are not about to leave.
-    pub keeps_pods: bool,
-    pub reason: Reason,
-    pub is_chosen: bool,
-    /// Whether a leaving cluster waits for another.
-    pub is_waiting: bool,
-}
-
-impl Candidate<'_> {
-    /// Returns the second since which the present reason holds.
-    pub(crate) fn since(&self, now: i64) -> i64 {
-        let known = second(self.before.since.as_ref());
-        (known.filter(|_| self.before.reason.as_ref() == Some(&self.reason)))
-            .map_or(now, |since| since.min(now))
+/// Returns whether a leaving cluster has to stay until another one, which is not chosen, can be published.
+pub(crate) fn is_awaited(
+    other: &Candidate<'_>,
+    leaving: &Candidate<'_>,
+    has_available: bool,
+    now: i64,
+) -> bool {
+    let site = other.site;
+    if other.is_chosen || site.readiness != Readiness::Ready {
+        return false;
     }
-
-    /// Returns whether the cluster has pods, and requests cannot reach them.
-    pub(crate) fn lacks_address(&self) -> bool {
-        matches!(self.reason, Reason::NoAddress | Reason::AddressRefused)
-            && self.site.leaving.is_empty()
-    }
-
-    /// Returns whether the cluster has no pods because none are to run there.
-    pub(crate) fn is_emptied(&self) -> bool {
-        self.site
-            .backends
-            .values()
-            .all(|one| one.workloads.is_empty())
-    }
-
-    /// Returns whether the cluster has pods of a workload that leaves another one.
-    pub(crate) fn replaces(&self, other: &Self) -> bool {
-        let mut workloads = self.site.backends.values().flat_map(|one| &one.workloads);
-        self.site.readiness == Readiness::Ready
-            && workloads.any(|(name, pods)| {
-                *pods > 0 && other.site.leaving.contains(name) && !self.site.leaving.contains(name)
-            })
-    }
-
-    fn is_published(&self) -> bool {
-        self.before.state == Some(TargetState::Published) && self.before.addresses == self.addresses
-    }
-}
-
-/// Returns the pods of a site, with or without those that are about to leave. A Service without pods in any Ready cluster is no reason to
-/// prefer one of them, and does not count.
-fn count_pods<'a>(
-    site: &'a Site,
-    served: &BTreeSet<&str>,
-    after_leaving: bool,
-) -> Result<i64, &'a str> {
-    let mut workloads = BTreeMap::new();
-    for (name, backend) in &site.backends {
-        let stays = |workload: &String| {
-            !(after_leaving && (backend.is_leaving || site.leaving.contains(workload)))
-        };
-        let own: Vec<_> = (backend.workloads.iter())
-            .filter(|(workload, pods)| **pods > 0 && stays(workload))
-            .collect();
-        if own.is_empty() && (served.contains(name.as_str()) || site.backends.len() == 1) {
-            return Err(name);
-        }
-        workloads.extend(own);
-    }
-    let pods = (workloads.into_values()).fold(0, |sum: i64, pods| sum.saturating_add(*pods));
-    if pods > 0 {
-        Ok(pods.min(i32::MAX.into()))
-    } else {
-        Err("")
-    }
-}
-
-/// Judges one cluster by itself.
-fn judge<'a>(
-    inputs: &Inputs<'_>,
-    output: Output<'_>,
-    served: &BTreeSet<&str>,
-    (cluster, site, before): (&'a str, &'a Site, &'a Target),
-) -> Candidate<'a> {
-    let (now, addresses) = (inputs.now.as_second(), output.usable(&site.addresses));
-    let age = |reason| {
-        (second(before.since.as_ref()).filter(|_| before.reason == Some(reason)))
-            .map(|since| now - since)
+    let has_leaving_workload = site.arrivals.iter().any(|workload| {
+        leaving.site.leaving.contains(workload) && !site.leaving.contains(workload)
+    });
+    let has_pods = match other.reason {
+        // These waits end by themselves.
+        Reason::Recovering | Reason::WarmingUp => return true,
+        Reason::NoAddress | Reason::AddressRefused | Reason::IngressDown => site.leaving.is_empty(),
+        Reason::NoPods | Reason::NotReported => has_leaving_workload,
+        _ => false,
     };
-    let was_up = before.is_wanted()
-        || (before.failures.is_some()
-            && age(Reason::NotReady).is_some_and(|age| age <= CUT_OFF_SPREAD));
-    let is_up = site.readiness == Readiness::Ready
-        || (site.readiness == Readiness::Unknown && inputs.is_cut_off && was_up);
-    let (pods, staying) = (
-        count_pods(site, served, false),
-        count_pods(site, served, true),
-    );
-    let is_recovering = before
-        .failures
-        .is_some_and(|failures| match &before.reason {
-            _ if before.is_wanted() || site.readiness != Readiness::Ready => false,
-            Some(Reason::Recovering) => age(Reason::Recovering) < Some(recovery_seconds(failures)),
-            reason => matches!(
-                reason,
-                Some(Reason::NotReady | Reason::NoPods | Reason::NoAddress)
-            ),
-        });
-    let reason = match () {
-        () if !is_up => Reason::NotReady,
-        () if pods.is_err() => Reason::NoPods,
-        () if site.addresses.is_empty() => Reason::NoAddress,
-        () if addresses.is_empty() => Reason::AddressRefused,
-        () if site.is_entry_leaving || staying.is_err() => Reason::Leaving,
-        () if is_recovering => Reason::Recovering,
-        () => Reason::Available,
-    };
-    Candidate {
-        cluster,
-        site,
-        before,
-        addresses,
-        pods: staying.or(pods),
-        keeps_pods: staying.is_ok(),
-        reason,
-        is_chosen: false,
-        is_waiting: false,
-    }
+    // Beside an available cluster no request is lost, so only a new one is worth an endless wait.
+    let is_new =
+        other.before.failures.is_none() && leaving.since(now) - other.since(now) < LASTING_LACK;
+    has_pods && (!has_available || is_new)
 }
 
-struct Choice<'a, 'o> {
+struct Choice<'a, 'c> {
     /// In the order of preference.
-    all: Vec<Candidate<'a>>,
-    output: Output<'o>,
+    all: &'c mut [Candidate<'a>],
+    output: Output<'c>,
     is_ordered: bool,
 }
 
 impl<'a> Choice<'a, '_> {
     fn is_empty(&self) -> bool {
-        !self.all.iter().any(|one| one.is_chosen)
+        !self.all.iter().any(|candidate| candidate.is_chosen)
     }
 
     /// Chooses those of the selected clusters that fit beside the chosen ones.
     fn add(&mut self, select: impl Fn(&Candidate<'a>) -> bool) {
         for index in 0..self.all.len() {
-            let chosen = self.all.iter().filter(|one| one.is_chosen);
-            let present: Vec<_> = chosen.flat_map(|one| &one.addresses).collect();
-            let one = &self.all[index];
-            let fits = present.is_empty()
-                || (!self.is_ordered && self.output.can_combine(&present, &one.addresses));
-            self.all[index].is_chosen |= fits && select(one);
+            let candidate = &self.all[index];
+            if candidate.addresses.is_empty() || !select(candidate) {
+                continue;
+            }
+            let chosen = self.all.iter().filter(|other| other.is_chosen);
+            let present: Vec<_> = chosen.flat_map(|other| &other.addresses).collect();
+            if present.is_empty()
+                || (!self.is_ordered && self.output.can_combine(&present, &candidate.addresses))
+            {
+                self.all[index].is_chosen = true;
+            }
+        }
+    }
+
+    fn add_if_empty(&mut self, select: impl Fn(&Candidate<'a>) -> bool) {
+        if self.is_empty() {
+            self.add(select);
+        }
+    }
+
+    fn find_waits(&mut self, now: i64) {
+        let has_available = !self.is_empty();
+        let is_unconfirmed = self
+            .all
+            .iter()
+            .any(|other| other.is_chosen && !other.is_published());
+        for index in 0..self.all.len() {
+            let candidate = &self.all[index];
+            if candidate.reason != Reason::Leaving {
+                continue;
+            }
+            // A Gateway may be ready to leave before its routes' pods have begun to.
+            let strands_pods = !has_available && candidate.keeps_pods;
+            let awaits_another = self
+                .all
+                .iter()
+                .any(|other| is_awaited(other, candidate, has_available, now));
+            self.all[index].is_waiting = is_unconfirmed || strands_pods || awaits_another;
+        }
+    }
+
+    fn keep_last_targets(&mut self) {
+        for candidate in self
+            .all
+            .iter_mut()
+            .filter(|candidate| candidate.before.is_wanted())
+        {
+            let site = candidate.site;
+            let mut addresses = self.output.usable(&candidate.before.addresses);
+            // A cloud gives an address that was given up to another customer.
+            if site.unreported.is_none() {
+                addresses.retain(|address| site.held.contains(address));
+            }
+            if !addresses.is_empty() {
+                candidate.addresses = addresses;
+                candidate.is_chosen = true;
+                candidate.reason = Reason::LastTarget;
+            }
         }
     }
 }
 
-/// Returns all clusters, of which some are chosen. `is_late` says whether a leaving one has waited long enough.
-pub(crate) fn choose<'a>(
-    inputs: &Inputs<'_>,
+/// Chooses some of the clusters, which are in the order of their names before and after.
+pub(crate) fn choose(
+    all: &mut [Candidate<'_>],
+    spec: &GlobalEndpointSpec,
     output: Output<'_>,
-    clusters: impl Iterator<Item = (&'a str, &'a Site, &'a Target)>,
-    is_late: impl Fn(&Candidate<'_>) -> bool,
-) -> Vec<Candidate<'a>> {
-    let (spec, now) = (&inputs.endpoint.spec, inputs.now.as_second());
-    let served = (inputs
-        .sites
-        .values()
-        .filter(|site| site.readiness == Readiness::Ready))
-    .flat_map(|site| &site.backends)
-    .filter(|(_, backend)| backend.workloads.values().any(|pods| *pods > 0))
-    .map(|(name, _)| name.as_str())
-    .collect();
-    let mut all: Vec<_> = clusters
-        .map(|one| judge(inputs, output, &served, one))
-        .collect();
-    let order = spec.weighting.as_ref().map_or(&[][..], |one| &one.clusters);
-    all.sort_by_key(|one| {
-        let place = order.iter().position(|name| name == one.cluster);
+    now: i64,
+) {
+    let order = spec
+        .weighting
+        .as_ref()
+        .map_or(&[][..], |weighting| &weighting.clusters);
+    all.sort_by_key(|candidate| {
+        let place = order.iter().position(|name| name == candidate.cluster);
         (
             place.unwrap_or(order.len()),
-            !one.addresses.iter().any(|one| is_ip(one)),
-            !one.before.is_wanted(),
+            !candidate.addresses.iter().any(|address| is_ip(address)),
+            !candidate.before.is_wanted(),
         )
     });
     let is_ordered = spec.weighting_type() == WeightingType::Ordered;
@@ -223,48 +147,30 @@ pub(crate) fn choose<'a>(
         is_ordered,
     };
 
-    choice.add(|one| one.reason == Reason::Available);
-    if choice.is_empty() {
-        choice.add(|one| one.reason == Reason::Recovering);
-    }
-    let is_empty = choice.is_empty();
-    let is_incomplete = choice.all.iter().any(|one| {
-        (one.is_chosen && !one.is_published())
-            || (one.reason == Reason::Recovering && !one.is_chosen)
-            || (one.lacks_address() && (is_empty || now - one.since(now) < inputs.timeout))
+    choice.add(|candidate| match candidate.reason {
+        Reason::NotReported => candidate.before.is_wanted(),
+        _ => candidate.reason == Reason::Available,
     });
-    // A Gateway may be ready to leave before its routes' pods have begun to.
-    let is_replaced = |one: &Candidate<'_>| {
-        is_empty && (one.keeps_pods || choice.all.iter().any(|other| other.replaces(one)))
-    };
-    let waits: Vec<_> = (choice.all.iter())
-        .map(|one| one.reason == Reason::Leaving && (is_incomplete || is_replaced(one)))
-        .collect();
-    for (one, is_waiting) in choice.all.iter_mut().zip(waits) {
-        one.is_waiting = is_waiting;
-        one.reason = match &one.reason {
-            Reason::Available if !one.is_chosen && is_ordered => Reason::Standby,
-            Reason::Available if !one.is_chosen => Reason::CannotCombine,
-            Reason::Recovering if one.is_chosen => Reason::Available,
+    choice.add_if_empty(|candidate| candidate.reason == Reason::Recovering);
+    choice.find_waits(now);
+    choice.add(|candidate| candidate.is_waiting && candidate.is_published());
+    choice.add_if_empty(|candidate| {
+        candidate.reason == Reason::Leaving && candidate.before.is_wanted()
+    });
+    choice
+        .add_if_empty(|candidate| candidate.reason == Reason::Leaving && !candidate.is_released());
+    choice.add_if_empty(|candidate| candidate.reason == Reason::WarmingUp);
+    if choice.is_empty() {
+        choice.keep_last_targets();
+    }
+
+    for candidate in all.iter_mut() {
+        candidate.reason = match &candidate.reason {
+            Reason::Available if !candidate.is_chosen && is_ordered => Reason::Standby,
+            Reason::Available if !candidate.is_chosen => Reason::CannotCombine,
+            Reason::Recovering | Reason::WarmingUp if candidate.is_chosen => Reason::Available,
             reason => reason.clone(),
         };
     }
-    choice.add(|one| one.is_waiting && one.is_published() && !is_late(one));
-    if choice.is_empty() {
-        choice.add(|one| one.reason == Reason::Leaving && one.before.is_wanted());
-    }
-    if choice.is_empty() {
-        choice.add(|one| one.reason == Reason::Leaving);
-    }
-    if choice.is_empty() {
-        for one in choice.all.iter_mut().filter(|one| one.before.is_wanted()) {
-            one.addresses = output.usable(&one.before.addresses);
-            one.is_chosen = !one.addresses.is_empty();
-            if one.is_chosen {
-                one.reason = Reason::LastTarget;
-            }
-        }
-    }
-    choice.all.sort_by_key(|one| one.cluster);
-    choice.all
+    all.sort_by_key(|candidate| candidate.cluster);
 }

@@ -2,88 +2,141 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use evenkeel_shared::traffic::{DNSZone, GlobalEndpoint, Share, Target};
-use jiff::Timestamp;
+use evenkeel_shared::{
+    condition,
+    traffic::{AVAILABLE, Share, Target, report::ObstacleReason},
+};
 
 use crate::{
-    input::{Backend, Inputs, Readiness, Site},
+    input::Inputs,
     plan::plan,
-    zone::{Refusal, is_ip},
+    site::{Readiness, Service, Site},
+    zone::is_ip,
 };
 
 /// A cluster after the change.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Prospect {
     pub readiness: Readiness,
-    pub pods: i64,
-    /// Whether the source would be there, and whether it would be new there.
-    pub has_source: bool,
-    pub is_source_new: bool,
+    /// The templates that would be there, with their available pods.
+    pub templates: BTreeMap<String, i64>,
+    /// Those whose replicas would change.
+    pub changed: BTreeSet<String>,
+}
+
+pub struct Forecast {
+    pub shares: Vec<Share>,
+    /// Why no cluster would be available.
+    pub outage: Option<String>,
 }
 
 /// Returns the clusters that get requests.
 pub fn shares(targets: &[Target]) -> Vec<Share> {
-    let wanted = targets.iter().filter(|one| one.is_wanted());
+    let wanted = targets.iter().filter(|target| target.is_wanted());
     wanted
-        .map(|one| Share {
-            cluster: one.cluster.clone(),
-            share: one.share,
+        .map(|target| Share {
+            cluster: target.cluster.clone(),
+            share: target.share,
         })
         .collect()
 }
 
-/// Returns the shares once the change has settled. A new load balancer is assumed to get an address like those of the others.
-pub fn forecast(
-    endpoint: &GlobalEndpoint,
-    zone: Option<&DNSZone>,
-    (prospects, is_cut_off): (BTreeMap<String, Prospect>, bool),
-    now: Timestamp,
-) -> Vec<Share> {
-    let mut endpoint = endpoint.clone();
-    let targets = &mut endpoint.status.get_or_insert_default().targets;
-    for target in targets.iter_mut() {
+/// Returns the state once the change has settled. `inputs` has the present sites.
+pub fn forecast(inputs: &Inputs<'_>, prospects: &BTreeMap<String, Prospect>) -> Forecast {
+    let mut endpoint = inputs.endpoint.clone();
+    for target in &mut endpoint.status.get_or_insert_default().targets {
         target.failures = None;
+        target.may_leave.clear();
     }
-    let example = targets.iter().find_map(|one| one.addresses.first());
-    let sites = prospects
-        .into_iter()
-        .enumerate()
-        .map(|(index, (cluster, prospect))| {
-            let known = targets.iter().find(|one| one.cluster == cluster);
-            let addresses = match example {
-                _ if !prospect.has_source => Vec::new(),
-                Some(ip) if prospect.is_source_new && is_ip(ip) => vec![ip.clone()],
-                Some(name) if prospect.is_source_new => vec![format!("new-{index}.{name}")],
-                _ => known.map_or_default(|one| one.addresses.clone()),
-            };
-            let backend = Backend {
-                workloads: [(String::new(), prospect.pods)].into(),
-                is_leaving: false,
-            };
-            (
-                cluster,
-                Site {
-                    readiness: prospect.readiness,
-                    addresses,
-                    backends: [(String::new(), backend)].into(),
-                    ..Site::default()
-                },
-            )
-        });
-    let sites = sites.collect();
-    let inputs = Inputs {
+    let mut sites = BTreeMap::new();
+    for (index, (cluster, prospect)) in prospects.iter().enumerate() {
+        let present = inputs.sites.get(cluster);
+        sites.insert(
+            cluster.clone(),
+            future_site(inputs, present, prospect, index),
+        );
+    }
+    let status = plan(&Inputs {
         endpoint: &endpoint,
-        has_source: true,
         sites,
-        templates: BTreeSet::new(),
-        zone: zone.ok_or(Refusal::NoZone),
-        has_former_zone: false,
-        answer: None,
-        is_cut_off,
-        is_paused: false,
-        timeout: 0,
-        running_since: now,
-        now,
+        ..inputs.clone()
+    })
+    .status;
+    let unavailable = condition::find(&status.conditions, AVAILABLE)
+        .filter(|condition| condition.status != "True");
+    Forecast {
+        shares: shares(&status.targets),
+        outage: unavailable.map(|condition| condition.message.clone()),
+    }
+}
+
+fn future_site(
+    inputs: &Inputs<'_>,
+    present: Option<&Site>,
+    prospect: &Prospect,
+    index: usize,
+) -> Site {
+    let gone: BTreeSet<_> = inputs
+        .templates
+        .iter()
+        .filter(|template| !prospect.templates.contains_key(*template))
+        .cloned()
+        .collect();
+    let has_source = !gone.contains(inputs.source);
+    let is_new = has_source && present.is_none_or(|site| !site.has_source);
+    let mut site = if is_new {
+        new_site(inputs, &gone, index)
+    } else {
+        present.cloned().unwrap_or_default()
     };
-    shares(&plan(&inputs).status.targets)
+    site.readiness = prospect.readiness;
+    site.has_source = has_source;
+    site.is_warming_up = false;
+    site.leaving.clear();
+    if !has_source {
+        site.held.clear();
+    } else if !site.addresses.is_empty() && !site.has_proxies_without(&gone) {
+        site.close(ObstacleReason::NotFound, "ingress controller or Gateway");
+    }
+    for (name, backend) in &mut site.backends {
+        // A Service selects the same workloads in every cluster.
+        let elsewhere = inputs
+            .sites
+            .values()
+            .filter_map(|other| other.backends.get(name));
+        for workload in elsewhere.flat_map(|other| other.workloads.keys()) {
+            if let Some(pods) = prospect.templates.get(workload)
+                && (is_new
+                    || prospect.changed.contains(workload)
+                    || !backend.workloads.contains_key(workload))
+            {
+                backend.workloads.insert(workload.clone(), *pods);
+            }
+        }
+        let ready = backend.ready_without(&gone).into_iter();
+        backend.workloads = ready
+            .map(|(workload, pods)| (workload.to_owned(), pods))
+            .collect();
+    }
+    site
+}
+
+/// Returns a site like that of another cluster, without its pods. A new load balancer is assumed to get an address.
+fn new_site(inputs: &Inputs<'_>, gone: &BTreeSet<String>, index: usize) -> Site {
+    let examples = inputs.sites.values().filter(|site| !site.held.is_empty());
+    let Some(example) = examples.max_by_key(|site| site.has_proxies_without(gone)) else {
+        return Site::default();
+    };
+    let mut site = example.clone();
+    site.addresses.clone_from(&example.held);
+    for address in site.addresses.iter_mut().filter(|address| !is_ip(address)) {
+        *address = format!("new-{index}.{address}");
+    }
+    for backend in site.backends.values_mut() {
+        *backend = Service {
+            template: backend.template.take(),
+            workloads: BTreeMap::new(),
+        };
+    }
+    site
 }

@@ -15,31 +15,26 @@ use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use crate::{
-    choice::{Candidate, choose, recovery_seconds, second},
-    input::{Inputs, Site},
+    candidate::{Candidate, Judge, is_failure, recovery_seconds, second},
+    choice::choose,
+    evidence::{Answer, Order},
+    input::Inputs,
     records::{Records, share_out},
     report,
-    zone::{Output, Refusal},
+    site::Site,
+    zone::{self, Output, Refusal},
 };
 
-pub const DEFAULT_TTL: i64 = 30;
+/// Cloudflare refuses a shorter one.
+pub const DEFAULT_TTL: i64 = 60;
 /// The seconds in the records after which a cluster's earlier failures are forgotten.
 const FORGIVEN_AFTER: i64 = 600;
-
-/// What the provider is to have under the name and in the zone of the status.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Order {
-    pub records: Records,
-    /// It is false while no cluster is available, and no change is under way. The records are then only compared: after a restore, they know better.
-    pub may_write: bool,
-}
 
 #[derive(Debug)]
 pub struct Plan {
     pub status: GlobalEndpointStatus,
+    /// What the zone of the status is to have under the name of the status.
     pub order: Option<Order>,
-    /// The clusters in which this plan lets a move go on because its deadline has passed.
-    pub overdue: Vec<String>,
     pub requeue_after: Option<i64>,
 }
 
@@ -51,23 +46,35 @@ struct Planner<'a> {
     inputs: &'a Inputs<'a>,
     before: &'a GlobalEndpointStatus,
     output: Output<'a>,
+    /// The name that the GlobalEndpoint may have, and its zone. They are empty if there is none.
+    hostname: &'a str,
+    zone: &'a str,
     ttl: i64,
     now: i64,
 }
 
 pub fn plan(inputs: &Inputs<'_>) -> Plan {
-    let (endpoint, none) = (inputs.endpoint, GlobalEndpointStatus::default());
+    let endpoint = inputs.endpoint;
+    let no_status = GlobalEndpointStatus::default();
     let output = Output {
         zone: inputs.zone.as_ref().ok().copied(),
         hostname: &endpoint.spec.hostname,
     };
-    let planner = Planner {
+    let mut planner = Planner {
         inputs,
-        before: endpoint.status.as_ref().unwrap_or(&none),
+        before: endpoint.status.as_ref().unwrap_or(&no_status),
         output,
+        hostname: "",
+        zone: "",
         ttl: output.ttl(seconds(&endpoint.spec.ttl).unwrap_or(DEFAULT_TTL)),
         now: inputs.now.as_second(),
     };
+    if endpoint.metadata.deletion_timestamp.is_none()
+        && matches!(inputs.zone, Ok(_) | Err(Refusal::NoZone))
+    {
+        planner.hostname = output.hostname;
+        planner.zone = output.zone.map_or("", DNSZone::name);
+    }
     let mut plan = if inputs.is_paused {
         planner.paused()
     } else {
@@ -75,54 +82,37 @@ pub fn plan(inputs: &Inputs<'_>) -> Plan {
     };
     report::set_ready(&mut plan.status, inputs);
     plan.status.observed_generation = endpoint.metadata.generation.unwrap_or(0);
-    // No move waits for a name that leads elsewhere.
-    let templates = inputs
-        .templates
-        .iter()
-        .filter(|_| !plan.status.hostname.is_empty());
-    plan.status.templates = templates.cloned().collect();
     plan
 }
 
 impl Planner<'_> {
-    /// Nothing changes, and no deadline runs.
+    /// Nothing changes, and no move is let go.
     fn paused(&self) -> Plan {
         let mut status = self.before.clone();
         for target in &mut status.targets {
-            (target.deadline, target.may_leave) = (None, Vec::new());
+            target.may_leave.clear();
         }
+        self.name_templates(&mut status);
         report::set_paused(&mut status, self.inputs);
         Plan {
             status,
             order: None,
-            overdue: Vec::new(),
             requeue_after: None,
         }
     }
 
     fn plan(&self) -> Plan {
-        let (inputs, before) = (self.inputs, self.before);
-        let (empty, new) = (Site::default(), Target::default());
-        let remaining = (before.targets.iter()).filter(|one| one.state != Some(State::Unpublished));
-        let names: BTreeSet<_> = inputs
-            .sites
-            .keys()
-            .chain(remaining.map(|one| &one.cluster))
-            .collect();
-        let clusters = names.into_iter().map(|name| {
-            let known = before.targets.iter().find(|one| one.cluster == *name);
-            (
-                name.as_str(),
-                inputs.sites.get(name).unwrap_or(&empty),
-                known.unwrap_or(&new),
-            )
-        });
-        let is_late = |one: &Candidate<'_>| self.now >= self.deadline(one) - self.lifetime();
-        let candidates = choose(inputs, self.output, clusters, is_late);
+        let inputs = self.inputs;
+        let no_site = Site::default();
+        let no_target = Target::default();
+        let candidates = self.candidates(&no_site, &no_target);
         let mut status = GlobalEndpointStatus {
-            targets: candidates.iter().map(|one| self.target(one)).collect(),
+            targets: candidates
+                .iter()
+                .map(|candidate| self.target(candidate))
+                .collect(),
             weighted: self.output.is_weighted(),
-            ..before.clone()
+            ..self.before.clone()
         };
         share_out(
             &mut status.targets,
@@ -131,150 +121,219 @@ impl Planner<'_> {
 
         let is_available = candidates
             .iter()
-            .any(|one| one.is_chosen && one.reason != Reason::LastTarget);
-        let (order, is_confirmed) = self.order(&mut status, is_available);
-        if is_confirmed && order.as_ref().is_none_or(|order| order.may_write) {
-            self.confirm(&mut status);
-        }
-        let (mut overdue, mut times) = (Vec::new(), Vec::new());
-        for (target, one) in status.targets.iter_mut().zip(&candidates) {
-            overdue.extend(self.release(target, one).then(|| target.cluster.clone()));
-            target.message = report::target_message(inputs, self.output, one, &candidates);
-            times.extend(self.next_times(target, one));
-        }
-        let is_unchanged = order.as_ref().is_some_and(|order| {
-            order.records
-                == Records::of(
-                    &before.targets,
-                    before.ttl_seconds.unwrap_or(0),
-                    before.weighted,
-                )
-                && before.zone == status.zone
+            .any(|candidate| candidate.is_chosen && candidate.reason != Reason::LastTarget);
+        let order = self.order(&status, is_available);
+        let answer = inputs.answer.as_ref().filter(|answer| {
+            order
+                .as_ref()
+                .is_some_and(|order| answer.order.covers(order))
         });
-        let was_paused = condition::find(&before.conditions, PUBLISHED)
-            .is_some_and(|one| one.reason == report::PAUSED);
-        report::set_available(&mut status, inputs, is_available);
-        // After a start, the condition stands until the provider has been asked.
-        if inputs.answer.is_some() || !is_unchanged || was_paused {
-            report::set_published(&mut status, inputs, is_confirmed);
+        let is_confirmed = order.is_none() || answer.is_some_and(|answer| answer.result.is_ok());
+        self.record_ttl(&mut status, order.as_ref(), is_confirmed);
+        self.confirm_targets(&mut status, answer, is_confirmed);
+        let order = self.settle_name(&mut status, order, is_confirmed);
+
+        let mut times = Vec::new();
+        for (target, candidate) in status.targets.iter_mut().zip(&candidates) {
+            self.release(target, candidate);
+            target.message = report::target_message(inputs, self.output, candidate, &candidates);
+            times.extend(self.next_times(target, candidate));
         }
-        let left = times.into_iter().map(|time| time - self.now);
+        self.name_templates(&mut status);
+        report::set_available(&mut status, inputs, &candidates, is_available);
+        if !self.awaits_first_answer(&status) {
+            let differing_ttl = status
+                .ttl_seconds
+                .filter(|served| is_available && *served > self.ttl);
+            report::set_published(&mut status, inputs, is_confirmed, differing_ttl);
+        }
+        if let Err(Refusal::HostnameReserved(until)) = &inputs.zone {
+            times.push(until.as_second());
+        }
+        let waits = times.into_iter().map(|time| time - self.now);
         Plan {
             status,
             order,
-            overdue,
-            requeue_after: left.filter(|left| *left > 0).min(),
+            requeue_after: waits.filter(|wait| *wait > 0).min(),
         }
     }
 
-    /// Returns the seconds from a confirmation until no resolver has an earlier answer. One more makes up for rounding.
-    fn lifetime(&self) -> i64 {
-        self.ttl.max(self.before.ttl_seconds.unwrap_or(0)) + self.output.delay() + 1
-    }
-
-    fn deadline(&self, one: &Candidate<'_>) -> i64 {
-        let after = |start: i64| start + self.inputs.timeout + self.lifetime();
-        let known = second(one.before.deadline.as_ref()).unwrap_or(i64::MAX);
-        (known.max(after(self.inputs.running_since.as_second()))).min(after(self.now))
-    }
-
-    /// Returns the entry of a cluster while the provider has confirmed nothing new.
-    fn target(&self, one: &Candidate<'_>) -> Target {
-        let before = one.before;
-        let state = match &before.state {
-            Some(State::Published) if one.is_chosen && one.addresses == before.addresses => {
-                State::Published
-            }
-            _ if one.is_chosen => State::Publishing,
-            None | Some(State::Unpublished) => State::Unpublished,
-            Some(_) => State::Withdrawing,
-        };
-        let weight = match (&one.reason, self.inputs.endpoint.spec.weighting_type()) {
-            _ if !one.is_chosen => 0,
-            (Reason::LastTarget, _) => before.weight,
-            (_, WeightingType::Replicas) => one.pods.unwrap_or(1),
-            _ => 1,
-        };
-        let has_failed = before.reason == Some(Reason::Available)
-            && (matches!(
-                one.reason,
-                Reason::NotReady | Reason::NoPods | Reason::NoAddress
-            ));
-        let is_forgiven =
-            second(before.since.as_ref()).is_none_or(|since| self.now - since >= FORGIVEN_AFTER);
-        let earlier = before.failures.filter(|_| !is_forgiven).unwrap_or(0);
-        Target {
-            cluster: one.cluster.to_owned(),
-            addresses: one.addresses.clone(),
-            weight,
-            state: Some(state),
-            reason: Some(one.reason.clone()),
-            since: time(one.since(self.now)),
-            failures: (has_failed.then_some(earlier + 1).or(before.failures))
-                .filter(|_| !one.is_emptied()),
-            cached_until: before.cached_until.clone().filter(|_| !one.is_chosen),
-            ..Target::default()
-        }
-    }
-
-    /// Settles the zone and the name of the status. Returns the order for them, and whether the provider has the wanted records.
-    /// Records in another zone or under another name are removed first.
-    fn order(
-        &self,
-        status: &mut GlobalEndpointStatus,
-        is_available: bool,
-    ) -> (Option<Order>, bool) {
+    /// Returns all clusters, of which some are chosen.
+    fn candidates<'a>(&'a self, no_site: &'a Site, no_target: &'a Target) -> Vec<Candidate<'a>> {
         let inputs = self.inputs;
-        let is_confirmed = |records: &Records| {
-            (inputs.answer.as_ref())
-                .is_some_and(|one| one.records == *records && one.result.is_ok())
-        };
-        let is_deleted = inputs.endpoint.metadata.deletion_timestamp.is_some();
-        let owns = !is_deleted && matches!(inputs.zone, Ok(_) | Err(Refusal::NoZone));
-        let hostname = if owns { self.output.hostname } else { "" };
-        let is_changing =
-            |one: &Target| matches!(one.state, Some(State::Publishing | State::Withdrawing));
-        let may_write = is_available || status.targets.iter().any(is_changing);
-        let ttl = status
-            .ttl_seconds
-            .filter(|_| !may_write)
-            .unwrap_or(self.ttl);
-        let records = Records::of(&status.targets, ttl, status.weighted);
-        // Until it has a target, a GlobalEndpoint leaves the records alone that it may have had before the store was lost.
-        let zone =
-            (self.output.zone.filter(|_| owns && !records.is_empty())).map_or("", DNSZone::name);
-        let is_same = status.zone == zone && status.hostname == hostname;
-        if !status.zone.is_empty()
-            && !is_same
-            && inputs.has_former_zone
-            && !is_confirmed(&Records::default())
-        {
-            return (
-                Some(Order {
-                    records: Records::default(),
-                    may_write: true,
-                }),
-                false,
+        let before = self.before;
+        let mut names: BTreeSet<_> = inputs.sites.keys().collect();
+        for target in &before.targets {
+            if target.state != Some(State::Unpublished) || self.is_cached(target) {
+                names.insert(&target.cluster);
+            }
+        }
+        let judge = Judge::new(inputs, self.output);
+        let mut candidates = Vec::new();
+        for name in names {
+            let target = before.targets.iter().find(|target| target.cluster == *name);
+            let site = inputs.sites.get(name).unwrap_or(no_site);
+            candidates.push(judge.judge(name, site, target.unwrap_or(no_target)));
+        }
+        // Records under another name or in another zone are withdrawn first, and no confirmation carries over.
+        let has_other_name = !before.hostname.is_empty() && before.hostname != self.hostname;
+        let has_other_zone = !before.zone.is_empty() && before.zone != self.zone;
+        if !self.hostname.is_empty() && !has_other_name && !has_other_zone {
+            choose(
+                &mut candidates,
+                &inputs.endpoint.spec,
+                self.output,
+                self.now,
             );
         }
-        (status.zone, status.hostname) = (zone.to_owned(), hostname.to_owned());
-        if zone.is_empty() {
-            return (None, true);
-        }
-        let is_confirmed = is_same && is_confirmed(&records);
-        (Some(Order { records, may_write }), is_confirmed)
+        candidates
     }
 
-    fn confirm(&self, status: &mut GlobalEndpointStatus) {
-        let earlier = second(status.earlier_ttl_until.as_ref()).unwrap_or(0);
-        let forgotten_at = time(earlier.max(self.now + self.lifetime()));
-        if status.ttl_seconds.replace(self.ttl) > Some(self.ttl) {
-            status.earlier_ttl_until.clone_from(&forgotten_at);
+    fn is_cached(&self, target: &Target) -> bool {
+        second(target.cached_until.as_ref()) > Some(self.now)
+    }
+
+    /// Returns the entry of a cluster while the name servers have confirmed nothing new.
+    fn target(&self, candidate: &Candidate<'_>) -> Target {
+        let before = candidate.before;
+        let mut target = Target {
+            cluster: candidate.cluster.to_owned(),
+            addresses: candidate.addresses.clone(),
+            reason: Some(candidate.reason.clone()),
+            since: time(candidate.since(self.now)),
+            failures: self.failures(candidate),
+            ..Target::default()
+        };
+        if candidate.is_chosen {
+            let is_published = candidate.is_published() && self.before.zone == self.zone;
+            target.state = Some(if is_published {
+                State::Published
+            } else {
+                State::Publishing
+            });
+            target.weight = match self.inputs.endpoint.spec.weighting_type() {
+                _ if candidate.reason == Reason::LastTarget => before.weight,
+                WeightingType::Replicas => candidate.pods.unwrap_or(1),
+                _ => 1,
+            };
+            return target;
         }
+        target.cached_until.clone_from(&before.cached_until);
+        target.state = Some(State::Unpublished);
+        if !matches!(before.state, None | Some(State::Unpublished)) {
+            target.state = Some(State::Withdrawing);
+        }
+        // It keeps the addresses that resolvers may have.
+        if target.state == Some(State::Withdrawing)
+            || (target.addresses.is_empty() && self.is_cached(before))
+        {
+            target.addresses.clone_from(&before.addresses);
+        }
+        target
+    }
+
+    fn failures(&self, candidate: &Candidate<'_>) -> Option<i64> {
+        let before = candidate.before;
+        if candidate.is_emptied() {
+            return None;
+        }
+        if before.reason != Some(Reason::Available) || !is_failure(&candidate.reason) {
+            return before.failures;
+        }
+        let is_forgiven =
+            second(before.since.as_ref()).is_none_or(|since| self.now - since >= FORGIVEN_AFTER);
+        let earlier = if is_forgiven { None } else { before.failures };
+        Some(earlier.unwrap_or(0) + 1)
+    }
+
+    /// Returns `None` if no zone has anything to write or to remove.
+    fn order(&self, status: &GlobalEndpointStatus, is_available: bool) -> Option<Order> {
+        let records = Records::of(&status.targets, self.ttl, status.weighted);
+        // Until it has a target, a GlobalEndpoint leaves the records alone that it may have had before the store was lost.
+        let zone = if records.is_empty() {
+            self.inputs.former_zone
+        } else {
+            self.output.zone
+        }?;
+        let owner = zone::owner(zone, self.inputs.store_id).to_owned();
+        let withdrawing = status
+            .targets
+            .iter()
+            .filter(|target| target.state == Some(State::Withdrawing));
+        let is_changing =
+            |target: &Target| matches!(target.state, Some(State::Publishing | State::Withdrawing));
+        Some(Order {
+            withdrawn: withdrawing
+                .flat_map(|target| target.addresses.iter().cloned())
+                .collect(),
+            former_owner: Some(status.owner_id.clone())
+                .filter(|former| !former.is_empty() && *former != owner),
+            owner,
+            may_write: is_available || records.is_empty() || status.targets.iter().any(is_changing),
+            records,
+        })
+    }
+
+    /// Returns the seconds from a confirmation until no resolver has an answer with some TTL. One more makes up for rounding.
+    fn lifetime(&self, ttl: i64) -> i64 {
+        let former = Output {
+            zone: self.inputs.former_zone,
+            ..self.output
+        };
+        ttl + self.output.delay().max(former.delay()) + 1
+    }
+
+    /// Records the TTL that is served, and for how long answers with an earlier and longer one may last.
+    fn record_ttl(
+        &self,
+        status: &mut GlobalEndpointStatus,
+        order: Option<&Order>,
+        is_confirmed: bool,
+    ) {
+        let ttls = self.inputs.ttls;
+        let mut earlier_until = second(status.earlier_ttl_until.as_ref());
+        earlier_until = earlier_until.max(ttls.earlier_until.map(|until| until + self.lifetime(0)));
+        if is_confirmed {
+            let is_written = order.is_none_or(|order| order.may_write);
+            let ordered = if is_written {
+                Some(self.ttl)
+            } else {
+                status.ttl_seconds
+            };
+            let ttl = ordered.max(ttls.served);
+            if status.ttl_seconds > ttl {
+                earlier_until = earlier_until.max(
+                    status
+                        .ttl_seconds
+                        .map(|earlier| self.now + self.lifetime(earlier)),
+                );
+            }
+            status.ttl_seconds = ttl;
+        }
+        status.earlier_ttl_until = earlier_until.and_then(time);
+    }
+
+    fn confirm_targets(
+        &self,
+        status: &mut GlobalEndpointStatus,
+        answer: Option<&Answer>,
+        is_confirmed: bool,
+    ) {
+        let ttl = status.ttl_seconds.unwrap_or(self.ttl).max(self.ttl);
+        let earlier_until = second(status.earlier_ttl_until.as_ref()).unwrap_or(0);
+        let forgotten_at = time(earlier_until.max(self.now + self.lifetime(ttl)));
+        // No move waits for a name that cannot be written and leads elsewhere.
+        let unwritable = answer.and_then(|answer| answer.served.as_ref());
         for target in &mut status.targets {
+            let leads_elsewhere = unwritable.is_some_and(|served| {
+                !target
+                    .addresses
+                    .iter()
+                    .any(|address| served.contains(address))
+            });
             match target.state {
-                Some(State::Publishing) => target.state = Some(State::Published),
-                Some(State::Withdrawing) => {
+                Some(State::Publishing) if is_confirmed => target.state = Some(State::Published),
+                Some(State::Withdrawing) if is_confirmed || leads_elsewhere => {
                     target.state = Some(State::Unpublished);
                     target.cached_until.clone_from(&forgotten_at);
                 }
@@ -283,43 +342,78 @@ impl Planner<'_> {
         }
     }
 
-    /// Lets the templates leave a cluster if no request depends on them, or if waiting cannot help. Returns whether the deadline has just
-    /// decided that.
-    fn release(&self, target: &mut Target, one: &Candidate<'_>) -> bool {
-        if one.site.leaving.is_empty() {
-            return false;
+    /// Sets the name, the zone and the owner of the status. They stay until their records are removed. Returns the order that remains.
+    fn settle_name(
+        &self,
+        status: &mut GlobalEndpointStatus,
+        order: Option<Order>,
+        is_confirmed: bool,
+    ) -> Option<Order> {
+        let is_removal = order.as_ref().is_none_or(|order| order.records.is_empty());
+        if is_removal && !is_confirmed {
+            return order;
         }
-        let is_needless = match target.state {
-            _ if one.is_chosen && one.reason != Reason::Leaving => true,
-            Some(State::Unpublished) => second(target.cached_until.as_ref()) <= Some(self.now),
-            _ => one.is_chosen && !one.is_waiting,
+        self.hostname.clone_into(&mut status.hostname);
+        let Some(order) = order.filter(|_| !is_removal) else {
+            status.zone.clear();
+            status.owner_id.clear();
+            return None;
         };
-        let has_deadline = !is_needless && target.state != Some(State::Unpublished);
-        target.deadline = time(self.deadline(one)).filter(|_| has_deadline);
-        let is_overdue = has_deadline && self.now >= self.deadline(one);
-        if is_needless || is_overdue {
-            target.may_leave = one.site.leaving.iter().cloned().collect();
+        self.zone.clone_into(&mut status.zone);
+        if is_confirmed || status.owner_id.is_empty() {
+            status.owner_id.clone_from(&order.owner);
         }
-        is_overdue && one.before.may_leave.is_empty()
+        Some(order)
+    }
+
+    /// Lets the templates leave a cluster if no request depends on them, or if no other cluster could answer it.
+    fn release(&self, target: &mut Target, candidate: &Candidate<'_>) {
+        let is_needless = if candidate.is_chosen {
+            !candidate.is_waiting
+        } else {
+            target.state == Some(State::Unpublished) && !self.is_cached(target)
+        };
+        let templates = candidate.site.leaving.iter().cloned().collect();
+        if is_needless {
+            target.may_leave = templates;
+        } else {
+            target.waiting = templates;
+        }
+    }
+
+    /// No move waits for a name that leads elsewhere. One that is under way when the name is given up still waits for the caches.
+    fn name_templates(&self, status: &mut GlobalEndpointStatus) {
+        let is_awaited = |target: &Target| {
+            let site = self.inputs.sites.get(&target.cluster);
+            self.is_cached(target) && site.is_some_and(|site| site.is_moving)
+        };
+        status.templates.clear();
+        if !status.hostname.is_empty() || status.targets.iter().any(is_awaited) {
+            status
+                .templates
+                .extend(self.inputs.templates.iter().cloned());
+        }
+    }
+
+    /// After a start, the condition `Published` stands until the name servers have been asked.
+    fn awaits_first_answer(&self, status: &GlobalEndpointStatus) -> bool {
+        let before = self.before;
+        let records =
+            |status: &GlobalEndpointStatus| Records::of(&status.targets, 0, status.weighted);
+        let condition = condition::find(&before.conditions, PUBLISHED);
+        self.inputs.answer.is_none()
+            && !status.zone.is_empty()
+            && status.zone == before.zone
+            && records(status) == records(before)
+            && condition.is_some_and(|condition| condition.reason != report::PAUSED)
     }
 
     /// Returns the seconds of the clock at which the plan for a cluster may change by itself.
-    fn next_times(
-        &self,
-        target: &Target,
-        one: &Candidate<'_>,
-    ) -> impl Iterator<Item = i64> + use<> {
-        let (since, deadline) = (one.since(self.now), second(target.deadline.as_ref()));
-        let recovered =
-            (target.failures.filter(|_| one.reason == Reason::Recovering)).map(recovery_seconds);
-        [
-            recovered.map(|wait| since + wait),
-            one.lacks_address().then_some(since + self.inputs.timeout),
-            second(target.cached_until.as_ref()).filter(|_| !one.site.leaving.is_empty()),
-            deadline,
-            deadline.map(|deadline| deadline - self.lifetime()),
-        ]
-        .into_iter()
-        .flatten()
+    fn next_times(&self, target: &Target, candidate: &Candidate<'_>) -> Vec<i64> {
+        let mut times = Vec::from_iter(second(target.cached_until.as_ref()));
+        if candidate.reason == Reason::Recovering {
+            times.push(candidate.since(self.now) + recovery_seconds(target.failures.unwrap_or(1)));
+        }
+        times
     }
 }

@@ -14,13 +14,14 @@ use evenkeel_shared::{
 use ipnet::IpNet;
 use serde_json::json;
 
-use crate::manifests::is_host_name;
+use crate::address::is_host_name;
 
 /// The longest name. It leaves room for the label of the record that marks its owner.
 const MAX_HOSTNAME: usize = 230;
 const MAX_SECONDS: i64 = 24 * 3600;
 const MAX_ENTRIES: usize = 1000;
-const DNS_PORT: u16 = 53;
+const MAX_NAME_SERVERS: usize = 16;
+pub const DNS_PORT: u16 = 53;
 
 /// Returns the host and the port of a name server.
 pub fn server_address(server: &str) -> Option<(String, u16)> {
@@ -101,17 +102,17 @@ impl Errors {
         }
     }
 
+    fn server(&mut self, path: &str, server: &str) {
+        let rule = "must be a host or an IP address, with or without a port";
+        self.require(path, server, server_address(server).is_some(), rule);
+    }
+
     fn updates(&mut self, updates: &DynamicUpdates) {
         let (at, key) = (
             |field: &str| format!("spec.rfc2136.{field}"),
             &updates.key_name,
         );
-        self.require(
-            &at("server"),
-            &updates.server,
-            server_address(&updates.server).is_some(),
-            "must be a host or an IP address, with or without a port",
-        );
+        self.server(&at("server"), &updates.server);
         let is_key = subdomain(
             &key.trim_end_matches('.')
                 .to_ascii_lowercase()
@@ -129,7 +130,9 @@ impl Errors {
         let secret = updates.secret_ref.clone().unwrap_or_default();
         self.name(&at("secretRef.namespace"), &secret.namespace, dns_label);
         self.name(&at("secretRef.name"), &secret.name, subdomain);
-        self.name(&at("ownerID"), &updates.owner_id, dns_label);
+        if !updates.owner_id.is_empty() {
+            self.name(&at("ownerID"), &updates.owner_id, dns_label);
+        }
     }
 }
 
@@ -211,6 +214,16 @@ pub fn zone(spec: &ZoneSpec) -> Vec<FieldError> {
             );
         },
     );
+    if spec.name_servers.len() > MAX_NAME_SERVERS {
+        let count = spec.name_servers.len();
+        errors.0.push(FieldError::too_many(
+            "spec.nameServers",
+            count,
+            MAX_NAME_SERVERS,
+        ));
+    } else {
+        errors.list("spec.nameServers", &spec.name_servers, Errors::server);
+    }
     errors.duration("spec.propagationDelay", &spec.propagation_delay, 0);
     match (&spec.rfc2136, &spec.external_dns) {
         (None, None) => errors.0.push(FieldError::required(

@@ -7,10 +7,11 @@ use evenkeel_shared::{
     traffic::{DNSZone, DnsProvider},
 };
 use ipnet::IpNet;
+use jiff::Timestamp;
 
 /// The most addresses of one name. That is the default limit of BIND, and Route 53's for weighted records.
 const MAX_RECORDS: usize = 100;
-/// The seconds that Route 53 may take to reach its name servers. external-dns confirms a DNSEndpoint before it writes the records.
+/// The seconds that Route 53 may take to reach all instances of its name servers. The control plane sees only the nearest one.
 const EXTERNAL_DNS_DELAY: i64 = 60;
 /// The TTL of Route 53's aliases of load balancers.
 const ALIAS_TTL: i64 = 60;
@@ -24,10 +25,12 @@ pub enum Refusal {
     /// The DNSZone of this name is being deleted.
     ZoneDeleted(String),
     HostnameTaken,
+    /// Another namespace has given the name up, and may take it back until then.
+    HostnameReserved(Timestamp),
 }
 
 /// Returns whether a name is a domain, or is below it.
-pub(crate) fn is_within(name: &str, domain: &str) -> bool {
+pub fn is_within(name: &str, domain: &str) -> bool {
     name.strip_suffix(domain)
         .is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
 }
@@ -61,6 +64,15 @@ pub fn find<'a>(
     Ok(zone)
 }
 
+/// Returns the owner in the marks of a zone. external-dns has marks of its own.
+pub fn owner<'a>(zone: &'a DNSZone, store_id: &'a str) -> &'a str {
+    match &zone.spec.rfc2136 {
+        Some(updates) if updates.owner_id.is_empty() => store_id,
+        Some(updates) => &updates.owner_id,
+        None => "",
+    }
+}
+
 pub(crate) fn is_ip(address: &str) -> bool {
     address.parse::<IpAddr>().is_ok()
 }
@@ -88,7 +100,7 @@ impl Output<'_> {
         external.is_some_and(|one| one.provider == Some(DnsProvider::Aws))
     }
 
-    pub(crate) fn is_apex(&self) -> bool {
+    pub fn is_apex(&self) -> bool {
         self.zone
             .is_some_and(|zone| zone.spec.zone == self.hostname)
     }

@@ -42,6 +42,16 @@ pub const HELD: [&str; 14] = [
     "/apis/example.com/v1/databases",
 ];
 
+/// The collections that only the promise on traffic reads, and only in simulated members.
+pub const NETWORK: [&str; 3] = [
+    "/apis/discovery.k8s.io/v1/endpointslices",
+    "/apis/networking.k8s.io/v1/ingresses",
+    "/apis/gateway.networking.k8s.io/v1/httproutes",
+];
+
+/// The resource of an observation with the addresses that the name servers give out.
+pub const RECORDS: &str = "records";
+
 /// Returns the resource of one of those collections.
 pub fn plural(collection: &'static str) -> &'static str {
     collection.rsplit('/').next().unwrap_or(collection)

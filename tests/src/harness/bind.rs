@@ -5,7 +5,10 @@ use std::{collections::BTreeSet, process::Command, time::Duration};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use hickory_proto::{
     op::{Message, OpCode, Query, ResponseCode, UpdateMessage as _},
-    rr::{DNSClass, Name, RData, Record, RecordType, TSigner, rdata::tsig::TsigAlgorithm},
+    rr::{
+        DNSClass, Name, RData, Record, RecordType, TSigner,
+        rdata::{CNAME, tsig::TsigAlgorithm},
+    },
 };
 use tokio::net::UdpSocket;
 
@@ -72,7 +75,7 @@ impl Bind {
                 recursion no; notify no; dnssec-validation no; }};
             controls {{ }};
             key evenkeel {{ algorithm hmac-sha256; secret "{KEY}"; }};
-            zone "example.com" {{ type primary; file "zone";
+            zone "example.com" {{ type primary; file "zone"; allow-transfer {{ key evenkeel; }};
                 update-policy {{ deny evenkeel name locked.example.com. ANY; grant evenkeel zonesub A AAAA CNAME TXT; }}; }};"#
         ));
         let mut command = Command::new("named");
@@ -101,18 +104,22 @@ impl Bind {
         )
     }
 
-    /// Deletes some sets of records, each given by its name and its type, as another user of the zone might.
-    pub async fn delete(&self, sets: &[(&str, &str)]) {
-        let (mut message, name) = (Message::query(), |text: &str| {
-            Name::from_ascii(format!("{text}.")).expect("a name")
-        });
+    /// Replaces the records of one name and type, as another user of the zone might. `data` has IP addresses or a host name.
+    pub async fn replace(&self, owner: &str, type_: &str, ttl: u32, data: &[&str]) {
+        let name = |text: &str| Name::from_ascii(format!("{text}.")).expect("a name");
+        let mut message = Message::query();
         message.metadata.op_code = OpCode::Update;
         message.add_zone(Query::query(name("example.com"), RecordType::SOA));
-        for (text, type_) in sets {
-            let mut set = Record::update0(name(text), 0, type_.parse().expect("a type"))
-                .into_record_of_rdata();
-            set.dns_class = DNSClass::ANY;
-            message.add_update(set);
+        let mut set =
+            Record::update0(name(owner), 0, type_.parse().expect("a type")).into_record_of_rdata();
+        set.dns_class = DNSClass::ANY;
+        message.add_update(set);
+        for text in data {
+            let data = match text.parse::<std::net::IpAddr>() {
+                Ok(ip) => ip.into(),
+                Err(_) => RData::CNAME(CNAME(name(text))),
+            };
+            message.add_update(Record::from_rdata(name(owner), ttl, data));
         }
         let signer = TSigner::new(
             STANDARD.decode(KEY).expect("a key"),

@@ -21,3 +21,7 @@ mod report;
 
 pub use self::controller::engine::works_path;
 pub(crate) use self::controller::{engine::WorkController, witness::Witness};
+pub(crate) use self::{
+    member::rest::RestMapping,
+    object::{manifest::ObjectKey, ownership::owning_work},
+};

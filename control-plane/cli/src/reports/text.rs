@@ -381,14 +381,17 @@ pub(crate) fn drain(plan: &DrainPlan) -> Vec<String> {
         plan.rows.iter().map(row),
     );
     lines.retain(|_| !plan.rows.is_empty());
-    lines.extend(plan.traffic.iter().map(|one| {
-        format!(
+    for effect in &plan.traffic {
+        lines.push(format!(
             "Traffic to {}: {} → {}",
-            one.hostname,
-            describe_shares(&one.before),
-            describe_shares(&one.after)
-        )
-    }));
+            effect.hostname,
+            describe_shares(&effect.before),
+            describe_shares(&effect.after)
+        ));
+        if !effect.message.is_empty() {
+            lines.push(format!("  {}", effect.message));
+        }
+    }
     (lines.iter().chain(&plan.notes))
         .map(|line| line.trim_end().to_owned())
         .collect()

@@ -6,6 +6,7 @@
 #![warn(unreachable_pub)]
 
 pub mod autoscaling;
+mod cluster_requests;
 pub mod gates;
 pub mod history;
 pub mod policy_metadata;

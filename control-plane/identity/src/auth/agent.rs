@@ -89,6 +89,12 @@ pub(crate) fn authorize_agent(
             request.namespace == execution_namespace(cluster)
                 && (reads || writes || verb == "create" || verb == "delete")
         }
+        ("traffic.evenkeel.io", "endpointreports", "") => {
+            request.namespace == execution_namespace(cluster) && reads
+        }
+        ("traffic.evenkeel.io", "endpointreports", "status") => {
+            request.namespace == execution_namespace(cluster) && writes
+        }
         ("" | "events.k8s.io", "events", "") => {
             if request.namespace == execution_namespace(cluster) {
                 reads || writes || verb == "create"
@@ -242,6 +248,9 @@ mod tests {
         ("work.karmada.io", "works", true),
         ("work.karmada.io", "works/status", true),
         ("work.evenkeel.io", "workrecords", true),
+        ("traffic.evenkeel.io", "endpointreports", true),
+        ("traffic.evenkeel.io", "endpointreports/status", true),
+        ("traffic.evenkeel.io", "globalendpoints", true),
         ("work.karmada.io", "resourcebindings", true),
         ("work.karmada.io", "resourcebindings/status", true),
         ("work.karmada.io", "clusterresourcebindings", false),
@@ -348,6 +357,8 @@ mod tests {
         get,list,watch,update,patch        work.karmada.io/works karmada-es-north *
         get,update,patch                   work.karmada.io/works/status karmada-es-north *
         get,list,watch,create,update,patch,delete work.evenkeel.io/workrecords karmada-es-north *
+        get,list,watch                     traffic.evenkeel.io/endpointreports karmada-es-north *
+        update,patch                       traffic.evenkeel.io/endpointreports/status karmada-es-north *
         get,list,watch,create,update,patch /events karmada-es-north *
         create,update,patch                /events default *
         get,list,watch,create,update,patch events.k8s.io/events karmada-es-north *

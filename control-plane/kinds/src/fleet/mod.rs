@@ -47,7 +47,7 @@ use evenkeel_shared::{
         RolloutStrategy, StagedRollout,
     },
     topology::ClusterTopology,
-    traffic::{DNSZone, GlobalEndpoint},
+    traffic::{DNSZone, GlobalEndpoint, report::EndpointReport},
     upgrade::FleetUpgrade,
     work::Work,
 };
@@ -119,6 +119,7 @@ fn shape(kind: &str) -> Option<Value> {
         RolloutStrategy::KIND => RolloutStrategy::shape(),
         MetricProvider::KIND => MetricProvider::shape(),
         GlobalEndpoint::KIND => GlobalEndpoint::shape(),
+        EndpointReport::KIND => EndpointReport::shape(),
         DNSZone::KIND => DNSZone::shape(),
         StagedRollout::KIND => StagedRollout::shape(),
         ClusterStagedRollout::KIND => ClusterStagedRollout::shape(),

@@ -1,4 +1,4 @@
-//! `traffic.evenkeel.io/v1alpha1`: GlobalEndpoint and DNSZone.
+//! `traffic.evenkeel.io/v1alpha1`: GlobalEndpoint, DNSZone and EndpointReport.
 
 use std::{marker::PhantomData, sync::Arc};
 
@@ -6,6 +6,7 @@ use evenkeel_api::kind::{Kind, KindScope};
 use evenkeel_shared::traffic::{
     AVAILABLE, DNSZone, GROUP, GlobalEndpoint, GlobalEndpointSpec, GlobalEndpointStatus, PUBLISHED,
     Target, ZoneSpec, ZoneStatus,
+    report::{EndpointReport, EndpointReportSpec, EndpointReportStatus},
 };
 use evenkeel_traffic::{forecast::shares, plan::DEFAULT_TTL, report::describe_shares, validate};
 use serde::Deserialize as _;
@@ -35,10 +36,16 @@ const ZONE: Typed<ZoneSpec, ZoneStatus> = Typed {
     default: |spec| {
         if let Some(updates) = spec.get_mut("rfc2136").filter(|one| one.is_object()) {
             fill(updates, "algorithm", "hmac-sha256");
-            fill(updates, "ownerID", "default");
         }
     },
     validate: |spec, _| validate::zone(spec),
+    warn: None,
+    status: Some(PhantomData),
+};
+
+const REPORT: Typed<EndpointReportSpec, EndpointReportStatus> = Typed {
+    default: |_| {},
+    validate: |_, _| Vec::new(),
     warn: None,
     status: Some(PhantomData),
 };
@@ -62,7 +69,7 @@ fn summary(object: &Value, type_: &str) -> Value {
         .into()
 }
 
-pub(super) fn kinds() -> [Kind; 2] {
+pub(super) fn kinds() -> [Kind; 3] {
     [
         Kind {
             short_names: &["gep"],
@@ -86,7 +93,7 @@ pub(super) fn kinds() -> [Kind; 2] {
                 ),
                 computed(
                     "Published",
-                    "Whether the provider has the records, or why not.",
+                    "Whether the name servers have the records, or why not.",
                     |object, _| summary(object, PUBLISHED),
                 ),
                 age_column(),
@@ -127,6 +134,30 @@ pub(super) fn kinds() -> [Kind; 2] {
                 age_column(),
             ],
             ..Kind::new(GROUP, "v1alpha1", DNSZone::KIND, "dnszones", "dnszone")
+        },
+        Kind {
+            subresources: vec![crate::status()],
+            strategy: Arc::new(REPORT),
+            columns: vec![
+                computed(
+                    "GlobalEndpoint",
+                    "The GlobalEndpoint that asks.",
+                    |object, _| text(object, "/spec/globalEndpoint").into(),
+                ),
+                computed("Addresses", "The addresses of its source.", |object, _| {
+                    let addresses = items(object, "/status/addresses").iter();
+                    let values: Vec<_> = addresses.map(|address| text(address, "/value")).collect();
+                    values.join(",").into()
+                }),
+                age_column(),
+            ],
+            ..Kind::new(
+                GROUP,
+                "v1alpha1",
+                EndpointReport::KIND,
+                "endpointreports",
+                "endpointreport",
+            )
         },
     ]
 }

@@ -16,8 +16,6 @@ pub type TrafficInputs = BTreeMap<String, Traffic>;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Traffic {
     pub hostname: String,
-    /// When the move goes on even if the cluster has not been withdrawn.
-    pub deadline: Option<Timestamp>,
     /// Until when resolvers may have the withdrawn cluster.
     pub cached_until: Option<Timestamp>,
 }
@@ -38,7 +36,6 @@ impl Traffic {
 
         Some(Self {
             hostname: endpoint.spec.hostname.clone(),
-            deadline: target.and_then(|target| Some(target.deadline.as_ref()?.0)),
             cached_until: target.and_then(|target| Some(target.cached_until.as_ref()?.0)),
         })
     }

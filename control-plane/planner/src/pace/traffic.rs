@@ -1,9 +1,10 @@
-//! Keeps a copy until no request comes to it. The GlobalEndpoint decides when that is, and has the deadline.
+//! Keeps a copy until no request comes to it. The GlobalEndpoint decides when that is, and only a user can overrule it.
 
 use std::collections::BTreeSet;
 
 use evenkeel_shared::{
     binding::{ResourceBindingSpec, TargetCluster},
+    confirmed,
     traffic::LEAVING_ANNOTATION,
 };
 
@@ -15,13 +16,14 @@ use crate::{
     observe::{Facts, policy::is_force_drained},
 };
 
-/// Returns what a copy that could go waits for. A cluster that has failed is withdrawn anyway, and a forced drain does not wait.
+/// Returns what a copy that could go waits for. A cluster that has failed is withdrawn anyway, and a forced drain or a confirmation ends the wait.
 pub(super) fn wait(facts: Facts<'_>, cluster: &str) -> Option<Wait> {
     let traffic = facts.snapshot.traffic.as_ref()?.get(cluster)?;
     let view = facts.observed.cluster(cluster)?;
     if !view.ready
         || view.terminating
         || is_force_drained(view)
+        || facts.is_confirmed(confirmed::TRAFFIC, cluster)
         || !facts.observed.has_live_work(cluster)
     {
         return None;

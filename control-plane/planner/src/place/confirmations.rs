@@ -4,6 +4,7 @@ use evenkeel_render::work;
 use evenkeel_shared::confirmed;
 
 use crate::{
+    input::traffic,
     memory::TrackedBinding,
     objects::binding::{self, has},
     observe::Facts,
@@ -32,6 +33,8 @@ pub(super) fn use_up(facts: Facts<'_>, binding: &mut TrackedBinding, is_gated: b
         match reason {
             confirmed::DATA => is_leaving || is_gated,
             confirmed::ADDRESS => is_leaving,
+            // A scale-down empties a cluster that stays placed.
+            confirmed::TRAFFIC => traffic::leaving(binding).any(|name| name == cluster),
             confirmed::EARLIER_DATA => {
                 let delivered = work.and_then(|work| work::template_generation(work));
                 is_placed && delivered != Some(facts.info.generation)

@@ -143,18 +143,13 @@ impl fmt::Display for Wait {
             Self::ActiveJobs => write!(f, "waits for its active Jobs to end"),
             Self::Traffic(Traffic {
                 hostname,
-                deadline,
                 cached_until,
-            }) => match (deadline, cached_until) {
-                (Some(time), _) => write!(
-                    f,
-                    "waits for its withdrawal from {hostname}, at most until {time}"
-                ),
-                (None, Some(time)) => write!(
+            }) => match cached_until {
+                Some(time) => write!(
                     f,
                     "waits for cached answers for {hostname} to expire at {time}"
                 ),
-                (None, None) => write!(f, "waits for its withdrawal from {hostname}"),
+                None => write!(f, "waits for its withdrawal from {hostname}"),
             },
             Self::Handover => write!(
                 f,
@@ -201,7 +196,7 @@ impl Wait {
             Self::EarlierData(_) => confirmed::EARLIER_DATA,
             Self::Address(_) => confirmed::ADDRESS,
             Self::ActiveJobs => "ActiveJobs",
-            Self::Traffic(_) => "Traffic",
+            Self::Traffic(_) => confirmed::TRAFFIC,
         }
     }
 

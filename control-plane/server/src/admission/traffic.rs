@@ -17,12 +17,8 @@ use serde_json::Value;
 
 use super::json::{items, text};
 
-/// A change of these would leave the records behind. One of the last two is unset, so the output is kept too.
-const IMMUTABLE: [&str; 3] = [
-    "spec.zone",
-    "spec.rfc2136.ownerID",
-    "spec.externalDNS.namespace",
-];
+/// A change of these would leave the records behind. The namespace is unset for `rfc2136`, so the kind of output is kept too.
+const IMMUTABLE: [&str; 2] = ["spec.zone", "spec.externalDNS.namespace"];
 
 pub(crate) struct TrafficChecks(pub Store);
 

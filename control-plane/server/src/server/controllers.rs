@@ -456,7 +456,13 @@ impl ControllerContext {
             Arc::clone(&self.operations.inspector.clouds),
         )
         .map_err(ServeError::MissingKind)?;
-        traffic::start(&runtime, &self.client, &scheduler).map_err(ServeError::MissingKind)?;
+        traffic::start(
+            &runtime,
+            &self.client,
+            &scheduler,
+            &self.operations.name_servers,
+        )
+        .map_err(ServeError::MissingKind)?;
         runtime.spawn(Propagation::new(
             scheduler,
             self.client.clone(),

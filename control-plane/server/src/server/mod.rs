@@ -57,6 +57,7 @@ use evenkeel_control_plane_proxy::{
     inquiries, metrics_reports,
     peers::{self, Peers},
 };
+use evenkeel_control_plane_workloads::traffic::dns::{Network, Tcp};
 use evenkeel_control_plane_workloads::{
     autoscaling, gates,
     propagation::{Scheduler, simulation::Simulations},
@@ -197,16 +198,18 @@ impl ControlPlane {
             address,
             listener,
             None,
+            Arc::new(Tcp),
         ))
         .await
     }
 
-    /// Starts on an open store, with other clouds and without a listener, so that only [`server`](Self::server) reaches it. The
+    /// Starts on an open store, with other clouds and name servers, and without a listener, so that only [`server`](Self::server) reaches it. The
     /// simulation uses it.
     pub async fn start_in_process(
         settings: Settings,
         store: Store,
         clouds: Arc<dyn Clouds>,
+        name_servers: Arc<dyn Network>,
     ) -> Result<Self, ServeError> {
         let started = (Stopwatch::start(), DirLock::acquire(&settings.data_dir)?);
         let address = settings.bind;
@@ -216,6 +219,7 @@ impl ControlPlane {
             address,
             None,
             Some((store, clouds)),
+            name_servers,
         ))
         .await
     }
@@ -226,6 +230,7 @@ impl ControlPlane {
         address: SocketAddr,
         listener: Option<TcpListener>,
         given: Option<(Store, Arc<dyn Clouds>)>,
+        name_servers: Arc<dyn Network>,
     ) -> Result<Self, ServeError> {
         if settings.advertise.is_empty() && address.ip().is_unspecified() {
             tracing::warn!(
@@ -344,6 +349,7 @@ impl ControlPlane {
             cloud_proxy,
             metrics_reports: autoscaling::Endpoint::default(),
             inquiries: gates::Endpoint::default(),
+            name_servers,
             revoker: Revoker {
                 store: store.clone(),
                 pki: Arc::clone(&pki),
@@ -556,6 +562,7 @@ struct Operations {
     witnesses: Arc<Witnesses>,
     metrics_reports: autoscaling::Endpoint,
     inquiries: gates::Endpoint,
+    name_servers: Arc<dyn Network>,
     simulations: Simulations,
     inspector: Inspector,
     cloud_proxy: Option<Proxy>,

@@ -18,10 +18,16 @@ export function simulationOf(key, value) {
   return { apiVersion: PLACEMENT_API, kind: "PlacementSimulation", spec: { without: key === "cluster" ? { clusters: [value] } : { domains: [{ key, value }] } } };
 }
 
-/** Returns what keeps the fleet from surviving a loss: replicas without a cluster, and clusters that lack capacity. @param {Simulation} simulation */
-export function shortfall({ status: { workloads = [], clusters = [] } = {} }) {
-  const [short, overfull] = [workloads.filter((workload) => workload.unplacedReplicas), clusters.filter((cluster) => pairs(cluster.shortfall).length > 0)];
-  return [short.length > 0 && `${count(short.length, "workload")} would not run in full.`, overfull.length > 0 && `${count(overfull.length, "cluster")} would lack capacity.`].filter(Boolean).join(" ");
+/** Returns what keeps the fleet from surviving a loss: replicas without a cluster, clusters that lack capacity, and lost requests. @param {Simulation} simulation */
+export function shortfall({ status: { workloads = [], clusters = [], traffic = [] } = {} }) {
+  const short = workloads.filter((workload) => workload.unplacedReplicas);
+  const overfull = clusters.filter((cluster) => pairs(cluster.shortfall).length > 0);
+  const unanswered = traffic.filter((effect) => effect.message);
+  const faults = [];
+  if (short.length > 0) faults.push(`${count(short.length, "workload")} would not run in full.`);
+  if (overfull.length > 0) faults.push(`${count(overfull.length, "cluster")} would lack capacity.`);
+  if (unanswered.length > 0) faults.push(`${count(unanswered.length, "host name")} would lose requests.`);
+  return faults.join(" ");
 }
 
 /** @param {import("../page.js").Page} page */

@@ -134,6 +134,7 @@ impl Checker {
         self.note(format!("* {action}"));
         self.intent.push(self.now, intent.clone());
         self.steps.push((self.now, Time::MAX / 2, action.clone()));
+        self.observe_proxies();
     }
 
     /// Records what a controller does in place of a user, which may come while a user's step goes on.

@@ -46,11 +46,16 @@ impl Checker {
         match (*cluster, *resource, kind) {
             (Some(cluster), _, Some(kind)) => self.observe_copy(cluster, kind, name, current),
             (Some(cluster), "pods", _) => self.observe_pod(cluster, object, *is_deleted),
+            (Some(cluster), "endpointslices", _) => self.observe_slice(cluster, name, current),
+            (Some(cluster), "ingresses" | "httproutes", _) => {
+                self.observe_route(cluster, name, current);
+            }
             (Some(cluster), ..) => self.observe_object(cluster, resource, object, *is_deleted),
             (None, "clusters", _) => self.observe_cluster(name, object),
             (None, "resourcebindings", _) => self.observe_binding(name, object, *is_deleted),
             (None, "stagedrollouts", _) => self.observe_rollout(name, object, *is_deleted),
             (None, "globalendpoints", _) => self.observe_endpoint(name, current),
+            (None, crate::fleet::RECORDS, _) => self.observe_records(object),
             (None, "fleetupgrades", _) => self.observe_upgrade(current),
             (None, crate::cloud::REQUESTS, _) => self.check_cloud_request(object),
             (None, "federatedhpas", _) => {

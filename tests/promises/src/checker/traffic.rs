@@ -9,45 +9,123 @@ use super::{
     series::Series,
     world::{items, text},
 };
-use crate::history::{Action, Cluster, Setting, traffic::TTL};
+use crate::history::{
+    Action, Behaviour, Cluster, Setting,
+    traffic::{self, TTL, ZONE},
+};
 
 /// By application.
 #[derive(Default)]
 pub struct Traffic {
     /// The clusters that its GlobalEndpoint sends requests to.
     published: BTreeMap<String, Series<BTreeSet<Cluster>>>,
-    /// The clusters whose Service has an address, and selects a pod that serves.
+    /// The clusters in which a request to its address reaches a pod that serves.
     answering: BTreeMap<String, Series<BTreeSet<Cluster>>>,
+    /// Where its Service has a ready endpoint.
+    endpoints: BTreeSet<(String, Cluster)>,
+    /// Where its Ingress or its HTTPRoute has an address.
+    routes: BTreeSet<(String, Cluster)>,
+}
+
+fn set_membership(
+    set: &mut BTreeSet<(String, Cluster)>,
+    app: &str,
+    cluster: Cluster,
+    is_member: bool,
+) {
+    if is_member {
+        set.insert((app.to_owned(), cluster));
+    } else {
+        set.remove(&(app.to_owned(), cluster));
+    }
 }
 
 impl Checker {
+    /// Without a zone, the status stands for the records.
     pub(super) fn observe_endpoint(&mut self, app: &str, endpoint: Option<&Value>) {
+        if self.setup.has(Setting::Zone) {
+            self.traffic.published.entry(app.to_owned()).or_default();
+            return;
+        }
         let targets = endpoint
             .into_iter()
-            .flat_map(|one| items(&one["status"]["targets"]));
-        let published = targets.filter(|one| one["state"] != "Unpublished");
-        let published: BTreeSet<_> = published
-            .filter_map(|one| Cluster::named(text(&one["cluster"])))
-            .collect();
+            .flat_map(|endpoint| items(&endpoint["status"]["targets"]));
+        let published = targets.filter(|target| target["state"] != "Unpublished");
+        self.publish(
+            app,
+            &published
+                .filter_map(|target| Cluster::named(text(&target["cluster"])))
+                .collect(),
+        );
+    }
+
+    pub(super) fn observe_records(&mut self, records: &Value) {
+        for app in Vec::from_iter(self.traffic.published.keys().cloned()) {
+            let own =
+                items(&records["addresses"]).filter(|pair| pair[0] == format!("{app}.{ZONE}."));
+            self.publish(
+                &app,
+                &own.filter_map(|pair| traffic::cluster_at(text(&pair[1])))
+                    .collect(),
+            );
+        }
+    }
+
+    fn publish(&mut self, app: &str, published: &BTreeSet<Cluster>) {
         let series = self.traffic.published.entry(app.to_owned()).or_default();
-        if *series.now() != published {
+        if series.now() != published {
             series.push(self.now, published.clone());
             self.note(format!("the requests for {app} go to {published:?}"));
             self.changed.insert(app.to_owned(), self.now);
         }
     }
 
-    /// Takes a change of an application's pods or of its Service.
+    pub(super) fn observe_slice(&mut self, cluster: Cluster, app: &str, slice: Option<&Value>) {
+        let is_ready = slice.is_some_and(|slice| {
+            items(&slice["endpoints"]).any(|endpoint| endpoint["conditions"]["ready"] == true)
+        });
+        set_membership(&mut self.traffic.endpoints, app, cluster, is_ready);
+        self.observe_answering(app);
+    }
+
+    pub(super) fn observe_route(&mut self, cluster: Cluster, app: &str, route: Option<&Value>) {
+        if route.is_none() {
+            self.check_no_request_is_lost(cluster, app, "its route");
+        }
+        let has_address = route.is_some_and(|route| {
+            route["status"]["loadBalancer"]["ingress"][0].is_object()
+                || route["status"]["parents"][0].is_object()
+        });
+        set_membership(&mut self.traffic.routes, app, cluster, has_address);
+        self.observe_answering(app);
+    }
+
+    /// Takes the death or the return of an ingress controller.
+    pub(super) fn observe_proxies(&mut self) {
+        for app in Vec::from_iter(self.traffic.answering.keys().cloned()) {
+            self.observe_answering(&app);
+        }
+    }
+
+    fn has_address(&self, app: &str, cluster: Cluster) -> bool {
+        let service = self.held(cluster).get("services", app);
+        service.is_some_and(|service| service["status"]["loadBalancer"]["ingress"][0].is_object())
+            || self.traffic.routes.contains(&(app.to_owned(), cluster))
+    }
+
+    /// Takes a change of an application's pods, or of the way to them.
     pub(super) fn observe_answering(&mut self, app: &str) {
         let answers = |cluster: &Cluster| {
             let held = self.held(*cluster);
             held.serving(app) > 0
-                && held
-                    .get("services", app)
-                    .is_some_and(|one| one["status"]["loadBalancer"]["ingress"][0].is_object())
+                && held.get("services", app).is_some()
+                && self.traffic.endpoints.contains(&(app.to_owned(), *cluster))
+                && self.has_address(app, *cluster)
+                && !self.intent.now().behaves(*cluster, Behaviour::LosesIngress)
         };
         let clusters = self.setup.clusters().filter(answers).collect();
-        (self.traffic.answering.entry(app.to_owned()).or_default()).set(self.now, clusters);
+        let series = self.traffic.answering.entry(app.to_owned()).or_default();
+        series.set(self.now, clusters);
     }
 
     /// Checks that a cluster loses its last pods, or their Service, only when no resolver can have its address.
@@ -87,13 +165,8 @@ impl Checker {
                     .ready
                     .always(horizon, |ready| ready.contains(other))
         };
-        // Requests that have nowhere else to go cannot keep a move waiting for good. With `Directly`, they keep it not at all.
+        // Requests that have nowhere else to go keep no move waiting. With `Directly`, the replacement starts only afterwards.
         let may_give_up = self.was_ever(app, |one| one.active.directly)
-            || self.reported.evictions.iter().any(|one| {
-                one.app == app
-                    && one.cluster == cluster
-                    && one.at <= self.now - self.setup.eviction_timeout()
-            })
             || !self.setup.clusters().any(|other| {
                 stays(other) && self.held(other).serving_since(app, horizon).min() > Some(0)
             });
@@ -104,7 +177,7 @@ impl Checker {
         }
     }
 
-    /// Checks that a settled application is published in the clusters that answer, and stays published if none does.
+    /// Checks that a settled application is published in the clusters that answer, and nowhere at an address that was given up.
     pub(super) fn check_targets(&mut self, app: &str) {
         let Some((published, answering)) = self
             .traffic
@@ -119,7 +192,13 @@ impl Checker {
             return;
         }
         let (due, published) = (answering.now() & ready, published.now());
-        if !due.is_empty() && due != *published {
+        let given_up = (published & ready)
+            .into_iter()
+            .find(|cluster| !self.has_address(app, *cluster));
+        if let Some(cluster) = given_up {
+            let message = format!("is published in {cluster}, where it has no address");
+            self.report(Rule::TargetsWrong, app, Some(cluster), message);
+        } else if !due.is_empty() && due != *published {
             let message = format!("is published in {published:?}, and answers in {due:?}");
             self.report(Rule::TargetsWrong, app, None, message);
         }

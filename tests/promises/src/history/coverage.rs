@@ -4,7 +4,7 @@ use super::{
     Action, Behaviour, History, MemberField, Setting,
     accident::Accident,
     app::{App, Edit, Kind, Mode, Start, Strategy},
-    features::{FEATURES, Feature, GATES, SETTINGS},
+    features::{FEATURES, Feature, GATES, SETTINGS, TRAFFIC_SETTINGS},
     intent::Intent,
 };
 
@@ -26,7 +26,11 @@ pub fn missing(histories: &[History]) -> Vec<String> {
     for (feature, _) in FEATURES {
         require(format!("{feature:?}"), &|used| used.has(feature));
     }
-    for (setting, _) in SETTINGS.into_iter().chain(GATES) {
+    let drawn = SETTINGS
+        .into_iter()
+        .chain(GATES)
+        .map(|(setting, _)| setting);
+    for setting in drawn.chain(TRAFFIC_SETTINGS) {
         require(format!("{setting:?}"), &|used| used.needs(setting));
     }
     for kind in Kind::ALL {
@@ -152,7 +156,12 @@ impl<'a> Used<'a> {
                 Setting::EditedPorts => self.step(|step| matches!(step, Action::EditPort(..))),
                 Setting::MetricChecks => self.app(|app| is_released(app) && app.image.errs()),
                 Setting::Preflight => self.app(|app| is_released(app) && app.image.is_rejected()),
-                Setting::Traffic => self.app(|app| app.has_service) && self.has(Feature::Drains),
+                Setting::Traffic | Setting::Zone => {
+                    self.app(|app| app.has_service) && self.has(Feature::Drains)
+                }
+                Setting::Ingresses | Setting::Routes => {
+                    self.step(|step| matches!(step, Action::Begin(_, Behaviour::LosesIngress)))
+                }
                 Setting::Ordered => self.app(|app| app.image.version > 0),
                 Setting::ServicePolicies => self.has(Feature::Services),
                 Setting::ReleaseSelectors => self.app(|app| app.has_service && app.config > 0),
@@ -190,6 +199,7 @@ fn feature_of(step: &Action) -> Option<Feature> {
             Behaviour::HoldsFinalizer => Feature::Finalizers,
             Behaviour::AddsPullSecret => Feature::PullSecrets,
             Behaviour::DropsVersion => Feature::Versions,
+            Behaviour::LosesIngress => return None,
         },
         _ => return None,
     })

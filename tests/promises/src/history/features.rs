@@ -171,6 +171,12 @@ pub enum Setting {
     Ordered,
     /// Every Service is a LoadBalancer, with a GlobalEndpoint.
     Traffic,
+    /// The GlobalEndpoints have a DNSZone, whose secondary server lags.
+    Zone,
+    /// Their sources are Ingresses, whose controller dies in some clusters.
+    Ingresses,
+    /// Their sources are HTTPRoutes, whose Gateway loses its proxies in some clusters.
+    Routes,
     /// A user lets workloads leave their data only after the last step, and not as soon as they wait for that.
     LateConfirmations,
 }
@@ -214,6 +220,9 @@ pub const GATES: [(Setting, u32); 5] = [
     (Setting::Traffic, 35),
     (Setting::LateConfirmations, 50),
 ];
+
+/// The settings that only histories with [`Setting::Traffic`] have.
+pub const TRAFFIC_SETTINGS: [Setting; 3] = [Setting::Zone, Setting::Ingresses, Setting::Routes];
 
 impl Setting {
     /// Returns whether it needs the model's cloud, clock or volumes.

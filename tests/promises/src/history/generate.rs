@@ -109,6 +109,7 @@ pub fn history(seed: u64, driver: Driver) -> History {
         setup.settings.extend(gates.map(|(setting, _)| setting));
         if setup.has(Setting::Traffic) {
             give_all_services(&mut steps);
+            super::traffic::draw(&mut random, &mut setup, &mut steps);
         }
     }
     History { seed, setup, steps }

@@ -32,9 +32,9 @@ pub fn path(object: &Value) -> String {
     let (version, metadata) = (text(&object["apiVersion"]), &object["metadata"]);
     let kind = text(&object["kind"]).to_lowercase();
     let plural = match kind.strip_suffix('y') {
-        Some(stem) => format!("{stem}ies"),
-        None if kind.ends_with('s') => format!("{kind}es"),
-        None => format!("{kind}s"),
+        Some(stem) if !stem.ends_with('a') => format!("{stem}ies"),
+        _ if kind.ends_with('s') => format!("{kind}es"),
+        _ => format!("{kind}s"),
     };
     let root = if version == "v1" { "api" } else { "apis" };
     let namespace = metadata["namespace"].as_str();
@@ -147,7 +147,7 @@ pub fn all(setup: &Setup, intent: &Intent) -> Vec<Value> {
     let endpoints: Vec<_> = objects
         .iter_mut()
         .filter(is_exposed)
-        .map(super::traffic::expose)
+        .flat_map(|service| super::traffic::expose(setup, service))
         .collect();
     objects.extend(endpoints);
     objects.splice(
@@ -166,6 +166,8 @@ fn extend_policy(spec: &mut Value, setup: &Setup, suspended: Option<&Cluster>) {
     for (setting, version, kind) in [
         (Setting::LateClaims, "v1", "PersistentVolumeClaim"),
         (Setting::Budgets, "policy/v1", "PodDisruptionBudget"),
+        (Setting::Ingresses, "networking.k8s.io/v1", "Ingress"),
+        (Setting::Routes, "gateway.networking.k8s.io/v1", "HTTPRoute"),
     ] {
         if let Some(all) = spec["resourceSelectors"]
             .as_array_mut()

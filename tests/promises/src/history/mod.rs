@@ -290,6 +290,8 @@ pub enum Behaviour {
     HoldsFinalizer,
     /// A controller keeps its own pull secret in service accounts.
     AddsPullSecret,
+    /// The ingress controller and the Gateway have no ready pod.
+    LosesIngress,
     /// The CRD does not serve the version of the templates.
     DropsVersion,
 }

@@ -4,6 +4,7 @@
 //! after they have ended, after a restart of all programs, and after a last step that was simulated beforehand. It may then end with an accident.
 
 mod accident;
+mod traffic;
 mod upgrade;
 
 use std::time::Duration;
@@ -201,6 +202,7 @@ impl Player<'_> {
                 .await
         })
         .await?;
+        self.prepare_traffic().await?;
         self.apply_manifests().await?;
         if self.setup.has(Setting::Upgrades) {
             self.prepare_upgrades().await?;
@@ -359,6 +361,8 @@ impl Player<'_> {
         let others = [
             (app.has_service, "service"),
             (self.setup.has(Setting::Budgets), "poddisruptionbudget"),
+            (self.setup.has(Setting::Ingresses), "ingress"),
+            (self.setup.has(Setting::Routes), "httproute"),
         ];
         for (_, kind) in others.into_iter().filter(|(has, _)| *has && !reject) {
             self.approve_rollout(team, &format!("{name}-{kind}"), false)

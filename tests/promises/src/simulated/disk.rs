@@ -72,7 +72,12 @@ impl Disk {
         let collections = self
             .cluster
             .map_or(&fleet::REPORTED[..], |_| &fleet::HELD[..]);
-        let mut resources = collections.iter().copied().map(fleet::plural);
+        let network = fleet::NETWORK.iter().filter(|_| self.cluster.is_some());
+        let mut resources = collections
+            .iter()
+            .chain(network)
+            .copied()
+            .map(fleet::plural);
         if let Some(resource) = resources.find(|resource| *resource == object.key.resource.plural())
         {
             drop(self.observer.send(Observation {

@@ -1,11 +1,12 @@
 //! The simulated driver: the real control plane and the real agents in one process, on one thread and in paused time. Only the
-//! [`member`]s and their cloud are a model. Left out are TLS, the agents' certificates and the store's files.
+//! [`member`]s, their cloud and the name servers are a model. Left out are TLS, the agents' certificates and the store's files.
 
 mod determinism;
 mod disk;
 mod fuse;
 mod link;
 mod member;
+mod name_servers;
 pub mod stores;
 
 use std::sync::Arc;
@@ -112,6 +113,7 @@ async fn start(
         settings,
         (Disk::new(None, observer.clone()), stores.clone()),
         cloud.clone(),
+        name_servers::NameServers::new(observer.clone()),
         serving,
         crashed,
     ));
@@ -142,6 +144,7 @@ async fn run_control_plane(
     settings: Settings,
     (mut disk, stores): (Disk, stores::Stores),
     cloud: Cloud,
+    name_servers: name_servers::NameServers,
     serving: watch::Sender<Option<Arc<evenkeel_api::Server>>>,
     mut crashes: mpsc::UnboundedReceiver<Crash>,
 ) {
@@ -152,6 +155,7 @@ async fn run_control_plane(
             settings.clone(),
             disk.open(fuse.clone()).await,
             Arc::new(cloud.clone()),
+            Arc::new(name_servers.clone()),
         )
         .await;
         let control_plane = started.expect("the control plane starts");

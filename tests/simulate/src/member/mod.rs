@@ -13,6 +13,7 @@
 pub mod access;
 mod containers;
 pub mod controllers;
+pub mod endpoint_slices;
 pub mod front;
 pub mod pools;
 pub mod population;
@@ -204,6 +205,17 @@ impl Member {
             switches: switches.clone(),
         };
         tasks.spawn(controllers.run(shutdown.clone()));
+        let slices = registry
+            .table()
+            .find_kind("discovery.k8s.io", "EndpointSlice")
+            .cloned();
+        let slices =
+            slices.ok_or_else(|| StartError::Populate("EndpointSlices are not served".into()))?;
+        tasks.spawn(
+            shutdown
+                .clone()
+                .run_until_cancelled_owned(endpoint_slices::run(client.clone(), slices)),
+        );
         tasks.close();
         Ok(Self {
             name: options.name,

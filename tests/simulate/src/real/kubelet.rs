@@ -6,7 +6,6 @@
 //! | `missing` | stays Pending in `ImagePullBackOff` |
 //! | `crash` | runs and never turns Ready |
 //! | `endless` | runs and is Ready, in a Job too |
-//! | `networked` | also has an address, at which [`super::pod_network`] reaches loopback |
 //! | anything else | runs and is Ready, or succeeds if a Job owns it |
 
 use evenkeel_member::{
@@ -67,6 +66,9 @@ impl Sink<Value> for Kubelet {
     }
 }
 
+/// The address of every pod. [`super::pod_network`] leads it to loopback.
+const POD_ADDRESS: &str = "192.0.2.1";
+
 fn status(pod: &Value) -> Value {
     let containers = || pod["spec"]["containers"].as_array().into_iter().flatten();
     let has = |word: &str| {
@@ -94,5 +96,5 @@ fn status(pod: &Value) -> Value {
     let containers = containers().map(|one| {
         json!({"name": one["name"], "image": one["image"], "imageID": "", "containerID": "fake://0", "restartCount": 0, "ready": ready, "state": state})
     });
-    json!({"phase": phase, "podIP": has("networked").then_some("192.0.2.1"), "startTime": now, "conditions": conditions, "containerStatuses": containers.collect::<Vec<_>>()})
+    json!({"phase": phase, "podIP": POD_ADDRESS, "startTime": now, "conditions": conditions, "containerStatuses": containers.collect::<Vec<_>>()})
 }

@@ -123,7 +123,7 @@ async fn ready_pods_that_err_are_rolled_back_by_both_kinds_of_provider() {
 {{apiVersion: rollout.evenkeel.io/v1alpha1, kind: MetricProvider, metadata: {{name: local}},
   spec: {{service: {{namespace: $NS, name: prometheus, port: 9090, scheme: https}}}}}}
 ---
-{{apiVersion: v1, kind: Pod, metadata: {{name: prometheus, labels: {{app: prometheus}}}}, spec: {{containers: [{{name: app, image: networked}}]}}}}
+{{apiVersion: v1, kind: Pod, metadata: {{name: prometheus, labels: {{app: prometheus}}}}, spec: {{containers: [{{name: app, image: prometheus}}]}}}}
 ---
 {{apiVersion: v1, kind: Service, metadata: {{name: prometheus}}, spec: {{selector: {{app: prometheus}}, ports: [{{port: 9090, targetPort: {}}}]}}}}
 ---

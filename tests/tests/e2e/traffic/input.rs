@@ -28,6 +28,18 @@ async fn bad_input_is_refused_with_its_field_and_teams_write_only_their_endpoint
         &["No DNSZone contains", "no cluster is named"],
     );
     hub.apply(&zone(&valid)).await;
+    hub.wait_for_text(
+        "/traffic.evenkeel.io/v1alpha1/dnszones/z",
+        "the Secret default/tsig does not exist",
+    )
+    .await;
+    hub.run("create secret generic tsig --from-literal=secret=a2V5")
+        .await;
+    hub.wait_for_text(
+        "/traffic.evenkeel.io/v1alpha1/dnszones/z",
+        "127.0.0.1:1 cannot be reached",
+    )
+    .await;
     assert_has(
         &hub.apply(&web(NAME, "")).await,
         &["does not list the namespace default"],
@@ -52,6 +64,10 @@ async fn bad_input_is_refused_with_its_field_and_teams_write_only_their_endpoint
             "spec.weighting.clusters[1]",
         ),
         (zone(&valid.replace("[shop]", "[]")), "spec.namespaces"),
+        (
+            zone(&format!("{valid}, nameServers: ['ns1:dns']")),
+            "spec.nameServers[0]",
+        ),
         (zone(&valid.replace(":1'", ":x'")), "spec.rfc2136.server"),
         (
             zone(&format!("{valid}, allowedAddresses: [192.0.2.1]")),

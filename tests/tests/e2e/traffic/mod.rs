@@ -1,8 +1,10 @@
 //! GlobalEndpoints, with a real BIND and real members.
 
+mod cost;
 mod external_dns;
 mod input;
 mod moves;
+mod paths;
 mod records;
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
@@ -19,8 +21,6 @@ use super::delivery::fixture::{ApiServer, Fleet};
 
 pub const NAME: &str = "shop.example.com";
 pub const ADDRESSES: [&str; 2] = ["192.0.2.1", "192.0.2.2"];
-/// The pods of this image have an address, and so become endpoints.
-pub const NETWORKED: &str = "containers: [{name: app, image: networked}]";
 pub const KINDS: &str = "apps/v1/Deployment v1/Service";
 const SERVICE: &str = "{apiVersion: v1, kind: Service, metadata: {name: web}, spec: {type: LoadBalancer, allocateLoadBalancerNodePorts: false,
     selector: {app: web}, ports: [{port: 80}]}}";
@@ -46,6 +46,45 @@ async fn assign(member: &ApiServer, object: &str, ingress: Value) {
             json!({"status": {"loadBalancer": {"ingress": ingress}}}),
         )
         .await;
+}
+
+/// Gives the control plane and the members CRDs without a schema, each by its group, its version and its kind.
+async fn install_kinds(fleet: &mut Fleet, kinds: &[[&str; 3]]) {
+    for [group, version, kind] in kinds {
+        let plural = format!("{}s", kind.to_lowercase());
+        let crd = format!("/apiextensions.k8s.io/v1/customresourcedefinitions/{plural}.{group}");
+        for member in &fleet.members {
+            member.delete_on_drop(&fleet.hub.path(&crd));
+        }
+        for api in fleet.m.iter().chain([&fleet.hub]) {
+            api.put(&crd, &format!(
+                "{{apiVersion: apiextensions.k8s.io/v1, kind: CustomResourceDefinition,
+                  metadata: {{name: {plural}.{group}, annotations: {{api-approved.kubernetes.io: unapproved}}}},
+                  spec: {{group: {group}, scope: Namespaced, names: {{kind: {kind}, plural: {plural}}}, versions: [{{name: {version}, served: true,
+                    storage: true, subresources: {{status: {{}}}}, schema: {{openAPIV3Schema: {{type: object, x-kubernetes-preserve-unknown-fields: true}}}}}}]}}}}"
+            )).await;
+            api.wait_for_condition(&crd, "Established", "True").await;
+        }
+    }
+    for agent in &mut fleet.agents {
+        agent.restart();
+    }
+}
+
+/// Waits until the targets of a GlobalEndpoint have these reasons.
+async fn wait_for_reasons(hub: &ApiServer, name: &str, expected: &[&str]) {
+    hub.wait_until(
+        &address(name),
+        &format!("its reasons are {expected:?}"),
+        |endpoint| {
+            let targets = endpoint["status"]["targets"]
+                .as_array()
+                .into_iter()
+                .flatten();
+            targets.map(|target| &target["reason"]).eq(expected)
+        },
+    )
+    .await;
 }
 
 /// The name [`NAME`] for the Service `web` in two members, and a client of it.

@@ -5,9 +5,9 @@ use std::time::Duration;
 use serde_json::json;
 use tokio::time::Instant;
 
-use super::{ADDRESSES, KINDS, NAME, NETWORKED, Site, address};
+use super::{ADDRESSES, KINDS, NAME, Site, address};
 use crate::e2e::{
-    delivery::fixture::{DIVIDED, Fleet, WEB, binding, deployment},
+    delivery::fixture::{APP, DIVIDED, Fleet, WEB, binding, deployment},
     operations::{assert_has, remote},
 };
 
@@ -17,7 +17,7 @@ async fn a_caching_client_loses_no_request_in_planned_moves_and_a_dead_cluster_i
     let mut site = Site::start(&fleet).await;
     let (hub, namespace) = (&fleet.hub, &fleet.hub.namespace);
     let run = async |command: &str| remote(&fleet.control_plane, command).await.unwrap();
-    hub.apply(&deployment("replicas: 2", NETWORKED)).await;
+    hub.apply(&deployment("replicas: 2", APP)).await;
     fleet.apply_policy(KINDS, "m1", DIVIDED, "").await;
     site.wait_for(&fleet, &[0]).await;
     site.start_client(&fleet);
@@ -64,7 +64,7 @@ async fn a_caching_client_loses_no_request_in_planned_moves_and_a_dead_cluster_i
     );
     hub.wait_for_text(
         &binding("web-deployment"),
-        "waits for its withdrawal from shop.example.com, at most until",
+        "waits for its withdrawal from shop.example.com",
     )
     .await;
     fleet.m[0]
@@ -86,6 +86,21 @@ async fn a_caching_client_loses_no_request_in_planned_moves_and_a_dead_cluster_i
     run("uncordon m2").await;
     site.wait_for(&fleet, &[0, 1]).await;
     site.assert_no_request_is_lost();
+
+    // Only a user ends a wait that no name server can.
+    site.bind.process.signal("STOP");
+    fleet.apply_policy(KINDS, "m1", DIVIDED, "").await;
+    hub.wait_for_text(&binding("web-deployment"), "waits for its withdrawal")
+        .await;
+    assert_has(
+        &run(&format!("confirm --all -n {namespace}")).await,
+        &["Nothing awaits"],
+    );
+    run(&format!("confirm deploy/web -n {namespace}")).await;
+    fleet.m[1].wait_for_deletion(WEB).await;
+    site.bind.process.signal("CONT");
+    fleet.apply_policy(KINDS, "m1, m2", DIVIDED, "").await;
+    site.wait_for(&fleet, &[0, 1]).await;
 
     fleet.agents[0].kill();
     (fleet.hub.wait_for_condition(

@@ -6,9 +6,9 @@ use serde_json::{Value, json};
 
 use super::{DYNAMIC, UPGRADE, block_ids, upgrade};
 use crate::e2e::{
-    delivery::fixture::{Fleet, WEB, deployment},
+    delivery::fixture::{APP, Fleet, WEB, deployment},
     operations::{assert_has, remote},
-    traffic::{KINDS, NETWORKED, Site},
+    traffic::{KINDS, Site},
 };
 
 const WORK: &str = "{apiVersion: work.karmada.io/v1alpha1, kind: Work, metadata: {name: policy, namespace: karmada-es-m1},
@@ -43,7 +43,7 @@ async fn a_member_is_checked_drained_upgraded_by_its_owner_and_gets_its_workload
     ));
     let mut fleet = Fleet::with_members(members.into(), &[]).await;
     let (hub, mut site) = (&fleet.hub, Site::start(&fleet).await);
-    hub.apply(&deployment("replicas: 4", NETWORKED)).await;
+    hub.apply(&deployment("replicas: 4", APP)).await;
     fleet.apply_policy(KINDS, "m1, m2", DYNAMIC, "").await;
     hub.run("rollout status deployment/web --timeout=60s").await;
     hub.run_with("-n karmada-es-m1 create -f -", WORK).await;

@@ -1,13 +1,13 @@
-//! Annotates the Clusters that have had questions lately. An agent watches its Cluster anyway, so a fleet without gates costs nothing.
+//! Annotates the Clusters that have had questions lately.
 
 use std::sync::Arc;
 
 use evenkeel_api::{kind::Kind, loopback::Client};
 use evenkeel_runtime::{ReconcileResult, Runtime, WorkQueue};
-use evenkeel_shared::{gates::inquiry::REQUEST_ANNOTATION, well_known::CONTROL_PLANE_MANAGER};
-use serde_json::json;
+use evenkeel_shared::gates::inquiry::REQUEST_ANNOTATION;
 
 use super::exchange::Exchange;
+use crate::cluster_requests;
 
 pub(super) struct Controller {
     pub client: Client,
@@ -52,19 +52,16 @@ impl evenkeel_runtime::Controller for Controller {
     async fn reconcile(&self, cluster: Self::Key) -> ReconcileResult {
         let left = self.exchange.open_for(&cluster);
         if self.is_annotated(&cluster) == Some(left.is_none()) {
-            let patch =
-                json!({"metadata": {"annotations": {REQUEST_ANNOTATION: left.map(|_| "true")}}});
-            let patched = (self.client).patch_merge(
+            let result = cluster_requests::set(
+                &self.client,
                 &self.clusters,
-                None,
                 &cluster,
-                None,
-                &patch,
-                CONTROL_PLANE_MANAGER,
-            );
-            if let Err(error) = patched.await {
-                tracing::warn!(error = %error.message, "failed to annotate a Cluster for its questions");
-                return ReconcileResult::Failed;
+                REQUEST_ANNOTATION,
+                left.is_some(),
+            )
+            .await;
+            if matches!(result, ReconcileResult::Failed) {
+                return result;
             }
         }
         left.map_or(ReconcileResult::Done, ReconcileResult::RequeueAfter)

@@ -75,7 +75,7 @@ use self::{
 pub(crate) use self::{
     inputs::traffic::template_entry,
     scaling::{ScaleTarget, reported_obstacle},
-    traffic_inputs::Copies,
+    traffic_inputs::Whereabouts,
 };
 
 /// The number of templates that are reconciled concurrently.

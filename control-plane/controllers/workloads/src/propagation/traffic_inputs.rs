@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use evenkeel_planner::{input::traffic::leaving, memory::TrackedWork};
+use evenkeel_planner::{
+    input::traffic::leaving, memory::TrackedWork, objects::binding, relations::Source as _,
+};
 use evenkeel_store::{Event, Key};
 
 use super::Scheduler;
@@ -10,13 +12,12 @@ use super::Scheduler;
 /// It is given a template, and an event of that template, of its binding or of one of its Works.
 pub(super) type Observer = Box<dyn Fn(&Key, &Event) + Send + Sync>;
 
-/// A template in the members.
+/// What the binding of a template says. It has to be read before the Works: a cluster is no longer named as leaving once its Work is
+/// being deleted, and the Works then have at least the replacements for which the binding lets a cluster go.
 #[derive(Default)]
-pub(crate) struct Copies {
-    pub exists: bool,
-    /// The Works that are not being deleted, by cluster.
-    pub works: BTreeMap<String, TrackedWork>,
-    pub is_being_deleted: bool,
+pub(crate) struct Whereabouts {
+    pub runs_pods: bool,
+    pub placed: BTreeSet<String>,
     /// The clusters in which only traffic keeps it.
     pub leaving: BTreeSet<String>,
 }
@@ -33,37 +34,40 @@ impl Scheduler {
         }
     }
 
-    /// The binding is read first, so the Works have at least the replacements for which it lets a cluster go.
-    pub(crate) fn copies(&self, key: &Key) -> Copies {
-        let read = || {
-            let (keys, binding) = self.inputs.locate(&*self.inputs.kind_of(key)?, key).ok()?;
-            let mut works = self.inputs.works(&keys).ok()?.own;
-            let all = works.len();
-            works.retain(|_, work| work.metadata.deletion_timestamp.is_none());
-            Some(Copies {
-                exists: self.inputs.store.get(key).is_some(),
-                leaving: binding
-                    .iter()
-                    .flat_map(|binding| leaving(binding))
-                    .map(str::to_owned)
-                    .collect(),
-                is_being_deleted: works.len() < all,
-                works,
-            })
-        };
-        read().unwrap_or_default()
+    pub(crate) fn store(&self) -> &evenkeel_store::Store {
+        &self.inputs.store
     }
 
-    pub(crate) fn workloads(&self, namespace: &str) -> Vec<Key> {
-        self.inputs.relations.presence.with_copies(namespace)
+    pub(crate) fn whereabouts(&self, template: &Key) -> Whereabouts {
+        let kind = self.inputs.kind_of(template);
+        let stored = kind.and_then(|kind| self.inputs.locate(&kind, template).ok()?.1);
+        stored.map_or_default(|stored| Whereabouts {
+            runs_pods: binding::runs_pods(&stored.spec),
+            placed: binding::targets(&stored.spec)
+                .into_iter()
+                .map(str::to_owned)
+                .collect(),
+            leaving: leaving(&stored).map(str::to_owned).collect(),
+        })
+    }
+
+    /// Returns the Works of a template that are not being deleted, by cluster.
+    pub(crate) fn live_works(&self, template: &Key) -> BTreeMap<String, TrackedWork> {
+        let mut works = self.inputs.works_of(template).unwrap_or_default();
+        works.retain(|_, work| work.metadata.deletion_timestamp.is_none());
+        works
+    }
+
+    pub(crate) fn template_of_work(&self, work: &str, cluster: &str) -> Option<Key> {
+        self.inputs.index.template_of_work(work, cluster)
+    }
+
+    pub(crate) fn work(&self, template: &Key, cluster: &str) -> Option<TrackedWork> {
+        self.inputs.work(template, cluster)
     }
 
     pub(crate) fn is_cut_off(&self) -> bool {
         let (ready, all) = self.inputs.fleet.ready_counts();
         self.inputs.eviction_gate.is_unhealthy(ready, all)
-    }
-
-    pub(crate) fn eviction_timeout(&self) -> i64 {
-        self.inputs.eviction_gate.state().0.rules.timeout
     }
 }

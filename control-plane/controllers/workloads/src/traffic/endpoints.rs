@@ -15,30 +15,42 @@ use evenkeel_runtime::{ReconcileResult, Runtime, WorkQueue};
 use evenkeel_shared::{
     condition,
     pause::Pause,
-    traffic::{DNSZone, GlobalEndpoint, PUBLISHED},
+    traffic::{GlobalEndpoint, PUBLISHED},
 };
-use evenkeel_store::{Event, EventKind, Key, ListQuery, Resource, Scope, Store};
+use evenkeel_store::{Event, EventKind, Key, ListQuery, Scope, Store};
 use evenkeel_traffic::{
     input::Inputs,
-    plan::plan,
-    zone::{self, Refusal},
+    plan::{Plan, plan},
+    zone::Refusal,
 };
-use jiff::Timestamp;
 use parking_lot::RwLock;
 use serde_json::json;
 
 use super::{
     MANAGER,
-    orders::{Guess, Job, Orders},
-    read, set_finalizer, sites,
-    watchlist::Watchlist,
+    names::{Names, Zones},
+    orders::Orders,
+    read,
+    reports::{self, Reports},
+    set_finalizer,
+    sites::{self, Observed},
+    store_id,
 };
 use crate::propagation::{Scheduler, template_entry};
 
 /// The time after which a reconcile is tried again that has met a write conflict, or caches that are not synced.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
+/// The seconds after which a GlobalEndpoint looks whether the Lease of its name has been deleted.
+const LEASE_CHECK_SECONDS: i64 = 5;
 
-type Zones = Arc<BTreeMap<String, DNSZone>>;
+/// What each GlobalEndpoint has read.
+#[derive(Default)]
+pub(super) struct Index {
+    templates: Edges,
+    /// The templates whose statuses matter too.
+    followed: Edges,
+    clusters: Edges,
+}
 
 pub(super) struct Controller {
     pub store: Store,
@@ -47,37 +59,14 @@ pub(super) struct Controller {
     pub events: Arc<Kind>,
     pub scheduler: Arc<Scheduler>,
     pub orders: Arc<Orders>,
-    pub watchlist: Arc<Watchlist>,
-    /// The names that each GlobalEndpoint wants or has.
-    pub claims: Edges,
-    /// The clusters in the status of each.
-    pub places: Edges,
-    pub zones: Arc<RwLock<Zones>>,
-    pub running_since: Timestamp,
-}
-
-fn claim(hostname: &str) -> Key {
-    Key::new(Resource::new("", "hostnames"), None, hostname)
+    pub reports: Reports,
+    pub names: Names,
+    pub index: Arc<Index>,
+    pub zones: RwLock<Arc<Zones>>,
 }
 
 fn place(cluster: &str) -> Key {
     Key::new(fleet::resource(), None, cluster)
-}
-
-fn held_name(endpoint: &GlobalEndpoint) -> &str {
-    endpoint
-        .status
-        .as_ref()
-        .map_or("", |status| &status.hostname)
-}
-
-fn zone_of<'a>(zones: &'a Zones, endpoint: &GlobalEndpoint) -> Result<&'a DNSZone, Refusal> {
-    let current = endpoint.status.as_ref().map_or("", |status| &status.zone);
-    zone::find(
-        zones.values(),
-        (endpoint.namespace(), &endpoint.spec.hostname),
-        current,
-    )
 }
 
 impl evenkeel_runtime::Controller for Controller {
@@ -86,22 +75,21 @@ impl evenkeel_runtime::Controller for Controller {
     const CONCURRENCY: usize = 32;
 
     async fn start(self: &Arc<Self>, runtime: &Runtime) -> WorkQueue<Key> {
-        let (watchlist, queue) = (
-            Arc::clone(&self.watchlist),
-            self.orders.endpoint_queue.clone(),
-        );
+        let index = Arc::clone(&self.index);
+        let queue = self.orders.endpoint_queue.clone();
         self.scheduler.observe(move |template, event| {
-            let (is_work, is_status) = (
-                event.object.key.resource.plural() == "works",
-                is_status_update(event),
-            );
-            if is_work && !is_status {
-                queue.add_all(watchlist.see_work(template, event));
-            }
-            if is_work || !is_status {
-                queue.add_all(watchlist.templates.sources_of(template));
+            if !is_status_update(event) {
+                queue.add_all(index.templates.sources_of(template));
+            } else if event.object.key.resource.plural() == "works" {
+                queue.add_all(index.followed.sources_of(template));
             }
         });
+        let this = Arc::clone(self);
+        runtime
+            .watch(reports::resource(), move |event| {
+                this.orders.endpoint_queue.add_all(this.reports.see(event));
+            })
+            .await;
         let this = Arc::clone(self);
         runtime
             .watch(super::zones(), move |event| this.zone_changed(event))
@@ -113,6 +101,8 @@ impl evenkeel_runtime::Controller for Controller {
             })
             .await;
         runtime.spawn_task(Arc::clone(self).watch_fleet());
+        let this = Arc::clone(self);
+        runtime.spawn_task(async move { this.names.sweep().await });
         self.orders.endpoint_queue.clone()
     }
 
@@ -120,12 +110,11 @@ impl evenkeel_runtime::Controller for Controller {
         if !self.scheduler.is_synced() {
             return ReconcileResult::RequeueAfter(RETRY_DELAY);
         }
-        let Some(endpoint) = read(&self.store, &key) else {
-            self.watchlist.forget(&key);
-            self.orders.cancel(&key, None);
-            return ReconcileResult::Done;
+        let result = match read(&self.store, &key) {
+            Some(endpoint) => Box::pin(self.sync(&key, endpoint)).await,
+            None => Box::pin(self.forget(&key)).await.map(|()| None),
         };
-        match Box::pin(self.sync(&key, endpoint)).await {
+        match result {
             Ok(after) => after.map_or(ReconcileResult::Done, ReconcileResult::RequeueAfter),
             Err(failure) if matches!(failure.reason, "Conflict" | "NotFound") => {
                 ReconcileResult::RequeueAfter(RETRY_DELAY)
@@ -169,23 +158,18 @@ impl Controller {
     }
 
     fn endpoint_changed(&self, event: &Event) {
-        let (key, queue) = (&event.object.key, &self.orders.endpoint_queue);
-        let endpoint = (serde_json::from_slice::<GlobalEndpoint>(&event.object.json).ok())
-            .filter(|_| event.kind != EventKind::Deleted);
-        let targets = endpoint
-            .iter()
-            .flat_map(|one| &one.status)
-            .flat_map(|status| &status.targets);
-        self.places
-            .set(key, &targets.map(|one| place(&one.cluster)).collect());
-        let names: BTreeSet<_> = (endpoint.iter())
-            .flat_map(|one| [one.spec.hostname.as_str(), held_name(one)])
-            .filter(|name| !name.is_empty())
-            .map(claim)
-            .collect();
-        for name in self.claims.set(key, &names).union(&names) {
-            queue.add_all(self.claims.sources_of(name));
+        let key = &event.object.key;
+        let mut endpoint: Option<GlobalEndpoint> = None;
+        if event.kind != EventKind::Deleted {
+            endpoint = serde_json::from_slice(&event.object.json).ok();
         }
+        let statuses = endpoint.iter().flat_map(|endpoint| &endpoint.status);
+        let targets = statuses.flat_map(|status| &status.targets);
+        self.index
+            .clusters
+            .set(key, &targets.map(|target| place(&target.cluster)).collect());
+        let queue = &self.orders.endpoint_queue;
+        queue.add_all(self.names.see(key, endpoint.as_ref()));
         queue.add(key.clone());
     }
 
@@ -207,7 +191,7 @@ impl Controller {
                 if is_news {
                     self.orders
                         .endpoint_queue
-                        .add_all(self.places.sources_of(&key));
+                        .add_all(self.index.clusters.sources_of(&key));
                 }
             }
             if std::mem::replace(&mut is_cut_off, self.scheduler.is_cut_off()) != is_cut_off {
@@ -215,27 +199,6 @@ impl Controller {
             }
             tokio::time::sleep(RETRY_DELAY).await;
         }
-    }
-
-    /// Returns whether another GlobalEndpoint has a better claim to the name: it holds the name, or else it is older.
-    fn is_taken(&self, key: &Key, endpoint: &GlobalEndpoint, zones: &Zones) -> bool {
-        let name = &endpoint.spec.hostname;
-        let rank = |key: &Key, one: &GlobalEndpoint| {
-            (
-                held_name(one) != name,
-                one.metadata.creation_timestamp.clone(),
-                key.clone(),
-            )
-        };
-        let others = self.claims.sources_of(&claim(name));
-        others.iter().filter(|other| *other != key).any(|other| {
-            read(&self.store, other).is_some_and(|one: GlobalEndpoint| {
-                let may_have = one.spec.hostname == *name
-                    && one.metadata.deletion_timestamp.is_none()
-                    && matches!(zone_of(zones, &one), Ok(_) | Err(Refusal::NoZone));
-                (may_have || held_name(&one) == name) && rank(other, &one) < rank(key, endpoint)
-            })
-        })
     }
 
     /// Returns whether the fleet's emergency stop holds in one of some clusters, or a stop in all of them, or whether one that answers has
@@ -252,109 +215,137 @@ impl Controller {
             })
     }
 
-    /// Makes one write, or else orders the records. Returns when to look again.
+    async fn forget(&self, key: &Key) -> Result<(), StatusError> {
+        self.index.templates.set(key, &BTreeSet::new());
+        self.index.followed.set(key, &BTreeSet::new());
+        self.orders.cancel(key, None);
+        self.reports
+            .sync(key, &BTreeMap::new(), &BTreeSet::new())
+            .await
+    }
+
+    /// Returns when to look again.
     async fn sync(
         &self,
         key: &Key,
-        mut endpoint: GlobalEndpoint,
+        endpoint: GlobalEndpoint,
     ) -> Result<Option<Duration>, StatusError> {
-        let (zones, before) = (
-            Arc::clone(&self.zones.read()),
-            endpoint.status.clone().unwrap_or_default(),
-        );
-        let is_deleted = endpoint.metadata.deletion_timestamp.is_some();
-        if is_deleted && before.zone.is_empty() {
-            self.orders.cancel(key, None);
-            return set_finalizer(&self.client, &self.kind, &endpoint.metadata, false)
-                .await
-                .map(|_| None);
-        }
-        let observed = sites::observe(&self.scheduler, &self.watchlist, key, &endpoint);
-        if !self
-            .watchlist
-            .templates
-            .set(key, &observed.templates)
-            .is_empty()
+        let status = endpoint.status.clone().unwrap_or_default();
+        if endpoint.metadata.deletion_timestamp.is_some()
+            && status.hostname.is_empty()
+            && status.templates.is_empty()
         {
+            self.orders.cancel(key, None);
+            set_finalizer(&self.client, &self.kind, &endpoint.metadata, false).await?;
+            return Ok(None);
+        }
+        let mut observed = sites::observe(&self.scheduler, &endpoint);
+        let new_templates = self.index.templates.set(key, &observed.templates);
+        let newly_followed = self.index.followed.set(key, &observed.followed);
+        if !new_templates.is_empty() || !newly_followed.is_empty() {
             // A template may have changed between the reading and this record.
             return Ok(Some(Duration::ZERO));
         }
-        let (answer, is_repaired) = self
-            .orders
-            .answer(&before.zone, &before.hostname, key)
-            .unzip();
-        let plan = plan(&Inputs {
-            endpoint: &endpoint,
-            has_source: observed.has_source,
-            is_paused: self.is_paused(
-                (observed.sites.keys()).chain(before.targets.iter().map(|one| &one.cluster)),
-            ),
-            sites: observed.sites,
-            templates: (observed.templates.iter())
-                .map(|one| template_entry(one, endpoint.namespace()))
-                .collect(),
-            zone: match zone_of(&zones, &endpoint) {
-                Ok(_) | Err(Refusal::NoZone) if self.is_taken(key, &endpoint, &zones) => {
-                    Err(Refusal::HostnameTaken)
-                }
-                found => found,
-            },
-            has_former_zone: zones.contains_key(&before.zone),
-            answer,
-            is_cut_off: self.scheduler.is_cut_off(),
-            timeout: self.scheduler.eviction_timeout(),
-            running_since: self.running_since,
-            now: clock::now(),
+        let mut specs = std::mem::take(&mut observed.specs);
+        // The namespace of a cluster that is being deleted takes no new object.
+        specs.retain(|cluster, _| {
+            self.scheduler
+                .fleet()
+                .get(cluster)
+                .is_some_and(|cluster| !cluster.terminating)
         });
-        if is_repaired == Some(true) {
+        let plan = self.plan(key, &endpoint, observed)?;
+        let requeue_after = plan
+            .requeue_after
+            .map(|seconds| Duration::from_secs(seconds.unsigned_abs()));
+        if self.orders.take_repair(&status.zone, key) {
             let message = format!(
                 "The records of {} were changed from outside, and have been restored.",
-                before.hostname
+                status.hostname
             );
             self.warn(&endpoint, "RecordsRepaired", &message).await;
         }
-        if !plan.status.zone.is_empty()
+        // The records go first, so that a report which cannot be written delays no withdrawal.
+        self.carry_out(key, endpoint, plan).await?;
+        let published = status.targets.iter().filter(|target| target.is_wanted());
+        let published = published.map(|target| target.cluster.as_str()).collect();
+        self.reports.sync(key, &specs, &published).await?;
+        Ok(requeue_after)
+    }
+
+    fn plan(
+        &self,
+        key: &Key,
+        endpoint: &GlobalEndpoint,
+        observed: Observed,
+    ) -> Result<Plan, StatusError> {
+        let zones = Arc::clone(&self.zones.read());
+        let before = endpoint.status.clone().unwrap_or_default();
+        let clusters = observed
+            .sites
+            .keys()
+            .chain(before.targets.iter().map(|target| &target.cluster));
+        let entry = |template| template_entry(template, endpoint.namespace());
+        let (answer, ttls) = self.orders.answer(&before.zone, &before.hostname, key);
+        let inputs = Inputs {
+            endpoint,
+            source: &entry(&observed.source),
+            has_source: self.store.get(&observed.source).is_some(),
+            is_paused: self.is_paused(clusters),
+            sites: observed.sites,
+            templates: observed.templates.iter().map(entry).collect(),
+            zone: self.names.zone_for(key, endpoint, &zones),
+            former_zone: zones.get(&before.zone),
+            store_id: &store_id(&self.store)?,
+            answer,
+            ttls,
+            is_cut_off: self.scheduler.is_cut_off(),
+            now: clock::now(),
+        };
+        let mut plan = plan(&inputs);
+        if matches!(inputs.zone, Err(Refusal::HostnameReserved(_))) {
+            plan.requeue_after = Some(
+                plan.requeue_after
+                    .map_or(LEASE_CHECK_SECONDS, |wait| wait.min(LEASE_CHECK_SECONDS)),
+            );
+        }
+        Ok(plan)
+    }
+
+    /// Writes the GlobalEndpoint once, or else orders the records of its stored status.
+    async fn carry_out(
+        &self,
+        key: &Key,
+        mut endpoint: GlobalEndpoint,
+        plan: Plan,
+    ) -> Result<(), StatusError> {
+        let before = endpoint.status.take().unwrap_or_default();
+        if !plan.status.hostname.is_empty()
             && set_finalizer(&self.client, &self.kind, &endpoint.metadata, true).await?
         {
-            return Ok(None);
+            return Ok(());
         }
         if plan.status != before {
-            endpoint.status = Some(plan.status);
-            self.client
-                .replace_status(&self.kind, key.namespace(), json!(endpoint))
-                .await?;
-            for cluster in plan.overdue {
-                let message = format!(
-                    "The move out of {cluster} goes on, although {} may still lead there.",
-                    endpoint.spec.hostname
-                );
-                self.warn(&endpoint, "DeadlineExceeded", &message).await;
+            if !before.hostname.is_empty() && plan.status.hostname != before.hostname {
+                self.names
+                    .reserve(&before.hostname, endpoint.namespace())
+                    .await?;
             }
-            return Ok(None);
+            endpoint.status = Some(plan.status);
+            return self
+                .client
+                .replace_status(&self.kind, key.namespace(), json!(endpoint))
+                .await;
         }
         self.orders
             .cancel(key, plan.order.as_ref().map(|_| before.zone.as_str()));
         if let Some(order) = plan.order {
             let is_published = condition::find(&before.conditions, PUBLISHED)
-                .is_some_and(|one| one.status == "True");
-            let guess = match before.ttl_seconds {
-                _ if is_published => Guess::TheseRecords,
-                None => Guess::Nothing,
-                Some(_) => Guess::EarlierRecords,
-            };
-            self.orders.submit(
-                &before.zone,
-                Job {
-                    endpoint: key.clone(),
-                    hostname: before.hostname,
-                    order,
-                    guess,
-                },
-            );
+                .is_some_and(|published| published.status == "True");
+            self.orders
+                .submit(&before.zone, key, &before.hostname, order, is_published);
         }
-        Ok(plan
-            .requeue_after
-            .map(|seconds| Duration::from_secs(seconds.unsigned_abs())))
+        Ok(())
     }
 
     async fn warn(&self, endpoint: &GlobalEndpoint, reason: &str, message: &str) {

@@ -1,7 +1,7 @@
 //! Writes one DNSEndpoint for each GlobalEndpoint. It is an ordinary template, which a policy delivers to the member that runs
-//! external-dns. external-dns confirms it by its `status.observedGeneration`.
+//! external-dns. external-dns sets its `status.observedGeneration` before it writes anything, so that confirms no record.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use evenkeel_api::{
     kind::Kind,
@@ -14,8 +14,8 @@ use evenkeel_shared::{
     traffic::{DNSZone, GROUP},
     work::{Health, Work},
 };
-use evenkeel_store::{Key, Resource, Store};
-use evenkeel_traffic::{input::Failure, zone::Output};
+use evenkeel_store::{Key, ListQuery, Resource, Scope, Store};
+use evenkeel_traffic::{evidence::Failure, zone::Output};
 use futures::{StreamExt as _, stream};
 use serde_json::{Value, json};
 
@@ -36,142 +36,164 @@ const MAX_WRITES: usize = 64;
 pub(super) struct Objects<'a> {
     store: &'a Store,
     client: &'a Client,
-    scheduler: &'a Scheduler,
     kind: Arc<Kind>,
     zone: &'a DNSZone,
     namespace: &'a str,
 }
 
-pub(super) async fn publish(objects: &Objects<'_>, jobs: &[Job]) -> Vec<Outcome> {
-    let each: Vec<_> = jobs.iter().map(|job| objects.publish(job)).collect();
-    stream::iter(each).buffered(MAX_WRITES).collect().await
-}
-
-fn refused(failure: StatusError) -> Failure {
+fn refused(failure: &StatusError) -> Failure {
     Failure::Provider(format!(
         "the DNSEndpoint cannot be written: {}",
-        { failure }.message
+        failure.message
     ))
 }
 
+fn owner_of(object: &Value) -> Option<&str> {
+    object["metadata"]["annotations"][OWNER_ANNOTATION].as_str()
+}
+
 impl<'a> Objects<'a> {
-    pub(super) fn new(
-        (store, client): (&'a Store, &'a Client),
-        scheduler: &'a Scheduler,
-        zone: &'a DNSZone,
-    ) -> Result<Self, String> {
+    pub(super) fn new(client: &'a Client, zone: &'a DNSZone) -> Result<Self, String> {
+        let store = client.server().store();
         let namespace = zone
             .spec
             .external_dns
             .as_ref()
-            .map_or("", |one| &one.namespace);
-        let kind = client
-            .server()
-            .registry()
-            .table()
-            .find_kind("externaldns.k8s.io", "DNSEndpoint")
-            .cloned();
-        let kind = kind
-            .ok_or("the control plane lacks external-dns's CRD dnsendpoints.externaldns.k8s.io")?;
-        (store.get(&Key::new(Resource::new("", "namespaces"), None, namespace)))
-            .ok_or_else(|| format!("the namespace {namespace} does not exist"))?;
+            .map_or("", |output| &output.namespace);
+        let table = client.server().registry().table();
+        let Some(kind) = table.find_kind("externaldns.k8s.io", "DNSEndpoint") else {
+            return Err(
+                "the control plane lacks external-dns's CRD dnsendpoints.externaldns.k8s.io"
+                    .to_owned(),
+            );
+        };
+        if store
+            .get(&Key::new(Resource::new("", "namespaces"), None, namespace))
+            .is_none()
+        {
+            return Err(format!("the namespace {namespace} does not exist"));
+        }
         Ok(Self {
             store,
             client,
-            scheduler,
-            kind,
+            kind: Arc::clone(kind),
             zone,
             namespace,
         })
     }
 
-    async fn publish(
-        &self,
-        Job {
-            endpoint,
-            hostname,
-            order,
-            ..
-        }: &Job,
-    ) -> Outcome {
-        let (namespace, own) = (endpoint.namespace().unwrap_or_default(), endpoint.name());
-        let name = Some(format!("{namespace}.{own}")).filter(|name| names::is_valid(name));
-        let name =
-            name.unwrap_or_else(|| names::unique_name(GROUP, "GlobalEndpoint", namespace, own));
-        let (key, owner) = (
-            Key::new(self.kind.resource(), Some(self.namespace), &name),
-            format!("{namespace}/{own}"),
-        );
+    fn zone_label(&self) -> String {
+        format!("{:.63}", self.zone.name())
+            .trim_end_matches(['.', '-'])
+            .to_owned()
+    }
+
+    /// Returns the name and the GlobalEndpoint of each DNSEndpoint that was written for the zone.
+    pub(super) fn marked_names(&self) -> BTreeSet<(String, String)> {
+        let scope = Scope::namespace(self.kind.resource(), self.namespace);
+        let listing = self.store.list(&scope, &ListQuery::default(), &|_| true);
+        let mut marked = BTreeSet::new();
+        for stored in listing.map_or_default(|listing| listing.objects) {
+            let object: Value = serde_json::from_slice(&stored.json).unwrap_or_default();
+            if object["metadata"]["labels"][ZONE_LABEL] == self.zone_label()
+                && let Some(owner) = owner_of(&object)
+                && let Some(hostname) = object["spec"]["endpoints"][0]["dnsName"].as_str()
+            {
+                marked.insert((hostname.to_owned(), owner.to_owned()));
+            }
+        }
+        marked
+    }
+
+    pub(super) async fn publish(&self, scheduler: &Scheduler, jobs: &[Job]) -> Vec<Outcome> {
+        let each: Vec<_> = jobs.iter().map(|job| self.write(scheduler, job)).collect();
+        stream::iter(each)
+            .buffered(MAX_WRITES)
+            .map(Outcome::from)
+            .collect()
+            .await
+    }
+
+    /// Succeeds if the rest is up to external-dns's provider.
+    async fn write(&self, scheduler: &Scheduler, job: &Job) -> Result<(), Failure> {
+        let namespace = job.endpoint.namespace().unwrap_or_default();
+        let mut name = format!("{namespace}.{}", job.endpoint.name());
+        if !names::is_valid(&name) {
+            name = names::unique_name(GROUP, "GlobalEndpoint", namespace, job.endpoint.name());
+        }
+        let key = Key::new(self.kind.resource(), Some(self.namespace), &name);
+        let owner = &*job.endpoint.path;
         let stored: Option<Value> = read(self.store, &key);
         let is_foreign = stored
             .as_ref()
-            .is_some_and(|one| one["metadata"]["annotations"][OWNER_ANNOTATION] != owner);
-        let spec = order.records.to_dns_endpoint(Output {
-            zone: Some(self.zone),
-            hostname,
-        });
-        let unread = Failure::Unread(format!("{}/{name}", self.namespace));
-        match stored {
-            Some(stored) if order.records.is_empty() && !is_foreign => {
+            .is_some_and(|object| owner_of(object) != Some(owner));
+        if job.order.records.is_empty() {
+            if let Some(stored) = stored.filter(|_| !is_foreign) {
                 let preconditions = Preconditions {
                     uid: stored["metadata"]["uid"].as_str().map(str::to_owned),
                     resource_version: None,
                 };
-                self.client
-                    .delete(&self.kind, key.namespace(), &name, &preconditions)
-                    .await
-                    .map_err(refused)?;
-                Err(unread)
+                let deleted =
+                    self.client
+                        .delete(&self.kind, key.namespace(), &name, &preconditions);
+                deleted.await.map_err(|failure| refused(&failure))?;
             }
-            None if order.records.is_empty() => {
-                let copies = self.scheduler.copies(&key);
-                (copies.works.is_empty() && !copies.is_being_deleted)
-                    .then_some(false)
-                    .ok_or(unread)
+            return Ok(());
+        }
+        if is_foreign {
+            return Err(Failure::Foreign);
+        }
+        if !job.order.may_write {
+            return Ok(());
+        }
+        let spec = job.order.records.to_dns_endpoint(Output {
+            zone: Some(self.zone),
+            hostname: &job.hostname,
+        });
+        let written = match stored {
+            Some(stored) if stored["spec"] == spec && is_read(scheduler, &key, &stored) => {
+                return Ok(());
             }
-            _ if order.records.is_empty() => Ok(false),
-            _ if is_foreign => Err(Failure::Foreign),
-            Some(stored) if stored["spec"] == spec => {
-                self.is_read(&key, &stored).then_some(false).ok_or(unread)
-            }
-            _ if !order.may_write => Err(Failure::Differs),
+            Some(stored) if stored["spec"] == spec => Ok(()),
             Some(mut stored) => {
                 stored["spec"] = spec;
                 self.client
                     .replace(&self.kind, key.namespace(), stored)
                     .await
-                    .map_err(refused)?;
-                Err(unread)
             }
             None => {
-                let zone = format!("{:.63}", self.zone.name());
-                let labels = json!({ZONE_LABEL: zone.trim_end_matches(['.', '-'])});
-                let object = json!({"metadata": {"name": name, "labels": labels, "annotations": {OWNER_ANNOTATION: owner}}, "spec": spec});
-                self.client
-                    .add(&self.kind, key.namespace(), object)
-                    .await
-                    .map_err(refused)?;
-                Err(unread)
+                let metadata = json!({"name": name, "labels": {ZONE_LABEL: self.zone_label()}, "annotations": {OWNER_ANNOTATION: owner}});
+                let object = json!({"metadata": metadata, "spec": spec});
+                self.client.add(&self.kind, key.namespace(), object).await
             }
-        }
-    }
-
-    /// Returns whether external-dns has read the present spec: in a member, or else in the control plane itself.
-    fn is_read(&self, key: &Key, object: &Value) -> bool {
-        let works = self.scheduler.copies(key).works;
-        if works.is_empty() {
-            return object["status"]["observedGeneration"] == object["metadata"]["generation"];
-        }
-        // The agent, which knows the generation in its member, reports an object as unhealthy until its status has caught up.
-        let is_healthy = |work: &Work| {
-            (work.status.iter().flat_map(|one| &one.manifest_statuses))
-                .all(|one| one.health == Some(Health::Healthy))
         };
-        works.values().any(|work| {
-            (work.spec.workload.manifests.iter()).all(|manifest| manifest["spec"] == object["spec"])
-                && work.is_applied()
-                && is_healthy(work)
-                && reported_status(work).is_some_and(|status| status["observedGeneration"].is_i64())
-        })
+        written.map_err(|failure| refused(&failure))?;
+        Err(Failure::Unread(key.path.to_string()))
     }
+}
+
+/// Returns whether external-dns has read the present spec: in a member, or else in the control plane itself.
+fn is_read(scheduler: &Scheduler, key: &Key, object: &Value) -> bool {
+    let works = scheduler.live_works(key);
+    if works.is_empty() {
+        return object["status"]["observedGeneration"] == object["metadata"]["generation"];
+    }
+    // The agent, which knows the generation in its member, reports an object as unhealthy until its status has caught up.
+    let is_healthy = |work: &Work| {
+        let mut statuses = work
+            .status
+            .iter()
+            .flat_map(|status| &status.manifest_statuses);
+        statuses.all(|status| status.health == Some(Health::Healthy))
+    };
+    works.values().any(|work| {
+        work.spec
+            .workload
+            .manifests
+            .iter()
+            .all(|manifest| manifest["spec"] == object["spec"])
+            && work.is_applied()
+            && is_healthy(work)
+            && reported_status(work).is_some_and(|status| status["observedGeneration"].is_i64())
+    })
 }

@@ -1,18 +1,22 @@
-//! Points DNS names at the clusters that have pods. [`evenkeel_traffic`] decides, and docs/reference/globalendpoint.md has the rules.
+//! Points DNS names at the clusters that can answer. [`evenkeel_traffic`] decides, and docs/reference/globalendpoint.md has the rules.
 //!
-//! - `sites`: the addresses and the pods of a source, from its Works
-//! - `watchlist`: the GlobalEndpoints that a change of a template concerns
+//! - `reports`: asks the agents about each source, by EndpointReports
+//! - `sites`: reads their answers, and finds the templates behind them
+//! - `names`: which GlobalEndpoint may have a name
 //! - `endpoints`: the controller that writes their statuses
-//! - `orders`: the records that it wants, and the providers' answers, in the leader's memory
-//! - `zones`: the controller that takes those to the providers, in batches
-//! - `rfc2136`, `external_dns`: the two outputs
+//! - `orders`: the records that it wants, and what is known about them, in the leader's memory
+//! - `records`: the controller that hands those over in batches, and has the name servers confirm them
+//! - [`dns`], `external_dns`: the name servers, and the two outputs
+//! - `zones`: the controller that writes the statuses of DNSZones
 
+pub mod dns;
 mod endpoints;
 mod external_dns;
+mod names;
 mod orders;
-mod rfc2136;
-mod sites;
-mod watchlist;
+mod records;
+mod reports;
+pub(crate) mod sites;
 mod zones;
 
 use std::sync::Arc;
@@ -20,15 +24,14 @@ use std::sync::Arc;
 use evenkeel_api::{
     kind::Kind, loopback::Client, object::encode::without_managed_fields, status::StatusError,
 };
-use evenkeel_control_plane_common::clock;
-use evenkeel_planner::relations::index::edges::Edges;
 use evenkeel_runtime::Runtime;
 use evenkeel_shared::traffic::{FINALIZER, GROUP};
 use evenkeel_store::{Key, Resource, Store};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde::de::DeserializeOwned;
-use serde_json::json;
+use serde_json::{Value, json};
 
+use self::dns::Network;
 use super::propagation::Scheduler;
 
 /// The field manager of the controllers, and the component of their events.
@@ -45,6 +48,20 @@ pub fn zones() -> Resource {
 /// Returns a stored object, unless it is not valid.
 pub(crate) fn read<T: DeserializeOwned>(store: &Store, key: &Key) -> Option<T> {
     serde_json::from_slice(&without_managed_fields(&store.get(key)?.json)).ok()
+}
+
+/// Returns the ID of a store, which is the UID of `kube-system`, as for a cluster. No other store has it, whatever their keys, and all
+/// its backups do.
+fn store_id(store: &Store) -> Result<String, StatusError> {
+    let namespace: Option<Value> = read(
+        store,
+        &Key::new(Resource::new("", "namespaces"), None, "kube-system"),
+    );
+    let uid =
+        namespace.and_then(|namespace| namespace["metadata"]["uid"].as_str().map(str::to_owned));
+    uid.ok_or_else(|| {
+        StatusError::internal("the namespace kube-system does not exist yet".to_owned())
+    })
 }
 
 /// Adds or removes the finalizer of an object, on the condition that it is unchanged. Returns whether that took a write.
@@ -78,33 +95,46 @@ pub fn start(
     runtime: &Runtime,
     client: &Client,
     scheduler: &Arc<Scheduler>,
+    network: &Arc<dyn Network>,
 ) -> Result<(), &'static str> {
     let table = client.server().registry().table();
     let kind = |group, name| table.find_kind(group, name).cloned().ok_or(name);
-    let (client, orders) = (
-        client.clone().as_manager(MANAGER),
-        Arc::new(orders::Orders::default()),
-    );
-    runtime.spawn(zones::Controller {
-        store: runtime.store.clone(),
+    let client = client.clone().as_manager(MANAGER);
+    let store = &runtime.store;
+    let orders = Arc::new(orders::Orders::default());
+    runtime.spawn(records::Controller {
+        store: store.clone(),
         client: client.clone(),
-        kind: kind(GROUP, "DNSZone")?,
         scheduler: Arc::clone(scheduler),
+        network: Arc::clone(network),
         orders: Arc::clone(&orders),
         known: parking_lot::Mutex::default(),
     });
+    runtime.spawn(zones::Controller {
+        store: store.clone(),
+        client: client.clone(),
+        kind: kind(GROUP, "DNSZone")?,
+        network: Arc::clone(network),
+        orders: Arc::clone(&orders),
+        searches: parking_lot::Mutex::default(),
+    });
+    runtime.spawn(reports::Requests {
+        client: client.clone(),
+        clusters: kind("cluster.karmada.io", "Cluster")?,
+        scheduler: Arc::clone(scheduler),
+        reports: parking_lot::Mutex::default(),
+    });
     runtime.spawn(endpoints::Controller {
-        store: runtime.store.clone(),
-        client,
+        store: store.clone(),
         kind: kind(GROUP, "GlobalEndpoint")?,
         events: kind("", "Event")?,
         scheduler: Arc::clone(scheduler),
         orders,
-        watchlist: Arc::default(),
-        claims: Edges::default(),
-        places: Edges::default(),
-        zones: Arc::default(),
-        running_since: clock::now(),
+        reports: reports::Reports::new(client.clone(), kind(GROUP, "EndpointReport")?),
+        names: names::Names::new(client.clone(), kind("coordination.k8s.io", "Lease")?),
+        index: Arc::default(),
+        zones: parking_lot::RwLock::default(),
+        client,
     });
     Ok(())
 }

@@ -1,242 +1,218 @@
-//! Follows a GlobalEndpoint's source to its addresses and its pods in each cluster. A cluster counts with the manifests that it has, so
-//! overrides and rollouts apply, and an agent's reports concern its own cluster only.
+//! Reads what the agents have reported about a GlobalEndpoint's source, and finds the templates of the objects that they name.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    rc::Rc,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 use evenkeel_control_plane_common::cache::readiness::Ready;
-use evenkeel_planner::{
-    memory::TrackedWork,
-    observe::{copy::available_pods, reports::reported_status},
-    revise::selectors::selects,
-};
+use evenkeel_planner::{memory::TrackedWork, observe::copy::available_pods};
 use evenkeel_render::work;
-use evenkeel_shared::traffic::{GlobalEndpoint, SourceKind};
-use evenkeel_store::{Key, Resource};
-use evenkeel_traffic::{
-    input::{Backend, Readiness, Site, Unaddressed},
-    manifests::{self, GATEWAY_GROUP},
+use evenkeel_shared::traffic::{
+    GlobalEndpoint, SourceKind, TargetState,
+    report::{EndpointReport, EndpointReportSpec},
 };
-use serde_json::Value;
+use evenkeel_store::{Key, Resource};
+use evenkeel_traffic::site::{Origin, Readiness, Role, Site};
 
-use super::watchlist::{Watchlist, pod_labels};
-use crate::propagation::{Copies, Scheduler, template_entry};
+use super::{read, reports};
+use crate::propagation::{Scheduler, Whereabouts, template_entry, templates_behind};
 
-pub(super) struct Observed {
-    pub has_source: bool,
+pub(crate) struct Observed {
+    pub source: Key,
     pub sites: BTreeMap<String, Site>,
-    /// All templates that were read.
+    /// All templates on the paths of the requests.
     pub templates: BTreeSet<Key>,
+    /// Those whose Works were read for their status.
+    pub followed: BTreeSet<Key>,
+    /// What the agent of each cluster with the source is to report on.
+    pub specs: BTreeMap<String, EndpointReportSpec>,
 }
 
-fn manifest(work: &TrackedWork) -> &Value {
-    work.spec.workload.manifests.first().unwrap_or(&Value::Null)
+fn source_of(endpoint: &GlobalEndpoint) -> Key {
+    let source = &endpoint.spec.source;
+    let resource = match source.kind {
+        Some(SourceKind::Ingress) => Resource::new("networking.k8s.io", "ingresses"),
+        Some(SourceKind::HttpRoute) => Resource::new("gateway.networking.k8s.io", "httproutes"),
+        _ => Resource::new("", "services"),
+    };
+    Key::new(resource, Some(endpoint.namespace()), &source.name)
 }
 
-fn status(work: &TrackedWork) -> &Value {
-    reported_status(work).unwrap_or(&Value::Null)
+/// An override may have renamed the source.
+fn report_spec(endpoint: &GlobalEndpoint, source: &TrackedWork) -> Option<EndpointReportSpec> {
+    let metadata = &source.spec.workload.manifests.first()?["metadata"];
+    Some(EndpointReportSpec {
+        global_endpoint: format!("{}/{}", endpoint.namespace(), endpoint.name()),
+        hostname: endpoint.spec.hostname.clone(),
+        kind: endpoint.spec.source.kind.clone(),
+        namespace: metadata["namespace"].as_str()?.to_owned(),
+        name: metadata["name"].as_str()?.to_owned(),
+    })
 }
 
-/// Returns whether the member has the object. One whose latest edit was refused still works, and goes on reporting its status.
+/// Returns whether the member has a Work's object, and not another one of that name. One whose latest edit was refused still works.
 fn is_present(work: &TrackedWork) -> bool {
-    (work.status.iter()).any(|one| !one.manifest_statuses.is_empty())
+    work.status
+        .as_ref()
+        .is_some_and(|status| !status.manifest_statuses.is_empty())
 }
 
 struct Reader<'a> {
     scheduler: &'a Scheduler,
     endpoint: &'a GlobalEndpoint,
-    read: BTreeMap<Key, Rc<Copies>>,
+    templates: BTreeMap<Key, Whereabouts>,
+    /// The templates whose pods answer the requests.
+    workloads: BTreeSet<Key>,
+    sites: BTreeMap<String, Site>,
 }
 
 impl Reader<'_> {
-    fn copies(&mut self, key: &Key) -> Rc<Copies> {
-        let known = self.read.entry(key.clone());
-        Rc::clone(known.or_insert_with(|| self.scheduler.copies(key).into()))
+    fn add_template(&mut self, template: &Key) -> &Whereabouts {
+        let entry = self.templates.entry(template.clone());
+        entry.or_insert_with(|| self.scheduler.whereabouts(template))
     }
 
-    fn service(&self, name: &str) -> Key {
-        Key::new(
-            Resource::new("", "services"),
-            Some(self.endpoint.namespace()),
-            name,
-        )
+    fn origin(&mut self, cluster: &str, work_name: &str, role: Role) -> Origin {
+        if work_name.is_empty() {
+            return Origin::Member;
+        }
+        let Some(template) = self.scheduler.template_of_work(work_name, cluster) else {
+            return Origin::Ending;
+        };
+        // The status has no form for a cluster-scoped template, such as the GatewayClass that owns some proxies.
+        if template.namespace().is_none() {
+            return Origin::Member;
+        }
+        let runs_pods = self.add_template(&template).runs_pods;
+        if role == Role::Workload {
+            self.workloads.insert(template.clone());
+        }
+        let is_live = |work: TrackedWork| {
+            work.metadata.deletion_timestamp.is_none()
+                && !(runs_pods && work::replicas(&work) == Some(0))
+        };
+        if !self.scheduler.work(&template, cluster).is_some_and(is_live) {
+            return Origin::Ending;
+        }
+        Origin::Template(template_entry(&template, self.endpoint.namespace()))
     }
 
-    fn services<'w>(&self, source: &'w TrackedWork) -> BTreeSet<&'w str> {
-        match manifest(source) {
-            service if service["kind"] == "Service" => {
-                service["metadata"]["name"].as_str().into_iter().collect()
+    fn read_report(&mut self, cluster: &str, spec: Option<&EndpointReportSpec>, has_source: bool) {
+        let key = reports::key(self.endpoint.namespace(), self.endpoint.name(), cluster);
+        let current = read::<EndpointReport>(self.scheduler.store(), &key)
+            .filter(|report| spec.is_none_or(|spec| *spec == report.spec))
+            .and_then(|report| {
+                report
+                    .status
+                    .filter(|status| Some(status.observed_generation) == report.metadata.generation)
+            });
+        let mut site = Site {
+            has_source,
+            ..Site::default()
+        };
+        match current {
+            Some(status) if status.error.is_empty() => {
+                site.read(&status, &mut |work, role| self.origin(cluster, work, role));
             }
-            route => manifests::backends(route, &self.endpoint.spec.hostname),
+            Some(status) => site.unreported = Some(status.error),
+            None => site.unreported = Some(String::new()),
+        }
+        self.sites.insert(cluster.to_owned(), site);
+    }
+
+    /// Keeps the templates of the last status, which a missing report may be the only one to name.
+    fn keep_templates(&mut self) {
+        for template in templates_behind(self.endpoint) {
+            if !self.templates.contains_key(&template)
+                && self.scheduler.store().get(&template).is_some()
+                && self.add_template(&template).runs_pods
+            {
+                self.workloads.insert(template);
+            }
         }
     }
 
-    /// Sets the addresses of a site that has the source.
-    fn find_addresses(&mut self, site: &mut Site, cluster: &str, source: &TrackedWork) {
-        if manifest(source)["kind"] != "HTTPRoute" {
-            site.addresses =
-                manifests::normalized(manifests::addresses(manifest(source), status(source)));
-            let has_balancer = manifest(source)["kind"] != "Service"
-                || manifest(source)["spec"]["type"] == "LoadBalancer";
-            site.unaddressed = if has_balancer {
-                Unaddressed::Pending
-            } else {
-                Unaddressed::NoLoadBalancer
-            };
-            return;
+    /// Adds where the templates go, and where their pods arrive. Those clusters may have nothing else of the GlobalEndpoint's.
+    fn add_moves(&mut self) {
+        for (template, whereabouts) in &self.templates {
+            let entry = template_entry(template, self.endpoint.namespace());
+            for cluster in &whereabouts.leaving {
+                let site = self.sites.entry(cluster.clone()).or_default();
+                site.leaving.insert(entry.clone());
+                site.is_moving = true;
+            }
+            if !self.workloads.contains(template) {
+                continue;
+            }
+            for (cluster, work) in self.scheduler.live_works(template) {
+                if work::replicas(&work) != Some(0) && available_pods(&work) > 0 {
+                    let site = self.sites.entry(cluster.clone()).or_default();
+                    site.arrivals.insert(entry.clone());
+                    site.is_moving |= !whereabouts.placed.contains(&cluster);
+                }
+            }
         }
-        let mut found = Vec::new();
-        site.unaddressed = Unaddressed::NotAccepted;
-        for (namespace, name) in
-            manifests::gateways(manifest(source), status(source), self.endpoint.namespace())
-        {
-            let gateway = self.copies(&Key::new(
-                Resource::new(GATEWAY_GROUP, "gateways"),
-                Some(namespace),
-                name,
-            ));
-            let Some(work) = gateway.works.get(cluster) else {
-                site.unaddressed = Unaddressed::UnknownGateway(format!("{namespace}/{name}"));
+    }
+
+    fn add_readiness(&mut self) {
+        for (cluster, site) in &mut self.sites {
+            let Some(summary) = self.scheduler.fleet().get(cluster) else {
+                // No agent would ever say that the address is gone.
+                site.readiness = Readiness::Down;
+                site.unreported = None;
+                site.held.clear();
                 continue;
             };
-            site.unaddressed = Unaddressed::Pending;
-            site.is_entry_leaving |= gateway.leaving.contains(cluster);
-            found.extend(manifests::normalized(manifests::addresses(
-                &Value::Null,
-                status(work),
-            )));
-        }
-        site.addresses = manifests::normalized(found.iter().map(String::as_str));
-    }
-
-    /// Returns the pods that a Service selects in a cluster. Where the source is missing, the Service may be too: the pods then count
-    /// by the selector of another cluster, so that the planner knows what they lack.
-    fn backend(
-        &mut self,
-        (name, cluster): (&str, &str),
-        has_source: bool,
-        workloads: &[Key],
-    ) -> Backend {
-        let service = self.copies(&self.service(name));
-        let own = service.works.get(cluster).filter(|work| is_present(work));
-        let mut backend = Backend {
-            is_leaving: service.leaving.contains(cluster),
-            ..Backend::default()
-        };
-        let Some(work) = own.or(service.works.values().next().filter(|_| !has_source)) else {
-            return backend;
-        };
-        for key in workloads {
-            let copies = self.copies(key);
-            let is_selected = |own: &&TrackedWork| {
-                pod_labels(key, own)
-                    .any(|labels| selects(&manifest(work)["spec"]["selector"], labels))
+            site.readiness = match summary.readiness() {
+                _ if summary.terminating => Readiness::Down,
+                Ready::True => Readiness::Ready,
+                Ready::Unknown => Readiness::Unknown,
+                _ => Readiness::Down,
             };
-            let own = copies
-                .works
-                .get(cluster)
-                .filter(|own| work::replicas(own) != Some(0));
-            if let Some(own) = own.filter(is_selected) {
-                backend.workloads.insert(
-                    template_entry(key, self.endpoint.namespace()),
-                    available_pods(own),
-                );
+            // A cluster that answers has deleted its source, whether or not its agent makes reports.
+            if site.readiness == Readiness::Ready && !site.has_source {
+                site.unreported = None;
             }
         }
-        backend
     }
 }
 
-pub(super) fn observe(
-    scheduler: &Scheduler,
-    watchlist: &Watchlist,
-    key: &Key,
-    endpoint: &GlobalEndpoint,
-) -> Observed {
-    let resource = match endpoint.spec.source.kind {
-        Some(SourceKind::Ingress) => Resource::new("networking.k8s.io", "ingresses"),
-        Some(SourceKind::HttpRoute) => Resource::new(GATEWAY_GROUP, "httproutes"),
-        _ => Resource::new("", "services"),
-    };
+pub(crate) fn observe(scheduler: &Scheduler, endpoint: &GlobalEndpoint) -> Observed {
+    let source = source_of(endpoint);
     let mut reader = Reader {
         scheduler,
         endpoint,
-        read: BTreeMap::new(),
+        templates: BTreeMap::new(),
+        workloads: BTreeSet::new(),
+        sites: BTreeMap::new(),
     };
-    let source = reader.copies(&Key::new(
-        resource,
-        key.namespace(),
-        &endpoint.spec.source.name,
-    ));
-    let services: BTreeSet<_> = source
-        .works
+    reader.add_template(&source);
+    let mut specs = BTreeMap::new();
+    for (cluster, work) in scheduler.live_works(&source) {
+        if let Some(spec) = report_spec(endpoint, &work) {
+            reader.read_report(&cluster, Some(&spec), is_present(&work));
+            specs.insert(cluster, spec);
+        }
+    }
+    for target in endpoint.status.iter().flat_map(|status| &status.targets) {
+        if target.state != Some(TargetState::Unpublished) && !specs.contains_key(&target.cluster) {
+            reader.read_report(&target.cluster, None, false);
+        }
+    }
+    if reader
+        .sites
         .values()
-        .flat_map(|work| reader.services(work))
-        .collect();
-    let mut selectors = Vec::new();
-    for name in services {
-        let service = reader.copies(&reader.service(name));
-        selectors.extend(
-            service
-                .works
-                .values()
-                .map(|work| manifest(work)["spec"]["selector"].clone()),
-        );
+        .any(|site| site.has_source && site.unreported.is_some())
+    {
+        reader.keep_templates();
     }
-    selectors.dedup();
-    let workloads = watchlist.select(scheduler, key, selectors);
-    for key in &workloads {
-        reader.copies(key);
-    }
-    let clusters: BTreeSet<_> = reader
-        .read
-        .values()
-        .flat_map(|one| one.works.keys().cloned())
-        .collect();
-
-    let mut sites = BTreeMap::new();
-    for cluster in clusters {
-        let summary = scheduler
-            .fleet()
-            .get(&cluster)
-            .filter(|one| !one.terminating);
-        let own = source.works.get(&cluster).filter(|work| is_present(work));
-        let mut site = Site {
-            readiness: match summary.map(|one| one.readiness()) {
-                Some(Ready::True) => Readiness::Ready,
-                Some(Ready::Unknown) => Readiness::Unknown,
-                _ => Readiness::Down,
-            },
-            unaddressed: Unaddressed::Absent,
-            is_entry_leaving: source.leaving.contains(&cluster),
-            ..Site::default()
-        };
-        if let Some(own) = own {
-            reader.find_addresses(&mut site, &cluster, own);
-        }
-        for name in
-            (own.or(source.works.values().next())).map_or_default(|work| reader.services(work))
-        {
-            site.backends.insert(
-                name.to_owned(),
-                reader.backend((name, &cluster), own.is_some(), &workloads),
-            );
-        }
-        sites.insert(cluster, site);
-    }
-    // A Gateway may also leave clusters that have nothing else of the GlobalEndpoint's.
-    for (key, copies) in &reader.read {
-        for cluster in &copies.leaving {
-            let site = sites.entry(cluster.clone()).or_default();
-            site.leaving
-                .insert(template_entry(key, endpoint.namespace()));
-        }
-    }
+    reader.add_moves();
+    reader.add_readiness();
+    let mut followed = reader.workloads;
+    followed.insert(source.clone());
     Observed {
-        has_source: source.exists,
-        sites,
-        templates: reader.read.into_keys().collect(),
+        source,
+        sites: reader.sites,
+        templates: reader.templates.into_keys().collect(),
+        followed,
+        specs,
     }
 }

@@ -1,219 +1,260 @@
-//! Takes the orders of each DNSZone to its provider, and keeps a deleted zone until its records are gone.
+//! Keeps the status of each DNSZone: whether its servers answer, and which of its records no GlobalEndpoint has. A deleted zone stays until
+//! its GlobalEndpoints have removed their records.
 
-use std::{collections::HashMap, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeSet, HashMap},
+    sync::Arc,
+    time::Duration,
+};
 
-use base64::{Engine as _, engine::general_purpose::STANDARD};
 use evenkeel_api::{kind::Kind, loopback::Client, status::StatusError};
-use evenkeel_control_plane_common::clock;
+use evenkeel_control_plane_common::{clock, status_update::is_status_update};
 use evenkeel_runtime::{ReconcileResult, Runtime, WorkQueue};
 use evenkeel_shared::{
     condition,
-    traffic::{DNSZone, DynamicUpdates, GlobalEndpoint},
+    traffic::{DNSZone, DynamicUpdates, GlobalEndpoint, Leftover, ZoneStatus},
     well_known::READY,
 };
-use evenkeel_store::{Key, ListQuery, Resource, Scope, Store};
-use evenkeel_traffic::input::Failure;
+use evenkeel_store::{Event, EventKind, Key, ListQuery, Scope, Store};
+use evenkeel_traffic::zone::owner;
 use parking_lot::Mutex;
-use serde_json::{Value, json};
+use serde_json::json;
+use tokio::time::Instant;
 
 use super::{
-    external_dns::{self, Objects},
-    orders::{CHECK_PERIOD, Job, Orders, Outcome},
-    read, rfc2136, set_finalizer,
+    dns::{
+        Network, name_servers,
+        primary::{self, Primary},
+    },
+    external_dns::Objects,
+    orders::{CHECK_PERIOD, Orders},
+    read, set_finalizer, store_id,
 };
-use crate::propagation::Scheduler;
 
 /// The time after which a zone that cannot be used, or is being deleted, is looked at again.
 const RETRY_DELAY: Duration = Duration::from_secs(2);
-
-/// What the last reconcile of a zone has read.
-#[derive(Default)]
-pub(super) struct Known {
-    generation: Option<i64>,
-    /// It still removes records once its Secret is gone: `kubectl delete -f` deletes that together with the GlobalEndpoints.
-    key: Option<Vec<u8>>,
-}
+/// The time between two searches for leftovers while none is known. Each transfers the whole zone.
+const SEARCH_PERIOD: Duration = Duration::from_mins(5);
+const LEFTOVERS_KNOWN: &str = "LeftoversKnown";
+const MAX_LEFTOVERS: usize = 100;
 
 pub(super) struct Controller {
     pub store: Store,
     pub client: Client,
     pub kind: Arc<Kind>,
-    pub scheduler: Arc<Scheduler>,
+    pub network: Arc<dyn Network>,
     pub orders: Arc<Orders>,
-    pub known: Mutex<HashMap<String, Known>>,
+    /// When each zone's next search for leftovers is due. It is due at once for any other.
+    pub searches: Mutex<HashMap<String, Instant>>,
+}
+
+/// The reason and the message of a condition that is false.
+type Trouble = (&'static str, String);
+
+fn set_condition(
+    status: &mut ZoneStatus,
+    zone: &DNSZone,
+    type_: &str,
+    outcome: Result<&str, Trouble>,
+) {
+    let mut new = match outcome {
+        Ok(message) => condition::new(type_, "True", type_, message, clock::now()),
+        Err((reason, message)) => condition::new(type_, "False", reason, &message, clock::now()),
+    };
+    new.observed_generation = zone.metadata.generation;
+    condition::set(&mut status.conditions, new);
 }
 
 impl evenkeel_runtime::Controller for Controller {
     type Key = String;
     const NAME: &'static str = "dns_zones";
-    const CONCURRENCY: usize = 64;
+    const CONCURRENCY: usize = 16;
     const CANCEL_ON_STOP: bool = true;
 
     async fn start(self: &Arc<Self>, runtime: &Runtime) -> WorkQueue<String> {
-        let queue = self.orders.zone_queue.clone();
-        runtime
-            .watch(super::zones(), move |event| {
-                queue.add(event.object.key.name().to_owned());
-            })
-            .await;
-        self.orders.zone_queue.clone()
+        let queue = WorkQueue::default();
+        for resource in [super::zones(), super::endpoints()] {
+            let this = Arc::clone(self);
+            let zones = queue.clone();
+            let see = move |event: &Event| {
+                if let Some(zone) = zone_to_search(event) {
+                    this.searches.lock().remove(&zone);
+                    zones.add(zone);
+                }
+            };
+            runtime.watch(resource, see).await;
+        }
+        queue
     }
 
     async fn reconcile(&self, name: String) -> ReconcileResult {
         let Some(zone) = read::<DNSZone>(&self.store, &Key::new(super::zones(), None, &name))
         else {
-            self.known.lock().remove(&name);
             return ReconcileResult::Done;
         };
-        let generation = zone.metadata.generation;
-        let is_edited = std::mem::replace(
-            &mut self
-                .known
-                .lock()
-                .entry(name.clone())
-                .or_default()
-                .generation,
-            generation,
-        ) != generation;
-        let (jobs, versions) = self.orders.due(&name, is_edited);
-        let (outcomes, obstacle) = Box::pin(self.publish(&zone, &jobs)).await;
-        let due = self
-            .orders
-            .record(&name, jobs.iter().zip(versions).zip(outcomes));
-        let is_waiting = obstacle.is_some() || zone.metadata.deletion_timestamp.is_some();
-        let period = if is_waiting {
-            RETRY_DELAY
-        } else {
-            CHECK_PERIOD
-        };
-        match Box::pin(self.report(zone, obstacle)).await {
-            Ok(()) => ReconcileResult::RequeueAfter(due.map_or(period, |due| due.min(period))),
+        match Box::pin(self.sync(zone)).await {
+            Ok(true) => ReconcileResult::RequeueAfter(CHECK_PERIOD),
+            Ok(false) => ReconcileResult::RequeueAfter(RETRY_DELAY),
             Err(failure) => {
                 tracing::warn!(error = %failure.message, "failed to update a DNSZone");
+                self.searches.lock().remove(&name);
                 ReconcileResult::Failed
             }
         }
     }
 }
 
+/// Returns a zone that was edited, or in which a GlobalEndpoint has left its records because a user removed the finalizer.
+fn zone_to_search(event: &Event) -> Option<String> {
+    let key = &event.object.key;
+    if key.resource == super::zones() && !is_status_update(event) {
+        return Some(key.name().to_owned());
+    }
+    if key.resource == super::zones() || event.kind != EventKind::Deleted {
+        return None;
+    }
+    let endpoint: GlobalEndpoint = serde_json::from_slice(&event.object.json).ok()?;
+    Some(endpoint.status?.zone).filter(|zone| !zone.is_empty())
+}
+
 impl Controller {
-    fn key(&self, updates: &DynamicUpdates) -> Result<Vec<u8>, String> {
-        let reference = updates.secret_ref.clone().unwrap_or_default();
-        let key = Key::new(
-            Resource::new("", "secrets"),
-            Some(&reference.namespace),
-            &reference.name,
-        );
-        let name = format!("the Secret {}/{}", reference.namespace, reference.name);
-        let secret: Value =
-            read(&self.store, &key).ok_or_else(|| format!("{name} does not exist"))?;
-        let text = secret["data"]["secret"]
-            .as_str()
-            .and_then(|text| STANDARD.decode(text).ok());
-        let key = text.and_then(|text| STANDARD.decode(text.trim_ascii()).ok());
-        (key.filter(|key| !key.is_empty()))
-            .ok_or_else(|| format!("{name} has no TSIG key in base64 under the key \"secret\""))
-    }
-
-    /// Returns the outcome of each job, and what keeps the zone from being used at all.
-    async fn publish(&self, zone: &DNSZone, jobs: &[Job]) -> (Vec<Outcome>, Option<String>) {
-        let fail = |why: &String| Err(Failure::Provider(why.clone()));
-        let Some(updates) = &zone.spec.rfc2136 else {
-            return match Objects::new((&self.store, &self.client), &self.scheduler, zone) {
-                Ok(objects) => (external_dns::publish(&objects, jobs).await, None),
-                // The DNSEndpoints have gone with their CRD or their namespace.
-                Err(why) => (
-                    jobs.iter()
-                        .map(|job| {
-                            if job.order.records.is_empty() {
-                                Ok(false)
-                            } else {
-                                fail(&why)
-                            }
-                        })
-                        .collect(),
-                    Some(why),
-                ),
-            };
-        };
-        let (read, name) = (self.key(updates), zone.name().to_owned());
-        let key = {
-            let mut all = self.known.lock();
-            let known = &mut all.entry(name).or_default().key;
-            *known = read.clone().ok().or(known.take());
-            known.clone()
-        };
-        let (obstacle, mut outcomes) = (read.err(), Vec::new());
-        let may_send =
-            |job: &&Job| key.is_some() && (obstacle.is_none() || job.order.records.is_empty());
-        let sent: Vec<_> = jobs.iter().filter(may_send).collect();
-        let mut answers = rfc2136::publish(
-            (&zone.spec.zone, updates),
-            key.clone().unwrap_or_default(),
-            &sent,
-        )
-        .await
-        .into_iter();
-        for job in jobs {
-            outcomes.extend(if may_send(&job) {
-                answers.next()
-            } else {
-                obstacle.as_ref().map(fail)
-            });
+    /// Returns whether the zone is Ready.
+    async fn sync(&self, mut zone: DNSZone) -> Result<bool, StatusError> {
+        let mut users = None;
+        if zone.metadata.deletion_timestamp.is_some() {
+            users = Some(
+                self.published()
+                    .filter(|(name, _)| name == zone.name())
+                    .count(),
+            );
         }
-        (outcomes, obstacle)
-    }
-
-    /// Returns the number of GlobalEndpoints that have records in a zone.
-    fn users(&self, zone: &str) -> usize {
-        let has_records = |object: &evenkeel_store::Object| {
-            serde_json::from_slice::<GlobalEndpoint>(&object.json)
-                .is_ok_and(|one| one.status.is_some_and(|status| status.zone == zone))
-        };
-        let found = self.store.list(
-            &Scope::all(super::endpoints()),
-            &ListQuery::default(),
-            &has_records,
-        );
-        found.map_or(1, |found| found.objects.len())
-    }
-
-    async fn report(&self, mut zone: DNSZone, obstacle: Option<String>) -> Result<(), StatusError> {
-        let users = zone
-            .metadata
-            .deletion_timestamp
-            .as_ref()
-            .map(|_| self.users(zone.name()));
         if set_finalizer(&self.client, &self.kind, &zone.metadata, users != Some(0)).await?
             || users == Some(0)
         {
-            return Ok(());
+            return Ok(false);
         }
-        let (status, reason, message) = match (
-            obstacle.or_else(|| self.orders.common_failure(zone.name())),
-            users,
-        ) {
-            (Some(why), _) => (
-                "False",
-                "ProviderError",
-                format!("The zone cannot be used: {why}."),
-            ),
-            (None, Some(users)) => (
-                "False",
+        let mut status = zone.status.clone().unwrap_or_default();
+        status.owner_id = owner(&zone, &store_id(&self.store)?).to_owned();
+        let mut readiness = self.probe(&zone).await;
+        if let (Ok(()), Some(users)) = (&readiness, users) {
+            readiness = Err((
                 "Deleting",
                 format!(
                     "The zone stays for the {users} GlobalEndpoint(s) that have records in it."
                 ),
-            ),
-            (None, None) => ("True", READY, "No error is known.".to_owned()),
-        };
-        let mut ready = condition::new(READY, status, reason, &message, clock::now());
-        ready.observed_generation = zone.metadata.generation;
-        if condition::set(&mut zone.status.get_or_insert_default().conditions, ready) {
+            ));
+        }
+        let is_ready = readiness.is_ok();
+        set_condition(
+            &mut status,
+            &zone,
+            READY,
+            readiness.map(|()| "Its servers have answered."),
+        );
+        if is_ready
+            && self
+                .searches
+                .lock()
+                .get(zone.name())
+                .is_none_or(|due| *due <= Instant::now())
+        {
+            self.search(&zone, &mut status).await;
+        }
+        if zone.status.as_ref() != Some(&status) {
+            zone.status = Some(status);
             self.client
                 .replace_status(&self.kind, None, json!(zone))
                 .await?;
         }
-        Ok(())
+        Ok(is_ready)
+    }
+
+    async fn connect<'a>(
+        &'a self,
+        zone: &DNSZone,
+        updates: &DynamicUpdates,
+    ) -> Result<Primary<'a>, String> {
+        let key = primary::read_key(&self.store, updates)?;
+        Primary::connect(&*self.network, &zone.spec.zone, updates, key).await
+    }
+
+    async fn probe(&self, zone: &DNSZone) -> Result<(), Trouble> {
+        let output = async {
+            match &zone.spec.rfc2136 {
+                Some(updates) => self.connect(zone, updates).await?.probe().await?,
+                None => drop(Objects::new(&self.client, zone)?),
+            }
+            self.orders.common_failure(zone.name()).map_or(Ok(()), Err)
+        };
+        let output: Result<(), String> = output.await;
+        output.map_err(|why| ("ProviderError", format!("The zone cannot be used: {why}.")))?;
+        name_servers::probe(&*self.network, zone)
+            .await
+            .map_err(|why| {
+                let message = format!(
+                    "No change can be confirmed: {why}. Set spec.nameServers to ask other servers."
+                );
+                ("NameServerError", message)
+            })
+    }
+
+    /// Returns the DNSZone, the name and the GlobalEndpoint of all records that follow their pods.
+    fn published(&self) -> impl Iterator<Item = (String, (String, String))> {
+        let listing = self.store.list(
+            &Scope::all(super::endpoints()),
+            &ListQuery::default(),
+            &|_| true,
+        );
+        listing
+            .map_or_default(|listing| listing.objects)
+            .into_iter()
+            .filter_map(|object| {
+                let status = serde_json::from_slice::<GlobalEndpoint>(&object.json)
+                    .ok()?
+                    .status?;
+                Some((status.zone, (status.hostname, object.key.path.to_string())))
+                    .filter(|(zone, _)| !zone.is_empty())
+            })
+    }
+
+    async fn search(&self, zone: &DNSZone, status: &mut ZoneStatus) {
+        self.searches
+            .lock()
+            .insert(zone.name().to_owned(), Instant::now() + SEARCH_PERIOD);
+        // A GlobalEndpoint may come or go during the transfer.
+        let mut followed: BTreeSet<_> = self.published().map(|(_, records)| records).collect();
+        let marked = match &zone.spec.rfc2136 {
+            Some(updates) => {
+                async {
+                    self.connect(zone, updates)
+                        .await?
+                        .marked_names(&status.owner_id)
+                        .await
+                }
+                .await
+            }
+            None => Objects::new(&self.client, zone).map(|objects| objects.marked_names()),
+        };
+        followed.extend(self.published().map(|(_, records)| records));
+        let mut outcome = Ok("The zone was searched for names without a GlobalEndpoint.");
+        match marked {
+            Ok(marked) => {
+                let leftovers = marked.difference(&followed).take(MAX_LEFTOVERS).cloned();
+                status.leftovers = leftovers
+                    .map(|(hostname, endpoint)| Leftover { hostname, endpoint })
+                    .collect();
+            }
+            Err(why) => {
+                outcome = Err((
+                    "TransferFailed",
+                    format!("The zone cannot be searched for leftovers: {why}."),
+                ));
+            }
+        }
+        set_condition(status, zone, LEFTOVERS_KNOWN, outcome);
+        // A user who deletes or adopts a leftover is to see it go.
+        if !status.leftovers.is_empty() {
+            self.searches.lock().remove(zone.name());
+        }
     }
 }

@@ -2,12 +2,15 @@
 
 use std::time::Duration;
 
+use evenkeel_shared::names::{execution_namespace, work_name};
 use evenkeel_tests::{
     fleet::gauge::Gauge,
     harness::{
+        ControlPlane,
         bind::{Bind, resolve},
         eventually,
     },
+    real::objects::Objects,
     targets::record_figure,
 };
 use serde_json::{Value, json};
@@ -36,16 +39,7 @@ pub struct TrafficFlags {
 /// Returns the collections and the objects of all applications, with their policies first.
 fn applications(count: usize) -> Vec<(String, Value)> {
     let clusters = |group: usize| [0, 1, 2].map(|place| 10 * group + place);
-    let rules = (0..GROUPS).flat_map(clusters).map(|index| {
-        let address = json!({"path": "/spec/externalIPs", "operator": "add", "value": [format!("192.0.2.{}", index + 1)]});
-        json!({"targetCluster": {"clusterNames": [scale::name(index)]}, "overriders": {"plaintext": [address]}})
-    });
-    let addresses = json!({"apiVersion": "policy.karmada.io/v1alpha1", "kind": "OverridePolicy", "metadata": {"name": "addresses"},
-        "spec": {"resourceSelectors": [{"apiVersion": "v1", "kind": "Service"}], "overrideRules": rules.collect::<Value>()}});
-    let mut all = vec![(
-        objects::policies().replace("propagation", "override"),
-        addresses,
-    )];
+    let mut all = Vec::new();
     for group in 0..GROUPS {
         let selects = json!({"apiVersion": "*", "kind": "*", "labelSelector": {"matchLabels": {"kind": group.to_string()}}});
         let placement =
@@ -71,6 +65,38 @@ fn applications(count: usize) -> Vec<(String, Value)> {
         ]);
     }
     all
+}
+
+/// Answers the EndpointReports in place of the simulated agents, which have no member.
+async fn report_endpoints(control_plane: &ControlPlane, count: usize) -> Result<(), LoadError> {
+    let objects = Objects(control_plane.client().await);
+    let collection = format!("{API}/endpointreports");
+    let reports = eventually("each cluster is asked", scale::STAGE_TIMEOUT, async || {
+        let reports = objects
+            .list(&collection)
+            .await
+            .map_err(|error| error.to_string())?;
+        if reports.len() == count {
+            Ok(reports)
+        } else {
+            Err(format!("{} reports", reports.len()))
+        }
+    })
+    .await;
+    for report in reports {
+        let [namespace, name] = ["namespace", "name"]
+            .map(|field| report["metadata"][field].as_str().unwrap_or_default());
+        let index = (0..10 * GROUPS)
+            .position(|index| execution_namespace(&scale::name(index)) == namespace);
+        let service = report["spec"]["name"].as_str().unwrap_or_default();
+        let status = json!({
+            "observedGeneration": 1, "addresses": [{"value": format!("192.0.2.{}", index.unwrap_or(0) + 1)}],
+            "backends": [{"name": service, "workloads": [{"work": work_name("Deployment", service, NAMESPACE), "ready": 2}]}],
+        });
+        let path = format!("{API}/namespaces/{namespace}/endpointreports/{name}/status");
+        objects.merge(&path, &json!({"status": status})).await?;
+    }
+    Ok(())
 }
 
 /// Waits until each name has a number of addresses.
@@ -109,6 +135,7 @@ pub async fn run(flags: &TrafficFlags) -> Result<MissedTargets, LoadError> {
     {
         objects::create(&mut admin, &path, &object).await?;
     }
+    report_endpoints(&control_plane, 3 * flags.endpoints).await?;
     wait_for_records(&bind, flags.endpoints, 3).await;
     scale::wait_until_idle(&control_plane).await;
 

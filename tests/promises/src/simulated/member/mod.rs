@@ -3,7 +3,7 @@
 //!
 //! - [`deployment`], [`stateful_set`], [`daemon_set`], [`job`]: the workload controllers. A Deployment owns its pods without a ReplicaSet.
 //! - [`budget`]: the status of disruption budgets
-//! - [`load_balancer`]: the addresses of Services
+//! - [`network`]: addresses and EndpointSlices
 //! - [`pods`]: the creation of pods within a quota, the scheduler and the kubelet
 
 mod budget;
@@ -11,7 +11,7 @@ mod daemon_set;
 mod deployment;
 pub mod inquiries;
 mod job;
-mod load_balancer;
+mod network;
 mod pods;
 mod stateful_set;
 mod view;
@@ -44,7 +44,7 @@ use crate::{
     admission::{self, Verdict},
     cloud::Version,
     fleet::Behaviours,
-    history::manifests,
+    history::{Behaviour, manifests},
 };
 
 /// The user name of the agent in a member.
@@ -86,6 +86,7 @@ pub async fn start(
     behaviours: Behaviours,
     version: Version,
 ) -> Result<Endpoint, String> {
+    let network = network::Network::new(version.1);
     let registry = Arc::new(Registry::new(evenkeel_kinds::kubernetes()));
     let server = Server::builder(disk.open(Fuse::default()).await, registry)
         .authorizer(Arc::new(Masters))
@@ -111,7 +112,7 @@ pub async fn start(
         .map_err(|error| error.to_string())?;
     tokio::spawn(async move {
         let _serving = serving;
-        run_controllers(&server, &objects, &disk, behaviours).await;
+        run_controllers(&server, &objects, &disk, behaviours, network).await;
     });
     Ok(endpoint)
 }
@@ -121,11 +122,11 @@ async fn run_controllers(
     objects: &Objects,
     disk: &Disk,
     mut behaviours: Behaviours,
+    mut network: network::Network,
 ) {
     let (mut cache, mut kubelet, start) =
         (Cache::default(), pods::Kubelet::default(), Instant::now());
     let mut revisions = stateful_set::Revisions::new();
-    let mut load_balancers = load_balancer::LoadBalancers::default();
     loop {
         let mut view = View::read(server, &mut cache, start.elapsed().as_secs().cast_signed());
         for (path, replicas) in rescaled(&view) {
@@ -143,7 +144,8 @@ async fn run_controllers(
         job::reconcile_all(&mut view);
         pods::report_quotas(&mut view);
         pods::bind_claims(&mut view);
-        load_balancers.reconcile(&mut view);
+        let has_proxies = !behaviours.borrow().contains(&Behaviour::LosesIngress);
+        network.reconcile(&mut view, has_proxies);
         let wake_at = start + Duration::from_secs(view.wake_at.unsigned_abs());
         if server.store().commit(view.into_writes()).await.is_ok() {
             tokio::select! {

@@ -12,7 +12,11 @@ use serde_json::{Value, json};
 
 use crate::{history::Time, kubelet::Pod};
 
-const RESOURCES: [(&str, &str); 11] = [
+const RESOURCES: [(&str, &str); 15] = [
+    ("discovery.k8s.io", "endpointslices"),
+    ("networking.k8s.io", "ingresses"),
+    ("gateway.networking.k8s.io", "gateways"),
+    ("gateway.networking.k8s.io", "httproutes"),
     ("", "services"),
     ("", "nodes"),
     ("", "pods"),
@@ -128,7 +132,11 @@ impl<'a> View<'a> {
     }
 
     /// Creates an object of the core group that a workload owns.
-    pub fn create(&mut self, plural: &str, name: &str, mut object: Value, owner: &Stored) {
+    pub fn create(&mut self, plural: &str, name: &str, object: Value, owner: &Stored) {
+        self.create_in(Resource::new("", plural), name, object, owner);
+    }
+
+    pub fn create_in(&mut self, resource: Resource, name: &str, mut object: Value, owner: &Stored) {
         let (metadata, of_owner) = (&mut object["metadata"], &owner.object["metadata"]);
         metadata["name"] = name.into();
         metadata["namespace"] = of_owner["namespace"].clone();
@@ -140,7 +148,7 @@ impl<'a> View<'a> {
                 "uid": of_owner["uid"], "controller": true, "blockOwnerDeletion": true,
             }]);
         }
-        let key = Key::new(Resource::new("", plural), owner.key.namespace(), name);
+        let key = Key::new(resource, owner.key.namespace(), name);
         self.write(&key, Precondition::Absent, Some(&object));
     }
 

@@ -11,7 +11,7 @@ use evenkeel_planner::{
     },
     objects::binding::share,
 };
-use evenkeel_shared::traffic::{GlobalEndpoint, Target, TargetReason, parse_template};
+use evenkeel_shared::traffic::{GlobalEndpoint, Target, parse_template};
 use evenkeel_store::{Event, EventKind, Key, Resource};
 
 use super::{Inputs, decode, index::TemplateKey};
@@ -44,24 +44,17 @@ pub fn templates_behind(endpoint: &GlobalEndpoint) -> BTreeSet<TemplateKey> {
 impl Inputs {
     /// Takes an event of a GlobalEndpoint. Returns the templates whose moves it may concern.
     pub(crate) fn see_endpoint(&self, event: &Event) -> BTreeSet<TemplateKey> {
-        let is_live = |endpoint: &GlobalEndpoint| {
-            event.kind != EventKind::Deleted && endpoint.metadata.deletion_timestamp.is_none()
-        };
-        let endpoint = decode(&event.object.json)
-            .ok()
-            .filter(is_live)
-            .unwrap_or_default();
+        let mut endpoint = GlobalEndpoint::default();
+        if event.kind != EventKind::Deleted {
+            endpoint = decode(&event.object.json).unwrap_or_default();
+        }
         let templates = templates_behind(&endpoint);
         let mut targets = endpoint.status.iter().flat_map(|status| &status.targets);
         let mut concerned = self
             .relations
             .edges(Edge::LeadsTo)
             .set(&event.object.key, &templates);
-        let has_move = |target: &Target| {
-            target.deadline.is_some()
-                || target.reason == Some(TargetReason::Leaving)
-                || !target.may_leave.is_empty()
-        };
+        let has_move = |target: &Target| !target.waiting.is_empty() || !target.may_leave.is_empty();
         if targets.any(has_move) {
             concerned.extend(templates);
         }

@@ -350,11 +350,15 @@ impl Simulations {
         mut assumed: Assumptions,
     ) -> Result<Value, StatusError> {
         let effects = run::simulate(scheduler, &mut assumed, SIMULATION)?;
-        let traffic: Vec<_> = traffic::effects(scheduler, &assumed, &effects)
-            .into_iter()
-            .filter(|(key, _)| self.may_get(user, &key.resource, key.namespace(), key.name()))
-            .map(|(_, effect)| effect)
-            .collect();
+        let mut traffic = Vec::new();
+        let mut hides_lost_requests = false;
+        for (key, effect) in traffic::effects(scheduler, &assumed, &effects) {
+            if self.may_get(user, &key.resource, key.namespace(), key.name()) {
+                traffic.push(effect);
+            } else {
+                hides_lost_requests |= !effect.message.is_empty();
+            }
+        }
         let short = |effect: &SimulatedWorkload| effect.unplaced_replicas > 0;
         let all_short = effects.iter().filter(|(_, effect)| short(effect)).count();
         let workloads = self.visible(scheduler, user, effects);
@@ -365,7 +369,8 @@ impl Simulations {
             partial: self.is_partial(
                 scheduler,
                 user,
-                workloads.iter().filter(|effect| short(effect)).count() < all_short,
+                hides_lost_requests
+                    || workloads.iter().filter(|effect| short(effect)).count() < all_short,
             ),
             workloads,
             clusters: assumed.losses,

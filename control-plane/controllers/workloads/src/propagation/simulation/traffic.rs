@@ -3,180 +3,220 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use evenkeel_control_plane_common::clock;
-use evenkeel_planner::{objects::binding::runs_pods, observe::copy::available_pods};
+use evenkeel_planner::observe::copy::available_pods;
 use evenkeel_shared::{
+    condition,
     simulation::SimulatedWorkload,
-    traffic::{DNSZone, GROUP, GlobalEndpoint, TrafficEffect},
+    traffic::{AVAILABLE, DNSZone, GlobalEndpoint, GlobalEndpointStatus, TrafficEffect},
 };
-use evenkeel_store::{Key, ListQuery, Resource, Scope};
+use evenkeel_store::{Key, ListQuery, Scope};
 use evenkeel_traffic::{
-    forecast::{Prospect, forecast, shares},
-    input::Readiness,
+    evidence::Ttls,
+    forecast::{Forecast, Prospect, forecast, shares},
+    input::Inputs,
+    site::Readiness,
+    zone::Refusal,
 };
 
 use super::assumptions::Assumptions;
-use crate::propagation::{Scheduler, decode, inputs::traffic::templates_behind};
+use crate::{
+    propagation::{Scheduler, decode, template_entry, templates_behind},
+    traffic::{self, sites},
+};
 
-/// Returns the pods and the source of a GlobalEndpoint in each cluster, after some templates have moved.
-fn prospects(
-    scheduler: &Scheduler,
-    endpoint: &GlobalEndpoint,
-    moved: &BTreeMap<&Key, &SimulatedWorkload>,
-) -> BTreeMap<String, Prospect> {
-    let mut all = BTreeMap::<String, Prospect>::new();
-    let source = &endpoint.spec.source;
-    for key in templates_behind(endpoint) {
-        let works = scheduler.copies(&key).works;
-        let effect = moved.get(&key);
-        let mut clusters: BTreeSet<_> = works.keys().cloned().collect();
-        clusters.extend(
-            effect
-                .iter()
-                .flat_map(|workload| &workload.after)
-                .map(|target| target.name.clone()),
-        );
-        let kind = scheduler.inputs.kind_of(&key);
-        let binding = kind
-            .as_ref()
-            .and_then(|kind| scheduler.inputs.locate(kind, &key).ok()?.1);
-        let is_source = key.name() == source.name
-            && kind.is_some_and(|kind| source.kind == Some(kind.kind.into()));
-        for cluster in clusters {
-            let [before, after] = [
-                effect.map(|workload| &workload.before),
-                effect.map(|workload| &workload.after),
-            ]
-            .map(|targets| {
-                Some(
-                    targets?
-                        .iter()
-                        .find(|target| target.name == cluster)?
-                        .replicas,
-                )
-            });
-            let work = works.get(&cluster);
-            let prospect = all.entry(cluster.clone()).or_default();
-            if is_source {
-                (prospect.has_source, prospect.is_source_new) =
-                    (after.is_some() || before.is_none(), work.is_none());
-            } else if let Some(spec) = binding
-                .as_ref()
-                .map(|binding| &binding.spec)
-                .filter(|spec| runs_pods(spec))
-            {
-                // A DaemonSet has no count of replicas.
-                let least = i32::from(spec.replicas == 0 && before.is_none());
-                prospect.pods += if before == after {
-                    work.map_or(0, available_pods)
-                } else {
-                    after.map_or(0, |count| count.max(least)).into()
-                };
-            }
-        }
-    }
-    all
+/// The fleet after the simulated change.
+struct Outlook<'a> {
+    scheduler: &'a Scheduler,
+    moved: BTreeMap<&'a Key, &'a SimulatedWorkload>,
+    lost: BTreeSet<&'a str>,
+    is_cut_off: bool,
 }
 
-/// Returns the GlobalEndpoints whose shares would change.
+/// Returns the GlobalEndpoints whose shares would change, or whose requests would be lost.
 pub(super) fn effects(
     scheduler: &Scheduler,
     assumed: &Assumptions,
     workloads: &[(Key, SimulatedWorkload)],
 ) -> Vec<(Key, TrafficEffect)> {
-    let inputs = &scheduler.inputs;
-    let moved = workloads
-        .iter()
-        .map(|(key, workload)| (key, workload))
-        .collect();
-    let lost: BTreeSet<_> = assumed
-        .losses
-        .iter()
-        .filter(|cluster| cluster.lost)
-        .map(|cluster| cluster.name.as_str())
-        .collect();
-    let is_ready = |name: &str| {
-        inputs
-            .fleet
-            .get(name)
-            .is_some_and(|cluster| cluster.view.ready && !cluster.terminating)
+    let lost = assumed.losses.iter().filter(|cluster| cluster.lost);
+    let mut outlook = Outlook {
+        scheduler,
+        moved: workloads
+            .iter()
+            .map(|(key, workload)| (key, workload))
+            .collect(),
+        lost: lost.map(|cluster| cluster.name.as_str()).collect(),
+        is_cut_off: false,
     };
+    let inputs = &scheduler.inputs;
     let (ready, all) = inputs.fleet.ready_counts();
-    let is_cut_off = inputs.eviction_gate.is_unhealthy(
-        ready.saturating_sub(lost.iter().filter(|name| is_ready(name)).count()),
-        all,
-    );
+    let newly_lost = outlook
+        .lost
+        .iter()
+        .filter(|name| outlook.is_ready_now(name))
+        .count();
+    outlook.is_cut_off = inputs
+        .eviction_gate
+        .is_unhealthy(ready.saturating_sub(newly_lost), all);
+
     let listing = inputs.store.list(
-        &Scope::all(Resource::new(GROUP, "globalendpoints")),
+        &Scope::all(traffic::endpoints()),
         &ListQuery::default(),
         &|_| true,
     );
-    let effects = listing
-        .iter()
-        .flat_map(|listing| &listing.objects)
-        .filter_map(|object| {
-            let endpoint: GlobalEndpoint = decode(&object.json).ok()?;
-            let status = endpoint
-                .status
-                .as_ref()
-                .filter(|status| !status.hostname.is_empty())?;
-            let is_concerned = status
-                .targets
-                .iter()
-                .any(|target| lost.contains(target.cluster.as_str()))
-                || templates_behind(&endpoint)
-                    .iter()
-                    .any(|key| BTreeMap::contains_key(&moved, key));
-            if !is_concerned {
-                return None;
-            }
-            let mut prospects = prospects(scheduler, &endpoint, &moved);
-            for (name, prospect) in &mut prospects {
-                if lost.contains(name.as_str()) || !is_ready(name) {
-                    prospect.readiness = Readiness::Unknown;
-                }
-            }
-            let zone = inputs.store.get(&Key::new(
-                Resource::new(GROUP, "dnszones"),
-                None,
-                &status.zone,
-            ));
-            let zone = zone.and_then(|object| decode::<DNSZone>(&object.json).ok());
-            let before = shares(&status.targets);
-            let after = forecast(
-                &endpoint,
-                zone.as_ref(),
-                (prospects, is_cut_off),
-                clock::now(),
-            );
-            let stays_in_lost = after
-                .iter()
-                .any(|share| lost.contains(share.cluster.as_str()));
-            let message = if stays_in_lost {
-                why_lost_stays(is_cut_off)
-            } else {
-                ""
-            };
-            let effect = TrafficEffect {
-                namespace: endpoint.namespace().to_owned(),
-                name: endpoint.name().to_owned(),
-                hostname: endpoint.spec.hostname.clone(),
-                message: message.to_owned(),
-                before,
-                after,
-            };
-            if !stays_in_lost && effect.before == effect.after {
-                return None;
-            }
-
-            Some((object.key.clone(), effect))
-        });
-    effects.collect()
+    let mut effects = Vec::new();
+    for object in listing.map_or_default(|listing| listing.objects) {
+        if let Ok(endpoint) = decode::<GlobalEndpoint>(&object.json)
+            && let Some(effect) = outlook.effect(&endpoint)
+        {
+            effects.push((object.key.clone(), effect));
+        }
+    }
+    effects
 }
 
-fn why_lost_stays(is_cut_off: bool) -> &'static str {
-    if is_cut_off {
-        "Requests would still go to a lost cluster, because so many fail that the control plane seems cut off."
-    } else {
-        "Requests would still go to a lost cluster, because no other would be available."
+impl Outlook<'_> {
+    fn is_ready_now(&self, cluster: &str) -> bool {
+        let summary = self.scheduler.inputs.fleet.get(cluster);
+        summary.is_some_and(|cluster| cluster.view.ready && !cluster.terminating)
+    }
+
+    fn effect(&self, endpoint: &GlobalEndpoint) -> Option<TrafficEffect> {
+        let status = endpoint
+            .status
+            .as_ref()
+            .filter(|status| !status.hostname.is_empty())?;
+        let is_concerned = status
+            .targets
+            .iter()
+            .any(|target| self.lost.contains(target.cluster.as_str()))
+            || templates_behind(endpoint)
+                .iter()
+                .any(|key| self.moved.contains_key(key));
+        if !is_concerned {
+            return None;
+        }
+        let before = shares(&status.targets);
+        let after = self.forecast(endpoint, status);
+        let stays_in_lost = after
+            .shares
+            .iter()
+            .any(|share| self.lost.contains(share.cluster.as_str()));
+        let is_available = condition::find(&status.conditions, AVAILABLE)
+            .is_some_and(|available| available.status == "True");
+        let message = match after.outage {
+            None if stays_in_lost => {
+                "Requests would still go to a lost cluster, because so many fail that the control plane seems cut off.".to_owned()
+            }
+            Some(why) if is_available => format!("Requests would fail. {why}"),
+            _ if before == after.shares => return None,
+            _ => String::new(),
+        };
+        Some(TrafficEffect {
+            namespace: endpoint.namespace().to_owned(),
+            name: endpoint.name().to_owned(),
+            hostname: endpoint.spec.hostname.clone(),
+            before,
+            after: after.shares,
+            message,
+        })
+    }
+
+    fn forecast(&self, endpoint: &GlobalEndpoint, status: &GlobalEndpointStatus) -> Forecast {
+        let observed = sites::observe(self.scheduler, endpoint);
+        let entry = |template| template_entry(template, endpoint.namespace());
+        let mut prospects = BTreeMap::<String, Prospect>::new();
+        for cluster in observed.sites.keys() {
+            prospects.entry(cluster.clone()).or_default();
+        }
+        for template in &observed.templates {
+            self.add_template(&mut prospects, template, &entry(template));
+        }
+        // An ingress controller is in clusters that have nothing else of the GlobalEndpoint's.
+        let followed: Vec<_> = observed.followed.iter().map(entry).collect();
+        prospects.retain(|cluster, prospect| {
+            observed.sites.contains_key(cluster)
+                || followed
+                    .iter()
+                    .any(|template| prospect.templates.contains_key(template))
+        });
+        for (cluster, prospect) in &mut prospects {
+            if self.lost.contains(cluster.as_str()) || !self.is_ready_now(cluster) {
+                prospect.readiness = Readiness::Unknown;
+            }
+        }
+        let zone: Option<DNSZone> = traffic::read(
+            self.scheduler.store(),
+            &Key::new(traffic::zones(), None, &status.zone),
+        );
+        let inputs = Inputs {
+            endpoint,
+            source: &entry(&observed.source),
+            has_source: true,
+            templates: observed.templates.iter().map(entry).collect(),
+            sites: observed.sites,
+            zone: zone.as_ref().ok_or(Refusal::NoZone),
+            former_zone: zone.as_ref(),
+            store_id: "",
+            answer: None,
+            ttls: Ttls::default(),
+            is_cut_off: self.is_cut_off,
+            is_paused: false,
+            now: clock::now(),
+        };
+        forecast(&inputs, &prospects)
+    }
+
+    /// Adds a template to the clusters that would have it.
+    fn add_template(
+        &self,
+        prospects: &mut BTreeMap<String, Prospect>,
+        template: &Key,
+        entry: &str,
+    ) {
+        let works = self.scheduler.live_works(template);
+        let mut pods: BTreeMap<_, _> = works
+            .iter()
+            .map(|(cluster, work)| (cluster, available_pods(work)))
+            .collect();
+        if let Some(effect) = self.moved.get(template) {
+            for target in &effect.before {
+                if effect.after.iter().all(|kept| kept.name != target.name) {
+                    pods.remove(&target.name);
+                }
+            }
+            // A DaemonSet has no count of replicas.
+            let is_uncounted = effect
+                .after
+                .iter()
+                .chain(&effect.before)
+                .all(|target| target.replicas == 0);
+            for target in effect
+                .after
+                .iter()
+                .filter(|target| !effect.before.contains(target))
+            {
+                pods.insert(
+                    &target.name,
+                    if is_uncounted {
+                        1
+                    } else {
+                        target.replicas.into()
+                    },
+                );
+                prospects
+                    .entry(target.name.clone())
+                    .or_default()
+                    .changed
+                    .insert(entry.to_owned());
+            }
+        }
+        for (cluster, count) in pods {
+            prospects
+                .entry(cluster.clone())
+                .or_default()
+                .templates
+                .insert(entry.to_owned(), count);
+        }
     }
 }

@@ -1,8 +1,11 @@
-//! GlobalEndpoint and DNSZone (`traffic.evenkeel.io/v1alpha1`), and how a move and its traffic wait for each other.
+//! GlobalEndpoint and DNSZone (`traffic.evenkeel.io/v1alpha1`), and how a move and its traffic wait for each other. Agents say what
+//! answers in a [`report`].
 //!
 //! 1. When nothing but traffic keeps a template in a cluster, the propagation planner names that cluster in [`LEAVING_ANNOTATION`].
-//! 2. The traffic planner withdraws the cluster, waits for the provider and the TTL, and names the template in [`Target::may_leave`].
+//! 2. The traffic planner withdraws the cluster, waits for the name servers and the TTL, and names the template in [`Target::may_leave`].
 //! 3. The propagation planner deletes the Work.
+
+pub mod report;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 
@@ -14,15 +17,15 @@ use crate::{
 pub const GROUP: &str = "traffic.evenkeel.io";
 /// On a binding: the clusters that its template is about to leave, separated by commas.
 pub const LEAVING_ANNOTATION: &str = "traffic.evenkeel.io/leaving";
-/// Keeps a GlobalEndpoint until its records are removed, and a DNSZone while it has any.
+/// Keeps a GlobalEndpoint until it has given up its name, and a DNSZone while it has any.
 pub const FINALIZER: &str = "traffic.evenkeel.io/records";
 /// The condition of a GlobalEndpoint that says whether a cluster can take requests.
 pub const AVAILABLE: &str = "Available";
-/// The condition of a GlobalEndpoint that says whether the provider has the wanted records.
+/// The condition of a GlobalEndpoint that says whether the name servers have the wanted records.
 pub const PUBLISHED: &str = "Published";
 
 object! {
-    /// GlobalEndpoint points a host name at the clusters in which a Service, an Ingress or an HTTPRoute has available pods. A move
+    /// GlobalEndpoint points a host name at the clusters in which a Service, an Ingress or an HTTPRoute has ready endpoints. A move
     /// deletes those pods only after resolvers have forgotten their cluster.
     GlobalEndpoint, "globalendpoints" in "traffic.evenkeel.io" / "v1alpha1", NamespaceResourceScope, GlobalEndpointSpec, GlobalEndpointStatus
 }
@@ -42,7 +45,7 @@ words! {
 
     /// How the requests are shared.
     pub enum WeightingType {
-        /// In proportion to the available replicas.
+        /// In proportion to the ready endpoints.
         Replicas = "Replicas",
         /// Each cluster gets as many.
         Equal = "Equal",
@@ -52,10 +55,10 @@ words! {
 
     /// Whether a cluster is in the records.
     pub enum TargetState {
-        /// It is to be, and the provider has yet to confirm that.
+        /// It is to be, and the name servers have yet to confirm that.
         Publishing = "Publishing",
         Published = "Published",
-        /// It is not to be, and the provider has yet to confirm that.
+        /// It is not to be, and the name servers have yet to confirm that.
         Withdrawing = "Withdrawing",
         Unpublished = "Unpublished",
     }
@@ -73,9 +76,15 @@ words! {
         CannotCombine = "CannotCombine",
         /// The cluster has failed, and has to stay available for a while.
         Recovering = "Recovering",
+        /// Its load balancer has only just got a host name.
+        WarmingUp = "WarmingUp",
         NotReady = "NotReady",
+        /// Its agent has not reported on the source, so it stays as it was.
+        NotReported = "NotReported",
         NoPods = "NoPods",
         NoAddress = "NoAddress",
+        /// Its ingress controller or its Gateway cannot take requests.
+        IngressDown = "IngressDown",
         /// The zone cannot or may not have any of the cluster's addresses.
         AddressRefused = "AddressRefused",
     }
@@ -103,7 +112,7 @@ wire! {
     pub struct GlobalEndpointSpec {
         /// The DNS name, which may begin with `*.`. Required.
         pub hostname: String,
-        /// How long resolvers may keep an answer, from `1s` to `24h`. A move waits that long. Defaults to `30s`.
+        /// How long resolvers may keep an answer, from `1s` to `24h`. A move waits that long. Defaults to `60s`.
         pub ttl: String,
         /// The template, in the same namespace, whose load balancers take the requests. Required.
         pub source: Source,
@@ -142,9 +151,12 @@ wire! {
         pub hostname: String,
         /// The DNSZone that has its records.
         pub zone: String,
+        /// The owner in the mark of those records.
+        #[serde(rename = "ownerID")]
+        pub owner_id: String,
         /// Whether those records carry the weights.
         pub weighted: bool,
-        /// The TTL that the provider has last confirmed.
+        /// The TTL for which a move waits: the one that the name servers give out, unless that is below `spec.ttl`.
         pub ttl_seconds: Option<i64>,
         /// Until when resolvers may have answers with an earlier, longer TTL.
         pub earlier_ttl_until: Option<Time>,
@@ -172,8 +184,8 @@ wire! {
         pub failures: Option<i64>,
         /// Until when resolvers may have it, after it was withdrawn.
         pub cached_until: Option<Time>,
-        /// When a move that waits for its withdrawal goes on regardless.
-        pub deadline: Option<Time>,
+        /// The templates whose moves out of it wait for the traffic.
+        pub waiting: Vec<String>,
         /// The templates that a move may now take out of it.
         pub may_leave: Vec<String>,
     }
@@ -186,7 +198,9 @@ wire! {
         pub namespaces: Vec<String>,
         /// The ranges, such as `203.0.113.0/24`, and the domains, such as `elb.amazonaws.com`, that records may lead to. Unset, all.
         pub allowed_addresses: Vec<String>,
-        /// The time from the provider's confirmation until all name servers have a change. Moves wait that long besides the TTL.
+        /// The servers that have to confirm each change, each with its port if that is not 53. Defaults to those of the zone's NS records.
+        pub name_servers: Vec<String>,
+        /// The time that a change may take to reach further instances of the name servers, as with anycast. Moves wait that long besides the TTL.
         /// Defaults to `0s` for `rfc2136`, and to `1m` for `externalDNS`.
         pub propagation_delay: String,
         /// Dynamic updates, which the control plane sends to the zone's primary server.
@@ -206,7 +220,7 @@ wire! {
         pub algorithm: Option<KeyAlgorithm>,
         /// The Secret whose key `secret` has the TSIG key in base64, as `tsig-keygen` prints it. Required.
         pub secret_ref: Option<LocalSecretReference>,
-        /// Tells the records of control planes apart that share the zone. Defaults to `default`. Immutable.
+        /// Tells the records of control planes apart that share the zone. Defaults to the ID of the control plane's store.
         #[serde(rename = "ownerID")]
         pub owner_id: String,
     }
@@ -246,8 +260,21 @@ wire! {
 
     /// The use of a zone.
     pub struct ZoneStatus {
-        /// `Ready` says whether its output can be used.
+        /// `Ready` says whether its servers have answered, and `LeftoversKnown` whether `leftovers` is complete.
         pub conditions: Vec<Condition>,
+        /// The owner that this control plane writes into its marks.
+        #[serde(rename = "ownerID")]
+        pub owner_id: String,
+        /// The first 100 names that have this control plane's mark, and that no GlobalEndpoint has.
+        pub leftovers: Vec<Leftover>,
+    }
+
+    /// Records that no longer follow any pods.
+    pub struct Leftover {
+        /// The DNS name.
+        pub hostname: String,
+        /// The GlobalEndpoint that has written them, as `NAMESPACE/NAME`.
+        pub endpoint: String,
     }
 }
 
