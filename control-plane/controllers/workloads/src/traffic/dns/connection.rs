@@ -53,6 +53,13 @@ pub(super) async fn within_timeout<T>(
         .map_err(|_| io::ErrorKind::TimedOut)?
 }
 
+/// A zone gives out nothing for a name that it delegates.
+fn is_referral(answer: &Message) -> bool {
+    let mut authorities = answer.authorities.iter();
+    answer.response_code == ResponseCode::NoError
+        && authorities.any(|record| record.record_type() == RecordType::NS)
+}
+
 fn framed(message: &Message) -> io::Result<Vec<u8>> {
     let bytes = message.to_vec().map_err(io::Error::other)?;
     let length = u16::try_from(bytes.len()).map_err(io::Error::other)?;
@@ -224,7 +231,7 @@ impl<'a> Connection<'a> {
         }
         // The code of an answer with a CNAME record is about its target.
         if !is_alias {
-            for answer in answers {
+            for answer in answers.iter().filter(|answer| !is_referral(answer)) {
                 self.check(answer, name)?;
             }
         }
