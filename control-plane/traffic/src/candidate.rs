@@ -43,7 +43,7 @@ pub(crate) struct Candidate<'a> {
     pub addresses: Vec<String>,
     /// The ready endpoints behind the source, or the Service that has none.
     pub pods: Result<i64, &'a str>,
-    /// Whether some of them are not about to leave.
+    /// Whether it would still have enough of them, if only their workloads left.
     pub keeps_pods: bool,
     pub reason: Reason,
     pub is_chosen: bool,
@@ -73,7 +73,7 @@ impl Candidate<'_> {
     }
 
     /// Returns whether a move has been allowed to delete the cluster's pods. It may be doing that right now.
-    pub(crate) fn is_released(&self) -> bool {
+    pub(crate) fn was_let_go(&self) -> bool {
         !self.before.is_wanted() && !self.before.may_leave.is_empty()
     }
 }
@@ -83,6 +83,8 @@ pub(crate) struct Judge<'a> {
     output: Output<'a>,
     /// The backends that have ready endpoints in some Ready cluster. Any other is no reason to prefer one cluster.
     served: BTreeSet<&'a str>,
+    /// If no cluster has a rule for the name, clients come by an alias.
+    has_rule: bool,
 }
 
 impl<'a> Judge<'a> {
@@ -95,10 +97,15 @@ impl<'a> Judge<'a> {
             .filter(|(_, backend)| backend.workloads.values().any(|ready| *ready > 0))
             .map(|(name, _)| name.as_str())
             .collect();
+        let has_rule = inputs
+            .sites
+            .values()
+            .any(|site| !site.backends.is_empty() && !site.lacks_rule);
         Self {
             inputs,
             output,
             served,
+            has_rule,
         }
     }
 
@@ -109,13 +116,21 @@ impl<'a> Judge<'a> {
         before: &'a Target,
     ) -> Candidate<'a> {
         let staying = self.count_pods(site, &site.leaving);
+        let mut leaving_workloads = site.leaving.clone();
+        for service in site
+            .backends
+            .values()
+            .filter_map(|backend| backend.template.as_ref())
+        {
+            leaving_workloads.remove(service);
+        }
         let mut candidate = Candidate {
             cluster,
             site,
             before,
             addresses: self.output.usable(&site.addresses),
             pods: staying.or_else(|_| self.count_pods(site, &BTreeSet::new())),
-            keeps_pods: staying.is_ok(),
+            keeps_pods: self.count_pods(site, &leaving_workloads).is_ok(),
             reason: Reason::Available,
             is_chosen: false,
             is_waiting: false,
@@ -181,10 +196,13 @@ impl<'a> Judge<'a> {
                 _ => Reason::NoAddress,
             };
         }
+        if site.lacks_rule && self.has_rule {
+            return Reason::IngressDown;
+        }
         if candidate.addresses.is_empty() {
             return Reason::AddressRefused;
         }
-        if !candidate.keeps_pods
+        if self.count_pods(site, &site.leaving).is_err()
             || site.leaving.contains(self.inputs.source)
             || !site.has_proxies_without(&site.leaving)
         {

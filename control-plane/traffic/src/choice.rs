@@ -3,7 +3,7 @@
 //! 1. The available clusters are chosen in their order, as far as the records can combine them.
 //! 2. A cluster that has failed is chosen again only after a wait, unless no other is available.
 //! 3. A leaving cluster stays until those are published, and until those that have new pods can take requests.
-//! 4. A new host name is chosen only if nothing else serves.
+//! 4. A new host name is chosen only if no other cluster is available.
 //! 5. If no cluster is available, the last ones stay with the addresses that they still hold.
 
 use evenkeel_shared::traffic::{GlobalEndpointSpec, TargetReason as Reason, WeightingType};
@@ -34,7 +34,9 @@ pub(crate) fn is_awaited(
     let has_pods = match other.reason {
         // These waits end by themselves.
         Reason::Recovering | Reason::WarmingUp => return true,
-        Reason::NoAddress | Reason::AddressRefused | Reason::IngressDown => site.leaving.is_empty(),
+        Reason::NoAddress | Reason::AddressRefused | Reason::IngressDown => {
+            site.leaving.is_empty() || has_leaving_workload
+        }
         Reason::NoPods | Reason::NotReported => has_leaving_workload,
         _ => false,
     };
@@ -90,7 +92,7 @@ impl<'a> Choice<'a, '_> {
             if candidate.reason != Reason::Leaving {
                 continue;
             }
-            // A Gateway may be ready to leave before its routes' pods have begun to.
+            // A Service or a Gateway may be ready to leave without the pods behind it.
             let strands_pods = !has_available && candidate.keeps_pods;
             let awaits_another = self
                 .all
@@ -157,8 +159,7 @@ pub(crate) fn choose(
     choice.add_if_empty(|candidate| {
         candidate.reason == Reason::Leaving && candidate.before.is_wanted()
     });
-    choice
-        .add_if_empty(|candidate| candidate.reason == Reason::Leaving && !candidate.is_released());
+    choice.add_if_empty(|candidate| candidate.reason == Reason::Leaving && !candidate.was_let_go());
     choice.add_if_empty(|candidate| candidate.reason == Reason::WarmingUp);
     if choice.is_empty() {
         choice.keep_last_targets();

@@ -13,6 +13,8 @@ pub struct Order {
     pub records: Records,
     /// The addresses of the clusters that are being withdrawn.
     pub withdrawn: BTreeSet<String>,
+    /// Whether one of those has lost its load balancer, so that the earlier records have to go even if the new ones are refused.
+    pub must_withdraw: bool,
     /// The owner in the name's mark.
     pub owner: String,
     /// The owner that the mark may still have.

@@ -83,7 +83,12 @@ fn future_site(
         .cloned()
         .collect();
     let has_source = !gone.contains(inputs.source);
-    let is_new = has_source && present.is_none_or(|site| !site.has_source);
+    let gets_gateway = inputs
+        .sites
+        .values()
+        .any(|other| !other.gateways.is_disjoint(&prospect.changed));
+    let is_new = has_source
+        && present.is_none_or(|site| !site.has_source || (site.held.is_empty() && gets_gateway));
     let mut site = if is_new {
         new_site(inputs, &gone, index)
     } else {
@@ -99,16 +104,22 @@ fn future_site(
         site.close(ObstacleReason::NotFound, "ingress controller or Gateway");
     }
     for (name, backend) in &mut site.backends {
-        // A Service selects the same workloads in every cluster.
+        // A Service is the same template in every cluster, and selects the same workloads. A cluster that lacks it reports neither.
         let elsewhere = inputs
             .sites
             .values()
             .filter_map(|other| other.backends.get(name));
+        if backend.template.is_none() && backend.workloads.is_empty() {
+            backend.template = elsewhere.clone().find_map(|other| other.template.clone());
+        }
+        let is_service_new = is_new
+            || backend
+                .template
+                .as_ref()
+                .is_some_and(|service| prospect.changed.contains(service));
         for workload in elsewhere.flat_map(|other| other.workloads.keys()) {
             if let Some(pods) = prospect.templates.get(workload)
-                && (is_new
-                    || prospect.changed.contains(workload)
-                    || !backend.workloads.contains_key(workload))
+                && (is_service_new || prospect.changed.contains(workload))
             {
                 backend.workloads.insert(workload.clone(), *pods);
             }

@@ -17,7 +17,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use crate::{
     candidate::{Candidate, Judge, is_failure, recovery_seconds, second},
     choice::choose,
-    evidence::{Answer, Order},
+    evidence::{Answer, Failure, Order},
     input::Inputs,
     records::{Records, share_out},
     report,
@@ -262,12 +262,20 @@ impl Planner<'_> {
             .filter(|target| target.state == Some(State::Withdrawing));
         let is_changing =
             |target: &Target| matches!(target.state, Some(State::Publishing | State::Withdrawing));
+        let has_lost_balancer = |target: &Target| {
+            let site = self.inputs.sites.get(&target.cluster);
+            site.is_none_or(|site| site.unreported.is_none() && site.held.is_empty())
+        };
+        let mut former_owner = None;
+        if !status.owner_id.is_empty() && status.owner_id != owner {
+            former_owner = Some(status.owner_id.clone());
+        }
         Some(Order {
+            must_withdraw: withdrawing.clone().any(has_lost_balancer),
             withdrawn: withdrawing
                 .flat_map(|target| target.addresses.iter().cloned())
                 .collect(),
-            former_owner: Some(status.owner_id.clone())
-                .filter(|former| !former.is_empty() && *former != owner),
+            former_owner,
             owner,
             may_write: is_available || records.is_empty() || status.targets.iter().any(is_changing),
             records,
@@ -354,13 +362,22 @@ impl Planner<'_> {
             return order;
         }
         self.hostname.clone_into(&mut status.hostname);
-        let Some(order) = order.filter(|_| !is_removal) else {
+        if is_removal {
             status.zone.clear();
             status.owner_id.clear();
             return None;
-        };
+        }
         self.zone.clone_into(&mut status.zone);
-        if is_confirmed || status.owner_id.is_empty() {
+        let order = order?;
+        // The mark is new as soon as the primary server has it, whatever the other servers say.
+        let is_marked = self.inputs.answer.as_ref().is_some_and(|answer| {
+            answer.order.owner == order.owner
+                && matches!(
+                    answer.result,
+                    Ok(()) | Err(Failure::NotServed(_) | Failure::NameServer(_))
+                )
+        });
+        if is_marked || status.owner_id.is_empty() {
             status.owner_id.clone_from(&order.owner);
         }
         Some(order)

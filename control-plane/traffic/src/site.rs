@@ -108,11 +108,13 @@ pub struct Site {
     pub obstacle: Option<Obstacle>,
     /// The templates of the Gateways and ListenerSets.
     pub gateways: BTreeSet<String>,
-    /// The Services of the proxies that hold the addresses.
+    /// The Services of the proxies that hold the addresses and answer.
     pub holders: Vec<Service>,
     /// The Services that get the requests, by name.
     pub backends: BTreeMap<String, Service>,
     pub has_other_backends: bool,
+    /// Whether its Ingress would not answer for the name itself.
+    pub lacks_rule: bool,
     /// The workloads behind the source that have available pods here. A move waits for those, and nothing is published for them.
     pub arrivals: BTreeSet<String>,
     /// The templates that only traffic keeps in the cluster.
@@ -161,17 +163,23 @@ impl Site {
                 Origin::Member => {}
             }
         }
-        for holder in &report.holders {
-            self.holders
-                .push(Service::read(holder, Role::Route, origin));
-        }
-        if let Some(first) = report.holders.first()
-            && !self.has_proxies_without(&BTreeSet::new())
-        {
-            self.close(
-                ObstacleReason::NoEndpoints,
-                &format!("Service {}", first.name),
-            );
+        for reported in &report.holders {
+            let holder = Service::read(reported, Role::Route, origin);
+            // The addresses of a holder without ready endpoints have their obstacle already.
+            if reported
+                .workloads
+                .iter()
+                .all(|workload| workload.ready <= 0)
+            {
+                continue;
+            }
+            if holder.ready_without(&BTreeSet::new()).is_empty() {
+                self.close(
+                    ObstacleReason::NoEndpoints,
+                    &format!("Service {}", reported.name),
+                );
+            }
+            self.holders.push(holder);
         }
         for backend in &report.backends {
             self.backends.insert(
@@ -180,6 +188,7 @@ impl Site {
             );
         }
         self.has_other_backends = report.has_other_backends;
+        self.lacks_rule = report.lacks_rule;
     }
 
     pub(crate) fn close(&mut self, reason: ObstacleReason, object: &str) {
@@ -187,10 +196,9 @@ impl Site {
         self.obstacle = Some(Obstacle::new(reason, object));
     }
 
-    /// Returns whether requests still get past the Gateways and the proxies once some templates have gone.
+    /// Returns whether requests still get past all Gateways and proxies once some templates have gone.
     pub(crate) fn has_proxies_without(&self, gone: &BTreeSet<String>) -> bool {
         let has_pods = |holder: &Service| !holder.ready_without(gone).is_empty();
-        self.gateways.is_disjoint(gone)
-            && (self.holders.is_empty() || self.holders.iter().any(has_pods))
+        self.gateways.is_disjoint(gone) && self.holders.iter().all(has_pods)
     }
 }

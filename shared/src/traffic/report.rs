@@ -68,6 +68,8 @@ wire! {
         pub backends: Vec<ReportedService>,
         /// Whether requests also go where no endpoints can be, such as to an ExternalName Service or a redirect.
         pub has_other_backends: bool,
+        /// Whether the source is an Ingress with neither a rule for the name nor a default backend.
+        pub lacks_rule: bool,
     }
 
     /// One address.
@@ -76,6 +78,8 @@ wire! {
         pub value: String,
         /// The Service that holds or has held it, as `NAMESPACE/NAME`.
         pub holder: String,
+        /// The Gateway that has or has had it, as `NAMESPACE/NAME`.
+        pub gateway: String,
         /// Since when a host name has been there.
         pub since: Option<Time>,
         /// Why it takes no requests.

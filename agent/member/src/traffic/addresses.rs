@@ -32,6 +32,7 @@ pub(super) struct Entry {
     /// The ports by which the Service of its proxies is told from others with the same address. It is `None` for a Service, which holds
     /// its addresses itself.
     pub proxy_ports: Option<BTreeSet<i64>>,
+    pub is_gateway: bool,
     /// Why it passes no requests on.
     pub obstacle: Option<Obstacle>,
 }
@@ -45,8 +46,8 @@ pub(super) struct Addresses<'a> {
     pub holders: BTreeMap<String, ReportedService>,
 }
 
-fn full_name(service: &Object) -> String {
-    format!("{}/{}", service.namespace, service.name)
+fn full_name(object: &Object) -> String {
+    format!("{}/{}", object.namespace, object.name)
 }
 
 fn service_obstacle(reason: ObstacleReason, holder: &str) -> Obstacle {
@@ -72,28 +73,11 @@ impl Addresses<'_> {
         Ok(())
     }
 
-    /// Adds the earlier addresses that their Services still hold. An ingress controller clears the status of its Ingresses when it
-    /// stops, and the last cluster must not lose its records for that.
+    /// Adds the earlier addresses that their Services or Gateways still hold. An ingress controller clears the status of its Ingresses
+    /// when it stops, and a route that gets another parent has none for a moment. The last cluster must not lose its records for that.
     pub(super) async fn add_unlisted(&mut self, source: Reference<'_>) -> Result<(), RequestError> {
         for earlier in self.before {
-            let Some((namespace, name)) = earlier.holder.split_once('/') else {
-                continue;
-            };
-            if self.found.contains_key(&earlier.value) {
-                continue;
-            }
-            let holder = path::get(
-                self.reader,
-                Reference {
-                    kind: "Service",
-                    namespace,
-                    name,
-                },
-            )
-            .await?;
-            if holder.is_some_and(|holder| {
-                objects::addresses(&holder.body).contains(&earlier.value.as_str())
-            }) {
+            if !self.found.contains_key(&earlier.value) && self.is_still_held(earlier).await? {
                 let address = ReportedAddress {
                     obstacle: Some(Obstacle::new(
                         ObstacleReason::Unassigned,
@@ -107,6 +91,28 @@ impl Addresses<'_> {
         Ok(())
     }
 
+    async fn is_still_held(&mut self, address: &ReportedAddress) -> Result<bool, RequestError> {
+        let (kind, full_name) = match address.holder.as_str() {
+            "" => ("Gateway", address.gateway.as_str()),
+            holder => ("Service", holder),
+        };
+        let Some((namespace, name)) = full_name.split_once('/') else {
+            return Ok(false);
+        };
+        let object = path::get(
+            self.reader,
+            Reference {
+                kind,
+                namespace,
+                name,
+            },
+        )
+        .await?;
+        Ok(object.is_some_and(|object| {
+            objects::addresses(&object.body).contains(&address.value.as_str())
+        }))
+    }
+
     async fn judge(&mut self, entry: &Entry, value: &str) -> Result<ReportedAddress, RequestError> {
         let earlier = self.before.iter().find(|address| address.value == value);
         let holders = match &entry.proxy_ports {
@@ -116,6 +122,11 @@ impl Addresses<'_> {
         let mut address = ReportedAddress {
             value: value.to_owned(),
             holder: holders.first().map_or_default(|holder| full_name(holder)),
+            gateway: if entry.is_gateway {
+                full_name(&entry.object)
+            } else {
+                String::new()
+            },
             since: earlier.and_then(|earlier| earlier.since.clone()),
             obstacle: entry.obstacle.clone(),
         };
@@ -158,27 +169,22 @@ impl Addresses<'_> {
         }
     }
 
-    /// Returns the LoadBalancer Services that have an address. Several may share one, so those with one of the ports go first.
+    /// Returns the LoadBalancer Services that have an address and one of some ports. Unrelated ones may share the address, as on k3s.
     async fn find_holders(
         &mut self,
         value: &str,
         ports: &BTreeSet<i64>,
     ) -> Result<Vec<Arc<Object>>, RequestError> {
-        let has_port = |service: &Arc<Object>| {
-            items(&service.body["spec"]["ports"])
-                .filter_map(|port| port["port"].as_i64())
-                .any(|port| ports.contains(&port))
+        let has_port = |service: &Object| {
+            let mut own =
+                items(&service.body["spec"]["ports"]).filter_map(|port| port["port"].as_i64());
+            ports.is_empty() || own.any(|port| ports.contains(&port))
         };
         let all = self.reader.load_balancers().await?;
-        let mut holders: Vec<_> = all
-            .values()
-            .filter(|service| objects::addresses(&service.body).contains(&value))
-            .cloned()
-            .collect();
-        if holders.iter().any(has_port) {
-            holders.retain(has_port);
-        }
-        Ok(holders)
+        let holders = all.values().filter(|service| {
+            objects::addresses(&service.body).contains(&value) && has_port(service)
+        });
+        Ok(holders.cloned().collect())
     }
 
     /// Records the endpoints of an address's holders, and returns whether one is ready. A cloud's own proxy has no Service, and that

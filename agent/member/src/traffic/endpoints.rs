@@ -67,13 +67,15 @@ pub(super) async fn count(
     let has_own_pods = service.body["spec"]["selector"].is_object();
     let mut counts = BTreeMap::<String, i64>::new();
     for endpoint in endpoints.into_values() {
-        let mut work = Some(String::new());
+        let mut work = String::new();
         if has_own_pods && endpoint["targetRef"]["kind"] == "Pod" {
-            work = work_of(reader, &service.namespace, &endpoint["targetRef"]).await?;
+            match owner_of(reader, &service.namespace, &endpoint["targetRef"]).await? {
+                Owner::Delivered(name) => work = name,
+                Owner::OfMember => {}
+                Owner::Deleted => continue,
+            }
         }
-        if let Some(work) = work {
-            *counts.entry(work).or_default() += i64::from(is_ready(endpoint));
-        }
+        *counts.entry(work).or_default() += i64::from(is_ready(endpoint));
     }
     let workloads = counts
         .into_iter()
@@ -81,19 +83,27 @@ pub(super) async fn count(
     Ok(workloads.collect())
 }
 
-/// Returns the Work of a pod's topmost owner, or the empty string if that has none. It is `None` if the owner has been deleted: the pod
-/// is then about to go, and its cluster must not be published again for it.
-async fn work_of(
+/// The topmost owner of a pod.
+enum Owner {
+    /// It has a Work of this name.
+    Delivered(String),
+    OfMember,
+    /// The pod is about to go, and its cluster must not be published again for it.
+    Deleted,
+}
+
+async fn owner_of(
     reader: &mut Reader,
     namespace: &str,
     pod: &Value,
-) -> Result<Option<String>, RequestError> {
+) -> Result<Owner, RequestError> {
     let mut top = Ancestor {
         collection: format!("/api/v1/namespaces/{}/pods", escape(namespace)),
         name: text(&pod["name"]),
         uid: text(&pod["uid"]),
     };
     let mut parents = Vec::new();
+    let mut owner = Owner::OfMember;
     while parents.len() < MAX_OWNERS {
         let parent = reader.watches.parents.get_or_insert(&top.uid, Parent::new);
         let found = parent
@@ -101,28 +111,37 @@ async fn work_of(
             .await?
             .clone();
         parents.push((top.uid.clone(), parent));
-        match found {
-            Some(found) => top = found,
-            None => break,
+        if let Some(found) = found {
+            top = found;
+            continue;
         }
+        let subject = Subject::Owner {
+            collection: top.collection,
+            name: top.name,
+        };
+        let object = match reader.get(subject).await {
+            Ok(Some(object)) => object,
+            Ok(None) => {
+                // The deletion may have orphaned the pod, so its owners are looked up again.
+                reader.read_again_within(RETRY_DELAY);
+                return Ok(Owner::Deleted);
+            }
+            // The agent has not delivered what it may not read.
+            Err(failure) if failure.code() == Some(403) => break,
+            Err(failure) => return Err(failure),
+        };
+        // An orphan may have been adopted since it was looked up.
+        if let Some(adopter) = controller_of(reader, namespace, &object.body)? {
+            top = adopter;
+            continue;
+        }
+        if !object.work.is_empty() {
+            owner = Owner::Delivered(object.work.clone());
+        }
+        break;
     }
-    let subject = Subject::Owner {
-        collection: top.collection,
-        name: top.name,
-    };
-    let work = match reader.get(subject).await {
-        Ok(Some(owner)) => owner.work.clone(),
-        Ok(None) => {
-            // The deletion may have orphaned the pod, so its owners are looked up again.
-            reader.read_again_within(RETRY_DELAY);
-            return Ok(None);
-        }
-        // The agent has not delivered what it may not read.
-        Err(failure) if failure.code() == Some(403) => String::new(),
-        Err(failure) => return Err(failure),
-    };
     reader.parents.extend(parents);
-    Ok(Some(work))
+    Ok(owner)
 }
 
 async fn find_parent(
@@ -131,10 +150,19 @@ async fn find_parent(
     child: &Ancestor,
 ) -> Result<Option<Ancestor>, RequestError> {
     let path = format!("{}/{}", child.collection, escape(&child.name));
-    let object: Value = match reader.watches.member.get(&path).await {
-        Err(failure) if matches!(failure.code(), Some(403 | 404)) => return Ok(None),
-        result => result?,
-    };
+    match reader.watches.member.get(&path).await {
+        Ok(object) => controller_of(reader, namespace, &object),
+        Err(failure) if matches!(failure.code(), Some(403 | 404)) => Ok(None),
+        Err(failure) => Err(failure),
+    }
+}
+
+/// Returns the controller that an object names, if the member serves its kind.
+fn controller_of(
+    reader: &Reader,
+    namespace: &str,
+    object: &Value,
+) -> Result<Option<Ancestor>, RequestError> {
     let Some(owner) =
         items(&object["metadata"]["ownerReferences"]).find(|owner| owner["controller"] == true)
     else {

@@ -97,6 +97,8 @@ pub(super) struct Backends<'a> {
     pub services: BTreeSet<Reference<'a>>,
     /// Whether some requests go to something else, or all are answered by the proxy.
     pub has_others: bool,
+    /// Whether nothing takes the requests for the name itself.
+    pub lacks_rule: bool,
 }
 
 /// The rules for the name go before those for its wildcard, and those before the rules without a host. If none matches, all count,
@@ -114,12 +116,22 @@ pub(super) fn ingress_backends<'a>(
     let closest = hosts
         .iter()
         .find(|host| items(&spec["rules"]).any(|rule| rule["host"] == **host));
-    let all = items(&spec["rules"])
+    let paths = items(&spec["rules"])
         .filter(|rule| closest.is_none_or(|host| rule["host"] == *host))
-        .flat_map(|rule| items(&rule["http"]["paths"]))
-        .map(|path| &path["backend"])
-        .chain(spec.get("defaultBackend"));
-    let mut backends = Backends::default();
+        .flat_map(|rule| items(&rule["http"]["paths"]));
+    let mut all = Vec::new();
+    let mut takes_all_paths = false;
+    for path in paths {
+        all.push(&path["backend"]);
+        takes_all_paths |= path["path"] == "/" && path["pathType"] != "Exact";
+    }
+    if closest.is_none() || !takes_all_paths {
+        all.extend(spec.get("defaultBackend"));
+    }
+    let mut backends = Backends {
+        lacks_rule: closest.is_none() && spec["defaultBackend"].is_null(),
+        ..Backends::default()
+    };
     for backend in all {
         let service = &backend["service"];
         match service["name"].as_str() {
@@ -190,7 +202,23 @@ mod tests {
                     .eq(expected),
                 "{hostname}"
             );
-            assert!(!backends.has_others);
+            assert_eq!(backends.lacks_rule, hostname == "example.org");
+        }
+    }
+
+    #[test]
+    fn the_default_backend_counts_unless_a_rule_takes_all_paths() {
+        for (path, expected) in [("/", &["web"][..]), ("/api", &["default", "web"])] {
+            let path = json!({"path": path, "pathType": "Prefix", "backend": {"service": {"name": "web"}}});
+            let ingress = json!({"spec": {"defaultBackend": {"service": {"name": "default"}}, "rules": [{"http": {"paths": [path]}}]}});
+            let backends = ingress_backends(&ingress, "shop", "a.example.com");
+            assert!(
+                backends
+                    .services
+                    .iter()
+                    .map(|service| &service.name)
+                    .eq(expected)
+            );
         }
     }
 

@@ -108,6 +108,7 @@ impl Path<'_> {
         self.entries.push(Entry {
             object: Arc::clone(service),
             proxy_ports: None,
+            is_gateway: false,
             obstacle: None,
         });
         self.add_backend(self.source, Some(service)).await
@@ -122,6 +123,7 @@ impl Path<'_> {
         self.entries.push(Entry {
             object: Arc::clone(ingress),
             proxy_ports: Some(HTTP_PORTS.into()),
+            is_gateway: false,
             obstacle: None,
         });
         let backends = objects::ingress_backends(&ingress.body, &ingress.namespace, hostname);
@@ -170,6 +172,7 @@ impl Path<'_> {
         let mut entry = Entry {
             object: Arc::clone(gateway),
             proxy_ports: Some(ports),
+            is_gateway: true,
             obstacle: Some(obstacle(ObstacleReason::NotAccepted, self.source)),
         };
         // A route may name any Gateway, and must not hold the moves of one that has refused it.
@@ -207,6 +210,7 @@ impl Path<'_> {
         has_grants: bool,
     ) -> Result<(), RequestError> {
         self.status.has_other_backends = backends.has_others;
+        self.status.lacks_rule = backends.lacks_rule;
         for backend in backends.services {
             let mut service = None;
             if has_grants || backend.namespace == self.source.namespace {

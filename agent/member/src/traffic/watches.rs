@@ -17,7 +17,10 @@ use tokio::{
 };
 use tokio_util::task::AbortOnDropHandle;
 
-use super::{endpoints::Parent, objects::items};
+use super::{
+    endpoints::Parent,
+    objects::{GATEWAY_GROUP, items},
+};
 use crate::{
     client::{ApiClient, RequestError},
     deliver::owning_work,
@@ -52,6 +55,18 @@ pub(super) enum Subject {
 }
 
 impl Subject {
+    fn may_be_custom(&self) -> bool {
+        match self {
+            Self::Object { collection, .. } => {
+                collection.starts_with(&format!("/apis/{GATEWAY_GROUP}/"))
+            }
+            Self::Owner { collection, .. } => {
+                !collection.starts_with("/api/") && !collection.starts_with("/apis/apps/")
+            }
+            Self::EndpointSlices { .. } | Self::LoadBalancers { .. } => false,
+        }
+    }
+
     fn target(&self) -> WatchTarget {
         let (path, selector) = match self {
             Self::Object { collection, name } | Self::Owner { collection, name } => (
@@ -89,7 +104,7 @@ pub(super) struct Object {
     pub work: String,
     /// When its status was last written.
     pub status_time: Option<Timestamp>,
-    /// Its `spec` and `status`, or the `endpoints` of an EndpointSlice.
+    /// Its `spec` and `status`, the `endpoints` of an EndpointSlice, or a workload's owner references.
     pub body: Value,
 }
 
@@ -136,7 +151,7 @@ impl ObjectSink {
             Subject::EndpointSlices { .. } => json!({"endpoints": object["endpoints"].take()}),
             Subject::Owner { .. } => {
                 status_time = None;
-                Value::Null
+                json!({"metadata": {"ownerReferences": object["metadata"]["ownerReferences"]}})
             }
         };
         let (namespace, name) = Self::key(&object);
@@ -196,8 +211,8 @@ impl Sink<Value> for ObjectSink {
     }
 
     fn trouble(&mut self, failure: &RequestError) {
-        // A kind that the member does not serve has no objects.
-        if failure.is_not_found() {
+        // For a kind that every member serves, a 404 comes from a proxy and says nothing.
+        if failure.is_not_found() && self.subject.may_be_custom() {
             self.replace_all(Objects::default());
             return;
         }

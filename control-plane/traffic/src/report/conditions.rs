@@ -124,6 +124,8 @@ pub(crate) fn set_published(
                 format!("The name servers have yet to confirm the records of {name}."),
             ),
         }
+    } else if endpoint.metadata.deletion_timestamp.is_some() {
+        (PENDING, "The records are removed. During a move, the deletion waits until cached answers have expired.".to_owned())
     } else if let Err(refusal) = &inputs.zone {
         refusal.describe(endpoint.namespace(), &endpoint.spec.hostname)
     } else if zone.is_empty() {
@@ -175,7 +177,7 @@ fn describe_failure(
         Failure::Obstructed => (
             FOREIGN,
             format!(
-                "The name {name} is delegated by an NS or DNAME record, or needs a CNAME record and has one of another type, such as TXT or MX. Nothing was changed."
+                "The name {name} is delegated by an NS or DNAME record, or needs a CNAME record and has one of another type, such as TXT or MX."
             ),
         ),
         Failure::Differs => (
@@ -219,7 +221,7 @@ fn describe_difference(
         ),
         DifferenceKind::NotDeleted => (
             "still has the records of",
-            "external-dns may run with --policy=upsert-only, which deletes nothing",
+            "external-dns may run with --policy=upsert-only, which deletes nothing, or the records may be another owner's",
         ),
         DifferenceKind::Outdated if zone.spec.zone == name => (
             "has earlier records for",

@@ -4,6 +4,7 @@ use evenkeel_shared::{
     condition,
     traffic::{
         AVAILABLE, GlobalEndpoint, GlobalEndpointStatus, PUBLISHED, Target, TargetReason as Reason,
+        parse_template,
     },
 };
 use jiff::Timestamp;
@@ -34,9 +35,11 @@ pub fn problem(endpoint: &GlobalEndpoint, now: Timestamp) -> Option<Problem> {
         .targets
         .iter()
         .find(|target| !target.waiting.is_empty())
+        && let Some([resource, namespace, name]) =
+            parse_template(&target.waiting[0], endpoint.namespace())
     {
         problem.message = format!(
-            "{} The move of {} out of {} waits, until you end that with kubectl evenkeel confirm or a forced drain.",
+            "{} The move of {} out of {} waits. To lose its requests, force the drain, or confirm each template: kubectl evenkeel confirm {resource}/{name} -n {namespace}",
             problem.message,
             target.waiting.join(", "),
             target.cluster

@@ -70,6 +70,9 @@ fn describe(inputs: &Inputs<'_>, output: Output<'_>, candidate: &Candidate<'_>) 
             let service = candidate.pods.err().unwrap_or_default();
             format!("The Service {service:.300} has no ready endpoints in the cluster.")
         }
+        Reason::IngressDown if !site.addresses.is_empty() => {
+            format!("The {source} has no rule for {}, as it has in other clusters.", output.hostname)
+        }
         Reason::NoAddress | Reason::IngressDown => describe_obstacle(candidate, &source),
         Reason::AddressRefused => {
             let address = site.addresses.first().map_or("", String::as_str);

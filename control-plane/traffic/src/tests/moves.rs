@@ -5,8 +5,12 @@ use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use serde_json::json;
 
-use super::{DAY, TWO, World};
-use crate::{evidence::Failure, report::problem, site::Service};
+use super::{DAY, SOURCE, TWO, WEB, World};
+use crate::{
+    evidence::Failure,
+    report::problem,
+    site::{Service, Site},
+};
 
 #[test]
 fn pods_leave_after_their_replacement_is_published_and_the_longest_cached_answer_has_expired() {
@@ -172,4 +176,41 @@ fn a_gateway_and_an_ingress_controller_stay_while_their_cluster_alone_has_the_po
         assert_eq!(world.after(DAY), "a 100%");
         assert_eq!(world.target("a").may_leave.is_empty(), waits, "{leaving:?}");
     }
+}
+
+#[test]
+fn the_proxies_of_one_of_two_addresses_wait_too() {
+    let mut world = World::plain(&TWO);
+    for proxy in [WEB, "deployments.apps/infra/other"] {
+        world.site("a").holders.push(Service {
+            template: None,
+            workloads: [(proxy.to_owned(), 1)].into(),
+        });
+    }
+    world.endpoints("a", "web").insert("web".to_owned(), 1);
+    assert!(!world.may_leave_after(0) && world.may_leave_after(31));
+}
+
+#[test]
+fn a_service_in_front_of_the_members_own_pods_waits_for_its_replacement() {
+    let mut world = World::plain(&TWO[..1]);
+    *world.site("b") = Site {
+        has_source: true,
+        unreported: Some(String::new()),
+        ..Site::default()
+    };
+    world.site("a").backends.get_mut("web").unwrap().template = Some(SOURCE.to_owned());
+    world.site("a").leaving.insert(SOURCE.to_owned());
+    world.after(0);
+    assert_eq!(world.target("a").waiting, [SOURCE]);
+}
+
+#[test]
+fn a_replacement_is_awaited_although_another_workload_leaves_it() {
+    let mut world = World::plain(&[TWO[0], ""]);
+    world
+        .site("b")
+        .leaving
+        .insert("deployments.apps/canary".to_owned());
+    assert!(!world.may_leave_after(0));
 }

@@ -121,6 +121,7 @@ fn a_report_decides_whether_its_cluster_is_published() {
         (json!({"backends": service("live", 0)}), "NoPods"),
         (json!({"backends": service("ending", 1)}), "NoPods"),
         (json!({"holders": service("ending", 1)}), "IngressDown"),
+        (json!({"lacksRule": true}), "IngressDown"),
         (json!({"addresses": address("NoEndpoints")}), "IngressDown"),
         (
             json!({"addresses": address("NotProgrammed")}),
@@ -198,4 +199,25 @@ fn a_forecast_says_if_the_remaining_clusters_cannot_answer() {
             "{templates:?}"
         );
     }
+}
+
+#[test]
+fn a_forecast_does_not_count_on_a_cluster_that_lacks_a_backend() {
+    const BACKEND: &str = "services/backend";
+    let mut world = World::plain(&TWO);
+    world.site("a").backends.get_mut("web").unwrap().template = Some(BACKEND.to_owned());
+    world.endpoints("b", "web").clear();
+    world.after(0);
+    let mut inputs = world.inputs();
+    inputs.templates.insert(BACKEND.to_owned());
+    let remaining = Prospect {
+        templates: [(WEB.to_owned(), 3), (SOURCE.to_owned(), 0)].into(),
+        changed: [WEB.to_owned()].into(),
+        ..Prospect::default()
+    };
+    assert!(
+        forecast(&inputs, &[("b".to_owned(), remaining)].into())
+            .outage
+            .is_some()
+    );
 }

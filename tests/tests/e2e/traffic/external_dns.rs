@@ -3,7 +3,7 @@
 use evenkeel_tests::harness::bind::Bind;
 use serde_json::{Value, json};
 
-use super::{KINDS, NAME, SERVICE, address, assign, endpoint, install_kinds};
+use super::{KINDS, NAME, SERVICE, address, assign, endpoint, install_kinds, wait_for_reasons};
 use crate::e2e::delivery::fixture::{APP, DIVIDED, Fleet, WEB, binding, deployment, policy};
 
 const PLAIN: &str = "plain.azure.example.com";
@@ -94,6 +94,24 @@ async fn a_dns_endpoint_counts_only_once_the_name_servers_have_its_records() {
         .await;
     hub.wait_for_text(&address("plain"), "with a TTL of 6s")
         .await;
+
+    // A source without an address leaves all clusters as they are.
+    hub.apply(&SERVICE.replace("name: web", "name: next")).await;
+    for member in &fleet.m {
+        member.wait_for_object("v1/services/next").await;
+    }
+    hub.patch(
+        &address("plain"),
+        json!({"spec": {"source": {"name": "next"}}}),
+    )
+    .await;
+    wait_for_reasons(hub, "plain", &["LastTarget", "LastTarget"]).await;
+    hub.patch(
+        &address("plain"),
+        json!({"spec": {"source": {"name": "web"}}}),
+    )
+    .await;
+    wait_for_reasons(hub, "plain", &["Available", "Available"]).await;
 
     fleet.apply_policy(KINDS, "m2", DIVIDED, "").await;
     read(&aws, weighted(["0", "100"])).await;

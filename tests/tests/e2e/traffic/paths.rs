@@ -105,7 +105,7 @@ async fn a_cluster_is_published_while_each_service_on_the_path_has_ready_endpoin
         ],
     );
 
-    // The last target stays while its controller only clears the status, and goes with the load balancer.
+    // The last target stays while its controller only clears the status, and goes with its Service, whatever else shares the address.
     assign(
         &fleet.m[0],
         "networking.k8s.io/v1/ingresses/web",
@@ -120,10 +120,33 @@ async fn a_cluster_is_published_while_each_service_on_the_path_has_ready_endpoin
     )
     .await;
     wait_for_reasons(hub, "ingress", &["Available", "IngressDown"]).await;
+    fleet.m[0]
+        .run("create service loadbalancer mail --tcp=25")
+        .await;
+    assign(
+        &fleet.m[0],
+        "v1/services/mail",
+        json!([{"ip": "198.51.100.1"}]),
+    )
+    .await;
     fleet.m[0].run("delete service proxy").await;
     wait_for_reasons(hub, "ingress", &["NoAddress", "IngressDown"]).await;
     hub.wait_for_text(&address("ingress"), "has given up the address")
         .await;
+
+    // So does it while its route names a parent that has not accepted it.
+    let set_parent = async |name: &str| {
+        let parents = json!([{"kind": "ListenerSet", "name": name}]);
+        hub.patch(
+            &format!("{GATEWAY_API}/httproutes/web"),
+            json!({"spec": {"parentRefs": parents}}),
+        )
+        .await;
+    };
+    set_parent("typo").await;
+    wait_for_reasons(hub, "route", &["LastTarget", "NoAddress"]).await;
+    set_parent("shop").await;
+    wait_for_reasons(hub, "route", &["Available", "IngressDown"]).await;
 
     let new_name = json!({"addresses": [{"type": "Hostname", "value": "new.elb.example.net"}], "conditions": condition("Programmed", "True")});
     report(&fleet.m[1], "gateways/edge", new_name).await;

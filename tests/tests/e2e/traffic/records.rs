@@ -107,6 +107,12 @@ async fn own_records_follow_the_addresses_and_no_other_record_is_touched() {
             .await;
         bind.wait_for(hostname, "A", &["192.0.2.1"]).await;
     }
+    // They lose it with the load balancer.
+    assign(&fleet.m[0], WEB_SERVICE, json!([{"ip": "192.0.2.1"}])).await;
+    hub.wait_for_condition(&address("web"), "Published", "True")
+        .await;
+    assign(&fleet.m[0], WEB_SERVICE, json!(null)).await;
+    bind.wait_for(NAME, "A", &[]).await;
     assign(&fleet.m[0], WEB_SERVICE, json!([{"ip": "192.0.2.1"}])).await;
     hub.run(
         "patch globalendpoint cname --type=merge -p {\"spec\":{\"hostname\":\"new.example.com\"}}",

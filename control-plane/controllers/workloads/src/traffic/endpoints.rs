@@ -40,8 +40,8 @@ use crate::propagation::{Scheduler, template_entry};
 
 /// The time after which a reconcile is tried again that has met a write conflict, or caches that are not synced.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
-/// The seconds after which a GlobalEndpoint looks whether the Lease of its name has been deleted.
-const LEASE_CHECK_SECONDS: i64 = 5;
+/// The seconds after which a GlobalEndpoint looks whether the Lease of its name has gone, or a Work in its reports has come.
+const POLL_SECONDS: i64 = 5;
 
 /// What each GlobalEndpoint has read.
 #[derive(Default)]
@@ -65,7 +65,7 @@ pub(super) struct Controller {
     pub zones: RwLock<Arc<Zones>>,
 }
 
-fn place(cluster: &str) -> Key {
+fn cluster_key(cluster: &str) -> Key {
     Key::new(fleet::resource(), None, cluster)
 }
 
@@ -137,7 +137,7 @@ impl Controller {
         let keys = all
             .iter()
             .flat_map(|all| &all.objects)
-            .map(|one| one.key.clone());
+            .map(|endpoint| endpoint.key.clone());
         self.orders.endpoint_queue.add_all(keys);
     }
 
@@ -145,13 +145,13 @@ impl Controller {
         if is_status_update(event) {
             return;
         }
-        let (name, mut zones) = (event.object.key.name(), self.zones.write());
-        match serde_json::from_slice(&event.object.json)
-            .ok()
-            .filter(|_| event.kind != EventKind::Deleted)
-        {
-            Some(zone) => Arc::make_mut(&mut zones).insert(name.to_owned(), zone),
-            None => Arc::make_mut(&mut zones).remove(name),
+        let name = event.object.key.name();
+        let mut zones = self.zones.write();
+        match serde_json::from_slice(&event.object.json) {
+            Ok(zone) if event.kind != EventKind::Deleted => {
+                Arc::make_mut(&mut zones).insert(name.to_owned(), zone)
+            }
+            _ => Arc::make_mut(&mut zones).remove(name),
         };
         drop(zones);
         self.enqueue_all();
@@ -165,9 +165,10 @@ impl Controller {
         }
         let statuses = endpoint.iter().flat_map(|endpoint| &endpoint.status);
         let targets = statuses.flat_map(|status| &status.targets);
-        self.index
-            .clusters
-            .set(key, &targets.map(|target| place(&target.cluster)).collect());
+        self.index.clusters.set(
+            key,
+            &targets.map(|target| cluster_key(&target.cluster)).collect(),
+        );
         let queue = &self.orders.endpoint_queue;
         queue.add_all(self.names.see(key, endpoint.as_ref()));
         queue.add(key.clone());
@@ -175,15 +176,17 @@ impl Controller {
 
     /// Enqueues the GlobalEndpoints of a cluster whose health or pause changes, and all when that decides whether the control plane is cut off.
     async fn watch_fleet(self: Arc<Self>) {
-        let (fleet, mut known, mut is_cut_off) = (self.scheduler.fleet(), BTreeMap::new(), false);
+        let fleet = self.scheduler.fleet();
+        let mut known = BTreeMap::new();
+        let mut was_cut_off = false;
         let changed = fleet.subscribe();
         loop {
             changed.wait().await;
             for name in changed.take() {
-                let key = place(&name);
+                let key = cluster_key(&name);
                 let is_news = match fleet
                     .get(&name)
-                    .map(|one| (one.readiness(), one.terminating, one.pause()))
+                    .map(|cluster| (cluster.readiness(), cluster.terminating, cluster.pause()))
                 {
                     Some(state) => known.insert(name, state.clone()) != Some(state),
                     None => known.remove(&name).is_some(),
@@ -194,7 +197,8 @@ impl Controller {
                         .add_all(self.index.clusters.sources_of(&key));
                 }
             }
-            if std::mem::replace(&mut is_cut_off, self.scheduler.is_cut_off()) != is_cut_off {
+            if self.scheduler.is_cut_off() != was_cut_off {
+                was_cut_off = !was_cut_off;
                 self.enqueue_all();
             }
             tokio::time::sleep(RETRY_DELAY).await;
@@ -207,10 +211,10 @@ impl Controller {
         let clusters: Vec<_> = clusters
             .filter_map(|name| self.scheduler.fleet().get(name))
             .collect();
-        (!clusters.is_empty() && clusters.iter().all(|one| one.is_stopped()))
-            || clusters.iter().any(|one| match one.pause() {
+        (!clusters.is_empty() && clusters.iter().all(|cluster| cluster.is_stopped()))
+            || clusters.iter().any(|cluster| match cluster.pause() {
                 Some(Pause::Stop(stop)) => stop.fleet,
-                Some(Pause::Restored) => one.view.ready,
+                Some(Pause::Restored) => cluster.view.ready,
                 _ => false,
             })
     }
@@ -303,10 +307,10 @@ impl Controller {
             now: clock::now(),
         };
         let mut plan = plan(&inputs);
-        if matches!(inputs.zone, Err(Refusal::HostnameReserved(_))) {
+        if observed.has_unknown_work || matches!(inputs.zone, Err(Refusal::HostnameReserved(_))) {
             plan.requeue_after = Some(
                 plan.requeue_after
-                    .map_or(LEASE_CHECK_SECONDS, |wait| wait.min(LEASE_CHECK_SECONDS)),
+                    .map_or(POLL_SECONDS, |wait| wait.min(POLL_SECONDS)),
             );
         }
         Ok(plan)

@@ -72,18 +72,18 @@ async fn set_finalizer(
     is_wanted: bool,
 ) -> Result<bool, StatusError> {
     let mut finalizers = metadata.finalizers.clone().unwrap_or_default();
-    let has = finalizers.iter().any(|one| one == FINALIZER);
+    let has = finalizers.iter().any(|name| name == FINALIZER);
     // An object that is being deleted takes no new finalizer.
     if has == is_wanted || (is_wanted && metadata.deletion_timestamp.is_some()) {
         return Ok(false);
     }
-    finalizers.retain(|one| one != FINALIZER);
-    finalizers.extend(is_wanted.then(|| FINALIZER.to_owned()));
+    finalizers.retain(|name| name != FINALIZER);
+    if is_wanted {
+        finalizers.push(FINALIZER.to_owned());
+    }
     let patch = json!({"metadata": {"finalizers": finalizers, "resourceVersion": metadata.resource_version}});
-    let (namespace, name) = (
-        metadata.namespace.as_deref(),
-        metadata.name.as_deref().unwrap_or_default(),
-    );
+    let namespace = metadata.namespace.as_deref();
+    let name = metadata.name.as_deref().unwrap_or_default();
     client
         .patch_merge(kind, namespace, name, None, &patch, MANAGER)
         .await

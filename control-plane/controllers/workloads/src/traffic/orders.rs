@@ -77,7 +77,7 @@ impl Entry {
             self.failures = 0;
             self.due = Instant::now();
             self.answer = None;
-        } else if order.may_write && !job.order.may_write {
+        } else if (order.may_write && !job.order.may_write) || order.must_withdraw {
             self.due = Instant::now();
         }
         job.own.extend(order.records.addresses(0));
@@ -118,7 +118,9 @@ impl Entry {
             result: outcome.result,
             served: outcome.served,
         };
-        self.answer.replace(answer) != self.answer || self.ttls != ttls || self.is_repaired
+        let is_news = self.answer.as_ref() != Some(&answer) || self.ttls != ttls;
+        self.answer = Some(answer);
+        is_news || self.is_repaired
     }
 }
 

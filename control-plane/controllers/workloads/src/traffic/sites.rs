@@ -22,6 +22,8 @@ pub(crate) struct Observed {
     pub templates: BTreeSet<Key>,
     /// Those whose Works were read for their status.
     pub followed: BTreeSet<Key>,
+    /// Whether a report names a Work that the store lacks. No event says that it has come.
+    pub has_unknown_work: bool,
     /// What the agent of each cluster with the source is to report on.
     pub specs: BTreeMap<String, EndpointReportSpec>,
 }
@@ -61,6 +63,9 @@ struct Reader<'a> {
     templates: BTreeMap<Key, Whereabouts>,
     /// The templates whose pods answer the requests.
     workloads: BTreeSet<Key>,
+    has_unknown_work: bool,
+    /// The clusters whose reports are about an earlier source or name.
+    outdated: Vec<String>,
     sites: BTreeMap<String, Site>,
 }
 
@@ -75,6 +80,7 @@ impl Reader<'_> {
             return Origin::Member;
         }
         let Some(template) = self.scheduler.template_of_work(work_name, cluster) else {
+            self.has_unknown_work = true;
             return Origin::Ending;
         };
         // The status has no form for a cluster-scoped template, such as the GatewayClass that owns some proxies.
@@ -97,13 +103,18 @@ impl Reader<'_> {
 
     fn read_report(&mut self, cluster: &str, spec: Option<&EndpointReportSpec>, has_source: bool) {
         let key = reports::key(self.endpoint.namespace(), self.endpoint.name(), cluster);
-        let current = read::<EndpointReport>(self.scheduler.store(), &key)
-            .filter(|report| spec.is_none_or(|spec| *spec == report.spec))
-            .and_then(|report| {
-                report
-                    .status
-                    .filter(|status| Some(status.observed_generation) == report.metadata.generation)
-            });
+        let mut current = None;
+        if let Some(report) = read::<EndpointReport>(self.scheduler.store(), &key)
+            && let Some(status) = report.status
+        {
+            if spec.is_none_or(|spec| *spec == report.spec)
+                && Some(status.observed_generation) == report.metadata.generation
+            {
+                current = Some(status);
+            } else {
+                self.outdated.push(cluster.to_owned());
+            }
+        }
         let mut site = Site {
             has_source,
             ..Site::default()
@@ -116,6 +127,23 @@ impl Reader<'_> {
             None => site.unreported = Some(String::new()),
         }
         self.sites.insert(cluster.to_owned(), site);
+    }
+
+    /// After an edit, all clusters are judged together. Otherwise the first to report would be withdrawn in favour of one that is about
+    /// to report the same.
+    fn await_outdated_reports(&mut self) {
+        let is_ready = |cluster: &String| {
+            self.scheduler
+                .fleet()
+                .get(cluster)
+                .is_some_and(|cluster| cluster.view.ready)
+        };
+        if !self.outdated.iter().any(is_ready) {
+            return;
+        }
+        for site in self.sites.values_mut().filter(|site| site.has_source) {
+            site.unreported.get_or_insert_default();
+        }
     }
 
     /// Keeps the templates of the last status, which a missing report may be the only one to name.
@@ -182,6 +210,8 @@ pub(crate) fn observe(scheduler: &Scheduler, endpoint: &GlobalEndpoint) -> Obser
         endpoint,
         templates: BTreeMap::new(),
         workloads: BTreeSet::new(),
+        has_unknown_work: false,
+        outdated: Vec::new(),
         sites: BTreeMap::new(),
     };
     reader.add_template(&source);
@@ -197,6 +227,7 @@ pub(crate) fn observe(scheduler: &Scheduler, endpoint: &GlobalEndpoint) -> Obser
             reader.read_report(&target.cluster, None, false);
         }
     }
+    reader.await_outdated_reports();
     if reader
         .sites
         .values()
@@ -213,6 +244,7 @@ pub(crate) fn observe(scheduler: &Scheduler, endpoint: &GlobalEndpoint) -> Obser
         sites: reader.sites,
         templates: reader.templates.into_keys().collect(),
         followed,
+        has_unknown_work: reader.has_unknown_work,
         specs,
     }
 }

@@ -114,29 +114,27 @@ fn zone_to_search(event: &Event) -> Option<String> {
         return None;
     }
     let endpoint: GlobalEndpoint = serde_json::from_slice(&event.object.json).ok()?;
-    Some(endpoint.status?.zone).filter(|zone| !zone.is_empty())
+    let zone = endpoint.status?.zone;
+    if zone.is_empty() { None } else { Some(zone) }
 }
 
 impl Controller {
     /// Returns whether the zone is Ready.
     async fn sync(&self, mut zone: DNSZone) -> Result<bool, StatusError> {
-        let mut users = None;
-        if zone.metadata.deletion_timestamp.is_some() {
-            users = Some(
-                self.published()
-                    .filter(|(name, _)| name == zone.name())
-                    .count(),
-            );
-        }
-        if set_finalizer(&self.client, &self.kind, &zone.metadata, users != Some(0)).await?
-            || users == Some(0)
-        {
+        let is_deleted = zone.metadata.deletion_timestamp.is_some();
+        let users = if is_deleted {
+            self.published(|name| name == zone.name()).len()
+        } else {
+            0
+        };
+        let is_needed = !is_deleted || users > 0;
+        if set_finalizer(&self.client, &self.kind, &zone.metadata, is_needed).await? || !is_needed {
             return Ok(false);
         }
         let mut status = zone.status.clone().unwrap_or_default();
         status.owner_id = owner(&zone, &store_id(&self.store)?).to_owned();
         let mut readiness = self.probe(&zone).await;
-        if let (Ok(()), Some(users)) = (&readiness, users) {
+        if is_deleted && readiness.is_ok() {
             readiness = Err((
                 "Deleting",
                 format!(
@@ -198,23 +196,25 @@ impl Controller {
             })
     }
 
-    /// Returns the DNSZone, the name and the GlobalEndpoint of all records that follow their pods.
-    fn published(&self) -> impl Iterator<Item = (String, (String, String))> {
+    /// Returns the name and the GlobalEndpoint of all records in some DNSZones that follow their pods.
+    fn published(&self, is_zone: impl Fn(&str) -> bool) -> BTreeSet<(String, String)> {
         let listing = self.store.list(
             &Scope::all(super::endpoints()),
             &ListQuery::default(),
             &|_| true,
         );
-        listing
-            .map_or_default(|listing| listing.objects)
-            .into_iter()
-            .filter_map(|object| {
-                let status = serde_json::from_slice::<GlobalEndpoint>(&object.json)
-                    .ok()?
-                    .status?;
-                Some((status.zone, (status.hostname, object.key.path.to_string())))
-                    .filter(|(zone, _)| !zone.is_empty())
-            })
+        let mut found = BTreeSet::new();
+        for object in listing.map_or_default(|listing| listing.objects) {
+            if let Ok(GlobalEndpoint {
+                status: Some(status),
+                ..
+            }) = serde_json::from_slice(&object.json)
+                && is_zone(&status.zone)
+            {
+                found.insert((status.hostname, object.key.path.to_string()));
+            }
+        }
+        found
     }
 
     async fn search(&self, zone: &DNSZone, status: &mut ZoneStatus) {
@@ -222,7 +222,8 @@ impl Controller {
             .lock()
             .insert(zone.name().to_owned(), Instant::now() + SEARCH_PERIOD);
         // A GlobalEndpoint may come or go during the transfer.
-        let mut followed: BTreeSet<_> = self.published().map(|(_, records)| records).collect();
+        let is_any_zone = |name: &str| !name.is_empty();
+        let mut followed = self.published(is_any_zone);
         let marked = match &zone.spec.rfc2136 {
             Some(updates) => {
                 async {
@@ -235,7 +236,7 @@ impl Controller {
             }
             None => Objects::new(&self.client, zone).map(|objects| objects.marked_names()),
         };
-        followed.extend(self.published().map(|(_, records)| records));
+        followed.extend(self.published(is_any_zone));
         let mut outcome = Ok("The zone was searched for names without a GlobalEndpoint.");
         match marked {
             Ok(marked) => {

@@ -36,6 +36,8 @@ pub(super) enum Operation {
     Inspect,
     /// Replaces the mark of the former owner.
     Remark,
+    /// Deletes the addresses of a name that has the mark, and keeps that.
+    Clear,
     /// Writes a name that has the mark.
     Replace,
     /// Writes a name that has neither a mark nor an address.
@@ -150,6 +152,13 @@ impl Change {
                 message.add_pre_requisites(self.former_mark.iter().map(present));
                 message.add_update(whole_set(mark_name, RecordType::TXT, DNSClass::ANY));
                 message.add_update(self.mark.clone());
+                return;
+            }
+            Operation::Clear => {
+                message.add_pre_requisite(present(&self.mark));
+                message.add_updates(
+                    OWN_TYPES.map(|type_| whole_set(&self.name, type_, DNSClass::ANY)),
+                );
                 return;
             }
             Operation::Claim => {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use evenkeel_shared::traffic::DNSZone;
 use evenkeel_traffic::{
-    evidence::{DifferenceKind, Failure, Served, Survey},
+    evidence::{Failure, Served, Survey},
     records::RecordType as Type,
     zone::is_within,
 };
@@ -134,12 +134,19 @@ async fn name_aliases(job: &Job, answers: &mut [(String, Served)]) {
         }
     }
     for (_, served) in answers {
-        let named = served.addresses.iter().filter_map(|ip| names.get(ip));
-        let named: BTreeSet<_> = named.map(|host| (*host).clone()).collect();
-        // A load balancer gives out only some of its addresses at a time, so the others prove nothing.
-        if !named.is_empty() {
-            served.addresses = named;
+        let mut named = BTreeSet::new();
+        let mut unknown = BTreeSet::new();
+        for ip in &served.addresses {
+            match names.get(ip) {
+                Some(host) => named.insert((*host).clone()),
+                None => unknown.insert(ip.clone()),
+            };
         }
+        // A load balancer gives out only some of its addresses at a time. An unknown one matters if it may be a withdrawn cluster's.
+        if named.is_empty() || !job.order.withdrawn.is_empty() {
+            named.append(&mut unknown);
+        }
+        served.addresses = named;
     }
 }
 
@@ -158,7 +165,8 @@ fn judge(
         answers,
         is_sampled: !job.is_confirmed,
     };
-    outcome.ttl = survey.ttl();
+    // A resolver counts the TTL down.
+    outcome.ttl = survey.ttl().map(|ttl| ttl.max(job.order.records.ttl));
     if let Some(why) = error {
         fail(outcome, why);
         return;
@@ -167,12 +175,7 @@ fn judge(
         (Err(Failure::Foreign | Failure::Obstructed), _) => outcome.served = Some(survey.served()),
         (_, None) => outcome.result = Ok(()),
         (Ok(()), Some(_)) if !job.order.may_write => outcome.result = Err(Failure::Differs),
-        (Ok(()), Some(difference)) => {
-            if difference.kind == DifferenceKind::Unknown && !job.order.records.is_weighted() {
-                outcome.served = Some(survey.served());
-            }
-            outcome.result = Err(Failure::NotServed(difference));
-        }
+        (Ok(()), Some(difference)) => outcome.result = Err(Failure::NotServed(difference)),
         (Err(_), Some(_)) => {}
     }
 }

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use evenkeel_shared::traffic::{DNSZone, DynamicUpdates};
 use evenkeel_traffic::validate::{DNS_PORT, server_address};
-use futures::future::try_join_all;
+use futures::future::join_all;
 use hickory_proto::{
     op::Query,
     rr::{Name, RData, RecordType},
@@ -82,7 +82,11 @@ pub(crate) async fn probe(network: &dyn Network, zone: &DNSZone) -> Result<(), S
             .iter()
             .try_for_each(|answer| connection.check(answer, &apex))
     });
-    try_join_all(probes.collect::<Vec<_>>()).await.map(drop)
+    // The first error in their order keeps the message steady.
+    join_all(probes.collect::<Vec<_>>())
+        .await
+        .into_iter()
+        .collect()
 }
 
 async fn hosts_of(connection: &mut Connection<'_>, zone: &Name) -> Result<Vec<Name>, String> {

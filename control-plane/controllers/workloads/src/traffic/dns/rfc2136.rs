@@ -135,6 +135,9 @@ impl Session<'_> {
         let refused = self.write(Operation::Claim, unmarked).await?;
         let inspected = self.apply(Operation::Inspect, refused).await?;
         self.settle(&inspected.done, &Err(Failure::Foreign));
+        let mut stale = inspected.unmet.clone();
+        stale.retain(|index| self.jobs[*index].order.must_withdraw);
+        self.apply(Operation::Clear, stale).await?;
         self.settle(&inspected.unmet, &Err(Failure::Obstructed));
         Ok(())
     }
