@@ -40,7 +40,7 @@ pub struct Change {
     pub kind: String,
     pub name: String,
     pub detail: String,
-    /// The name of the object's Work.
+    /// The name of the object's Work, if it has one.
     pub work: String,
 }
 

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use evenkeel_api::status::StatusError;
+use evenkeel_control_plane_workloads::traffic;
 use evenkeel_explain::pending;
 use evenkeel_planner::{memory::TrackedWork, objects::binding};
 use evenkeel_shared::{
@@ -311,7 +312,7 @@ fn unbound_confirmations(store: &Store) -> Vec<Problem> {
         .collect()
 }
 
-/// Lists what would change in members, deletions and shrinks first: if the paused clusters resumed, or with `confirmed` if all Works
+/// Lists what would change in members and in DNS, deletions and shrinks first: if the paused clusters resumed, or with `confirmed` if all Works
 /// were confirmed.
 pub(super) fn pending_changes(
     reader: &Reader<'_>,
@@ -331,9 +332,8 @@ pub(super) fn pending_changes(
         .filter(|name| fleet.get(name).is_some_and(|one| one.pause().is_some()))
         .collect();
     let resumed = |cluster: &str| !confirmed && paused.contains(cluster);
-    let mut changes = reader
-        .scheduler()?
-        .pending_changes(&resumed, confirmed, now);
+    let scheduler = reader.scheduler()?;
+    let mut changes = scheduler.pending_changes(&resumed, confirmed, now);
     let is_wanted = |work: &Object| {
         if has_confirmation(work) {
             confirmed
@@ -350,10 +350,24 @@ pub(super) fn pending_changes(
             .iter()
             .filter_map(|(cluster, work)| pending::of_work(cluster, work)),
     );
+    // Of two changes to one Work, the more harmful one is listed.
+    changes.sort_by_key(|change| change.effect);
+    let mut seen = BTreeSet::new();
+    changes.retain(|change| seen.insert((change.cluster.clone(), change.work.clone())));
+    if !confirmed {
+        let mut records = traffic::pending::changes(&scheduler);
+        records.retain(|change| {
+            reader.may(
+                "get",
+                &traffic::endpoints(),
+                &change.namespace,
+                &change.name,
+            )
+        });
+        changes.extend(records);
+    }
     changes.sort_by(|one, other| {
         (one.effect, &one.cluster, &one.work).cmp(&(other.effect, &other.cluster, &other.work))
     });
-    let mut seen = BTreeSet::new();
-    changes.retain(|change| seen.insert((change.cluster.clone(), change.work.clone())));
     Ok(changes)
 }

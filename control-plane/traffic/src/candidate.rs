@@ -203,7 +203,7 @@ impl<'a> Judge<'a> {
             return Reason::AddressRefused;
         }
         if self.count_pods(site, &site.leaving).is_err()
-            || site.leaving.contains(self.inputs.source)
+            || site.leaving.contains(&self.inputs.source)
             || !site.has_proxies_without(&site.leaving)
         {
             return Reason::Leaving;

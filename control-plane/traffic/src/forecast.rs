@@ -82,7 +82,7 @@ fn future_site(
         .filter(|template| !prospect.templates.contains_key(*template))
         .cloned()
         .collect();
-    let has_source = !gone.contains(inputs.source);
+    let has_source = !gone.contains(&inputs.source);
     let gets_gateway = inputs
         .sites
         .values()

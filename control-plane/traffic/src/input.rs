@@ -15,7 +15,7 @@ use crate::{
 pub struct Inputs<'a> {
     pub endpoint: &'a GlobalEndpoint,
     /// The source's entry in `status.templates`.
-    pub source: &'a str,
+    pub source: String,
     /// Whether that template exists.
     pub has_source: bool,
     pub sites: BTreeMap<String, Site>,

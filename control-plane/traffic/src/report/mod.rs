@@ -12,7 +12,7 @@ pub(crate) use self::{
     targets::target_message,
 };
 
-pub(crate) const PAUSED: &str = "Paused";
+pub const PAUSED: &str = "Paused";
 const PENDING: &str = "Pending";
 const NO_ZONE: &str = "NoZone";
 const NOT_SERVED: &str = "NotServed";

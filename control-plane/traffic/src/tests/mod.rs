@@ -136,7 +136,7 @@ impl World {
             .filter(|(name, _)| *name == before.hostname);
         Inputs {
             endpoint: &self.endpoint,
-            source: SOURCE,
+            source: SOURCE.to_owned(),
             has_source: true,
             sites: self.sites.clone(),
             templates: [WEB.to_owned(), SOURCE.to_owned()].into(),

@@ -190,6 +190,12 @@ async fn own_records_follow_the_addresses_and_no_other_record_is_touched() {
     remote(&fleet.control_plane, "pause").await.unwrap();
     hub.wait_for_text(&address("any"), "Paused").await;
     hub.run("delete globalendpoint any --wait=false").await;
+    assert_has(
+        &remote(&fleet.control_plane, "resume --dry-run")
+            .await
+            .unwrap(),
+        &["withdrawn from *.app.example.com"],
+    );
     hub.patch(&address("any"), json!({"metadata": {"finalizers": null}}))
         .await;
     hub.wait_for_value(ZONE, "/status/leftovers/0/hostname", "*.app.example.com")

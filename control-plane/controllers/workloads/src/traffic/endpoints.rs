@@ -36,7 +36,7 @@ use super::{
     sites::{self, Observed},
     store_id,
 };
-use crate::propagation::{Scheduler, template_entry};
+use crate::propagation::Scheduler;
 
 /// The time after which a reconcile is tried again that has met a write conflict, or caches that are not synced.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
@@ -258,7 +258,7 @@ impl Controller {
                 .get(cluster)
                 .is_some_and(|cluster| !cluster.terminating)
         });
-        let plan = self.plan(key, &endpoint, observed)?;
+        let plan = self.plan(key, &endpoint, &observed)?;
         let requeue_after = plan
             .requeue_after
             .map(|seconds| Duration::from_secs(seconds.unsigned_abs()));
@@ -281,7 +281,7 @@ impl Controller {
         &self,
         key: &Key,
         endpoint: &GlobalEndpoint,
-        observed: Observed,
+        observed: &Observed,
     ) -> Result<Plan, StatusError> {
         let zones = Arc::clone(&self.zones.read());
         let before = endpoint.status.clone().unwrap_or_default();
@@ -289,22 +289,14 @@ impl Controller {
             .sites
             .keys()
             .chain(before.targets.iter().map(|target| &target.cluster));
-        let entry = |template| template_entry(template, endpoint.namespace());
+        let zone = self.names.zone_for(key, endpoint, &zones);
         let (answer, ttls) = self.orders.answer(&before.zone, &before.hostname, key);
         let inputs = Inputs {
-            endpoint,
-            source: &entry(&observed.source),
-            has_source: self.store.get(&observed.source).is_some(),
             is_paused: self.is_paused(clusters),
-            sites: observed.sites,
-            templates: observed.templates.iter().map(entry).collect(),
-            zone: self.names.zone_for(key, endpoint, &zones),
-            former_zone: zones.get(&before.zone),
             store_id: &store_id(&self.store)?,
             answer,
             ttls,
-            is_cut_off: self.scheduler.is_cut_off(),
-            now: clock::now(),
+            ..observed.inputs(&self.scheduler, endpoint, zone, zones.get(&before.zone))
         };
         let mut plan = plan(&inputs);
         if observed.has_unknown_work || matches!(inputs.zone, Err(Refusal::HostnameReserved(_))) {

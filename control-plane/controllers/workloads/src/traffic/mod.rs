@@ -7,6 +7,7 @@
 //! - `orders`: the records that it wants, and what is known about them, in the leader's memory
 //! - `records`: the controller that hands those over in batches, and has the name servers confirm them
 //! - [`dns`], `external_dns`: the name servers, and the two outputs
+//! - [`pending`]: what a resume would change
 //! - `zones`: the controller that writes the statuses of DNSZones
 
 pub mod dns;
@@ -14,6 +15,7 @@ mod endpoints;
 mod external_dns;
 mod names;
 mod orders;
+pub mod pending;
 mod records;
 mod reports;
 pub(crate) mod sites;

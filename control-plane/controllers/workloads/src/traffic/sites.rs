@@ -2,15 +2,20 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use evenkeel_control_plane_common::cache::readiness::Ready;
+use evenkeel_control_plane_common::{cache::readiness::Ready, clock};
 use evenkeel_planner::{memory::TrackedWork, observe::copy::available_pods};
 use evenkeel_render::work;
 use evenkeel_shared::traffic::{
-    GlobalEndpoint, SourceKind, TargetState,
+    DNSZone, GlobalEndpoint, SourceKind, TargetState,
     report::{EndpointReport, EndpointReportSpec},
 };
 use evenkeel_store::{Key, Resource};
-use evenkeel_traffic::site::{Origin, Readiness, Role, Site};
+use evenkeel_traffic::{
+    evidence::Ttls,
+    input::Inputs,
+    site::{Origin, Readiness, Role, Site},
+    zone::Refusal,
+};
 
 use super::{read, reports};
 use crate::propagation::{Scheduler, Whereabouts, template_entry, templates_behind};
@@ -26,6 +31,34 @@ pub(crate) struct Observed {
     pub has_unknown_work: bool,
     /// What the agent of each cluster with the source is to report on.
     pub specs: BTreeMap<String, EndpointReportSpec>,
+}
+
+impl Observed {
+    /// Returns what the planner reads, as it is without a pause and before any name server has answered.
+    pub(crate) fn inputs<'a>(
+        &self,
+        scheduler: &Scheduler,
+        endpoint: &'a GlobalEndpoint,
+        zone: Result<&'a DNSZone, Refusal>,
+        former_zone: Option<&'a DNSZone>,
+    ) -> Inputs<'a> {
+        let entry = |template| template_entry(template, endpoint.namespace());
+        Inputs {
+            endpoint,
+            source: entry(&self.source),
+            has_source: scheduler.store().get(&self.source).is_some(),
+            sites: self.sites.clone(),
+            templates: self.templates.iter().map(entry).collect(),
+            zone,
+            former_zone,
+            store_id: "",
+            answer: None,
+            ttls: Ttls::default(),
+            is_cut_off: scheduler.is_cut_off(),
+            is_paused: false,
+            now: clock::now(),
+        }
+    }
 }
 
 fn source_of(endpoint: &GlobalEndpoint) -> Key {

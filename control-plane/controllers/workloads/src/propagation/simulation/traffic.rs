@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use evenkeel_control_plane_common::clock;
 use evenkeel_planner::observe::copy::available_pods;
 use evenkeel_shared::{
     condition,
@@ -11,7 +10,6 @@ use evenkeel_shared::{
 };
 use evenkeel_store::{Key, ListQuery, Scope};
 use evenkeel_traffic::{
-    evidence::Ttls,
     forecast::{Forecast, Prospect, forecast, shares},
     input::Inputs,
     site::Readiness,
@@ -149,20 +147,12 @@ impl Outlook<'_> {
             self.scheduler.store(),
             &Key::new(traffic::zones(), None, &status.zone),
         );
+        let zone = zone.as_ref();
         let inputs = Inputs {
-            endpoint,
-            source: &entry(&observed.source),
+            // The change may create the source.
             has_source: true,
-            templates: observed.templates.iter().map(entry).collect(),
-            sites: observed.sites,
-            zone: zone.as_ref().ok_or(Refusal::NoZone),
-            former_zone: zone.as_ref(),
-            store_id: "",
-            answer: None,
-            ttls: Ttls::default(),
             is_cut_off: self.is_cut_off,
-            is_paused: false,
-            now: clock::now(),
+            ..observed.inputs(self.scheduler, endpoint, zone.ok_or(Refusal::NoZone), zone)
         };
         forecast(&inputs, &prospects)
     }
