@@ -78,10 +78,25 @@ long=(hosted::crash::every_step_of_every_operation hosted::crash::every_step_of_
     e2e::capacity::accuracy::the_estimate_matches_kube_scheduler e2e::ui::scenarios::a_large_fleet e2e::linearizable::operations_through_all
     e2e::manual::commands::the_concept_pages ::cost:: e2e::trust::load:: hosted::load::a_hanging_cloud ::other_stores::)
 
-# nextest FLAG…: runs the tests that are not long.
+# The stage "variants" runs these. Each takes about a minute, and the stage "test" has a shorter test of the same feature.
+variants=(e2e::manual::commands::the_guides_run e2e::conformance::scenarios_match e2e::operations::charts::the_charts_install
+    e2e::upgrades::clouds::three_clouds e2e::upgrades::clouds::no_step_follows e2e::upgrades::clouds::the_next_leader
+    e2e::delivery::round_trip::every_built_in_kind e2e::delivery::accidents::the_proxy_goes_on e2e::delivery::outages::a_member_that_is_restored
+    e2e::delivery::records::an_emergency_stop_ends e2e::delivery::records::what_a_restore_of_a_member
+    e2e::applications::charts::helm_3_waits e2e::applications::charts::helm_waits_for_a_duplicated
+    e2e::autoscaling::fleet::a_zone_spread_deployment e2e::autoscaling::fleet::metrics_reach_the_leader
+    e2e::compatibility::upgrade::from_a_backup_of_0_2 e2e::compatibility::upgrade::from_a_backup_of_0_3
+    e2e::compatibility::upgrade::from_an_etcd_prefix_of_0_2 e2e::compatibility::upgrade::from_an_etcd_prefix_of_0_3
+    e2e::compatibility::moves::from_a_plain_directory_of_0_3 e2e::operations::joining::rejoining_never_widens e2e::rolling::
+    e2e::robustness::slow_clients e2e::faults::clock_jumps e2e::ui::scenarios::a_failed_step e2e::ui::scenarios::people_sign_in
+    etcd::large_objects_after_small_ones hosted::regressions::a_failed_operation_blocks_no_other)
+
+# nextest FLAG…: runs the tests that the user has named, or else those that no other stage has.
 nextest() {
     local name skips=()
-    for name in "${long[@]}"; do skips+=(--skip "$name"); done
+    if [ ${#names[@]} = 0 ]; then
+        for name in "${long[@]}" "${variants[@]}"; do skips+=(--skip "$name"); done
+    fi
     find_left_out
     counted cargo nextest run --locked --tests --filterset "not ($left_out)" "$@" -- "${names[@]}" "${skips[@]}"
 }

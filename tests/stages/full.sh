@@ -54,6 +54,13 @@ stage_schedules() {
     counted cargo nextest run --locked --tests --profile long --filterset "not ($left_out)" -- "${long[@]}"
 }
 
+stage_variants() {
+    build
+    start_members
+    find_left_out
+    counted cargo nextest run --locked --tests --filterset "not ($left_out)" -- "${variants[@]}"
+}
+
 stage_known_violations() {
     build
     "$target/debug/examples/promises" known

@@ -73,6 +73,7 @@ const LAYERS: [(&str, &[&str]); 7] = [
             "policy_metadata",
             "quota",
             "rebalancer",
+            "cluster_requests",
         ],
     ),
     (

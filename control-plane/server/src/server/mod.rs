@@ -329,7 +329,10 @@ impl ControlPlane {
             store: store.clone(),
             pki: Arc::clone(&pki),
         };
-        let simulations = Simulations::new(Arc::clone(&chains.authorizers));
+        let simulations = Simulations::new(
+            Arc::clone(&chains.authorizers),
+            evenkeel_control_plane_workloads::traffic::forecast::effects,
+        );
         let lasting_key = store.lasting_key().await.map_err(ServeError::Encryption)?;
         let digest_key = DigestKey(lasting_key.derive(DigestKey::PURPOSE));
         let keepsakes = Keepsakes {

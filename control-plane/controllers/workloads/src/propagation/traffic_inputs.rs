@@ -67,7 +67,14 @@ impl Scheduler {
     }
 
     pub(crate) fn is_cut_off(&self) -> bool {
+        self.is_cut_off_without(0)
+    }
+
+    /// Returns whether the control plane would seem cut off, if so many more clusters were not Ready.
+    pub(crate) fn is_cut_off_without(&self, lost: usize) -> bool {
         let (ready, all) = self.inputs.fleet.ready_counts();
-        self.inputs.eviction_gate.is_unhealthy(ready, all)
+        self.inputs
+            .eviction_gate
+            .is_unhealthy(ready.saturating_sub(lost), all)
     }
 }

@@ -7,12 +7,13 @@
 //! - `orders`: the records that it wants, and what is known about them, in the leader's memory
 //! - `records`: the controller that hands those over in batches, and has the name servers confirm them
 //! - [`dns`], `external_dns`: the name servers, and the two outputs
-//! - [`pending`]: what a resume would change
+//! - [`pending`]: what a resume would change; [`forecast`]: what a simulated change would
 //! - `zones`: the controller that writes the statuses of DNSZones
 
 pub mod dns;
 mod endpoints;
 mod external_dns;
+pub mod forecast;
 mod names;
 mod orders;
 pub mod pending;

@@ -1,7 +1,7 @@
 //! Answers PlacementSimulations, and previews the placements of dry runs. Neither writes anything, or holds a lock of the real
 //! scheduler for longer than it takes to copy its reservations.
 //!
-//! `assumptions` overlays the stored state, `run` schedules the affected templates, `traffic` adds the shares of GlobalEndpoints,
+//! `assumptions` overlays the stored state, `run` schedules the affected templates,
 //! `outage` answers FleetUpgrades, and `manifests` Preflights.
 
 mod assumptions;
@@ -11,7 +11,6 @@ mod manifests;
 mod outage;
 mod races;
 mod run;
-mod traffic;
 
 use std::{
     collections::HashMap,
@@ -35,8 +34,9 @@ use evenkeel_shared::{
     field::FieldError,
     simulation::{
         GROUP, PlacementSimulation, PlacementSimulationSpec, PlacementSimulationStatus,
-        SimulatedWorkload,
+        SimulatedCluster, SimulatedWorkload,
     },
+    traffic::TrafficEffect,
 };
 use evenkeel_store::{Key, Resource};
 use futures::future::BoxFuture;
@@ -66,11 +66,16 @@ const MAX_PENDING: usize = 16;
 /// How long a simulation waits for a permit.
 const MAX_WAIT: Duration = Duration::from_secs(20);
 
+/// Says what would become of the requests, given the losses and the effects on templates. The traffic controller depends on this module.
+pub type TrafficForecast =
+    fn(&Scheduler, &[SimulatedCluster], &[(Key, SimulatedWorkload)]) -> Vec<(Key, TrafficEffect)>;
+
 /// Serves simulations with the scheduler of the present term, or of the standby.
 #[derive(Clone)]
 pub struct Simulations(Arc<Shared>);
 
 struct Shared {
+    forecast_traffic: TrafficForecast,
     authorizers: Authorizers,
     scheduler: RwLock<Weak<Scheduler>>,
     /// One permit for each simulation that may run. They get half of the processors.
@@ -94,9 +99,10 @@ impl Drop for Ticket {
 }
 
 impl Simulations {
-    pub fn new(authorizers: Authorizers) -> Self {
+    pub fn new(authorizers: Authorizers, forecast_traffic: TrafficForecast) -> Self {
         let processors = std::thread::available_parallelism().map_or(1, usize::from);
         Self(Arc::new(Shared {
+            forecast_traffic,
             authorizers,
             scheduler: RwLock::default(),
             running: Arc::new(Semaphore::new((processors / 2).max(1))),
@@ -352,7 +358,7 @@ impl Simulations {
         let effects = run::simulate(scheduler, &mut assumed, SIMULATION)?;
         let mut traffic = Vec::new();
         let mut hides_lost_requests = false;
-        for (key, effect) in traffic::effects(scheduler, &assumed, &effects) {
+        for (key, effect) in (self.0.forecast_traffic)(scheduler, &assumed.losses, &effects) {
             if self.may_get(user, &key.resource, key.namespace(), key.name()) {
                 traffic.push(effect);
             } else {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use evenkeel_planner::observe::copy::available_pods;
 use evenkeel_shared::{
     condition,
-    simulation::SimulatedWorkload,
+    simulation::{SimulatedCluster, SimulatedWorkload},
     traffic::{AVAILABLE, DNSZone, GlobalEndpoint, GlobalEndpointStatus, TrafficEffect},
 };
 use evenkeel_store::{Key, ListQuery, Scope};
@@ -16,11 +16,8 @@ use evenkeel_traffic::{
     zone::Refusal,
 };
 
-use super::assumptions::Assumptions;
-use crate::{
-    propagation::{Scheduler, decode, template_entry, templates_behind},
-    traffic::{self, sites},
-};
+use super::sites;
+use crate::propagation::{Scheduler, template_entry, templates_behind};
 
 /// The fleet after the simulated change.
 struct Outlook<'a> {
@@ -31,12 +28,12 @@ struct Outlook<'a> {
 }
 
 /// Returns the GlobalEndpoints whose shares would change, or whose requests would be lost.
-pub(super) fn effects(
+pub fn effects(
     scheduler: &Scheduler,
-    assumed: &Assumptions,
+    losses: &[SimulatedCluster],
     workloads: &[(Key, SimulatedWorkload)],
 ) -> Vec<(Key, TrafficEffect)> {
-    let lost = assumed.losses.iter().filter(|cluster| cluster.lost);
+    let lost = losses.iter().filter(|cluster| cluster.lost);
     let mut outlook = Outlook {
         scheduler,
         moved: workloads
@@ -46,25 +43,21 @@ pub(super) fn effects(
         lost: lost.map(|cluster| cluster.name.as_str()).collect(),
         is_cut_off: false,
     };
-    let inputs = &scheduler.inputs;
-    let (ready, all) = inputs.fleet.ready_counts();
     let newly_lost = outlook
         .lost
         .iter()
         .filter(|name| outlook.is_ready_now(name))
         .count();
-    outlook.is_cut_off = inputs
-        .eviction_gate
-        .is_unhealthy(ready.saturating_sub(newly_lost), all);
+    outlook.is_cut_off = scheduler.is_cut_off_without(newly_lost);
 
-    let listing = inputs.store.list(
-        &Scope::all(traffic::endpoints()),
+    let listing = scheduler.store().list(
+        &Scope::all(super::endpoints()),
         &ListQuery::default(),
         &|_| true,
     );
     let mut effects = Vec::new();
     for object in listing.map_or_default(|listing| listing.objects) {
-        if let Ok(endpoint) = decode::<GlobalEndpoint>(&object.json)
+        if let Ok(endpoint) = serde_json::from_slice::<GlobalEndpoint>(&object.json)
             && let Some(effect) = outlook.effect(&endpoint)
         {
             effects.push((object.key.clone(), effect));
@@ -75,7 +68,7 @@ pub(super) fn effects(
 
 impl Outlook<'_> {
     fn is_ready_now(&self, cluster: &str) -> bool {
-        let summary = self.scheduler.inputs.fleet.get(cluster);
+        let summary = self.scheduler.fleet().get(cluster);
         summary.is_some_and(|cluster| cluster.view.ready && !cluster.terminating)
     }
 
@@ -143,9 +136,9 @@ impl Outlook<'_> {
                 prospect.readiness = Readiness::Unknown;
             }
         }
-        let zone: Option<DNSZone> = traffic::read(
+        let zone: Option<DNSZone> = super::read(
             self.scheduler.store(),
-            &Key::new(traffic::zones(), None, &status.zone),
+            &Key::new(super::zones(), None, &status.zone),
         );
         let zone = zone.as_ref();
         let inputs = Inputs {
