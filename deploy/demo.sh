@@ -192,11 +192,10 @@ mkdir "$work/bin"
 ln -s "$(realpath "$bin/evenkeel-control-plane")" "$work/bin/kubectl-evenkeel"
 
 # Judged faster than by default, so that the demo need not be waited for.
-hub_timings=(--cluster-monitor-period=1s --cluster-monitor-grace-period=8s)
+hub_timings=(--cluster-monitor-period=1s --cluster-monitor-grace-period=8s --cluster-status-update-frequency=2s
+    --cluster-failure-threshold=4s --cluster-success-threshold=4s)
 # Clusters of your own keep their workload when the demo stops an agent.
 [ -n "$kubeconfig" ] || hub_timings+=(--failover --failover-toleration=3s)
-agent_timings=(--cluster-status-update-frequency=2s --probe-timeout=1s --cluster-lease-duration=8s
-    --cluster-failure-threshold=4s --cluster-success-threshold=4s --cluster-monitor-grace-period=8s)
 
 # Where hosted clusters live: a cloud of the demo's own, which the control plane asks every second.
 cloud_address=127.0.0.1:$(free_port)
@@ -253,7 +252,7 @@ start_agent() {
     local words
     read -r -a words <<<"${joins[$1]} ${places[$1]:-}"
     start "agent-$1" "$bin/evenkeel-agent" "${words[@]}" --kubeconfig "$work/$1-agent.kubeconfig" --identity-dir "$work/identity-$1" \
-        --health-bind "127.0.0.1:$(free_port)" "${agent_timings[@]}"
+        --health-bind "127.0.0.1:$(free_port)"
 }
 
 say "Joining each cluster with its own bootstrap token"

@@ -11,6 +11,7 @@ mod collector;
 pub mod config;
 mod contact;
 mod election;
+mod fleet_timings;
 pub mod health;
 mod identity;
 mod instance;

@@ -24,10 +24,10 @@ use crate::instance;
 use crate::{
     cluster_watch::ClusterSink,
     collector::StatusCollector,
-    config::{IdentityLocation, Settings},
+    config::{IdentityLocation, Settings, Timings},
     contact::Contact,
     election::Election,
-    health, identity,
+    fleet_timings, health, identity,
     identity::{Bootstrapper, IdentityError, IdentityStore, Rejoiner},
     lease,
     lease::{ClusterLease, LeaseClient, OnRecovery},
@@ -259,7 +259,7 @@ async fn run_agent(
             bootstrapper.clone(),
             store.clone(),
             channel.clone(),
-            settings.timings.status_frequency * CA_CHECK_STATUS_PERIODS,
+            settings.timings.resolve(None).status_frequency * CA_CHECK_STATUS_PERIODS,
         ));
         let mut tasks = JoinSet::new();
         tasks.spawn(channel.clone().run_failback());
@@ -324,13 +324,25 @@ impl Membership<'_> {
             tracing::info!(cluster = self.settings.cluster, "cluster registered");
             self.readiness.set_registration(None);
             self.was_registered = true;
+            let timings = self.adopt_timings().await;
             let since = Instant::now();
             let mut tasks = JoinSet::new();
-            let cluster_state = self.spawn_tasks(&mut tasks, cluster);
-            let (name, timings) = (&self.settings.cluster, &self.settings.timings);
+            let cluster_state = self.spawn_tasks(&mut tasks, cluster, timings);
+            let name = &self.settings.cluster;
+            let other_timings = fleet_timings::wait_for_change(
+                self.channel.as_ref(),
+                &self.control,
+                &self.settings.timings,
+                timings,
+            );
             let is_displaced = tokio::select! {
                 () = instance::hold(&self.control, cluster_state.clone(), timings.lease_interval) => true,
                 () = wait_for_removal(cluster_state) => false,
+                () = other_timings => {
+                    tracing::info!("the control plane has other timings, registering again");
+                    tasks.shutdown().await;
+                    continue;
+                }
                 Some(ended) = tasks.join_next() => return Err(task_exited(ended)),
             };
             // The objects that were applied to the member are left in place.
@@ -347,6 +359,17 @@ impl Membership<'_> {
             }
             tokio::time::sleep(backoff.wait()).await;
         }
+    }
+
+    /// Returns the timings for this registration. Heartbeats must not wait for them, so after a failure the agent starts with its own.
+    async fn adopt_timings(&self) -> Timings {
+        let flags = &self.settings.timings;
+        let read = fleet_timings::read(&self.control, flags).await;
+        let timings = read.unwrap_or_else(|_| flags.resolve(None));
+        if let Some(channel) = &self.channel {
+            channel.set_reconnect_jitter(timings.reconnect_jitter());
+        }
+        timings
     }
 
     async fn register(&self) -> Result<Cluster, RegisterError> {
@@ -393,6 +416,7 @@ impl Membership<'_> {
         &self,
         tasks: &mut JoinSet<()>,
         cluster: Cluster,
+        timings: Timings,
     ) -> watch::Receiver<ClusterState> {
         let Self {
             settings,
@@ -423,18 +447,18 @@ impl Membership<'_> {
             control.clone(),
             settings.cluster.clone(),
             owner,
-            settings.timings.lease_duration,
+            timings.lease_duration,
         );
         // The Work controller retries its failed Works whenever it is told that the member is Ready.
         let announcer = ready_sender.clone();
         let lease = OnRecovery::new(lease, move || announcer.send_modify(|_| ()));
-        tasks.spawn(heartbeat(lease, settings.timings.lease_interval, metrics));
+        tasks.spawn(heartbeat(lease, timings.lease_interval, metrics));
         tasks.spawn(crate::annotations::run(
             control.clone(),
             member.clone(),
             cluster_state.subscribe(),
             self.proxy.is_some(),
-            settings.timings.status_frequency,
+            timings.status_frequency,
         ));
         if let Some(election) = self.election.clone() {
             let announcing = election.announce(control.clone(), cluster_state.subscribe());
@@ -454,7 +478,7 @@ impl Membership<'_> {
             standing: cluster_state.subscribe(),
             ready,
             topology_keys: settings.topology_keys.clone(),
-            period: settings.timings.status_frequency,
+            period: timings.status_frequency,
             metrics: readiness.metrics.member.clone(),
             memory: self.memory.clone(),
         };
@@ -462,7 +486,7 @@ impl Membership<'_> {
         let collector = StatusCollector {
             control: control.clone(),
             member: member.client().clone(),
-            timings: settings.timings.clone(),
+            timings,
             status_source,
             cluster_state,
             ready: ready_sender,

@@ -6,10 +6,11 @@ use std::collections::BTreeMap;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Taint;
 use serde::{Deserialize, Serialize};
+use serde_json::json;
 
 use crate::{well_known::TAINT_UNSCHEDULABLE, work::Work};
 
-/// On a Cluster: an [`EmergencyStop`] as JSON. Any other value pauses the cluster too.
+/// On a Cluster: its [`Stops`] as JSON. Any other value pauses the cluster too.
 pub const PAUSED_ANNOTATION: &str = "delivery.evenkeel.io/paused";
 /// On a Cluster, from a restore until its member has been compared with the store: a revision up to which nothing is lost, a
 /// slash, and a revision that tells this restore from others.
@@ -40,7 +41,7 @@ crate::wire::words! {
 }
 
 /// An administrator's order to change nothing in a cluster.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(default)]
 pub struct EmergencyStop {
     /// The user who gave the order. The API server sets it.
@@ -54,12 +55,65 @@ pub struct EmergencyStop {
 }
 
 impl EmergencyStop {
-    /// Reads the value of [`PAUSED_ANNOTATION`]. Text that is not such an object is the reason.
+    /// Returns a sentence with the author and the reason.
+    pub fn describe(&self) -> String {
+        let user = if self.user.is_empty() {
+            "An administrator"
+        } else {
+            &self.user
+        };
+        let scope = if self.fleet { " in the fleet" } else { "" };
+        match self.reason.trim_end_matches('.') {
+            "" => format!("{user} has paused all changes{scope}."),
+            reason => format!("{user} has paused all changes{scope}: {reason}."),
+        }
+    }
+}
+
+/// The stops of one cluster, oldest first. The cluster is paused until the last of them is lifted.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Stops(pub Vec<EmergencyStop>);
+
+impl Stops {
+    /// Reads the value of [`PAUSED_ANNOTATION`]: one stop, or a list of them. Any other text is the reason of one.
     pub fn parse(text: &str) -> Self {
-        serde_json::from_str(text).unwrap_or_else(|_| Self {
-            reason: text.to_owned(),
-            ..Self::default()
-        })
+        let stops = if text.starts_with('[') {
+            serde_json::from_str(text)
+        } else {
+            serde_json::from_str(text).map(|stop| vec![stop])
+        };
+        match stops {
+            Ok(stops) if !stops.is_empty() => Self(stops),
+            _ => Self(vec![EmergencyStop {
+                reason: text.to_owned(),
+                ..EmergencyStop::default()
+            }]),
+        }
+    }
+
+    /// Returns the value of [`PAUSED_ANNOTATION`], or `None` if there is no stop.
+    pub fn encode(&self) -> Option<String> {
+        match self.0.as_slice() {
+            [] => None,
+            [only] => Some(json!(only).to_string()),
+            several => Some(json!(several).to_string()),
+        }
+    }
+
+    /// Returns the stops that were ordered for the whole fleet.
+    #[must_use]
+    pub fn of_fleet(&self) -> Self {
+        Self(self.0.iter().filter(|stop| stop.fleet).cloned().collect())
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Returns a sentence for each stop.
+    pub fn describe(&self) -> String {
+        let sentences: Vec<_> = self.0.iter().map(EmergencyStop::describe).collect();
+        sentences.join(" ")
     }
 }
 
@@ -67,7 +121,7 @@ impl EmergencyStop {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Pause {
     /// An administrator has ordered it.
-    Stop(EmergencyStop),
+    Stop(Stops),
     /// The store did not know the cluster, and no administrator has uncordoned it yet.
     Unreviewed,
     /// The store has been restored, and the member has yet to be compared with it.
@@ -81,7 +135,7 @@ impl Pause {
             taint.key == TAINT_UNSCHEDULABLE && taint.value.as_deref() == Some(UNREVIEWED)
         };
         match annotations.get(PAUSED_ANNOTATION) {
-            Some(text) => Some(Self::Stop(EmergencyStop::parse(text))),
+            Some(text) => Some(Self::Stop(Stops::parse(text))),
             None if taints.iter().any(is_unreviewed) => Some(Self::Unreviewed),
             None => (annotations.contains_key(RESTORED_ANNOTATION)).then_some(Self::Restored),
         }

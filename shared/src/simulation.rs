@@ -7,7 +7,7 @@ use crate::{
     cluster::ResourceList,
     field::FieldError,
     traffic::TrafficEffect,
-    wire::{object, wire},
+    wire::{object, wire, words},
 };
 
 /// The API group.
@@ -23,6 +23,18 @@ object! {
     /// PlacementSimulation asks the scheduler what would happen under some assumptions. It is answered at once, and is never stored.
     PlacementSimulation, "placementsimulations" in "placement.evenkeel.io" / "v1alpha1", ClusterResourceScope,
     PlacementSimulationSpec, PlacementSimulationStatus
+}
+
+words! {
+    /// The verdict of a simulation.
+    pub enum Survival {
+        /// Nothing would be missing.
+        Yes = "Yes",
+        /// Replicas would not run, or requests would not be answered.
+        No = "No",
+        /// Nothing that the caller may read would be missing, and the caller may not read everything.
+        Unknown = "Unknown",
+    }
 }
 
 wire! {
@@ -61,6 +73,12 @@ wire! {
         pub partial: bool,
         /// The GlobalEndpoints whose shares change, or whose requests would be lost.
         pub traffic: Vec<TrafficEffect>,
+        /// Whether everything that runs and answers now would still do so.
+        pub survives: Option<Survival>,
+        /// The replicas, requests and host names that would be missing, in words.
+        pub short_by: String,
+        /// Why the fleet would not survive, for each workload, cluster and host name.
+        pub causes: Vec<String>,
     }
 
     /// The effect on one template.

@@ -84,6 +84,18 @@ wire! {
         pub status: Option<Value>,
         /// The health of the object: `Healthy`, `Unhealthy` or `Unknown`.
         pub health: Option<Health>,
+        /// What the agent last saw of the object. It differs from the manifest until that is applied.
+        pub observed: Option<ObservedContent>,
+    }
+
+    /// The version of an object in a member cluster.
+    pub struct ObservedContent {
+        /// The images of its containers.
+        pub images: Vec<String>,
+        /// The generation of the template that it was rendered from.
+        pub template_generation: Option<i64>,
+        /// The digest of the staged revision that was last applied to it.
+        pub revision_digest: String,
     }
 
     /// Identifies a manifest of a Work.

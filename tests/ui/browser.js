@@ -30,6 +30,11 @@ export function kubectl(words, object) {
   return run("kubectl", [...options, ...(Array.isArray(words) ? words : words.split(" "))], { input: object && JSON.stringify(object) });
 }
 
+/** Runs kubectl as the administrator of a member. */
+export function inMember(name, words) {
+  return run("kubectl", ["--kubeconfig", process.env[`KUBECONFIG_${name}`], "--cache-dir", join(DATA_DIR, "kubectl"), ...words.split(" ")]);
+}
+
 export function apply(...items) {
   return kubectl("apply --validate=false -f -", { apiVersion: "v1", kind: "List", items });
 }
@@ -63,6 +68,13 @@ export async function sees(part, ...texts) {
 
 export function section(page, title) {
   return page.locator("section", { has: page.getByRole("heading", { name: title, level: 2 }) });
+}
+
+/** Presses a button with the keyboard, once the last action has ended. */
+export async function press(part, name) {
+  const button = part.getByRole("button", { name, exact: true });
+  await button.and(part.locator(':not([aria-disabled="true"])')).waitFor();
+  await button.press("Enter");
 }
 
 export function go(page, ...parts) {

@@ -5,7 +5,7 @@ import { spawn } from "node:child_process";
 import { createServer } from "node:http";
 import { join } from "node:path";
 
-import { ask, check, eventually, kubectl, link, MARKUP, run, scenario, section, sees } from "./browser.js";
+import { ask, check, eventually, kubectl, link, MARKUP, press, run, scenario, section, sees } from "./browser.js";
 
 const { BIN_DIR, DATA_DIR, MEMBER_KUBECONFIG } = process.env;
 const taints = () => kubectl("get cluster paris -o jsonpath={.spec.taints[*].key}");
@@ -37,7 +37,7 @@ await scenario(async (open) => {
   const agent = spawn(join(BIN_DIR, program), [...flags, "--identity-dir", join(DATA_DIR, "agent"), "--health-bind=127.0.0.1:0", "--kubeconfig", MEMBER_KUBECONFIG], { stdio: "ignore" });
   agent.unref();
   process.on("exit", () => agent.kill());
-  await sees(section(page, "Wait for it"), "Ready");
+  await sees(section(page, "Wait for it"), "Active");
 
   // The API rejects markup in a label, so it is put into the response.
   await kubectl("label cluster paris note=PLACEHOLDER");
@@ -61,26 +61,24 @@ await scenario(async (open) => {
   await page.getByRole("button", { name: "Cordon", exact: true }).click();
   await sees(page, "nothing was written", "theirs:NoSchedule");
   assert.equal(await taints(), "theirs");
-  // A status update can also come between the page and the click, and a user then clicks again.
-  const clickUntil = (names, expected) =>
-    eventually(async () => {
-      for (const name of names) await page.getByRole("button", { name, exact: true }).click({ timeout: 2000 }).catch(String);
-      return taints();
-    }, expected);
-  await clickUntil(["Cordon"], "theirs cluster.karmada.io/unschedulable");
-  await page.getByRole("button", { name: "Drain…" }).click();
-  await sees(page, "Draining moves the workloads of paris");
+  await press(page, "Cordon");
+  await eventually(taints, "theirs cluster.karmada.io/unschedulable");
+  await sees(page.locator(".heading"), "Cordoned");
+  await press(page, "Drain…");
+  await sees(page, "Draining moves the workloads of paris", "No workload would move.");
   await check(page, "drain");
-  await clickUntil(["Drain…", "Drain paris"], "theirs cluster.karmada.io/unschedulable cluster.evenkeel.io/drain");
-  await sees(page, "Ready, drained");
-  await clickUntil(["Uncordon"], "theirs");
+  await press(page, "Drain paris");
+  await sees(page.locator(".heading"), /^.?Drained/);
+  await press(page, "Uncordon");
+  await eventually(taints, "theirs");
 
   const stop = () => kubectl(["get", "cluster", "paris", "-o", "jsonpath={.metadata.annotations.delivery\\.evenkeel\\.io/paused}"]);
-  await page.getByRole("button", { name: "Pause changes" }).click();
-  await page.getByRole("button", { name: "Resume…" }).click();
+  await press(page, "Pause changes…");
+  await press(page, "Pause paris");
+  await press(page, "Resume…");
   assert.match(await stop(), /"user":"[^"]/);
   await sees(page, "Nothing would change.");
-  await page.getByRole("button", { name: "Resume paris" }).click();
+  await press(page, "Resume paris");
   await eventually(stop, "");
 
   // Another origin in the same browser can neither write as the user nor frame the page.

@@ -53,7 +53,7 @@ await scenario(async (open) => {
   const viewer = await open(await link("--user=viewer"));
   await sees(section(viewer, "What needs attention"), "lisbon", "labels[team]");
   await viewer.getByRole("link", { name: "Hosted clusters" }).click();
-  await sees(viewer, "2 conflicts");
+  await sees(viewer, "Conflict", "labels[tier]");
   await check(viewer, "hosted-list");
   await viewer.getByRole("link", { name: "lisbon" }).click();
   await sees(section(viewer, "Where the spec"), "In conflict");

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 
-import { apply, ask, check, kubectl, link, scenario, section, sees } from "./browser.js";
+import { apply, ask, check, go, kubectl, link, press, scenario, section, sees } from "./browser.js";
 
 await apply({ apiVersion: "hosted.evenkeel.io/v1alpha1", kind: "FleetUpgrade", metadata: { name: "next" }, spec: { clusterSelector: {}, kubernetesVersion: "1.37", evacuate: true } });
 await kubectl("create clusterrolebinding viewers --clusterrole=view --user=viewer");
@@ -25,14 +25,18 @@ await scenario(async (open) => {
   assert.equal((await kubectl("get fleetupgrade next -o jsonpath={.status.approvals}")).trim(), "");
   await upgrade.getByRole("button", { name: "Approve stage remaining" }).click();
   await upgrade.getByRole("button", { name: "Upgrade stage remaining" }).click();
-  await sees(upgrade, "Waiting for owner", "Kept drained");
+  await sees(upgrade, "Waits for a cluster's owner", "Kept drained");
   await check(page, "upgrade");
   await upgrade.getByRole("button", { name: "Pause" }).click();
   await sees(upgrade, "These clusters stay drained");
   await upgrade.getByRole("button", { name: "Resume" }).click();
-  await sees(upgrade, "Waiting for owner");
+  await sees(upgrade, "Waits for a cluster's owner");
+  await go(page, "clusters", "m1");
+  await press(page, "Uncordon");
+  await sees(page, "a FleetUpgrade keeps cluster/m1 drained");
+  await go(page, "upgrades");
 
   await ask("upgrade");
-  await sees(upgrade, "Succeeded", "1 of 1 cluster done");
+  await sees(upgrade, "Succeeded", "1 of 1 cluster done", "m1", "is approved by evenkeel-admin");
   await sees(section(page, "Versions"), "1.37");
 });

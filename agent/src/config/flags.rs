@@ -228,7 +228,8 @@ pub struct Flags {
     #[arg(long, env = "EVENKEEL_AGENT_LEADER_ELECT", value_name = "BOOL", num_args = 0..=1, default_missing_value = "true", help_heading = "Member cluster")]
     pub leader_elect: Option<bool>,
 
-    /// Interval between health probes of the member's API server. The Cluster's status is updated if it changed [default: 10s]
+    /// Interval between health probes of the member's API server. The Cluster's status is updated if it changed. Without this flag,
+    /// the control plane's flag of the same name applies, as for the next three [default: 10s]
     #[arg(
         long,
         env = "EVENKEEL_AGENT_CLUSTER_STATUS_UPDATE_FREQUENCY",
@@ -261,7 +262,7 @@ pub struct Flags {
         help_heading = "Health checks and heartbeat"
     )]
     pub cluster_failure_threshold: Option<DurationFlag>,
-    /// Duration of the cluster's heartbeat Lease, in whole seconds. A shorter --cluster-monitor-grace-period replaces the default
+    /// Duration of the cluster's heartbeat Lease, in whole seconds. It is never longer than the control plane's grace period
     /// [default: 40s]
     #[arg(
         long,
@@ -278,7 +279,7 @@ pub struct Flags {
         help_heading = "Health checks and heartbeat"
     )]
     pub cluster_lease_renew_interval_fraction: Option<f64>,
-    /// Value of the control plane's flag of the same name. The Lease must be renewed more often than this [default: 40s]
+    /// Grace period of a control plane of 0.4.0 or earlier. A later one tells the agent its own [default: 40s]
     #[arg(
         long,
         env = "EVENKEEL_AGENT_CLUSTER_MONITOR_GRACE_PERIOD",

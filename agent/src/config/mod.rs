@@ -11,7 +11,7 @@ use evenkeel_program::{dial::Proxy, list, log_filter, text, yaml};
 use evenkeel_shared::{topology::NODE_LABELS, validate::names};
 pub use flags::{Command, DurationFlag, Flags, LogFormat};
 use http::Uri;
-pub use timings::Timings;
+pub use timings::{TimingFlags, Timings};
 
 use crate::transport::Servers;
 
@@ -95,7 +95,7 @@ pub struct Settings {
     pub serves_proxy: bool,
     pub identity: IdentityLocation,
     pub leader_elect: bool,
-    pub timings: Timings,
+    pub timings: TimingFlags,
     pub health_bind: SocketAddr,
     pub log_format: LogFormat,
     pub log_level: String,
@@ -140,6 +140,7 @@ fn invalid<T>(
 impl Settings {
     /// Validates the flags, in the order in which `--help` lists them.
     pub fn new(flags: Flags, environment: &Environment) -> Result<Self, ConfigError> {
+        let timings = TimingFlags::new(&flags)?;
         let primary = list::normalize(flags.server.unwrap_or_default());
         if primary.is_empty() {
             return Err(ConfigError::Missing {
@@ -218,21 +219,11 @@ impl Settings {
                 }
             },
         };
-        let timings = Timings::new(
-            flags.cluster_status_update_frequency,
-            flags.probe_timeout,
-            flags.cluster_success_threshold,
-            flags.cluster_failure_threshold,
-            flags.cluster_lease_duration,
-            flags.cluster_lease_renew_interval_fraction,
-            flags.cluster_monitor_grace_period,
-        )?;
         let servers = Servers {
             primary,
             fallback,
             cluster: cluster.clone(),
-            // With half an interval of reconnect jitter, the next heartbeat still arrives well within the grace period.
-            reconnect_jitter: timings.lease_interval / 2,
+            reconnect_jitter: timings.resolve(None).reconnect_jitter(),
             proxy: environment
                 .https_proxy
                 .as_ref()

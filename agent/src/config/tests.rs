@@ -31,13 +31,62 @@ fn settings(args: &[&str]) -> Result<Settings, String> {
 #[test]
 fn defaults() {
     let settings = settings(&[]).unwrap();
-    let timings = settings.timings;
+    let timings = settings.timings.resolve(None);
     assert_eq!(timings.status_frequency, Duration::from_secs(10));
     assert_eq!(timings.lease_interval, Duration::from_secs(10));
     assert_eq!(settings.health_bind.to_string(), "127.0.0.1:10357");
     assert!(
         matches!(settings.identity, IdentityLocation::Directory(d) if d == std::path::Path::new("/var/lib/evenkeel-agent/m1"))
     );
+}
+
+#[test]
+fn timings_are_the_control_planes_unless_a_flag_sets_them_and_no_flag_outlasts_its_grace_period() {
+    let fleet = evenkeel_shared::timings::FleetTimings {
+        grace_period: Duration::from_secs(8),
+        status_frequency: Duration::from_secs(2),
+        probe_timeout: Duration::from_millis(1500),
+        ..Default::default()
+    };
+    let table: [(&[&str], _, _); 6] = [
+        (&[], Some(fleet), [2000, 2000, 1500]),
+        (
+            &[
+                "--cluster-lease-duration=4m",
+                "--cluster-monitor-grace-period=5m",
+            ],
+            Some(fleet),
+            [2000, 2000, 1500],
+        ),
+        (
+            &[
+                "--cluster-lease-duration=4s",
+                "--cluster-status-update-frequency=1s",
+            ],
+            Some(fleet),
+            [1000, 1000, 500],
+        ),
+        (&["--probe-timeout=9s"], Some(fleet), [2000, 2000, 1000]),
+        (
+            &["--cluster-monitor-grace-period=8s"],
+            None,
+            [2000, 10_000, 5000],
+        ),
+        (
+            &["--cluster-status-update-frequency=5s"],
+            None,
+            [10_000, 5000, 2500],
+        ),
+    ];
+    for (flags, fleet, expected) in table {
+        let timings = settings(flags).unwrap().timings.resolve(fleet);
+        let found = [
+            timings.lease_interval,
+            timings.status_frequency,
+            timings.probe_timeout,
+        ];
+        assert_eq!(found, expected.map(Duration::from_millis), "{flags:?}");
+    }
 }
 
 #[test]
@@ -77,19 +126,6 @@ fn errors_name_the_flag_and_the_reason() {
             &["--cluster-lease-renew-interval-fraction", "1e-12"],
             "--cluster-lease-renew-interval-fraction",
             "less than 100ms",
-        ),
-        (
-            &["--cluster-lease-duration", "4m"],
-            "--cluster-lease-renew-interval-fraction",
-            "after 40s",
-        ),
-        (
-            &[
-                "--cluster-monitor-grace-period=8s",
-                "--cluster-lease-duration=40s",
-            ],
-            "--cluster-lease-renew-interval-fraction",
-            "after 8s",
         ),
         (
             &["--cluster-lease-duration", "1500ms"],
@@ -178,7 +214,10 @@ fn flags_override_the_config_file() {
     let settings = Settings::new(command.flags.merged_over(file), &environment()).unwrap();
     assert_eq!(settings.cluster, "from-flag");
     assert_eq!(settings.servers.primary[0].host(), Some("file"));
-    assert_eq!(settings.timings.probe_timeout, Duration::from_secs(2));
+    assert_eq!(
+        settings.timings.resolve(None).probe_timeout,
+        Duration::from_secs(2)
+    );
     assert!(matches!(settings.token, Some(TokenSource::Literal(_))));
 }
 

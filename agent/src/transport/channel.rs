@@ -54,7 +54,6 @@ pub(crate) struct Channel(Arc<Shared>);
 
 struct Shared {
     selector: Mutex<EndpointSelector>,
-    reconnect_jitter: Duration,
     proxy: Option<Proxy>,
     connection: RwLock<Connection>,
     readiness: Arc<Readiness>,
@@ -141,7 +140,6 @@ impl Channel {
         );
         Self(Arc::new(Shared {
             selector: Mutex::new(selector),
-            reconnect_jitter: servers.reconnect_jitter,
             proxy: servers.proxy.clone(),
             connection: RwLock::new(connection),
             readiness,
@@ -158,6 +156,10 @@ impl Channel {
             connection.cancelled.clone(),
         );
         *connection = Connection::new(credentials, server, from, cancelled, self.0.proxy.as_ref());
+    }
+
+    pub(crate) fn set_reconnect_jitter(&self, jitter: Duration) {
+        self.0.selector.lock().reconnect_jitter = jitter;
     }
 
     /// Returns a Kubernetes client that uses this channel.
@@ -202,12 +204,8 @@ impl Channel {
     /// Fails back to a preferred server whenever one is ready again. Runs until the task is aborted.
     pub(crate) async fn run_failback(self) {
         loop {
-            tokio::time::sleep(
-                self.0
-                    .reconnect_jitter
-                    .mul_f64(rand::random_range(0.5..1.5)),
-            )
-            .await;
+            let period = self.0.selector.lock().reconnect_jitter;
+            tokio::time::sleep(period.mul_f64(rand::random_range(0.5..1.5))).await;
             let preferred = self.0.selector.lock().failback_candidate(Instant::now());
             let Some((at, server)) = preferred else {
                 continue;

@@ -86,7 +86,7 @@ impl Candidate {
 #[derive(Debug)]
 pub struct EndpointSelector {
     candidates: Vec<Candidate>,
-    reconnect_jitter: Duration,
+    pub(super) reconnect_jitter: Duration,
     current: usize,
     /// The time at which the current server was selected.
     since: Instant,

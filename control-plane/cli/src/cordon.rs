@@ -21,7 +21,7 @@ pub(super) const CORDON: Taint = (TAINT_UNSCHEDULABLE, NO_SCHEDULE, None);
 pub(super) const DRAIN: Taint = (TAINT_DRAIN, NO_EXECUTE, None);
 pub(super) const CONFIRMED_DRAIN: Taint = (TAINT_DRAIN, NO_EXECUTE, Some(DRAIN_LEAVE_DATA));
 pub(super) const FORCED_DRAIN: Taint = (TAINT_DRAIN, NO_EXECUTE, Some(DRAIN_FORCE));
-const MAX_CONFLICTS: usize = 20;
+pub(super) const MAX_CONFLICTS: usize = 20;
 
 #[derive(Debug, Args)]
 pub struct ClusterFlags {
@@ -104,12 +104,6 @@ pub(crate) async fn uncordon(
     ClusterFlags { cluster, data }: &ClusterFlags,
 ) -> Result<String, Box<dyn Error>> {
     let client = data.open().await?;
-    if client.get(&format!("{CLUSTERS}/{cluster}")).await?["metadata"]["annotations"]
-        [TAINTS_ANNOTATION]
-        .is_string()
-    {
-        return Err(format!("a FleetUpgrade keeps cluster/{cluster} drained; set its spec.evacuate to false, or delete it").into());
-    }
     let is_changed = change_taints(&client, cluster, &[], &[CORDON, DRAIN]).await?;
     Ok(format!(
         "cluster/{cluster} {}uncordoned",

@@ -111,32 +111,50 @@ async fn may_leave_data(client: &AdminClient, cluster: &str) -> Result<bool, Box
     if matches!(value, Some(DRAIN_FORCE | DRAIN_LEAVE_DATA)) {
         return Ok(false);
     }
-    let mut held = bindings(client, cluster).await?;
-    let progress = progress::of_cluster((cluster, value), held.clone());
-    held.retain(|binding| {
-        let stays = matches!(
-            progress.get(&progress::description(binding)),
-            Some(Progress::Stays(_))
-        );
-        !stays && progress::is_held_by_data(binding, cluster)
-    });
+    let mut held = data_holders(client, (cluster, value)).await?;
     if held.is_empty() {
         return Ok(false);
     }
-    print(&format!(
-        "These objects hold data in {cluster}. No move takes it along, and an operator may destroy it:"
-    ));
-    for binding in &held {
-        print(&format!("  {}", progress::description(binding)));
+    loop {
+        print(&format!(
+            "These objects hold data in {cluster}. No move takes it along, and an operator may destroy it:"
+        ));
+        for object in &held {
+            print(&format!("  {object}"));
+        }
+        if !std::io::stdin().is_terminal() {
+            return Ok(false);
+        }
+        super::approve::confirm(
+            "Move them, and start their replacements without their data?",
+            "",
+        )?;
+        // The answer is about the objects that were shown, and a user may have taken long over it.
+        let now = data_holders(client, (cluster, value)).await?;
+        if now.iter().all(|object| held.contains(object)) {
+            return Ok(true);
+        }
+        print("The list has changed in the meantime.");
+        held = now;
     }
-    if !std::io::stdin().is_terminal() {
-        return Ok(false);
+}
+
+/// Names the objects that a drain would part from their data.
+async fn data_holders(
+    client: &AdminClient,
+    drain @ (cluster, _): Drain<'_>,
+) -> Result<Vec<String>, AdminClientError> {
+    let all = bindings(client, cluster).await?;
+    let progress = progress::of_cluster(drain, all.clone());
+    let mut holders = Vec::new();
+    for binding in &all {
+        let object = progress::description(binding);
+        let stays = matches!(progress.get(&object), Some(Progress::Stays(_)));
+        if !stays && progress::is_held_by_data(binding, cluster) {
+            holders.push(object);
+        }
     }
-    super::approve::confirm(
-        "Move them, and start their replacements without their data?",
-        "",
-    )?;
-    Ok(true)
+    Ok(holders)
 }
 
 /// Prints each change, and returns the last line.

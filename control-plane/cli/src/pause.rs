@@ -1,16 +1,19 @@
 //! The emergency stop: the `pause` and `resume` commands.
 
-use std::error::Error;
+use std::{error::Error, fmt::Display};
 
 use clap::Args;
-use evenkeel_explain::pending::Change;
+use evenkeel_control_plane_reports::stops::{ResumePlan, StopWrite};
 use evenkeel_shared::pause::{EmergencyStop, PAUSED_ANNOTATION};
 use futures::StreamExt as _;
-use http::Method;
+use http::{Method, StatusCode};
 use serde_json::{Value, json};
 
 use crate::{
-    remote::{AdminClient, CLUSTERS, Connection, REQUEST_TIMEOUT, cluster_name, text},
+    cordon::MAX_CONFLICTS,
+    remote::{
+        AdminClient, AdminClientError, CLUSTERS, Connection, REQUEST_TIMEOUT, cluster_name, text,
+    },
     reports,
 };
 
@@ -30,10 +33,11 @@ pub struct PauseFlags {
 
 #[derive(Debug, Args)]
 pub struct ResumeFlags {
-    /// The clusters [default: all that are paused]
+    /// The clusters. A stop of the fleet is lifted first, then your own, and then a colleague's [default: all, without the stops that
+    /// colleagues have ordered for single clusters]
     #[arg(value_name = "CLUSTER", value_parser = cluster_name)]
     pub clusters: Vec<String>,
-    /// List what would change in each member, deletions and shrinks first, and resume nothing
+    /// List the stops and what would change in each member and cloud, deletions and shrinks first, and resume nothing
     #[arg(long, env = "EVENKEEL_RESUME_DRY_RUN")]
     pub dry_run: bool,
     #[command(flatten)]
@@ -48,34 +52,20 @@ pub(super) async fn patch_all(
 ) -> Result<(), Box<dyn Error>> {
     let requests = futures::stream::iter(paths)
         .map(|path| client.call(Method::PATCH, path, Some(patch), REQUEST_TIMEOUT));
-    let results: Vec<_> = requests.buffered(CONCURRENT_REQUESTS).collect().await;
+    report_failures(requests.buffered(CONCURRENT_REQUESTS).collect().await)
+}
+
+fn report_failures<T, E: Display>(results: Vec<Result<T, E>>) -> Result<(), Box<dyn Error>> {
+    let total = results.len();
     let failures: Vec<_> = results.into_iter().filter_map(Result::err).collect();
     match failures.first() {
         Some(first) => Err(format!(
-            "{} of {} objects were not changed, and the others were: {first}",
-            failures.len(),
-            paths.len()
+            "{} of {total} objects were not changed, and the others were: {first}",
+            failures.len()
         )
         .into()),
         None => Ok(()),
     }
-}
-
-async fn annotate(
-    client: &AdminClient,
-    clusters: &[String],
-    value: Option<String>,
-) -> Result<(), Box<dyn Error>> {
-    let paths: Vec<_> = clusters
-        .iter()
-        .map(|name| format!("{CLUSTERS}/{name}"))
-        .collect();
-    patch_all(
-        client,
-        &paths,
-        &json!({"metadata": {"annotations": {PAUSED_ANNOTATION: value}}}),
-    )
-    .await
 }
 
 pub(crate) async fn pause(flags: &PauseFlags) -> Result<String, Box<dyn Error>> {
@@ -93,33 +83,81 @@ pub(crate) async fn pause(flags: &PauseFlags) -> Result<String, Box<dyn Error>> 
     if clusters.is_empty() {
         return Err("the fleet has no cluster to pause".into());
     }
-    annotate(&client, &clusters, Some(json!(stop).to_string())).await?;
+    let paths: Vec<_> = clusters
+        .iter()
+        .map(|name| format!("{CLUSTERS}/{name}"))
+        .collect();
+    // The server adds the stop to those that a cluster has.
+    let patch = json!({"metadata": {"annotations": {PAUSED_ANNOTATION: json!(stop).to_string()}}});
+    patch_all(&client, &paths, &patch).await?;
     Ok(format!(
         "{} cluster(s) paused. `resume --dry-run` lists the changes that wait.",
         clusters.len()
     ))
 }
 
+/// Carries out one write of a plan, unless somebody has changed the cluster's stops since.
+async fn lift(client: &AdminClient, write: &StopWrite) -> Result<(), Box<dyn Error>> {
+    let path = format!("{CLUSTERS}/{}", write.cluster);
+    for _ in 0..MAX_CONFLICTS {
+        let cluster = client.get(&path).await?;
+        let metadata = &cluster["metadata"];
+        if metadata["annotations"][PAUSED_ANNOTATION] != write.before {
+            return Err(format!(
+                "the stops of {} have just changed; run the command again",
+                write.cluster
+            )
+            .into());
+        }
+        let patch = json!({"metadata": {"resourceVersion": metadata["resourceVersion"], "annotations": {PAUSED_ANNOTATION: write.after}}});
+        match client
+            .call(Method::PATCH, &path, Some(&patch), REQUEST_TIMEOUT)
+            .await
+        {
+            Ok(_) => return Ok(()),
+            Err(AdminClientError::Rejected {
+                code: StatusCode::CONFLICT,
+                ..
+            }) => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Err(format!(
+        "the Cluster {} keeps changing; run the command again",
+        write.cluster
+    )
+    .into())
+}
+
 pub(crate) async fn resume(flags: &ResumeFlags) -> Result<String, Box<dyn Error>> {
     let client = flags.data.open().await?;
-    let paused = |one: &Value| {
-        one["metadata"]["annotations"][PAUSED_ANNOTATION]
-            .is_string()
-            .then(|| text(one, "/metadata/name").to_owned())
-    };
-    let mut clusters = client.list(CLUSTERS, paused).await?;
-    if let Some(name) = flags.clusters.iter().find(|name| !clusters.contains(name)) {
-        return Err(format!("no paused cluster is named {name}").into());
-    }
-    clusters.retain(|name| flags.clusters.is_empty() || flags.clusters.contains(name));
-    if clusters.is_empty() {
-        return Ok("No cluster is paused.".to_owned());
+    let clusters = flags.clusters.join(",");
+    let parameters = [
+        ("clusters", clusters.as_str()),
+        ("writesOnly", if flags.dry_run { "false" } else { "true" }),
+    ];
+    let (_, plan): (_, ResumePlan) = reports::fetch(&client, "resume", &parameters).await?;
+    if plan.writes.is_empty() {
+        if plan.remaining.is_empty() {
+            return Ok("No cluster is paused.".to_owned());
+        }
+        let stops = reports::text::stops(&plan).join("\n");
+        return Err(format!(
+            "only others have paused clusters; to lift their stops, name the clusters\n{stops}"
+        )
+        .into());
     }
     if flags.dry_run {
-        let (_, mut changes): (_, Vec<Change>) = reports::fetch(&client, "pending", &[]).await?;
-        changes.retain(|change| clusters.contains(&change.cluster));
-        return Ok(reports::text::changes(&changes));
+        return Ok(reports::text::resume(&plan));
     }
-    annotate(&client, &clusters, None).await?;
-    Ok(format!("{} cluster(s) resumed.", clusters.len()))
+    let writes = futures::stream::iter(&plan.writes).map(|write| lift(&client, write));
+    report_failures(writes.buffered(CONCURRENT_REQUESTS).collect().await)?;
+    let mut lines = reports::text::stops(&plan);
+    let resumed = plan
+        .writes
+        .iter()
+        .filter(|write| write.after.is_none())
+        .count();
+    lines.push(format!("{resumed} cluster(s) resumed."));
+    Ok(lines.join("\n"))
 }

@@ -135,7 +135,7 @@ pub(crate) async fn confirm(flags: &ConfirmFlags) -> Result<String, Box<dyn Erro
     }
     if flags.dry_run {
         let (_, mut changes): (_, Vec<Change>) =
-            reports::fetch(&client, "pending", &[("confirmed", "true")]).await?;
+            reports::fetch(&client, "unconfirmed", &[]).await?;
         changes.retain(is_meant);
         return Ok(reports::text::changes(&changes));
     }

@@ -4,14 +4,9 @@ use std::{collections::BTreeSet, error::Error, time::Duration};
 
 use clap::{Args, ValueEnum};
 use evenkeel_placement::decision::cells::{REGION, ZONE};
-use evenkeel_planner::objects::quota;
-use evenkeel_render::text::full_name;
-use evenkeel_shared::{
-    cluster::ResourceList,
-    simulation::{
-        Domain, Losses, PlacementSimulation, PlacementSimulationSpec, PlacementSimulationStatus,
-        SimulatedWorkload,
-    },
+use evenkeel_shared::simulation::{
+    Domain, Losses, PlacementSimulation, PlacementSimulationSpec, PlacementSimulationStatus,
+    Survival,
 };
 use http::{Method, StatusCode};
 use serde_json::{Value, json};
@@ -160,72 +155,6 @@ async fn simulate(
     }
 }
 
-fn format_amounts(amounts: &ResourceList) -> String {
-    amounts
-        .iter()
-        .map(|(name, amount)| format!("{name}={amount}"))
-        .collect::<Vec<_>>()
-        .join(", ")
-}
-
-/// Returns whether a loss takes anything from a workload. One that waits already may only gain by it, and still lack replicas.
-fn is_harmed(workload: &SimulatedWorkload, status: &PlacementSimulationStatus) -> bool {
-    workload.before.iter().any(|had| {
-        status.clusters.iter().any(|lost| lost.name == had.name)
-            || (workload.after.iter())
-                .all(|has| has.name != had.name || has.replicas < had.replicas)
-    })
-}
-
-/// Returns by how much the fleet falls short, and why. Both are empty if it survives.
-fn shortfall(status: &PlacementSimulationStatus) -> (String, Vec<String>) {
-    let (mut replicas, mut amounts, mut causes) = (0, ResourceList::new(), Vec::new());
-    for workload in status
-        .workloads
-        .iter()
-        .filter(|workload| workload.unplaced_replicas > 0 && is_harmed(workload, status))
-    {
-        replicas += workload.unplaced_replicas;
-        quota::add(&mut amounts, &workload.unplaced_requests);
-        let name = full_name(&workload.resource.namespace, &workload.resource.name);
-        causes.push(format!(
-            "{} {name} lacks {} replica(s): {}",
-            workload.resource.kind, workload.unplaced_replicas, workload.message
-        ));
-    }
-    for cluster in status
-        .clusters
-        .iter()
-        .filter(|cluster| !cluster.shortfall.is_empty())
-    {
-        quota::add(&mut amounts, &cluster.shortfall);
-        causes.push(format!(
-            "The remaining nodes of cluster {} lack {}.",
-            cluster.name,
-            format_amounts(&cluster.shortfall)
-        ));
-    }
-    let mut parts = Vec::new();
-    if replicas > 0 {
-        parts.push(format!("{replicas} replica(s)"));
-    }
-    if !amounts.is_empty() {
-        parts.push(format_amounts(&amounts));
-    }
-    let unanswered: Vec<_> = status
-        .traffic
-        .iter()
-        .filter(|effect| !effect.message.is_empty())
-        .collect();
-    if !unanswered.is_empty() {
-        parts.push(format!("{} host name(s)", unanswered.len()));
-    }
-    for effect in unanswered {
-        causes.push(format!("{}: {}", effect.hostname, effect.message));
-    }
-    (parts.join(", "), causes)
-}
-
 /// Prints a line for each loss. Returns the summary, which is an error if the fleet does not survive one.
 pub(crate) async fn run(flags: &SurvivabilityFlags) -> Result<String, Box<dyn Error>> {
     let client = flags.data.open().await?;
@@ -249,16 +178,22 @@ pub(crate) async fn run(flags: &SurvivabilityFlags) -> Result<String, Box<dyn Er
     let (mut failed, mut is_partial) = (0, false);
     for (level, name) in &domains {
         let status = simulate(&client, *level, name).await?;
-        let (short_by, causes) = shortfall(&status);
+        let causes = &status.causes;
+        let verdict = match status.survives {
+            Some(Survival::Yes) => "yes",
+            Some(Survival::No) => "NO",
+            Some(_) => "unknown",
+            None => return Err("the control plane is too old for this command".into()),
+        };
         let moved = status
             .workloads
             .iter()
             .filter(|workload| workload.before != workload.after)
             .count();
         print(format!(
-            "{:<8}  {name:<width$}  {:<8}  {moved:<5}  {short_by}",
+            "{:<8}  {name:<width$}  {verdict:<8}  {moved:<5}  {}",
             level.key(),
-            if causes.is_empty() { "yes" } else { "NO" }
+            status.short_by
         ));
         causes
             .iter()

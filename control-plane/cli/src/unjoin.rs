@@ -138,7 +138,7 @@ pub(crate) async fn run(flags: &UnjoinFlags) -> Result<String, Box<dyn Error>> {
     }
     if warnings(&client, &cluster).await? > warned_before {
         print(&format!(
-            "WARNING: the agent stopped before it had cleaned up, so objects may be left in the member; they have the label {}=true",
+            "WARNING: the removal did not wait for the agent to finish, which was slow or away, so objects may be left in the member; they have the label {}=true",
             well_known::MANAGED_LABEL
         ));
     }

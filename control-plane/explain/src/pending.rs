@@ -92,16 +92,19 @@ impl Change {
             .held
             .as_ref()
             .and_then(|held| held.images_before.as_ref());
-        let running = held.map_or_else(|| images(current), |before| before.join(","));
+        let seen = work::observed(current).map(|observed| &observed.images);
+        let running = seen
+            .or(held)
+            .map_or_else(|| images(current), |before| before.join(","));
         match (running, images(next)) {
             (from, to) if from != to => details.push(format!("image {from} -> {to}")),
-            (_, to) if is_unapplied(current) && !to.is_empty() => {
+            (_, to) if seen.is_none() && is_unapplied(current) && !to.is_empty() => {
                 details.push(format!("image {to}"));
             }
             _ => {}
         }
-        if is_unapplied(current) {
-            details.push("the member has something else".to_owned());
+        if is_unapplied(current) && details.is_empty() {
+            details.push("its manifest is applied again".to_owned());
         }
         let shrinks = counts.is_some_and(|(from, to)| to < from);
         let effect = if shrinks {

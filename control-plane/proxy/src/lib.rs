@@ -148,7 +148,7 @@ impl Relay for Proxy {
                     && matches!(attributes.verb.as_str(), "get" | "list")
             }
             ("", "v1", "pods") => is_aliased && fleet::claims(&self.store, attributes),
-            _ => false,
+            _ => is_aliased && fleet::MemberKind::of(attributes).is_some(),
         }
     }
 

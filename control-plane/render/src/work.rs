@@ -2,8 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use evenkeel_interpreter::builtin;
-use evenkeel_shared::{delivery::AUTHORSHIP_ANNOTATION, well_known, work::Work};
+use evenkeel_interpreter::{Interpreter, builtin};
+use evenkeel_shared::{
+    delivery::AUTHORSHIP_ANNOTATION,
+    well_known,
+    work::{ObservedContent, Work},
+};
 use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};
 
@@ -49,14 +53,18 @@ pub fn template_generation(work: &Work) -> Option<i64> {
 
 /// Returns the images of the containers in a Work's pod template.
 pub fn images(work: &Work) -> Vec<String> {
-    let manifest = work.spec.workload.manifests.first().unwrap_or(&Value::Null);
-    let containers = manifest["spec"]["template"]["spec"]["containers"].as_array();
-    containers
-        .into_iter()
-        .flatten()
-        .filter_map(|container| container["image"].as_str())
-        .map(str::to_owned)
-        .collect()
+    let manifest = work.spec.workload.manifests.first();
+    manifest.map_or_default(Interpreter::images)
+}
+
+/// Returns what the agent last saw of a Work's object. Karmada's agent and that of 0.4.0 do not say.
+pub fn observed(work: &Work) -> Option<&ObservedContent> {
+    work.status
+        .as_ref()?
+        .manifest_statuses
+        .first()?
+        .observed
+        .as_ref()
 }
 
 /// Removes from a template what must not reach a member.

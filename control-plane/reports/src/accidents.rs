@@ -1,10 +1,8 @@
-//! Reports what an accident has left: paused clusters, leftovers in members, a second agent, and a store that takes no writes. Also lists
-//! what would change when clusters resume or workloads are confirmed.
+//! Reports what an accident has left: leftovers in members, Works that await a confirmation, a second agent, and a store that takes no
+//! writes.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use evenkeel_api::status::StatusError;
-use evenkeel_control_plane_workloads::traffic;
 use evenkeel_explain::pending;
 use evenkeel_planner::{memory::TrackedWork, objects::binding};
 use evenkeel_shared::{
@@ -12,7 +10,7 @@ use evenkeel_shared::{
     holdings::{self, Holdings, Leftover},
     moves::{DELETION_ANNOTATION, Deletion},
     names::{self, execution_namespace},
-    pause::{CONFIRMATION_CAUSE_ANNOTATION, CONFIRMATION_LABEL, Confirmation, Pause},
+    pause::{CONFIRMATION_CAUSE_ANNOTATION, CONFIRMATION_LABEL, Confirmation},
     well_known::{BINDING_NAME_ANNOTATION, CLUSTER_BINDING_NAME_ANNOTATION},
 };
 use evenkeel_store::{Key, ListQuery, Object, Resource, Scope, Store};
@@ -25,10 +23,8 @@ use crate::{
 
 /// How long the report of a second agent counts. It is repeated every minute.
 const DUPLICATE_SECONDS: i64 = 180;
-/// The most clusters that one problem names.
-const MAX_NAMES: usize = 10;
 
-fn works() -> Resource {
+pub(super) fn works() -> Resource {
     Resource::new("work.karmada.io", "works")
 }
 
@@ -43,7 +39,7 @@ fn problem(kind: &str, name: &str, state: &str, message: String, next_step: Stri
     }
 }
 
-/// Returns the problems that a user may see. Everyone learns of a pause and of a failing store, since their edits wait.
+/// Returns the problems that a user may see. Everyone learns of a failing store, since their edits wait.
 pub(super) fn problems(reader: &Reader<'_>, namespace: &str, now: Timestamp) -> Vec<Problem> {
     let store = &reader.reports.census.store;
     let mut problems = Vec::from_iter(store.write_failure().map(|why| Problem {
@@ -74,7 +70,6 @@ pub(super) fn problems(reader: &Reader<'_>, namespace: &str, now: Timestamp) -> 
         ));
     }
     problems.extend(super::credentials::problems(reader, namespace));
-    problems.extend(pauses(reader, may_list_clusters));
     if may_list_clusters {
         problems.extend(duplicates(reader, now));
     }
@@ -85,50 +80,6 @@ pub(super) fn problems(reader: &Reader<'_>, namespace: &str, now: Timestamp) -> 
         problems.extend(found);
     }
     problems
-}
-
-/// Returns one problem for each order or cause by which clusters are paused.
-fn pauses(reader: &Reader<'_>, shows_names: bool) -> Vec<Problem> {
-    let (fleet, mut groups) = (&reader.reports.clusters, BTreeMap::new());
-    for name in fleet.names() {
-        let (state, cause, next_step, since) = match fleet.get(&name).and_then(|one| one.pause()) {
-            None => continue,
-            Some(Pause::Stop(stop)) => {
-                let reason = if stop.reason.is_empty() { String::new() } else { format!(": {}", stop.reason) };
-                ("Paused", format!("{} has paused all changes{reason}.", stop.user),
-                    "kubectl evenkeel resume --dry-run lists what would change".to_owned(), stop.since)
-            }
-            Some(Pause::Unreviewed) => ("Unreviewed",
-                "The store did not know the cluster, so it has lost its labels and taints, and gets nothing.".to_owned(),
-                format!("Label it, and then run kubectl evenkeel uncordon {name}"), None),
-            Some(Pause::Restored) => ("Restored",
-                "The store has been restored, and nothing changes until the agents have reported what they have.".to_owned(),
-                "Wait a minute. kubectl evenkeel doctor checks an agent that does not report".to_owned(), None),
-        };
-        let group = groups
-            .entry((state, cause, next_step))
-            .or_insert((since, Vec::new()));
-        group.1.push(name.to_string());
-    }
-    let describe = |((state, cause, next_step), (since, names)): (
-        (&str, String, String),
-        (_, Vec<String>),
-    )| {
-        let name = match names.len() {
-            count if count == fleet.len() && state != "Unreviewed" => "all".to_owned(),
-            count if shows_names && count <= MAX_NAMES => names.join(","),
-            count => format!("{count} of {}", fleet.len()),
-        };
-        Problem {
-            since,
-            ..problem("Clusters", &name, state, cause, next_step)
-        }
-    };
-    groups
-        .into_iter()
-        .filter(|((state, ..), _)| shows_names || *state != "Unreviewed")
-        .map(describe)
-        .collect()
 }
 
 fn duplicates(reader: &Reader<'_>, now: Timestamp) -> Vec<Problem> {
@@ -258,7 +209,7 @@ fn of_leftover(store: &Store, cluster: &str, leftover: &Leftover) -> Option<Prob
     })
 }
 
-fn list_works(
+pub(super) fn list_works(
     store: &Store,
     is_wanted: &(dyn Fn(&Object) -> bool + Sync),
 ) -> Vec<(String, TrackedWork)> {
@@ -275,7 +226,7 @@ fn list_works(
         .collect()
 }
 
-fn has_confirmation(work: &Object) -> bool {
+pub(super) fn has_confirmation(work: &Object) -> bool {
     (work.attributes.labels.iter()).any(|(key, _)| &**key == CONFIRMATION_LABEL)
 }
 
@@ -310,64 +261,4 @@ fn unbound_confirmations(store: &Store) -> Vec<Problem> {
         .into_iter()
         .filter_map(of_work)
         .collect()
-}
-
-/// Lists what would change in members and in DNS, deletions and shrinks first: if the paused clusters resumed, or with `confirmed` if all Works
-/// were confirmed.
-pub(super) fn pending_changes(
-    reader: &Reader<'_>,
-    confirmed: bool,
-    now: Timestamp,
-) -> Result<Vec<pending::Change>, StatusError> {
-    if !reader.may("list", &works(), "", "") {
-        return Err(StatusError::forbidden(
-            "work.karmada.io",
-            "works",
-            "",
-            "the list of pending changes needs the right to list all Works",
-        ));
-    }
-    let fleet = &reader.reports.clusters;
-    let paused: BTreeSet<_> = (fleet.names().into_iter())
-        .filter(|name| fleet.get(name).is_some_and(|one| one.pause().is_some()))
-        .collect();
-    let resumed = |cluster: &str| !confirmed && paused.contains(cluster);
-    let scheduler = reader.scheduler()?;
-    let mut changes = scheduler.pending_changes(&resumed, confirmed, now);
-    let is_wanted = |work: &Object| {
-        if has_confirmation(work) {
-            confirmed
-        } else {
-            work.key
-                .namespace()
-                .and_then(names::cluster_of_namespace)
-                .is_some_and(resumed)
-        }
-    };
-    let stored = list_works(&reader.reports.census.store, &is_wanted);
-    changes.extend(
-        stored
-            .iter()
-            .filter_map(|(cluster, work)| pending::of_work(cluster, work)),
-    );
-    // Of two changes to one Work, the more harmful one is listed.
-    changes.sort_by_key(|change| change.effect);
-    let mut seen = BTreeSet::new();
-    changes.retain(|change| seen.insert((change.cluster.clone(), change.work.clone())));
-    if !confirmed {
-        let mut records = traffic::pending::changes(&scheduler);
-        records.retain(|change| {
-            reader.may(
-                "get",
-                &traffic::endpoints(),
-                &change.namespace,
-                &change.name,
-            )
-        });
-        changes.extend(records);
-    }
-    changes.sort_by(|one, other| {
-        (one.effect, &one.cluster, &one.work).cmp(&(other.effect, &other.cluster, &other.work))
-    });
-    Ok(changes)
 }

@@ -12,7 +12,9 @@ use serde_json::Value;
 
 use crate::{
     Reader,
-    census::Summary,
+    coverage::Coverage,
+    listing,
+    search::Search,
     status,
     workload::{Workload, WorkloadReport},
 };
@@ -27,6 +29,7 @@ pub struct Application {
     templates: Vec<Template>,
     /// The number of templates that are left out.
     omitted: usize,
+    coverage: Coverage,
 }
 
 #[derive(Debug, Serialize)]
@@ -94,33 +97,11 @@ impl Relations {
     }
 }
 
-/// Returns the templates that have all of some labels, as `KIND/NAMESPACE/NAME`. `labels` is a list such as `team=shop,tier=web`.
-pub(super) fn labelled(reader: &Reader<'_>, namespace: &str, labels: &str) -> Vec<String> {
-    let (census, table) = (
-        &reader.reports.census,
-        reader.reports.census.registry.table(),
-    );
-    let matching = |one: Arc<Summary>| {
-        let resource = table.find_kind(&one.group, &one.kind)?.resource();
-        let key = Key::new(
-            resource,
-            Some(&*one.namespace).filter(|name| !name.is_empty()),
-            &one.name,
-        );
-        let own = &census.store.get(&key)?.attributes.labels;
-        let has = |label: &str| {
-            own.iter()
-                .any(|(key, value)| label.split_once('=') == Some((key, value)))
-        };
-        (labels.split(',').all(has) && reader.may("get", &key.resource, &one.namespace, &one.name))
-            .then(|| format!("{}/{}/{}", one.kind, one.namespace, one.name))
-    };
-    (status::visible(reader, namespace, clock::now()).into_iter())
-        .filter_map(matching)
-        .collect()
-}
-
-pub(super) fn report(reader: &Reader<'_>, namespace: &str) -> Result<Application, StatusError> {
+pub(super) fn report(
+    reader: &Reader<'_>,
+    namespace: &str,
+    search: &Search,
+) -> Result<Application, StatusError> {
     if namespace.is_empty() {
         return Err(StatusError::bad_request(
             "the parameter namespace is required",
@@ -134,6 +115,8 @@ pub(super) fn report(reader: &Reader<'_>, namespace: &str) -> Result<Application
         status::require_scope(reader, namespace)?;
     }
     reader.scheduler()?;
+    let may_read_all = listing::retain_matches(reader, &mut all, search)
+        && status::may_read_all(reader, namespace);
     all.sort_by_key(|one| {
         (
             !one.state.needs_person(),
@@ -172,5 +155,15 @@ pub(super) fn report(reader: &Reader<'_>, namespace: &str) -> Result<Application
             .map(|user| user.report.summary.binding.clone());
         templates[at].used_by = users.filter(|binding| !binding.is_empty()).collect();
     }
-    Ok(Application { templates, omitted })
+    if !search.is_empty() {
+        // A match is listed by itself, and not folded beneath a workload.
+        for template in &mut templates {
+            template.used_by.clear();
+        }
+    }
+    Ok(Application {
+        templates,
+        omitted,
+        coverage: Coverage::of(may_read_all, omitted > 0),
+    })
 }

@@ -28,18 +28,25 @@ use http_body_util::{BodyExt as _, Full};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::{Reader, census::bindings};
+use crate::{
+    Reader,
+    census::bindings,
+    coverage::{Coverage, version_of},
+};
 
+const BLOCKS: &str = "would block the drain";
 /// The replicas whose claims a row names.
 const MAX_NAMED_REPLICAS: i32 = 20;
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct DrainPlan {
-    /// The workloads, and then the objects without pods.
+    /// What blocks the drain, then the other workloads, and then the objects without pods.
     pub rows: Vec<Row>,
     pub traffic: Vec<TrafficEffect>,
     pub notes: Vec<String>,
+    pub coverage: Coverage,
+    pub version: String,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -54,6 +61,8 @@ pub struct Row {
     pub plan: String,
     /// Whether it leaves only after a confirmation, because it holds data in the cluster.
     pub holds_data: bool,
+    /// Whether the drain would not end because of it.
+    pub blocks: bool,
 }
 
 /// Says what a drain would do to one object that is in the cluster. With `is_direct`, the object does not wait for its replacement.
@@ -71,7 +80,7 @@ fn describe(effect: &SimulatedWorkload, cluster: &str, is_forced: bool, is_direc
         return "would leave after the objects that need it".to_owned();
     }
     if stays || (is_blocked && (!is_forced || effect.needs_user)) {
-        return format!("would block the drain: {message}");
+        return format!("{BLOCKS}: {message}");
     }
     if is_blocked {
         return format!("would be deleted without a replacement: {message}");
@@ -94,7 +103,7 @@ fn describe(effect: &SimulatedWorkload, cluster: &str, is_forced: bool, is_direc
         (gaining, 0) if message.is_empty() => format!("would move to {gaining}"),
         (gaining, 0) => format!("would move to {gaining}. {message}"),
         _ if effect.reason == "InsufficientCapacity" && !is_forced && !is_direct => {
-            format!("would block the drain: {message}")
+            format!("{BLOCKS}: {message}")
         }
         (gaining, unplaced) => {
             format!("would move to {gaining}, and lose {unplaced} replica(s): {message}")
@@ -107,13 +116,13 @@ fn describe_unchanged(progress: Progress) -> String {
         Progress::Stays(why) => format!("would stay, because {why}"),
         Progress::Follows => "would leave after the workloads that may need it".to_owned(),
         Progress::Leaving(Stage::NotEvicted, _) => {
-            "would block the drain: it cannot be scheduled again".to_owned()
+            format!("{BLOCKS}: it cannot be scheduled again")
         }
         Progress::Leaving(Stage::Underway, state) => {
             format!("is leaving already: {state}")
         }
         Progress::Leaving(Stage::Tolerated | Stage::Unconfirmed | Stage::Blocked, state) => {
-            format!("would block the drain: {state}")
+            format!("{BLOCKS}: {state}")
         }
     }
 }
@@ -320,11 +329,12 @@ fn tabulate(
         .iter()
         .map(|one| (progress::description(one), one))
         .collect();
-    let row = |object: &str, plan| {
+    let row = |object: &str, plan: String| {
         (
             object.to_owned(),
             Row {
                 object: object.to_owned(),
+                blocks: plan.contains(BLOCKS),
                 plan,
                 ..Row::default()
             },
@@ -393,9 +403,10 @@ fn tabulate(
     }
     let mut rows: Vec<_> = rows.into_values().collect();
     rows.sort_by_key(|row| {
-        known
+        let has_no_pods = known
             .get(&row.object)
-            .is_some_and(|one| !binding::runs_pods(&one.spec))
+            .is_some_and(|bound| !binding::runs_pods(&bound.spec));
+        (!row.blocks, has_no_pods)
     });
     let notes = [
         (
@@ -416,14 +427,28 @@ fn tabulate(
         ),
         (
             simulated.partial,
-            "You may not read all workloads, so this list may be incomplete.",
+            "You may not read all workloads, so this plan is incomplete.",
         ),
     ];
     let notes = notes
         .into_iter()
         .filter(|(applies, _)| *applies)
         .map(|(_, note)| note.to_owned());
+    // Replicas come and go with an autoscaler, and change nothing about what the user decides.
+    let decided: Vec<_> = rows
+        .iter()
+        .map(|row| {
+            (
+                &row.object,
+                row.holds_data,
+                row.blocks,
+                row.plan.split(':').next(),
+            )
+        })
+        .collect();
     DrainPlan {
+        version: version_of(&decided),
+        coverage: Coverage::of(!simulated.partial, false),
         rows,
         traffic: Vec::new(),
         notes: notes.collect(),

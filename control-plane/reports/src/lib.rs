@@ -1,19 +1,20 @@
 //! Answers the daily questions at `/evenkeel/reports`, for the commands and for the web UI.
 //!
 //! - [`census`]: the state of every template, which the metrics and the policies' tables count too
-//! - [`status`], [`fleet`]: what needs attention
-//! - [`workload`], [`application`]: what runs where, and why
+//! - [`status`]: what needs attention
+//! - `clusters`, `hosted`, [`upgrades`]: the one state of each, with its cause
+//! - [`workload`], [`application`], [`listing`]: what runs where, and why; `search` filters the lists
 //! - [`autoscaling`]: what the autoscalers measure and decide
 //! - [`traffic`]: where the requests go
-//! - `accidents`: pauses, leftovers, and what would change after them
-//! - [`revisions`]: what changed
+//! - `accidents`: leftovers, second agents and a failing store
+//! - [`stops`], `pending`: the pauses, and what would change after them
+//! - [`revisions`]: what changed; `template`: what a workload can return to
 //! - [`release`]: the rollouts that take one decision
 //! - [`live`]: how the members differ from their manifests
 //! - [`drain`]: what a drain would do
-//! - [`upgrades`]: what the Kubernetes upgrades wait for
 //!
-//! Any user may ask. An answer has only what RBAC lets that user read, and never a value of a Secret.
-//!
+//! Any user may ask. An answer has only what RBAC lets that user read, and never a value of a Secret. Its
+//! [`coverage`] says whether that is everything.
 
 #![warn(unreachable_pub)]
 
@@ -21,16 +22,24 @@ mod accidents;
 pub mod application;
 pub mod autoscaling;
 pub mod census;
+mod certificates;
+mod clusters;
+pub mod coverage;
 mod credentials;
 pub mod drain;
 mod failed_writes;
-mod fleet;
+mod hosted;
 pub mod left_behind;
+pub mod listing;
 pub mod live;
+mod pending;
 pub mod release;
 pub mod revisions;
+mod search;
 mod services;
 pub mod status;
+pub mod stops;
+mod template;
 pub mod traffic;
 pub mod upgrades;
 mod why;
@@ -48,7 +57,7 @@ use evenkeel_api::{
 };
 use evenkeel_control_plane_common::{
     admin_route::json_response,
-    cache::fleet::Fleet,
+    cache::{decoded::DecodedCache, fleet::Fleet},
     clock,
     permission::{Authorizers, Permission},
 };
@@ -61,14 +70,19 @@ use futures::future::BoxFuture;
 use http::{Method, Response, StatusCode, request::Parts};
 use serde_json::{Value, json};
 
-use self::{census::Census, fleet::FleetProblems, workload::Workload};
+use self::{
+    census::Census, clusters::JudgedCluster, hosted::HostedFacts, search::Search,
+    workload::Workload,
+};
 
 pub const PATH: &str = "/evenkeel/reports";
 
 /// The routes below [`PATH`].
 pub struct Reports {
     census: Arc<Census>,
-    fleet: FleetProblems,
+    pki: Arc<Pki>,
+    judged_clusters: DecodedCache<JudgedCluster>,
+    hosted: DecodedCache<HostedFacts>,
     clusters: Arc<Fleet>,
     authorizers: Authorizers,
     /// It knows the scheduler of the present term.
@@ -94,6 +108,18 @@ impl Reader<'_> {
             name,
         }
         .is_granted(&self.reports.authorizers, self.user)
+    }
+
+    fn require_list(&self, resource: &Resource) -> Result<(), StatusError> {
+        if self.may("list", resource, "", "") {
+            return Ok(());
+        }
+        let message = format!("this needs the right to list all {}", resource.plural());
+        Err(StatusError::new(
+            StatusCode::FORBIDDEN,
+            "Forbidden",
+            message,
+        ))
     }
 
     fn scheduler(&self) -> Result<Arc<Scheduler>, StatusError> {
@@ -134,19 +160,20 @@ impl Reader<'_> {
         let (namespace, cluster) = (query.text("namespace"), query.text("cluster"));
         let workload = || Workload::find(self, query);
         Ok(match route {
-            "/pending" => json!(accidents::pending_changes(
-                self,
-                query.text("confirmed") == "true",
-                clock::now()
-            )?),
-            "/application" => json!(application::report(self, namespace)?),
-            "/labelled" => json!(application::labelled(self, namespace, query.text("labels"))),
+            "/stops" => json!(stops::problems(self)),
+            "/resume" => json!(stops::plan_resume(self, query, clock::now())?),
+            "/unconfirmed" => json!(pending::after_confirmation(self, clock::now())?),
+            "/clusters" => json!(clusters::find(self, &Search::of(query)?)?),
+            "/hosted" => json!(hosted::verdicts(self, query.text("name"), clock::now())),
+            "/upgrades" => json!(upgrades::reports(self)),
+            "/workloads" => json!(listing::report(self, query)?),
+            "/application" => json!(application::report(self, namespace, &Search::of(query)?)?),
             "/release" => json!(release::report(self, query)?),
             "/where" => json!(workload()?.report()?),
             "/why" => json!(workload()?.why(cluster)?),
             "/manifest" => workload()?.manifest(cluster)?,
             "/diff" => json!(revisions::diff(&workload()?)?),
-            "/template" => revisions::template(&workload()?)?,
+            "/template" => json!(template::report(&workload()?)?),
             "/history" => json!(revisions::history(&workload()?)?),
             _ => return Err(StatusError::unknown_path()),
         })
@@ -164,7 +191,9 @@ impl Reports {
     ) -> Self {
         Self {
             census,
-            fleet: FleetProblems::new(pki),
+            pki,
+            judged_clusters: DecodedCache::default(),
+            hosted: DecodedCache::default(),
             clusters,
             authorizers,
             simulations,

@@ -12,7 +12,7 @@ use evenkeel_explain::{
     },
     history,
 };
-use evenkeel_interpreter::drift::fields;
+use evenkeel_interpreter::{Interpreter, drift::fields};
 use evenkeel_planner::{
     input::Snapshot,
     memory::{TrackedBinding, binding::Entry},
@@ -44,7 +44,7 @@ impl Workload<'_> {
     }
 
     /// Returns the records of a workload's pod templates, oldest first.
-    fn records(&self, template: &Value) -> Vec<Value> {
+    pub(crate) fn records(&self, template: &Value) -> Vec<Value> {
         let plural = match (self.kind.group, self.kind.kind) {
             ("apps", "Deployment") => "replicasets",
             ("apps", "StatefulSet" | "DaemonSet") => "controllerrevisions",
@@ -94,7 +94,7 @@ impl Objects for Workload<'_> {
 }
 
 /// Returns the pod template of a record, as part of its workload.
-fn recorded(record: &Value) -> Value {
+pub(crate) fn recorded(record: &Value) -> Value {
     let mut template = record.get("data").unwrap_or(record)["spec"]["template"].clone();
     if let Some(fields) = template.as_object_mut() {
         fields.remove("$patch");
@@ -103,6 +103,12 @@ fn recorded(record: &Value) -> Value {
         labels.remove("pod-template-hash");
     }
     json!({"spec": {"template": template}})
+}
+
+/// Returns when a workload last returned to the pod template of a record, if it has.
+pub(crate) fn returned_at(record: &Value) -> Option<Timestamp> {
+    let seconds = record["metadata"]["labels"][RETURNED_LABEL].as_str()?;
+    Timestamp::from_second(seconds.parse().ok()?).ok()
 }
 
 /// Returns what a staged rollout changes. Without one under way, it is what the last change of the pod template was.
@@ -267,23 +273,6 @@ impl Workload<'_> {
     }
 }
 
-/// Returns what the web UI needs to scale, restart or roll back a workload.
-pub(super) fn template(workload: &Workload<'_>) -> Result<Value, StatusError> {
-    workload.require_content()?;
-    workload.inspect(|snapshot, _| {
-        let (template, kind) = (snapshot.template.unwrap_or(&Value::Null), &workload.kind);
-        let revision = |record: &Value| {
-            let mut recorded = recorded(record);
-            json!({"number": history::revision(record), "images": copies::images(&recorded), "template": recorded["spec"]["template"].take()})
-        };
-        let revisions: Vec<_> = workload.records(template).iter().map(revision).collect();
-        json!({
-            "apiVersion": kind.api_version(), "group": kind.group, "resource": kind.plural, "revisions": revisions,
-            "generation": template["metadata"]["generation"], "replicas": template["spec"]["replicas"],
-        })
-    })
-}
-
 /// Returns the last edits, decisions, repairs, pod templates and placements, oldest first.
 pub(super) fn history(workload: &Workload<'_>) -> Result<Vec<Entry>, StatusError> {
     workload.inspect(|snapshot, summary| {
@@ -296,8 +285,7 @@ pub(super) fn history(workload: &Workload<'_>) -> Result<Vec<Entry>, StatusError
             let created = metadata["creationTimestamp"]
                 .as_str()
                 .and_then(|time| time.parse().ok());
-            let returned = (metadata["labels"][RETURNED_LABEL].as_str())
-                .and_then(|seconds| Timestamp::from_second(seconds.parse().ok()?).ok());
+            let returned = returned_at(record);
             let number = format!("kubectl's revision {}", history::revision(record));
             let uses = match returned {
                 Some(_) => [
@@ -310,7 +298,7 @@ pub(super) fn history(workload: &Workload<'_>) -> Result<Vec<Entry>, StatusError
                 Some(Entry {
                     time: time?,
                     cause: "PodTemplate".to_owned(),
-                    change: copies::images(&recorded(record)).join(", "),
+                    change: Interpreter::images(&recorded(record)).join(", "),
                     message,
                 })
             })

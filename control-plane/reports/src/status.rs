@@ -3,12 +3,15 @@
 use std::collections::{BTreeMap, HashMap};
 
 use evenkeel_api::{failed_writes::FailedWrite, status::StatusError};
+use evenkeel_control_plane_common::cache::{fleet, upgrades};
+pub use evenkeel_shared::verdict::Severity;
 use evenkeel_shared::{
     confirmed,
     moves::{AWAITS_FENCE, TAINT_OUT_OF_SERVICE},
     rollout,
     state::WorkloadState as State,
     upgrade::FleetUpgrade,
+    verdict::{NOT_READY, PAUSED, Verdict},
 };
 use evenkeel_store::{Key, ListQuery, Resource, Scope};
 use http::StatusCode;
@@ -19,7 +22,7 @@ use serde_json::json;
 use super::{
     Reader,
     census::{Awaited, LOST_POLICY, Summary, WORKLOAD_KINDS, bindings},
-    fleet,
+    coverage::Coverage,
 };
 
 /// How long a move, an update or a deletion may take before it is a problem: the default of the eviction timeout and of a
@@ -27,18 +30,9 @@ use super::{
 pub(super) const STUCK_SECONDS: i64 = 600;
 /// How long a load balancer may take to get its address before that is a problem.
 const ADDRESS_SECONDS: i64 = 60;
-const MAX_PROBLEMS: usize = 500;
+pub(super) const MAX_PROBLEMS: usize = 500;
 const MAX_AFFECTED: usize = 50;
 const MAX_MESSAGE_CHARS: usize = 2000;
-
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Severity {
-    /// Something does not run as it was asked to.
-    Critical,
-    /// Something waits for a decision, or will fail later.
-    #[default]
-    Warning,
-}
 
 /// A template, an autoscaler, a GlobalEndpoint, a Cluster, a HostedCluster, a FleetUpgrade or a certificate that needs attention.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -59,6 +53,29 @@ pub struct Problem {
     pub affected_count: usize,
 }
 
+impl Problem {
+    pub(super) fn of(kind: &str, name: &str, verdict: Verdict) -> Self {
+        Self {
+            severity: verdict.severity,
+            kind: kind.to_owned(),
+            name: name.to_owned(),
+            state: verdict.state,
+            message: verdict.message,
+            since: verdict.since,
+            next_step: verdict.next_step,
+            ..Self::default()
+        }
+    }
+}
+
+/// The state of a cluster or of an upgrade.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Named {
+    pub name: String,
+    #[serde(flatten)]
+    pub verdict: Verdict,
+}
+
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Status {
@@ -70,8 +87,15 @@ pub struct Status {
     /// The clusters that are Ready, and all clusters. Both are absent if the user may not list them.
     pub ready_clusters: Option<usize>,
     pub clusters: Option<usize>,
+    /// The clusters by state.
+    pub cluster_states: BTreeMap<String, usize>,
+    /// The first clusters that are cordoned, drained or being removed. That is no problem, because somebody has ordered it.
+    pub maintenance: Vec<Named>,
     /// The FleetUpgrades that have not ended.
     pub upgrades: Vec<FleetUpgrade>,
+    /// Their states, in the same order.
+    pub upgrade_states: Vec<Named>,
+    pub coverage: Coverage,
     /// The first objects that deleted Works have left in the members.
     pub left_behind: Vec<super::left_behind::LeftBehind>,
     pub left_behind_count: usize,
@@ -109,6 +133,12 @@ pub(super) fn visible(
                 && (may_get(&one.name, &one.binding) || super::workload::is_approver(reader, one)))
     });
     all
+}
+
+/// Returns whether the [`visible`] templates of a namespace, or of all, are all that have a binding.
+pub(super) fn may_read_all(reader: &Reader<'_>, namespace: &str) -> bool {
+    let may_read_cluster_scoped = !namespace.is_empty() || reader.may("get", &bindings(""), "", "");
+    may_read_cluster_scoped && reader.may("get", &bindings("any"), namespace, "")
 }
 
 /// Fails unless an empty answer about a namespace, or about all, means that there is nothing. A lack of rights must not look healthy.
@@ -283,7 +313,15 @@ pub(super) fn report(
         upgrades: super::upgrades::unfinished(reader),
         ..Status::default()
     };
-    let mut problems = reader.reports.fleet.list(reader, &mut status, now);
+    for upgrade in &status.upgrades {
+        status.upgrade_states.push(Named {
+            name: upgrade.name().to_owned(),
+            verdict: super::upgrades::verdict(reader, upgrade),
+        });
+    }
+    super::clusters::add_to(&mut status, reader, now);
+    let mut problems = std::mem::take(&mut status.problems);
+    problems.extend(super::hosted::problems(reader, now));
     let mut affected = BTreeMap::<String, Vec<_>>::new();
     let templates = visible(reader, namespace, now);
     if templates.is_empty()
@@ -350,14 +388,15 @@ pub(super) fn report(
         });
     }
     for (cluster, mut templates) in affected {
-        let known = problems
-            .iter()
-            .position(|one| one.state == fleet::NOT_READY && one.name == cluster);
+        let known = problems.iter().position(|problem| {
+            problem.kind == "Cluster"
+                && problem.name == cluster
+                && problem.severity == Severity::Critical
+        });
         let at = known.unwrap_or_else(|| {
-            problems.push(Problem {
-                next_step: "Tell an administrator of the fleet".to_owned(),
-                ..fleet::not_ready(&cluster, "The cluster is not Ready.", None)
-            });
+            let verdict = Verdict::new(Severity::Critical, NOT_READY, "The cluster is not Ready.")
+                .next_step("Tell an administrator of the fleet");
+            problems.push(Problem::of("Cluster", &cluster, verdict));
             problems.len() - 1
         });
         templates.sort_by_key(|one| (one.state, one.group != "apps"));
@@ -371,14 +410,20 @@ pub(super) fn report(
     }
     problems.extend(super::autoscaling::problems(reader, namespace));
     problems.extend(super::traffic::problems(reader, namespace));
-    problems.extend(status.upgrades.iter().filter_map(super::upgrades::problem));
+    problems.extend(
+        status
+            .upgrades
+            .iter()
+            .filter_map(|upgrade| super::upgrades::problem(reader, upgrade)),
+    );
+    problems.extend(super::stops::problems(reader));
     problems.extend(super::accidents::problems(reader, namespace, now));
     problems.extend(super::failed_writes::problems(
         reader,
         namespace,
         failed_writes,
     ));
-    let first = ["NotWritable", "SecondInstance", fleet::NOT_READY, "Paused"];
+    let first = ["NotWritable", "SecondInstance", NOT_READY, PAUSED];
     problems.sort_by_key(|one| {
         (
             one.severity,
@@ -393,6 +438,20 @@ pub(super) fn report(
     status.left_behind_count = status.left_behind.len();
     status.left_behind.truncate(MAX_PROBLEMS);
     status.problem_count = problems.len();
+    // A question about a namespace is about its templates. Their states tell of their clusters.
+    let fleet_resources = [
+        fleet::resource(),
+        super::hosted::resource(),
+        upgrades::resource(),
+    ];
+    let may_read_fleet = !namespace.is_empty()
+        || fleet_resources
+            .iter()
+            .all(|resource| reader.may("list", resource, "", ""));
+    status.coverage = Coverage::of(
+        may_read_fleet && may_read_all(reader, namespace),
+        problems.len() > MAX_PROBLEMS,
+    );
     problems.truncate(MAX_PROBLEMS);
     for problem in &mut problems {
         problem.message = format!("{:.MAX_MESSAGE_CHARS$}", problem.message);

@@ -1,13 +1,17 @@
-//! The FleetUpgrades that have not ended, and which of them need attention.
+//! Judges the state of each FleetUpgrade.
+
+use std::collections::BTreeMap;
 
 use evenkeel_control_plane_common::cache::upgrades;
-use evenkeel_shared::upgrade::FleetUpgrade;
-use evenkeel_upgrade::{events::reason, plan::has_succeeded};
-
-use super::{
-    Reader,
-    status::{Problem, Severity},
+use evenkeel_shared::{
+    pause::Pause,
+    upgrade::FleetUpgrade,
+    verdict::{self, Severity, Verdict},
 };
+use evenkeel_upgrade::{events::reason, plan::has_succeeded, summary::is_unchecked};
+use serde::Serialize;
+
+use super::{Reader, coverage::Coverage, status::Problem};
 
 pub const NEEDS_APPROVAL: &str = "UpgradeNeedsApproval";
 
@@ -31,8 +35,92 @@ pub(super) fn unfinished(reader: &Reader<'_>) -> Vec<FleetUpgrade> {
     all
 }
 
-pub(super) fn problem(upgrade: &FleetUpgrade) -> Option<Problem> {
-    let (name, status) = (upgrade.name(), upgrade.status.as_ref()?);
+#[derive(Serialize)]
+pub(super) struct UpgradeReport {
+    #[serde(flatten)]
+    verdict: Verdict,
+    /// The coverage of each cluster's preflight.
+    preflights: BTreeMap<String, Coverage>,
+}
+
+/// Returns the reports on the upgrades that a user may read, by UID.
+pub(super) fn reports(reader: &Reader<'_>) -> BTreeMap<String, UpgradeReport> {
+    let mut reports = BTreeMap::new();
+    for upgrade in upgrades::all(&reader.reports.census.store) {
+        if !reader.may("get", &upgrades::resource(), "", upgrade.name()) {
+            continue;
+        }
+        let mut preflights = BTreeMap::new();
+        for cluster in upgrade.status.iter().flat_map(|status| &status.clusters) {
+            let coverage = if is_unchecked(cluster) {
+                Coverage::Running
+            } else {
+                Coverage::Complete
+            };
+            preflights.insert(cluster.name.clone(), coverage);
+        }
+        let verdict = verdict(reader, &upgrade);
+        reports.insert(
+            upgrade.metadata.uid.unwrap_or_default(),
+            UpgradeReport {
+                verdict,
+                preflights,
+            },
+        );
+    }
+    reports
+}
+
+/// Returns the names of the paused clusters of an upgrade. Any of them holds all of it.
+pub(super) fn stopped_clusters<'a>(reader: &Reader<'_>, upgrade: &'a FleetUpgrade) -> Vec<&'a str> {
+    let clusters = upgrade.status.iter().flat_map(|status| &status.clusters);
+    let is_stopped = |name: &&str| {
+        reader
+            .reports
+            .clusters
+            .get(name)
+            .is_some_and(|cluster| cluster.is_stopped())
+    };
+    clusters
+        .map(|cluster| cluster.name.as_str())
+        .filter(is_stopped)
+        .collect()
+}
+
+pub(super) fn verdict(reader: &Reader<'_>, upgrade: &FleetUpgrade) -> Verdict {
+    let Some(status) = &upgrade.status else {
+        return Verdict::new(
+            Severity::Notice,
+            "Progressing",
+            "The upgrade is being planned.",
+        );
+    };
+    if has_succeeded(upgrade) {
+        return Verdict::new(Severity::Good, "Succeeded", &status.message);
+    }
+    if let Some(fault) = fault(upgrade) {
+        return fault;
+    }
+    if let Some(name) = stopped_clusters(reader, upgrade).first() {
+        let stops = reader.reports.clusters.stops_of_hosted(name);
+        return Verdict::of_pause(&Pause::Stop(stops), name);
+    }
+    Verdict::new(Severity::Notice, reason(status), &status.message)
+}
+
+pub(super) fn problem(reader: &Reader<'_>, upgrade: &FleetUpgrade) -> Option<Problem> {
+    let verdict = verdict(reader, upgrade);
+    // The stop is a problem of its own.
+    if !verdict.severity.needs_attention() || verdict.state == verdict::PAUSED {
+        return None;
+    }
+    Some(Problem::of(FleetUpgrade::KIND, upgrade.name(), verdict))
+}
+
+/// Returns the state that lasts until a person acts, if there is one.
+fn fault(upgrade: &FleetUpgrade) -> Option<Verdict> {
+    let name = upgrade.name();
+    let status = upgrade.status.as_ref()?;
     let confirm = format!(
         "kubectl get fleetupgrade {name} -o yaml shows the failed preflight checks. Remove their causes, or add their IDs to spec.confirmedBlocks"
     );
@@ -88,17 +176,10 @@ pub(super) fn problem(upgrade: &FleetUpgrade) -> Option<Problem> {
         ),
         _ => return None,
     };
-    Some(Problem {
-        severity: if reason(status) == "Failed" {
-            Severity::Critical
-        } else {
-            Severity::Warning
-        },
-        kind: FleetUpgrade::KIND.to_owned(),
-        name: name.to_owned(),
-        state: state.to_owned(),
-        message: status.message.clone(),
-        next_step,
-        ..Problem::default()
-    })
+    let severity = if reason(status) == "Failed" {
+        Severity::Critical
+    } else {
+        Severity::Warning
+    };
+    Some(Verdict::new(severity, state, &status.message).next_step(next_step))
 }

@@ -9,7 +9,10 @@ use evenkeel_api::{
 };
 use evenkeel_control_plane_common::{cache::fleet, clock, permission::Permission};
 use evenkeel_explain::copies::{self, ClusterReport};
-use evenkeel_planner::{input::Snapshot, objects::skipped};
+use evenkeel_planner::{
+    input::Snapshot,
+    objects::{binding, skipped},
+};
 use evenkeel_render::template::is_template_kind;
 use evenkeel_shared::{
     explanation::ExplanationStatus, moves::UNAPPROVED_ANNOTATION, rollout, state::WorkloadState,
@@ -33,6 +36,12 @@ pub struct WorkloadReport {
     #[serde(flatten)]
     pub summary: Summary,
     pub next_step: String,
+    /// The replicas that are placed. Those that a move has yet to remove do not count.
+    pub replicas: i64,
+    /// Whether the user may read the template, and not only its binding.
+    pub is_readable: bool,
+    /// The stages of its RolloutStrategy, in order.
+    pub stages: Vec<String>,
     /// The latest revision of its staged rollout.
     pub revision: Option<i64>,
     /// The stage that waits for an approval of that revision.
@@ -315,12 +324,34 @@ impl<'a> Workload<'a> {
                 )
             });
         let mut clusters = copies::clusters(snapshot);
-        for cluster in clusters.iter_mut().filter(|_| !self.is_readable) {
-            (cluster.images, cluster.overrides) = (Vec::new(), Vec::new());
+        for cluster in &mut clusters {
+            if !self.is_readable {
+                cluster.running.images.clear();
+                cluster.overrides.clear();
+                cluster.sent.iter_mut().for_each(|sent| sent.images.clear());
+            }
+            let member = self.reader.reports.clusters.get(&cluster.name);
+            let ready = member.as_ref().and_then(|member| member.ready.as_ref());
+            cluster.seen_before = ready
+                .filter(|ready| ready.status != "True")
+                .map(|ready| ready.last_transition_time.0);
         }
+        let strategy = snapshot.rollout.own.strategy.as_ref();
         WorkloadReport {
             next_step: super::status::next_step(&summary, clock::now()).unwrap_or_default(),
             summary,
+            replicas: snapshot
+                .binding
+                .as_ref()
+                .map_or(0, |bound| binding::total(&bound.spec.clusters)),
+            is_readable: self.is_readable,
+            stages: strategy.map_or_default(|strategy| {
+                strategy
+                    .stages
+                    .iter()
+                    .map(|stage| stage.name.clone())
+                    .collect()
+            }),
             revision: status.map(|status| status.revision),
             waiting_stage: awaited.map(|status| status.stage.clone()).or_else(|| {
                 left_out().filter(|_| status.is_some_and(|one| one.revision == one.stable_revision))

@@ -1,6 +1,7 @@
 // Requests to the control plane. The credential is a bearer token and never a cookie, so another origin cannot send it.
 
 const TOKEN_KEY = "evenkeel.token";
+const MAX_CONFLICTS = 10;
 
 export const CLUSTER_API = "cluster.karmada.io/v1alpha1";
 export const HOSTED_API = "hosted.evenkeel.io/v1alpha1";
@@ -19,6 +20,14 @@ export class ApiError extends Error {
   /** @param {unknown} error */
   static from(error) {
     return error instanceof ApiError ? error : new ApiError(0, "The control plane did not answer.");
+  }
+}
+
+/** An action was not carried out, because what the user has seen is no longer so. */
+export class Outdated extends ApiError {
+  /** @param {string} what */
+  constructor(what) {
+    super(409, `${what} has changed in the meantime, so nothing was written. Check it, and confirm again.`);
   }
 }
 
@@ -65,7 +74,24 @@ export async function send(path, { method = "GET", query, body, signal, isAnonym
   if (response.ok) return response;
   if (response.status === 401 && bearer && bearer === token.get()) apiEvents.dispatchEvent(new Event("unauthorized"));
   const status = await response.json().catch(() => ({}));
-  throw new ApiError(response.status, status.message ?? `The request failed with status ${response.status}.`);
+  throw new ApiError(response.status, describeFailure(response.status, status));
+}
+
+/**
+ * Words a Status for a person. The message of an invalid object repeats its kind and quotes whole values as JSON, so its causes are used.
+ * @param {number} code @param {{message?: string, details?: {causes?: {field?: string, reason?: string, message?: string}[]}}} status
+ */
+function describeFailure(code, { message, details }) {
+  const causes = code === 422 ? (details?.causes ?? []) : [];
+  if (causes.length > 0) {
+    const line = (/** @type {(typeof causes)[number]} */ cause) => {
+      const why = cause.message?.replace(/^Invalid value: ("(?:[^"\\]|\\.)*"|[^:]*): /, "").replace(/^Not found: (.*)/, "there is no $1");
+      return `${cause.field}: ${why}`;
+    };
+    return `This is not accepted. ${causes.map(line).join("; ")}.`;
+  }
+  if (code === 403 && message?.includes(" cannot ")) return "Your roles do not allow this.";
+  return message ?? `The request failed with status ${code}.`;
 }
 
 /** Sends a request, and decodes its response. One in a format of `accept` stays text. @template T @param {string} path @param {Options} [options] @returns {Promise<T>} */
@@ -96,14 +122,32 @@ export function warningsOf(response) {
 }
 
 /**
- * Patches an object, unless it has changed since this version of it.
- * @param {string} path @param {ApiObject} shown @param {{spec?: object, annotations?: Dictionary}} change
+ * Patches an object, unless the part that an action depends on is no longer as the page showed it. Other changes, such as those of
+ * its status, do not matter. A list is a JSON patch, and anything else a merge patch.
+ * @template {ApiObject} T @param {string} path @param {(current: T) => boolean} isAsShown
+ * @param {object[] | {metadata?: object, spec?: object}} change @param {Dictionary} [query]
  */
-export function patchShown(path, { metadata: { resourceVersion } }, { spec, annotations }) {
-  const body = { metadata: { resourceVersion, annotations }, spec };
-  return send(path, { method: "PATCH", query: { fieldManager: "evenkeel-ui" }, body }).catch((/** @type {ApiError} */ error) => {
-    throw error.code === 409 ? new ApiError(409, "The object changed in the meantime, so nothing was written. Check it, and try again.") : error;
-  });
+export async function patchShown(path, isAsShown, change, query) {
+  for (let conflicts = 0; conflicts < MAX_CONFLICTS; conflicts += 1) {
+    /** @type {T} */
+    const current = await call(path);
+    const { name, resourceVersion } = current.metadata;
+    if (!isAsShown(current)) throw new Outdated(name);
+    const body = Array.isArray(change)
+      ? [{ op: "replace", path: "/metadata/resourceVersion", value: resourceVersion }, ...change]
+      : { ...change, metadata: { ...change.metadata, resourceVersion } };
+    try {
+      return await send(path, { method: "PATCH", query: { fieldManager: "evenkeel-ui", ...query }, body });
+    } catch (error) {
+      if (ApiError.from(error).code !== 409) throw error;
+    }
+  }
+  throw new Outdated("The object");
+}
+
+/** Returns a test of whether an object still has the spec that was shown. @param {{uid?: string, generation?: number | null}} shown */
+export function hasGeneration({ uid, generation }) {
+  return (/** @type {ApiObject} */ { metadata }) => metadata.uid === uid && metadata.generation === generation;
 }
 
 /** Yields the lines of a streamed response, several at a time. @param {Response} response @param {number} [maxLength] */

@@ -2,7 +2,7 @@
 
 import { ApiError, apiEvents, call, probeServer, sleep, token } from "./api.js";
 import { h, patch } from "./dom.js";
-import { Page } from "./page.js";
+import { addressPath, Page } from "./page.js";
 import { addClusterPage, CREATE_TOKENS } from "./pages/add-cluster.js";
 import { clusterPage } from "./pages/cluster.js";
 import { fleetPage, LIST_CLUSTERS } from "./pages/fleet.js";
@@ -10,8 +10,10 @@ import { hostedPage } from "./pages/hosted.js";
 import { hostedListPage, LIST_HOSTED } from "./pages/hosted-list.js";
 import { overviewPage } from "./pages/overview.js";
 import { signInPage } from "./pages/sign-in.js";
+import { stopNotices } from "./pages/stop.js";
+import { SIMULATE } from "./pages/survivability.js";
 import { LIST_UPGRADES, upgradesPage } from "./pages/upgrades.js";
-import { SIMULATE, whatIfPage } from "./pages/what-if.js";
+import { whatIfPage } from "./pages/what-if.js";
 import { workloadPage } from "./pages/workload.js";
 import { workloadsPage } from "./pages/workloads.js";
 import { completeSignIn, dropToken, signOut } from "./session.js";
@@ -60,7 +62,8 @@ function render() {
   patch(root, [
     header(),
     h("div.banner", { role: "alert" }, isStale && notice("warn", "Disconnected. This page may be out of date, and reconnects by itself.")),
-    h("main", { key: location.hash, tabindex: "-1", "data-stale": isStale }, contentOf(view)),
+    h("aside.stops", { "aria-label": "Stops" }, frame && stopNotices(frame)),
+    h("main", { key: addressPath(), tabindex: "-1", "data-stale": isStale }, contentOf(view)),
     h("div.outcome", { role: "status" }, outcome),
   ]);
 }
@@ -75,11 +78,20 @@ function contentOf(view) {
   }
 }
 
+async function leave() {
+  try {
+    await signOut();
+    showSignIn("You are signed out.");
+  } catch (error) {
+    if (current.page) current.page.outcome = { tone: "bad", text: `${ApiError.from(error).message} You are still signed in. Try again when it answers.` };
+    update(true);
+  }
+}
+
 function header() {
   const item = (/** @type {Section} */ section) =>
     h("a", { href: address([section.path]), key: section.path, "aria-current": section === current.section && "page" }, section.title);
   const offered = SECTIONS.filter(({ needs }) => frame && (!needs || frame.can(needs)));
-  const leave = () => signOut().then(() => showSignIn("You are signed out."));
   return h(
     "header",
     h("a.brand", { href: "#/" }, h("img", { src: "/ui/icon.svg", alt: "" }), "Evenkeel"),
@@ -91,7 +103,7 @@ function header() {
 /** Returns the parts of the address, or `undefined` if it is malformed. */
 function route() {
   try {
-    const parts = location.hash.split("/").slice(1).filter(Boolean).map(decodeURIComponent);
+    const parts = addressPath().split("/").slice(1).filter(Boolean).map(decodeURIComponent);
     return parts.some((part) => /^\.+$/.test(part)) ? undefined : parts;
   } catch {
     return undefined;

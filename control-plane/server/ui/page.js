@@ -5,6 +5,7 @@ import { Live } from "./live.js";
 
 /** @typedef {{verb: string, group: string, resource: string, subresource?: string, namespace?: string, name?: string}} Access */
 /** @typedef {() => import("./dom.js").Child} View */
+/** @typedef {{value?: unknown, error?: ApiError, isShown: boolean}} Poll */
 
 const RETRY_MILLISECONDS = 5000;
 const POLL_MILLISECONDS = 3000;
@@ -13,13 +14,22 @@ const SUCCESS_MILLISECONDS = 8000;
 /** How long clicks are ignored after a write. The button under the pointer may by then be the one that undoes it. */
 const DOUBLE_CLICK_MILLISECONDS = 600;
 
+/** Returns the part of the address that names the page. */
+export function addressPath() {
+  return location.hash.replace(/\?.*/, "");
+}
+
+function parameters() {
+  return new URLSearchParams(location.hash.slice(addressPath().length));
+}
+
 export class Page {
   #lifetime = new AbortController();
   /** @type {Map<string, Live<never>>} */
   #watches = new Map();
   /** @type {Map<string, {value?: unknown, error?: ApiError}>} */
   #answers = new Map();
-  /** @type {Map<string, {value?: unknown, error?: ApiError}>} */
+  /** @type {Map<string, Poll>} */
   #polls = new Map();
   /** Ends the pauses of the polls. */
   #pause = new AbortController();
@@ -82,29 +92,58 @@ export class Page {
     return /** @type {{value?: T}} */ (this.#answers.get(key));
   }
 
-  /**
-   * Returns the latest answer of a report, which is read again for as long as the page is visible.
-   * @template T @param {string} route @param {Dictionary} query @returns {{value?: T, error?: ApiError}}
-   */
+  /** Returns the latest answer of a report. @template T @param {string} route @param {Dictionary} query @returns {{value?: T, error?: ApiError}} */
   report(route, query) {
-    const key = JSON.stringify([route, query]);
-    if (!this.#polls.has(key)) {
-      this.#polls.set(key, {});
-      void (async () => {
-        while (!this.signal.aborted) {
-          const started = Date.now();
-          if (!document.hidden || !this.#polls.get(key)?.value) {
-            const value = await call(`${REPORTS}/${route}`, { query, signal: this.signal }).catch(ApiError.from);
-            const kept = value instanceof ApiError && ![403, 404].includes(value.code) ? this.#polls.get(key)?.value : undefined;
-            this.#polls.set(key, value instanceof ApiError ? { value: kept, error: value } : { value });
-            this.update();
-          }
-          // A report that is costly is read less often.
-          await sleep(Math.max(POLL_MILLISECONDS, 10 * Math.min(Date.now() - started, POLL_MILLISECONDS)), AbortSignal.any([this.signal, this.#pause.signal]));
-        }
-      })();
+    return this.poll(`${REPORTS}/${route}`, query);
+  }
+
+  /**
+   * Returns the latest answer to a request, which is sent again for as long as the page shows it.
+   * @template T @param {string} path @param {Dictionary} query @returns {{value?: T, error?: ApiError}}
+   */
+  poll(path, query) {
+    const key = JSON.stringify([path, query]);
+    let poll = this.#polls.get(key);
+    if (!poll) {
+      poll = { isShown: true };
+      this.#polls.set(key, poll);
+      void this.#repeat(poll, path, query).then(() => this.#polls.delete(key));
     }
-    return /** @type {{value?: T}} */ (this.#polls.get(key));
+    poll.isShown = true;
+    return /** @type {{value?: T}} */ (poll);
+  }
+
+  /** @param {Poll} poll @param {string} path @param {Dictionary} query */
+  async #repeat(poll, path, query) {
+    while (poll.isShown && !this.signal.aborted) {
+      const started = Date.now();
+      if (!document.hidden || !poll.value) {
+        const answer = await call(path, { query, signal: this.signal }).catch(ApiError.from);
+        poll.error = answer instanceof ApiError ? answer : undefined;
+        if (!poll.error) poll.value = answer;
+        else if ([400, 403, 404].includes(poll.error.code)) poll.value = undefined;
+        // The rendering sets this again, if the page still shows the answer.
+        poll.isShown = false;
+        this.update();
+      }
+      // A report that is costly is read less often.
+      await sleep(Math.max(POLL_MILLISECONDS, 10 * Math.min(Date.now() - started, POLL_MILLISECONDS)), AbortSignal.any([this.signal, this.#pause.signal]));
+    }
+    this.update();
+  }
+
+  /** Returns a parameter of the address, such as a filter. @param {string} name */
+  parameter(name) {
+    return parameters().get(name) ?? "";
+  }
+
+  /** Puts a parameter into the address, so that a link and the browser's Back keep it. @param {string} name @param {string} value */
+  setParameter(name, value) {
+    const all = parameters();
+    if (value) all.set(name, value);
+    else all.delete(name);
+    history.replaceState(null, "", `${addressPath()}${all.size > 0 ? `?${all}` : ""}`);
+    this.update(true);
   }
 
   /** Returns whether the user may do something, or `undefined` until that is known. @param {Access} resourceAttributes */

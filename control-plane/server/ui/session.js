@@ -1,6 +1,6 @@
 // Signs in with a link, or with OpenID Connect's authorization code flow and PKCE. The control plane talks to the issuer.
 
-import { ApiError, call, send, token } from "./api.js";
+import { ApiError, call, token } from "./api.js";
 
 const FLOW_KEY = "evenkeel.flow";
 const SIGNED_IN_KEY = "evenkeel.oidc-sign-in";
@@ -47,7 +47,18 @@ export async function startOidc({ authorizationEndpoint, clientId, scope }) {
 
 /** @param {string} path @param {object} body */
 async function exchange(path, body) {
-  token.set(/** @type {{token: string}} */ (await call(path, { method: "POST", body, isAnonymous: true })).token);
+  /** @type {{token: string}} */
+  const session = await call(path, { method: "POST", body, isAnonymous: true });
+  // Once the earlier token is forgotten, no sign-out could end its session.
+  if (token.get()) await endSession();
+  token.set(session.token);
+}
+
+/** Ends the session of the stored token, or throws an `ApiError` if that may still be valid. */
+async function endSession() {
+  const headers = { Authorization: `Bearer ${token.get()}` };
+  const response = await fetch("/ui/api/session", { method: "DELETE", headers, credentials: "omit", signal: AbortSignal.timeout(5000) }).catch(() => undefined);
+  if (!response?.ok && response?.status !== 401) throw new ApiError(0, "The control plane did not end your session.");
 }
 
 /** Completes a sign-in if the address has a link's code or the issuer's answer, and takes that out of the browser's history. */
@@ -78,6 +89,6 @@ export function dropToken() {
 }
 
 export async function signOut() {
-  await send("/ui/api/session", { method: "DELETE", signal: AbortSignal.timeout(5000) }).catch(ApiError.from);
+  await endSession();
   dropToken();
 }

@@ -2,6 +2,17 @@
 
 type Dictionary = Record<string, string>;
 type Tone = "good" | "warn" | "bad" | "neutral";
+type Severity = "Critical" | "Warning" | "Notice" | "Good";
+type Coverage = "Complete" | "Running" | "CutShort" | "LimitedByRights";
+
+/** The state of a cluster, a hosted cluster or an upgrade, as the server has judged it. */
+interface Verdict {
+  state: string;
+  severity: Severity;
+  message: string;
+  since: string | null;
+  nextStep: string;
+}
 
 interface ApiObject {
   metadata: {
@@ -51,6 +62,7 @@ interface Taint {
 }
 
 interface Cluster extends ApiObject {
+  verdict: Verdict;
   spec: { syncMode?: string; provider?: string; region?: string; zone?: string; zones?: string[]; taints?: Taint[] };
   status?: {
     kubernetesVersion?: string;
@@ -135,17 +147,13 @@ interface CheckStatus {
   measurements?: { time?: string; value?: string; result?: string }[];
 }
 
-interface RolloutStrategy extends ApiObject {
-  spec: { stages?: { name: string }[] };
-}
-
 interface LabelSelector {
   matchLabels?: Dictionary;
   matchExpressions?: { key: string; operator: string; values?: string[] }[];
 }
 
-interface Template extends ApiObject {
-  spec?: { selector?: LabelSelector; template?: { metadata?: { labels?: Dictionary } } };
+interface Scale extends ApiObject {
+  spec: { replicas?: number };
 }
 
 interface Pod extends ApiObject {
@@ -181,7 +189,7 @@ interface Operation {
   retryAfter?: string;
 }
 
-type Upstream = { upstreamSpec?: { kubernetesVersion?: string } };
+type Upstream = { upstreamSpec?: Config & { kubernetesVersion?: string } };
 type Config = Record<string, unknown>;
 
 interface HostedCluster extends ApiObject {
@@ -235,7 +243,7 @@ interface TrafficEffect {
 }
 
 interface Simulation {
-  status?: { partial?: boolean; workloads?: SimulatedWorkload[]; traffic?: TrafficEffect[]; clusters?: { name: string; lost?: boolean; shortfall?: Dictionary }[] };
+  status?: { survives?: string; shortBy?: string; causes?: string[]; partial?: boolean; workloads?: SimulatedWorkload[]; traffic?: TrafficEffect[]; clusters?: { name: string; lost?: boolean; shortfall?: Dictionary }[] };
 }
 
 // The reports below /evenkeel/reports, which omit no field.
@@ -272,7 +280,7 @@ interface FleetUpgrade extends ApiObject {
 }
 
 interface Problem extends Omit<Summary, "policy" | "staleClusters"> {
-  severity: "Critical" | "Warning";
+  severity: Severity;
   nextStep: string;
   affected: Summary[];
   affectedCount: number;
@@ -292,14 +300,54 @@ interface Status {
   states: Record<string, number>;
   readyClusters: number | null;
   clusters: number | null;
+  maintenance: Named[];
+  coverage: Coverage;
 }
 
-interface ClusterReport {
+interface Named extends Verdict {
   name: string;
-  health: string;
+}
+
+interface UpgradeReport extends Verdict {
+  preflights: Record<string, Coverage>;
+}
+
+interface Listing {
+  rows: (Summary & { placement: BindingSummary["summary"] | null })[];
+  total: number;
+  coverage: Coverage;
+}
+
+interface PendingChange {
+  effect: string;
+  cluster: string;
+  namespace: string;
+  kind: string;
+  name: string;
+  detail: string;
+}
+
+interface ResumePlan {
+  lifted: string[];
+  remaining: string[];
+  writes: { cluster: string; before: string; after: string | null }[];
+  changes: PendingChange[];
+  coverage: Coverage;
+  version: string;
+}
+
+interface Version {
   images: string[];
   revision: number | null;
   generation: number | null;
+}
+
+interface ClusterReport extends Version {
+  name: string;
+  health: string;
+  sent: Version | null;
+  seenBefore: string | null;
+  hasManifest: boolean;
   ready: number | null;
   wanted: number | null;
   outdated: number;
@@ -308,6 +356,9 @@ interface ClusterReport {
 }
 
 interface WorkloadReport extends Summary {
+  replicas: number;
+  isReadable: boolean;
+  stages: string[];
   nextStep: string;
   revision: number | null;
   waitingStage: string | null;
@@ -339,6 +390,7 @@ type Used = WorkloadReport & { usedBy: string[] };
 
 interface Application {
   templates: Used[];
+  coverage: Coverage;
   omitted: number;
 }
 
@@ -369,7 +421,9 @@ interface LiveDiff {
 }
 
 interface DrainPlan {
-  rows: { object: string; replicas: string[]; claims: string[]; plan: string; holdsData: boolean }[];
+  rows: { object: string; replicas: string[]; claims: string[]; plan: string; holdsData: boolean; blocks: boolean }[];
+  coverage: Coverage;
+  version: string;
   traffic: TrafficEffect[];
   notes: string[];
 }
@@ -379,5 +433,16 @@ interface Template {
   resource: string;
   generation: number | null;
   replicas: number | null;
-  revisions: { number: number; images: string[]; template: unknown }[];
+  uid: string;
+  podSelector: LabelSelector | null;
+  refusal: string | null;
+  revisions: PodTemplateRevision[];
+}
+
+interface PodTemplateRevision {
+  number: number;
+  time: string | null;
+  images: string[];
+  passed: boolean | null;
+  template: unknown;
 }

@@ -68,14 +68,9 @@ export function valueView(value) {
   return h("details", h("summary", count(Object.keys(value).length, Array.isArray(value) ? "item" : "field")), h("code", text));
 }
 
-/** A button for a write. It keeps the focus while it waits. @param {Page} page @param {string} text @param {() => unknown} onclick @param {{label?: string, style?: string}} [options] */
-export function button(page, text, onclick, { label, style = "plain" } = {}) {
-  return h(`button.${style}`, { type: "button", key: text, "aria-label": label, "aria-disabled": String(page.isBusy), onclick }, text);
-}
-
-/** @param {string} label @param {string} placeholder @param {(text: string) => void} onInput */
-export function search(label, placeholder, onInput) {
-  return h("input.search", { type: "search", "aria-label": label, placeholder, oninput: (event) => onInput(valueOf(event)) });
+/** A button for a write. It keeps the focus while it waits. @param {Page} page @param {string} text @param {() => unknown} onclick @param {{label?: string, style?: string, key?: string}} [options] */
+export function button(page, text, onclick, { label, style = "plain", key = text } = {}) {
+  return h(`button.${style}`, { type: "button", key, "aria-label": label, "aria-disabled": String(page.isBusy), onclick }, text);
 }
 
 /** @param {string} label @param {string[]} options @param {string} current @param {(option: string) => void} onChange */
@@ -119,7 +114,8 @@ export function table(page, name, items, keyOf, columns) {
 /** Says why there is nothing to show yet. @param {import("./api.js").ApiError | undefined} error @param {string} what */
 export function pending(error, what) {
   if (!error) return h("p.muted", { "aria-busy": "true" }, `Loading ${what}…`);
-  if (error.code === 403) return notice("neutral", [`You may not read ${what}. `, h("span.muted", error.message)]);
+  if (error.code === 403) return notice("neutral", `You may not read ${what}.`);
+  if (error.code === 400) return notice("warn", error.message);
   return notice("bad", `Failed to read ${what}: ${error.message}`);
 }
 

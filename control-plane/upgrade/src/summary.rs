@@ -17,6 +17,11 @@ use crate::{
     wait,
 };
 
+/// Returns whether a cluster's first preflight has yet to end. Until then, a lack of blocks says nothing.
+pub fn is_unchecked(cluster: &ClusterUpgrade) -> bool {
+    is(cluster, &WAITING) && !cluster.steps.is_empty() && cluster.first_check_time.is_none()
+}
+
 fn lines_of(cluster: &ClusterUpgrade) -> impl Iterator<Item = String> {
     let ClusterUpgrade {
         name,
@@ -36,10 +41,7 @@ fn lines_of(cluster: &ClusterUpgrade) -> impl Iterator<Item = String> {
     )];
     parts.extend(cluster.drained.then(|| "it is kept drained".to_owned()));
     parts.extend((!message.is_empty()).then(|| message.trim_end_matches('.').to_owned()));
-    parts.extend(
-        (is(cluster, &WAITING) && !steps.is_empty() && cluster.first_check_time.is_none())
-            .then(|| "it has not been checked yet".to_owned()),
-    );
+    parts.extend(is_unchecked(cluster).then(|| "it has not been checked yet".to_owned()));
     let steps = if steps.is_empty() {
         String::new()
     } else {

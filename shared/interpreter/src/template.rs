@@ -91,6 +91,19 @@ impl Interpreter {
         })
     }
 
+    /// Returns the images of a workload's containers, without those of its init containers.
+    pub fn images(object: &Value) -> Vec<String> {
+        let pod = match crate::builtin::kind(object) {
+            Some("CronJob") => &object["spec"]["jobTemplate"]["spec"]["template"],
+            Some("Pod") => object,
+            _ => Self::pod_template(object).unwrap_or(&object["spec"]["template"]),
+        };
+        let containers = pod["spec"]["containers"].as_array().into_iter().flatten();
+        containers
+            .filter_map(|container| Some(container["image"].as_str()?.to_owned()))
+            .collect()
+    }
+
     /// Returns the templates of all pods that an object runs, also for kinds that are not divided.
     pub fn pod_templates(object: &Value) -> Vec<&Value> {
         replicas::pod_template(object)

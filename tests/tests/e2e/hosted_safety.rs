@@ -307,9 +307,12 @@ async fn the_sync_names_displaced_workloads_and_drains_a_cluster_before_deleting
     hub.confirm_when("Held").await;
     hub.wait_for_sync("Draining").await;
     hub.wait_for_text(CLUSTER, "NoExecute").await;
-    hub.patch(CLUSTER, json!({"spec": {"taints": null}})).await;
-    let is_drained = |cluster: &Value| cluster["spec"]["taints"][1].is_object();
-    (hub.wait_until(CLUSTER, "the drain returns", is_drained)).await;
+    let uncordon = r#"patch cluster m1 --type=merge -p {"spec":{"taints":null}}"#;
+    hub.assert_rejects(
+        uncordon,
+        "the deletion of its HostedCluster keeps cluster/m1 drained",
+    )
+    .await;
     let generation = hub.field(CLUSTER, "/metadata/generation").await;
     hub.apply("{apiVersion: policy.karmada.io/v1alpha1, kind: ClusterTaintPolicy, metadata: {name: uncordon}, spec: {
         removeOnConditions: [{conditionType: Ready, operator: In, statusValues: ['True']}],

@@ -87,6 +87,7 @@ const LAYERS: [(&str, &[&str]); 7] = [
             "inventory",
             "push",
             "restore",
+            "stops",
         ],
     ),
     ("server", &["server", "ui", "config", "admission"]),

@@ -2,7 +2,9 @@
 
 use std::{fs, path::Path, time::Duration};
 
-use evenkeel_tests::harness::{Agent, ControlPlane, Folder, Target, eventually, throughout};
+use evenkeel_tests::harness::{
+    Agent, ControlPlane, Folder, Target, Timings, eventually, throughout,
+};
 use http::Method;
 
 use crate::e2e::JOINS;
@@ -267,4 +269,33 @@ async fn a_running_agent_rejoins_with_a_new_token_in_its_file() {
     agent.wait_for_readyz(200, JOINS).await;
     assert_eq!(agent.process().pid(), process);
     assert!(agent.process().exit_status().is_none());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_agent_follows_the_grace_period_of_the_control_plane() {
+    let mut control_plane = ControlPlane::start_with(Timings::DEFAULT, &[]).await;
+    let member = Target::simulated("alpha", "eu-west-1").await;
+    let _agent = Agent::join(&control_plane, &member);
+    control_plane
+        .wait_for_ready_status("alpha", "True", JOINS)
+        .await;
+
+    // The agent's own flags ask for a heartbeat every 10 s.
+    control_plane.timings.monitor_grace = Duration::from_secs(6);
+    control_plane.restart().await;
+    let lease = "/apis/coordination.k8s.io/v1/namespaces/karmada-cluster/leases/alpha";
+    eventually(
+        "the Lease is as short as the grace period",
+        JOINS,
+        async || {
+            let seconds =
+                control_plane.object(lease).await?["spec"]["leaseDurationSeconds"].clone();
+            if seconds == 6 {
+                Ok(())
+            } else {
+                Err(seconds.to_string())
+            }
+        },
+    )
+    .await;
 }

@@ -6,6 +6,9 @@ use serde_json::Value;
 
 const CREATED: &str = "Created";
 const EDITED: &str = "Edited";
+const RESTARTED: &str = "Restarted";
+const UNDONE: &str = "Undone";
+const RESTARTED_AT: &str = "kubectl.kubernetes.io/restartedAt";
 const REPLICAS: &str = "spec.replicas";
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 /// The entries of each sort that are kept.
@@ -26,12 +29,15 @@ pub struct Entry {
     /// If it is set, an entry with the same one is not added again.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub id: String,
+    /// For a write that gave a workload a pod template, the digest of that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pod_template: Option<u64>,
 }
 
 impl Entry {
     /// Returns whether a user has written more than the object's replicas.
     pub fn is_edit(&self) -> bool {
-        matches!(self.sort(), (CREATED | EDITED, false))
+        matches!(self.sort(), (CREATED | EDITED | RESTARTED | UNDONE, false))
     }
 
     /// Each sort has its own bound, so that a scaler or a fight over a field pushes no rollback out.
@@ -45,9 +51,23 @@ impl Entry {
         old: Option<&Value>,
         new: &Value,
         time: Timestamp,
+        journal: &[Self],
     ) -> Option<Self> {
+        let template = &new["spec"]["template"];
+        let mut pod_template = None;
+        if template.is_object() && old.is_none_or(|old| old["spec"]["template"] != *template) {
+            pod_template = Some(evenkeel_shared::names::fnv1a_64(
+                template.to_string().as_bytes(),
+            ));
+        }
+        let has_returned = pod_template.is_some()
+            && journal
+                .iter()
+                .any(|entry| entry.pod_template == pod_template);
         let (cause, change) = match old {
             None => (CREATED, String::new()),
+            Some(old) if has_returned => (UNDONE, changed_fields(old, new)?),
+            Some(old) if is_restart(old, new) => (RESTARTED, String::new()),
             Some(old) => (EDITED, changed_fields(old, new)?),
         };
         Some(Self {
@@ -56,8 +76,31 @@ impl Entry {
             change,
             message: format!("by {user}"),
             id: String::new(),
+            pod_template,
         })
     }
+}
+
+/// Returns whether a write changes what `kubectl rollout restart` does, and nothing else.
+fn is_restart(old: &Value, new: &Value) -> bool {
+    let time = |workload: &Value| {
+        workload["spec"]["template"]["metadata"]["annotations"][RESTARTED_AT].clone()
+    };
+    if time(new).is_null() || time(new) == time(old) {
+        return false;
+    }
+    let mut restarted = old.clone();
+    let Some(Value::Object(metadata)) = restarted.pointer_mut("/spec/template/metadata") else {
+        return false;
+    };
+    let Value::Object(annotations) = metadata
+        .entry("annotations")
+        .or_insert_with(|| serde_json::json!({}))
+    else {
+        return false;
+    };
+    annotations.insert(RESTARTED_AT.to_owned(), time(new));
+    changed_fields(&restarted, new).is_none()
 }
 
 /// Adds an entry, and forgets the oldest of its sort beyond the bound.
@@ -184,6 +227,7 @@ mod tests {
             change: String::new(),
             message: String::new(),
             id: id.into(),
+            pod_template: None,
         };
         let mut journal = Vec::new();
         for second in 0..100 {

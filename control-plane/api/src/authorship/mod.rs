@@ -228,7 +228,7 @@ pub(crate) fn update(
     let now = evenkeel_shared::condition::whole_second(crate::clock::now());
     let entry = user
         .filter(|_| !is_unchanged)
-        .and_then(|user| journal::Entry::of_write(user, old, new, now));
+        .and_then(|user| journal::Entry::of_write(user, old, new, now, &journal));
     if authorship == before && entry.is_none() && is_by_non_approver == was_by_non_approver {
         return None;
     }

@@ -4,14 +4,16 @@ use evenkeel_api::render::table::age;
 use evenkeel_control_plane_common::clock;
 use evenkeel_control_plane_reports::{
     autoscaling::AutoscalerReport,
+    coverage::Coverage,
     drain::{DrainPlan, Row},
     live::LiveDiff,
     status::{Severity, Status},
+    stops::ResumePlan,
     traffic::TrafficReport,
     workload::{Reasons, WorkloadReport},
 };
 use evenkeel_explain::{
-    copies::{ClusterReport, diff::Diff},
+    copies::{ClusterReport, Version, diff::Diff},
     pending::Change,
 };
 use evenkeel_interpreter::drift::fields::FieldChange;
@@ -137,12 +139,26 @@ pub(crate) fn status(status: &Status, namespace: &str) -> String {
         }
         lines.extend([format!("      Next: {}", problem.next_step), String::new()]);
     }
-    for upgrade in &status.upgrades {
-        lines.extend(upgrade_lines(upgrade).into_iter().chain([String::new()]));
+    for cluster in &status.maintenance {
+        let verdict = &cluster.verdict;
+        lines.push(format!(
+            "NOTE  Cluster {}: {}{}",
+            cluster.name,
+            verdict.state,
+            lasted(verdict.since)
+        ));
+        lines.extend([format!("      {}", verdict.message), String::new()]);
+    }
+    for (upgrade, judged) in status.upgrades.iter().zip(&status.upgrade_states) {
+        let mut plan = upgrade_lines(upgrade);
+        plan[0] = format!("{}: {}", plan[0], judged.verdict.state);
+        lines.extend(plan);
+        lines.push(String::new());
     }
     lines.extend(left_behind_lines(status));
     let verdict = match (status.problem_count, status.problems.len()) {
-        (0, _) => "Nothing needs attention.".to_owned(),
+        (0, _) if status.coverage == Coverage::Complete => "Nothing needs attention.".to_owned(),
+        (0, _) => "You may read only a part of the fleet. That part has no problem.".to_owned(),
         (1, _) => "1 problem needs attention.".to_owned(),
         (count, shown) if count > shown => {
             format!("{count} problems need attention, of which {shown} are shown.")
@@ -216,6 +232,31 @@ fn traffic(report: &TrafficReport) -> Vec<String> {
     [String::new(), title].into_iter().chain(rows).collect()
 }
 
+/// Returns a line for each stop that a resume lifts or leaves.
+pub(crate) fn stops(plan: &ResumePlan) -> Vec<String> {
+    let lifted = plan
+        .lifted
+        .iter()
+        .map(|stop| format!("Lifts the stop of {stop}"));
+    let remaining = plan
+        .remaining
+        .iter()
+        .map(|stop| format!("Leaves the stop of {stop}"));
+    lifted.chain(remaining).map(|line| plain(&line)).collect()
+}
+
+pub(crate) fn resume(plan: &ResumePlan) -> String {
+    let mut lines = stops(plan);
+    let is_complete = plan.coverage == Coverage::Complete;
+    if is_complete || !plan.changes.is_empty() {
+        lines.push(changes(&plan.changes));
+    }
+    if !is_complete {
+        lines.push("This list is incomplete: it needs the right to list all Works, HostedClusters, FleetUpgrades and GlobalEndpoints.".to_owned());
+    }
+    lines.join("\n")
+}
+
 /// Lays out the changes that wait for members.
 pub(crate) fn changes(changes: &[Change]) -> String {
     if changes.is_empty() {
@@ -235,6 +276,38 @@ pub(crate) fn changes(changes: &[Change]) -> String {
     ))
 }
 
+fn revision_of(version: &Version) -> String {
+    match (version.revision, version.generation) {
+        (Some(number), _) => number.to_string(),
+        (None, Some(number)) => format!("generation {number}"),
+        (None, None) => String::new(),
+    }
+}
+
+/// Returns the message of a cluster, with the age of its report and with what it has been sent and does not run.
+fn cluster_message(cluster: &ClusterReport) -> String {
+    let mut sentences = vec![cluster.message.clone()];
+    if let Some(time) = cluster.seen_before {
+        sentences.push(format!(
+            "It is more than {} old.",
+            age(time, clock::now().max(time))
+        ));
+    }
+    if let Some(sent) = &cluster.sent {
+        let mut parts = Vec::new();
+        if sent.images != cluster.running.images {
+            parts.push(sent.images.join(","));
+        }
+        if let Some(number) = sent.revision {
+            parts.push(format!("revision {number}"));
+        } else if let Some(number) = sent.generation {
+            parts.push(format!("generation {number}"));
+        }
+        sentences.push(format!("Sent, and not there: {}.", parts.join(", ")));
+    }
+    sentences.join(" ").trim().to_owned()
+}
+
 pub(crate) fn workload(report: &WorkloadReport) -> String {
     let summary = &report.summary;
     let policy = if summary.policy.is_empty() {
@@ -252,19 +325,15 @@ pub(crate) fn workload(report: &WorkloadReport) -> String {
     lines.extend((!summary.message.is_empty()).then(|| summary.message.clone()));
     let row = |cluster: &ClusterReport| {
         let stale = if cluster.health == "Unknown" { "?" } else { "" };
-        let revision = (cluster.revision.map(|number| number.to_string())).or(cluster
-            .generation
-            .filter(|number| *number > 0)
-            .map(|number| format!("generation {number}")));
         [
             cluster.name.clone(),
             cluster.health.clone(),
             (cluster.ready.zip(cluster.wanted))
                 .map_or_default(|(ready, wanted)| format!("{ready}{stale}/{wanted}")),
-            revision.unwrap_or_default(),
-            cluster.images.join(","),
+            revision_of(&cluster.running),
+            cluster.running.images.join(","),
             cluster.overrides.join(","),
-            cluster.message.clone(),
+            cluster_message(cluster),
         ]
         .map(or_none)
     };

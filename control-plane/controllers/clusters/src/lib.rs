@@ -11,4 +11,5 @@ pub mod hosted;
 pub mod inventory;
 pub mod push;
 pub mod restore;
+pub mod stops;
 pub mod upgrade;

@@ -1,13 +1,13 @@
 //! Says what runs where, from the planner's snapshot of a template.
 //!
-//! [`diff`] says what a rollout changes, as [`fields`] of each object, and [`live`] how the object in a member differs from its manifest.
+//! [`diff`] says what a rollout changes, as [`fields`] of each object.
 
 pub mod diff;
 
 use std::collections::BTreeSet;
 
 use evenkeel_interpreter::{
-    Interpreter, builtin,
+    builtin,
     drift::{
         fields::{self, is_secret},
         remove_bookkeeping,
@@ -20,7 +20,8 @@ use evenkeel_planner::{
     observe::copy::CopyView,
 };
 use evenkeel_render::{content::digest_in, overrides::APPLIED_ANNOTATIONS, text, work};
-use evenkeel_shared::{well_known, work::Health};
+use evenkeel_shared::{delivery::IN_SYNC, well_known, work::Health};
+use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -33,12 +34,15 @@ pub struct ClusterReport {
     pub name: String,
     /// `Healthy`, `Unhealthy`, `Pending` until the manifest is applied, `Leaving`, or `Unknown` while the cluster is not Ready.
     pub health: String,
-    /// The images in the cluster's manifest, after overrides.
-    pub images: Vec<String>,
-    /// The revision of a staged rollout that the manifest is rendered from.
-    pub revision: Option<i64>,
-    /// The generation of the template that the manifest is rendered from.
-    pub generation: Option<i64>,
+    /// What the agent last saw in the member.
+    #[serde(flatten)]
+    pub running: Version,
+    /// What the cluster has been sent, as long as the member has something else.
+    pub sent: Option<Version>,
+    /// For a cluster that is not Ready, the time before which the agent last saw the object.
+    pub seen_before: Option<Timestamp>,
+    /// Whether the cluster has a Work, and so a manifest.
+    pub has_manifest: bool,
     /// The available replicas, as last reported.
     pub ready: Option<i64>,
     /// The replicas that the member wants.
@@ -49,6 +53,18 @@ pub struct ClusterReport {
     pub overrides: Vec<String>,
     /// Why the object is not applied, or why its pods do not run.
     pub message: String,
+}
+
+/// Which content of a template an object or a manifest has.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Version {
+    /// The images, after overrides.
+    pub images: Vec<String>,
+    /// The revision of a staged rollout.
+    pub revision: Option<i64>,
+    /// The generation of the template.
+    pub generation: Option<i64>,
 }
 
 /// Returns a report for each cluster that has a template or is to get it, sorted by name.
@@ -83,15 +99,13 @@ pub fn clusters(snapshot: &Snapshot<'_>) -> Vec<ClusterReport> {
         } else if !targets.contains(name) {
             "Leaving".clone_into(&mut report.health);
         }
-        if let Some(work) = snapshot
+        if snapshot
             .works
             .get(name)
-            .filter(|work| work.spec.suspend_dispatching)
+            .is_some_and(|work| work.spec.suspend_dispatching)
         {
             report.message += if report.message.is_empty() { "" } else { " " };
             report.message += "Dispatching is suspended.";
-            // The manifest is what the cluster is to get.
-            report.images.retain(|_| work.is_applied());
         }
         report
     };
@@ -125,12 +139,14 @@ fn of_work(snapshot: &Snapshot<'_>, cluster: &str, work: &TrackedWork) -> Cluste
         .filter(|_| copy.is_applied)
         .unwrap_or(&Value::Null);
     let (outdated, remark) = remark(manifest.unwrap_or(&Value::Null), status, &copy);
+    let (running, sent) = versions(snapshot, cluster, work);
     ClusterReport {
         name: String::new(),
         health: health.to_owned(),
-        images: manifest.map_or_default(images),
-        revision: revision(snapshot, cluster, work),
-        generation: work::template_generation(work),
+        running,
+        sent,
+        seen_before: None,
+        has_manifest: true,
         outdated,
         ready: copy.has_count.then_some(copy.serving),
         wanted: copy.has_count.then_some(copy.wanted),
@@ -196,8 +212,44 @@ fn remark(manifest: &Value, status: &Value, copy: &CopyView) -> (i64, String) {
     (outdated, remark)
 }
 
-/// Returns the revision of a Work. A cluster that the workload is leaving takes no part in the rollout, so its content tells.
-fn revision(snapshot: &Snapshot<'_>, cluster: &str, work: &TrackedWork) -> Option<i64> {
+/// Returns the version that a member runs, and the version of its Work if that has yet to replace it.
+fn versions(
+    snapshot: &Snapshot<'_>,
+    cluster: &str,
+    work: &TrackedWork,
+) -> (Version, Option<Version>) {
+    let sent = Version {
+        images: work::images(work),
+        revision: revision(snapshot, cluster, digest_in(work)),
+        generation: work::template_generation(work).filter(|number| *number > 0),
+    };
+    let is_ready = find_cluster(snapshot.fleet, cluster).is_some_and(|view| view.ready);
+    let is_enforced = is_ready
+        && work.is_applied()
+        && !work.spec.suspend_dispatching
+        && work.current_condition(IN_SYNC).is_none();
+    let running = match work::observed(work) {
+        // The member's admission may rewrite an image, and nothing then waits to be applied.
+        Some(observed) if is_enforced => {
+            let images = observed.images.clone();
+            return (Version { images, ..sent }, None);
+        }
+        Some(observed) => Version {
+            images: observed.images.clone(),
+            revision: revision(snapshot, cluster, Some(&observed.revision_digest)),
+            generation: observed.template_generation,
+        },
+        None if work.is_applied() => return (sent, None),
+        None => Version::default(),
+    };
+    if running == sent {
+        return (running, None);
+    }
+    (running, Some(sent))
+}
+
+/// Returns the revision with a digest. A cluster that the workload is leaving takes no part in the rollout, so its content tells.
+fn revision(snapshot: &Snapshot<'_>, cluster: &str, digest: Option<&String>) -> Option<i64> {
     let own = &snapshot.rollout.own;
     let status = own.stored.as_ref()?.status.as_ref()?;
     let has_content = |number: &i64| {
@@ -205,24 +257,11 @@ fn revision(snapshot: &Snapshot<'_>, cluster: &str, work: &TrackedWork) -> Optio
             .objects(*number)
             .first()
             .and_then(|object| own.snapshots.get(&object.snapshot));
-        content.map(|content| &content.digest) == digest_in(work)
+        content.map(|content| &content.digest) == digest
     };
     let assigned = status.cluster(cluster).map(|cluster| cluster.revision);
     let numbers = status.revisions.iter().map(|revision| revision.number);
     assigned.into_iter().chain(numbers).find(has_content)
-}
-
-/// Returns the images of a workload's containers, without those of its init containers.
-pub fn images(object: &Value) -> Vec<String> {
-    let pod = match builtin::kind(object) {
-        Some("CronJob") => &object["spec"]["jobTemplate"]["spec"]["template"],
-        Some("Pod") => object,
-        _ => Interpreter::pod_template(object).unwrap_or(&object["spec"]["template"]),
-    };
-    let containers = pod["spec"]["containers"].as_array().into_iter().flatten();
-    containers
-        .filter_map(|container| Some(container["image"].as_str()?.to_owned()))
-        .collect()
 }
 
 fn overrides(work: &TrackedWork, namespace: &str) -> Vec<String> {

@@ -4,11 +4,13 @@
 //! - [`losses`]: takes lost clusters and nodes out of the fleet
 //! - `obstacles`: what keeps the replacements of a move from running
 //! - [`summary`]: describes the outcome in a few lines
+//! - [`survival`]: judges it
 
 mod effect;
 pub mod losses;
 mod obstacles;
 pub mod summary;
+pub mod survival;
 
 use std::{
     collections::{BTreeMap, BTreeSet},

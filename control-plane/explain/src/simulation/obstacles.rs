@@ -128,7 +128,9 @@ fn unserving(snapshot: &Snapshot<'_>, binding: &TrackedBinding) -> Option<Obstac
         let why = match find_cluster(snapshot.fleet, name)?.ready {
             false if !is_divided => "is in a cluster that is not Ready",
             true if is_unhealthy => "is not healthy now",
-            true if copy.applied && copy.health == Some(Health::Unknown) => "reports no health",
+            true if copy.applied && copy.health == Some(Health::Unknown) => {
+                "is applied, but its status does not say whether it is available"
+            }
             _ => return None,
         };
         Some(format!("The replacement in {name} {why}."))

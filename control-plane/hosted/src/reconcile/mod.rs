@@ -29,7 +29,10 @@ use serde_json::{Map, Value, json};
 use self::{conditions::PROGRESSING, state::State};
 pub use self::{
     context::{Context, Fleet, last_revision},
-    preview::{deletion_id, deletion_warning, pending_harm, preview, shrinking_pools},
+    preview::{
+        Consequence, deletion_id, deletion_warning, pending_harm, pending_operations, preview,
+        shrinking_pools,
+    },
 };
 use crate::{
     operation::Operation,

@@ -154,26 +154,59 @@ pub fn shrinking_pools(object: &Value, now: Timestamp) -> BTreeMap<String, u64> 
     })
 }
 
-/// Describes the harmful operations that a HostedCluster has yet to run.
-pub fn pending_harm(object: &Value, now: Timestamp) -> Vec<String> {
+/// What a cloud operation does to the nodes of a cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Consequence {
+    Deletes,
+    Shrinks,
+    Creates,
+    /// It changes something else, at this risk.
+    Changes(Risk),
+}
+
+/// Describes the operations that a HostedCluster has yet to run, without those that await a confirmation.
+pub fn pending_operations(object: &Value, now: Timestamp) -> Vec<(Consequence, String)> {
     let Some(state) = state_of(object) else {
         return Vec::new();
     };
     if state.is_deleting() {
-        return Vec::from_iter(
-            state
-                .deletes_cluster()
-                .then(|| "would delete the cluster".to_owned()),
-        );
+        if !state.deletes_cluster() {
+            return Vec::new();
+        }
+        return vec![(Consequence::Deletes, "would delete the cluster".to_owned())];
     }
+    let provider = state.provider;
+    let is_imported = state.is_imported();
     let Some(forecast) = Forecast::of(state, now) else {
-        return Vec::new();
+        if is_imported {
+            let line = "would read the cluster, and push the safe differences".to_owned();
+            return vec![(Consequence::Changes(Risk::Safe), line)];
+        }
+        return vec![(
+            Consequence::Creates,
+            format!("would create the cluster in {}", provider.name()),
+        )];
     };
-    let lines = (forecast.plan.operations.iter()).map(|operation| forecast.describe(operation));
-    lines
-        .filter(|(risk, _)| *risk != Risk::Safe)
-        .map(|(_, line)| line)
-        .collect()
+    let describe = |operation: &Operation| {
+        let (risk, line) = forecast.describe(operation);
+        match resize(provider, &forecast.upstream, operation) {
+            Some(Resize::Shrinks(_)) if risk != Risk::Safe => (Consequence::Shrinks, line),
+            _ => (Consequence::Changes(risk), line),
+        }
+    };
+    forecast.plan.operations.iter().map(describe).collect()
+}
+
+/// Describes the harmful ones of the [`pending_operations`].
+pub fn pending_harm(object: &Value, now: Timestamp) -> Vec<String> {
+    let mut operations = pending_operations(object, now);
+    operations.retain(|(consequence, _)| {
+        !matches!(
+            consequence,
+            Consequence::Creates | Consequence::Changes(Risk::Safe)
+        )
+    });
+    operations.into_iter().map(|(_, line)| line).collect()
 }
 
 /// Returns the ID that confirms the deletion of a HostedCluster's cluster.

@@ -15,9 +15,10 @@ use evenkeel_shared::{
     hosted::{HOSTED_PHASE, HOSTED_PROVIDER, HOSTED_VERSION},
     identity::AGENT_VERSION_ANNOTATION,
     json::parse::Path,
-    moves,
     quantity::{Format, Quantity},
-    validate, well_known,
+    validate,
+    verdict::ClusterFacts,
+    well_known,
 };
 use jiff::Timestamp;
 use serde::Deserialize as _;
@@ -133,8 +134,8 @@ fn columns() -> Vec<Column> {
         column(
             "Status",
             0,
-            "Whether the cluster is Active, Joining, NotReady, Cordoned, Draining, Drained or Terminating.",
-            |object, _| lifecycle(object).into(),
+            "The state of the cluster, such as Active, Joining, NotReady, Paused, Cordoned or Drained.",
+            |object, _| state(object).into(),
         ),
         column(
             "Taints",
@@ -158,29 +159,11 @@ fn columns() -> Vec<Column> {
     ]
 }
 
-fn lifecycle(cluster: &Value) -> &'static str {
-    let has_taint = |key: &str| {
-        items(cluster, "/spec/taints")
-            .iter()
-            .any(|taint| taint["key"] == key)
-    };
-    if !at(cluster, "/metadata/deletionTimestamp").is_null() {
-        "Terminating"
-    } else if has_taint(well_known::TAINT_DRAIN) {
-        if annotation(cluster, moves::MAINTENANCE_ANNOTATION) == moves::DRAINED {
-            moves::DRAINED
-        } else {
-            "Draining"
-        }
-    } else if has_taint(well_known::TAINT_UNSCHEDULABLE) {
-        "Cordoned"
-    } else if condition(cluster, well_known::READY).is_none() {
-        "Joining"
-    } else if condition(cluster, well_known::READY).is_some_and(|ready| ready["status"] != "True") {
-        "NotReady"
-    } else {
-        "Active"
-    }
+fn state(cluster: &Value) -> String {
+    ClusterFacts::deserialize(cluster)
+        .unwrap_or_default()
+        .verdict()
+        .state
 }
 
 fn taint_names(cluster: &Value) -> String {

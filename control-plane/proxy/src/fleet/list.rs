@@ -20,7 +20,7 @@ use super::{
     unavailable,
 };
 
-const PAGE_SIZE: usize = 250;
+pub(super) const PAGE_SIZE: usize = 250;
 /// The owners that are looked up at a time in one cluster.
 const OWNER_CONCURRENCY: usize = 8;
 /// The most that one request may hold, over all clusters.
@@ -28,7 +28,7 @@ pub(crate) const MAX_LIST_BYTES: usize = 128 << 20;
 
 pub(crate) fn too_large() -> StatusError {
     StatusError::bad_request(format!(
-        "the pods take more than {} MiB; name a namespace or a selector",
+        "the objects take more than {} MiB; name a namespace or a selector",
         MAX_LIST_BYTES >> 20
     ))
 }
@@ -127,7 +127,7 @@ impl FleetPods {
     }
 
     pub(super) async fn list(&self, selection: &Selection) -> Outcome {
-        let placements = &*self.index.read(&selection.namespace);
+        let placements = &*selection.placements(&self.index, &selection.namespace);
         let (clusters, size) = (selection.clusters(placements), &AtomicUsize::new(0));
         let requests: Vec<_> = clusters
             .iter()

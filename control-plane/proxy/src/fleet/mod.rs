@@ -8,10 +8,12 @@
 //! - [`single`]: requests for one pod
 //! - [`selection`]: selectors and names, which differ in the members
 //! - [`related`]: the pods' events and metrics
+//! - [`member_objects`]: nodes, and the claims and Jobs that placed workloads have made
 
 mod format;
 mod index;
 mod list;
+mod member_objects;
 mod placed;
 mod related;
 mod selection;
@@ -33,7 +35,7 @@ use serde_json::Value;
 
 pub(crate) use self::index::PlacementIndex;
 use self::{format::Format, selection::Selection};
-pub(crate) use self::{placed::OwnerCache, related::claims_events};
+pub(crate) use self::{member_objects::MemberKind, placed::OwnerCache, related::claims_events};
 use super::{Outcome, members::Members, unavailable};
 
 /// How long one request to a member may take.
@@ -165,7 +167,15 @@ impl FleetPods {
         }
         let query = Query::parse(call.request.uri().query().unwrap_or_default());
         let format = Format::of(call.request.headers(), &query);
-        let selection = || Selection::new(&self.index, &call.attributes, format);
+        if let Some(kind) = MemberKind::of(&call.attributes) {
+            return self
+                .member_objects(kind, call.user, &call.attributes, format)
+                .await;
+        }
+        let selection = || {
+            Selection::new(&self.index, &call.attributes, format)
+                .of_workload(query.text("workload"))
+        };
         match call.attributes.verb.as_str() {
             _ if call.attributes.resource == "events" => {
                 self.events(call.user, &call.attributes, format).await

@@ -90,6 +90,24 @@ impl Placements {
         placements
     }
 
+    /// Returns the placements of one workload, which is named as `GROUP/KIND/NAME`.
+    pub(super) fn only(&self, workload: &str) -> Self {
+        let mut narrowed = Self::default();
+        let [group, kind, name] = workload.splitn(3, '/').collect::<Vec<_>>()[..] else {
+            return narrowed;
+        };
+        let wanted = (group.to_owned(), kind.to_owned(), name.to_owned());
+        for (cluster, namespaces) in &self.objects {
+            for (namespace, names) in namespaces {
+                if names.contains(&wanted) {
+                    let own = narrowed.objects.entry(cluster.clone()).or_default();
+                    own.insert(namespace.clone(), HashSet::from([wanted.clone()]));
+                }
+            }
+        }
+        narrowed
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.objects.is_empty()
     }
@@ -188,7 +206,7 @@ pub(super) fn family(metadata: &Value) -> String {
 pub(crate) struct OwnerCache(Mutex<HashMap<[String; 3], (Instant, Origin)>>);
 
 impl FleetPods {
-    /// Returns whether a pod is a placed object, or descends from one.
+    /// Returns whether a pod is a placed object, or whether an object of any kind descends from one.
     pub(super) async fn is_placed(
         &self,
         placements: &Placements,

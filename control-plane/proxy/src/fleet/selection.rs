@@ -1,5 +1,7 @@
 //! Translates the selectors of a request in the `fleet` context into those of a member.
 
+use std::sync::Arc;
+
 use evenkeel_api::auth::Attributes;
 use serde_json::Value;
 
@@ -14,6 +16,8 @@ pub(super) struct Selection {
     pub format: Format,
     /// The name of the one pod that is asked for, which may be `NAME@CLUSTER`.
     requested: String,
+    /// The one workload whose pods are asked for, as `GROUP/KIND/NAME`, or nothing for all.
+    workload: String,
 }
 
 /// Returns the part of a path that names a namespace, or nothing for all.
@@ -62,7 +66,24 @@ impl Selection {
             ),
             format,
             requested: request.name.clone(),
+            workload: String::new(),
         }
+    }
+
+    pub(super) fn of_workload(self, workload: &str) -> Self {
+        Self {
+            workload: workload.to_owned(),
+            ..self
+        }
+    }
+
+    /// Returns the placed objects of a namespace, or of all, whose pods are asked for.
+    pub(super) fn placements(&self, index: &PlacementIndex, namespace: &str) -> Arc<Placements> {
+        let all = index.read(namespace);
+        if self.workload.is_empty() {
+            return all;
+        }
+        Arc::new(all.only(&self.workload))
     }
 
     /// Returns the clusters to ask.

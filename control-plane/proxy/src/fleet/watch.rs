@@ -46,6 +46,13 @@ struct Merged {
     size: AtomicUsize,
 }
 
+impl Merged {
+    fn placements(&self) -> Arc<Placements> {
+        self.selection
+            .placements(&self.pods.index, &self.selection.namespace)
+    }
+}
+
 /// The watch of one cluster.
 struct Source {
     merged: Arc<Merged>,
@@ -183,7 +190,7 @@ impl Source {
         let mut name = self.shown.get(&uid).cloned();
         let was_shown = name.is_some();
         if let Some(namespace) = metadata["namespace"].as_str().filter(|_| !was_shown) {
-            let placements = &*pods.index.read(namespace);
+            let placements = &*selection.placements(&pods.index, namespace);
             let is_placed = pods.is_placed(placements, &self.cluster, metadata).await?;
             name = is_placed.then(|| selection.name_of(placements, &self.cluster, metadata));
         }
@@ -226,10 +233,7 @@ impl Source {
             let merged = Arc::clone(&self.merged);
             let events = match opened.take() {
                 Some(events) => Ok(events),
-                None => {
-                    self.connect(&merged.pods.index.read(&merged.selection.namespace))
-                        .await
-                }
+                None => self.connect(&merged.placements()).await,
             };
             let ended = match events {
                 Ok(events) => self.follow(events).await,
@@ -260,7 +264,7 @@ async fn supervise(
             () = tokio::time::sleep(pause) => {}
         }
         let started = Instant::now();
-        let placements = merged.pods.index.read(&merged.selection.namespace);
+        let placements = merged.placements();
         for cluster in merged.selection.clusters(&placements) {
             if clusters.insert(cluster.clone()) {
                 sources.spawn(Source::new(&merged, cluster, None).run(None));
@@ -289,7 +293,7 @@ impl FleetPods {
         let timeout = seconds.map_or(DEFAULT_TIMEOUT, |seconds| {
             Duration::from_secs(seconds.into())
         });
-        let placements = &*self.index.read(&selection.namespace);
+        let placements = &*selection.placements(&self.index, &selection.namespace);
         let clusters: HashSet<_> = selection.clusters(placements).into_iter().collect();
         // The client would never hear of the deletion of its pods in a cluster that is no longer asked.
         if versions.keys().any(|cluster| !clusters.contains(cluster)) {

@@ -4,6 +4,7 @@ mod approvals;
 mod authorship;
 mod autoscaling;
 mod deletion;
+mod drains;
 mod gates;
 mod hosted;
 mod interpreter;
@@ -26,6 +27,7 @@ pub(crate) use authorship::PolicyAuthorship;
 
 pub(crate) use autoscaling::AutoscalerChecks;
 pub(crate) use deletion::DeletionProtection;
+pub(crate) use drains::HeldDrains;
 pub(crate) use gates::GateChecks;
 pub(crate) use hosted::HostedPreview;
 pub(crate) use interpreter::InterpreterChecks;

@@ -299,40 +299,40 @@ pub struct ServeFlags {
     )]
     pub cluster_removal_timeout: Option<Span>,
 
-    /// How often the health of a push-mode cluster is probed [default: 10s]
+    /// How often the health of a member is probed, by its agent or in push mode [default: 10s]
     #[arg(
         long,
         env = "EVENKEEL_CLUSTER_STATUS_UPDATE_FREQUENCY",
         value_name = "DURATION",
-        help_heading = "Push-mode clusters"
+        help_heading = "Health probes of members"
     )]
     pub cluster_status_update_frequency: Option<Span>,
 
-    /// Timeout of one health probe of a push-mode cluster. Must be less than --cluster-status-update-frequency, and is half of
+    /// Timeout of one health probe of a member. Must be less than --cluster-status-update-frequency, and is half of
     /// that if the default is not [default: 5s]
     #[arg(
         long,
         env = "EVENKEEL_PROBE_TIMEOUT",
         value_name = "DURATION",
-        help_heading = "Push-mode clusters"
+        help_heading = "Health probes of members"
     )]
     pub probe_timeout: Option<Span>,
 
-    /// How long the probes of a push-mode cluster must succeed before its Ready condition becomes True again [default: 30s]
+    /// How long the probes of a member must succeed before its Ready condition becomes True again [default: 30s]
     #[arg(
         long,
         env = "EVENKEEL_CLUSTER_SUCCESS_THRESHOLD",
         value_name = "DURATION",
-        help_heading = "Push-mode clusters"
+        help_heading = "Health probes of members"
     )]
     pub cluster_success_threshold: Option<Span>,
 
-    /// How long the probes of a push-mode cluster must fail before its Ready condition becomes False [default: 30s]
+    /// How long the probes of a member must fail before its Ready condition becomes False [default: 30s]
     #[arg(
         long,
         env = "EVENKEEL_CLUSTER_FAILURE_THRESHOLD",
         value_name = "DURATION",
-        help_heading = "Push-mode clusters"
+        help_heading = "Health probes of members"
     )]
     pub cluster_failure_threshold: Option<Span>,
 

@@ -34,6 +34,7 @@ use super::{
     encryption::Encryption,
     metrics,
     revoke::Revoker,
+    timings::TimingsRoute,
     user_certificate::UserCertificates,
 };
 use crate::{
@@ -89,6 +90,7 @@ pub(super) fn build(
             fleet: Arc::clone(fleet),
             registrations: Arc::clone(&chains.fleet),
         }))
+        .admission(Arc::new(admission::HeldDrains))
         .admission(Arc::new(admission::PolicyChecks {
             store: store.clone(),
             registry: Arc::clone(registry),
@@ -198,6 +200,10 @@ pub(super) fn build(
     );
     let server = builder
         .open_route(reports::PATH, Arc::new(reports))
+        .open_route(
+            evenkeel_shared::timings::PATH,
+            Arc::new(TimingsRoute::new(settings)),
+        )
         .relay(proxy)
         .limits(settings.limits.clone())
         .max_route_body(MAX_ROUTE_BODY)

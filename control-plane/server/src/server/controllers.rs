@@ -402,6 +402,13 @@ impl ControllerContext {
             clusters: Arc::clone(&kinds.clusters),
             keepsakes,
         });
+        runtime.spawn(evenkeel_control_plane_clusters::stops::Controller {
+            store: self.store.clone(),
+            client: self.client.clone(),
+            fleet: Arc::clone(&self.fleet),
+            events: self.kind("", "Event")?,
+            recorded: parking_lot::Mutex::default(),
+        });
         runtime.spawn(drain::Controller {
             store: self.store.clone(),
             client: self.client.clone(),

@@ -17,6 +17,7 @@ mod open_store;
 mod periodic;
 pub mod process;
 pub mod revoke;
+mod timings;
 pub mod user_certificate;
 
 use std::{

@@ -10,7 +10,7 @@ macro_rules! files {
 }
 
 const FILES: &[(&str, &str)] = files! {
-    "api.js" "app.js" "dom.js" "format.js" "icon.svg" "index.html" "live.js" "page.js" "pages/add-cluster.js"
+    "api.js" "app.js" "dom.js" "format.js" "icon.svg" "index.html" "live.js" "page.js" "panel.js" "pages/drain.js" "pages/add-cluster.js"
     "pages/application.js" "pages/changes.js" "pages/cluster-state.js" "pages/cluster.js" "pages/copies.js" "pages/effective-spec.js"
     "pages/events.js" "pages/fleet.js" "pages/hosted-list.js" "pages/hosted.js" "pages/log.js" "pages/node-pools.js" "pages/overview.js"
     "pages/actions.js" "pages/checks.js" "pages/filter.js" "pages/inspect.js" "pages/release.js" "pages/stop.js" "pages/traffic.js"

@@ -42,7 +42,7 @@ pub(super) async fn create(
         return Err(StatusError::new(
             StatusCode::FORBIDDEN,
             "Forbidden",
-            "a link can only be created with a person's client certificate",
+            "a link can only be created with a person's client certificate; with single sign-on, open /ui on the control plane's address in a browser",
         ));
     };
     let (user, groups) = if let Some(user) = order.user {

@@ -1,82 +1,96 @@
 // Scale, restart and roll back, as kubectl does them: by an edit of the template.
 
-import { ApiError, pathOf, send, serverTime } from "../api.js";
-import { h, valueOf } from "../dom.js";
-import { button, notice, select } from "../widgets.js";
+import { call, hasGeneration, patchShown, pathOf, REPORTS, serverTime } from "../api.js";
+import { h } from "../dom.js";
+import { onSubmit, Panel } from "../panel.js";
+import { button, notice } from "../widgets.js";
 
-/** @typedef {{what: string, template: Template, value: string}} Question What is asked, the template as it was then, and the answer so far. */
+/** @typedef {{action: "scale" | "restart" | "undo", template: Template}} Question What is asked, and the template as it was then. */
+/** @typedef {{text: string, field?: import("../dom.js").Child, verb: string, carryOut: (fields: Dictionary) => unknown}} Form */
 
 const SCALABLE = ["Deployment", "StatefulSet", "ReplicaSet"];
 const RESTARTABLE = ["Deployment", "StatefulSet", "DaemonSet"];
 
+/** @param {PodTemplateRevision} revision */
+function revisionLabel({ number, time, images, passed }) {
+  const mark = passed === null ? "" : passed ? " (passed all stages)" : " (did not pass)";
+  return `${images.join(", ")}${mark} · ${time ? new Date(time).toLocaleString() : ""} · kubectl's revision ${number}`;
+}
+
 /** @param {import("../page.js").Page} page @param {Dictionary} query Names the template. */
 export function workloadActions(page, query) {
-  /** @type {Question | undefined} */
-  let asked;
+  /** @type {Panel<Question>} */
+  const panel = new Panel(page);
 
-  /** @param {Question | undefined} question */
-  function ask(question) {
-    asked = question;
-    page.update(true);
+  /** @param {Question} question @param {() => Promise<unknown>} write @param {string} success */
+  function submit({ action }, write, success) {
+    return panel.submit(write, success, async () => ({ action, template: await call(`${REPORTS}/template`, { query }) }));
   }
 
-  /** @param {WorkloadReport} report @param {Template} template @param {string} subresource @param {unknown} body @param {string} success */
-  function write({ namespace, name }, { apiVersion, resource }, subresource, body, success) {
-    asked = undefined;
-    const path = pathOf(apiVersion, resource, { namespace, name }) + subresource;
-    const explain = (/** @type {ApiError} */ error) =>
-      Promise.reject(Array.isArray(body) && error.code === 422 ? new ApiError(422, `The template changed in the meantime or was rejected, so nothing was written. ${error.message}`) : error);
-    return page.act(() => send(path, { method: "PATCH", query: { fieldManager: "evenkeel-ui" }, body }).catch(explain), success);
+  /** @param {WorkloadReport} report @param {Question} question @returns {Form} */
+  function formOf(report, question) {
+    const { action, template } = question;
+    const path = pathOf(template.apiVersion, template.resource, report);
+    const staged = report.revision ? " Under its rollout strategy, a new pod template passes the stages." : "";
+    if (action === "scale") {
+      const shown = template.replicas ?? 1;
+      const isAsShown = (/** @type {Scale} */ { spec }) => (spec.replicas ?? 0) === shown;
+      return {
+        text: `The template has ${shown} replicas, which its policy divides or duplicates.${report.autoscalers?.length ? " Its FederatedHPA will set them again." : ""}`,
+        field: h("label.field", "Replicas", h("input", { name: "replicas", type: "number", min: 0, required: true, value: shown, "data-first": true })),
+        verb: "Scale",
+        carryOut: ({ replicas }) => submit(question, () => patchShown(`${path}/scale`, isAsShown, { spec: { replicas: Number(replicas) } }), `The template has ${replicas} replicas.`),
+      };
+    }
+    if (action === "restart") {
+      const change = () => ({ spec: { template: { metadata: { annotations: { "kubectl.kubernetes.io/restartedAt": new Date(serverTime()).toISOString() } } } } });
+      return {
+        text: `This replaces the pods in all clusters.${staged}`,
+        verb: "Restart",
+        carryOut: () => submit(question, () => patchShown(path, hasGeneration(template), change()), "The restart is in the template. Each cluster follows as its policy allows."),
+      };
+    }
+    const earlier = template.revisions.slice(0, -1).reverse();
+    // The revision before the present one may have failed too, so only one that is known to be good is preselected.
+    const preselected = earlier.find(({ passed }) => passed);
+    const options = earlier.map((revision) => h("option", { value: revision.number, selected: revision === preselected }, revisionLabel(revision)));
+    return {
+      text: `This gives the template an earlier pod template, and leaves ConfigMaps and Secrets as they are.${staged} A GitOps tool would undo it.`,
+      field: h("label.field", "Return to", h("select", { name: "revision", required: true, "data-first": true }, h("option", { value: "" }, "Choose a revision"), options)),
+      verb: "Roll back",
+      carryOut({ revision }) {
+        const chosen = earlier.find(({ number }) => String(number) === revision);
+        const change = [{ op: "replace", path: "/spec/template", value: chosen?.template }];
+        return submit(question, () => patchShown(path, hasGeneration(template), change), `The template is back at ${chosen?.images.join(", ")}.`);
+      },
+    };
   }
-
-  const label = (/** @type {Template["revisions"][number]} */ { number, images }) => `kubectl's revision ${number}: ${images.join(", ")}`;
 
   return {
     /** @param {WorkloadReport} report */
-    buttons({ group, kind, namespace, name }) {
-      if (group !== "apps") return undefined;
+    buttons({ group, kind, namespace, name, isReadable }) {
+      if (group !== "apps" || !isReadable) return undefined;
       /** @type {{value?: Template}} */
       const { value: template } = page.report("template", query);
       if (!template?.generation) return undefined;
       const may = (/** @type {string | undefined} */ subresource) => page.can({ verb: "patch", group, resource: template.resource, subresource, namespace, name });
-      const previous = template.revisions.at(-2);
+      // The last poll may be seconds old.
+      const ask = (/** @type {Question["action"]} */ action) => async () => panel.open({ action, template: await call(`${REPORTS}/template`, { query }).catch(() => template) });
       return [
-        SCALABLE.includes(kind) && may("scale") && button(page, "Scale…", () => ask({ what: "scale", template, value: String(template.replicas ?? 1) })),
-        RESTARTABLE.includes(kind) && may(undefined) && button(page, "Restart…", () => ask({ what: "restart", template, value: "" })),
-        previous && may(undefined) && button(page, "Roll back…", () => ask({ what: "undo", template, value: label(previous) })),
+        SCALABLE.includes(kind) && may("scale") && button(page, "Scale…", ask("scale")),
+        RESTARTABLE.includes(kind) && may(undefined) && button(page, "Restart…", ask("restart")),
+        template.revisions.length > 1 && may(undefined) && button(page, "Roll back…", ask("undo")),
       ];
     },
 
     /** @param {WorkloadReport} report */
     question(report) {
-      if (!asked) return undefined;
-      const question = asked;
-      const { what, template } = question;
-      const earlier = template.revisions.slice(0, -1).reverse();
-      const answer = (/** @type {string} */ value) => (question.value = value);
-      const carryOut = (/** @type {Event} */ event) => {
-        event.preventDefault();
-        if (what === "scale") return write(report, template, "/scale", { spec: { replicas: Number(question.value) } }, `The template has ${question.value} replicas.`);
-        if (what === "restart") {
-          const annotations = { "kubectl.kubernetes.io/restartedAt": new Date(serverTime()).toISOString() };
-          return write(report, template, "", { spec: { template: { metadata: { annotations } } } }, "The pods are being replaced.");
-        }
-        const value = earlier.find((one) => label(one) === question.value)?.template;
-        const patch = [{ op: "test", path: "/metadata/generation", value: template.generation }, { op: "replace", path: "/spec/template", value }];
-        return write(report, template, "", patch, `The template is back at ${question.value}.`);
-      };
-      const staged = report.revision ? " Under its rollout strategy, a new pod template passes the stages." : "";
-      const [text, field, verb] =
-        what === "scale"
-          ? [
-              `This sets the template's replicas, which its policy divides or duplicates.${report.autoscalers?.length ? " Its FederatedHPA will set them again." : ""}`,
-              h("label.field", "Replicas", h("input", { type: "number", min: 0, required: true, value: template.replicas ?? 1, oninput: (event) => answer(valueOf(event)) })),
-              "Scale",
-            ]
-          : what === "restart"
-            ? [`This replaces the pods in all clusters.${staged}`, undefined, "Restart"]
-            : [`This gives the template an earlier pod template, and leaves ConfigMaps and Secrets as they are.${staged} A GitOps tool would undo it.`, select("Return to", earlier.map(label), question.value, answer), "Roll back"];
-      return notice("warn", [h("p", text), h("form.actions", { key: what, onsubmit: carryOut }, field, h("button.primary", `${verb} ${report.name}`), button(page, "Cancel", () => ask(undefined)))]);
+      if (!panel.subject) return undefined;
+      const { action, template } = panel.subject;
+      const { text, field, verb, carryOut } = formOf(report, panel.subject);
+      if (action !== "scale" && template.refusal) return panel.view(verb, notice("neutral", [h("p", template.refusal), panel.closeButton("Close")]));
+      const form = h("form.actions", { onsubmit: onSubmit(carryOut) }, field, h("button.primary", `${verb} ${report.name}`), panel.closeButton());
+      return panel.view(verb, notice("warn", [h("p", text), form]));
     },
   };
 }

@@ -2,13 +2,19 @@
 
 import { ApiError, call, CLUSTER_API, find, pathOf, send } from "../api.js";
 import { h, valueOf } from "../dom.js";
-import { badge, button, heading, link, loaded, muted, notice, section } from "../widgets.js";
-import { CLUSTERS, readiness } from "./cluster-state.js";
+import { button, heading, link, loaded, muted, notice, section } from "../widgets.js";
+import { CLUSTERS } from "./cluster-state.js";
+import { verdictBadge } from "./state.js";
 
 export const CREATE_TOKENS = { verb: "create", group: "", resource: "secrets", namespace: "kube-system" };
 
 /** @typedef {import("../page.js").Page} Page */
 /** @typedef {{secret: object, manifest: string, command: string, expiration: string, warnings: string[]}} Join */
+
+/** @param {Page} page */
+export function firstClusterHint(page) {
+  return ["No cluster has joined yet.", page.can(CREATE_TOKENS) && [" ", link(["add-cluster"], "Add a cluster"), "."]];
+}
 
 /** Creates the token's Secret as the user. The control plane only renders it. @param {string} name */
 async function createToken(name) {
@@ -37,7 +43,7 @@ function arrival(page, name) {
   /** @type {import("../live.js").Live<Cluster>} */
   const live = page.watchOne(CLUSTERS, name, { view: "summary" });
   const view = (/** @type {Cluster[]} */ clusters) =>
-    clusters.map(readiness).map(({ tone, text, reason }) => h("p", badge(tone, text), " ", link(["clusters", name], name), ` is in the fleet. ${reason}`));
+    clusters.map(({ verdict }) => h("p", verdictBadge(verdict), " ", link(["clusters", name], name), ` is in the fleet. ${verdict.message}`));
   return h("div", { role: "status" }, loaded(live, "the cluster", `Waiting for the agent of ${name}…`, view));
 }
 

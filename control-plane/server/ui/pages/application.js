@@ -4,6 +4,7 @@ import { h } from "../dom.js";
 import { compareText, count, NONE } from "../format.js";
 import { healthBadge, muted, reported } from "../widgets.js";
 import { readyReplicas } from "./copies.js";
+import { noWorkloads } from "./filter.js";
 import { shortImages, stateBadge, templateLink, urgency } from "./state.js";
 
 /** The most columns. Clusters in which something is not healthy come first. */
@@ -19,11 +20,11 @@ function columnsOf(templates) {
 /** @param {ClusterReport | undefined} copy */
 function cell(copy) {
   if (!copy) return h("td.muted", NONE);
-  return h("td", { title: copy.message || undefined }, healthBadge(copy.health), copy.wanted !== null && [" ", readyReplicas(copy)], shortImages(copy.images), copy.outdated > 0 && h("small", `${copy.outdated} not updated`), copy.overrides.length > 0 && h("small", "overridden"));
+  return h("td", { title: copy.message || undefined }, healthBadge(copy.health), copy.wanted !== null && [" ", readyReplicas(copy)], shortImages(copy.images), copy.sent && h("small", "a change is not there yet"), copy.outdated > 0 && h("small", `${copy.outdated} not updated`), copy.overrides.length > 0 && h("small", "overridden"));
 }
 
-/** @param {import("../page.js").Page} page @param {string} namespace @returns {(filter: ReturnType<typeof import("./filter.js").templateFilter>) => import("../dom.js").Child} */
-export function applicationView(page, namespace) {
+/** @param {import("../page.js").Page} page @returns {(namespace: string, filter: ReturnType<typeof import("./filter.js").searchControls>) => import("../dom.js").Child} */
+export function applicationView(page) {
   /** The bindings of the workloads that are unfolded. @type {Set<string>} */
   const unfolded = new Set();
 
@@ -51,18 +52,17 @@ export function applicationView(page, namespace) {
     return [template, ...(isOpen ? used : [])].map(row);
   }
 
-  return (filter) =>
-    reported(page.report("application", { namespace }), "these workloads", (/** @type {Application} */ { templates, omitted }) => {
-      if (templates.length === 0) return muted("No policy has placed anything here yet.");
-      const matches = filter.predicate();
-      const top = templates.filter((one) => (filter.isActive() ? matches(one) : one.usedBy.length === 0));
-      if (top.length === 0) return muted("No workload matches the search.");
-      const { shown, total } = columnsOf(filter.isActive() ? top : templates);
+  return (namespace, filter) =>
+    reported(page.report("application", { namespace, ...filter.query() }), "these workloads", (/** @type {Application} */ { templates, omitted, coverage }) => {
+      if (templates.length === 0) return noWorkloads(filter.isActive(), coverage);
+      const top = templates.filter((one) => one.usedBy.length === 0);
+      const { shown, total } = columnsOf(templates);
       const head = h("thead", h("tr", ["Workload", "State", ...shown].map((title) => h("th", { scope: "col" }, title))));
       return [
         h("div.scroller", { tabindex: "0", role: "group", "aria-label": "Workloads by cluster" }, h("table.matrix", { "aria-label": "Workloads" }, head, h("tbody", top.map((one) => rows(one, templates, shown))))),
         total > shown.length && muted(`${count(total - shown.length, "more cluster")} not shown. A workload's page lists all of its own.`),
-        omitted > 0 && muted(`${count(omitted, "more object")} not shown. The list of all namespaces has them.`),
+        omitted > 0 && muted(`${count(omitted, "more object")} not shown. A search covers all of them.`),
+        coverage === "LimitedByRights" && muted("You may read only some workloads, so the list is incomplete."),
       ];
     });
 }

@@ -19,6 +19,7 @@ const CAUSES = {
   RolloutPaused: "Rollout paused",
   SpreadViolated: "Spread restored",
   TaintUntolerated: "Evicted by a taint",
+  Undone: "Rolled back to an earlier pod template",
 };
 
 /** @param {string} line A line of a unified diff. */

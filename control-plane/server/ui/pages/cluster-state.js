@@ -1,4 +1,4 @@
-// What the pages say about a cluster: its readiness, its capacity and its last heartbeat.
+// What the pages say about a cluster: its taints, its capacity and its last heartbeat.
 
 import { call, CLUSTER_API, pathOf } from "../api.js";
 import { ago, conditionOf, NONE, quantity, secondsSince } from "../format.js";
@@ -33,20 +33,6 @@ export function zonesOf({ spec }) {
 /** @param {Cluster} cluster */
 export function providerOf(cluster) {
   return cluster.spec.provider ?? cluster.metadata.annotations?.["hosted.evenkeel.io/provider"] ?? NONE;
-}
-
-/** @param {Cluster} cluster @returns {{tone: Tone, text: string, reason: string}} */
-export function readiness(cluster) {
-  const ready = conditionOf(cluster, "Ready");
-  const reason = [ready?.reason, ready?.message].filter(Boolean).join(": ");
-  if (cluster.metadata.deletionTimestamp) return { tone: "warn", text: "Being removed", reason };
-  if (!ready) return { tone: "warn", text: "Joining", reason: "The cluster has reported no status yet." };
-  if (ready.status !== "True") return { tone: "bad", text: ready.status === "False" ? "Not ready" : "Unknown", reason };
-  const { totalNum = 0, readyNum = 0 } = cluster.status?.nodeSummary ?? {};
-  const drain = cluster.metadata.annotations?.["cluster.evenkeel.io/maintenance"] === "Drained" ? "Ready, drained" : "Ready, draining";
-  const text = hasTaint(cluster, DRAIN) ? drain : hasTaint(cluster, CORDON) ? "Ready, cordoned" : "Ready";
-  if (readyNum < totalNum) return { tone: "warn", text, reason: `${totalNum - readyNum} of ${totalNum} nodes are not ready.` };
-  return { tone: text === "Ready" ? "good" : "warn", text, reason: "" };
 }
 
 /** @param {Cluster} cluster @param {string} resource */

@@ -1,15 +1,17 @@
-// One cluster: its conditions, zones, workloads and events, and cordon and drain.
+// One cluster: its conditions, zones, workloads and events.
 
-import { CLUSTER_API, patchShown, pathOf, REPORTS, WORK_API } from "../api.js";
+import { pathOf, WORK_API } from "../api.js";
 import { h } from "../dom.js";
 import { byName, groupBy, NONE, pairs, quantity } from "../format.js";
 import { keyOf } from "../live.js";
-import { badge, button, chips, conditionTable, facts, heading, healthBadge, link, loaded, meter, muted, notice, reported, section, staleIf, table } from "../widgets.js";
-import { capacity, CLUSTERS, CORDON, DRAIN, hasTaint, heartbeats, isSameTaint, isStale, providerOf, readiness, zonesOf } from "./cluster-state.js";
+import { badge, chips, conditionTable, facts, heading, healthBadge, link, loaded, meter, muted, notice, section, staleIf, table } from "../widgets.js";
+import { capacity, CLUSTERS, DRAIN, hasTaint, heartbeats, isStale, providerOf, zonesOf } from "./cluster-state.js";
+import { drainActions } from "./drain.js";
 import { eventSection } from "./events.js";
+import { LIST_HOSTED } from "./hosted-list.js";
+import { SEVERITY_TONES, templateLink, verdictBadge } from "./state.js";
 import { emergencyStop, isPaused } from "./stop.js";
-import { workloadLink } from "./workloads.js";
-import { trafficEffects } from "./traffic.js";
+import { SIMULATE } from "./survivability.js";
 
 /** @typedef {import("../page.js").Page} Page */
 
@@ -47,7 +49,7 @@ function workloadSection(page, cluster) {
     const bindings = all.filter((binding) => binding.summary.inCluster).sort((a, b) => rank(a) - rank(b) || byName(a, b));
     if (bindings.length === 0) return live.isLoaded && muted(empty);
     return table(page, "Workloads", bindings, keyOf, {
-      Name: (binding) => workloadLink(binding),
+      Name: ({ metadata, spec }) => templateLink({ ...spec.resource, binding: metadata.name }),
       Namespace: (binding) => binding.metadata.namespace,
       Kind: (binding) => binding.spec.resource.kind,
       Replicas: ({ summary }) => summary.inCluster?.replicas || NONE,
@@ -57,73 +59,13 @@ function workloadSection(page, cluster) {
   return section("Workloads", loaded(live, "the workloads of all namespaces", empty, view));
 }
 
-/** @param {Page} page @param {DrainPlan} plan */
-function planView(page, { rows, traffic, notes }) {
-  if (rows.length === 0) return h("p", "No workload would move.");
-  const lines = (/** @type {string[]} */ texts) => (texts.length > 0 ? texts.map((text) => h("div.nowrap", text)) : NONE);
-  return [
-    table(page, "The plan", rows, (row) => row.object, { Object: (row) => row.object, Replicas: (row) => lines(row.replicas), "Claims left": (row) => lines(row.claims), Plan: (row) => row.plan }),
-    traffic.length > 0 && trafficEffects(page, traffic),
-    notes.map((note) => h("p", note)),
-  ];
-}
-
 /** @param {Page} page @param {string} name @returns {import("../page.js").View} */
 export function clusterPage(page, name) {
   /** @type {import("../live.js").Live<Cluster>} */
   const live = page.watchOne(CLUSTERS, name, { view: "detail" });
   const lastHeartbeat = heartbeats(page);
-  /** When the plan of a drain was asked for, while that waits to be confirmed. @type {string | undefined} */
-  let plan;
-  const path = pathOf(CLUSTER_API, "clusters", { name });
+  const drain = drainActions(page, name);
   const stop = emergencyStop(page, name);
-
-  /** Returns the taints of a cluster, with those of cordon and drain replaced. @param {Cluster} cluster @param {Taint[]} wanted */
-  function withTaints(cluster, wanted) {
-    const kept = (cluster.spec.taints ?? []).filter((taint) => ![CORDON, DRAIN].some((own) => isSameTaint(own, taint)));
-    return { spec: { taints: [...kept, ...wanted] } };
-  }
-
-  /** @param {boolean} isAsked */
-  function askDrain(isAsked) {
-    plan = isAsked ? String(Date.now()) : undefined;
-    page.update(true);
-  }
-
-  /** @param {Cluster} cluster @param {Taint[]} wanted @param {string} success */
-  function setTaints(cluster, wanted, success) {
-    plan = undefined;
-    return page.act(() => patchShown(path, cluster, withTaints(cluster, wanted)), success);
-  }
-
-  /** @param {Cluster} cluster */
-  function actions(cluster) {
-    if (!page.can({ verb: "patch", group: "cluster.karmada.io", resource: "clusters", name })) return undefined;
-    return [
-      hasTaint(cluster, CORDON) || hasTaint(cluster, DRAIN)
-        ? button(page, "Uncordon", () => setTaints(cluster, [], `Cluster ${name} takes workloads again.`))
-        : button(page, "Cordon", () => setTaints(cluster, [CORDON], `Cluster ${name} takes no new workloads.`)),
-      !hasTaint(cluster, DRAIN) && button(page, "Drain…", () => askDrain(true)),
-      stop.buttons({ canPause: !isPaused(cluster), canResume: isPaused(cluster) }),
-    ];
-  }
-
-  /** @param {Cluster} cluster */
-  function drainQuestion(cluster) {
-    return notice("warn", [
-      h("p", `Draining moves the workloads of ${name} to other clusters. Each leaves once its replacement is available. A duplicated workload that no further cluster can take is deleted here without a replacement.`),
-      reported(page.ask(`${REPORTS}/drain`, { query: { cluster: name, asked: plan ?? "" } }), "the plan", (/** @type {DrainPlan} */ value) => [
-        planView(page, value),
-        value.rows.some((row) => row.holdsData) &&
-          h("div.actions", button(page, `Drain ${name}, and leave the data behind`, () => setTaints(cluster, [CORDON, { ...DRAIN, value: "leave-data" }], `Cluster ${name} is being drained.`))),
-      ]),
-      h(
-        "div.actions",
-        button(page, `Drain ${name}`, () => setTaints(cluster, [CORDON, DRAIN], `Cluster ${name} is being drained.`), { style: "primary" }),
-        button(page, "Cancel", () => askDrain(false)),
-      ),
-    ]);
-  }
 
   function blockedDrain() {
     /** @type {{value?: Status}} */
@@ -135,15 +77,20 @@ export function clusterPage(page, name) {
   return () => {
     const cluster = live.item;
     if (!cluster) return [heading(name), loaded(live, "this cluster", "The fleet has no cluster of this name.", () => undefined)];
-    const { tone, text, reason } = readiness(cluster);
+    const { verdict } = cluster;
     const { totalNum = 0, readyNum = 0 } = cluster.status?.nodeSummary ?? {};
     const isHosted = cluster.metadata.annotations?.["hosted.evenkeel.io/provider"];
     return [
-      heading(name, [badge(tone, text), reason], [isHosted && link(["hosted", name], "Hosted cluster"), link(["what-if", "cluster", name], "What if it is lost?"), actions(cluster)]),
+      heading(name, [verdictBadge(verdict), verdict.message], [
+        isHosted && page.can(LIST_HOSTED) && link(["hosted", name], "Hosted cluster"),
+        page.can(SIMULATE) && link(["what-if", "cluster", name], "What if it is lost?"),
+        drain.buttons(cluster),
+        stop.buttons(isPaused(cluster)),
+      ]),
       stop.question(),
-      plan && drainQuestion(cluster),
+      drain.question(cluster),
       hasTaint(cluster, DRAIN) && blockedDrain(),
-      isStale(cluster) && notice(tone, ["Its numbers are those of its last report. Check that its agent runs and can reach the control plane. ", h("code", `kubectl evenkeel doctor ${name}`), " says more."]),
+      isStale(cluster) && notice(SEVERITY_TONES[verdict.severity], ["Its numbers are those of its last report. Check that its agent runs and can reach the control plane. ", h("code", `kubectl evenkeel doctor ${name}`), " says more."]),
       section(
         "Overview",
         facts([

@@ -1,49 +1,42 @@
-// Filters templates by state, by label, and by a part of their kind or name.
+// The controls of a search. The server carries it out, and the address keeps it.
 
-import { REPORTS } from "../api.js";
-import { search, select } from "../widgets.js";
-import { TEMPLATE_STATES, urgency } from "./state.js";
+import { h, valueOf } from "../dom.js";
+import { muted } from "../widgets.js";
+import { stateText } from "./state.js";
 
-const [ANY, ATTENTION] = ["Any", "Needs attention"];
+/** How long the typing has to pause before the server is asked. */
+const TYPING_MILLISECONDS = 250;
 
-/** @typedef {{kind: string, namespace?: string, name: string, state: string}} Candidate */
-
-/** @param {import("../page.js").Page} page @param {string} namespace The empty string stands for all. */
-export function templateFilter(page, namespace) {
-  let [words, labels, chosen] = [/** @type {string[]} */ ([]), "", ANY];
+/** @param {import("../page.js").Page} page @param {string} what @param {string[]} states */
+export function searchControls(page, what, states) {
   let timer = 0;
 
-  /** @param {string} text */
-  function onSearch(text) {
-    const all = text.split(/[\s,]+/).filter(Boolean);
-    words = all.filter((word) => !word.includes("=")).map((word) => word.toLowerCase());
-    // The server knows the labels, and is asked once the typing has paused.
+  /** @param {Event} event */
+  function oninput(event) {
+    const text = valueOf(event).trim();
     clearTimeout(timer);
-    timer = setTimeout(() => {
-      labels = all.filter((word) => word.includes("=")).join(",");
-      page.update(true);
-    }, 400);
-    page.update(true);
+    timer = setTimeout(() => page.signal.aborted || page.setParameter("search", text), TYPING_MILLISECONDS);
   }
 
-  /** @param {string} text */
-  function onState(text) {
-    chosen = text;
-    page.update(true);
-  }
-
+  // A later value would replace what the user has typed since.
+  const initial = page.parameter("search");
+  const options = [["", "Any"], ["NeedsAttention", "Needs attention"], ...states.map((state) => [state, stateText(state)])];
   return {
-    controls: () => [select("State", [ANY, ATTENTION, ...TEMPLATE_STATES.map(({ text }) => text)], chosen, onState), search("Search workloads", "Name, kind or label=value", onSearch)],
-    isActive: () => words.length > 0 || labels !== "" || chosen !== ANY,
-    /** @returns {(template: Candidate) => boolean} */
-    predicate() {
-      /** @type {{value?: string[]}} */
-      const { value = [] } = labels ? page.ask(`${REPORTS}/labelled`, { query: { namespace, labels, minute: String(Math.floor(Date.now() / 60000)) } }) : {};
-      const [labelled, wanted] = [new Set(value), TEMPLATE_STATES.find(({ text }) => text === chosen)?.state];
-      return ({ kind, namespace = "", name, state }) =>
-        (chosen === ANY || state === wanted || (chosen === ATTENTION && urgency(state) <= urgency("ClusterNotReady"))) &&
-        (!labels || labelled.has(`${kind}/${namespace}/${name}`)) &&
-        words.every((word) => `${kind} ${namespace}/${name}`.toLowerCase().includes(word));
-    },
+    view: () => [
+      h(
+        "label.field",
+        "State",
+        h("select", { onchange: (event) => page.setParameter("state", valueOf(event)) }, options.map(([value, text]) => h("option", { value, selected: value === page.parameter("state") }, text))),
+      ),
+      h("input.search", { type: "search", "aria-label": `Search ${what}`, placeholder: "Name, or a selector: tier=web", value: initial, oninput }),
+    ],
+    query: () => ({ search: page.parameter("search"), state: page.parameter("state") }),
+    isActive: () => Boolean(page.parameter("search") || page.parameter("state")),
   };
+}
+
+/** Says that a list of workloads is empty, as far as that is known. @param {boolean} isSearch @param {Coverage} coverage */
+export function noWorkloads(isSearch, coverage) {
+  if (coverage !== "Complete") return muted(isSearch ? "You may read only some workloads, and none of those matches." : "You may read only some workloads, and none of those is here.");
+  return muted(isSearch ? "No workload matches the search." : "No policy has placed anything here yet.");
 }

@@ -2,11 +2,15 @@
 
 import { h } from "../dom.js";
 import { byName, compareText, count, NONE, pairs, quantity } from "../format.js";
-import { badge, heading, link, loaded, muted, search, select } from "../widgets.js";
-import { capacity, heartbeats, providerOf, readiness, watchClusters } from "./cluster-state.js";
+import { heading, link, loaded, muted, pending } from "../widgets.js";
+import { firstClusterHint } from "./add-cluster.js";
+import { capacity, heartbeats, providerOf, watchClusters } from "./cluster-state.js";
+import { searchControls } from "./filter.js";
+import { severityRank, stateText, verdictBadge } from "./state.js";
 
 export const LIST_CLUSTERS = { verb: "list", group: "cluster.karmada.io", resource: "clusters" };
-const ROW_REMS = 2.5;
+const ROW_REMS = 3.25;
+const STATES = ["NotReady", "Joining", "OutOfService", "Paused", "Unreviewed", "Restored", "Terminating", "Draining", "Drained", "Cordoned", "Active"];
 /** The rows that are rendered above and below the screen, so that the keyboard can reach the next one. */
 const SPARE_ROWS = 10;
 
@@ -16,7 +20,7 @@ const load = (resource) => (/** @type {Cluster} */ { status }) => -quantity(stat
 /** The columns, each with the value that it sorts by. @type {Record<string, ((cluster: Cluster) => string | number) | undefined>} */
 const COLUMNS = {
   Cluster: (cluster) => cluster.metadata.name,
-  Readiness: (cluster) => ["bad", "warn", "good"].indexOf(readiness(cluster).tone),
+  State: (cluster) => severityRank(cluster.verdict),
   Region: (cluster) => cluster.spec.region ?? "",
   Version: (cluster) => cluster.status?.kubernetesVersion ?? "",
   Provider: providerOf,
@@ -24,25 +28,6 @@ const COLUMNS = {
   CPU: load("cpu"),
   Memory: load("memory"),
   Labels: (cluster) => pairs(cluster.metadata.labels).join(),
-};
-
-/** Each word must be part of the name, the region, the provider or a label. A word with `=` must be a whole label. @param {string} text */
-function matcher(text) {
-  const words = text.toLowerCase().split(/\s+/).filter(Boolean);
-  return (/** @type {Cluster} */ cluster) =>
-    words.every((word) => {
-      const labels = pairs(cluster.metadata.labels).map((label) => label.toLowerCase());
-      if (/=./.test(word)) return labels.includes(word);
-      return [cluster.metadata.name, cluster.spec.region, providerOf(cluster), ...labels].some((part) => part?.toLowerCase().includes(word));
-    });
-}
-
-/** @type {Record<string, (cluster: Cluster) => boolean>} */
-const STATES = {
-  Any: () => true,
-  "Needs attention": (cluster) => readiness(cluster).tone !== "good",
-  "Not ready": (cluster) => readiness(cluster).tone === "bad",
-  Ready: (cluster) => readiness(cluster).text.startsWith("Ready"),
 };
 
 /** @param {Cluster[]} clusters @param {{title: string, isReversed: boolean}} order */
@@ -56,30 +41,31 @@ function arrange(clusters, { title, isReversed }) {
 function totals(clusters, isLoaded) {
   if (!isLoaded) return clusters.length > 0 && `Loading: ${count(clusters.length, "cluster")} so far…`;
   const regions = new Set(clusters.map((cluster) => cluster.spec.region).filter(Boolean));
-  const problems = clusters.filter((cluster) => readiness(cluster).tone !== "good").length;
-  const verdict = problems === 0 ? "All are ready." : `${problems} ${problems === 1 ? "needs" : "need"} attention.`;
-  return clusters.length > 0 && `${count(clusters.length, "cluster")} in ${count(regions.size, "region")}. ${verdict}`;
+  const byState = Map.groupBy(clusters.map(({ verdict }) => verdict).sort((a, b) => severityRank(a) - severityRank(b)), ({ state }) => state);
+  const states = [...byState].map(([state, all]) => `${all.length.toLocaleString("en")} ${stateText(state).toLowerCase()}`);
+  return clusters.length > 0 && `${count(clusters.length, "cluster")} in ${count(regions.size, "region")}: ${states.join(", ")}.`;
 }
 
 /** @param {import("../page.js").Page} page @returns {import("../page.js").View} */
 export function fleetPage(page) {
   const live = watchClusters(page);
   const lastHeartbeat = heartbeats(page);
-  let [filter, state] = ["", "Any"];
-  let order = { title: "Readiness", isReversed: false };
-  let shown = { version: -1, filter, state, order, rows: /** @type {Cluster[]} */ ([]), totals: /** @type {string | false} */ (false) };
+  const filter = searchControls(page, "clusters", STATES);
+  let order = { title: "State", isReversed: false };
+  /** Sorting thousands of rows for each frame would make the scrolling stutter. @type {{version: number, matches?: string[], order: typeof order, rows: Cluster[], totals: string | false}} */
+  let shown = { version: -1, order, rows: [], totals: false };
   for (const type of ["scroll", "resize"]) addEventListener(type, () => page.update(true), { signal: page.signal, passive: true });
 
   /** @param {Cluster} item @param {number} index */
   function row(item, index) {
     const { name, labels } = item.metadata;
-    const { tone, text, reason } = readiness(item);
+    const { message } = item.verdict;
     const cells = [
-      link(["clusters", name], name),
-      [badge(tone, text), reason && h("span.muted", { title: reason }, ` ${reason}`)],
-      item.spec.region ?? NONE,
-      item.status?.kubernetesVersion ?? NONE,
-      providerOf(item),
+      h("div.clamp", { title: name }, link(["clusters", name], name)),
+      h("div.clamp", { title: message || undefined }, verdictBadge(item.verdict), message && h("span.muted", ` ${message}`)),
+      h("div.clamp", { title: item.spec.region }, item.spec.region ?? NONE),
+      h("div.clamp", { title: item.status?.kubernetesVersion }, item.status?.kubernetesVersion ?? NONE),
+      h("div.clamp", { title: providerOf(item) }, providerOf(item)),
       lastHeartbeat(item),
       capacity(item, "cpu"),
       capacity(item, "memory"),
@@ -100,7 +86,7 @@ export function fleetPage(page) {
 
   function grid() {
     const { rows } = shown;
-    if (rows.length === 0) return muted("No cluster matches the search.");
+    if (rows.length === 0) return live.isLoaded && muted("No cluster matches the search.");
     const height = ROW_REMS * parseFloat(getComputedStyle(document.documentElement).fontSize);
     const top = document.querySelector("table.fleet tbody")?.getBoundingClientRect().top ?? 0;
     const size = Math.ceil(innerHeight / height) + 2 * SPARE_ROWS;
@@ -117,18 +103,14 @@ export function fleetPage(page) {
   }
 
   return () => {
-    if (shown.version !== live.version || shown.filter !== filter || shown.state !== state || shown.order !== order) {
-      shown = { version: live.version, filter, state, order, rows: arrange(live.items.filter(matcher(filter)).filter((cluster) => STATES[state]?.(cluster)), order), totals: totals(live.items, live.isLoaded) };
+    /** @type {{value?: string[], error?: import("../api.js").ApiError}} */
+    const { value: matches, error } = filter.isActive() ? page.report("clusters", filter.query()) : {};
+    if (shown.version !== live.version || shown.matches !== matches || shown.order !== order) {
+      const names = matches && new Set(matches);
+      const rows = arrange(live.items.filter(({ metadata }) => !names || names.has(metadata.name)), order);
+      shown = { version: live.version, matches, order, rows, totals: totals(live.items, live.isLoaded) };
     }
-    const box = search("Search clusters", "Name, region or label=value", (text) => {
-      filter = text;
-      page.update(true);
-    });
-    const states = select("State", Object.keys(STATES), state, (chosen) => {
-      state = chosen;
-      page.update(true);
-    });
-    const empty = ["No cluster has joined yet. ", link(["add-cluster"], "Add a cluster"), "."];
-    return [heading("Fleet", shown.totals, Boolean(shown.totals || filter) && [states, box]), h("section", loaded(live, "the clusters", empty, grid))];
+    const list = filter.isActive() && !matches ? pending(error, "the matches") : loaded(live, "the clusters", firstClusterHint(page), grid);
+    return [heading("Fleet", shown.totals, Boolean(shown.totals || filter.isActive()) && filter.view()), h("section", list)];
   };
 }

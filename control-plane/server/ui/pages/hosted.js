@@ -1,13 +1,14 @@
 // One hosted cluster: its conflicts, its held and running operations, and its effective spec.
 
-import { HOSTED_API, patchShown, pathOf } from "../api.js";
+import { hasGeneration, HOSTED_API, patchShown, pathOf } from "../api.js";
 import { h } from "../dom.js";
 import { ago, conditionOf, valueText } from "../format.js";
-import { badge, button, conditionTable, heading, loaded, muted, notice, section, table, valueView } from "../widgets.js";
+import { badge, button, conditionTable, heading, loaded, muted, notice, pending, section, table, valueView } from "../widgets.js";
 import { effectiveSpecSection } from "./effective-spec.js";
 import { eventSection } from "./events.js";
-import { cloudOf, HOSTED_CLUSTERS, syncState, versionOf } from "./hosted-list.js";
+import { cloudOf, HOSTED_CLUSTERS, versionOf } from "./hosted-list.js";
 import { nodePoolSection } from "./node-pools.js";
+import { SEVERITY_TONES, verdictBadge } from "./state.js";
 
 const CONFIRM = "hosted.evenkeel.io/confirm";
 const RESOLVE = "hosted.evenkeel.io/resolve";
@@ -24,7 +25,11 @@ function mayEdit(page, { metadata: { name } }) {
 
 /** @param {Page} page @param {HostedCluster} hosted @param {Dictionary} annotations @param {string} success */
 function annotate(page, hosted, annotations, success) {
-  return page.act(() => patchShown(pathOf(HOSTED_API, "hostedclusters", { name: hosted.metadata.name }), hosted, { annotations }), success);
+  const shown = hosted.metadata;
+  // Each annotation is a list, and is replaced as a whole.
+  const isAsShown = (/** @type {HostedCluster} */ current) =>
+    hasGeneration(shown)(current) && Object.keys(annotations).every((key) => current.metadata.annotations?.[key] === shown.annotations?.[key]);
+  return page.act(() => patchShown(pathOf(HOSTED_API, "hostedclusters", { name: shown.name }), isAsShown, { metadata: { annotations } }), success);
 }
 
 /** Returns the choices that the controller has not finished with. @param {HostedCluster} hosted @returns {ConflictChoice[]} */
@@ -104,7 +109,8 @@ function operationSection(hosted) {
   const updating = conditionOf(hosted, "Updating");
   const isOwn = operation && !operation.outcome;
   const running = updating?.status === "True" || isOwn;
-  const failed = [operation, ...failedOperations].filter((one) => one?.failure);
+  // The last operation keeps its failure after the edit behind it has been taken back.
+  const failed = conditionOf(hosted, "Synced")?.status === "True" ? [] : [operation, ...failedOperations].filter((one) => one?.failure);
   return section(
     "Operation",
     running
@@ -123,12 +129,14 @@ export function hostedPage(page, name) {
   return () => {
     const hosted = live.item;
     if (!hosted) return [heading(name), loaded(live, "this hosted cluster", "There is no HostedCluster of this name.", () => undefined)];
-    const { tone, text, reason } = syncState(hosted);
+    /** @type {{value?: Record<string, Verdict>, error?: import("../api.js").ApiError}} */
+    const { value: verdicts = {}, error } = page.report("hosted", { name });
+    const [verdict] = Object.values(verdicts);
     const { provider, location } = cloudOf(hosted);
     const about = [`${provider} in ${location}`, versionOf(hosted), hosted.status?.phase];
     return [
-      heading(name, [badge(tone, text), about.filter(Boolean).join(" · ")]),
-      reason && notice(tone, reason),
+      heading(name, [verdict && verdictBadge(verdict), about.filter(Boolean).join(" · ")]),
+      verdict ? verdict.message && notice(SEVERITY_TONES[verdict.severity], verdict.message) : pending(error, "its state"),
       heldSection(page, hosted),
       differenceSection(page, hosted),
       nodePools(hosted, mayEdit(page, hosted)),

@@ -3,6 +3,7 @@
 import { pathOf, REPORTS } from "../api.js";
 import { h } from "../dom.js";
 import { count } from "../format.js";
+import { Panel } from "../panel.js";
 import { badge, muted, reported, section } from "../widgets.js";
 import { fieldList, namesOf } from "./changes.js";
 
@@ -26,13 +27,8 @@ function withoutManagers(yaml) {
 
 /** @param {import("../page.js").Page} page @param {Dictionary} query Names the template. */
 export function inspection(page, query) {
-  /** What is open, and since when. Each click reads it anew. @type {{what: "live" | "policy", opened: string} | undefined} */
-  let shown;
-  const show = (/** @type {"live" | "policy" | undefined} */ what) => () => {
-    shown = what && { what, opened: String(Date.now()) };
-    page.update(true);
-  };
-  const close = h("button", { type: "button", onclick: show(undefined) }, "Close");
+  /** @type {Panel<"live" | "policy">} */
+  const panel = new Panel(page);
 
   /** @param {string} policy */
   function policyOf(policy) {
@@ -42,18 +38,22 @@ export function inspection(page, query) {
 
   return {
     /** @param {WorkloadReport} report */
-    buttons: ({ policy, clusters }) => [
-      clusters.length > 0 && h("button", { type: "button", key: "live", onclick: show("live") }, "Compare with members"),
-      policy && page.can(policyOf(policy)) && h("button", { type: "button", key: "policy", onclick: show("policy") }, "Show policy"),
+    buttons: ({ policy, clusters, isReadable }) => [
+      isReadable && clusters.length > 0 && h("button", { type: "button", key: "live", onclick: () => panel.open("live") }, "Compare with members"),
+      policy && page.can(policyOf(policy)) && h("button", { type: "button", key: "policy", onclick: () => panel.open("policy") }, "Show policy"),
     ],
     /** @param {WorkloadReport} report */
     section({ policy }) {
-      if (!shown) return undefined;
-      const { what, opened } = shown;
-      if (what === "live") return section("Manifests and members", close, reported(page.ask(`${REPORTS}/live`, { query: { ...query, opened } }), "the objects in the members", liveView));
+      if (!panel.subject) return undefined;
+      const opened = panel.id;
+      const close = panel.closeButton("Close");
+      if (panel.subject === "live") {
+        const diff = page.ask(`${REPORTS}/live`, { query: { ...query, opened } });
+        return panel.view("Comparison", section("Manifests and members", close, reported(diff, "the objects in the members", liveView)));
+      }
       const { resource, namespace, name } = policyOf(policy);
       const yaml = page.ask(pathOf("policy.karmada.io/v1alpha1", resource, { namespace, name }), { query: { opened }, accept: "application/yaml" });
-      return section(`Policy ${policy}`, close, h("pre.manifest", { tabindex: "0", role: "group", "aria-label": "Policy" }, reported(yaml, "the policy", withoutManagers)));
+      return panel.view("YAML", section(`Policy ${policy}`, close, h("pre.manifest", { tabindex: "0", role: "group", "aria-label": "Policy" }, reported(yaml, "the policy", withoutManagers))));
     },
   };
 }

@@ -2,9 +2,10 @@
 
 import { h } from "../dom.js";
 import { ago, count } from "../format.js";
-import { address, badge, heading, link, muted, notice, reported, section } from "../widgets.js";
+import { address, badge, heading, link, muted, notice, reported, section, table } from "../widgets.js";
+import { firstClusterHint } from "./add-cluster.js";
 import { releaseDecision } from "./release.js";
-import { stateBadge, templateLink, urgency } from "./state.js";
+import { SEVERITY_TONES, stateBadge, templateLink, urgency, verdictBadge } from "./state.js";
 import { emergencyStop } from "./stop.js";
 
 /** @param {Problem} problem @param {boolean} mayReadClusters */
@@ -20,7 +21,7 @@ function subject(problem, mayReadClusters) {
 /** @param {import("../page.js").Page} page @param {Problem} problem @param {boolean} mayReadClusters */
 function problemItem(page, problem, mayReadClusters) {
   const { kind, namespace, name, state, severity, message, since, nextStep, affected, affectedCount } = problem;
-  const tone = severity === "Critical" ? "bad" : "warn";
+  const tone = SEVERITY_TONES[severity];
   const item = (/** @type {Summary} */ one) => h("li", h("span", `${one.kind} ${one.namespace && `${one.namespace} / `}`, templateLink(one)), stateBadge(one.state));
   const [, command, rest] = /^((?:kubectl|evenkeel-control-plane) .*?)((?: shows | lists |, or ).*)?$/.exec(nextStep) ?? [];
   return h(
@@ -36,19 +37,28 @@ function problemItem(page, problem, mayReadClusters) {
 }
 
 /** @param {Status} status */
-function tiles({ problemCount, states, readyClusters, clusters }) {
+function tiles({ problemCount, states, readyClusters, clusters, coverage }) {
   const total = Object.values(states).reduce((sum, number) => sum + number, 0);
   const tile = (/** @type {Tone} */ tone, /** @type {string} */ figure, /** @type {string} */ text, /** @type {string} */ path) => h(`a.tile.${tone}`, { href: address([path]) }, h("strong", figure), text);
   const counted = Object.entries(states).sort(([a], [b]) => urgency(a) - urgency(b));
   return [
     h(
       "div.tiles",
-      tile(problemCount > 0 ? "bad" : "good", String(problemCount), problemCount === 1 ? "problem needs attention" : "problems need attention", "overview"),
+      tile(problemCount > 0 ? "bad" : coverage === "Complete" ? "good" : "neutral", String(problemCount), problemCount === 1 ? "problem needs attention" : "problems need attention", "overview"),
       typeof clusters === "number" && tile(readyClusters === clusters ? "good" : "bad", `${readyClusters} of ${clusters}`, "clusters are Ready", "clusters"),
       tile((states.Healthy ?? 0) === total ? "good" : "warn", `${states.Healthy ?? 0} of ${total}`, "objects are healthy", "workloads"),
     ),
     counted.length > 1 && h("ul.states", { "aria-label": "Objects by state" }, counted.map(([state, number]) => h("li", { key: state }, stateBadge(state), ` ${number}`))),
   ];
+}
+
+/** @param {import("../page.js").Page} page @param {Status} status */
+function maintenanceSection(page, { maintenance }) {
+  const columns = {
+    Cluster: (/** @type {Named} */ { name }) => link(["clusters", name], name),
+    State: (/** @type {Named} */ cluster) => [verdictBadge(cluster), h("small", cluster.message)],
+  };
+  return maintenance.length > 0 && section("In maintenance", table(page, "In maintenance", maintenance, ({ name }) => name, columns));
 }
 
 /** @param {Status} status */
@@ -72,23 +82,24 @@ export function overviewPage(page) {
   const stop = emergencyStop(page);
   /** @param {Status} status */
   const view = (status) => {
-    const { problems, problemCount, clusters } = status;
+    const { problems, problemCount, clusters, coverage } = status;
+    const allClear = coverage === "Complete" ? h("p", badge("good", "Nothing needs attention.")) : muted("You may read only a part of the fleet. That part has no problem.");
     return [
       tiles(status),
-      clusters === 0 && notice("neutral", ["No cluster has joined yet. ", link(["add-cluster"], "Add a cluster"), "."]),
+      clusters === 0 && notice("neutral", firstClusterHint(page)),
       section(
         "What needs attention",
-        problemCount === 0 ? h("p", badge("good", "Nothing needs attention.")) : h("ul.problems", problems.map((problem) => problemItem(page, problem, typeof clusters === "number"))),
+        problemCount === 0 ? allClear : h("ul.problems", problems.map((problem) => problemItem(page, problem, typeof clusters === "number"))),
         problemCount > problems.length && muted(`${problemCount - problems.length} more are not shown.`),
       ),
+      maintenanceSection(page, status),
       leftBehindSection(status),
     ];
   };
   return () => {
     /** @type {{value?: Status}} */
     const report = page.report("status", {});
-    const stops = report.value?.problems.filter((one) => one.state === "Paused") ?? [];
-    const state = { canPause: Boolean(report.value?.clusters) && stops.every((one) => one.name !== "all"), canResume: stops.length > 0 };
-    return [heading("Overview", undefined, stop.buttons(state)), stop.question(), reported(report, "the overview", view)];
+    const isPaused = report.value?.problems.some(({ state }) => state === "Paused") ?? false;
+    return [heading("Overview", undefined, Boolean(report.value?.clusters) && stop.buttons(isPaused)), stop.question(), reported(report, "the overview", view)];
   };
 }

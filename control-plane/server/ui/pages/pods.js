@@ -8,7 +8,8 @@ import { badge, loaded, pending, section, table } from "../widgets.js";
 import { Log } from "./log.js";
 
 const FLEET_PATH = "/apis/search.karmada.io/v1alpha1/proxying/karmada/proxy";
-/** The kinds that run pods without having replicas. No other template without replicas is read, and so no Secret. */
+const DEFAULT_CONTAINER = "kubectl.kubernetes.io/default-container";
+/** The kinds that run pods without having replicas. */
 const POD_KINDS = ["CronJob", "DaemonSet", "Deployment", "Job", "Pod", "ReplicaSet", "StatefulSet"];
 
 /** @typedef {import("../page.js").Page} Page */
@@ -16,6 +17,11 @@ const POD_KINDS = ["CronJob", "DaemonSet", "Deployment", "Job", "Pod", "ReplicaS
 /** @param {Pod} pod */
 function clusterOf(pod) {
   return pod.metadata.annotations?.[CLUSTER_ANNOTATION] ?? "";
+}
+
+/** A pod whose name other clusters may have too is listed as `NAME@CLUSTER`. @param {Pod} pod */
+function nameInMember(pod) {
+  return pod.metadata.name.replace(/@.*/, "");
 }
 
 /** @param {Pod} pod */
@@ -37,34 +43,18 @@ function selectorText({ matchLabels, matchExpressions }) {
   return [...pairs(matchLabels ?? {}), ...terms].join(",");
 }
 
-/**
- * Returns the query that selects a template's pods. Without a selector, they are told by their names.
- * @param {Page} page @param {Reference} resource @returns {{query?: Dictionary, error?: import("../api.js").ApiError}}
- */
-function podQuery(page, { apiVersion, kind, namespace, name }) {
-  if (kind === "Pod") return { query: { fieldSelector: `metadata.name=${name}` } };
-  if (kind === "Job") return { query: { labelSelector: `job-name=${name}` } };
-  /** @type {{value?: {resources: {name: string, kind: string}[]}, error?: import("../api.js").ApiError}} */
-  const discovery = page.ask(pathOf(apiVersion, "").slice(0, -1));
-  const plural = discovery.value?.resources.find((served) => served.kind === kind && !served.name.includes("/"))?.name;
-  if (!plural) return { error: discovery.error };
-  /** @type {{value?: Template, error?: import("../api.js").ApiError}} */
-  const template = page.ask(pathOf(apiVersion, plural, { namespace, name }));
-  if (!template.value) return { error: template.error };
-  const { selector, template: pod } = template.value.spec ?? {};
-  return { query: { labelSelector: selectorText(selector ?? {}) || selectorText({ matchLabels: pod?.metadata?.labels }) } };
-}
-
-/** @param {Page} page @returns {(binding: Binding, stale: string[]) => import("../dom.js").Child} */
-export function podSections(page) {
+/** @param {Page} page @param {Dictionary} templateQuery Names the template. @returns {(binding: Binding, report: WorkloadReport) => import("../dom.js").Child} */
+export function podSections(page, templateQuery) {
   const log = new Log(page);
   /** @type {string | undefined} */
   let listedWith;
-  return ({ spec: { resource, replicas } }, stale) => {
-    const { kind, namespace, name } = resource;
+  return ({ spec: { replicas } }, { group, kind, namespace, name, isReadable, staleClusters: stale }) => {
     if (!namespace || !(replicas || POD_KINDS.includes(kind))) return undefined;
-    const { query, error } = podQuery(page, resource);
-    if (!query) return section("Pods", pending(error, "the pods"));
+    /** @type {{value?: Partial<Template>, error?: import("../api.js").ApiError}} */
+    const { value: template, error } = isReadable ? page.report("template", templateQuery) : { value: {} };
+    if (!template) return section("Pods", pending(error, "the pods"));
+    // The server follows each pod's owners. The selector only spares the members from sending the other pods.
+    const query = { workload: `${group}/${kind}/${name}`, labelSelector: selectorText(template.podSelector ?? {}) };
     const path = FLEET_PATH + pathOf("v1", "pods", { namespace });
     /** @type {import("../live.js").Live<Pod>} */
     const live = page.watch(path, query);
@@ -73,15 +63,15 @@ export function podSections(page) {
     listedWith = String(stale);
     const mayReadLogs = page.can({ verb: "get", group: "", resource: "pods", subresource: "log", namespace });
     const logButton = (/** @type {Pod} */ pod) => {
-      const fullName = `${pod.metadata.name}@${clusterOf(pod)}`;
+      const fullName = `${nameInMember(pod)}@${clusterOf(pod)}`;
       const containers = [...pod.spec.containers, ...(pod.spec.initContainers ?? [])].map((container) => container.name);
-      const onclick = () => log.open(`${path}/${encodeURIComponent(fullName)}/log`, fullName, containers);
+      const container = containers.find((known) => known === pod.metadata.annotations?.[DEFAULT_CONTAINER]) ?? containers[0] ?? "";
+      const onclick = () => log.open({ path: `${path}/${encodeURIComponent(fullName)}/log`, pod: fullName, containers, container, isPrevious: false });
       return h("button.quiet", { type: "button", "aria-label": `Show log of ${fullName}`, onclick }, "Show log");
     };
-    const view = (/** @type {Pod[]} */ all) => {
-      const pods = all.filter((pod) => query.labelSelector !== "" || pod.metadata.name.startsWith(`${name}-`));
+    const view = (/** @type {Pod[]} */ pods) => {
       return table(page, "Pods", pods.sort((a, b) => compareText(clusterOf(a), clusterOf(b)) || byName(a, b)), keyOf, {
-        Pod: (pod) => pod.metadata.name,
+        Pod: nameInMember,
         Cluster: clusterOf,
         State: (pod) => (stale.includes(clusterOf(pod)) ? badge("warn", "Unknown") : podBadge(pod)),
         Restarts: (pod) => pod.status?.containerStatuses?.reduce((sum, container) => sum + (container.restartCount ?? 0), 0) ?? 0,
@@ -90,6 +80,6 @@ export function podSections(page) {
         ...(mayReadLogs ? { Log: logButton } : {}),
       });
     };
-    return [section("Pods", loaded(live, "the pods", "No pod is running.", view)), log.view()];
+    return [section("Pods", loaded(live, "the pods", live.warnings.length > 0 ? "The other clusters have no pod." : "No pod is running.", view)), log.view()];
   };
 }

@@ -22,9 +22,7 @@ export function rolloutSection(page, namespace, name, report, query) {
   const { item: rollout } = page.watchOne(pathOf(ROLLOUT_API, `${prefix}stagedrollouts`, { namespace }), name);
   if (!rollout?.status) return undefined;
   const { phase = "", revision, stage: currentStage, message = "", stages: entered = [], approvals = [], clusters = [] } = rollout.status;
-  /** Only the strategy has the order of the stages that are still ahead. @type {import("../live.js").Live<RolloutStrategy>} */
-  const { item: strategy } = page.watchOne(pathOf(ROLLOUT_API, "rolloutstrategies"), rollout.spec.strategyName);
-  const order = [...(strategy?.spec.stages ?? entered).map((stage) => stage.name), currentStage, ...clusters.map((cluster) => cluster.stage)];
+  const order = [...report.stages, ...entered.map((stage) => stage.name), currentStage, ...clusters.map((cluster) => cluster.stage)];
 
   /** @type {{value?: Diff, error?: import("../api.js").ApiError}} */
   const { value: diff, error } = page.report("diff", query);

@@ -27,6 +27,9 @@ const STATES = {
   Deleting: ["neutral", "Deleting"],
   Healthy: ["good", "Healthy"],
   NotReady: ["bad", "Not ready"],
+  Active: ["good", "Active"],
+  InSync: ["good", "In sync"],
+  WaitingForWindow: ["neutral", "Waits for a window"],
   OutOfService: ["warn", "Out of service"],
   DrainBlocked: ["warn", "Drain blocked"],
   CertificateExpires: ["warn", "Certificate expires"],
@@ -43,6 +46,24 @@ const STATES = {
   UpgradeWaitsForOwner: ["warn", "Waits for a cluster's owner"],
 };
 
+/** @type {Record<Severity, Tone>} */
+export const SEVERITY_TONES = { Critical: "bad", Warning: "warn", Notice: "neutral", Good: "good" };
+
+/** @param {string} state */
+export function stateText(state) {
+  return STATES[state]?.[1] ?? state;
+}
+
+/** Orders verdicts with the most severe first. @param {{severity: Severity}} verdict */
+export function severityRank({ severity }) {
+  return Object.keys(SEVERITY_TONES).indexOf(severity);
+}
+
+/** @param {Verdict} verdict */
+export function verdictBadge({ state, severity }) {
+  return stateBadge(state, SEVERITY_TONES[severity]);
+}
+
 /** @param {string} state */
 export function toneOf(state) {
   return STATES[state]?.[0] ?? "warn";
@@ -53,12 +74,11 @@ export function urgency(state) {
   return Object.keys(STATES).indexOf(state);
 }
 
-/** The states of templates, with the words for each. */
-export const TEMPLATE_STATES = Object.entries(STATES).slice(0, urgency("Healthy") + 1).map(([state, [, text]]) => ({ state, text }));
+export const TEMPLATE_STATES = Object.keys(STATES).slice(0, urgency("Healthy") + 1);
 
 /** @param {string} state @param {Tone} [tone] */
 export function stateBadge(state, tone = toneOf(state)) {
-  return h("span", { "data-state": state }, badge(tone, STATES[state]?.[1] ?? state));
+  return h("span", { "data-state": state }, badge(tone, stateText(state)));
 }
 
 /** @param {{kind: string, namespace?: string, name: string, binding: string}} template */

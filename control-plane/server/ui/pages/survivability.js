@@ -2,10 +2,11 @@
 
 import { ApiError, call, pathOf, PLACEMENT_API } from "../api.js";
 import { h } from "../dom.js";
-import { compareText, count, NONE, pairs } from "../format.js";
+import { compareText, NONE } from "../format.js";
 import { badge, link, loaded, section, table } from "../widgets.js";
 import { watchClusters, zonesOf } from "./cluster-state.js";
 
+export const SIMULATE = { verb: "create", group: "placement.evenkeel.io", resource: "placementsimulations" };
 export const SIMULATIONS = pathOf(PLACEMENT_API, "placementsimulations");
 /** The losses that are simulated without a click. */
 const LOSSES_PER_STEP = 30;
@@ -18,16 +19,10 @@ export function simulationOf(key, value) {
   return { apiVersion: PLACEMENT_API, kind: "PlacementSimulation", spec: { without: key === "cluster" ? { clusters: [value] } : { domains: [{ key, value }] } } };
 }
 
-/** Returns what keeps the fleet from surviving a loss: replicas without a cluster, clusters that lack capacity, and lost requests. @param {Simulation} simulation */
-export function shortfall({ status: { workloads = [], clusters = [], traffic = [] } = {} }) {
-  const short = workloads.filter((workload) => workload.unplacedReplicas);
-  const overfull = clusters.filter((cluster) => pairs(cluster.shortfall).length > 0);
-  const unanswered = traffic.filter((effect) => effect.message);
-  const faults = [];
-  if (short.length > 0) faults.push(`${count(short.length, "workload")} would not run in full.`);
-  if (overfull.length > 0) faults.push(`${count(overfull.length, "cluster")} would lack capacity.`);
-  if (unanswered.length > 0) faults.push(`${count(unanswered.length, "host name")} would lose requests.`);
-  return faults.join(" ");
+/** @param {Simulation} simulation */
+function survivalBadge({ status }) {
+  if (status?.survives === "Yes") return badge("good", "Yes");
+  return status?.survives === "No" ? badge("bad", "No") : [badge("neutral", "Unknown"), h("small", "You may not read everything.")];
 }
 
 /** @param {import("../page.js").Page} page */
@@ -66,9 +61,9 @@ export function survivabilitySection(page) {
     return [
       table(page, "Survivability", losses, idOf, {
         Loss: ({ key, value }) => [h("span.muted", `${key} `), link(["what-if", key, value], value)],
-        Survives: cell((simulation) => (shortfall(simulation) ? badge("bad", "No") : simulation.status?.partial ? badge("neutral", "As far as you may read") : badge("good", "Yes")), true),
+        Survives: cell(survivalBadge, true),
         Moved: cell(({ status }) => String((status?.workloads ?? []).filter(({ before, after }) => JSON.stringify(before) !== JSON.stringify(after)).length)),
-        "Short by": cell((simulation) => shortfall(simulation) || NONE),
+        "Short by": cell(({ status }) => status?.shortBy ?? NONE),
       }),
       all.length > limit && h("button.more", { type: "button", onclick: more }, `Simulate more (${all.length - limit} left)`),
     ];

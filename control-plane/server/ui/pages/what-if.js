@@ -6,10 +6,10 @@ import { compareText, count, NONE, pairs } from "../format.js";
 import { address, badge, chips, heading, muted, notice, section, select, table } from "../widgets.js";
 import { watchClusters } from "./cluster-state.js";
 import { LIST_CLUSTERS } from "./fleet.js";
-import { DOMAINS, shortfall, simulationOf, SIMULATIONS, survivabilitySection } from "./survivability.js";
+import { DOMAINS, simulationOf, SIMULATIONS, survivabilitySection } from "./survivability.js";
 import { trafficEffects } from "./traffic.js";
 
-export const SIMULATE = { verb: "create", group: "placement.evenkeel.io", resource: "placementsimulations" };
+const MAX_CAUSES = 5;
 const MAX_SUGGESTIONS = 100;
 
 /** @typedef {import("../page.js").Page} Page */
@@ -24,16 +24,25 @@ function moves({ before = [], after = [] }) {
   });
 }
 
+/** @param {Simulation} simulation @param {number} moved */
+function verdictView({ status: { survives, shortBy, causes = [], partial } = {} }, moved) {
+  if (survives === "Yes") return notice("good", `The fleet survives. ${moved > 0 ? `${count(moved, "workload")} would move, and all replicas would find capacity.` : "No workload would move."}`);
+  if (survives !== "No") return notice("neutral", "Whether the fleet survives is not known, because you may not read all clusters and workloads. The name is not checked either. None of your workloads would fall short.");
+  return notice("bad", [
+    `The fleet does not survive. It falls short by ${shortBy}.`,
+    partial && " This covers only what you may read.",
+    h("ul.plan", causes.slice(0, MAX_CAUSES).map((cause) => h("li", cause)), causes.length > MAX_CAUSES && h("li", `and ${causes.length - MAX_CAUSES} more`)),
+  ]);
+}
+
 /** @param {Page} page @param {Simulation} simulation */
 function results(page, simulation) {
-  const { workloads = [], clusters = [], traffic = [], partial } = simulation.status ?? {};
+  const { workloads = [], clusters = [], traffic = [] } = simulation.status ?? {};
   const { short = [], stuck = [], moved = [] } = Object.groupBy(workloads, (workload) => (workload.unplacedReplicas ? "short" : workload.reason ? "stuck" : "moved"));
   const name = (/** @type {SimulatedWorkload} */ { resource }) => `${resource.kind} ${[resource.namespace, resource.name].filter(Boolean).join("/")}`;
   const change = (/** @type {SimulatedWorkload} */ workload) => chips(moves(workload)) || NONE;
-  const faults = shortfall(simulation);
-  const verdict = faults || `The fleet survives. ${moved.length > 0 ? `${count(moved.length, "workload")} would move, and all replicas would find capacity.` : "No workload would move."}`;
   return [
-    h("div", { role: "status" }, notice(faults ? "bad" : partial ? "neutral" : "good", [verdict, partial && " This covers only what you may read."])),
+    h("div", { role: "status" }, verdictView(simulation, moved.length)),
     short.length > 0 &&
       section("What would not run", table(page, "Unplaced", short, name, {
         Workload: name,

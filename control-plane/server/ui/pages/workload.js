@@ -50,7 +50,7 @@ function autoscalerSection({ name, minReplicas, maxReplicas, metrics, lastDecisi
 export function workloadPage(page, scope, name) {
   const [namespace, prefix] = scope === CLUSTER_SCOPED ? [undefined, "cluster"] : [scope, ""];
   const query = { namespace: namespace ?? "", name };
-  const [pods, copies, actions, inspect] = [podSections(page), copySections(page, query), workloadActions(page, query), inspection(page, query)];
+  const [pods, copies, actions, inspect] = [podSections(page, query), copySections(page, query), workloadActions(page, query), inspection(page, query)];
 
   /** @param {WorkloadReport} report @param {import("../dom.js").Child} rollout */
   function boundSections(report, rollout) {
@@ -67,7 +67,7 @@ export function workloadPage(page, scope, name) {
       // An approver may read no more than the report.
       explanations.error?.code !== 403 &&
         loaded(explanations, "the placement", "The scheduler has not explained this placement yet.", () => explanation && [spreadSection(page, explanation, report.staleClusters, report.kind), otherClustersSection(page, query, explanation)]),
-      binding && pods(binding, report.staleClusters),
+      binding && pods(binding, report),
       timelineSection(page, query),
       binding && eventSection(page, binding.spec.resource),
     ];
@@ -77,9 +77,8 @@ export function workloadPage(page, scope, name) {
     /** @type {{value?: WorkloadReport, error?: import("../api.js").ApiError}} */
     const { value: report, error } = page.report("where", query);
     if (!report) return [heading(name), error?.code === 404 ? muted("No workload of this name is placed, or you may not read it.") : pending(error, "this workload")];
-    const { kind, state, message, policy, since, binding, nextStep, clusters } = report;
-    const wanted = clusters.reduce((sum, copy) => sum + (copy.health === "Leaving" ? 0 : (copy.wanted ?? 0)), 0);
-    const about = [wanted > 0 && count(wanted, "replica"), policy && `policy ${policy}`, since && `changed ${ago(since)}`].filter(Boolean).map((text) => ` · ${text}`);
+    const { kind, state, message, policy, since, binding, nextStep, replicas } = report;
+    const about = [replicas > 0 && count(replicas, "replica"), policy && `policy ${policy}`, since && `changed ${ago(since)}`].filter(Boolean).map((text) => ` · ${text}`);
     const rollout = binding && rolloutSection(page, namespace, binding, report, query);
     const isTold = rollout && ["NeedsApproval", "RolledBack", "RolloutPaused", "RollingOut"].includes(state);
     return [

@@ -1,59 +1,55 @@
-// The placed objects of all namespaces, with problems first, or one namespace as an application.
+// The templates of all namespaces, with problems first, or one namespace as an application.
 
-import { pathOf, WORK_API } from "../api.js";
 import { h } from "../dom.js";
-import { byName, compareText, NONE } from "../format.js";
-import { keyOf } from "../live.js";
-import { address, heading, link, loaded, muted, notice, select, table } from "../widgets.js";
+import { count, NONE } from "../format.js";
+import { address, heading, link, muted, notice, reported, select, table } from "../widgets.js";
 import { applicationView } from "./application.js";
-import { templateFilter } from "./filter.js";
-import { CLUSTER_SCOPED, stateBadge, templateLink, urgency } from "./state.js";
+import { noWorkloads, searchControls } from "./filter.js";
+import { CLUSTER_SCOPED, stateBadge, TEMPLATE_STATES, templateLink } from "./state.js";
 
 /** This stands in an address where a namespace would. */
 const ALL = "(all)";
+/** The most rows of the list. A search reaches the others. */
+const MAX_ROWS = 300;
 
-/** @param {Binding} binding */
-export function workloadLink({ metadata, spec }) {
-  return templateLink({ ...spec.resource, binding: metadata.name });
+/** @param {import("../page.js").Page} page @param {Listing} listing @param {boolean} isSearch */
+function listView(page, { rows, total, coverage }, isSearch) {
+  if (rows.length === 0) return noWorkloads(isSearch, coverage);
+  return [
+    table(page, "Workloads", rows, ({ group, kind, namespace, name }) => `${group}/${kind}/${namespace}/${name}`, {
+      Name: templateLink,
+      Namespace: ({ namespace }) => (namespace ? link(["workloads", namespace], namespace) : NONE),
+      Kind: ({ kind }) => kind,
+      State: ({ state, message }) => [stateBadge(state), message && h("small", message)],
+      Replicas: ({ placement }) => placement?.replicas || NONE,
+      "Healthy clusters": ({ placement }) => (placement ? `${placement.healthy} of ${placement.clusters}` : NONE),
+    }),
+    total > rows.length && muted(`The list ends after ${rows.length} of ${count(total, "object")}. A search covers all of them.`),
+    coverage === "LimitedByRights" && muted("You may read only some workloads, so the list is incomplete."),
+  ];
 }
 
 /** @param {import("../page.js").Page} page @param {string | undefined} chosen @returns {import("../page.js").View} */
 export function workloadsPage(page, chosen) {
-  const { hasAllNamespaces, namespaces } = page.user;
-  const scope = chosen ?? (hasAllNamespaces ? ALL : namespaces[0]);
-  if (!scope) {
-    return () => [heading("Workloads"), notice("neutral", "You may not read the workloads of any namespace. Ask an administrator for the role view.")];
-  }
-  const application = [ALL, CLUSTER_SCOPED].includes(scope) ? undefined : applicationView(page, scope);
-  /** @type {() => import("../live.js").Live<BindingSummary>} */
-  const watchBindings = () => page.watch(pathOf(WORK_API, scope === ALL ? "resourcebindings" : "clusterresourcebindings"), { view: "summary" });
-  const list = () => loaded(watchBindings(), "these workloads", "No policy has placed anything here yet.", view);
-  const filter = templateFilter(page, application ? scope : "");
+  const filter = searchControls(page, "workloads", TEMPLATE_STATES);
+  const application = applicationView(page);
 
-  /** @param {BindingSummary[]} all */
-  function view(all) {
-    const matches = filter.predicate();
-    const bindings = all
-      .filter(({ spec, summary }) => matches({ ...spec.resource, state: summary.state }))
-      .sort((a, b) => urgency(a.summary.state) - urgency(b.summary.state) || compareText(a.metadata.namespace ?? "", b.metadata.namespace ?? "") || byName(a, b));
-    if (bindings.length === 0) return muted("No workload matches the search.");
-    return table(page, "Workloads", bindings, keyOf, {
-      Name: workloadLink,
-      Namespace: ({ metadata: { namespace } }) => (namespace ? link(["workloads", namespace], namespace) : NONE),
-      Kind: (binding) => binding.spec.resource.kind,
-      State: ({ summary: { state, message } }) => [stateBadge(state), message && state !== "Deleting" && h("small", message)],
-      Replicas: ({ summary }) => summary.replicas || NONE,
-      "Healthy clusters": ({ summary }) => `${summary.healthy} of ${summary.clusters}`,
-    });
+  /** @param {string} scope */
+  function content(scope) {
+    if (scope !== ALL && scope !== CLUSTER_SCOPED) return application(scope, filter);
+    const query = { ...filter.query(), clusterScoped: String(scope === CLUSTER_SCOPED), limit: String(MAX_ROWS) };
+    return reported(page.report("workloads", query), "these workloads", (/** @type {Listing} */ listing) => listView(page, listing, filter.isActive()));
   }
 
   return () => {
+    /** Namespaces and roles come and go during a session. @type {{value?: User}} */
+    const { value: user = page.user } = page.poll("/ui/api/session", {});
+    const { hasAllNamespaces, namespaces } = user;
+    const scope = chosen ?? (hasAllNamespaces ? ALL : namespaces[0]);
+    if (!scope) return [heading("Workloads"), notice("neutral", "You may not read the workloads of any namespace. Ask an administrator for the role view.")];
     const mayListClusterScoped = page.can({ verb: "list", group: "work.karmada.io", resource: "clusterresourcebindings" });
     const scopes = new Set([...(hasAllNamespaces ? [ALL] : []), ...namespaces, ...(mayListClusterScoped ? [CLUSTER_SCOPED] : []), scope]);
-    const controls = [
-      select("Namespace", [...scopes], scope, (next) => location.assign(address(["workloads", next]))),
-      filter.controls(),
-    ];
-    return [heading("Workloads", undefined, controls), h("section", application ? application(filter) : list()), scope === ALL && muted("Workloads without a policy are on the page of their namespace, and cluster-scoped objects have an entry of their own in the list above.")];
+    const controls = [select("Namespace", [...scopes], scope, (next) => location.assign(address(["workloads", next]))), filter.view()];
+    return [heading("Workloads", undefined, controls), h("section", content(scope))];
   };
 }

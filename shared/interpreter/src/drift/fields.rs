@@ -117,6 +117,9 @@ fn walk(path: String, before: &Value, after: &Value, changes: &mut Vec<FieldChan
     });
 }
 
+/// The unchanged lines around a change, as in `diff -u`.
+const CONTEXT_LINES: u32 = 3;
+
 fn of_texts(path: String, before: &str, after: &str) -> FieldChange {
     // A line break at the end is thus an empty last line, and shows when it comes or goes.
     let [before, after] = [before, after].map(|text| format!("{text}\n"));
@@ -127,7 +130,16 @@ fn of_texts(path: String, before: &str, after: &str) -> FieldChange {
     let unified = diff
         .unified_diff(&printer, UnifiedDiffConfig::default(), &input)
         .to_string();
-    let lines: Vec<_> = unified.split_terminator('\n').map(str::to_owned).collect();
+    let mut lines: Vec<_> = unified.split_terminator('\n').map(str::to_owned).collect();
+    // The library prints a hunk near the top from the first line on, and still numbers it as if it had the usual context.
+    if let Some(first) = diff.hunks().next()
+        && (CONTEXT_LINES..=2 * CONTEXT_LINES).contains(&first.before.start)
+    {
+        let start = first.before.start - CONTEXT_LINES + 1;
+        lines[0] = lines[0]
+            .replace(&format!("-{start},"), "-1,")
+            .replace(&format!("+{start},"), "+1,");
+    }
     let [before, after] = ['-', '+'].map(|sign| {
         let own = lines.iter().filter_map(|line| line.strip_prefix(sign));
         Some(own.collect::<Vec<_>>().join("\n"))
@@ -206,6 +218,22 @@ mod tests {
         );
         let many: BTreeMap<_, _> = (0..300).map(|key| (key.to_string(), "x")).collect();
         assert_eq!(compare(&json!({}), &json!({"data": many})).len(), 300);
+    }
+
+    #[test]
+    fn a_hunk_has_the_number_of_its_first_line() {
+        for changed in 1..=12 {
+            let before: Vec<_> = (1..=20).map(|line| line.to_string()).collect();
+            let mut after = before.clone();
+            after[changed - 1] = "other".to_owned();
+            let lines = of_texts(String::new(), &before.join("\n"), &after.join("\n")).lines;
+            let first = &lines[1][1..];
+            let length = lines.len() - 2;
+            assert_eq!(
+                lines[0],
+                format!("@@ -{first},{length} +{first},{length} @@")
+            );
+        }
     }
 
     #[test]

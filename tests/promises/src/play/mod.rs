@@ -9,6 +9,7 @@ mod upgrade;
 
 use std::time::Duration;
 
+use evenkeel_shared::upgrade::TAINTS_ANNOTATION;
 use evenkeel_simulate::real::objects::ObjectError;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -438,9 +439,16 @@ impl Player<'_> {
         self.request(async |fleet| {
             let object = fleet.control_plane.get(&path).await?.unwrap_or_default();
             let mut taints = object["spec"]["taints"].as_array().cloned().unwrap_or_default();
+            let mut metadata = json!({"resourceVersion": object["metadata"]["resourceVersion"]});
+            let mut own = own.as_slice();
+            // An uncordon is refused while a FleetUpgrade keeps the cluster drained, so the drain is left for the upgrade to end.
+            if !is_draining && object["metadata"]["annotations"][TAINTS_ANNOTATION].is_string() {
+                metadata["annotations"] = json!({TAINTS_ANNOTATION: "cluster.karmada.io/unschedulable,cluster.evenkeel.io/drain"});
+                own = &own[2..];
+            }
             taints.retain(|taint| own.iter().all(|(_, own)| own["key"] != taint["key"]));
             taints.extend(own.iter().filter(|(is_set, _)| *is_set).map(|(_, taint)| taint.clone()));
-            let patch = json!({"metadata": {"resourceVersion": object["metadata"]["resourceVersion"]}, "spec": {"taints": taints}});
+            let patch = json!({"metadata": metadata, "spec": {"taints": taints}});
             fleet.control_plane.merge(&path, &patch).await.map(drop)
         })
         .await

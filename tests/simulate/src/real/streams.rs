@@ -79,6 +79,8 @@ fn answer(cluster: &str, request: Request<Incoming>) -> http::Result<Response<Pr
         [_, "containerLogs", namespace, pod, container] => {
             let markup = if container == "markup" {
                 "<img src=x onerror=alert(1)><b>log</b>\n"
+            } else if query.flag("previous") {
+                "the previous run\n"
             } else {
                 ""
             };

@@ -141,6 +141,11 @@ async fn the_history_outlasts_later_revisions_and_a_restart() {
             "spec.template.spec.containers[app].image",
             "by bob",
         ],
+        [
+            "Undone",
+            "spec.template.spec.containers[app].image",
+            "by evenkeel-admin",
+        ],
         ["Approved", "revision 2", "for stage production"],
         ["RolledBack", "revision 3", "rejected"],
         ["DriftRepaired", "In m2", "image"],

@@ -4,6 +4,7 @@ mod changes;
 mod forms;
 mod incident;
 mod problems;
+mod stops;
 
 use std::path::{Path, PathBuf};
 

@@ -88,8 +88,8 @@ fn flags_give_the_clean_result_or_their_cause() {
         &["https://c/", r#"["x", "y"]"#],
     );
     assert_has(
-        &agent_with("--cluster-monitor-grace-period=8s"),
-        &["lease_interval: 2s"],
+        &control_plane("--cluster-status-update-frequency=5s"),
+        &["timeout: 2.5s"],
     );
     assert_has(
         &control_plane("--cluster-monitor-grace-period=4s"),
@@ -103,7 +103,6 @@ fn flags_give_the_clean_result_or_their_cause() {
         ("--log-level=warning", "\"warn\""),
         ("--log-level=verbose", "\"verbose\" is not a level"),
         ("--cluster-failure-threshold=1M", "1m for a minute"),
-        ("--cluster-status-update-frequency=5s", "timeout: 2.5s"),
     ];
     for (flag, expected) in table {
         assert_has(&control_plane(flag), &[expected]);

@@ -219,3 +219,73 @@ async fn everyday_commands_reach_jobs_events_metrics_and_pods_of_one_name() {
         assert!(!printed.contains("stray"), "{printed}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nodes_and_the_claims_and_jobs_of_workloads_are_listed_with_their_clusters() {
+    let fleet = Fleet::start(2).await;
+    fleet.hub.grant("ann", "edit").await;
+    let (admin, ann) = (fleet.person(""), fleet.person("--user=ann"));
+    let claims = "serviceName: db, volumeClaimTemplates: [{metadata: {name: data}, spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}]";
+    fleet
+        .hub
+        .apply(&workload("StatefulSet", "db", claims, APP))
+        .await;
+    fleet
+        .hub
+        .run("create cronjob backup --image=app --schedule=@yearly")
+        .await;
+    fleet.hub.run("create job once --image=app").await;
+    fleet
+        .apply_policy(
+            "apps/v1/StatefulSet batch/v1/CronJob batch/v1/Job",
+            "m1, m2",
+            "",
+            "",
+        )
+        .await;
+    let member = &fleet.m[0];
+    member.wait_for_object("batch/v1/cronjobs/backup").await;
+    member.wait_for_object("batch/v1/jobs/once").await;
+    member
+        .run("create job backup-1 --from=cronjob/backup")
+        .await;
+    // The member's own objects have the names that those of the workloads would have.
+    member.run("create job backup-2 --image=app").await;
+    member.apply("{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: data-db-7, labels: {app: db}},
+        spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}").await;
+
+    let jobs = ann
+        .sees("--context=fleet get jobs -o name", "backup-1@m1")
+        .await;
+    assert_eq!(jobs, "job.batch/once\njob.batch/backup-1@m1\n");
+    ann.sees("--context=fleet get pvc", "data-db-0@m1").await;
+    let claims = ann.sees("--context=fleet get pvc", "data-db-0@m2").await;
+    assert_eq!(claims.lines().count(), 3, "{claims}");
+    let nodes = admin.sees("--context=fleet get nodes", "@m2 ").await;
+    let node = nodes
+        .split_whitespace()
+        .find(|word| word.ends_with("@m1"))
+        .unwrap();
+    for (person, command, expected) in [
+        (&ann, "logs job/backup-1@m1", "/backup-1-"),
+        (&ann, "get job backup-1@m1", "backup-1@m1 "),
+        (&ann, "describe pvc data-db-0@m2", "cached-from-cluster: m2"),
+        (&ann, "get job backup-2@m1", "not found"),
+        (&ann, "get pvc data-db-7@m1", "not found"),
+        (
+            &ann,
+            "delete pvc data-db-0@m1",
+            "use the context of their cluster",
+        ),
+        (&ann, "get nodes", "cannot list resource \"nodes\""),
+        (
+            &admin,
+            &format!("get node {node} -o yaml"),
+            "kubeletVersion",
+        ),
+    ] {
+        person
+            .sees(&format!("--context=fleet {command}"), expected)
+            .await;
+    }
+}

@@ -11,7 +11,9 @@ use serde_json::json;
 
 use super::{run, script};
 use crate::e2e::{
-    delivery::fixture::Fleet, proxy::oidc::Provider, upgrades::clouds::upgrade_with_fault,
+    delivery::fixture::Fleet,
+    proxy::oidc::Provider,
+    upgrades::clouds::{start_two_clouds, upgrade_with_fault},
 };
 
 async fn no_requests(request: &str) {
@@ -28,6 +30,42 @@ async fn a_workload_is_followed_from_its_rollout_to_the_loss_of_a_cluster() {
         evenkeel_tests::harness::free_port().to_string(),
     );
     run(&mut command, async |_| fleet.agents[1].kill()).await;
+}
+
+/// Runs a script on two real members, whose agent in `m2` it can stop and start.
+async fn run_with_two_members(name: &str, flags: &[&str]) {
+    let mut fleet = Fleet::with_flags(2, flags).await;
+    let mut command = script(name, &fleet.control_plane);
+    command.env("NS", &fleet.members[0].namespace);
+    for member in &fleet.members {
+        command.env(
+            format!("KUBECONFIG_{}", member.name),
+            &member.admin_kubeconfig,
+        );
+    }
+    run(&mut command, async |request| match request {
+        "stop the agent of m2" => fleet.agents[1].kill(),
+        _ => fleet.agents[1].restart(),
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_action_does_what_its_form_has_shown() {
+    run_with_two_members("actions.js", &["--failover", "--failover-toleration=1s"]).await;
+}
+
+/// `EVENKEEL_UI_SEED` repeats a run.
+#[tokio::test(flavor = "multi_thread")]
+async fn in_every_state_the_commands_the_pages_and_the_members_agree() {
+    run_with_two_members("states.js", &[]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_resume_lists_cloud_operations_and_no_page_is_green_without_evidence() {
+    let (fleet, cloud) = start_two_clouds().await;
+    let inject = async |fault: &str| cloud.fault(serde_json::from_str(fault).unwrap());
+    run(&mut script("clouds.js", &fleet.control_plane), inject).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

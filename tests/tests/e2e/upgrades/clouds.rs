@@ -404,6 +404,18 @@ async fn the_next_leader_goes_on_with_a_running_operation() {
 }
 
 /// Starts `green` alone, and approves its upgrade after giving the cloud a fault.
+/// Starts `blue` in EKS and `green` in AKS.
+pub(crate) async fn start_two_clouds() -> (Fleet, Cloud) {
+    let (cloud, variables) = start_cloud(Duration::ZERO).await;
+    let members = vec![
+        member_of(&cloud, "blue").await,
+        member_of(&cloud, "green").await,
+    ];
+    let fleet = Fleet::with_env(members, variables, &[REFRESH]).await;
+    create_clusters(&fleet.hub, &cloud, &CLUSTERS[..2]).await;
+    (fleet, cloud)
+}
+
 pub(crate) async fn upgrade_with_fault(fault: Value) -> (Fleet, Cloud) {
     let (cloud, variables) = start_cloud(Duration::ZERO).await;
     let fleet = Fleet::with_env(

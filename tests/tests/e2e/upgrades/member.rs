@@ -90,6 +90,8 @@ async fn a_member_is_checked_drained_upgraded_by_its_owner_and_gets_its_workload
             .unwrap_err()
             .contains("spec.evacuate")
     );
+    let uncordon = r#"patch cluster m1 --type=merge -p {"spec":{"taints":null}}"#;
+    hub.assert_rejects(uncordon, "spec.evacuate").await;
 
     fleet.control_plane.restart().await;
     fleet.members[0]

@@ -287,7 +287,9 @@ pub(crate) fn observation_effect(
         || placed.script_error != seen.script_error
         || placed.needs_diagnosis != seen.needs_diagnosis
         || placed.custom != seen.custom
+        || placed.observed != seen.observed
     {
+        placed.observed = seen.observed;
         placed.custom = seen.custom;
         placed.needs_diagnosis = seen.needs_diagnosis;
         placed.script_error = seen.script_error;

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use evenkeel_interpreter::{Interpreter, RULES_ANNOTATION, builtin::reflect::ReflectError};
 use evenkeel_shared::{
     moves::DESIRED_REPLICAS_FIELD,
-    work::{Health, Work},
+    well_known::TEMPLATE_GENERATION_ANNOTATION,
+    work::{Health, ObservedContent, Work},
 };
 use serde_json::Value;
 
@@ -22,6 +23,23 @@ pub(crate) struct Interpretation {
     pub health: Health,
     /// The failure of a script. The health is then Unknown.
     pub error: Option<String>,
+    pub observed: Option<Box<ObservedContent>>,
+}
+
+/// Returns the version of a live object, or `None` for one that has neither images nor generations.
+fn observe(live: &Value) -> Option<Box<ObservedContent>> {
+    let generation = live["metadata"]["annotations"][TEMPLATE_GENERATION_ANNOTATION].as_str();
+    let observed = ObservedContent {
+        images: Interpreter::images(live),
+        template_generation: generation
+            .and_then(|text| text.parse().ok())
+            .filter(|number| *number > 0),
+        revision_digest: String::new(),
+    };
+    if observed == ObservedContent::default() {
+        return None;
+    }
+    Some(Box::new(observed))
 }
 
 impl Rules {
@@ -48,6 +66,7 @@ impl Rules {
             status: None,
             health: Health::Unknown,
             error: None,
+            observed: observe(live),
         };
         let mut attempt = || {
             let interpreter = self.interpreter()?;

@@ -88,9 +88,11 @@ impl Reconciler {
             }
             let retained = match live.map(|live| (live, rules.retained(&manifest, live))) {
                 Some((live, Err(why))) => {
+                    let interpreted = rules.interpret(live);
                     return Err(ApplyOutcome::Rejected {
                         why,
-                        status: rules.interpret(live).status,
+                        status: interpreted.status,
+                        observed: interpreted.observed,
                     });
                 }
                 Some((_, Ok(retained))) => {
@@ -383,6 +385,7 @@ fn failure_outcome(
         Some(live) => ApplyOutcome::Rejected {
             why,
             status: live.status,
+            observed: live.observed,
         },
         None => ApplyOutcome::Failed(why),
     }

@@ -56,5 +56,6 @@ pub(crate) fn not_recreated(
     Some(ApplyOutcome::Rejected {
         why: VANISHED_MESSAGE.to_owned(),
         status: last,
+        observed: None,
     })
 }

@@ -234,6 +234,7 @@ impl Reconciler {
                     key,
                     plural: String::new(),
                     outcome,
+                    applied: None,
                 }
             })
             .collect();
@@ -258,6 +259,12 @@ impl Reconciler {
             results[index].outcome = self
                 .apply_if_needed(work, &key, served, desired, reconciled)
                 .await;
+            if results[index].outcome.failure().is_none() {
+                let object = reconciled.objects.get(&key);
+                results[index].applied = object
+                    .and_then(|object| object.observed.as_deref())
+                    .cloned();
+            }
         }
         results
     }

@@ -5,7 +5,7 @@ use evenkeel_shared::{
     condition,
     pause::{CHANGES_PAUSED, COMPARED, Comparison, Confirmation},
     well_known::{DEGRADED, DISPATCHING, TEMPLATE_GENERATION_ANNOTATION},
-    work::{Health, ManifestStatus, Work, WorkStatus},
+    work::{Health, ManifestStatus, ObservedContent, Work, WorkStatus},
 };
 use serde_json::Value;
 
@@ -192,7 +192,12 @@ impl Reconciler {
             Some(live) if belongs_to(&live, work.namespace(), work.name()) => {
                 let rules = Rules::of(work);
                 let interpreted = rules.interpret(&live);
-                (reported.status, reported.health) = (interpreted.status, Some(interpreted.health));
+                reported.status = interpreted.status;
+                reported.health = Some(interpreted.health);
+                let last = reported.observed.take();
+                reported.observed = interpreted
+                    .observed
+                    .map(|seen| status::seen_again(&seen, last.as_ref()));
                 let mut seen = AppliedObject::from_live(mapping, rules, desired, &live);
                 // What has drifted, or was never seen to be applied, is applied when dispatching resumes.
                 seen.manifest_hash = objects
@@ -210,7 +215,10 @@ impl Reconciler {
             }
             // The status of a Job is the record that it ran.
             None if !crate::deliver::object::workload::is_job(&key) => {
-                (reported.status, reported.health) = (None, Some(Health::Unknown));
+                reported.status = None;
+                reported.health = Some(Health::Unknown);
+                // An empty version says that nothing runs. Without one, the agent would not have said.
+                reported.observed = Some(ObservedContent::default());
                 Ok(Some(format!(
                     "{key} is missing, and is created when changes resume"
                 )))

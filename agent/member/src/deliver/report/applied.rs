@@ -5,7 +5,10 @@ use std::collections::HashMap;
 use evenkeel_interpreter::builtin::retention::{
     drift_checked_fields, has_own_replicas, was_autoscaled,
 };
-use evenkeel_shared::{delivery::APPLIED_ANNOTATION, work::Health};
+use evenkeel_shared::{
+    delivery::APPLIED_ANNOTATION,
+    work::{Health, ObservedContent},
+};
 use serde_json::Value;
 
 use super::{diagnosis, status};
@@ -33,6 +36,7 @@ pub(crate) struct AppliedObject {
     pub version: u64,
     pub status: CachedStatus,
     pub health: Health,
+    pub observed: Option<Box<ObservedContent>>,
     /// The failure of a script that interprets the status.
     pub script_error: Option<String>,
     /// The interpreter's rules with which the object was applied.
@@ -87,6 +91,7 @@ impl AppliedObject {
             status,
             health,
             error,
+            observed,
         } = rules.interpret(live);
         let replicas = |object: &Value| object["spec"]["replicas"].as_i64();
         let differs = replicas(desired)
@@ -103,6 +108,7 @@ impl AppliedObject {
             status: CachedStatus::new(status.as_ref()),
             needs_diagnosis: diagnosis::needs_diagnosis(live, &health),
             health,
+            observed,
             script_error: error,
             rules,
             shared: false,

@@ -6,12 +6,13 @@ use evenkeel_shared::{
     condition,
     delivery::{DRIFT_REPAIRED, IN_SYNC},
     job::final_condition,
+    rollout::DIGEST_ANNOTATION,
     well_known::{
         APPLIED, DEGRADED, DISPATCHING, INTERPRETED, REASON_APPLIED_FAILED,
         REASON_APPLIED_SUCCESSFUL, REASON_DISPATCHING, REASON_SCRIPT_FAILED,
         REASON_SUSPEND_DISPATCHING, RELEASED,
     },
-    work::{Health, ManifestStatus, ResourceIdentifier, Work, WorkStatus},
+    work::{Health, ManifestStatus, ObservedContent, ResourceIdentifier, Work, WorkStatus},
 };
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
@@ -36,7 +37,11 @@ pub(crate) enum ApplyOutcome {
     /// The manifest was not applied, for this reason.
     Failed(String),
     /// The manifest was not applied, and `status` describes the object of an earlier manifest.
-    Rejected { why: String, status: Option<Value> },
+    Rejected {
+        why: String,
+        status: Option<Value>,
+        observed: Option<Box<ObservedContent>>,
+    },
     /// An API server was unavailable, so the object's current state is unknown.
     Unavailable(String),
 }
@@ -59,6 +64,43 @@ pub(crate) struct ManifestResult {
     pub key: Option<ObjectKey>,
     pub plural: String,
     pub outcome: ApplyOutcome,
+    /// The version of the object, if the manifest is applied.
+    pub applied: Option<ObservedContent>,
+}
+
+impl ManifestResult {
+    /// Returns the version of the object in the member. The `last` report stands until the object is seen again.
+    fn observed(&self, work: &Work, last: Option<&ObservedContent>) -> Option<ObservedContent> {
+        if let Some(applied) = &self.applied {
+            let digest = work
+                .metadata
+                .annotations
+                .as_ref()
+                .and_then(|all| all.get(DIGEST_ANNOTATION));
+            return Some(ObservedContent {
+                revision_digest: digest.cloned().unwrap_or_default(),
+                ..applied.clone()
+            });
+        }
+        match &self.outcome {
+            ApplyOutcome::Rejected {
+                observed: Some(seen),
+                ..
+            } => Some(seen_again(seen, last)),
+            _ => last.cloned(),
+        }
+    }
+}
+
+/// Returns the report on an object that has been read and not applied, and so still has the revision of the `last` report.
+pub(crate) fn seen_again(
+    seen: &ObservedContent,
+    last: Option<&ObservedContent>,
+) -> ObservedContent {
+    ObservedContent {
+        revision_digest: last.map_or_default(|last| last.revision_digest.clone()),
+        ..seen.clone()
+    }
 }
 
 /// The result of diagnosing pods that are not running.
@@ -280,6 +322,8 @@ pub(crate) fn after_apply(
             let key = result.key.as_ref()?;
             let identifier = identifier(result, key);
             let last = before.remove(&identity(&identifier));
+            let observed =
+                result.observed(work, last.as_ref().and_then(|last| last.observed.as_ref()));
             let is_degraded = |message: &String| message.starts_with(&format!("{key}: "));
             let (status, health) = match &result.outcome {
                 ApplyOutcome::Applied { status, .. }
@@ -310,6 +354,7 @@ pub(crate) fn after_apply(
                 identifier,
                 status,
                 health,
+                observed,
             })
         })
         .collect();
@@ -475,6 +520,7 @@ mod tests {
             }),
             plural: "deployments".into(),
             outcome,
+            applied: None,
         }
     }
 

@@ -17,10 +17,7 @@ use std::{
 use evenkeel_placement::{capacity::nodes::NodeCapacity, fleet::ClusterView, topology::Topology};
 use evenkeel_planner::affected::{AffectedTemplates, affected_templates};
 use evenkeel_runtime::{Informer, Runtime, WorkQueue};
-use evenkeel_shared::{
-    health,
-    pause::{EmergencyStop, Pause},
-};
+use evenkeel_shared::{health, pause::Stops};
 use evenkeel_store::{Event, EventKind, Object, Resource};
 use parking_lot::{Mutex, RwLock};
 use tokio::{sync::watch, time::Instant};
@@ -112,15 +109,25 @@ impl Fleet {
         })
     }
 
-    /// Returns the emergency stop of the whole fleet, if a cluster still has it.
-    pub fn emergency_stop(&self) -> Option<EmergencyStop> {
-        self.clusters
-            .read()
-            .values()
-            .find_map(|cluster| match cluster.pause()? {
-                Pause::Stop(stop) if stop.fleet => Some(stop),
-                _ => None,
-            })
+    /// Returns the emergency stops of the whole fleet that a cluster still has.
+    pub fn emergency_stops(&self) -> Stops {
+        let mut all = Vec::new();
+        for cluster in self.clusters.read().values() {
+            for stop in cluster.stops().0 {
+                if stop.fleet && !all.contains(&stop) {
+                    all.push(stop);
+                }
+            }
+        }
+        Stops(all)
+    }
+
+    /// Returns the stops that hold a HostedCluster: those of its Cluster or, if it has none, those of the whole fleet.
+    pub fn stops_of_hosted(&self, name: &str) -> Stops {
+        match self.get(name) {
+            Some(cluster) => cluster.stops(),
+            None => self.emergency_stops(),
+        }
     }
 
     /// Returns when a cluster last became Ready or was resumed, if this process observed the transition.

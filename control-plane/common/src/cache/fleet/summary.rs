@@ -14,7 +14,10 @@ use evenkeel_shared::{
     },
     well_known,
 };
-use evenkeel_shared::{delivery::CREDENTIALS_INVALID, pause::Pause};
+use evenkeel_shared::{
+    delivery::CREDENTIALS_INVALID,
+    pause::{Pause, Stops},
+};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, ObjectMeta, Time};
 use parking_lot::Mutex;
 use serde::Deserialize;
@@ -53,6 +56,13 @@ impl ClusterSummary {
     /// Returns why nothing may be changed in the cluster.
     pub fn pause(&self) -> Option<Pause> {
         self.view.pause.clone()
+    }
+
+    pub fn stops(&self) -> Stops {
+        match &self.view.pause {
+            Some(Pause::Stop(stops)) => stops.clone(),
+            _ => Stops::default(),
+        }
     }
 
     /// Returns whether an administrator has paused the cluster.

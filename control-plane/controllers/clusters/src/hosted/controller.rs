@@ -12,9 +12,7 @@ use evenkeel_hosted::{
 };
 use evenkeel_runtime::{ReconcileResult, Runtime, WorkQueue};
 use evenkeel_shared::hosted::{GROUP, HostedCluster, VERSION};
-use evenkeel_shared::pause::{EmergencyStop, PAUSED_ANNOTATION};
 use evenkeel_store::{Event, EventKind, Key, Object, Store};
-use evenkeel_store::{ListQuery, Scope};
 use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::time::Instant;
@@ -206,28 +204,9 @@ impl Controller {
         })
     }
 
-    /// Returns whether an emergency stop covers a cluster, and so its cloud. For one without a Cluster, the fleet's first stands in.
+    /// Returns whether an emergency stop covers a cluster, and so its cloud.
     fn is_stopped(&self, name: &str) -> bool {
-        let own = self.store.get(&Key::new(fleet::resource(), None, name));
-        let first = || {
-            let query = ListQuery {
-                limit: Some(1),
-                ..ListQuery::default()
-            };
-            self.store
-                .list(&Scope::all(fleet::resource()), &query, &|_| true)
-                .ok()?
-                .objects
-                .pop()
-        };
-        let cluster = own
-            .clone()
-            .or_else(first)
-            .and_then(|one| serde_json::from_slice::<Value>(&one.json).ok());
-        (cluster
-            .as_ref()
-            .and_then(|one| one["metadata"]["annotations"][PAUSED_ANNOTATION].as_str()))
-        .is_some_and(|stop| own.is_some() || EmergencyStop::parse(stop).fleet)
+        !self.fleet.stops_of_hosted(name).is_empty()
     }
 
     /// Returns whether the store has been restored since the last reconcile that wrote a status.

@@ -12,10 +12,7 @@ use evenkeel_control_plane_identity::registration::{
     revocations::{self, RevocationList},
 };
 use evenkeel_runtime::{ReconcileResult, Runtime, WorkQueue};
-use evenkeel_shared::{
-    pause::{EmergencyStop, PAUSED_ANNOTATION},
-    witness::KEEPSAKE_ANNOTATION,
-};
+use evenkeel_shared::{pause::PAUSED_ANNOTATION, witness::KEEPSAKE_ANNOTATION};
 use evenkeel_store::{Event, EventKind, Store, encryption::EncryptionKey};
 use futures::{StreamExt as _, TryStreamExt as _};
 use serde::{Deserialize, Serialize};
@@ -90,13 +87,14 @@ impl Keepsakes {
             let Some(cluster) = self.fleet.get(&name) else {
                 continue;
             };
-            let Some(stop) = cluster.annotations.get(PAUSED_ANNOTATION) else {
-                continue;
-            };
-            if EmergencyStop::parse(stop).fleet {
-                kept.fleet_stop.get_or_insert_with(|| stop.clone());
-            } else if !cluster.is_pulled() && kept.push_stops.len() < MAX_STOPS {
-                kept.push_stops.insert(name.to_string(), stop.clone());
+            let stops = cluster.stops();
+            if kept.fleet_stop.is_none() {
+                kept.fleet_stop = stops.of_fleet().encode();
+            }
+            let has_own = stops.0.iter().any(|stop| !stop.fleet);
+            if has_own && !cluster.is_pulled() && kept.push_stops.len() < MAX_STOPS {
+                kept.push_stops
+                    .insert(name.to_string(), stops.encode().unwrap_or_default());
             }
         }
         kept

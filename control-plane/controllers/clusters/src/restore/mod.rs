@@ -29,7 +29,7 @@ use evenkeel_shared::{
     names::execution_namespace,
     pause::{
         CONFIRMATION_CAUSE_ANNOTATION, CONFIRMATION_LABEL, Confirmation, EmergencyStop,
-        PAUSED_ANNOTATION, RESTORED_ANNOTATION, backup_revision,
+        PAUSED_ANNOTATION, RESTORED_ANNOTATION, Stops, backup_revision,
     },
     well_known::CONTROL_PLANE_MANAGER,
     work::Work,
@@ -302,21 +302,30 @@ impl Controller {
         }
         let kept = self.keepsakes.open(&report.keepsake).unwrap_or_default();
         self.keepsakes.revoke_again(&kept).await?;
-        let mut stops = BTreeMap::new();
-        if let Some(stop) = report.stop.as_ref().filter(|stop| stop.revision > backup) {
-            // An agent's own word stops only its own cluster.
-            let own = EmergencyStop {
-                fleet: false,
-                ..EmergencyStop::parse(&stop.annotation)
-            };
-            stops.insert(Arc::from(cluster), json!(own).to_string());
-        }
+        let mut stops = BTreeMap::<Arc<str>, Stops>::new();
         if kept.revision > backup {
             for name in self.fleet.names() {
-                stops.extend(kept.stop_of(&name).map(|stop| (name, stop.to_owned())));
+                stops.extend(kept.stop_of(&name).map(|text| (name, Stops::parse(text))));
             }
         }
-        for (name, stop) in stops {
+        if let Some(reported) = report.stop.as_ref().filter(|stop| stop.revision > backup) {
+            let Stops(known) = stops.entry(Arc::from(cluster)).or_default();
+            let has_fleet_stop = known.iter().any(|stop| stop.fleet);
+            for stop in Stops::parse(&reported.annotation).0 {
+                if stop.fleet && has_fleet_stop {
+                    continue;
+                }
+                // An agent's own word stops only its own cluster.
+                let own = EmergencyStop {
+                    fleet: false,
+                    ..stop
+                };
+                if !known.contains(&own) {
+                    known.push(own);
+                }
+            }
+        }
+        for (name, stops) in stops {
             // A cluster that has been released may have been resumed since.
             let is_due = self.fleet.get(&name).is_some_and(|cluster| {
                 cluster.annotations.contains_key(RESTORED_ANNOTATION)
@@ -328,7 +337,7 @@ impl Controller {
                     &self.kinds.clusters,
                     &name,
                     PAUSED_ANNOTATION,
-                    Some(&stop),
+                    stops.encode().as_deref(),
                 )
                 .await?;
             }

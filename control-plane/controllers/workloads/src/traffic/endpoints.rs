@@ -213,7 +213,7 @@ impl Controller {
             .collect();
         (!clusters.is_empty() && clusters.iter().all(|cluster| cluster.is_stopped()))
             || clusters.iter().any(|cluster| match cluster.pause() {
-                Some(Pause::Stop(stop)) => stop.fleet,
+                Some(Pause::Stop(stops)) => !stops.of_fleet().is_empty(),
                 Some(Pause::Restored) => cluster.view.ready,
                 _ => false,
             })

@@ -334,3 +334,32 @@ fn a_replace_keeps_the_finalizer_and_the_adoption_token() {
     (HostedStrategy.prepare_update(&request, &mut new, &old)).unwrap();
     assert_eq!(new["metadata"], kept);
 }
+
+#[test]
+fn a_new_size_has_to_be_within_the_range_of_its_node_group() {
+    let with = |group: Value| eks(&json!({"nodeGroups": [group]}));
+    let mut old = with(json!({"nodegroupName": "a", "desiredSize": 9}));
+    old["status"] = json!({"eksStatus": {"upstreamSpec": {"nodeGroups": [{"nodegroupName": "a", "minSize": 2, "maxSize": 5, "desiredSize": 3}]}}});
+    let table = [
+        (json!({"nodegroupName": "a", "desiredSize": 5}), true),
+        (json!({"nodegroupName": "a", "desiredSize": 6}), false),
+        (json!({"nodegroupName": "a", "desiredSize": 1}), false),
+        (
+            json!({"nodegroupName": "a", "desiredSize": 6, "maxSize": 6}),
+            true,
+        ),
+        (json!({"nodegroupName": "a", "desiredSize": 9}), true),
+        (
+            json!({"nodegroupName": "a", "desiredSize": 3, "maxSize": 2}),
+            true,
+        ),
+        (
+            json!({"nodegroupName": "b", "desiredSize": 3, "maxSize": 2}),
+            false,
+        ),
+    ];
+    for (group, is_accepted) in table {
+        let errors = HostedStrategy.validate_update(&with(group.clone()), &old);
+        assert_eq!(errors.is_empty(), is_accepted, "{group}: {errors:?}");
+    }
+}

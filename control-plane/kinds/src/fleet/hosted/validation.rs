@@ -272,6 +272,43 @@ pub(crate) fn validate_update(new: &Value, old: &Value) -> Vec<FieldError> {
         &is_former,
         &mut errors,
     );
+    if provider == Provider::Eks {
+        errors.extend(sizes_out_of_range(new_config, &old_config, upstream));
+    }
+    errors
+}
+
+/// Returns an error for each node group that gets a size which EKS would reject.
+fn sizes_out_of_range(new: &Value, old: &Value, upstream: &Value) -> Vec<FieldError> {
+    let mut errors = Vec::new();
+    for (index, group) in items(new, "/nodeGroups").iter().enumerate() {
+        let [before, in_force] = [old, upstream].map(|config| {
+            let mut groups = items(config, "/nodeGroups").iter();
+            groups
+                .find(|other| other["nodegroupName"] == group["nodegroupName"])
+                .unwrap_or(&Value::Null)
+        });
+        let desired = &group["desiredSize"];
+        // A stored size must not block other edits, and the controller writes the cloud's size into the spec.
+        if *desired == before["desiredSize"] || *desired == in_force["desiredSize"] {
+            continue;
+        }
+        let bound = |field: &str| group[field].as_i64().or(in_force[field].as_i64());
+        let why = match (desired.as_i64(), bound("minSize"), bound("maxSize")) {
+            (Some(size), Some(least), _) if size < least => {
+                format!("must not be less than minSize ({least})")
+            }
+            (Some(size), _, Some(most)) if size > most => {
+                format!("must not be greater than maxSize ({most})")
+            }
+            _ => continue,
+        };
+        errors.push(FieldError::invalid(
+            format!("spec.eksConfig.nodeGroups[{index}].desiredSize"),
+            desired,
+            &why,
+        ));
+    }
     errors
 }
 

@@ -28,7 +28,7 @@ use evenkeel_control_plane_common::{
     cache::fleet,
     permission::{Authorizers, Permission},
 };
-use evenkeel_explain::simulation::{losses, summary};
+use evenkeel_explain::simulation::{losses, summary, survival};
 use evenkeel_runtime::off_worker_thread;
 use evenkeel_shared::{
     field::FieldError,
@@ -371,7 +371,7 @@ impl Simulations {
         assumed
             .losses
             .retain(|cluster| self.may_get(user, &fleet::resource(), None, &cluster.name));
-        encode(&PlacementSimulationStatus {
+        let mut status = PlacementSimulationStatus {
             partial: self.is_partial(
                 scheduler,
                 user,
@@ -381,7 +381,10 @@ impl Simulations {
             workloads,
             clusters: assumed.losses,
             traffic,
-        })
+            ..PlacementSimulationStatus::default()
+        };
+        survival::judge(&mut status);
+        encode(&status)
     }
 
     /// Returns the Warnings for the dry run of one object.

@@ -19,6 +19,7 @@ fn decisions(snapshot: &Snapshot<'_>) -> Option<Vec<Entry>> {
         change: format!("revision {}", status.revision),
         message,
         id: format!("{uid:.8}/{}/{cause}/{subject}", status.revision),
+        pod_template: None,
     };
     let approvals = status.approvals.iter().filter_map(|approval| {
         let message = format!("by {} for stage {}", approval.user, approval.stage);
@@ -72,6 +73,7 @@ impl Writer {
             change: String::new(),
             message: message.to_owned(),
             id: String::new(),
+            pod_template: None,
         };
         self.note(key, vec![entry]).await;
     }
