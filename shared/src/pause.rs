@@ -106,6 +106,17 @@ impl Stops {
         Self(self.0.iter().filter(|stop| stop.fleet).cloned().collect())
     }
 
+    /// Adds a stop, unless its user has one of the same scope. One order reaches many clusters, each at a time of its own.
+    pub fn add(&mut self, stop: EmergencyStop) {
+        if !self
+            .0
+            .iter()
+            .any(|known| known.user == stop.user && known.fleet == stop.fleet)
+        {
+            self.0.push(stop);
+        }
+    }
+
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

@@ -18,7 +18,7 @@ await scenario(async (open) => {
   const page = await open(await link());
   await sees(page, "Nothing needs attention.");
   await resize(page, "blue", "workers", "9");
-  await sees(page.getByRole("status"), "desiredSize: must not be greater than maxSize (5)");
+  await sees(page.getByRole("status"), "desiredSize: 9 is not valid: must not be greater than maxSize (5)");
   assert.equal(await page.getByRole("button", { name: "Apply the edit" }).count(), 0);
 
   await go(page, "overview");
@@ -31,6 +31,7 @@ await scenario(async (open) => {
     await page.locator('main [data-state="Paused"]').first().waitFor();
     assert.equal(await page.locator('[data-state="InSync"], [data-state="Active"]').count(), 0, path.join("/"));
   }
+  assert.match(await kubectl("get hostedcluster green"), / Paused$/);
   await resize(page, "green", "system", "1");
   await press(page, "Apply the edit");
   await sees(section(page, "Node pools"), "The spec has 1.");
@@ -58,6 +59,7 @@ await scenario(async (open) => {
   await go(page, "upgrades");
   await press(page, "Approve stage remaining");
   await sees(page.getByRole("list", { name: "The preflight" }), "Still checking");
+  assert.match(await kubectl("get fleetupgrade next"), / UpgradeNeedsApproval /);
   await kubectl("delete fleetupgrade next");
 
   await fault({ kind: "fails", method: "PUT", path: "agentPools/system", code: "QuotaExceeded", message: "no cores are left", times: 100 });

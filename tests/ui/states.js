@@ -157,10 +157,9 @@ await scenario(async (open) => {
   await section(page, "What needs attention").waitFor();
   await expectCluster(page, "spare", "NotReady");
   // The script stands in for the agent of spare.
-  const heartbeat = () => kubectl(["patch", "lease", "spare", "-n", "karmada-cluster", "--type=merge", "-p", JSON.stringify({ spec: { renewTime: new Date().toISOString().replace("Z", "000Z") } })]).catch(String);
+  const renew = () => kubectl(["patch", "lease", "spare", "-n", "karmada-cluster", "--type=merge", "-p", JSON.stringify({ spec: { renewTime: new Date().toISOString().replace("Z", "000Z") } })]);
   await apply({ apiVersion: "coordination.k8s.io/v1", kind: "Lease", metadata: { name: "spare", namespace: "karmada-cluster" }, spec: {} });
-  setInterval(heartbeat, 1500).unref();
-  await eventually(() => setReady("True").then(() => kubectl("get cluster spare -o jsonpath={.spec.taints}")), "");
+  setInterval(() => renew().then(() => setReady("True")).catch(String), 2000).unref();
   await expectCluster(page, "spare", "Active");
 
   const names = [];

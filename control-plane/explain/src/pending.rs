@@ -42,6 +42,8 @@ pub struct Change {
     pub detail: String,
     /// The name of the object's Work, if it has one.
     pub work: String,
+    /// The generation of that Work, which tells one pending content from the next.
+    pub generation: Option<i64>,
 }
 
 impl Change {
@@ -61,6 +63,7 @@ impl Change {
             name: text(&manifest["metadata"]["name"]),
             detail,
             work: work.name().to_owned(),
+            generation: work.metadata.generation,
         }
     }
 
@@ -104,7 +107,7 @@ impl Change {
             _ => {}
         }
         if is_unapplied(current) && details.is_empty() {
-            details.push("its manifest is applied again".to_owned());
+            details.push("it differs from its manifest, and gets that content".to_owned());
         }
         let shrinks = counts.is_some_and(|(from, to)| to < from);
         let effect = if shrinks {

@@ -111,6 +111,7 @@ impl Operation {
             Self::Upgrade { version } => format!("upgrade the control plane to {version}"),
             Self::UpdateCluster { call, .. } => format!("update {call}"),
             Self::CreatePool { name, .. } => format!("create pool {name}"),
+            Self::UpdatePool { name, call, .. } if call == "pool" => format!("update pool {name}"),
             Self::UpdatePool { name, call, .. } => format!("update {call} of pool {name}"),
             Self::DeletePool { name } => format!("delete pool {name}"),
             Self::DeleteCluster => "delete the cluster".into(),

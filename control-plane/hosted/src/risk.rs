@@ -47,6 +47,8 @@ enum Rule {
     Upgrade,
     /// Any change does this.
     Change(&'static str),
+    /// A number of nodes that the cloud may not report as it is now.
+    UncertainCount,
     /// Any change of a key of this map replaces the nodes.
     NodeMap,
     /// Turning the field off does this.
@@ -136,10 +138,7 @@ const fn rules(provider: Provider) -> (Rules, Rules) {
                 ("/version", REPLACES),
                 ("/config/imageType", REPLACES),
                 // GKE may report the size at creation and not the current one, so any new size can be a smaller one.
-                (
-                    "/initialNodeCount",
-                    Rule::Change("resize the pool, which may remove nodes"),
-                ),
+                ("/initialNodeCount", Rule::UncertainCount),
                 ("/autoscaling/maxNodeCount", Rule::Maximum("")),
                 ("/autoscaling/totalMaxNodeCount", Rule::Maximum("")),
                 ("/locations", Rule::Zones),
@@ -290,6 +289,9 @@ impl Rule {
                 "upgrade the control plane, which cannot be undone",
             )),
             Self::Change(what) => Some(disruptive(what)),
+            Self::UncertainCount => Some(disruptive(&format!(
+                "resize the pool to {to}, which removes nodes if it has more now"
+            ))),
             Self::NodeMap => REPLACES.judge([scope, after], from, to),
             Self::Off(risk, what) => (is_off(to) && !is_off(from)).then(|| (risk, what.to_owned())),
             Self::Opens => (*to == true).then(|| exposing("open the API server's public endpoint")),

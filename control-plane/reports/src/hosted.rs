@@ -65,7 +65,7 @@ impl HostedFacts {
         facts
     }
 
-    fn name(&self) -> &str {
+    pub(crate) fn name(&self) -> &str {
         self.metadata.name.as_deref().unwrap_or_default()
     }
 
@@ -73,7 +73,7 @@ impl HostedFacts {
         condition::find(&self.status.conditions, type_)
     }
 
-    fn verdict(&self, stops: Stops, now: Timestamp) -> Verdict {
+    pub(crate) fn verdict(&self, stops: Stops, now: Timestamp) -> Verdict {
         let unsynced = self
             .condition("Synced")
             .filter(|synced| synced.status != "True");

@@ -39,6 +39,7 @@ mod search;
 mod services;
 pub mod status;
 pub mod stops;
+pub mod tables;
 mod template;
 pub mod traffic;
 pub mod upgrades;

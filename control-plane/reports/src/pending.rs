@@ -92,7 +92,7 @@ fn of_clouds(reader: &Reader<'_>, release: &Release, now: Timestamp) -> Vec<Chan
 fn of_upgrades(reader: &Reader<'_>, release: &Release) -> Vec<Change> {
     let mut changes = Vec::new();
     for upgrade in crate::upgrades::unfinished(reader) {
-        let stopped = crate::upgrades::stopped_clusters(reader, &upgrade);
+        let stopped = crate::upgrades::stopped_clusters(&reader.reports.clusters, &upgrade);
         if upgrade.spec.paused
             || stopped.is_empty()
             || !stopped.iter().all(|name| release.clusters.contains(*name))
@@ -164,16 +164,11 @@ pub(crate) fn after_resume(
         }
     }
     changes.sort();
-    let sources = [
-        works(),
-        hosted::resource(),
-        traffic::endpoints(),
-        upgrades::resource(),
-    ];
-    Ok((
-        changes,
-        Coverage::of(sources.into_iter().all(may_list), false),
-    ))
+    let may_read_all = [works(), hosted::resource(), traffic::endpoints()]
+        .into_iter()
+        .all(may_list)
+        && reader.may("get", &upgrades::resource(), "", "");
+    Ok((changes, Coverage::of(may_read_all, false)))
 }
 
 /// Returns the changes that a confirmation of all Works releases, deletions and shrinks first.

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use evenkeel_api::{failed_writes::FailedWrite, status::StatusError};
 use evenkeel_control_plane_common::cache::{fleet, upgrades};
+use evenkeel_control_plane_workloads::traffic;
 pub use evenkeel_shared::verdict::Severity;
 use evenkeel_shared::{
     confirmed,
@@ -139,6 +140,33 @@ pub(super) fn visible(
 pub(super) fn may_read_all(reader: &Reader<'_>, namespace: &str) -> bool {
     let may_read_cluster_scoped = !namespace.is_empty() || reader.may("get", &bindings(""), "", "");
     may_read_cluster_scoped && reader.may("get", &bindings("any"), namespace, "")
+}
+
+/// Returns whether a user may read all the objects whose problems a status lists.
+fn may_read_every_problem(reader: &Reader<'_>, namespace: &str) -> bool {
+    let namespaced = [
+        traffic::endpoints(),
+        Resource::new("autoscaling.karmada.io", "federatedhpas"),
+        Resource::new("autoscaling.karmada.io", "cronfederatedhpas"),
+    ];
+    if !may_read_all(reader, namespace)
+        || !namespaced
+            .iter()
+            .all(|resource| reader.may("get", resource, namespace, ""))
+    {
+        return false;
+    }
+    // A question about a namespace is about its objects. Their states tell of their clusters.
+    let of_fleet = [
+        super::hosted::resource(),
+        upgrades::resource(),
+        traffic::zones(),
+    ];
+    !namespace.is_empty()
+        || (reader.may("list", &fleet::resource(), "", "")
+            && of_fleet
+                .iter()
+                .all(|resource| reader.may("get", resource, "", "")))
 }
 
 /// Fails unless an empty answer about a namespace, or about all, means that there is nothing. A lack of rights must not look healthy.
@@ -316,7 +344,7 @@ pub(super) fn report(
     for upgrade in &status.upgrades {
         status.upgrade_states.push(Named {
             name: upgrade.name().to_owned(),
-            verdict: super::upgrades::verdict(reader, upgrade),
+            verdict: super::upgrades::verdict(&reader.reports.clusters, upgrade),
         });
     }
     super::clusters::add_to(&mut status, reader, now);
@@ -438,18 +466,8 @@ pub(super) fn report(
     status.left_behind_count = status.left_behind.len();
     status.left_behind.truncate(MAX_PROBLEMS);
     status.problem_count = problems.len();
-    // A question about a namespace is about its templates. Their states tell of their clusters.
-    let fleet_resources = [
-        fleet::resource(),
-        super::hosted::resource(),
-        upgrades::resource(),
-    ];
-    let may_read_fleet = !namespace.is_empty()
-        || fleet_resources
-            .iter()
-            .all(|resource| reader.may("list", resource, "", ""));
     status.coverage = Coverage::of(
-        may_read_fleet && may_read_all(reader, namespace),
+        may_read_every_problem(reader, namespace),
         problems.len() > MAX_PROBLEMS,
     );
     problems.truncate(MAX_PROBLEMS);

@@ -1,6 +1,6 @@
 //! Lists the pauses of the fleet, and plans a resume: which stops it lifts, which stay, and what it releases.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use evenkeel_api::{request::query::Query, status::StatusError};
 use evenkeel_control_plane_common::cache::fleet;
@@ -22,6 +22,7 @@ use crate::{
 
 /// The most clusters that one problem names.
 const MAX_NAMES: usize = 10;
+const ALL: &str = "all";
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
@@ -62,7 +63,9 @@ impl Orders {
 
     fn sentences(&self, reader: &Reader<'_>) -> Vec<String> {
         let sentence = |(stop, (_, clusters)): (&EmergencyStop, &(_, Vec<String>))| {
-            format!("{}: {}", name_clusters(reader, clusters), stop.describe())
+            let names = name_clusters(reader, clusters);
+            let names = if names == ALL { "all clusters" } else { &names };
+            format!("{names}: {}", stop.describe())
         };
         self.0.iter().map(sentence).collect()
     }
@@ -72,7 +75,7 @@ fn name_clusters(reader: &Reader<'_>, names: &[String]) -> String {
     let total = reader.reports.clusters.len();
     let may_read = |name: &String| reader.may("get", &fleet::resource(), "", name);
     if names.len() == total {
-        "all".to_owned()
+        ALL.to_owned()
     } else if names.len() <= MAX_NAMES && names.iter().all(may_read) {
         names.join(",")
     } else {
@@ -132,13 +135,16 @@ pub(crate) fn problems(reader: &Reader<'_>) -> Vec<Problem> {
 /// Whose stops a resume lifts. It takes only the first sort that it finds, so that nobody lifts a colleague's stop unawares.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Ownership {
+    OwnOfFleet,
     Fleet,
     Own,
     Colleague,
 }
 
 fn ownership(stop: &EmergencyStop, user: &str) -> Ownership {
-    if stop.fleet {
+    if stop.fleet && stop.user == user {
+        Ownership::OwnOfFleet
+    } else if stop.fleet {
         Ownership::Fleet
     } else if stop.user == user {
         Ownership::Own
@@ -170,9 +176,17 @@ fn paused_clusters(
                 "you may not read it",
             ));
         }
-        let text = annotation(name)
-            .ok_or_else(|| not_found(format!("no paused cluster is named {name}")))?;
-        paused.insert((*name).to_owned(), text);
+        if fleet.get(name).is_none() {
+            return Err(not_found(format!("no paused cluster is named {name}")));
+        }
+        // After a resume that has failed half way, the same command has to reach the rest.
+        paused.extend(annotation(name).map(|text| ((*name).to_owned(), text)));
+    }
+    if paused.is_empty() && !named.is_empty() {
+        return Err(not_found(format!(
+            "no paused cluster is named {}",
+            named.join(" or ")
+        )));
     }
     Ok(paused)
 }
@@ -193,15 +207,14 @@ pub(crate) fn plan_resume(
     let mut lifted = Orders::default();
     let mut remaining = Orders::default();
     let mut writes = Vec::new();
-    for (cluster, before) in paused_clusters(reader, &named)? {
+    let paused = paused_clusters(reader, &named)?;
+    let all_stops = paused.values().flat_map(|text| Stops::parse(text).0);
+    let mut due = all_stops.map(|stop| ownership(&stop, user)).min();
+    if named.is_empty() && due == Some(Ownership::Colleague) {
+        due = None;
+    }
+    for (cluster, before) in paused {
         let stops = Stops::parse(&before).0;
-        let due = if !named.is_empty() {
-            stops.iter().map(|stop| ownership(stop, user)).min()
-        } else if has_fleet_stop {
-            Some(Ownership::Fleet)
-        } else {
-            Some(Ownership::Own)
-        };
         let (ending, staying): (Vec<_>, Vec<_>) = stops
             .into_iter()
             .partition(|stop| Some(ownership(stop, user)) == due);
@@ -222,12 +235,16 @@ pub(crate) fn plan_resume(
     }
 
     let fleet = &reader.reports.clusters;
-    let written: BTreeSet<_> = writes.iter().map(|write| write.cluster.as_str()).collect();
+    let written: BTreeMap<_, _> = writes
+        .iter()
+        .map(|write| (write.cluster.as_str(), &write.after))
+        .collect();
     let keeps_fleet_stop = |name: &str| {
-        !written.contains(name)
-            && fleet
-                .get(name)
-                .is_some_and(|cluster| !cluster.stops().of_fleet().is_empty())
+        let stops = match written.get(name) {
+            Some(after) => after.as_deref().map_or_default(Stops::parse),
+            None => fleet.get(name).map_or_default(|cluster| cluster.stops()),
+        };
+        !stops.of_fleet().is_empty()
     };
     let freed = writes.iter().filter(|write| write.after.is_none());
     let release = Release {

@@ -2,9 +2,12 @@
 
 use evenkeel_api::status::StatusError;
 use evenkeel_explain::history;
-use evenkeel_interpreter::Interpreter;
+use evenkeel_interpreter::{
+    Interpreter,
+    drift::fields::{self, FieldChange},
+};
 use evenkeel_planner::input::Snapshot;
-use evenkeel_shared::state::WorkloadState;
+use evenkeel_shared::{pause::Confirmation, state::WorkloadState};
 use jiff::Timestamp;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -14,6 +17,8 @@ use crate::{
     revisions::{recorded, returned_at},
     workload::Workload,
 };
+
+const RELEASES_BACKUP: &str = "The members run something newer than the restored template. Any edit, also this one, replaces that with the whole template, images included.";
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -27,6 +32,10 @@ pub(crate) struct TemplateReport {
     pod_selector: Value,
     /// Why a restart or a rollback would replace no pod.
     refusal: Option<&'static str>,
+    /// What any edit would do besides.
+    warning: Option<&'static str>,
+    /// Whether a new pod template leaves all or some of the running pods as they are.
+    keeps_pods: bool,
     /// Oldest first. The last one is the present pod template.
     revisions: Vec<PodTemplateRevision>,
 }
@@ -40,7 +49,16 @@ struct PodTemplateRevision {
     images: Vec<String>,
     /// Whether it has passed all stages of a rollout. That is known from the stable revision on.
     passed: Option<bool>,
+    /// What a return to it would change.
+    changes: Vec<FieldChange>,
     template: Value,
+}
+
+fn is_held_after_restore(snapshot: &Snapshot<'_>) -> bool {
+    snapshot
+        .works
+        .values()
+        .any(|work| Confirmation::of(work) == Some(Confirmation::Awaited))
 }
 
 fn refusal(template: &Value, summary: &Summary) -> Option<&'static str> {
@@ -69,11 +87,13 @@ fn revisions(
     template: &Value,
 ) -> Vec<PodTemplateRevision> {
     let stable = stable_template(snapshot);
+    let present = json!({"spec": {"template": template["spec"]["template"]}});
     let mut is_after_stable = false;
     let mut revisions = Vec::new();
     for record in workload.records(template) {
         let mut content = recorded(&record);
         let images = Interpreter::images(&content);
+        let changes = fields::compare(&present, &content);
         let pod_template = content["spec"]["template"].take();
         let passed = if stable == Some(&pod_template) {
             is_after_stable = true;
@@ -91,6 +111,7 @@ fn revisions(
             time: returned_at(&record).or(created),
             images,
             passed,
+            changes,
             template: pod_template,
         });
     }
@@ -102,6 +123,7 @@ pub(crate) fn report(workload: &Workload<'_>) -> Result<TemplateReport, StatusEr
     workload.inspect(|snapshot, summary| {
         let template = snapshot.template.unwrap_or(&Value::Null);
         let kind = &workload.kind;
+        let strategy = &template["spec"]["updateStrategy"];
         let pod_selector = match (kind.group, kind.kind) {
             ("apps", _) => template["spec"]["selector"].clone(),
             ("batch", "Job") => json!({"matchLabels": {"job-name": summary.name}}),
@@ -115,6 +137,9 @@ pub(crate) fn report(workload: &Workload<'_>) -> Result<TemplateReport, StatusEr
             replicas: template["spec"]["replicas"].clone(),
             pod_selector,
             refusal: refusal(template, &summary),
+            warning: is_held_after_restore(snapshot).then_some(RELEASES_BACKUP),
+            keeps_pods: strategy["type"] == "OnDelete"
+                || strategy["rollingUpdate"]["partition"].as_i64() > Some(0),
             revisions: revisions(workload, snapshot, template),
         }
     })

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use evenkeel_control_plane_common::cache::upgrades;
+use evenkeel_control_plane_common::cache::{fleet::Fleet, upgrades};
 use evenkeel_shared::{
     pause::Pause,
     upgrade::FleetUpgrade,
@@ -59,7 +59,7 @@ pub(super) fn reports(reader: &Reader<'_>) -> BTreeMap<String, UpgradeReport> {
             };
             preflights.insert(cluster.name.clone(), coverage);
         }
-        let verdict = verdict(reader, &upgrade);
+        let verdict = verdict(&reader.reports.clusters, &upgrade);
         reports.insert(
             upgrade.metadata.uid.unwrap_or_default(),
             UpgradeReport {
@@ -72,22 +72,16 @@ pub(super) fn reports(reader: &Reader<'_>) -> BTreeMap<String, UpgradeReport> {
 }
 
 /// Returns the names of the paused clusters of an upgrade. Any of them holds all of it.
-pub(super) fn stopped_clusters<'a>(reader: &Reader<'_>, upgrade: &'a FleetUpgrade) -> Vec<&'a str> {
+pub(super) fn stopped_clusters<'a>(fleet: &Fleet, upgrade: &'a FleetUpgrade) -> Vec<&'a str> {
     let clusters = upgrade.status.iter().flat_map(|status| &status.clusters);
-    let is_stopped = |name: &&str| {
-        reader
-            .reports
-            .clusters
-            .get(name)
-            .is_some_and(|cluster| cluster.is_stopped())
-    };
+    let is_stopped = |name: &&str| fleet.get(name).is_some_and(|cluster| cluster.is_stopped());
     clusters
         .map(|cluster| cluster.name.as_str())
         .filter(is_stopped)
         .collect()
 }
 
-pub(super) fn verdict(reader: &Reader<'_>, upgrade: &FleetUpgrade) -> Verdict {
+pub(super) fn verdict(fleet: &Fleet, upgrade: &FleetUpgrade) -> Verdict {
     let Some(status) = &upgrade.status else {
         return Verdict::new(
             Severity::Notice,
@@ -101,15 +95,15 @@ pub(super) fn verdict(reader: &Reader<'_>, upgrade: &FleetUpgrade) -> Verdict {
     if let Some(fault) = fault(upgrade) {
         return fault;
     }
-    if let Some(name) = stopped_clusters(reader, upgrade).first() {
-        let stops = reader.reports.clusters.stops_of_hosted(name);
+    if let Some(name) = stopped_clusters(fleet, upgrade).first() {
+        let stops = fleet.stops_of_hosted(name);
         return Verdict::of_pause(&Pause::Stop(stops), name);
     }
     Verdict::new(Severity::Notice, reason(status), &status.message)
 }
 
 pub(super) fn problem(reader: &Reader<'_>, upgrade: &FleetUpgrade) -> Option<Problem> {
-    let verdict = verdict(reader, upgrade);
+    let verdict = verdict(&reader.reports.clusters, upgrade);
     // The stop is a problem of its own.
     if !verdict.severity.needs_attention() || verdict.state == verdict::PAUSED {
         return None;

@@ -85,7 +85,7 @@ function describeFailure(code, { message, details }) {
   const causes = code === 422 ? (details?.causes ?? []) : [];
   if (causes.length > 0) {
     const line = (/** @type {(typeof causes)[number]} */ cause) => {
-      const why = cause.message?.replace(/^Invalid value: ("(?:[^"\\]|\\.)*"|[^:]*): /, "").replace(/^Not found: (.*)/, "there is no $1");
+      const why = cause.message?.replace(/^Invalid value: (?:"(?:[^"\\]*\\.)+[^"\\]*"|[{[].*[}\]]): /, "").replace(/^Invalid value: (.*?): /, "$1 is not valid: ");
       return `${cause.field}: ${why}`;
     };
     return `This is not accepted. ${causes.map(line).join("; ")}.`;

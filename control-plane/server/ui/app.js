@@ -57,8 +57,9 @@ function render() {
   timer = animationFrame = 0;
   if (frame && !current.page && frame.can(LIST_CLUSTERS) !== undefined) navigate();
   const { page, view } = current;
-  const isStale = !isConnected || page?.isStale === true;
+  const isStale = !isConnected || page?.isStale === true || frame?.isStale === true;
   const outcome = page?.outcome && notice(page.outcome.tone, [page.outcome.text, h("button.quiet", { type: "button", onclick: () => page.dismiss() }, "Dismiss")]);
+  const hadFocus = root.querySelector("main")?.contains(document.activeElement);
   patch(root, [
     header(),
     h("div.banner", { role: "alert" }, isStale && notice("warn", "Disconnected. This page may be out of date, and reconnects by itself.")),
@@ -66,6 +67,8 @@ function render() {
     h("main", { key: addressPath(), tabindex: "-1", "data-stale": isStale }, contentOf(view)),
     h("div.outcome", { role: "status" }, outcome),
   ]);
+  // A button may go with the state that it was for, and the keyboard would then start over at the top.
+  if (hadFocus && document.activeElement === document.body) root.querySelector("main")?.focus({ preventScroll: true });
 }
 
 /** A view that fails must not leave its last state on the screen. @param {View} view */

@@ -170,6 +170,8 @@ export class Page {
       void sleep(SUCCESS_MILLISECONDS).then(() => this.outcome === outcome && this.dismiss());
       this.update(true);
       await sleep(DOUBLE_CLICK_MILLISECONDS);
+      // An answer that has just come may not have been rendered yet.
+      for (const poll of this.#polls.values()) poll.isShown = true;
       this.#pause.abort();
       this.#pause = new AbortController();
     } catch (error) {

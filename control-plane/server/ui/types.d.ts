@@ -347,6 +347,7 @@ interface ClusterReport extends Version {
   health: string;
   sent: Version | null;
   seenBefore: string | null;
+  isUnreported: boolean;
   hasManifest: boolean;
   ready: number | null;
   wanted: number | null;
@@ -436,6 +437,8 @@ interface Template {
   uid: string;
   podSelector: LabelSelector | null;
   refusal: string | null;
+  warning: string | null;
+  keepsPods: boolean;
   revisions: PodTemplateRevision[];
 }
 
@@ -444,5 +447,6 @@ interface PodTemplateRevision {
   time: string | null;
   images: string[];
   passed: boolean | null;
+  changes: ObjectChange["fields"];
   template: unknown;
 }

@@ -28,7 +28,7 @@ export function badge(tone, text) {
 
 /** @param {string} [health] */
 export function healthBadge(health = "Unknown") {
-  return badge(health === "Healthy" ? "good" : health === "Unhealthy" ? "bad" : health === "Pending" || health === "Leaving" ? "neutral" : "warn", health);
+  return badge(health === "Healthy" ? "good" : health === "Unhealthy" ? "bad" : ["Pending", "Updating", "Leaving"].includes(health) ? "neutral" : "warn", health);
 }
 
 /** @param {Tone} tone @param {Child} text */

@@ -42,14 +42,16 @@ impl Fleet {
     }
 
     /// Returns each pending change as `EFFECT CLUSTER NAME`.
-    async fn pending(&self, query: &str) -> Vec<String> {
+    async fn pending(&self, route: &str) -> Vec<String> {
         let line = |one: &Value| {
             ["effect", "cluster", "name"]
                 .map(|field| one[field].as_str().unwrap())
                 .join(" ")
         };
-        self.report(&format!("pending{query}"))
-            .await
+        let report = self.report(route).await;
+        report
+            .get("changes")
+            .unwrap_or(&report)
             .as_array()
             .unwrap()
             .iter()
@@ -128,7 +130,7 @@ fn a_stop_withholds_edits_deletions_and_drift_repair_and_lists_them() {
         hub.wait_for_text(&binding("web-deployment"), "changes to m1 are paused")
             .await;
         assert_eq!(
-            fleet.pending("").await,
+            fleet.pending("resume").await,
             ["Delete m1 a", "Shrink m1 web", "Update m1 b", "Create m1 c"]
         );
 
@@ -183,6 +185,26 @@ fn a_namespace_that_is_deleted_during_a_stop_returns_with_a_restore() {
 }
 
 #[test]
+fn a_restore_brings_back_every_stop_of_a_cluster() {
+    case(2, &[], async |fleet| {
+        let clusters = [M1.to_owned(), M1.replace("m1", "m2")];
+        fleet.back_up();
+        for cluster in &clusters {
+            fleet.set_pause(cluster, Some("its disk")).await;
+            fleet
+                .set_pause(cluster, Some(r#"{"fleet": true, "reason": "a drill"}"#))
+                .await;
+        }
+        sleep(Duration::from_secs(10)).await;
+        fleet.restore().await;
+        for cluster in &clusters {
+            fleet.hub.wait_for_text(cluster, "its disk").await;
+            fleet.hub.wait_for_text(cluster, "a drill").await;
+        }
+    });
+}
+
+#[test]
 fn what_is_newer_than_a_backup_stays_until_it_is_edited_or_confirmed() {
     case(1, &[], async |fleet| {
         let (hub, member) = (&fleet.hub, &fleet.m[0]);
@@ -223,7 +245,7 @@ fn what_is_newer_than_a_backup_stays_until_it_is_edited_or_confirmed() {
             .await;
         member.assert_stays(WEB, IMAGE, "v2").await;
         assert_eq!(
-            fleet.pending("?confirmed=true").await,
+            fleet.pending("unconfirmed").await,
             ["Shrink m1 web", "Update m1 edited"]
         );
 

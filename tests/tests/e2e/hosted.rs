@@ -212,7 +212,8 @@ async fn hosted_clusters_in_three_clouds() {
             "SYNCED",
             "CONFLICTS",
             "REASON",
-            "AGE"
+            "AGE",
+            "STATE"
         ]
     );
     let expected = [

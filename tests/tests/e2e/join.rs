@@ -281,8 +281,12 @@ async fn an_agent_follows_the_grace_period_of_the_control_plane() {
         .await;
 
     // The agent's own flags ask for a heartbeat every 10 s.
-    control_plane.timings.monitor_grace = Duration::from_secs(6);
-    control_plane.restart().await;
+    control_plane
+        .restart_without("--cluster-monitor-grace-period=40s")
+        .await;
+    control_plane
+        .restart_with("--cluster-monitor-grace-period=6s")
+        .await;
     let lease = "/apis/coordination.k8s.io/v1/namespaces/karmada-cluster/leases/alpha";
     eventually(
         "the Lease is as short as the grace period",

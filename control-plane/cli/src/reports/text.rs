@@ -303,7 +303,12 @@ fn cluster_message(cluster: &ClusterReport) -> String {
         } else if let Some(number) = sent.generation {
             parts.push(format!("generation {number}"));
         }
-        sentences.push(format!("Sent, and not there: {}.", parts.join(", ")));
+        let fate = if cluster.is_unreported {
+            "not confirmed"
+        } else {
+            "not there"
+        };
+        sentences.push(format!("Sent, and {fate}: {}.", parts.join(", ")));
     }
     sentences.join(" ").trim().to_owned()
 }

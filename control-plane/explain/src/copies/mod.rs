@@ -32,11 +32,13 @@ const MAX_MESSAGE_CHARS: usize = 1024;
 #[serde(default, rename_all = "camelCase")]
 pub struct ClusterReport {
     pub name: String,
-    /// `Healthy`, `Unhealthy`, `Pending` until the manifest is applied, `Leaving`, or `Unknown` while the cluster is not Ready.
+    /// `Healthy`, `Unhealthy`, `Pending` until the manifest is applied, `Updating` while old pods serve, `Leaving`, or `Unknown` while the cluster is not Ready.
     pub health: String,
     /// What the agent last saw in the member.
     #[serde(flatten)]
     pub running: Version,
+    /// Whether the agent has not said what the member has, so that `running` is empty.
+    pub is_unreported: bool,
     /// What the cluster has been sent, as long as the member has something else.
     pub sent: Option<Version>,
     /// For a cluster that is not Ready, the time before which the agent last saw the object.
@@ -123,12 +125,6 @@ fn of_work(snapshot: &Snapshot<'_>, cluster: &str, work: &TrackedWork) -> Cluste
         work.current_condition(type_)
             .filter(|condition| condition.status == status)
     });
-    let health = match copy.health {
-        _ if failed.is_some() => "Unhealthy",
-        _ if !copy.is_applied => "Pending",
-        Health::Unhealthy => "Unhealthy",
-        _ => "Healthy",
-    };
     let manifest = work.spec.workload.manifests.first();
     let reported = work
         .status
@@ -139,10 +135,21 @@ fn of_work(snapshot: &Snapshot<'_>, cluster: &str, work: &TrackedWork) -> Cluste
         .filter(|_| copy.is_applied)
         .unwrap_or(&Value::Null);
     let (outdated, remark) = remark(manifest.unwrap_or(&Value::Null), status, &copy);
-    let (running, sent) = versions(snapshot, cluster, work);
+    let health = match copy.health {
+        _ if failed.is_some() => "Unhealthy",
+        _ if !copy.is_applied => "Pending",
+        Health::Unhealthy if outdated > 0 && copy.is_available() => "Updating",
+        Health::Unhealthy => "Unhealthy",
+        _ => "Healthy",
+    };
+    let (running, mut sent) = versions(snapshot, cluster, work, outdated > 0);
+    if work.metadata.deletion_timestamp.is_some() {
+        sent = None;
+    }
     ClusterReport {
         name: String::new(),
         health: health.to_owned(),
+        is_unreported: sent.is_some() && work::observed(work).is_none(),
         running,
         sent,
         seen_before: None,
@@ -217,6 +224,7 @@ fn versions(
     snapshot: &Snapshot<'_>,
     cluster: &str,
     work: &TrackedWork,
+    has_old_pods: bool,
 ) -> (Version, Option<Version>) {
     let sent = Version {
         images: work::images(work),
@@ -224,13 +232,12 @@ fn versions(
         generation: work::template_generation(work).filter(|number| *number > 0),
     };
     let is_ready = find_cluster(snapshot.fleet, cluster).is_some_and(|view| view.ready);
-    let is_enforced = is_ready
-        && work.is_applied()
+    let is_repaired = work.is_applied()
         && !work.spec.suspend_dispatching
         && work.current_condition(IN_SYNC).is_none();
     let running = match work::observed(work) {
         // The member's admission may rewrite an image, and nothing then waits to be applied.
-        Some(observed) if is_enforced => {
+        Some(observed) if is_ready && is_repaired && !has_old_pods => {
             let images = observed.images.clone();
             return (Version { images, ..sent }, None);
         }
@@ -239,10 +246,15 @@ fn versions(
             revision: revision(snapshot, cluster, Some(&observed.revision_digest)),
             generation: observed.template_generation,
         },
-        None if work.is_applied() => return (sent, None),
+        // An agent that reports no images has at least confirmed the manifest.
+        None if is_repaired => return (sent, None),
         None => Version::default(),
     };
-    if running == sent {
+    let has_arrived = sent
+        .images
+        .iter()
+        .all(|image| running.images.contains(image));
+    if has_arrived && (running.revision, running.generation) == (sent.revision, sent.generation) {
         return (running, None);
     }
     (running, Some(sent))

@@ -10,7 +10,10 @@ use evenkeel_planner::{
     wait::Wait,
 };
 use evenkeel_shared::{
-    binding::TargetCluster, moves::TAINT_OUT_OF_SERVICE, policy::PurgeMode, well_known,
+    binding::TargetCluster,
+    moves::{DESIRED_REPLICAS_FIELD, TAINT_OUT_OF_SERVICE},
+    policy::PurgeMode,
+    well_known,
     work::Health,
 };
 
@@ -122,9 +125,13 @@ fn unserving(snapshot: &Snapshot<'_>, binding: &TrackedBinding) -> Option<Obstac
             .iter()
             .flat_map(|status| &status.aggregated_status);
         let copy = copies.find(|copy| copy.cluster_name == *name)?;
+        let status = copy.status.as_ref().unwrap_or(&serde_json::Value::Null);
+        // A move counts the old pods of an update that is paused or has stalled.
+        let wanted = status[DESIRED_REPLICAS_FIELD].as_i64();
+        let serves = wanted.is_some() && status["availableReplicas"].as_i64() >= wanted;
         let is_unhealthy = copy.health == Some(Health::Unhealthy)
-            && !(copy.status.as_ref())
-                .is_some_and(|object| awaits_pods(&spec.resource.kind, object));
+            && !serves
+            && !awaits_pods(&spec.resource.kind, status);
         let why = match find_cluster(snapshot.fleet, name)?.ready {
             false if !is_divided => "is in a cluster that is not Ready",
             true if is_unhealthy => "is not healthy now",

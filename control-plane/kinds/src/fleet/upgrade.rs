@@ -136,6 +136,12 @@ pub(super) fn kind() -> Kind {
                 text(object, "/spec/rolloutStrategyName").into()
             }),
             age_column(),
+            // The control plane adds this field for tables only.
+            string(
+                "State",
+                "The state that `status` and the web UI show.",
+                |object, _| text(object, "/status/state").into(),
+            ),
             string("Message", "What the upgrade waits for.", |object, _| {
                 text(object, "/status/message").into()
             }),

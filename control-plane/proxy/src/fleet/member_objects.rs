@@ -28,6 +28,7 @@ use super::{
     format::Format,
     list::{self, MAX_LIST_BYTES, PAGE_SIZE},
     placed::Placements,
+    related::required,
     respond,
     selection::{Selection, scope, unqualified},
 };
@@ -40,18 +41,35 @@ pub(crate) enum MemberKind {
 }
 
 impl MemberKind {
+    const ALL: [Self; 3] = [Self::Node, Self::Claim, Self::Job];
+
     /// Returns the kind of a request that the members answer, at least in part.
     pub(crate) fn of(request: &Attributes) -> Option<Self> {
-        let kind = match (request.group.as_str(), request.resource.as_str()) {
-            ("", "nodes") => Self::Node,
-            ("", "persistentvolumeclaims") => Self::Claim,
-            ("batch", "jobs") => Self::Job,
-            _ => return None,
-        };
+        let asked = (request.group.as_str(), request.resource.as_str());
+        let kind = Self::ALL
+            .into_iter()
+            .find(|kind| kind.group_and_resource() == asked)?;
         let is_whole_list = request.verb == "list" && request.name.is_empty();
         let is_in_members = request.name.contains('@')
             || (kind == Self::Node && matches!(request.verb.as_str(), "get" | "list" | "watch"));
         (request.subresource.is_empty() && (is_whole_list || is_in_members)).then_some(kind)
+    }
+
+    /// Returns the kind of the one object in a member whose events a request selects.
+    pub(super) fn of_events(request: &Attributes) -> Option<Self> {
+        required(request, "involvedObject.name").filter(|name| name.contains('@'))?;
+        let kind = required(request, "involvedObject.kind")?;
+        Self::ALL
+            .into_iter()
+            .find(|known| known.api_version_and_kind().1 == kind)
+    }
+
+    const fn group_and_resource(self) -> (&'static str, &'static str) {
+        match self {
+            Self::Node => ("", "nodes"),
+            Self::Claim => ("", "persistentvolumeclaims"),
+            Self::Job => ("batch", "jobs"),
+        }
     }
 
     const fn api_version_and_kind(self) -> (&'static str, &'static str) {
@@ -188,10 +206,12 @@ impl FleetPods {
                 Err(error) => failures.push((cluster, error)),
             }
         }
-        // Templates can be listed while every member is away.
-        if items.is_empty() && (kind == MemberKind::Node || !request.name.is_empty()) {
-            list::check(&failures, clusters.len())?;
-        }
+        // Templates can be listed while every member is away, but a request that is invalid or too large fails.
+        let is_of_members_alone = kind == MemberKind::Node || !request.name.is_empty();
+        list::check(
+            &failures,
+            clusters.len() + usize::from(!is_of_members_alone),
+        )?;
         if request.verb == "get" && items.len() != 1 {
             return Err(not_one(request, items.len()));
         }
@@ -206,6 +226,43 @@ impl FleetPods {
         }
         list[format.items_field()] = items.into();
         Ok(respond(stream::whole(list.to_string()), &failures))
+    }
+
+    /// Returns the events at a `path` in the member of an object `NAME@CLUSTER`, if the user may read that object.
+    pub(super) async fn events_of(
+        &self,
+        kind: MemberKind,
+        user: Arc<UserInfo>,
+        object: (&str, &str),
+        path: &str,
+        format: Format,
+    ) -> Result<Vec<Value>, StatusError> {
+        let (namespace, name) = object;
+        let (group, resource) = kind.group_and_resource();
+        let request = Attributes {
+            verb: "get".to_owned(),
+            group: group.to_owned(),
+            resource: resource.to_owned(),
+            namespace: if kind == MemberKind::Node {
+                ""
+            } else {
+                namespace
+            }
+            .to_owned(),
+            name: name.to_owned(),
+            ..Attributes::default()
+        };
+        if !self
+            .member_objects(kind, user, &request, Format::Metadata)
+            .await?
+            .status()
+            .is_success()
+        {
+            return Ok(Vec::new());
+        }
+        let (_, cluster) = name.split_once('@').unwrap_or_default();
+        let mut events = self.get(cluster, path, format.accept(true)).await?;
+        Ok(take_items(&mut events, format.items_field()))
     }
 
     fn clusters_to_ask(&self, read: &Read<'_>) -> Vec<String> {
@@ -234,6 +291,9 @@ impl FleetPods {
         let mut found = Vec::new();
         let mut token = String::new();
         loop {
+            if read.size.load(Ordering::Relaxed) > MAX_LIST_BYTES {
+                return Err(list::too_large());
+            }
             let path = format!(
                 "{}&limit={PAGE_SIZE}&continue={}",
                 collection_path(read.request, format),

@@ -21,13 +21,14 @@ use super::{
     CONCURRENCY, FleetPods, Outcome, decode, escaped,
     format::Format,
     list::{self, MAX_LIST_BYTES},
+    member_objects::MemberKind,
     placed::Placements,
     respond,
     selection::{Selection, scope, unqualified},
 };
 
 /// Returns the value that a request's field selector requires of a field.
-fn required<'a>(request: &'a Attributes, field: &str) -> Option<&'a str> {
+pub(super) fn required<'a>(request: &'a Attributes, field: &str) -> Option<&'a str> {
     let mut terms = request.field_selector.as_deref()?.split(',');
     terms.find_map(|term| {
         Some(
@@ -38,10 +39,11 @@ fn required<'a>(request: &'a Attributes, field: &str) -> Option<&'a str> {
     })
 }
 
-/// Returns whether a request for events may concern pods.
+/// Returns whether a request for events may concern pods, or another object that is named with its cluster.
 pub(crate) fn claims_events(request: &Attributes) -> bool {
-    request.verb == "list"
-        && required(request, "involvedObject.kind").is_none_or(|kind| kind == "Pod")
+    let may_concern_pods =
+        required(request, "involvedObject.kind").is_none_or(|kind| kind == "Pod");
+    request.verb == "list" && (may_concern_pods || MemberKind::of_events(request).is_some())
 }
 
 /// A list in each member whose items describe pods.
@@ -88,7 +90,11 @@ impl FleetPods {
             .header(header::ACCEPT, format.accept(true))
             .body(stream::whole(""));
         let own = own.map_err(|error| StatusError::bad_request(error.to_string()))?;
-        let own = self.server.answer_as(user, own).await.map(stream::boxed);
+        let own = self
+            .server
+            .answer_as(Arc::clone(&user), own)
+            .await
+            .map(stream::boxed);
         if !own.status().is_success() {
             return Ok(own);
         }
@@ -96,6 +102,15 @@ impl FleetPods {
             decode(own.into_body()).await?,
             required(request, "involvedObject.name").unwrap_or_default(),
         );
+        if let Some(kind) = MemberKind::of_events(request) {
+            // kubectl has the object's UID in the selector, so the control plane has no such event.
+            let path = path(&fields.replace(name, unqualified(name)));
+            list[format.items_field()] = self
+                .events_of(kind, user, (&request.namespace, name), &path, format)
+                .await?
+                .into();
+            return Ok(respond(stream::whole(list.to_string()), &[]));
+        }
         let pods = Attributes {
             namespace: request.namespace.clone(),
             name: name.to_owned(),

@@ -16,6 +16,8 @@ pub(super) struct Selection {
     pub format: Format,
     /// The name of the one pod that is asked for, which may be `NAME@CLUSTER`.
     requested: String,
+    /// The one cluster that is asked about, by the name of a pod or of its node.
+    cluster: Option<String>,
     /// The one workload whose pods are asked for, as `GROUP/KIND/NAME`, or nothing for all.
     workload: String,
 }
@@ -45,6 +47,9 @@ impl Selection {
         let fields = fields
             .join(",")
             .replace(&request.name, unqualified(&request.name));
+        let node = super::related::required(request, "spec.nodeName").unwrap_or_default();
+        let fields = fields.replace(node, unqualified(node));
+        let cluster = request.name.split_once('@').or(node.split_once('@'));
         let mut labels = request.label_selector.clone().unwrap_or_default();
         // A Job selects its pods by its UID, which differs in each member.
         if labels.contains("controller-uid=") {
@@ -66,6 +71,7 @@ impl Selection {
             ),
             format,
             requested: request.name.clone(),
+            cluster: cluster.map(|(_, cluster)| cluster.to_owned()),
             workload: String::new(),
         }
     }
@@ -89,11 +95,7 @@ impl Selection {
     /// Returns the clusters to ask.
     pub(super) fn clusters(&self, placements: &Placements) -> Vec<String> {
         let mut clusters = placements.clusters();
-        clusters.retain(|cluster| {
-            self.requested
-                .split_once('@')
-                .is_none_or(|(_, only)| only == cluster)
-        });
+        clusters.retain(|cluster| self.cluster.as_ref().is_none_or(|only| only == cluster));
         clusters
     }
 

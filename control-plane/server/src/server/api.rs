@@ -217,7 +217,10 @@ pub(super) fn build(
         .lane_of(Arc::new(auth::priority_level))
         .observer(Arc::clone(heartbeats) as Arc<dyn Observer>)
         .cores_per_identity(settings.cores_per_identity)
-        .table_source(census::table_source(Arc::clone(&census), last_heartbeats))
+        .table_source(reports::tables::source(
+            Arc::clone(fleet),
+            census::table_source(Arc::clone(&census), last_heartbeats),
+        ))
         .download(
             backup::DOWNLOAD_PATH,
             Arc::new(BackupDownload {

@@ -27,11 +27,11 @@ function versionView({ images, revision, generation }) {
 
 /** Shows what the agent last saw in the member, and beside it what has been sent and is not there. @param {ClusterReport} copy */
 function runningView(copy) {
-  const { sent, seenBefore } = copy;
+  const { sent, seenBefore, isUnreported } = copy;
   return [
-    h("div.running", versionView(copy)),
+    h("div.running", isUnreported ? h("span.muted", "Not reported") : versionView(copy)),
     seenBefore && h("small", `last seen more than ${ago(seenBefore)}`),
-    sent && h("div.sent", h("small", "Sent, and not there:"), versionView(sent)),
+    sent && h("div.sent", h("small", isUnreported ? "Sent, and not confirmed:" : "Sent, and not there:"), versionView(sent)),
   ];
 }
 
@@ -49,7 +49,7 @@ export function copySections(page, query) {
     const copies = report.clusters.toSorted((a, b) => Number(a.health === "Healthy") - Number(b.health === "Healthy"));
     const reasons = new Map(explanation?.status.clusters?.map(({ name, reason }) => [name, reason?.split(PROBLEM)[0]]));
     const columns = table(page, "Health", copies, (copy) => copy.name, {
-      Cluster: (copy) => [h("span.nowrap", clusterName(page, copy.name)), reasons.get(copy.name) !== "chosen" && h("small", reasons.get(copy.name))],
+      Cluster: (copy) => [clusterName(page, copy.name), reasons.get(copy.name) !== "chosen" && h("small", reasons.get(copy.name))],
       Health: (copy) => [healthBadge(copy.health), copy.message && h("small", copy.message)],
       Ready: readyReplicas,
       Runs: runningView,

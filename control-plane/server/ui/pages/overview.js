@@ -99,7 +99,9 @@ export function overviewPage(page) {
   return () => {
     /** @type {{value?: Status}} */
     const report = page.report("status", {});
-    const isPaused = report.value?.problems.some(({ state }) => state === "Paused") ?? false;
+    /** The list of problems may be cut short. @type {{value?: Problem[]}} */
+    const { value: stops = [] } = page.report("stops", {});
+    const isPaused = stops.some(({ state }) => state === "Paused");
     return [heading("Overview", undefined, Boolean(report.value?.clusters) && stop.buttons(isPaused)), stop.question(), reported(report, "the overview", view)];
   };
 }

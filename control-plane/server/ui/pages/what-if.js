@@ -27,7 +27,7 @@ function moves({ before = [], after = [] }) {
 /** @param {Simulation} simulation @param {number} moved */
 function verdictView({ status: { survives, shortBy, causes = [], partial } = {} }, moved) {
   if (survives === "Yes") return notice("good", `The fleet survives. ${moved > 0 ? `${count(moved, "workload")} would move, and all replicas would find capacity.` : "No workload would move."}`);
-  if (survives !== "No") return notice("neutral", "Whether the fleet survives is not known, because you may not read all clusters and workloads. The name is not checked either. None of your workloads would fall short.");
+  if (survives !== "No") return notice("neutral", "Whether the fleet survives is not known, because you may not read all clusters and workloads. The name is not checked either, and only the objects that you may read are listed.");
   return notice("bad", [
     `The fleet does not survive. It falls short by ${shortBy}.`,
     partial && " This covers only what you may read.",

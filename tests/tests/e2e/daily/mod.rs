@@ -3,6 +3,7 @@
 mod changes;
 mod forms;
 mod incident;
+mod pods;
 mod problems;
 mod stops;
 

@@ -33,6 +33,16 @@ async fn a_stop_outlasts_a_colleagues_and_where_shows_the_image_that_runs() {
 
     ann.ask("pause m2 --reason disk").await;
     admin.ask("pause --reason override").await;
+    ann.ask("pause --reason drill").await;
+    let own = ann.ask("resume").await.stdout;
+    assert_has(
+        &own,
+        &[
+            "Lifts the stop of all clusters: ann",
+            "Leaves the stop of all clusters: evenkeel-admin",
+            "0 cluster(s) resumed.",
+        ],
+    );
     let stops = [
         "ann has paused all changes: disk.",
         "evenkeel-admin has paused all changes in the fleet: override.",

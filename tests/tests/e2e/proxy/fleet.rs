@@ -261,6 +261,9 @@ async fn nodes_and_the_claims_and_jobs_of_workloads_are_listed_with_their_cluste
     ann.sees("--context=fleet get pvc", "data-db-0@m1").await;
     let claims = ann.sees("--context=fleet get pvc", "data-db-0@m2").await;
     assert_eq!(claims.lines().count(), 3, "{claims}");
+    let on_node =
+        "--context=fleet get pods -l job-name=backup-1 -o jsonpath={.items[*].spec.nodeName}@m1";
+    let job_node = admin.sees(on_node, "node").await;
     let nodes = admin.sees("--context=fleet get nodes", "@m2 ").await;
     let node = nodes
         .split_whitespace()
@@ -270,6 +273,15 @@ async fn nodes_and_the_claims_and_jobs_of_workloads_are_listed_with_their_cluste
         (&ann, "logs job/backup-1@m1", "/backup-1-"),
         (&ann, "get job backup-1@m1", "backup-1@m1 "),
         (&ann, "describe pvc data-db-0@m2", "cached-from-cluster: m2"),
+        (&ann, "describe job backup-1@m1", "SuccessfulCreate"),
+        (
+            &admin,
+            &format!(
+                "get pods --field-selector=spec.nodeName={}",
+                job_node.trim()
+            ),
+            "backup-1-",
+        ),
         (&ann, "get job backup-2@m1", "not found"),
         (&ann, "get pvc data-db-7@m1", "not found"),
         (

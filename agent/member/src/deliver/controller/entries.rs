@@ -290,6 +290,7 @@ pub(crate) fn observation_effect(
         || placed.observed != seen.observed
     {
         placed.observed = seen.observed;
+        placed.keeps_old_pods = seen.keeps_old_pods;
         placed.custom = seen.custom;
         placed.needs_diagnosis = seen.needs_diagnosis;
         placed.script_error = seen.script_error;

@@ -21,7 +21,7 @@ use crate::{
     client::RequestError,
     clock,
     deliver::{
-        member::rest::{RestMapping, with_effective_namespace},
+        member::rest::{self, RestMapping, with_effective_namespace},
         object::{
             abridged::is_abridged,
             interpreter::Rules,
@@ -32,6 +32,7 @@ use crate::{
             applied::{AppliedObject, AppliedObjects},
             diagnosis,
             namespace::NamespaceState,
+            pods,
             status::{self, ApplyOutcome, PodDiagnosis},
         },
     },
@@ -134,6 +135,7 @@ impl Reconciler {
             .find_map(|(reason, message)| Some((reason, message?)));
         status::set_difference(&mut status, &work, difference, clock::now());
         self.report_data(&mut status, &reconciled);
+        self.report_old_pods(&mut status, &reconciled).await;
         status::set_repair(
             &mut status,
             &work,
@@ -144,6 +146,32 @@ impl Reconciler {
         );
         self.write_status(&work, &status, &mut reconciled).await;
         reconciled
+    }
+
+    /// Reports the images of the pods for a workload that does not replace them. Nothing runs those of its pod template.
+    pub(super) async fn report_old_pods(
+        &self,
+        status: &mut WorkStatus,
+        reconciled: &ReconcileOutcome,
+    ) {
+        for reported in &mut status.manifest_statuses {
+            let key = status::key_of(&reported.identifier);
+            let Some(object) = reconciled
+                .objects
+                .get(&key)
+                .filter(|object| object.keeps_old_pods)
+            else {
+                continue;
+            };
+            let images = match rest::read(&self.member, &object.mapping, &key).await {
+                Ok(Some(live)) => pods::running_images(&self.member, &live).await,
+                other => other.map(|_| Vec::new()),
+            };
+            if let Some(observed) = &mut reported.observed {
+                // No image is better than one that may not run.
+                observed.images = images.unwrap_or_default();
+            }
+        }
     }
 
     /// Says in a status whether the Work's custom resource holds data. Without evidence of the contrary, the last report stays.

@@ -169,6 +169,7 @@ impl Reconciler {
                 .conditions
                 .retain(|condition| condition.type_ != DEGRADED);
         }
+        self.report_old_pods(&mut status, &reconciled).await;
         (reconciled, status, difference)
     }
 

@@ -11,7 +11,7 @@ use evenkeel_shared::{
 };
 use serde_json::Value;
 
-use super::{diagnosis, status};
+use super::{diagnosis, pods, status};
 use crate::deliver::{
     member::{finalizers, rest::RestMapping},
     object::{
@@ -49,6 +49,8 @@ pub(crate) struct AppliedObject {
     pub deletion_observed: bool,
     /// Whether the object has pods that may not be running.
     pub needs_diagnosis: bool,
+    /// See [`pods::keeps_old_pods`].
+    pub keeps_old_pods: bool,
     /// What an apply has last reverted.
     pub repair: Option<Box<status::Repair>>,
     /// What people have added to it, in words.
@@ -109,6 +111,7 @@ impl AppliedObject {
             needs_diagnosis: diagnosis::needs_diagnosis(live, &health),
             health,
             observed,
+            keeps_old_pods: pods::keeps_old_pods(live),
             script_error: error,
             rules,
             shared: false,

@@ -8,14 +8,12 @@ use evenkeel_interpreter::builtin;
 use evenkeel_shared::{job::final_condition, work::Health};
 use serde_json::Value;
 
+use super::pods;
 use crate::{
     client::{ApiClient, RequestError},
     deliver::{
         member::rest,
-        object::{
-            manifest::ObjectKey,
-            workload::{items, pod_selector},
-        },
+        object::{manifest::ObjectKey, workload::items},
     },
     watcher::escape,
 };
@@ -56,6 +54,7 @@ pub(crate) fn needs_diagnosis(live: &Value, health: &Health) -> bool {
                 && !crate::deliver::object::workload::is_suspended(status)
                 && !runs
         }
+        Some("CronJob") => status["active"][0].is_object(),
         Some("Pod") => *health != Health::Healthy,
         Some(
             kind @ ("Deployment"
@@ -81,7 +80,14 @@ pub(crate) async fn diagnose(
     mapping: &rest::RestMapping,
     is_staged: bool,
 ) -> Result<Option<Cause>, RequestError> {
-    let Some(live) = rest::read(member, mapping, key).await? else {
+    let mut live = rest::read(member, mapping, key).await?;
+    if let Some(cron_job) = live
+        .as_ref()
+        .filter(|live| builtin::kind(live) == Some("CronJob"))
+    {
+        live = current_run(member, cron_job).await?;
+    }
+    let Some(live) = live else {
         return Ok(None);
     };
     if key.kind == "Pod" {
@@ -91,34 +97,29 @@ pub(crate) async fn diagnose(
         return Ok(Some(Cause::of(failure, "")));
     }
     let namespace = format!("/api/v1/namespaces/{}", escape(&key.namespace));
-    if let Some(selector) = pod_selector(&live) {
-        for phase in ["Pending", "Running"] {
-            let path = format!(
-                "{namespace}/pods?limit={POD_SAMPLE_SIZE}&labelSelector={}&fieldSelector=status.phase%3D{phase}",
-                escape(&selector)
-            );
-            let pods: Value = member.get(&path).await?;
-            if let Some(pod) = items(&pods["items"]).find(|pod| is_staged && is_stuck(pod, &live)) {
-                let name = pod["metadata"]["name"].as_str().unwrap_or_default();
-                let deleted = rest::delete(
-                    member,
-                    &format!("{namespace}/pods/{}", escape(name)),
-                    pod,
-                    false,
-                )
-                .await;
-                tracing::info!(object = %key, pod = name, error = deleted.as_ref().err().map(ToString::to_string), "deleting a pod of an abandoned revision");
-                return Ok(deleted.err().filter(|failure| failure.code() == Some(403)).map(|_| Cause {
+    for phase in ["Pending", "Running"] {
+        let pods = pods::list_own(member, &live, phase, POD_SAMPLE_SIZE).await?;
+        if let Some(pod) = pods.iter().find(|pod| is_staged && is_stuck(pod, &live)) {
+            let name = pod["metadata"]["name"].as_str().unwrap_or_default();
+            let deleted = rest::delete(
+                member,
+                &format!("{namespace}/pods/{}", escape(name)),
+                pod,
+                false,
+            )
+            .await;
+            tracing::info!(object = %key, pod = name, error = deleted.as_ref().err().map(ToString::to_string), "deleting a pod of an abandoned revision");
+            return Ok(deleted.err().filter(|failure| failure.code() == Some(403)).map(|_| Cause {
                     reason: "StuckPod".to_owned(),
                     message: format!("delete the pod {name}, which has an abandoned revision; the agent's role does not allow that"),
                 }));
-            }
-            if let Some(cause) = items(&pods["items"])
-                .find_map(diagnose_pod)
-                .or_else(|| items(&pods["items"]).find_map(diagnose_readiness))
-            {
-                return Ok(Some(cause));
-            }
+        }
+        if let Some(cause) = pods
+            .iter()
+            .find_map(diagnose_pod)
+            .or_else(|| pods.iter().find_map(diagnose_readiness))
+        {
+            return Ok(Some(cause));
         }
     }
     // An event outlives its cause by an hour, so it counts only while pods are missing.
@@ -131,6 +132,24 @@ pub(crate) async fn diagnose(
     let events: Value = member.get(&path).await?;
     let latest = items(&events["items"]).max_by_key(|event| event["lastTimestamp"].as_str());
     Ok(latest.map(|event| Cause::of(event, "")))
+}
+
+/// Returns the latest active Job of a CronJob, unless it has an earlier pod template. That must not count against its correction.
+async fn current_run(member: &ApiClient, cron_job: &Value) -> Result<Option<Value>, RequestError> {
+    let Some(run) = items(&cron_job["status"]["active"]).last() else {
+        return Ok(None);
+    };
+    let [namespace, name] =
+        ["namespace", "name"].map(|field| escape(run[field].as_str().unwrap_or_default()));
+    let job: Option<Value> = member
+        .find(&format!(
+            "/apis/batch/v1/namespaces/{namespace}/jobs/{name}"
+        ))
+        .await?;
+    Ok(job.filter(|job| {
+        job["spec"]["template"]["spec"]
+            == cron_job["spec"]["jobTemplate"]["spec"]["template"]["spec"]
+    }))
 }
 
 /// Returns whether a StatefulSet waits for an outdated pod that is not Ready, and whose revision is abandoned or cannot start. Kubernetes

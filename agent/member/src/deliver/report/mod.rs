@@ -3,5 +3,6 @@
 pub(crate) mod applied;
 pub(crate) mod diagnosis;
 pub(crate) mod namespace;
+pub(crate) mod pods;
 pub(crate) mod redact;
 pub(crate) mod status;

@@ -48,6 +48,8 @@ pub struct Fleet {
     views: Mutex<Option<Views>>,
     /// The cached result of [`ready_counts`](Self::ready_counts). Capacity changes keep it. Lock it after `clusters`.
     ready_counts: Mutex<Option<(usize, usize)>>,
+    /// The cached result of [`emergency_stops`](Self::emergency_stops), which is cleared with `ready_counts`.
+    stops: Mutex<Option<Stops>>,
     /// Counts the changes that may have added capacity. It is updated under the write lock of `clusters`.
     changes: AtomicU64,
     /// The count of `changes` at each cluster's [last opening](Self::last_opening). Lock it after `clusters`.
@@ -111,15 +113,18 @@ impl Fleet {
 
     /// Returns the emergency stops of the whole fleet that a cluster still has.
     pub fn emergency_stops(&self) -> Stops {
-        let mut all = Vec::new();
-        for cluster in self.clusters.read().values() {
-            for stop in cluster.stops().0 {
-                if stop.fleet && !all.contains(&stop) {
-                    all.push(stop);
+        let clusters = self.clusters.read();
+        let mut known = self.stops.lock();
+        let stops = known.get_or_insert_with(|| {
+            let mut all = Stops::default();
+            for cluster in clusters.values() {
+                for stop in cluster.stops().of_fleet().0 {
+                    all.add(stop);
                 }
             }
-        }
-        Stops(all)
+            all
+        });
+        stops.clone()
     }
 
     /// Returns the stops that hold a HostedCluster: those of its Cluster or, if it has none, those of the whole fleet.
@@ -278,6 +283,7 @@ impl Fleet {
             });
             if !is_alike {
                 *self.ready_counts.lock() = None;
+                *self.stops.lock() = None;
             }
             if !is_alike || capacity_changed {
                 let count = self.changes.fetch_add(1, Ordering::AcqRel);
@@ -327,6 +333,7 @@ impl Fleet {
             let mut clusters = self.clusters.write();
             *self.views.lock() = None;
             *self.ready_counts.lock() = None;
+            *self.stops.lock() = None;
             self.openings.lock().remove(name);
             clusters.remove_entry(name)
         };

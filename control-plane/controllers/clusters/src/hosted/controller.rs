@@ -144,7 +144,7 @@ impl evenkeel_runtime::Controller for Controller {
         let Some(snapshot) = self.snapshot(&name) else {
             return ReconcileResult::Done;
         };
-        if snapshot.cloud_ref.account != account {
+        if snapshot.cloud_ref.account != account || self.is_stopped(&name) {
             return ReconcileResult::RequeueAfter(Duration::ZERO);
         }
         let state = self.sync_cluster(&name, &snapshot).await;

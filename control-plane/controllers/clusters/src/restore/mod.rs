@@ -309,40 +309,55 @@ impl Controller {
             }
         }
         if let Some(reported) = report.stop.as_ref().filter(|stop| stop.revision > backup) {
-            let Stops(known) = stops.entry(Arc::from(cluster)).or_default();
-            let has_fleet_stop = known.iter().any(|stop| stop.fleet);
+            let known = stops.entry(Arc::from(cluster)).or_default();
             for stop in Stops::parse(&reported.annotation).0 {
-                if stop.fleet && has_fleet_stop {
-                    continue;
-                }
+                let is_vouched_for = known
+                    .0
+                    .iter()
+                    .any(|other| other.fleet && other.user == stop.user);
                 // An agent's own word stops only its own cluster.
-                let own = EmergencyStop {
-                    fleet: false,
+                known.add(EmergencyStop {
+                    fleet: stop.fleet && is_vouched_for,
                     ..stop
-                };
-                if !known.contains(&own) {
-                    known.push(own);
-                }
+                });
             }
         }
-        for (name, stops) in stops {
-            // A cluster that has been released may have been resumed since.
-            let is_due = self.fleet.get(&name).is_some_and(|cluster| {
-                cluster.annotations.contains_key(RESTORED_ANNOTATION)
-                    && !cluster.annotations.contains_key(PAUSED_ANNOTATION)
-            });
-            if is_due {
-                annotate(
-                    &self.client,
-                    &self.kinds.clusters,
-                    &name,
-                    PAUSED_ANNOTATION,
-                    stops.encode().as_deref(),
-                )
-                .await?;
-            }
+        for (name, lost) in stops {
+            self.add_stops(&name, lost).await?;
         }
         Ok(())
+    }
+
+    /// Gives a restored Cluster the stops that it lacks. It may have others already, from the backup or from another agent's report.
+    async fn add_stops(&self, name: &str, lost: Stops) -> Result<(), StatusError> {
+        let clusters = &self.kinds.clusters;
+        loop {
+            let cluster = match self.client.get(clusters, None, name).await {
+                Err(failure) if failure.code == http::StatusCode::NOT_FOUND => return Ok(()),
+                read => read?,
+            };
+            let metadata = &cluster["metadata"];
+            let stored = metadata["annotations"][PAUSED_ANNOTATION]
+                .as_str()
+                .map_or_default(Stops::parse);
+            let mut stops = stored.clone();
+            for stop in &lost.0 {
+                stops.add(stop.clone());
+            }
+            // A cluster that has been released may have been resumed since.
+            if stops == stored || metadata["annotations"][RESTORED_ANNOTATION].is_null() {
+                return Ok(());
+            }
+            let patch = json!({"metadata": {"resourceVersion": metadata["resourceVersion"], "annotations": {PAUSED_ANNOTATION: stops.encode()}}});
+            match self
+                .client
+                .patch_merge(clusters, None, name, None, &patch, CONTROL_PLANE_MANAGER)
+                .await
+            {
+                Err(failure) if failure.code == http::StatusCode::CONFLICT => {}
+                written => return written.map(drop),
+            }
+        }
     }
 
     /// Labels the Works of the templates of which a member has something from after the `backup`.

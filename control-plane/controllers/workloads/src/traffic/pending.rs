@@ -60,7 +60,7 @@ pub fn changes(scheduler: &Scheduler) -> Vec<Change> {
                 kind: GlobalEndpoint::KIND.to_owned(),
                 name: endpoint.name().to_owned(),
                 detail,
-                work: String::new(),
+                ..Change::default()
             });
         }
     }

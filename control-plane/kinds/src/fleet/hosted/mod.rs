@@ -98,6 +98,12 @@ fn columns() -> Vec<Column> {
             |object, _| print::or(synced(object).1, print::NONE).into(),
         ),
         custom("Age", "date", 0, crate::column::CREATED, Cell::Age),
+        // The control plane adds this field for tables only.
+        column(
+            "State",
+            "The state that `status` and the web UI show.",
+            |object, _| text(object, "/status/state").into(),
+        ),
     ]
 }
 

@@ -313,7 +313,10 @@ fn cells() {
             _ => None,
         })
         .collect::<Vec<_>>();
-    assert_eq!(cells, ["EKS", "r", "1.34", "Active", "False", "1", "Held"]);
+    assert_eq!(
+        cells,
+        ["EKS", "r", "1.34", "Active", "False", "1", "Held", ""]
+    );
 }
 
 #[test]
