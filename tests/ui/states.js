@@ -57,7 +57,7 @@ const WORKLOAD_STATES = {
   Suspended: async (name) => {
     await run(name);
     await patch(`propagationpolicy ${name}-deployment`, { spec: { suspension: { dispatching: true } } });
-    await reaches(name, "Suspended");
+    await eventually(async () => (await where(name)).clusters.every(({ message }) => message.includes("suspended")), true);
     await setImage(name, "app:2");
     await inMember("m2", `set image deployment/${name} app=app:by-hand -n ${namespace}`);
   },
@@ -72,6 +72,20 @@ const WORKLOAD_STATES = {
   OutOfSync: async (name) => {
     await run(name);
     await inMember("m1", `set env deployment/${name} DEBUG=yes -n ${namespace}`);
+  },
+  QuotaExceeded: async (name) => {
+    await apply({ apiVersion: "policy.karmada.io/v1alpha1", kind: "FederatedResourceQuota", metadata: { name, namespace }, spec: { overall: { cpu: "1m" } } });
+    await run(name);
+    await hub(`set resources deployment/${name} --requests=cpu=100m`);
+  },
+  AwaitingConfirmation: async (name) => {
+    const spec = { accessModes: ["ReadWriteOnce"], resources: { requests: { storage: "1Gi" } } };
+    await apply({ apiVersion: "v1", kind: "PersistentVolumeClaim", metadata: { name, namespace }, spec });
+    const template = podTemplate(name);
+    template.spec.volumes = [{ name: "data", persistentVolumeClaim: { claimName: name } }];
+    await place(name, { clusters: ["m1"], spec: { template }, policy: { propagateDeps: true } });
+    await eventually(async () => (await where(name)).clusters[0].images.length, 1);
+    await patch(`propagationpolicy ${name}-deployment`, { spec: { placement: { clusterAffinity: { clusterNames: ["m2"] } } } });
   },
   Moving: async (name) => {
     await run(name, { clusters: ["m1"] });
@@ -179,4 +193,7 @@ await scenario(async (open) => {
     await leave();
     await expectCluster(page, cluster, "Active");
   }
+  await kubectl(["patch", "cluster", "spare", "--type=json", "-p", '[{"op":"add","path":"/metadata/finalizers/-","value":"example.com/keep"}]']);
+  await kubectl("delete cluster spare --wait=false");
+  await expectCluster(page, "spare", "Terminating");
 });
