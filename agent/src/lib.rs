@@ -17,6 +17,7 @@ mod identity;
 mod instance;
 mod lease;
 mod location;
+mod membership;
 pub mod metrics;
 mod pacer;
 pub mod readiness;

@@ -13,9 +13,8 @@ use serde_json::Value;
 use crate::{
     Reader,
     coverage::Coverage,
-    listing,
+    listing, rights,
     search::Search,
-    status,
     workload::{Workload, WorkloadReport},
 };
 
@@ -109,14 +108,14 @@ pub(super) fn report(
     }
     let (table, mut all) = (
         reader.reports.census.registry.table(),
-        status::visible(reader, namespace, clock::now()),
+        rights::visible(reader, namespace, clock::now()),
     );
     if all.is_empty() {
-        status::require_scope(reader, namespace)?;
+        rights::require_scope(reader, namespace)?;
     }
     reader.scheduler()?;
     let may_read_all = listing::retain_matches(reader, &mut all, search)
-        && status::may_read_all(reader, namespace);
+        && rights::may_read_all(reader, namespace);
     all.sort_by_key(|one| {
         (
             !one.state.needs_person(),

@@ -20,8 +20,9 @@ use crate::{
     Reader,
     census::bindings,
     certificates,
+    next_step::STUCK_SECONDS,
     search::Search,
-    status::{MAX_PROBLEMS, Named, Problem, STUCK_SECONDS, Status},
+    status::{MAX_PROBLEMS, Named, Problem, Status},
 };
 
 /// The most objects that the problem of a drain names.

@@ -1,7 +1,7 @@
 //! Answers the daily questions at `/evenkeel/reports`, for the commands and for the web UI.
 //!
 //! - [`census`]: the state of every template, which the metrics and the policies' tables count too
-//! - [`status`]: what needs attention
+//! - [`status`]: what needs attention; `next_step`: what to do about a template
 //! - `clusters`, `hosted`, [`upgrades`]: the one state of each, with its cause
 //! - [`workload`], [`application`], [`listing`]: what runs where, and why; `search` filters the lists
 //! - [`autoscaling`]: what the autoscalers measure and decide
@@ -13,7 +13,7 @@
 //! - [`live`]: how the members differ from their manifests
 //! - [`drain`]: what a drain would do
 //!
-//! Any user may ask. An answer has only what RBAC lets that user read, and never a value of a Secret. Its
+//! Any user may ask. An answer has only what RBAC lets that user read (`rights`), and never a value of a Secret. Its
 //! [`coverage`] says whether that is everything.
 
 #![warn(unreachable_pub)]
@@ -32,9 +32,11 @@ mod hosted;
 pub mod left_behind;
 pub mod listing;
 pub mod live;
+mod next_step;
 mod pending;
 pub mod release;
 pub mod revisions;
+mod rights;
 mod search;
 mod services;
 pub mod status;

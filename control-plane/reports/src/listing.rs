@@ -16,8 +16,9 @@ use crate::{
     Reader,
     census::{Summary, bindings},
     coverage::Coverage,
+    next_step::next_step,
+    rights,
     search::Search,
-    status,
 };
 
 const DEFAULT_ROWS: usize = 100;
@@ -52,7 +53,7 @@ pub(crate) fn retain_matches(
     templates.retain(|summary| {
         let needs_attention = summary.state == WorkloadState::ClusterNotReady
             || summary.has_lost_policy
-            || status::next_step(summary, now).is_some();
+            || next_step(summary, now).is_some();
         if !search.matches_state(&summary.state.to_string(), needs_attention) {
             return false;
         }
@@ -101,7 +102,7 @@ pub(crate) fn report(reader: &Reader<'_>, query: &Query) -> Result<Listing, Stat
     let limit = limit.unwrap_or(DEFAULT_ROWS).min(MAX_ROWS);
     let resource = bindings(if is_cluster_scoped { "" } else { "any" });
 
-    let mut templates = status::visible(reader, "", clock::now());
+    let mut templates = rights::visible(reader, "", clock::now());
     templates.retain(|summary| summary.namespace.is_empty() == is_cluster_scoped);
     let may_read_labels = retain_matches(reader, &mut templates, &search);
     templates.sort_by(|a, b| {

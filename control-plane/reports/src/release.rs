@@ -10,7 +10,7 @@ use evenkeel_shared::{rollout::RolloutPhase, selector::LabelSelector};
 use evenkeel_store::Key;
 use serde::{Deserialize, Serialize};
 
-use super::{Reader, revisions, status, workload::Workload};
+use super::{Reader, revisions, rights, workload::Workload};
 use crate::census::Summary;
 
 /// The most rollouts of one decision.
@@ -128,9 +128,9 @@ pub(super) fn report<'a>(
     let selector = LabelSelector::parse(labels).map_err(|error| {
         StatusError::bad_request(format!("invalid label selector {labels:?}: {}", error.0))
     })?;
-    let visible = status::visible(reader, namespace, clock::now());
+    let visible = rights::visible(reader, namespace, clock::now());
     if visible.is_empty() {
-        status::require_scope(reader, namespace)?;
+        rights::require_scope(reader, namespace)?;
     }
     reader.scheduler()?;
     let candidates: Vec<_> = visible

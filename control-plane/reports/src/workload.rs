@@ -26,6 +26,7 @@ use crate::{
     Reader,
     autoscaling::AutoscalerReport,
     census::{LOST_POLICY, NO_POLICY, Summary, bindings},
+    next_step::next_step,
     traffic::TrafficReport,
 };
 
@@ -338,7 +339,7 @@ impl<'a> Workload<'a> {
         }
         let strategy = snapshot.rollout.own.strategy.as_ref();
         WorkloadReport {
-            next_step: super::status::next_step(&summary, clock::now()).unwrap_or_default(),
+            next_step: next_step(&summary, clock::now()).unwrap_or_default(),
             summary,
             replicas: snapshot
                 .binding
