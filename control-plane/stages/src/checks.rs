@@ -122,7 +122,8 @@ impl Check {
         })
     }
 
-    /// Returns the seconds until the next measurement of a cluster that has been soaking `since`. There is none before the soak has run.
+    /// Returns the seconds until the next measurement of a cluster that has been soaking `since`. There is none before the soak has run,
+    /// and none after the check has failed.
     pub fn due_in(
         &self,
         records: &[CheckStatus],
@@ -130,7 +131,11 @@ impl Check {
         since: Option<Timestamp>,
         now: Timestamp,
     ) -> Option<i64> {
-        let last = (self.record_in(records, subject)).and_then(|record| record.measurements.last());
+        let record = self.record_in(records, subject);
+        if record.is_some_and(|record| record.failures > self.spec.failure_limit) {
+            return None;
+        }
+        let last = record.and_then(|record| record.measurements.last());
         let elapsed = now.as_second() - last.map(seconds_of).or(since.map(Timestamp::as_second))?;
         // A time in the future means that the clock was set back.
         Some(if elapsed < 0 {
@@ -399,6 +404,16 @@ mod tests {
             }
         }
         (State::Soaking, 200)
+    }
+
+    #[test]
+    fn a_check_that_has_failed_is_not_measured_again() {
+        let check = check(0.05);
+        let mut records = Vec::new();
+        check.record(&mut records, SUBJECT, Ok("1"), at(10));
+        assert_eq!(check.due_in(&records, SUBJECT, None, at(20)), Some(0));
+        check.record(&mut records, SUBJECT, Ok("1"), at(20));
+        assert_eq!(check.due_in(&records, SUBJECT, None, at(30)), None);
     }
 
     #[test]
