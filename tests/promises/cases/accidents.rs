@@ -171,8 +171,9 @@ fn a_namespace_that_is_deleted_during_a_stop_returns_with_a_restore() {
         let namespace = fleet.hub.path("/v1/namespaces/$NS");
         (fleet.hub.objects.delete(&namespace, "Background").await).unwrap();
         fleet.hub.wait_for_deletion(WEB).await;
+        // The agent brings the stop back, once it has had the time for its two requests about it.
+        sleep(Duration::from_secs(1)).await;
         fleet.restore().await;
-        // The agent brings the stop back.
         fleet
             .hub
             .wait_for_text(M1, "delivery.evenkeel.io/paused")

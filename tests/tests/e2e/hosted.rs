@@ -347,14 +347,12 @@ async fn check_cluster_columns(fixture: &Fixture) {
 /// Checks that no credential leaks, even if a cloud echoes it in an error or rejects it.
 async fn check_no_credential_leaks(fixture: &mut Fixture) {
     // Google is left out because it receives a different signature each time, not the key.
-    for path in ["managedClusters", "/clusters/amazon"] {
+    for (name, path) in [("azure", "managedClusters"), ("amazon", "/clusters/amazon")] {
         let fault = json!({"kind": "refused", "method": "GET", "path": path, "status": 400, "code": format!("Bad{MARKER}"),
             "message": format!("what is {MARKER}, Bearer {MARKER}?")});
         fixture
             .cloud
             .fault(serde_json::from_value(fault).expect("a fault"));
-    }
-    for name in ["azure", "amazon"] {
         let is_redacted = |object: &Value| {
             object["status"]["conditions"]
                 .to_string()

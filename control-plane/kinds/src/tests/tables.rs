@@ -122,7 +122,7 @@ fn table_cells_match_upstream() {
             "Cluster",
             json!({
                 "spec": {"syncMode": "Pull", "zones": ["a", "b"], "region": "r", "apiEndpoint": "https://x"},
-                "status": {"kubernetesVersion": "v1.36.2", "conditions": [{"type": "Ready", "status": "True"}]},
+                "status": {"kubernetesVersion": "v1.36.2", "conditions": [{"type": "Ready", "status": "True", "lastTransitionTime": "2026-01-01T00:00:00Z"}]},
             }),
             json!([
                 "v1.36.2",

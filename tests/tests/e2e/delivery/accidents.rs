@@ -111,7 +111,7 @@ async fn a_stop_survives_a_restart_and_lists_what_waits() {
     wait_for_output(
         control_plane,
         &["status", "-A"],
-        "evenkeel-admin has paused all changes: bad override.",
+        "evenkeel-admin has paused all changes in the fleet: bad override.",
     )
     .await;
     wait_for_output(

@@ -87,7 +87,7 @@ async fn a_copy_of_the_store_takes_back_no_image_no_revocation_and_no_stop() {
     wait_for_output(
         &fleet.control_plane,
         &["status", "-A"],
-        "has paused all changes: a drill",
+        "has paused all changes in the fleet: a drill",
     )
     .await;
     fleet.control_plane.command(&["resume"]);

@@ -156,7 +156,10 @@ async fn a_user_sees_only_what_they_may_read_and_mistakes_are_named() {
         .unwrap()["status"]
             .take()
     };
-    assert_eq!(status("bob").await, json!({"partial": true}));
+    assert_eq!(
+        status("bob").await,
+        json!({"partial": true, "survives": "Unknown"})
+    );
     let seen = status("alice").await;
     assert_eq!(
         (unplaced(&seen), &seen["clusters"], &seen["partial"]),
@@ -333,7 +336,7 @@ async fn a_cluster_in_several_zones_loses_only_the_nodes_of_one() {
     let zone = json!({"without": {"domains": [{"key": "zone", "value": "region-0a"}]}});
     assert_eq!(
         fleet.simulate(zone.clone()).await,
-        json!({"clusters": [{"name": "c0"}]})
+        json!({"clusters": [{"name": "c0"}], "survives": "Yes"})
     );
     let cell = |zone: &str, cpu: &str| json!({"name": zone, "labels": {"topology.kubernetes.io/zone": zone}, "nodes": 1, "ready": 1, "allocatable": {"cpu": cpu}});
     let topology = json!({"apiVersion": "topology.evenkeel.io/v1alpha1", "kind": "ClusterTopology", "metadata": {"name": "c0"},
