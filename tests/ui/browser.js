@@ -31,8 +31,8 @@ export function kubectl(words, object) {
 }
 
 /** Runs kubectl as the administrator of a member. */
-export function inMember(name, words) {
-  return run("kubectl", ["--kubeconfig", process.env[`KUBECONFIG_${name}`], "--cache-dir", join(DATA_DIR, "kubectl"), ...words.split(" ")]);
+export function inMember(name, words, object) {
+  return run("kubectl", ["--kubeconfig", process.env[`KUBECONFIG_${name}`], "--cache-dir", join(DATA_DIR, "kubectl"), ...words.split(" ")], { input: object && JSON.stringify(object) });
 }
 
 export function apply(...items) {
@@ -57,7 +57,10 @@ export async function ask(request) {
 
 export async function eventually(read, expected) {
   const end = Date.now() + TIMEOUT;
-  while ((await read().catch(String)) !== expected && Date.now() < end) await sleep(300);
+  while (Date.now() < end) {
+    if ((await read().catch(String)) === expected) return;
+    await sleep(300);
+  }
   assert.equal(await read(), expected);
 }
 

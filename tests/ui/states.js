@@ -79,12 +79,15 @@ const WORKLOAD_STATES = {
     await hub(`set resources deployment/${name} --requests=cpu=100m`);
   },
   AwaitingConfirmation: async (name) => {
-    const spec = { accessModes: ["ReadWriteOnce"], resources: { requests: { storage: "1Gi" } } };
+    // The members have no provisioner.
+    const access = { accessModes: ["ReadWriteOnce"], storageClassName: namespace };
+    const volume = { ...access, capacity: { storage: "1Gi" }, nfs: { server: "nfs.invalid", path: "/data" } };
+    await inMember("m1", "create -f -", { apiVersion: "v1", kind: "PersistentVolume", metadata: { name: namespace }, spec: volume });
+    const spec = { ...access, resources: { requests: { storage: "1Gi" } } };
     await apply({ apiVersion: "v1", kind: "PersistentVolumeClaim", metadata: { name, namespace }, spec });
     const template = podTemplate(name);
     template.spec.volumes = [{ name: "data", persistentVolumeClaim: { claimName: name } }];
-    await place(name, { clusters: ["m1"], spec: { template }, policy: { propagateDeps: true } });
-    await eventually(async () => (await where(name)).clusters[0].images.length, 1);
+    await run(name, { clusters: ["m1"], spec: { template }, policy: { propagateDeps: true } });
     await patch(`propagationpolicy ${name}-deployment`, { spec: { placement: { clusterAffinity: { clusterNames: ["m2"] } } } });
   },
   Moving: async (name) => {
@@ -141,7 +144,7 @@ async function differencesOfWorkload(page, name) {
   const states = {
     status: status.problems.find((problem) => problem.name === name)?.state ?? (report.nextStep && report.staleClusters.length === 0 ? "not listed" : report.state),
     list: await stateIn(rowOf(await visit(page, `workloads?search=${name}`), name)),
-    matrix: await stateIn(rowOf(await visit(page, "workloads", namespace), name)),
+    matrix: await stateIn(rowOf(await visit(page, "workloads", namespace), name).getByRole("cell").first()),
     own: await stateIn((await visit(page, "workloads", namespace, `deployment%2F${name}`)).locator(".heading")),
   };
   const differences = Object.entries(states).filter(([, state]) => state !== report.state).map(([screen, state]) => `${screen} says ${state}, and where ${report.state}`);
