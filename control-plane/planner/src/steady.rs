@@ -23,7 +23,7 @@ use crate::{
     input::Snapshot,
     memory::{TrackedBinding, TrackedWork},
     objects::binding,
-    observe::{Facts, policy::application_failover},
+    observe::{Facts, data, policy::application_failover},
     output::{Action, Plan},
     report::{Progress, conditions::Delivery},
     revise::paused,
@@ -79,7 +79,9 @@ pub fn plan_reports(snapshot: &Snapshot<'_>, now: Timestamp) -> Option<Plan> {
         && current.metadata.deletion_timestamp.is_none()
         && current.metadata.generation == Some(status.scheduler_observed_generation)
         && snapshot.works.keys().eq(&targets)
-        && snapshot.works.values().all(reports_only_progress);
+        && snapshot.works.iter().all(|(cluster, work)| {
+            reports_only_progress(work) && data::is_remembered(template, current, cluster, work)
+        });
     if !is_unchanged {
         return None;
     }

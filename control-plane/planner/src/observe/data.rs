@@ -49,6 +49,20 @@ pub fn is_in(work: &Work) -> bool {
     is_reported(work) || (!was_never_created && work.spec.workload.manifests.iter().any(has_claims))
 }
 
+/// Returns whether a binding's memory of the data in a cluster still agrees with the report of its Work.
+pub(crate) fn is_remembered(
+    template: &Value,
+    binding: &TrackedBinding,
+    cluster: &str,
+    work: &Work,
+) -> bool {
+    let is_known = binding.memory.data_in.contains(cluster);
+    if is_reported(work) {
+        return is_known;
+    }
+    !is_known || has_claims(template)
+}
+
 /// Returns the clusters of the stored placement in which the object holds data.
 pub(crate) fn clusters(facts: Facts<'_>) -> BTreeSet<String> {
     let Some(stored) = &facts.snapshot.binding else {
