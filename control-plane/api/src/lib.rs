@@ -10,6 +10,7 @@
 //! - [`render`]: encoding of responses
 //! - [`status`]: the conversion of errors to a `Status`
 //! - [`auth`]: authentication, authorization and admission
+//! - [`admission_policy`]: the enforcement of ValidatingAdmissionPolicies
 //! - [`audit`]: the audit log
 //! - [`schema`]: the merge schemas of kinds
 //! - [`crd`]: CustomResourceDefinitions, with structural schemas and CEL validation rules
@@ -22,6 +23,7 @@
 
 #![warn(unreachable_pub)]
 
+pub mod admission_policy;
 pub mod audit;
 pub mod auth;
 pub mod authorship;

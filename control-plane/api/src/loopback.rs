@@ -112,6 +112,7 @@ impl Client {
             now: clock::now(),
             is_external: false,
             leader: self.leader.clone(),
+            audit_annotations: None,
             kind,
         }
     }

@@ -20,6 +20,7 @@ pub mod fleet;
 mod json;
 mod print;
 pub mod schema;
+pub mod uncalled_hooks;
 mod validation;
 
 pub use builtin::kubernetes;

@@ -112,7 +112,7 @@ impl AuditedRequest<'_> {
         if !self.attributes.resource.is_empty() {
             event["objectRef"] = object_ref(self.attributes, &captured.name);
         }
-        let mut annotations = json!({});
+        let mut annotations = json!(*record.annotations.lock());
         if let Some((allowed, reason)) = &record.decision {
             let decision = if *allowed { "allow" } else { "forbid" };
             annotations["authorization.k8s.io/decision"] = decision.into();

@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 pub(crate) use self::{
     event::AuditedRequest,
-    record::{AuditContext, WatchAuditGuard},
+    record::{Annotations, AuditContext, WatchAuditGuard},
 };
 use crate::auth::{Attributes, UserInfo};
 

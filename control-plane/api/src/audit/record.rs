@@ -1,6 +1,6 @@
 //! The audit context, which collects data for the audit event while a request is handled.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue};
@@ -15,6 +15,9 @@ pub(crate) const AUDIT_ID_HEADER: HeaderName = HeaderName::from_static("audit-id
 /// The longest client-supplied audit ID, in bytes. A longer one is replaced by a generated ID.
 const MAX_ID_BYTES: usize = 64;
 
+/// The annotations that admission adds to an audit event.
+pub(crate) type Annotations = Arc<Mutex<BTreeMap<String, String>>>;
+
 /// The audit data of one request.
 pub(crate) struct AuditContext {
     pub id: String,
@@ -28,6 +31,7 @@ pub(crate) struct AuditContext {
     pub inner: Option<Box<crate::auth::Attributes>>,
     /// The cluster that answered a relayed request.
     pub answered_by: Option<String>,
+    pub annotations: Annotations,
     captured: Mutex<CapturedData>,
 }
 
@@ -55,6 +59,7 @@ impl AuditContext {
             panicked: false,
             inner: None,
             answered_by: None,
+            annotations: Arc::default(),
             captured: Mutex::default(),
         }
     }

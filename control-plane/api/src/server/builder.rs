@@ -15,8 +15,9 @@ use super::{
     user_limits::UserLimiter,
 };
 use crate::{
+    admission_policy::enforcer::Enforcer,
     audit::Audit,
-    auth::{Admission, Authenticator, Authorizer, Observer},
+    auth::{Admission, Authenticator, Authorizer, Observer, UserInfo},
     failed_writes::FailedWrites,
     kind::Registry,
     openapi::{Definitions, Packed, cache},
@@ -40,6 +41,7 @@ impl ServerBuilder {
                 authenticators: Vec::new(),
                 authorizers: Vec::new(),
                 admissions: Vec::new(),
+                admission_policies: None,
                 memory: Arc::default(),
                 observers: Vec::new(),
                 audit: None,
@@ -102,6 +104,15 @@ impl ServerBuilder {
     #[must_use]
     pub fn admission(mut self, admission: Arc<dyn Admission>) -> Self {
         self.server.admissions.push(admission);
+        self
+    }
+
+    /// Enforces the stored ValidatingAdmissionPolicies on all clients but the exempt ones. Their `authorizer` asks the
+    /// authorizers that have been added so far.
+    #[must_use]
+    pub fn admission_policies(mut self, is_exempt: fn(&UserInfo) -> bool) -> Self {
+        let authorizers = self.server.authorizers.clone();
+        self.server.admission_policies = Some(Enforcer::new(authorizers, is_exempt));
         self
     }
 

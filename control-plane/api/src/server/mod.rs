@@ -57,6 +57,7 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 pub use self::{builder::ServerBuilder, limits::Limits, version::VersionInfo};
 use crate::{
+    admission_policy::enforcer::Enforcer,
     audit::Audit,
     auth::{Admission, Authenticator, Authorizer, Observer, UserInfo},
     failed_writes::FailedWrites,
@@ -125,6 +126,7 @@ pub struct Server {
     authenticators: Vec<Arc<dyn Authenticator>>,
     authorizers: Vec<Arc<dyn Authorizer>>,
     admissions: Vec<Arc<dyn Admission>>,
+    admission_policies: Option<Enforcer>,
     memory: Arc<memory::MemoryBudget>,
     observers: Vec<Arc<dyn Observer>>,
     audit: Option<Audit>,
@@ -246,6 +248,10 @@ impl Server {
 
     pub(crate) fn admissions(&self) -> &[Arc<dyn Admission>] {
         &self.admissions
+    }
+
+    pub(crate) fn admission_policies(&self) -> Option<&Enforcer> {
+        self.admission_policies.as_ref()
     }
 
     pub(crate) fn namespaces(&self) -> Option<&Resource> {

@@ -128,6 +128,10 @@ where
         now: clock::now(),
         is_external: true,
         leader: None,
+        audit_annotations: info
+            .audit_context
+            .as_ref()
+            .map(|audit| Arc::clone(&audit.annotations)),
         kind,
     };
     super::unconverted::check(server, &call, info.verb)?;

@@ -1,5 +1,6 @@
 //! The `doctor` command, which checks a running fleet and says what to fix. It changes nothing.
 
+mod admission;
 mod clusters;
 mod control_plane;
 
@@ -61,6 +62,9 @@ fn roughly(duration: SignedDuration) -> String {
 pub(crate) async fn run(flags: &DoctorFlags) -> Result<String, Box<dyn Error>> {
     let (client, mut report) = (flags.data.open().await?, Report::default());
     let server = control_plane::check(&client, &mut report).await?;
+    if let Err(error) = admission::check(&client, &mut report).await {
+        report.warn("admission", &format!("cannot be checked: {error}"));
+    }
     if let Err(error) = clusters::check(&client, &server, &flags.clusters, &mut report).await {
         report.fail("clusters", &format!("cannot be checked: {error}"));
     }

@@ -40,7 +40,7 @@ pub(crate) use secret_references::SecretReferences;
 pub(crate) use token_secrets::TokenSecrets;
 pub(crate) use traffic::TrafficChecks;
 pub(crate) use undelivered::UndeliveredWarnings;
-pub(crate) use unenforced::UnenforcedWarnings;
+pub(crate) use unenforced::Unenforced;
 pub(crate) use upgrade::UpgradeChecks;
 pub(crate) use upgraded_versions::UpgradedVersions;
 pub(crate) use work::WorkFinalizer;

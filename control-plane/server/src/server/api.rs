@@ -5,7 +5,11 @@ use std::sync::{
     atomic::{AtomicBool, Ordering},
 };
 
-use evenkeel_api::{Server, VersionInfo, auth::Observer, kind::Registry};
+use evenkeel_api::{
+    Server, VersionInfo,
+    auth::{Observer, UserInfo},
+    kind::Registry,
+};
 use evenkeel_control_plane_clusters::{
     cluster_health::{heartbeat_column, heartbeats::Heartbeats, isolation::Isolation},
     upgrade::Previews,
@@ -24,7 +28,7 @@ use evenkeel_control_plane_reports::{
     self as reports, Reports,
     census::{self, Census},
 };
-use evenkeel_shared::identity::CA_BUNDLE_PATH;
+use evenkeel_shared::identity::{self, CA_BUNDLE_PATH};
 use evenkeel_store::{Resource, Store};
 
 use super::{
@@ -45,6 +49,11 @@ use crate::{
 
 /// The largest body of a request to the web UI or to an administrative endpoint. None takes more than a certificate.
 const MAX_ROUTE_BODY: usize = 32 << 10;
+
+/// No admission policy applies to agents: one that denied their heartbeats or their certificates would fail every cluster.
+fn is_agent_or_joining(user: &UserInfo) -> bool {
+    identity::is_agent(&user.name, &user.groups) || user.is_in(identity::BOOTSTRAP_GROUP)
+}
 
 #[expect(
     clippy::too_many_arguments,
@@ -91,6 +100,7 @@ pub(super) fn build(
             registrations: Arc::clone(&chains.fleet),
         }))
         .admission(Arc::new(admission::HeldDrains))
+        .admission_policies(is_agent_or_joining)
         .admission(Arc::new(admission::PolicyChecks {
             store: store.clone(),
             registry: Arc::clone(registry),
@@ -126,7 +136,7 @@ pub(super) fn build(
         })
         .read_warning(rollouts::failure_warning(store.clone()))
         .admission(Arc::new(operations.simulations.clone()))
-        .admission(Arc::new(admission::UnenforcedWarnings))
+        .admission(Arc::new(admission::Unenforced))
         .admission(Arc::new(admission::UndeliveredWarnings(
             settings.skipped_namespaces.clone(),
         )))

@@ -180,8 +180,9 @@ pub(crate) fn prepare(
     write::complete(object, kind);
     write::admit(server, request, "create", None, Some(object))?;
     write::check(request, object, None)?;
-    let warnings = write::warnings(server, request, object, None, options.dry_run);
+    let mut warnings = write::warnings(server, request, object, None, options.dry_run);
     meta::drop_empty(object);
+    warnings.extend(write::review(server, request, options, object, None)?);
     Ok((sent, warnings))
 }
 

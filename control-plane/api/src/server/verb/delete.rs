@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 
 use super::{ObjectResponse, ResourceRequest, list, update, write};
 use crate::{
+    admission_policy::enforcer::Review,
     builtin, clock,
     object::{encode, meta},
     protobuf,
@@ -68,6 +69,16 @@ impl DeleteOptions {
         // If there is a body, `dryRun` is the only query parameter that applies.
         options.dry_run |= query.all("dryRun").any(|value| value == "All");
         Ok(options)
+    }
+
+    /// Returns the options as admission policies read them.
+    fn as_sent(&self) -> Value {
+        let propagation = self.propagation.map(|policy| format!("{policy:?}"));
+        let mut options = json!({"propagationPolicy": propagation});
+        if self.dry_run {
+            options["dryRun"] = json!(["All"]);
+        }
+        options
     }
 
     fn from_query(query: &Query) -> Result<Self, StatusError> {
@@ -205,6 +216,9 @@ async fn try_delete(
         .or(default_orphan_warning.map(|_| PropagationPolicy::Orphan));
     let warning = default_orphan_warning.filter(|text| !text.is_empty());
     let mut warnings = Vec::from_iter(warning.map(str::to_owned));
+    if let Some(review) = Review::of(server, request, "DELETE", meta::name(&old)) {
+        warnings.extend(review.run(&Value::Null, &old, &options.as_sent())?);
+    }
     let mut new = old.clone();
     meta::set_finalizers(&mut new, finalizers(&old, propagation));
     if propagation == Some(PropagationPolicy::Orphan) {

@@ -5,8 +5,8 @@
 //! - For a status write, the kind's [independent fields](crate::kind::Strategy::independent_fields) are removed from the old
 //!   and new object and restored at the end, unless the patch has different values for them.
 //!
-//! Clients must never see such a partly decoded object. So a dry run, a write to a terminating object and any rejected write
-//! take the slow path, [`update::change`], which gives the same result in all other cases too.
+//! Clients must never see such a partly decoded object. So a dry run, a write to a terminating object, one that an admission policy
+//! reads and any rejected write take the slow path, [`update::change`], which gives the same result in all other cases too.
 
 use evenkeel_shared::json::parse::{EACH, Path, parse};
 use serde_json::{Map, Value};
@@ -17,6 +17,7 @@ use super::{
     write::{self, AttemptResult, ObjectUpdate},
 };
 use crate::{
+    admission_policy::enforcer::Review,
     kind::Kind,
     object::{encode, meta},
     request::query::WriteOptions,
@@ -81,6 +82,9 @@ pub(super) async fn change(
 ) -> Option<Result<ObjectResponse, StatusError>> {
     let current = server.store().get(&request.key(&request.name))?;
     if options.dry_run || (request.is_external && current.json.len() > MAX_BYTES) {
+        return None;
+    }
+    if Review::of(server, request, "UPDATE", &request.name).is_some() {
         return None;
     }
     let mut verbatim = [&[OWNED_FIELDS], skipped.paths].concat();

@@ -33,6 +33,7 @@ use jiff::Timestamp;
 
 pub(crate) use crate::render::response::{ObjectResponse, Payload};
 use crate::{
+    audit::Annotations,
     auth::{Attributes, UserInfo},
     kind::{Kind, KindScope, RequestContext},
     status::StatusError,
@@ -55,6 +56,8 @@ pub(crate) struct ResourceRequest {
     pub is_external: bool,
     /// The leadership term that fences the write, if it is made by the leader's controllers.
     pub leader: Option<Fence>,
+    /// Where admission leaves annotations, if the request is audited.
+    pub audit_annotations: Option<Annotations>,
 }
 
 impl ResourceRequest {

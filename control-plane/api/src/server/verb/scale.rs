@@ -121,6 +121,14 @@ pub(crate) fn replicas_pointer(kind: &Kind) -> Option<&'static str> {
     ScalePaths::of(kind).ok().map(|paths| paths.spec_replicas)
 }
 
+/// Returns the Scale of an object, as a write to it sees it. It is null for a kind that has none.
+pub(super) fn of(object: &Value, kind: &Kind) -> Value {
+    let paths = ScalePaths::of(kind).ok();
+    paths
+        .and_then(|paths| to_scale(object, paths, true))
+        .unwrap_or_default()
+}
+
 /// Returns the Scale of an object, or `None` for a custom resource whose replicas are not set.
 fn to_scale(object: &Value, paths: ScalePaths, builtin: bool) -> Option<Value> {
     let replicas = object.pointer(paths.spec_replicas).and_then(Value::as_i64);

@@ -340,6 +340,7 @@ pub(super) fn prepare(
         ));
     }
     meta::drop_empty(new);
+    warnings.extend(write::review(server, request, options, new, Some(old))?);
     Ok(warnings)
 }
 

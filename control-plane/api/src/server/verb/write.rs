@@ -7,8 +7,9 @@ use evenkeel_store::{Change, CommitError, Key, Object, Precondition, Revision, W
 use http::StatusCode;
 use serde_json::{Value, json};
 
-use super::{ObjectResponse, Payload, ResourceRequest, read};
+use super::{ObjectResponse, Payload, ResourceRequest, read, scale};
 use crate::{
+    admission_policy::enforcer::Review,
     authorship::{self, Sent},
     builtin,
     builtin::TypeMismatch,
@@ -276,6 +277,30 @@ pub(crate) fn admit(
         admission.admit(&request.user, &attributes, old, new.as_deref_mut())?;
     }
     Ok(())
+}
+
+/// Runs the admission policies on a valid object, and returns their warnings. `old` is `None` for a create.
+pub(crate) fn review(
+    server: &Server,
+    request: &ResourceRequest,
+    options: &WriteOptions,
+    new: &Value,
+    old: Option<&Value>,
+) -> Result<Vec<String>, StatusError> {
+    let operation = if old.is_some() { "UPDATE" } else { "CREATE" };
+    let Some(review) = Review::of(server, request, operation, meta::name(new)) else {
+        return Ok(Vec::new());
+    };
+    let mut sent_options = json!({"fieldManager": options.field_manager});
+    if options.dry_run {
+        sent_options["dryRun"] = json!(["All"]);
+    }
+    let old = old.unwrap_or(&Value::Null);
+    if request.subresource.as_deref() == Some("scale") {
+        let [new, old] = [new, old].map(|object| scale::of(object, &request.kind));
+        return review.run(&new, &old, &sent_options);
+    }
+    review.run(new, old, &sent_options)
 }
 
 /// Returns the warnings of the kind and of the admission chain about an object that is written.

@@ -94,6 +94,15 @@ const OVERLOADS: &[Overload] = &[
     ("sum", "l", "", 'e'),
     ("min", "l", "", 'e'),
     ("max", "l", "", 'e'),
+    ("first", "l", "", 'a'),
+    ("last", "l", "", 'a'),
+    ("distinct", "l", "", 'l'),
+    ("flatten", "l", "", 'l'),
+    ("flatten", "l", "i", 'l'),
+    ("reverse", "l", "", 'l'),
+    ("slice", "l", "ii", 'l'),
+    ("sort", "l", "", 'l'),
+    ("lists.range", "", "i", 'l'),
     ("sets.contains", "", "ll", 'b'),
     ("sets.intersects", "", "ll", 'b'),
     ("sets.equivalent", "", "ll", 'b'),
@@ -166,14 +175,30 @@ const OVERLOADS: &[Overload] = &[
     ("validate", "n", "s", 'a'),
     ("optional.of", "", "a", 'O'),
     ("optional.none", "", "", 'o'),
+    ("optional.ofNonZeroValue", "", "a", 'O'),
     ("hasValue", "o", "", 'b'),
     ("value", "o", "", 'E'),
     ("or", "o", "o", 'o'),
     ("orValue", "o", "a", 'E'),
+    // The steps of an admission policy's `authorizer`.
+    ("path", "m", "s", 'm'),
+    ("group", "m", "s", 'm'),
+    ("resource", "m", "s", 'm'),
+    ("subresource", "m", "s", 'm'),
+    ("namespace", "m", "s", 'm'),
+    ("name", "m", "s", 'm'),
+    ("fieldSelector", "m", "s", 'm'),
+    ("labelSelector", "m", "s", 'm'),
+    ("check", "m", "s", 'm'),
+    ("serviceAccount", "m", "ss", 'm'),
+    ("allowed", "m", "", 'b'),
+    ("reason", "m", "", 's'),
+    ("errored", "m", "", 'b'),
+    ("error", "m", "", 's'),
 ];
 
 /// The namespaces of qualified function names, such as `sets` in `sets.contains`.
-pub(super) const NAMESPACES: [&str; 5] = ["sets", "strings", "ip", "format", "optional"];
+pub(super) const NAMESPACES: [&str; 6] = ["sets", "lists", "strings", "ip", "format", "optional"];
 
 /// Returns the result type of a call, `None` if no overload matches, or `Err` if the function does not exist.
 pub(super) fn result_type<'p>(

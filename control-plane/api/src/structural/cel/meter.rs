@@ -14,13 +14,22 @@ use kube_cel::cel::{
 
 use super::{
     cost,
-    expand::{ACCUMULATOR, children_mut, literal, make_call},
+    expand::{ACCUMULATOR, KEYS, children_mut, literal, make_call},
+    functions::NAMESPACES,
 };
 
 /// The internal function that charges for the size of its argument and returns it.
 const SIZE: &str = "@size";
 /// The internal function that charges its second argument for a loop iteration and returns the first.
 const ITERATION: &str = "@round";
+
+/// The internal function that charges for one pass over its argument and returns it.
+const READ: &str = "@read";
+
+/// How many times cheaper it is to read a value than to build it.
+const READS_PER_UNIT: u64 = 10;
+/// The cost of compiling a regular expression, which happens at each call.
+const PATTERN_COST: u64 = 50;
 
 /// The number of string bytes that cost as much as one element.
 const BYTES_PER_UNIT: usize = 4;
@@ -76,6 +85,35 @@ fn charge_for_size(part: &mut IdedExpr) {
     }
 }
 
+/// Makes each comparison and function pay for the size of its operands. It is for expressions whose cost no schema bounds.
+pub(super) fn charge_for_reads(expr: &mut IdedExpr) {
+    children_mut(expr, &mut charge_for_reads);
+    let Expr::Call(call) = &mut expr.expr else {
+        return;
+    };
+    let name = call.func_name.as_str();
+    let is_function = name.starts_with(|first: char| first.is_ascii_alphabetic());
+    if !is_function && !matches!(name, "_==_" | "_!=_" | "@in" | KEYS) {
+        return;
+    }
+    let mut fixed_price = 0;
+    if matches!(name, "matches" | "find" | "findAll") {
+        fixed_price = PATTERN_COST;
+    }
+    let target = call.target.as_deref_mut();
+    for operand in target.into_iter().chain(&mut call.args) {
+        let is_free = match &operand.expr {
+            Expr::Ident(name) => NAMESPACES.contains(&name.as_str()),
+            Expr::Literal(_) => fixed_price == 0,
+            _ => false,
+        };
+        if !is_free {
+            let price = literal(LiteralValue::UInt(std::mem::take(&mut fixed_price).into()));
+            *operand = make_call(READ, vec![std::mem::take(operand), price]);
+        }
+    }
+}
+
 /// Returns the original expression, if this one is a call that [`instrument`] wrapped around it.
 pub(super) fn unwrap_charge(expr: &IdedExpr) -> Option<&IdedExpr> {
     match &expr.expr {
@@ -86,17 +124,24 @@ pub(super) fn unwrap_charge(expr: &IdedExpr) -> Option<&IdedExpr> {
     }
 }
 
-/// Registers the charging functions, and metered versions of `replace` and `join`, whose output can be quadratic in their input.
+/// Registers the charging functions, and metered versions of the functions whose output can be far larger than their input.
 pub(super) fn register(context: &mut Context<'_>) {
     context.add_function(SIZE, |value: Value| charge(size(&value)).map(|()| value));
     context.add_function(ITERATION, |value: Value, price: u64| {
         charge(price).map(|()| value)
     });
+    context.add_function(READ, |value: Value, price: u64| {
+        charge(price + size(&value) / READS_PER_UNIT).map(|()| value)
+    });
+    context.add_function("lists.range", |count: i64| {
+        charge(count.unsigned_abs())?;
+        Ok::<_, ExecutionError>(Value::from((0..count).map(Value::Int).collect::<Vec<_>>()))
+    });
     context.add_function("replace", replace);
     context.add_function("join", join);
 }
 
-fn charge(price: u64) -> Result<(), ExecutionError> {
+pub(super) fn charge(price: u64) -> Result<(), ExecutionError> {
     let remaining = LEFT
         .get()
         .and_then(|remaining| remaining.checked_sub(price));

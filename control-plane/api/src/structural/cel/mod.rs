@@ -11,7 +11,9 @@
 //! - [`value`]: converts JSON to CEL values
 //! - [`run`]: evaluates all rules of a schema on an object
 //! - [`standalone`]: expressions without a schema
+//! - [`session`]: the expressions of admission policies, with their [`authorizer`]
 
+mod authorizer;
 mod check;
 pub(crate) mod compile;
 mod cost;
@@ -22,6 +24,7 @@ mod meter;
 mod position;
 mod precheck;
 pub(crate) mod run;
+pub(crate) mod session;
 pub(crate) mod standalone;
 mod types;
 mod value;

@@ -211,7 +211,7 @@ impl RuleEvaluator {
 }
 
 /// Returns cel-go's message for an evaluation error.
-fn error_message(error: &ExecutionError) -> String {
+pub(super) fn error_message(error: &ExecutionError) -> String {
     match error {
         ExecutionError::NoSuchKey(key) => format!("no such key: {key}"),
         ExecutionError::IndexOutOfBounds(Value::Int(index)) => {

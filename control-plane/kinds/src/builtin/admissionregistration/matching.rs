@@ -140,7 +140,7 @@ pub(super) fn constraints(
     }
 }
 
-/// Validates `matchConditions`. Their CEL expressions are left for the member clusters to compile.
+/// Validates `matchConditions`. It compiles no expression.
 pub(super) fn conditions(conditions: &Value, at: FieldPath<'_>, errors: &mut FieldErrors) {
     const MAX_CONDITIONS: usize = 64;
     let count = list(conditions).len();

@@ -1,5 +1,5 @@
-//! `admissionregistration.k8s.io/v1`: webhook configurations and admission policies, as resource templates. They take effect
-//! only in member clusters; the control plane calls no webhook and evaluates no policy.
+//! `admissionregistration.k8s.io/v1`: webhook configurations and admission policies. The control plane enforces the validating
+//! policies. The others are only templates for members.
 
 mod client;
 mod matching;
@@ -309,7 +309,12 @@ impl Strategy for Policy {
         } else {
             policy::validations(object, at, &mut errors);
         }
-        errors.into_vec()
+        let mut errors = errors.into_vec();
+        // A mutating policy is compiled only by the members, which run it.
+        if !is_mutating {
+            errors.extend(evenkeel_api::admission_policy::compile_errors(object));
+        }
+        errors
     }
 
     fn check_part(&self, _: &str, new: &Value, _: &Value, errors: &mut Vec<FieldError>) {

@@ -1,4 +1,4 @@
-//! Validates admission policies and their bindings. CEL expressions are not compiled.
+//! Validates admission policies and their bindings.
 
 use std::collections::BTreeSet;
 
