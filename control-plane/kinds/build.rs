@@ -58,9 +58,10 @@ fn generator() -> SchemaGenerator {
         api::discovery::v1: EndpointSlice;
         api::events::v1: Event;
         api::coordination::v1: Lease;
-        api::certificates::v1: CertificateSigningRequest;
+        api::certificates::v1: CertificateSigningRequest ClusterTrustBundle PodCertificateRequest;
         api::node::v1: RuntimeClass;
-        api::resource::v1: DeviceClass ResourceClaim ResourceClaimTemplate ResourceSlice;
+        api::resource::v1: DeviceClass DeviceTaintRule ResourceClaim ResourceClaimTemplate ResourceSlice;
+        api::storagemigration::v1: StorageVersionMigration;
         api::flowcontrol::v1: FlowSchema PriorityLevelConfiguration;
         api::admissionregistration::v1: ValidatingWebhookConfiguration MutatingWebhookConfiguration
             ValidatingAdmissionPolicy ValidatingAdmissionPolicyBinding MutatingAdmissionPolicy

@@ -1,6 +1,10 @@
 //! The `spec.capacity` of a ClusterTopology: what is free on a member's nodes and in its ResourceQuotas.
 
+use std::collections::BTreeMap;
+
 use k8s_openapi::api::core::v1::Taint;
+use serde::Deserialize as _;
+use serde_json::Value;
 
 use crate::{
     cluster::ResourceList, field::FieldError, quantity::Quantity, validate::capacity::MAX_NODES,
@@ -24,6 +28,10 @@ pub const MAX_OCCUPANCIES: usize = 10_000;
 pub const MAX_POOLS: usize = 256;
 /// The most ResourceQuotas.
 pub const MAX_QUOTAS: usize = 500;
+/// The most namespaces in all `containerDefaults` together.
+pub const MAX_DEFAULTED_NAMESPACES: usize = 5000;
+/// The most RuntimeClasses.
+pub const MAX_OVERHEADS: usize = 100;
 /// The most bytes in all `labels` and `unknownLabels` together.
 pub const MAX_LABEL_BYTES: usize = 16 << 10;
 
@@ -45,6 +53,10 @@ wire! {
         pub pools: Vec<NodePool>,
         /// The ResourceQuotas that limit pods.
         pub quotas: Vec<QuotaReport>,
+        /// What the LimitRanges give to containers that set no requests or limits.
+        pub container_defaults: Vec<ContainerDefaults>,
+        /// What each RuntimeClass adds to its pods, by the name of the class.
+        pub overheads: BTreeMap<String, ResourceList>,
         /// The pods that preemption can remove. They are reported only for a control plane with `--preemption`.
         pub occupants: Vec<Occupant>,
     }
@@ -73,6 +85,16 @@ wire! {
         pub scopes: Vec<QuotaScope>,
     }
 
+    /// The defaults that some namespaces have in common.
+    pub struct ContainerDefaults {
+        /// The names of the namespaces.
+        pub namespaces: Vec<String>,
+        /// The requests of a container that has neither a request nor a limit for the resource.
+        pub requests: ResourceList,
+        /// The limits of a container that has none for the resource.
+        pub limits: ResourceList,
+    }
+
     /// One entry of a ResourceQuota's `scopes` or `scopeSelector`.
     pub struct QuotaScope {
         /// The name of the scope, such as `PriorityClass`.
@@ -89,6 +111,22 @@ wire! {
         pub work: String,
         /// For each node: the index of its row among those of all pools, and what the pods request there.
         pub nodes: Vec<Vec<i64>>,
+    }
+}
+
+impl ContainerDefaults {
+    /// Takes in the `spec` of a LimitRange. Kubernetes does not say which of several applies, so the largest amount counts.
+    pub fn add_limit_range(&mut self, spec: &Value) {
+        let items = spec["limits"].as_array().into_iter().flatten();
+        for item in items.filter(|item| item["type"] == "Container") {
+            let amounts = |field: &str| ResourceList::deserialize(&item[field]).unwrap_or_default();
+            crate::requests::raise(&mut self.requests, &amounts("defaultRequest"));
+            crate::requests::raise(&mut self.limits, &amounts("default"));
+        }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.requests.is_empty() && self.limits.is_empty()
     }
 }
 
@@ -151,6 +189,10 @@ pub fn validate(report: &CapacityReport) -> Vec<FieldError> {
     let labels = (report.pools.iter().flat_map(|pool| &pool.labels))
         .chain(&report.labels)
         .chain(&report.unknown_labels);
+    let defaulted = report
+        .container_defaults
+        .iter()
+        .flat_map(|defaults| &defaults.namespaces);
     let sizes = [
         ("resources", report.resources.len(), MAX_RESOURCES),
         ("labels", labels.map(String::len).sum(), MAX_LABEL_BYTES),
@@ -161,6 +203,17 @@ pub fn validate(report: &CapacityReport) -> Vec<FieldError> {
             MAX_SHARED_ROWS + MAX_OCCUPIED_NODES,
         ),
         ("quotas", report.quotas.len(), MAX_QUOTAS),
+        (
+            "containerDefaults",
+            report.container_defaults.len(),
+            MAX_DEFAULTED_NAMESPACES,
+        ),
+        (
+            "containerDefaults[*].namespaces",
+            defaulted.count(),
+            MAX_DEFAULTED_NAMESPACES,
+        ),
+        ("overheads", report.overheads.len(), MAX_OVERHEADS),
         ("occupants", report.occupants.len(), MAX_OCCUPANCIES),
         ("occupants[*].nodes", occupancies().count(), MAX_OCCUPANCIES),
     ];

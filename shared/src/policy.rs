@@ -243,3 +243,14 @@ wire! {
         pub value: String,
     }
 }
+
+impl PropagationSpec {
+    /// Returns whether the policy suspends dispatching to a cluster.
+    pub fn suspends(&self, cluster: &str) -> bool {
+        self.suspension.as_ref().is_some_and(|suspension| {
+            let listed = suspension.dispatching_on_clusters.iter();
+            let mut names = listed.flat_map(|clusters| &clusters.cluster_names);
+            suspension.dispatching == Some(true) || names.any(|name| name == cluster)
+        })
+    }
+}

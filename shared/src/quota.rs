@@ -49,7 +49,7 @@ wire! {
     }
 }
 
-/// Returns the name under which pods request a quota's resource, or `None` if the scheduler cannot count it, such as
+/// Returns the name under which pods request a quota's resource, or `None` if they do not, as for
 /// `limits.cpu` or `count/secrets`.
 pub fn requested_resource(name: &str) -> Option<&str> {
     let name = match name {
@@ -64,3 +64,14 @@ pub fn requested_resource(name: &str) -> Option<&str> {
         || name.starts_with("hugepages-");
     (is_native || is_extended).then_some(name)
 }
+
+/// Returns the name under which a FederatedResourceQuota's resource is counted, or `None` if it is not.
+pub fn counted_resource(name: &str) -> Option<&str> {
+    match name.strip_prefix(LIMITS_PREFIX) {
+        Some(limited) => requested_resource(limited).and(Some(name)),
+        None => requested_resource(name),
+    }
+}
+
+/// Precedes the name of a resource in a quota on the limits of pods.
+pub const LIMITS_PREFIX: &str = "limits.";

@@ -13,7 +13,7 @@ fn add(sum: &mut ResourceList, more: &ResourceList) {
     }
 }
 
-fn raise<'a>(
+pub(crate) fn raise<'a>(
     peak: &mut ResourceList,
     other: impl IntoIterator<Item = (&'a String, &'a crate::quantity::Quantity)>,
 ) {

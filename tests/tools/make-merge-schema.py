@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Adds kinds to merge-schema.json.gz, from OpenAPI v3 documents of the reference server (`/openapi/v3/apis/GROUP/VERSION`).
+"""Adds kinds, and the new fields of known types, to merge-schema.json.gz, from OpenAPI v3 documents of the reference server (`/openapi/v3/apis/GROUP/VERSION`).
 
     make-merge-schema.py DOCUMENT… -- KIND… > merge-schema.json.gz.new
 
@@ -58,6 +58,11 @@ def main():
                 version = "/".join(filter(None, [of["group"], of["version"]]))
                 known["roots"].setdefault("%s %s" % (version, of["kind"]), name)
                 todo.append(name)
+    for name, definition in known["definitions"].items():
+        for field, node in schemas.get(name, {}).get("properties", {}).items():
+            if "fields" in definition and field not in definition["fields"]:
+                definition["fields"][field] = convert(node)
+                todo += references(definition["fields"][field])
     while todo:
         name = todo.pop()
         if name not in known["definitions"]:

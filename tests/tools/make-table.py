@@ -4,7 +4,7 @@
     make-table.py API_CHECKOUT APIMACHINERY_CHECKOUT [REVISION] > control-plane/api/src/messages.txt
 
 The checkouts are those of k8s.io/api and k8s.io/apimachinery, work trees or bare; REVISION is a branch of theirs,
-`release-1.36`. The folders `apiregistration` of k8s.io/kube-aggregator and `apiextensions` of
+`release-1.37`. The folders `apiregistration` of k8s.io/kube-aggregator and `apiextensions` of
 k8s.io/apiextensions-apiserver stand among those of the first.
 """
 import re
@@ -25,9 +25,10 @@ scheduling/v1: PriorityClass
 discovery/v1: EndpointSlice
 events/v1: Event
 coordination/v1: Lease
-certificates/v1: CertificateSigningRequest
+certificates/v1: CertificateSigningRequest ClusterTrustBundle PodCertificateRequest
 node/v1: RuntimeClass
-resource/v1: DeviceClass ResourceClaim ResourceClaimTemplate ResourceSlice
+resource/v1: DeviceClass ResourceClaim ResourceClaimTemplate ResourceSlice DeviceTaintRule
+storagemigration/v1: StorageVersionMigration
 flowcontrol/v1: FlowSchema PriorityLevelConfiguration
 admissionregistration/v1: ValidatingWebhookConfiguration MutatingWebhookConfiguration ValidatingAdmissionPolicy
     ValidatingAdmissionPolicyBinding MutatingAdmissionPolicy MutatingAdmissionPolicyBinding
@@ -78,6 +79,8 @@ def package(name):
     if name not in packages:
         path = name.replace(".", "/")
         text = read(machinery, f"pkg/apis/{path}/types.go") if name == "meta.v1" else read(api, f"{path}/types.go")
+        if name == "meta.v1":
+            text += read(machinery, f"pkg/apis/{path}/group_version.go")
         if name == "apiextensions.v1":
             text += read(api, f"{path}/types_jsonschema.go")
         packages[name] = Package(name, text)

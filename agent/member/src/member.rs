@@ -19,7 +19,7 @@ use crate::{
     nodes::{self, BudgetSink, Inventory, KubeletSink},
     status::{
         cache::NodePodCache,
-        capacity::{CapacityInputs, QuotaSink},
+        capacity::{AdditionKind, AdditionSink, CapacityInputs, QuotaSink},
         items::PodItem,
         pod_locations::PodLocationIndex,
         report,
@@ -118,6 +118,14 @@ impl MemberRuntime {
             metrics.clone(),
             QuotaSink::new(Arc::clone(&capacity)),
         ));
+        for kind in [AdditionKind::LimitRange, AdditionKind::RuntimeClass] {
+            tasks.spawn(list_and_watch(
+                member.client().clone(),
+                watch_all(kind.path()),
+                metrics.clone(),
+                AdditionSink::new(Arc::clone(&capacity), kind),
+            ));
+        }
         tasks.spawn(run_discovery(member.clone(), sender, Arc::clone(&discover)));
         tasks.spawn(autoscaling::run(
             control.clone(),

@@ -26,17 +26,14 @@ pub enum Step {
     Delete(Value),
 }
 
-/// Returns the next writes for a workload and its existing records. A workload gets records once a policy has claimed it.
-pub fn plan(workload: &Value, mut records: Vec<Value>) -> Vec<Step> {
+/// Returns the next writes for a workload and its existing records. A workload gets records once it has a binding.
+pub fn plan(workload: &Value, is_bound: bool, mut records: Vec<Value>) -> Vec<Step> {
     let metadata = &workload["metadata"];
     records.retain(|record| {
         record["metadata"]["ownerReferences"][0]["uid"] == metadata["uid"]
             || is_adoptable(workload, record)
     });
-    let is_claimed = claim_marks::LABELS
-        .iter()
-        .any(|label| metadata["labels"][label].is_string());
-    if !metadata["deletionTimestamp"].is_null() || (!is_claimed && records.is_empty()) {
+    if !metadata["deletionTimestamp"].is_null() || (!is_bound && records.is_empty()) {
         return Vec::new();
     }
     if records.iter().any(|object| is_adoptable(workload, object)) {

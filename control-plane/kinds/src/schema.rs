@@ -7,7 +7,7 @@ use evenkeel_api::{
     schema::{Schemas, TypeRef},
 };
 
-/// The merge-relevant part of the OpenAPI document of Kubernetes 1.36: types, list types and keys, defaults.
+/// The merge-relevant part of the OpenAPI document of Kubernetes 1.37: types, list types and keys, defaults.
 static BYTES: &[u8] = include_bytes!("merge-schema.json.gz");
 
 /// Returns the schema of a kind, or `None` if the document lacks it.

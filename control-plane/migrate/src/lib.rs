@@ -10,10 +10,12 @@
 
 mod access;
 mod bindings;
+mod claim_marks;
 mod hosted;
 mod memory;
 mod objects;
 mod quotas;
+mod restrictions;
 mod rollouts;
 #[cfg(test)]
 mod tests;
@@ -119,6 +121,8 @@ async fn convert(
         bindings::convert(&objects, &digest_key).await?;
         rollouts::convert(&objects).await?;
         quotas::convert(&objects).await?;
+        restrictions::convert(&objects).await?;
+        claim_marks::convert(&objects).await?;
         hosted::convert(&objects).await?;
         traffic::convert(&objects).await?;
         memory::convert(&objects).await?;

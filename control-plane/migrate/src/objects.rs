@@ -12,12 +12,13 @@ use serde_json::Value;
 use crate::MigrationError;
 
 /// The number of writes at a time, which share the store's commits.
-const CONCURRENT_WRITES: usize = 32;
+pub(crate) const CONCURRENT_WRITES: usize = 32;
 
 pub(crate) struct Objects<'a> {
     store: &'a Store,
     fence: Option<&'a Fence>,
-    kinds: HashMap<Resource, Kind>,
+    /// The versions of each resource.
+    kinds: HashMap<Resource, Vec<Kind>>,
 }
 
 pub(crate) fn decode(object: &Object) -> Value {
@@ -48,16 +49,48 @@ pub(crate) fn annotation<'a>(object: &'a Value, key: &str) -> Option<&'a str> {
     object["metadata"]["annotations"][key].as_str()
 }
 
+/// Returns the versions of a CRD, as far as encoding needs them. Their names are leaked, once in the life of a store.
+fn custom_kinds(crd: &Value) -> Vec<Kind> {
+    let leak =
+        |name: &Value| -> &'static str { name.as_str().unwrap_or_default().to_owned().leak() };
+    let spec = &crd["spec"];
+    let names = &spec["names"];
+    items(&spec["versions"])
+        .map(|version| {
+            Kind::new(
+                leak(&spec["group"]),
+                leak(&version["name"]),
+                leak(&names["kind"]),
+                leak(&names["plural"]),
+                "",
+            )
+        })
+        .collect()
+}
+
 impl<'a> Objects<'a> {
     pub(crate) fn new(store: &'a Store, fence: Option<&'a Fence>) -> Self {
-        let kinds = evenkeel_kinds::kubernetes()
-            .into_iter()
-            .chain(evenkeel_kinds::fleet());
-        Self {
+        let mut objects = Self {
             store,
             fence,
-            kinds: kinds.map(|kind| (kind.resource(), kind)).collect(),
+            kinds: HashMap::new(),
+        };
+        let mut kinds = evenkeel_kinds::kubernetes();
+        kinds.extend(evenkeel_kinds::fleet());
+        let crds = Resource::new("apiextensions.k8s.io", "customresourcedefinitions");
+        for crd in objects.list(&Scope::all(crds)) {
+            kinds.extend(custom_kinds(&decode(&crd.object())));
         }
+        for kind in kinds {
+            objects.kinds.entry(kind.resource()).or_default().push(kind);
+        }
+        objects
+    }
+
+    pub(crate) fn resource_of(&self, group: &str, kind: &str) -> Option<Resource> {
+        let mut all = self.kinds.values().flatten();
+        let found = all.find(|known| known.group == group && known.kind == kind)?;
+        Some(found.resource())
     }
 
     pub(crate) fn get(&self, key: &Key) -> Option<Arc<Object>> {
@@ -114,7 +147,11 @@ impl<'a> Objects<'a> {
         mut object: Value,
     ) -> Result<(), MigrationError> {
         take(&mut object, "/metadata", "resourceVersion");
-        let body = evenkeel_api::encode(&object, &self.kinds[&key.resource]);
+        let versions = &self.kinds[&key.resource];
+        let own = versions
+            .iter()
+            .find(|kind| object["apiVersion"] == kind.api_version());
+        let body = evenkeel_api::encode(&object, own.unwrap_or(&versions[0]));
         self.write(key, precondition, Change::Put(body)).await
     }
 

@@ -456,3 +456,34 @@ async fn only_the_names_that_a_store_has_published_get_its_mark() {
         "production"
     );
 }
+
+#[tokio::test]
+async fn a_restriction_keeps_the_pod_security_that_it_had() {
+    let restrictions = ("policy.evenkeel.io", "placementrestrictions");
+    for (spec, level) in [
+        (json!({}), "privileged"),
+        (json!({"podSecurity": "baseline"}), "baseline"),
+    ] {
+        let object = converted(&[(
+            restrictions,
+            json!({"metadata": {"name": "shop"}, "spec": spec}),
+        )])
+        .await;
+        assert_eq!(object["spec"]["podSecurity"], level);
+    }
+}
+
+#[tokio::test]
+async fn a_template_loses_its_claim_marks_and_nothing_else() {
+    let template = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {
+        "namespace": "shop", "name": "web",
+        "labels": {"propagationpolicy.karmada.io/permanent-id": "1", "app": "web"},
+        "annotations": {"propagationpolicy.karmada.io/name": "p", "propagationpolicy.karmada.io/namespace": "shop"},
+    }});
+    let resource =
+        json!({"apiVersion": "v1", "kind": "ConfigMap", "namespace": "shop", "name": "web"});
+    let claim = binding("web-configmap", &json!({}), &json!({"resource": resource}));
+    let object = converted(&[(("", "configmaps"), template), claim]).await;
+    assert_eq!(object["metadata"]["labels"], json!({"app": "web"}));
+    assert_eq!(object["metadata"]["annotations"], Value::Null);
+}

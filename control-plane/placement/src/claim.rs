@@ -69,6 +69,9 @@ pub fn is_template_kind(group: &str, kind: &str) -> bool {
     if group == "multicluster.x-k8s.io" {
         return !INVENTORY_KINDS.contains(&kind);
     }
+    if (group, kind) == ("certificates.k8s.io", "ClusterTrustBundle") {
+        return true;
+    }
     !CONTROL_PLANE_GROUPS.contains(&group) && !group.ends_with(".evenkeel.io")
 }
 
@@ -87,12 +90,12 @@ pub fn selects_kind(selector: &ResourceSelector, kind_group: &str, kind: &str) -
 }
 
 /// Returns whether an object serves the control plane or its clients, so that no wildcard selects it: Helm's release records,
-/// the default RBAC objects, and what each cluster creates in every namespace by itself.
+/// the default RBAC objects, and the CA that each cluster publishes in every namespace.
 fn belongs_to_control_plane(template: Template<'_>) -> bool {
     let has_label =
         |key: &str, value: &str| template.labels.get(key).is_some_and(|found| found == value);
     match (group(template.api_version), template.kind, template.name) {
-        ("", "ServiceAccount", "default") | ("", "ConfigMap", "kube-root-ca.crt") => true,
+        ("", "ConfigMap", "kube-root-ca.crt") => true,
         ("", "Secret" | "ConfigMap", name) if name.starts_with("sh.helm.release.") => true,
         _ => {
             has_label("kubernetes.io/bootstrapping", "rbac-defaults")

@@ -18,7 +18,7 @@ use crate::{
         need::Reports,
         preemption::{self, Nomination, Owner, needs_victims},
     },
-    report::{self, Progress, placements, template::mark_template},
+    report::{self, Progress, placements},
     revise::{Revision, rollout},
 };
 
@@ -144,7 +144,6 @@ fn plan_placed(facts: Facts<'_>, placed: &Placed) -> Plan {
         plan.evictions
             .retain(|event| event.transition != Transition::Held);
         placements::record(&mut binding, stored, &plan.evictions, now);
-        let marks = mark_template(facts.object, &binding);
         plan.steps.push(if stored.is_some() {
             step(
                 Action::UpdateBinding(binding),
@@ -156,7 +155,6 @@ fn plan_placed(facts: Facts<'_>, placed: &Placed) -> Plan {
                 "a policy claims the template, or a workload depends on it",
             )
         });
-        plan.steps.extend(marks);
         return if stored.is_some() {
             plan
         } else {

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use evenkeel_placement::decision::{Decision, FilterCounts, reason};
-use evenkeel_render::{claim_marks, template::TemplateInfo};
+use evenkeel_render::template::TemplateInfo;
 use evenkeel_shared::{
     condition,
     delivery::IN_SYNC,
@@ -57,7 +57,6 @@ pub fn binding_after<'a>(snapshot: &'a Snapshot<'_>, plan: &'a Plan) -> Option<&
         && !job::is_job(template)
         && !paused::is_paused(template)
         && !volumes::may_delete_claims(template, &snapshot.overrides)
-        && claim_marks::patch(template, binding).is_none()
         && ignores_progress(binding)
         && is_untroubled(binding)
         && clusters == binding::targets(&binding.spec)

@@ -84,6 +84,8 @@ pub enum Wait {
     LostOverride(String),
     /// The object is a credential of the control plane, which no policy names and no workload needs.
     Credential,
+    /// The role binding would gain a user or a group, and no policy names its kind.
+    People,
     /// The cluster has a part of the Job, and can take no other.
     JobPart,
     PausedDeployment,

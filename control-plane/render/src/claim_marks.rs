@@ -1,10 +1,10 @@
-//! Karmada's claim marks: the label and the annotations that name the policy of a binding and of its template.
+//! Karmada's claim marks: the label and the annotations that name the policy of a binding.
 //!
-//! The binding's marks are the record of the claim. The template's follow them, for people and scripts, and are no edit of the
-//! template: they reach no member and activate no `Lazy` policy.
+//! Karmada puts them on the template too, where tools such as OpenTofu take them for drift. We do not, and those that a manifest
+//! brings along reach no member and activate no `Lazy` policy.
 
-use evenkeel_shared::{binding::ResourceBinding, well_known};
-use serde_json::{Value, json};
+use evenkeel_shared::well_known;
+use serde_json::Value;
 
 pub const LABELS: [&str; 2] = [
     well_known::POLICY_ID_LABEL,
@@ -34,29 +34,4 @@ pub fn remove(metadata: &mut Value) {
             metadata.remove(field);
         }
     }
-}
-
-/// Returns the merge patch that gives a template the marks of its binding, or `None` if it has them.
-pub fn patch(template: &Value, binding: &ResourceBinding) -> Option<Value> {
-    let current = &template["metadata"];
-    let mut patch = Value::Null;
-    for ((field, keys), desired) in marks()
-        .into_iter()
-        .zip([&binding.metadata.labels, &binding.metadata.annotations])
-    {
-        for key in keys {
-            let desired = desired
-                .as_ref()
-                .and_then(|map| map.get(*key))
-                .map(String::as_str);
-            if current[field][key].as_str() != desired {
-                patch[field][key] = json!(desired);
-            }
-        }
-    }
-    patch.as_object_mut()?.insert(
-        "resourceVersion".to_owned(),
-        current["resourceVersion"].clone(),
-    );
-    Some(json!({"metadata": patch}))
 }

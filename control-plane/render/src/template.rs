@@ -24,6 +24,8 @@ pub struct TemplateInfo {
     pub resource_version: String,
     pub labels: BTreeMap<String, String>,
     pub terminating: bool,
+    /// Whether it is a role binding for a user or a group.
+    pub binds_people: bool,
     /// The desired replicas, or `None` for a kind without replicas.
     pub replicas: Option<i32>,
     /// The requests and node constraints of one replica.
@@ -34,6 +36,19 @@ pub struct TemplateInfo {
     pub components: Vec<Component>,
     /// The failure of a script. The workload then stays as and where it is.
     pub error: Option<ScriptError>,
+}
+
+/// Returns the subjects of a RoleBinding that are no service accounts.
+pub fn people(object: &Value) -> impl Iterator<Item = &Value> {
+    let mut subjects = &Value::Null;
+    if builtin::kind(object) == Some("RoleBinding") {
+        subjects = &object["subjects"];
+    }
+    subjects.as_array().into_iter().flatten().filter(|subject| {
+        let name = subject["name"].as_str().unwrap_or_default();
+        // Accounts have a user name too, and their groups start alike.
+        subject["kind"] != "ServiceAccount" && !name.starts_with("system:serviceaccount")
+    })
 }
 
 impl TemplateInfo {
@@ -85,8 +100,6 @@ impl TemplateInfo {
             .and_then(Value::as_object)
             .into_iter()
             .flatten()
-            // A selector on a claim mark would undo its own claim, over and over.
-            .filter(|(key, _)| !crate::claim_marks::LABELS.contains(&key.as_str()))
             .filter_map(|(key, value)| Some((key.clone(), value.as_str()?.to_owned())))
             .collect();
         Self {
@@ -102,6 +115,7 @@ impl TemplateInfo {
             resource_version: text("/metadata/resourceVersion"),
             labels,
             terminating: object.pointer("/metadata/deletionTimestamp").is_some(),
+            binds_people: people(object).next().is_some(),
             replicas: None,
             requirements: None,
             pod: None,

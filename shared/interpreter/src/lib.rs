@@ -17,6 +17,7 @@ mod conventions;
 pub mod drift;
 mod lua;
 mod member;
+pub mod pod_sets;
 pub mod script;
 mod template;
 

@@ -69,6 +69,10 @@ impl Interpreter {
         }
         let fields: &[&str] = match (builtin::kind(manifest), &self.scale) {
             (Some("Job"), _) => &["/spec/parallelism", "/spec/completions"],
+            (Some("CronJob"), _) => &[
+                "/spec/jobTemplate/spec/parallelism",
+                "/spec/jobTemplate/spec/completions",
+            ],
             (Some(_), _) => &["/spec/replicas"],
             (None, Some(scale)) => &[&scale.spec_replicas],
             (None, None) => &[],
@@ -79,7 +83,10 @@ impl Interpreter {
                 .then(|| format!("{field} is {:.100}", value.to_string()))
         });
         count.or_else(|| {
-            builtin::resources::pod_resources(&Self::pod_template(manifest)?["spec"]).unreadable
+            let mut templates = Self::pod_templates(manifest).into_iter();
+            templates.find_map(|template| {
+                builtin::resources::pod_resources(&template["spec"]).unreadable
+            })
         })
     }
 

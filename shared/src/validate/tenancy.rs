@@ -4,13 +4,24 @@ use std::collections::BTreeSet;
 
 use super::{affinity, capacity::non_negative, to_json};
 use crate::{
-    cluster::ResourceList, field::FieldError, quota::FederatedResourceQuotaSpec,
-    restriction::PlacementRestrictionSpec, selector::LabelSelector,
+    cluster::ResourceList,
+    field::FieldError,
+    quota::FederatedResourceQuotaSpec,
+    restriction::{POD_SECURITY_LEVELS, PlacementRestrictionSpec},
+    selector::LabelSelector,
 };
 
 /// Validates a PlacementRestriction. A malformed selector is an error, because it would restrict nothing or everything.
 pub fn placement_restriction(spec: &PlacementRestrictionSpec) -> Vec<FieldError> {
     let mut errors = Vec::new();
+    let level = spec.pod_security.as_str();
+    if !level.is_empty() && !POD_SECURITY_LEVELS.contains(&level) {
+        errors.push(FieldError::not_supported(
+            "spec.podSecurity",
+            &level.into(),
+            &POD_SECURITY_LEVELS,
+        ));
+    }
     let clusters = spec.cluster_affinity.as_ref();
     for (path, selector) in [
         ("spec.namespaceSelector", spec.namespace_selector.as_ref()),

@@ -36,7 +36,7 @@ fn version(number: usize) -> Value {
 async fn version_of(fleet: &Fleet, member: &Target) -> Result<Option<String>, String> {
     let workload = fleet.deployments(member).get_opt("web").await;
     let workload = workload.map_err(|error| error.to_string())?;
-    let template = workload.and_then(|workload| workload.spec?.template.metadata);
+    let template = workload.and_then(|workload| workload.spec.template.metadata);
     Ok(template.and_then(|metadata| metadata.annotations?.get("version").cloned()))
 }
 
@@ -231,7 +231,7 @@ async fn a_field_of_another_manager_is_reported_and_not_overwritten() {
     .await;
     throughout("it is not reverted", Duration::from_secs(2), async || {
         let workload = api.get("web").await.map_err(|error| error.to_string())?;
-        match workload.spec.and_then(|spec| spec.replicas) {
+        match workload.spec.replicas {
             Some(5) => Ok(()),
             now => Err(format!("{now:?} replicas")),
         }
@@ -261,10 +261,7 @@ async fn mutations_by_a_members_webhook_cause_no_update_loop() {
     let api = fleet.deployments(member);
     let images = async || {
         let workload = api.get("web").await.map_err(|error| error.to_string())?;
-        let containers = workload
-            .spec
-            .and_then(|spec| spec.template.spec)
-            .map(|pod| pod.containers);
+        let containers = workload.spec.template.spec.map(|pod| pod.containers);
         let mut images = containers
             .into_iter()
             .flatten()

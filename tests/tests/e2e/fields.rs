@@ -563,7 +563,7 @@ async fn an_override_policy_without_selectors_does_not_block_namespaces() {
         fixture.create_workload(name, 1, &json!({})).await;
         for at in [0, 2] {
             let workload = wait_for_deployment(&fixture.members[at], name, 1).await;
-            let min_ready_seconds = workload.spec.and_then(|spec| spec.min_ready_seconds);
+            let min_ready_seconds = workload.spec.min_ready_seconds;
             assert_eq!(min_ready_seconds, Some(1), "{name}");
         }
     }

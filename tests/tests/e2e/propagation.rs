@@ -86,7 +86,7 @@ pub async fn wait_for_deployment(target: &Target, name: &str, replicas: i32) -> 
         ARRIVES,
         async || {
             let found = api.get(name).await.map_err(|error| error.to_string())?;
-            match found.spec.as_ref().and_then(|spec| spec.replicas) {
+            match found.spec.replicas {
                 Some(now) if now == replicas => Ok(found),
                 now => Err(format!("spec.replicas is {now:?}")),
             }

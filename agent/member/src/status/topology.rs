@@ -75,7 +75,7 @@ impl TopologyReporter {
                     estimates.report(&census, (&snapshot.topology, &cells), &preemptible, now);
                 (snapshot, capacity)
             };
-            capacity.quotas = inputs.quotas();
+            inputs.add_to(&mut capacity);
             let TopologySnapshot { topology, mut pods } = snapshot;
             let is_current = written.as_ref().is_some_and(|(before, free, at)| {
                 at.elapsed() < RESYNC_PERIOD

@@ -239,6 +239,18 @@ impl TypeRef {
         structural::build(schema)
     }
 
+    /// Returns whether the type names the field at a path.
+    pub fn declares(&self, path: &[&str]) -> bool {
+        let mut current = self.ty();
+        for name in path {
+            match current.map() {
+                Some(map) if map.field(name).is_some() => current = current.child(map, name),
+                _ => return false,
+            }
+        }
+        true
+    }
+
     /// Returns whether this is the schema of a built-in Kubernetes kind.
     pub(crate) fn is_builtin(&self) -> bool {
         self.arena.builtin

@@ -38,7 +38,7 @@ impl VersionInfo {
     /// Returns the version information for the Evenkeel version `build`, such as `0.1.0`.
     pub fn of(build: &str) -> Self {
         Self {
-            git_version: format!("v1.36.0+evenkeel-{build}"),
+            git_version: format!("v1.37.0+evenkeel-{build}"),
             ..Self::default()
         }
     }
@@ -54,12 +54,12 @@ impl Default for VersionInfo {
         };
         Self {
             major: "1".into(),
-            minor: "36".into(),
+            minor: "37".into(),
             emulation_major: "1".into(),
-            emulation_minor: "36".into(),
+            emulation_minor: "37".into(),
             min_compatibility_major: "1".into(),
-            min_compatibility_minor: "35".into(),
-            git_version: "v1.36.0+evenkeel".into(),
+            min_compatibility_minor: "36".into(),
+            git_version: "v1.37.0+evenkeel".into(),
             git_commit: "unknown".into(),
             git_tree_state: "clean".into(),
             build_date: "unknown".into(),

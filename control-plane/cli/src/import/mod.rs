@@ -1,7 +1,9 @@
 //! The `import karmada` command. It only reads from Karmada, and never changes an object that exists here.
 //!
-//! `server` lists Karmada's objects, `plan` chooses, cleans and orders them, and this file creates them and reports.
+//! `server` lists Karmada's objects, `plan` chooses, cleans and orders them, `earlier` converts what only
+//! Karmada takes, and this file creates them and reports.
 
+mod earlier;
 mod plan;
 mod server;
 
@@ -13,6 +15,7 @@ use std::{
 };
 
 use clap::{Args, Subcommand};
+use evenkeel_interpreter::builtin::default_account;
 use evenkeel_member::client::RequestError;
 use futures::StreamExt as _;
 use serde_json::{Value, json};
@@ -57,6 +60,10 @@ pub enum ImportError {
     Server(String),
     #[error("the import is incomplete:\n{0}")]
     Incomplete(String),
+    #[error(
+        "nothing is imported, because these rules would stop protecting the fleet. Replace them in Karmada, and import again:\n  {0}"
+    )]
+    LostGuards(String),
 }
 
 /// The outcome of an import.
@@ -110,7 +117,11 @@ pub(crate) async fn run(
         notes,
         left_behind,
         unplaceable,
+        lost_guards,
     } = plan::plan(objects, &served);
+    if !lost_guards.is_empty() {
+        return Err(ImportError::LostGuards(lost_guards.join("\n  ")));
+    }
     let mut report = Report {
         notes,
         left_behind,
@@ -188,7 +199,9 @@ async fn create(target: &Server, item: &Item, dry_run: bool) -> Result<bool, Req
             .await
         {
             Ok(_) => break,
-            Err(failure) if failure.is_conflict() => return Ok(false),
+            Err(failure) if failure.is_conflict() => {
+                return fill_default_account(target, &path, &item.object).await;
+            }
             Err(failure) if attempts > 0 && (failure.is_passing() || failure.is_not_found()) => {
                 tokio::time::sleep(RETRY_DELAY).await;
             }
@@ -205,6 +218,19 @@ async fn create(target: &Server, item: &Item, dry_run: bool) -> Result<bool, Req
             )
             .await?;
     }
+    Ok(true)
+}
+
+/// Gives the account `default`, which has come with its namespace, what it has in Karmada. Returns false for any other object that exists.
+async fn fill_default_account(
+    target: &Server,
+    path: &str,
+    object: &Value,
+) -> Result<bool, RequestError> {
+    if !default_account::is(object) || !default_account::is_blank(&target.client.get(path).await?) {
+        return Ok(false);
+    }
+    target.client.merge::<_, Value>(path, object).await?;
     Ok(true)
 }
 

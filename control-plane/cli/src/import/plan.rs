@@ -5,16 +5,24 @@ use std::{
     fmt,
 };
 
-use evenkeel_interpreter::builtin;
-use evenkeel_planner::{objects::skipped::SkippedNamespaces, observe::imported};
-use evenkeel_render::{overrides::qualified_kind, template::group_of};
+use evenkeel_interpreter::builtin::{self, default_account};
+use evenkeel_kinds::uncalled_hooks;
+use evenkeel_planner::{
+    objects::skipped::{KUBE_SYSTEM, SkippedNamespaces},
+    observe::imported,
+};
+use evenkeel_render::{
+    overrides::qualified_kind,
+    template::{group_of, is_template_kind},
+};
 use evenkeel_shared::{job, well_known};
 use serde_json::{Value, json};
 
-use super::server::Resource;
+use super::{earlier, server::Resource};
 
 /// The order of creation. A binding precedes its template, so that no policy places the template anew, and whatever shapes a
 /// manifest precedes both. A quota comes after them, because it would hold back workloads that run already, and an autoscaler after its quota.
+/// The bindings of admission policies come last, because they would deny what is older than they are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Stage {
     Namespaces,
@@ -26,6 +34,7 @@ pub(super) enum Stage {
     Policies,
     Quotas,
     Autoscalers,
+    Admission,
 }
 
 /// The group, kind, namespace and name of an object.
@@ -56,6 +65,8 @@ pub(super) struct Plan {
     pub left_behind: Vec<String>,
     /// The templates whose binding cannot be imported.
     pub unplaceable: Vec<Identity>,
+    /// The webhooks that guard Karmada's own kinds. They would never be called, so nothing is imported.
+    pub lost_guards: Vec<String>,
 }
 
 fn text(value: &Value) -> &str {
@@ -111,13 +122,17 @@ pub(super) fn is_transient(resource: &Resource) -> bool {
 fn is_installation(object: &Value) -> bool {
     let metadata = &object["metadata"];
     let [group, kind, namespace, name] = identity(object, metadata);
-    let is_system = |namespace: &str| SkippedNamespaces::default().contains(namespace);
+    let is_system = |namespace: &str| {
+        namespace == KUBE_SYSTEM || SkippedNamespaces::default().contains(namespace)
+    };
     is_system(&namespace)
         || metadata["labels"][well_known::SYSTEM_LABEL] == "true"
         || metadata["labels"]["kubernetes.io/bootstrapping"] == "rbac-defaults"
         || match (group.as_str(), kind.as_str()) {
             ("", "Namespace") => name == "default" || is_system(&name),
-            ("", "ServiceAccount") => name == "default",
+            ("", "ServiceAccount") => {
+                default_account::is(object) && default_account::is_blank(object)
+            }
             ("", "ConfigMap") => name == "kube-root-ca.crt",
             ("", "Service" | "Endpoints") | ("discovery.k8s.io", _) => {
                 namespace == "default" && name == "kubernetes"
@@ -126,10 +141,19 @@ fn is_installation(object: &Value) -> bool {
                 name.ends_with(".karmada.io") || name.ends_with(".multicluster.x-k8s.io")
             }
             ("apiregistration.k8s.io" | "flowcontrol.apiserver.k8s.io", _) => true,
-            ("admissionregistration.k8s.io", _) => object["webhooks"][0]["name"]
-                .as_str()
-                .is_some_and(|name| name.ends_with(".karmada.io")),
-            ("rbac.authorization.k8s.io", _) => name.starts_with("system:"),
+            ("admissionregistration.k8s.io", _) => {
+                object["webhooks"].as_array().is_some_and(|hooks| {
+                    hooks
+                        .iter()
+                        .all(|hook| text(&hook["name"]).ends_with(".karmada.io"))
+                })
+            }
+            // Up to 1.11, and in Helm's installations, Karmada's own roles have no label.
+            ("rbac.authorization.k8s.io", _) => {
+                name.starts_with("system:")
+                    || name.starts_with("karmada:agent-")
+                    || name.ends_with("cluster-proxy-admin")
+            }
             ("scheduling.k8s.io", _) => name.starts_with("system-"),
             _ => false,
         }
@@ -146,6 +170,7 @@ fn stage(resource: &Resource) -> Stage {
         ("policy.karmada.io", "FederatedResourceQuota") => Stage::Quotas,
         ("policy.karmada.io", _) => Stage::Policies,
         ("autoscaling.karmada.io", _) => Stage::Autoscalers,
+        (_, "ValidatingAdmissionPolicyBinding") => Stage::Admission,
         _ => Stage::Templates,
     }
 }
@@ -409,6 +434,20 @@ pub(super) fn plan(mut objects: BTreeMap<Resource, Vec<Value>>, served: &[Resour
             if stage == Stage::Bindings && SkippedNamespaces::default().contains(&own[2]) {
                 plan.notes.push(format!("{}: its namespace is propagated only if --skipped-propagating-namespaces allows it.", describe(&object)));
             }
+            for error in uncalled_hooks::errors(&object) {
+                plan.lost_guards
+                    .push(format!("{}: {error}", describe(&object)));
+            }
+            if let Some(note) = earlier::convert(&mut object) {
+                plan.notes.push(format!("{} {note}.", describe(&object)));
+            }
+            if stage != Stage::Bindings && is_template_kind(&own[0], &own[1]) {
+                evenkeel_render::claim_marks::remove(&mut object["metadata"]);
+            }
+            let resource = Resource {
+                api_version: text(&object["apiVersion"]).to_owned(),
+                ..resource.clone()
+            };
             match stage {
                 Stage::Clusters => plan.adapt_cluster(&mut object),
                 Stage::Bindings => plan.adapt_binding(&mut object, &policies),
@@ -428,7 +467,7 @@ pub(super) fn plan(mut objects: BTreeMap<Resource, Vec<Value>>, served: &[Resour
             managed_fields.retain(|_| !matches!(stage, Stage::Clusters | Stage::Bindings));
             plan.items.push(Item {
                 stage,
-                resource: resource.clone(),
+                resource,
                 object,
                 managed_fields,
                 template,

@@ -4,7 +4,8 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use evenkeel_planner::objects::quota::usage_of_binding;
 use evenkeel_shared::{
-    binding::ResourceBinding, cluster::ResourceList, quota::FederatedResourceQuota,
+    binding::ResourceBinding, capacity::ContainerDefaults, cluster::ResourceList,
+    quota::FederatedResourceQuota,
 };
 use evenkeel_store::{ListQuery, Object, Resource, Scope, Store};
 
@@ -34,6 +35,17 @@ pub fn of_namespace(store: &Store, namespace: &str) -> Vec<FederatedResourceQuot
         .iter()
         .filter_map(|object| serde_json::from_slice(&object.json).ok())
         .collect()
+}
+
+/// Returns the defaults of the LimitRanges in a namespace.
+pub fn container_defaults(store: &Store, namespace: &str) -> ContainerDefaults {
+    let mut defaults = ContainerDefaults::default();
+    for object in list(store, Resource::new("", "limitranges"), namespace) {
+        let limit_range: serde_json::Value =
+            serde_json::from_slice(&object.json).unwrap_or_default();
+        defaults.add_limit_range(&limit_range["spec"]);
+    }
+    defaults
 }
 
 /// Returns the namespaces that have a quota.

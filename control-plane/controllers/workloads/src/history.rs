@@ -1,7 +1,7 @@
 //! Keeps the history of Deployments, `StatefulSet`s and `DaemonSet`s. [`evenkeel_explain::history`] plans the writes.
 
 use std::{
-    collections::{BTreeSet, HashMap},
+    collections::{BTreeSet, HashMap, HashSet},
     sync::Arc,
 };
 
@@ -14,10 +14,9 @@ use evenkeel_api::{
 };
 use evenkeel_control_plane_common::status_update::is_status_update;
 use evenkeel_explain::history::{self, Step};
-use evenkeel_render::claim_marks;
 use evenkeel_runtime::{ReconcileResult, Runtime, WorkQueue};
-use evenkeel_shared::rollout::HISTORY_LABEL;
-use evenkeel_store::{Event, EventKind, Key, Object};
+use evenkeel_shared::{binding::ObjectReference, rollout::HISTORY_LABEL};
+use evenkeel_store::{Event, EventKind, Key, Object, Resource};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use parking_lot::Mutex;
 use serde::Deserialize;
@@ -45,6 +44,8 @@ pub struct Controller {
     revisions: Arc<Kind>,
     /// The records of each workload.
     records: Mutex<HashMap<Key, BTreeSet<Key>>>,
+    /// The workloads that have a binding.
+    bound: Mutex<HashSet<Key>>,
 }
 
 #[derive(Deserialize)]
@@ -75,10 +76,6 @@ fn concerns_records(event: &Event) -> bool {
             && event.previous.as_deref().and_then(counters) != counters(&event.object))
 }
 
-fn is_claimed(workload: &Object) -> bool {
-    (workload.attributes.labels.iter()).any(|(key, _)| claim_marks::LABELS.contains(&&**key))
-}
-
 impl Controller {
     /// Fails with the name of a kind that is not served.
     pub fn new(client: Client, table: &Table) -> Result<Self, &'static str> {
@@ -93,6 +90,7 @@ impl Controller {
             replica_sets: kind("ReplicaSet")?,
             revisions: kind("ControllerRevision")?,
             records: Mutex::default(),
+            bound: Mutex::default(),
         })
     }
 
@@ -143,6 +141,32 @@ impl Controller {
                 .insert(event.object.key.clone());
         }
         [owners, former].concat()
+    }
+
+    /// Updates the index, and returns the workload that has got its binding.
+    fn binding_changed(&self, event: &Event) -> Option<Key> {
+        #[derive(Deserialize)]
+        struct Spec {
+            resource: ObjectReference,
+        }
+        #[derive(Deserialize)]
+        struct Binding {
+            spec: Spec,
+        }
+        if event.kind == EventKind::Modified {
+            return None;
+        }
+        let binding: Binding = serde_json::from_slice(&event.object.json).ok()?;
+        let named = binding.spec.resource;
+        let mut kinds = self.workloads.iter();
+        let kind = kinds.find(|kind| kind.kind == named.kind && named.api_version == "apps/v1")?;
+        let workload = Key::new(kind.resource(), Some(&named.namespace), &named.name);
+        if event.kind == EventKind::Deleted {
+            self.bound.lock().remove(&workload);
+            return None;
+        }
+        self.bound.lock().insert(workload.clone());
+        Some(workload)
     }
 
     async fn apply(&self, workload: &Key, step: Step) -> Result<(), StatusError> {
@@ -226,6 +250,14 @@ impl evenkeel_runtime::Controller for Controller {
                 })
                 .await;
         }
+        let this = Arc::clone(self);
+        let bound = queue.clone();
+        let bindings = Resource::new("work.karmada.io", "resourcebindings");
+        runtime
+            .watch(bindings, move |event| {
+                bound.add_all(this.binding_changed(event));
+            })
+            .await;
         for kind in &self.workloads {
             let queue = queue.clone();
             runtime
@@ -245,13 +277,19 @@ impl evenkeel_runtime::Controller for Controller {
             serde_json::from_slice::<Value>(&without_managed_fields(&store.get(key)?.json)).ok()
         };
         let records = self.records.lock().get(&key).cloned().unwrap_or_default();
-        let needs_records =
-            !records.is_empty() || store.get(&key).is_some_and(|one| is_claimed(&one));
+        let is_bound = self.bound.lock().contains(&key);
+        if records.is_empty() && !is_bound {
+            return ReconcileResult::Done;
+        }
         // The garbage collector deletes the records of a deleted workload.
-        let Some(workload) = needs_records.then(|| read(&key)).flatten() else {
+        let Some(workload) = read(&key) else {
             return ReconcileResult::Done;
         };
-        for step in history::plan(&workload, records.iter().filter_map(read).collect()) {
+        for step in history::plan(
+            &workload,
+            is_bound,
+            records.iter().filter_map(read).collect(),
+        ) {
             let Err(failure) = self.apply(&key, step).await else {
                 continue;
             };

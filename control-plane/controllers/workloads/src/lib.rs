@@ -7,10 +7,12 @@
 
 pub mod autoscaling;
 mod cluster_requests;
+pub mod default_accounts;
 pub mod gates;
 pub mod history;
 pub mod policy_metadata;
 pub mod propagation;
 pub mod quota;
 pub mod rebalancer;
+mod templates;
 pub mod traffic;

@@ -146,12 +146,15 @@ fn unserving(snapshot: &Snapshot<'_>, binding: &TrackedBinding) -> Option<Obstac
         .status
         .iter()
         .flat_map(|status| &status.aggregated_status);
-    if binding::only_serves_pods(spec)
-        && copies.any(|copy| {
-            copy.cluster_name == task.from_cluster && copy.health == Some(Health::Unhealthy)
-        })
-    {
-        return None;
+    if let Some(old) = copies.find(|copy| copy.cluster_name == task.from_cluster) {
+        let is_no_better = binding::only_serves_pods(spec) && old.health == Some(Health::Unhealthy);
+        let never_reports = !binding::runs_pods(spec)
+            && old.applied
+            && old.status.is_none()
+            && old.health == Some(Health::Unknown);
+        if is_no_better || never_reports {
+            return None;
+        }
     }
     let mut faults: Vec<_> = spec.clusters.iter().filter_map(fault).collect();
     // One sound copy replaces a duplicated one.

@@ -96,10 +96,58 @@ const WORKLOADS: &[(&str, &[&str])] = &[
     ("traffic.evenkeel.io", &["globalendpoints"]),
     ("networking.k8s.io", &["ingresses", "networkpolicies"]),
     ("policy", &["poddisruptionbudgets"]),
+    ("", &["replicationcontrollers/scale"]),
+    (
+        "resource.k8s.io",
+        &["resourceclaims", "resourceclaimtemplates"],
+    ),
     (
         "policy.karmada.io",
         &["overridepolicies", "propagationpolicies"],
     ),
+];
+
+/// What Kubernetes' `view` may read besides, and `edit` may not write.
+const FURTHER_READS: &[(&str, &[&str])] = &[
+    (
+        "",
+        &[
+            "bindings",
+            "endpoints",
+            "limitranges",
+            "namespaces/status",
+            "persistentvolumeclaims/status",
+            "pods/status",
+            "replicationcontrollers/status",
+            "resourcequotas",
+            "resourcequotas/status",
+            "services/status",
+        ],
+    ),
+    (
+        "apps",
+        &[
+            "daemonsets/status",
+            "deployments/status",
+            "replicasets/status",
+            "statefulsets/status",
+        ],
+    ),
+    ("autoscaling", &["horizontalpodautoscalers/status"]),
+    ("batch", &["cronjobs/status", "jobs/status"]),
+    ("discovery.k8s.io", &["endpointslices"]),
+    ("networking.k8s.io", &["ingresses/status"]),
+    ("policy", &["poddisruptionbudgets/status"]),
+    ("resource.k8s.io", &["resourceclaims/status"]),
+];
+
+/// The subresources through which `edit` reaches into pods.
+const CONNECTIONS: &[&str] = &[
+    "pods/attach",
+    "pods/exec",
+    "pods/portforward",
+    "pods/proxy",
+    "services/proxy",
 ];
 
 fn rules(kinds: &[(&str, &[&str])], verbs: &[&str]) -> Vec<Value> {
@@ -170,6 +218,7 @@ pub fn objects() -> Vec<DefaultObject> {
     let view: Vec<_> = rules(FLEET, READ)
         .into_iter()
         .chain(rules(WORKLOADS, READ))
+        .chain(rules(FURTHER_READS, READ))
         .chain(rules(
             &[
                 ("", &["pods/log"]),
@@ -190,14 +239,34 @@ pub fn objects() -> Vec<DefaultObject> {
         .into_iter()
         .chain(rules(&[("", &["secrets"])], &[READ, WRITE].concat()))
         .chain(rules(
-            &[("", &["pods/attach", "pods/exec", "pods/portforward"])],
-            &["create", "get"],
+            &[("", CONNECTIONS), ("coordination.k8s.io", &["leases"])],
+            &[READ, WRITE].concat(),
         ))
+        .chain(rules(
+            &[
+                ("", &["events"]),
+                ("events.k8s.io", &["events"]),
+                ("apps", &["deployments/rollback"]),
+            ],
+            WRITE,
+        ))
+        .chain(rules(
+            &[("", &["pods/eviction", "serviceaccounts/token"])],
+            &["create"],
+        ))
+        .chain(rules(&[("", &["serviceaccounts"])], &["impersonate"]))
         .collect();
-    let admin = rules(
-        &[(GROUP, &["rolebindings", "roles"])],
-        &[READ, WRITE].concat(),
-    );
+    let admin = [
+        rules(
+            &[(GROUP, &["rolebindings", "roles"])],
+            &[READ, WRITE].concat(),
+        ),
+        rules(
+            &[("authorization.k8s.io", &["localsubjectaccessreviews"])],
+            &["create"],
+        ),
+    ]
+    .concat();
     let [to_view, to_edit, to_admin] = ["view", "edit", "admin"].map(aggregation_label);
     let aggregates = [
         ("system:aggregate-to-view", &to_view, view.clone()),

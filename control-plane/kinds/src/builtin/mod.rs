@@ -1,4 +1,5 @@
-//! Kubernetes' built-in kinds, with one module per API group. Defaults, validation and columns follow Kubernetes 1.36.
+//! Kubernetes' built-in kinds, with one module per API group. They have the fields of Kubernetes 1.37, and the defaults, validation
+//! and columns of 1.36. A member judges the fields that are newer.
 
 pub(crate) mod address;
 pub(crate) mod admissionregistration;
@@ -21,6 +22,7 @@ pub(crate) mod rbac;
 pub(crate) mod resource;
 pub(crate) mod scheduling;
 pub(crate) mod storage;
+mod unchecked;
 pub(crate) mod warnings;
 
 use evenkeel_api::kind::Kind;
@@ -49,6 +51,7 @@ pub fn kubernetes() -> Vec<Kind> {
         node::kinds(),
         flowcontrol::kinds(),
         resource::kinds(),
+        unchecked::kinds(),
     ]
     .into_iter()
     .flatten()

@@ -8,7 +8,7 @@ use evenkeel_shared::{
     names,
     quota::{
         FederatedResourceQuota, FederatedResourceQuotaSpec, FederatedResourceQuotaStatus,
-        requested_resource,
+        counted_resource,
     },
     restriction::{PlacementRestriction, PlacementRestrictionSpec},
     validate,
@@ -19,7 +19,7 @@ use super::{age_column, computed, fleet_kind, typed::Typed};
 use crate::status;
 
 const RESTRICTION: Typed<PlacementRestrictionSpec> = Typed {
-    default: |_| {},
+    default: |spec| crate::json::fill(spec, "podSecurity", evenkeel_shared::restriction::BASELINE),
     validate: |spec, _| {
         let mut errors = validate::placement_restriction(spec);
         errors.extend(validate_classes(spec));
@@ -57,10 +57,10 @@ fn uncounted_resources(spec: &FederatedResourceQuotaSpec) -> Vec<String> {
     let uncounted = spec
         .overall
         .keys()
-        .filter(|name| requested_resource(name).is_none());
+        .filter(|name| counted_resource(name).is_none());
     let warning = |name| {
         format!(
-            "spec.overall[{name}]: the scheduler counts only pods and their requests, so only staticAssignments can limit this resource"
+            "spec.overall[{name}]: the scheduler counts only pods with their requests and limits, so only staticAssignments can limit this resource"
         )
     };
     uncounted.map(warning).collect()

@@ -4,6 +4,7 @@
 //! written. The scheduler uses the internal module `estimate`, which prefers the free resources that agents report for their nodes. A
 //! cluster without a resource summary has no capacity.
 
+pub mod admission;
 mod amounts;
 pub mod estimate;
 pub(crate) mod fit;

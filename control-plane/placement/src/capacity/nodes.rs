@@ -6,7 +6,7 @@ use std::{
 };
 
 use evenkeel_shared::{
-    capacity::{self, Occupant, QuotaReport},
+    capacity::{self, ContainerDefaults, Occupant, QuotaReport},
     cluster::ResourceList,
     topology::ClusterTopologySpec,
 };
@@ -38,6 +38,9 @@ pub(super) struct Layout {
     pub resources: Vec<String>,
     pub pools: Vec<Pool>,
     pub quotas: BTreeMap<String, Vec<QuotaReport>>,
+    /// The defaults of containers by namespace, and the overheads by RuntimeClass.
+    pub defaults: BTreeMap<String, Arc<ContainerDefaults>>,
+    pub overheads: BTreeMap<String, ResourceList>,
     /// The labels of all nodes.
     labels: Labels,
     unknown_labels: Vec<String>,
@@ -73,6 +76,12 @@ fn parse_labels(labels: &[String]) -> impl Iterator<Item = (String, String)> {
 }
 
 impl NodeCapacity {
+    /// Returns the number of nodes in a pool.
+    pub(super) fn size_of(&self, pool: &Pool) -> i64 {
+        let width = 1 + self.layout.resources.len();
+        pool.rows.clone().map(|row| self.rows[row * width]).sum()
+    }
+
     /// Reads the report of a topology. Returns `None` if it has none, or an invalid one.
     pub fn of(spec: &ClusterTopologySpec) -> Option<Self> {
         let report = spec.capacity.clone()?;
@@ -111,7 +120,19 @@ impl NodeCapacity {
                 .or_default()
                 .push(quota);
         }
+        let mut defaults = BTreeMap::new();
+        for mut common in report.container_defaults {
+            let namespaces = std::mem::take(&mut common.namespaces);
+            let common = Arc::new(common);
+            defaults.extend(
+                namespaces
+                    .into_iter()
+                    .map(|name| (name, Arc::clone(&common))),
+            );
+        }
         nodes.layout = Arc::new(Layout {
+            defaults,
+            overheads: report.overheads,
             labels: parse_labels(&report.labels).collect(),
             resources: report.resources,
             pools,

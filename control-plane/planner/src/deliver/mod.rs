@@ -4,8 +4,10 @@
 pub mod deleted;
 mod encode;
 mod holds;
+pub mod hooks;
 pub mod namespaces;
 pub mod removal;
+mod standalone;
 pub mod twins;
 pub mod unbound;
 pub mod volumes;

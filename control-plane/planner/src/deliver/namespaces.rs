@@ -9,26 +9,34 @@ use std::{collections::BTreeMap, sync::Arc};
 use evenkeel_placement::fleet::ClusterView;
 use evenkeel_render::{
     overrides::{self, AppliedOverrides, OverrideError, render_inputs::RenderInputs},
-    work::{derived_id, prune, with_tracking_metadata},
+    work::{annotate, prune},
 };
-use evenkeel_shared::{
-    names, well_known,
-    work::{WorkSpec, WorkloadTemplate},
-};
+use evenkeel_shared::{names, well_known};
 use serde_json::Value;
 
+use super::standalone::Standalone;
 use crate::{
     memory::TrackedWork,
-    objects::skipped::SkippedNamespaces,
+    objects::skipped::{KUBE_SYSTEM, SkippedNamespaces},
     output::{Action, PlannedAction},
 };
 
 /// On a Work: the name of the Namespace that it delivers.
 pub(crate) const NAMESPACE_ANNOTATION: &str = "propagation.evenkeel.io/namespace";
 
-/// Returns whether a Namespace is propagated. Skipped namespaces are not, nor is `default`, which every cluster has.
-pub fn is_propagated(name: &str, skipped: &SkippedNamespaces) -> bool {
-    !name.is_empty() && name != "default" && !skipped.contains(name)
+/// Returns whether a Namespace is propagated. Skipped namespaces are not, nor are those that every cluster has, unless `default` has to
+/// carry a Pod Security level.
+pub fn is_propagated(
+    name: &str,
+    skipped: &SkippedNamespaces,
+    has_level: impl FnOnce() -> bool,
+) -> bool {
+    match name {
+        "" | KUBE_SYSTEM => false,
+        _ if skipped.contains(name) => false,
+        "default" => has_level(),
+        _ => true,
+    }
 }
 
 /// Returns whether a Work delivers this Namespace.
@@ -171,49 +179,15 @@ fn render_work(
     current: Option<&TrackedWork>,
 ) -> TrackedWork {
     let name = object["metadata"]["name"].as_str().unwrap_or_default();
-    let namespace = names::execution_namespace(cluster);
-    let work_name = names::work_name("Namespace", name, "");
-    let ids = BTreeMap::from([(
-        well_known::WORK_ID_LABEL.to_owned(),
-        derived_id(&format!("namespace/{name}"), cluster),
-    )]);
-    let mut manifest_annotations = BTreeMap::from([(
-        well_known::CONFLICT_RESOLUTION_ANNOTATION.to_owned(),
-        well_known::CONFLICT_ABORT.to_owned(),
-    )]);
-
-    let mut work = current.cloned().unwrap_or_default();
-    work.status = None;
-    let metadata = &mut work.metadata;
-    metadata.name = Some(work_name.clone());
-    metadata.namespace = Some(namespace.clone());
-    metadata.labels.get_or_insert_default().extend(ids.clone());
-    let annotations = metadata.annotations.get_or_insert_default();
-    annotations.extend(manifest_annotations.clone());
-    annotations.retain(|key, _| !overrides::APPLIED_ANNOTATIONS.contains(&key.as_str()));
-    annotations.extend(overrides::applied_annotations(applied));
-    annotations.insert(NAMESPACE_ANNOTATION.to_owned(), name.to_owned());
-    let finalizers = metadata.finalizers.get_or_insert_default();
-    if !finalizers
-        .iter()
-        .any(|name| name == well_known::EXECUTION_FINALIZER)
-    {
-        finalizers.push(well_known::EXECUTION_FINALIZER.to_owned());
-    }
-    manifest_annotations.insert(well_known::WORK_NAMESPACE_ANNOTATION.to_owned(), namespace);
-    manifest_annotations.insert(well_known::WORK_NAME_ANNOTATION.to_owned(), work_name);
-    work.object.spec = WorkSpec {
-        workload: WorkloadTemplate {
-            manifests: vec![with_tracking_metadata(
-                copy,
-                &object["metadata"],
-                ids,
-                manifest_annotations,
-            )],
-        },
-        suspend_dispatching: false,
-        preserve_resources_on_deletion: true,
+    let standalone = Standalone {
+        name: &names::work_name("Namespace", name, ""),
+        id_seed: &format!("namespace/{name}"),
+        metadata: &object["metadata"],
+        conflict_resolution: well_known::CONFLICT_ABORT,
     };
+    let mut work = standalone.work(copy, applied, cluster, current);
+    work.spec.preserve_resources_on_deletion = true;
+    annotate(&mut work, NAMESPACE_ANNOTATION, Some(name.to_owned()));
     work
 }
 
@@ -349,7 +323,7 @@ mod tests {
             ("karmada-es-a", false),
         ] {
             assert_eq!(
-                is_propagated(name, &SkippedNamespaces::default()),
+                is_propagated(name, &SkippedNamespaces::default(), || false),
                 expected,
                 "{name}"
             );

@@ -120,6 +120,8 @@ pub struct Snapshot<'a> {
     pub earlier_claims: BTreeMap<String, String>,
     /// What the workload uses, and one of its clusters does not have.
     pub lacking: Vec<Lacking>,
+    /// Whether the CRD allows a status that nothing writes. It is found only for a template that others depend on.
+    pub has_unwritten_status: bool,
     /// The tainted clusters in which an orphaned workload may still use this object.
     pub orphans_in: BTreeSet<String>,
     /// Whether the template has a new count, and a FederatedHPA that sets it.
@@ -243,6 +245,8 @@ pub enum DependencyState {
     Withheld,
     /// The agent could not apply it.
     Failed,
+    /// It is a Helm hook, and has to complete.
+    Hook { has_failed: bool },
 }
 
 /// Why a cluster keeps an object that is no longer propagated.
@@ -273,6 +277,8 @@ pub struct Lacking {
     /// Its kind and name.
     pub object: String,
     pub is_on_its_way: bool,
+    /// Whether it is a Helm hook, and has to complete.
+    pub is_hook: bool,
 }
 
 /// The last writes of users in a namespace, with those of cluster-scoped objects.

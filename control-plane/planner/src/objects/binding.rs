@@ -32,6 +32,10 @@ pub struct Claim {
 }
 
 impl Claim {
+    pub fn is_add_on(&self) -> bool {
+        super::add_on::is_policy_for(&self.namespace, &self.spec.placement)
+    }
+
     /// Returns the policy's `rolloutStrategyName`, if it has one.
     pub fn rollout_strategy(&self) -> Option<&str> {
         Some(self.spec.rollout_strategy_name.as_str()).filter(|name| !name.is_empty())

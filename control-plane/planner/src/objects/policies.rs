@@ -2,16 +2,17 @@
 
 use std::sync::Arc;
 
-use evenkeel_placement::claim::{CandidatePolicy, claim, is_wildcard, reclaim};
+use evenkeel_placement::claim::{CandidatePolicy, claim, is_wildcard, reclaim, selects_kind};
 use evenkeel_render::{overrides, template::TemplateInfo, text};
 use evenkeel_shared::{
     binding::ResourceBinding,
-    policy::{ActivationPreference, PropagationPolicy, PropagationSpec},
+    policy::{ActivationPreference, PropagationPolicy, PropagationSpec, ResourceSelector},
     well_known,
 };
 use serde_json::Value;
 
 use super::{
+    add_on,
     binding::{self, Claim},
     lazy,
 };
@@ -108,14 +109,27 @@ impl Policy {
         self.namespace.is_empty() && selectors.any(|selector| selector.kind == "Namespace")
     }
 
-    /// Returns the policy without the selectors that name no object.
-    #[must_use]
-    pub fn by_name_only(&self) -> Self {
+    /// Returns whether the policy has add-ons, and a wildcard that includes the kind of a template.
+    pub(crate) fn has_add_ons_like(&self, template: &TemplateInfo) -> bool {
+        let group = evenkeel_render::template::group_of(&template.api_version);
+        let includes_kind =
+            |selector| is_wildcard(selector) && selects_kind(selector, group, &template.kind);
+        !self.terminating
+            && add_on::is_policy_for(&self.namespace, &self.spec.placement)
+            && self
+                .contender(template)
+                .spec
+                .resource_selectors
+                .iter()
+                .any(includes_kind)
+    }
+
+    /// Returns the policy with only some of its selectors.
+    pub(super) fn with_selectors(&self, is_kept: impl Fn(&ResourceSelector) -> bool) -> Self {
         let mut policy = self.clone();
         let limited = policy.limit.as_mut().map(|limit| &mut limit.named_only);
         for spec in limited.into_iter().chain([&mut policy.spec]) {
-            spec.resource_selectors
-                .retain(|selector| !selector.name.is_empty());
+            spec.resource_selectors.retain(&is_kept);
         }
         policy
     }

@@ -3,14 +3,13 @@
 //! The usage is read from the manifests after overrides, because an override can change replicas and requests. Only the clusters
 //! of the placement count, so the overlap of an eviction or a rebalancing move is free.
 
-use evenkeel_interpreter::{Interpreter, builtin};
 use evenkeel_shared::{
-    binding::{ReplicaRequirements, ResourceBinding},
+    binding::ResourceBinding,
+    capacity::ContainerDefaults,
     cluster::ResourceList,
     quantity::Quantity,
-    quota::{FederatedResourceQuota, requested_resource},
+    quota::{FederatedResourceQuota, counted_resource},
 };
-use serde_json::Value;
 
 use crate::memory::TrackedBinding;
 
@@ -70,39 +69,6 @@ pub(crate) fn usage_of_replicas(requests: Option<&ResourceList>, replicas: i64) 
     usage
 }
 
-/// Returns the pods and the requests of one manifest. A kind without replicas or components uses nothing.
-pub(crate) fn usage_of_manifest(interpreter: &Interpreter, manifest: &Value) -> ResourceList {
-    let usage = |requirements: Option<ReplicaRequirements>, count: i32| {
-        usage_of_replicas(
-            requirements
-                .map(|requirements| requirements.resource_request)
-                .as_ref(),
-            count.into(),
-        )
-    };
-    let components = interpreter.components(manifest).unwrap_or_default();
-    let mut sum = ResourceList::new();
-    if let (Ok(Some(replicas)), true) = (interpreter.replicas(manifest), components.is_empty()) {
-        // An override can remove the count, and the member then defaults it to 1.
-        let is_defaulted = match builtin::kind(manifest) {
-            Some("Job") => manifest["spec"]["parallelism"].is_null(),
-            Some(_) => manifest["spec"]["replicas"].is_null(),
-            None => false,
-        };
-        sum = usage(
-            replicas.requirements,
-            replicas.count.max(is_defaulted.into()),
-        );
-    }
-    for component in components {
-        add(
-            &mut sum,
-            &usage(component.replica_requirements, component.replicas),
-        );
-    }
-    sum
-}
-
 /// Returns the recorded usage of a binding, with what autoscalers add. Until it is reconciled under a new quota, its spec gives an
 /// estimate.
 pub fn usage_of_binding(binding: &TrackedBinding) -> ResourceList {
@@ -133,6 +99,8 @@ pub fn is_held(binding: &ResourceBinding) -> bool {
 pub struct Quotas {
     pub quotas: Vec<FederatedResourceQuota>,
     pub used_by_others: ResourceList,
+    /// The defaults of the LimitRanges that are templates in the namespace.
+    pub template_defaults: ContainerDefaults,
 }
 
 impl Quotas {
@@ -140,7 +108,7 @@ impl Quotas {
     pub(crate) fn exceeded(&self, before: &ResourceList, after: &ResourceList) -> Option<String> {
         self.quotas.iter().find_map(|quota| {
             quota.spec.overall.iter().find_map(|(name, limit)| {
-                let resource = requested_resource(name)?;
+                let resource = counted_resource(name)?;
                 let needed = amount_of(after, resource);
                 let others = amount_of(&self.used_by_others, resource);
                 if needed <= amount_of(before, resource) || needed.plus(others) <= *limit {
@@ -159,7 +127,7 @@ impl Quotas {
 
 /// Returns the `status.overallUsed` of a quota, given the usage of its namespace.
 pub fn overall_used(overall: &ResourceList, usage: &ResourceList) -> ResourceList {
-    let used = |name: &String| Some((name.clone(), amount_of(usage, requested_resource(name)?)));
+    let used = |name: &String| Some((name.clone(), amount_of(usage, counted_resource(name)?)));
     overall.keys().filter_map(used).collect()
 }
 

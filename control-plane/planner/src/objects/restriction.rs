@@ -8,11 +8,15 @@ use std::{borrow::Cow, collections::BTreeMap, sync::Arc};
 use evenkeel_placement::{affinity, fleet::ClusterView, selector};
 use evenkeel_shared::{
     binding::ResourceBindingSpec,
-    restriction::{PlacementRestriction, PlacementRestrictionSpec},
+    restriction::{
+        BASELINE, CONFINED_ANNOTATION, POD_SECURITY_LABEL, PRIVILEGED, PlacementRestriction,
+        PlacementRestrictionSpec, strictness,
+    },
     taint, well_known,
     work::Work,
 };
 use k8s_openapi::api::core::v1::{Taint, Toleration};
+use serde_json::Value;
 
 /// One PlacementRestriction.
 #[derive(Clone, Debug, PartialEq)]
@@ -107,6 +111,41 @@ pub(crate) fn forbidden_message(restriction: &str) -> String {
 pub struct Restrictions(pub Vec<Arc<Restriction>>);
 
 impl Restrictions {
+    /// Allows the tolerations that an add-on has without asking. A drain would otherwise make its cluster a forbidden one.
+    pub(crate) fn allow_add_on(&mut self) {
+        for restriction in &mut self.0 {
+            if let Some(spec) = &mut Arc::make_mut(restriction).spec {
+                super::add_on::tolerate(&mut spec.allowed_tolerations);
+            }
+        }
+    }
+
+    /// Returns the strictest `podSecurity`, unless all restrictions leave the level to the members.
+    pub fn pod_security(&self) -> Option<&str> {
+        let levels = self.0.iter().map(|restriction| match &restriction.spec {
+            Some(spec) if !spec.pod_security.is_empty() => spec.pod_security.as_str(),
+            _ => BASELINE,
+        });
+        let strictest = levels.max_by_key(|level| strictness(level))?;
+        if strictest == PRIVILEGED {
+            return None;
+        }
+        Some(strictest)
+    }
+
+    /// Gives a Namespace the Pod Security level of its restrictions, unless an administrator has labelled it, and asks the agents to
+    /// insist on the level that it then has.
+    pub fn confine(&self, namespace: &mut Value) {
+        let Some(level) = self.pod_security() else {
+            return;
+        };
+        let metadata = &mut namespace["metadata"];
+        if metadata["labels"][POD_SECURITY_LABEL].is_null() {
+            metadata["labels"][POD_SECURITY_LABEL] = level.into();
+        }
+        metadata["annotations"][CONFINED_ANNOTATION] = "true".into();
+    }
+
     /// Returns the name of the first restriction that keeps a binding out of a cluster.
     pub(crate) fn forbidding(
         &self,

@@ -5,12 +5,20 @@ use std::sync::LazyLock;
 use evenkeel_shared::names;
 use regex::RegexSet;
 
-static DEFAULT: LazyLock<SkippedNamespaces> =
-    LazyLock::new(|| SkippedNamespaces::parse("kube-.*").expect("the default pattern is valid"));
+/// Charts put objects here, so the default lets it pass. The control plane's own objects in it are no templates.
+pub const KUBE_SYSTEM: &str = "kube-system";
+
+static DEFAULT: LazyLock<SkippedNamespaces> = LazyLock::new(|| SkippedNamespaces {
+    spares_kube_system: true,
+    ..SkippedNamespaces::parse("kube-.*").expect("the default pattern is valid")
+});
 
 /// The fleet's own namespaces, the agent's, and those of `--skipped-propagating-namespaces`.
 #[derive(Clone, Debug)]
-pub struct SkippedNamespaces(std::sync::Arc<RegexSet>);
+pub struct SkippedNamespaces {
+    patterns: std::sync::Arc<RegexSet>,
+    spares_kube_system: bool,
+}
 
 impl Default for SkippedNamespaces {
     fn default() -> Self {
@@ -20,7 +28,8 @@ impl Default for SkippedNamespaces {
 
 impl PartialEq for SkippedNamespaces {
     fn eq(&self, other: &Self) -> bool {
-        self.0.patterns() == other.0.patterns()
+        self.patterns.patterns() == other.patterns.patterns()
+            && self.spares_kube_system == other.spares_kube_system
     }
 }
 
@@ -36,14 +45,20 @@ impl SkippedNamespaces {
             }
         }
         let set = RegexSet::new(anchored).map_err(|error| error.to_string())?;
-        Ok(Self(set.into()))
+        Ok(Self {
+            patterns: set.into(),
+            spares_kube_system: false,
+        })
     }
 
     /// Returns whether a namespace is skipped. The empty namespace of cluster-scoped objects never is.
     pub fn contains(&self, namespace: &str) -> bool {
+        if self.spares_kube_system && namespace == KUBE_SYSTEM {
+            return false;
+        }
         names::is_reserved_namespace(namespace)
             || namespace == names::AGENT_NAMESPACE
-            || (!namespace.is_empty() && self.0.is_match(namespace))
+            || (!namespace.is_empty() && self.patterns.is_match(namespace))
     }
 }
 

@@ -11,6 +11,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference}
 use crate::{
     memory::TrackedBinding,
     objects::{
+        add_on,
         binding::{
             Claim, ROLLOUT_STRATEGY_ANNOTATION, STATUS_AGGREGATION_ANNOTATION, annotate, finalizer,
             groups,
@@ -31,6 +32,14 @@ pub(crate) fn desired(
     let mut binding = current.cloned().unwrap_or_default();
     metadata(&mut binding.metadata, template, Some(claim));
     spec(&mut binding.spec, template, &claim.spec);
+    let mut add_on_mark = None;
+    if claim.is_add_on()
+        && let Some(placement) = &mut binding.spec.placement
+    {
+        add_on::tolerate(&mut placement.cluster_tolerations);
+        add_on_mark = Some("true".to_owned());
+    }
+    annotate(&mut binding, add_on::ANNOTATION, add_on_mark);
     annotate(
         &mut binding,
         STATUS_AGGREGATION_ANNOTATION,
@@ -57,6 +66,7 @@ pub(crate) fn attached(
     metadata(&mut binding.metadata, template, None);
     spec(&mut binding.spec, template, &PropagationSpec::default());
     annotate(&mut binding, ROLLOUT_STRATEGY_ANNOTATION, None);
+    annotate(&mut binding, add_on::ANNOTATION, None);
     annotate(
         &mut binding,
         evenkeel_shared::gates::order::ORDER_ANNOTATION,

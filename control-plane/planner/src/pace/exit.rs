@@ -185,7 +185,14 @@ impl Exits<'_, '_> {
             || !cluster.ready;
         let is_replaced =
             replacements.is_complete && (is_placed || is_met(observed.available(from)));
-        if is_replaced || has_finished || is_no_worse {
+        let is_silent = || {
+            spec.clusters
+                .iter()
+                .any(|to| observed.never_reports(from, &to.name))
+        };
+        // Without a status, being applied is all that an object can show. Only one with pods gives those the timeout to start.
+        let is_done = !binding::runs_pods(spec) && is_silent();
+        if is_replaced || has_finished || is_no_worse || is_done {
             return Ok(EndReason::Replaced);
         }
         let size = match &copy {
@@ -212,11 +219,6 @@ impl Exits<'_, '_> {
         {
             return Ok(EndReason::Released);
         }
-        let is_silent = || {
-            spec.clusters
-                .iter()
-                .any(|to| observed.never_reports(from, &to.name))
-        };
         if self.is_late(task) && size.is_some_and(|size| size == 0 || is_met(size) || is_silent()) {
             return Ok(EndReason::TimedOut);
         }

@@ -10,7 +10,7 @@ use evenkeel_shared::{
     cluster::ResourceList,
 };
 
-use super::ChangeLimit;
+use super::{ChangeLimit, usage};
 use crate::{
     input::{Snapshot, find_cluster},
     memory::TrackedBinding,
@@ -44,7 +44,8 @@ pub(super) fn with_all_replicas(spec: &ResourceBindingSpec) -> Option<ResourceBi
 
 impl<'a> Ledger<'a> {
     pub(super) fn new(facts: Facts<'a>, binding: &'a TrackedBinding) -> Self {
-        let granted = current_usage(facts.snapshot);
+        let mut granted = current_usage(facts.snapshot);
+        quota::raise(&mut granted, &delivered_usage(facts));
         let mut ledger = Self {
             facts,
             binding,
@@ -192,7 +193,7 @@ impl<'a> Ledger<'a> {
                 });
                 quota::raise(
                     &mut largest,
-                    &quota::usage_of_manifest(interpreter, manifest),
+                    &usage::of_manifest(snapshot, &view.name, manifest),
                 );
             }
             quota::add(&mut usage, &largest);
@@ -228,13 +229,7 @@ impl<'a> Ledger<'a> {
                 return None;
             }
             let manifest = work.spec.workload.manifests.first()?;
-            let replica = snapshot.interpreter.replicas(manifest).ok()??.requirements;
-            Some(quota::usage_of_replicas(
-                replica
-                    .map(|requirements| requirements.resource_request)
-                    .as_ref(),
-                added,
-            ))
+            usage::of_replicas(snapshot, name, manifest, added)
         };
         for (name, added) in spec
             .clusters
@@ -273,10 +268,38 @@ fn current_usage(snapshot: &Snapshot<'_>) -> ResourceList {
     })
 }
 
+/// Returns what the Works use at their admitted size. A further node or a new LimitRange raises that without any edit, and blocking
+/// the workload would take nothing back.
+fn delivered_usage(facts: Facts<'_>) -> ResourceList {
+    let snapshot = facts.snapshot;
+    let interpreter = &snapshot.interpreter;
+    let mut usage = ResourceList::new();
+    for target in facts.stored_clusters() {
+        let work = snapshot.works.get(&target.name);
+        let Some(mut manifest) =
+            work.and_then(|work| work.spec.workload.manifests.first().cloned())
+        else {
+            continue;
+        };
+        // In a move, a Work has more than its share for a while.
+        if matches!(interpreter.replicas(&manifest), Ok(Some(replicas)) if replicas.count > target.replicas)
+        {
+            interpreter
+                .revise_replicas(&mut manifest, target.replicas)
+                .ok();
+        }
+        quota::add(
+            &mut usage,
+            &usage::of_manifest(snapshot, &target.name, &manifest),
+        );
+    }
+    usage
+}
+
 fn usage_of_work(snapshot: &Snapshot<'_>, cluster: &str) -> ResourceList {
     let manifest = snapshot
         .works
         .get(cluster)
         .and_then(|work| work.spec.workload.manifests.first());
-    manifest.map_or_default(|manifest| quota::usage_of_manifest(&snapshot.interpreter, manifest))
+    manifest.map_or_default(|manifest| usage::of_manifest(snapshot, cluster, manifest))
 }

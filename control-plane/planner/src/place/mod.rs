@@ -16,6 +16,7 @@ mod remember;
 pub mod skew;
 pub(crate) mod solver;
 mod trial;
+mod usage;
 
 use evenkeel_interpreter::builtin;
 use evenkeel_placement::decision::{Decision, offers::Solution};

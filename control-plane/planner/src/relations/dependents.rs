@@ -7,6 +7,7 @@ use evenkeel_render::template::TemplateInfo;
 use evenkeel_shared::{
     binding::{BindingSnapshot, TargetCluster},
     key::{Key, Resource},
+    taint,
 };
 use serde_json::Value;
 
@@ -24,7 +25,11 @@ use crate::{
         rollouts::{is_staged_kind, strategy_name},
     },
     memory::TrackedBinding,
-    objects::binding::{self, InheritedSettings, has},
+    objects::{
+        add_on,
+        binding::{self, InheritedSettings, has},
+        hooks::ReleaseId,
+    },
     observe::former::is_rolled_out,
 };
 
@@ -296,6 +301,7 @@ fn custom_resources(
     let Some(crd) = snapshot.template else {
         return Ok(found);
     };
+    found.required_by = add_ons_of_helm(subject, snapshot, crd);
     let group = crd["spec"]["group"].as_str().unwrap_or_default();
     let kind = crd["spec"]["names"]["kind"].as_str().unwrap_or_default();
     let Some(kind) = subject.source.served_kind(group, kind) else {
@@ -319,6 +325,48 @@ fn custom_resources(
         });
     }
     Ok(found)
+}
+
+/// Sends a CRD from the `crds/` folder of a chart wherever add-ons go. Helm gives it no mark of its release, so no selector by label finds
+/// it. Each policy has an entry in `requiredBy`, also without a cluster, so that the CRD has a binding when the first one joins.
+fn add_ons_of_helm(
+    subject: Subject<'_>,
+    snapshot: &Snapshot<'_>,
+    crd: &Value,
+) -> Vec<BindingSnapshot> {
+    let source = subject.source;
+    let info = TemplateInfo::of(crd);
+    let is_from_helm = || {
+        let managers = source.field_managers(subject.key);
+        managers.iter().any(|manager| manager.contains("helm"))
+    };
+    if ReleaseId::of(crd).is_some() || subject.best_match(&info).is_some() || !is_from_helm() {
+        return Vec::new();
+    }
+    let mut required_by = Vec::new();
+    for policy in source.policies_for(&info) {
+        if !policy.has_add_ons_like(&info) {
+            continue;
+        }
+        let placement = &policy.spec.placement;
+        let mut tolerations = placement.cluster_tolerations.clone();
+        add_on::tolerate(&mut tolerations);
+        let mut clusters = source.clusters();
+        clusters.retain(|view| {
+            let is_open = taint::first_untolerated(&view.taints, &tolerations).is_none()
+                && !policy.spec.suspends(&view.name);
+            binding::is_placed_in(placement, view)
+                && !view.terminating
+                && (is_open || snapshot.works.contains_key(&view.name))
+        });
+        required_by.push(BindingSnapshot {
+            namespace: String::new(),
+            name: policy.name.clone(),
+            clusters: clusters.iter().map(|view| target(&view.name)).collect(),
+        });
+    }
+    required_by.sort_by(|a, b| a.name.cmp(&b.name));
+    required_by
 }
 
 /// Returns the clusters in which dispatching is suspended for a workload that uses the template. A new ConfigMap would change what that

@@ -75,6 +75,7 @@ pub(super) fn find(
                 cluster: cluster.clone(),
                 object: subject.title(key),
                 is_on_its_way,
+                is_hook: false,
             });
         }
     }

@@ -161,6 +161,8 @@ impl Follower<'_> {
         let holds = match workload.stay_in(cluster) {
             // Not every use can be seen in a manifest, and this wait ends by itself.
             Some(Stay::Leaving) => true,
+            // An add-on never leaves, so only what it uses waits for it.
+            Some(Stay::Chosen) if workload.is_add_on => self.may_be_used_by(key, workload, cluster),
             Some(Stay::Chosen) => is_evicting(&view) || self.may_be_used_by(key, workload, cluster),
             // The agent is still deleting the workload, or the member refused that before it went away.
             None => {

@@ -15,6 +15,8 @@
 //! | Would it mount the claims of an earlier namespace? | [`earlier_claims`] |
 //! | Do its replacements have a load balancer? | [`addresses`] |
 //! | What does it run without? | [`lacking`] |
+//! | Which hooks of its Helm release has a cluster yet to run? | [`hooks`] |
+//! | Will nothing ever write its status? | [`silence`] |
 //! | Who has changed its count? | [`scalers`] |
 
 mod additions;
@@ -26,6 +28,7 @@ pub mod dependents;
 mod earlier_claims;
 pub mod followers;
 mod homes;
+mod hooks;
 pub mod index;
 mod kept;
 mod lacking;
@@ -36,6 +39,7 @@ pub mod references;
 mod rollouts;
 mod scalers;
 pub mod services;
+mod silence;
 pub mod source;
 mod subject;
 
@@ -48,7 +52,10 @@ pub use self::{
     source::{ReadError, Source},
     subject::{Subject, Watched},
 };
-use crate::input::{Snapshot, rollouts::strategy_name};
+use crate::{
+    input::{Snapshot, rollouts::strategy_name},
+    objects::add_on,
+};
 
 /// Adds to a snapshot which policy has its template, and where other templates need that or keep it. Every plan, simulation and
 /// explanation begins with this.
@@ -65,6 +72,14 @@ pub fn resolve(
     snapshot
         .undecodable_policy
         .clone_from(&claimed.undecodable_policy);
+    let is_add_on = match (&snapshot.claim, &snapshot.binding) {
+        (Some(claim), _) => claim.is_add_on(),
+        (None, Some(binding)) => add_on::is_add_on(binding),
+        (None, None) => false,
+    };
+    if is_add_on {
+        snapshot.restrictions.allow_add_on();
+    }
     if let Some(mut follower) = Follower::follow(subject, snapshot, &mut dependents.required_by) {
         follower.leave_after_workloads();
         snapshot.needed_in = follower.needed_in;
@@ -95,6 +110,8 @@ pub fn resolve(
         snapshot.awaited_addresses = addresses::awaited(subject, snapshot, &mut watched);
         snapshot.earlier_claims = earlier_claims::find(subject, snapshot)?;
         snapshot.lacking = lacking::find(subject, snapshot, &mut watched)?;
+        hooks::add_waits(subject, snapshot);
+        snapshot.has_unwritten_status = silence::is_final(subject, snapshot, &mut watched);
         snapshot.orphans_in = leaving::beside_orphans(subject, snapshot);
         snapshot.is_autoscaled = scalers::has_set_count(subject, snapshot);
     }

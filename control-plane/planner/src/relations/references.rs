@@ -2,9 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use evenkeel_interpreter::{Interpreter, builtin::dependencies::Dependency, script::ScriptError};
+use evenkeel_interpreter::{
+    Interpreter,
+    builtin::{default_account, dependencies::Dependency},
+    script::ScriptError,
+};
 use evenkeel_render::template::{group_of, is_template_kind};
-use evenkeel_shared::key::Key;
+use evenkeel_shared::key::{Key, Resource};
 use serde_json::Value;
 
 use super::{attachment::Attachment, source::Source};
@@ -51,6 +55,20 @@ pub fn of(
     let mut unread = Vec::new();
     for dependency in interpreter.dependencies(object)?.into_iter().rev() {
         unread.push((dependency, own_namespace.map(str::to_owned)));
+    }
+    // The pods get the account's pull secrets only if those are there before them.
+    if let Some(namespace) = own_namespace
+        && default_account::is_used_by(object)
+    {
+        let key = Key::new(
+            Resource::new("", "serviceaccounts"),
+            own_namespace,
+            default_account::NAME,
+        );
+        if matches!(source.template(&key), Ok(Some(_))) {
+            let account = Dependency::named("ServiceAccount", namespace, default_account::NAME);
+            unread.push((account, Some(namespace.to_owned())));
+        }
     }
     while let Some((dependency, namespace)) = unread.pop() {
         let keys = match resolve(source, &dependency, namespace.as_deref()) {

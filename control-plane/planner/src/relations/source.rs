@@ -23,7 +23,10 @@ use super::index::Index;
 use crate::{
     input::rollouts::Rollout,
     memory::{ByCluster, TrackedBinding, TrackedWork},
-    objects::policies::Policy,
+    objects::{
+        hooks::{KeptHooks, ReleaseId},
+        policies::Policy,
+    },
 };
 
 /// A stored object that cannot be decoded. No plan is made from a part of the facts.
@@ -56,6 +59,17 @@ pub trait Source {
     fn is_simulated(&self) -> bool;
 
     fn cluster(&self, name: &str) -> Option<Arc<ClusterView>>;
+
+    /// Returns all clusters, sorted by name.
+    fn clusters(&self) -> Vec<Arc<ClusterView>>;
+
+    /// Returns whether the schema of a template's kind names a field of its status.
+    fn declares_status_field(&self, key: &Key, field: &str) -> bool;
+
+    /// Returns the programs that have written a template.
+    fn field_managers(&self, key: &Key) -> Vec<String>;
+
+    fn kept_hooks(&self, release: &ReleaseId) -> Option<Arc<KeptHooks>>;
 
     /// Returns the kind of a template, even if it is not served any longer.
     fn template_kind(&self, key: &Key) -> Option<TemplateKind>;

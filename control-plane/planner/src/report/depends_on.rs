@@ -65,8 +65,8 @@ pub(super) fn awaited_state(kind: &str, kept: &ByCluster<Wait>) -> Option<(Workl
         };
         let waits = format!("In {cluster} the {kind} {wait}.");
         Some(match dependency.state {
-            DependencyState::Pending => (WorkloadState::Progressing, waits),
-            DependencyState::Failed => (WorkloadState::ApplyFailed, waits),
+            DependencyState::Pending | DependencyState::Hook { has_failed: false } => (WorkloadState::Progressing, waits),
+            DependencyState::Failed | DependencyState::Hook { has_failed: true } => (WorkloadState::ApplyFailed, waits),
             DependencyState::Withheld => (
                 WorkloadState::NeedsApproval,
                 format!("The workload starts in {cluster} once the rollout of {} has reached it, which may need an approval.", dependency.object),

@@ -47,7 +47,7 @@ pub(super) fn of_placed(
     for wait in writes.kept.values() {
         match wait {
             Wait::Credential => return Some((WorkloadState::Suspended, format!("It {wait}."))),
-            Wait::LostOverride(_) => {
+            Wait::LostOverride(_) | Wait::People => {
                 return Some((WorkloadState::OutOfSync, format!("It {wait}.")));
             }
             _ => {}

@@ -98,6 +98,19 @@ pub(super) fn of_lacking(lacking: &[Lacking]) -> Option<(State, String)> {
     let same = lacking.iter().filter(|other| other.object == worst.object);
     let clusters = join_truncated(same.map(|other| other.cluster.clone()).collect());
     let object = &worst.object;
+    if worst.is_hook && worst.is_on_its_way {
+        return Some((
+            State::Progressing,
+            format!("It waits for {object} to complete in {clusters}."),
+        ));
+    }
+    if worst.is_hook {
+        let retry = super::waits::RETRY_HOOK;
+        return Some((
+            State::OutOfSync,
+            format!("It runs without {object}, which has failed in {clusters}. {retry}."),
+        ));
+    }
     if worst.is_on_its_way {
         return Some((
             State::Progressing,

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use evenkeel_interpreter::{Aggregation, builtin, script::ScriptError};
-use evenkeel_render::claim_marks;
 use evenkeel_shared::{binding::AggregatedStatusItem, job, policy::StatusAggregation};
 use serde_json::Value;
 
@@ -33,7 +32,7 @@ pub(super) fn update(
                 None,
             )
         }
-        other => (mark_template(facts.object, current), other.err()),
+        other => (None, other.err()),
     }
 }
 
@@ -121,15 +120,6 @@ fn aggregate(
         how.worst_of = None;
     }
     snapshot.interpreter.aggregate_status(object, reports, &how)
-}
-
-/// Returns the step that gives a template the claim marks of its binding, if it lacks them.
-pub(crate) fn mark_template(template: &Value, binding: &TrackedBinding) -> Option<PlannedAction> {
-    let patch = claim_marks::patch(template, binding)?;
-    Some(step(
-        Action::MarkTemplate(patch),
-        "the claim on the template changed",
-    ))
 }
 
 /// Returns whether some cluster of a binding runs only a part of its replicas.

@@ -18,6 +18,9 @@ use crate::{
     wait::{Hold, Purge, Wait},
 };
 
+pub(super) const RETRY_HOOK: &str =
+    "To run it again, delete its Work, which has the label helm.evenkeel.io/release";
+
 /// The waits of a thousand clusters would not fit into a binding.
 const MAX_LISTED: usize = 100;
 
@@ -74,6 +77,13 @@ impl fmt::Display for Wait {
                 DependencyState::Pending | DependencyState::Withheld => {
                     write!(f, "waits for {object} to be applied there")
                 }
+                DependencyState::Hook { has_failed: false } => {
+                    write!(f, "waits for {object} to complete there")
+                }
+                DependencyState::Hook { has_failed: true } => write!(
+                    f,
+                    "waits for {object}, which has failed there. {RETRY_HOOK}"
+                ),
                 DependencyState::Failed => {
                     write!(f, "waits for {object}, which could not be applied there")
                 }
@@ -96,6 +106,10 @@ impl fmt::Display for Wait {
             Self::Credential => write!(
                 f,
                 "is a credential of the control plane, so only a policy that names it delivers it"
+            ),
+            Self::People => write!(
+                f,
+                "binds a user or a group in a restricted namespace, so only a policy that names its kind delivers it"
             ),
             Self::JobPart => write!(f, "takes over no part of the Job, because it has one"),
             Self::PausedDeployment => write!(f, "starts no pod until the Deployment is resumed"),
@@ -164,9 +178,11 @@ impl Wait {
     fn reason(&self) -> &'static str {
         match self {
             Self::Hold(_) | Self::SuspendedUser => "Hold",
-            Self::Script(_) | Self::Unrenderable(_) | Self::LostOverride(_) | Self::Credential => {
-                "Manifest"
-            }
+            Self::Script(_)
+            | Self::Unrenderable(_)
+            | Self::LostOverride(_)
+            | Self::Credential
+            | Self::People => "Manifest",
             Self::MissingOverrides(_)
             | Self::MissingPriorityClass(_)
             | Self::Restricted(_)

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use evenkeel_render::{overrides::APPLIED_ANNOTATIONS, work};
+use evenkeel_render::{overrides::APPLIED_ANNOTATIONS, template::people, work};
 use serde_json::Value;
 
 use crate::{input::Snapshot, memory::TrackedWork, wait::Wait};
@@ -21,10 +21,23 @@ pub(super) fn check(
     {
         return Err(Wait::Credential);
     }
+    // A binding that has gained a user or a group loses its wildcard's claim, and edits reach the members without a policy too.
+    if is_unnamed && !snapshot.restrictions.0.is_empty() && adds_people(current, next) {
+        return Err(Wait::People);
+    }
     match current.and_then(|current| lost_override(snapshot, current, next)) {
         Some(name) => Err(Wait::LostOverride(name)),
         None => Ok(()),
     }
+}
+
+fn adds_people(current: Option<&TrackedWork>, next: &TrackedWork) -> bool {
+    let manifests = current
+        .iter()
+        .flat_map(|work| &work.spec.workload.manifests);
+    let bound: Vec<_> = manifests.flat_map(people).collect();
+    let mut wanted = next.spec.workload.manifests.iter().flat_map(people);
+    wanted.any(|subject| !bound.contains(&subject))
 }
 
 /// Returns an override policy that a Work would lose while its own policy is gone too, or one that this depends on. Deleting a folder

@@ -151,6 +151,7 @@ impl<'a> Revision<'a> {
         self.hold == ChangeLimit::Nothing
             && self.facts.snapshot.overrides.is_empty()
             && !self.facts.snapshot.is_credential
+            && !self.facts.info.binds_people
             && self.job.completions.is_empty()
             && self.facts.snapshot.pod_labels.is_none()
             && self.facts.snapshot.awaited_dependencies.is_empty()

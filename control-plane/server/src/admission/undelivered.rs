@@ -11,7 +11,7 @@ use serde_json::Value;
 
 const SKIP_LABEL: &str = "namespace.karmada.io/skip-auto-propagation";
 
-/// Warns of a template in a skipped namespace, such as the RoleBinding that a chart puts into `kube-system`.
+/// Warns of a template in a skipped namespace.
 pub(crate) struct UndeliveredWarnings(pub SkippedNamespaces);
 
 impl Admission for UndeliveredWarnings {

@@ -179,6 +179,7 @@ pub struct ServeFlags {
         value_name = "SCOPES",
         help_heading = "Web UI"
     )]
+    #[serde(deserialize_with = "comma_separated")]
     pub ui_oidc_scopes: Option<String>,
 
     /// The storage backend: `embedded` for a file in the data directory, or etcd://HOST:PORT,HOST:PORT/PREFIX (etcds://… for
@@ -439,7 +440,7 @@ pub struct ServeFlags {
     pub horizontal_pod_autoscaler_sync_period: Option<Span>,
 
     /// Regular expressions, separated by commas, for the namespaces whose objects are not propagated. evenkeel-system,
-    /// karmada-system, karmada-cluster and karmada-es-* are always skipped [default: kube-.*]
+    /// karmada-system, karmada-cluster and karmada-es-* are always skipped [default: kube-.* except kube-system]
     #[arg(
         long,
         env = "EVENKEEL_SKIPPED_PROPAGATING_NAMESPACES",

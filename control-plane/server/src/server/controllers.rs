@@ -46,7 +46,8 @@ use evenkeel_control_plane_identity::{
     token_secrets,
 };
 use evenkeel_control_plane_workloads::{
-    autoscaling, gates, history, policy_metadata,
+    autoscaling, default_accounts, gates, history, policy_metadata,
+    propagation::helm,
     propagation::{
         Controller as Propagation, Inputs, PlanningSettings, Scheduler, Standby,
         eviction_gate::EvictionGate, eviction_metrics::Metrics as FailoverMetrics,
@@ -442,8 +443,16 @@ impl ControllerContext {
             history::Controller::new(self.client.clone(), &self.registry.table())
                 .map_err(ServeError::MissingKind)?,
         );
+        runtime.spawn(default_accounts::Controller {
+            client: self.client.clone(),
+            accounts: self.kind("", "ServiceAccount")?,
+        });
         let scheduler = self.scheduler(failover, placement)?;
         *ready.propagation.lock() = Some(Arc::clone(&scheduler));
+        runtime.spawn(helm::Controller::new(
+            Arc::clone(&scheduler),
+            self.client.clone(),
+        ));
         let autoscaling = autoscaling::Setup {
             client: self.client.clone(),
             fleet: Arc::clone(&self.fleet),

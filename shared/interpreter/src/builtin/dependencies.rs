@@ -21,7 +21,7 @@ pub struct Dependency {
 }
 
 impl Dependency {
-    fn named(kind: &str, namespace: &str, name: &str) -> Self {
+    pub fn named(kind: &str, namespace: &str, name: &str) -> Self {
         Self {
             api_version: "v1".to_owned(),
             kind: kind.to_owned(),

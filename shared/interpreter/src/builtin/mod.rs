@@ -1,6 +1,7 @@
 //! The built-in rules: those for Kubernetes' kinds, and the health of a few custom resources whose conditions mislead.
 
 pub mod aggregate;
+pub mod default_account;
 pub mod dependencies;
 pub mod health;
 pub mod prune;
@@ -12,7 +13,7 @@ pub mod retention;
 use serde_json::Value;
 
 /// The groups with a dot that belong to Kubernetes. A CRD cannot have a group without one.
-const KUBERNETES_GROUPS: [&str; 13] = [
+const KUBERNETES_GROUPS: [&str; 15] = [
     "admissionregistration.k8s.io",
     "apiextensions.k8s.io",
     "apiregistration.k8s.io",
@@ -24,8 +25,10 @@ const KUBERNETES_GROUPS: [&str; 13] = [
     "networking.k8s.io",
     "node.k8s.io",
     "rbac.authorization.k8s.io",
+    "resource.k8s.io",
     "scheduling.k8s.io",
     "storage.k8s.io",
+    "storagemigration.k8s.io",
 ];
 
 /// Returns the group and the kind of an object.

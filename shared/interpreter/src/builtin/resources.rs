@@ -1,8 +1,10 @@
 //! Reads the requests and limits of a pod template, as the member defaults and counts them.
 
-use evenkeel_shared::{cluster::ResourceList, quantity::Quantity, requests};
+use evenkeel_shared::{
+    capacity::ContainerDefaults, cluster::ResourceList, quantity::Quantity, requests,
+};
 use serde::Deserialize as _;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 /// The resources of one pod.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -51,6 +53,52 @@ pub fn pod_resources(spec: &Value) -> PodResources {
         limits,
         unreadable,
     }
+}
+
+/// Returns the resources that a member gives a pod with this spec, with its namespace's `defaults` and its RuntimeClass's `overhead`.
+pub fn admitted_resources(
+    spec: &Value,
+    defaults: &ContainerDefaults,
+    overhead: Option<&ResourceList>,
+) -> PodResources {
+    let mut spec = spec.clone();
+    for field in ["containers", "initContainers"] {
+        let containers = spec.get_mut(field).and_then(Value::as_array_mut);
+        for container in containers.into_iter().flatten() {
+            fill_defaults(container, defaults);
+        }
+    }
+    if let Some(overhead) = overhead
+        && let Some(fields) = spec.as_object_mut()
+    {
+        fields.insert("overhead".to_owned(), json!(overhead));
+    }
+    pod_resources(&spec)
+}
+
+fn fill_defaults(container: &mut Value, defaults: &ContainerDefaults) {
+    let given = |list: &str| {
+        container["resources"][list]
+            .as_object()
+            .cloned()
+            .unwrap_or_default()
+    };
+    let mut limits = given("limits");
+    // A limit of the container's own is its request before a LimitRange has a say.
+    let mut requests = limits.clone();
+    requests.extend(given("requests"));
+    for (list, amounts) in [
+        (&mut requests, &defaults.requests),
+        (&mut limits, &defaults.limits),
+    ] {
+        for (name, amount) in amounts {
+            list.entry(name).or_insert_with(|| json!(amount));
+        }
+    }
+    *container = json!({
+        "restartPolicy": container["restartPolicy"],
+        "resources": {"requests": requests, "limits": limits},
+    });
 }
 
 /// Parses a resource list. CPU is rounded up to millicores, all others to whole units.

@@ -22,6 +22,9 @@ impl Checker {
         before: Option<&Copy>,
         after: Option<&Copy>,
     ) {
+        if app == crate::history::add_on::NAME && after.is_none() {
+            return self.report_deleted_add_on(cluster);
+        }
         let Some(written) = self.written(app).cloned() else {
             return;
         };

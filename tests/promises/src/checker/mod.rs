@@ -18,6 +18,7 @@
 //! - [`upgrade`]: what a cloud is asked to do
 
 pub mod accident;
+mod add_on;
 mod autoscaling;
 mod changes;
 mod circumstances;

@@ -20,6 +20,7 @@ pub enum Rule {
     DeletedWriterReturned,
     JobRanAgain,
     DependencyMissing,
+    AddOnMissing,
     ServiceMissing,
     ServiceSelectsNothing,
     DeadClusterGains,
@@ -97,7 +98,7 @@ impl Rule {
             | EvictedWhileServing
             | PreemptedWithoutCause => (2, "Service stays"),
             TwoWriters | DeletedWriterReturned | JobRanAgain => (3, "One writer"),
-            DependencyMissing | ServiceMissing | ServiceSelectsNothing => {
+            DependencyMissing | AddOnMissing | ServiceMissing | ServiceSelectsNothing => {
                 (4, "Applications stay whole")
             }
             DeadClusterGains

@@ -179,6 +179,8 @@ pub enum Setting {
     Routes,
     /// A user lets workloads leave their data only after the last step, and not as soon as they wait for that.
     LateConfirmations,
+    /// A ClusterPropagationPolicy duplicates a Deployment to every cluster.
+    AddOn,
 }
 
 /// Each setting, with the percentage of the seeds that have it.
@@ -213,12 +215,13 @@ pub const SETTINGS: [(Setting, u32); 23] = {
 };
 
 /// The further settings, which only simulated histories have.
-pub const GATES: [(Setting, u32); 5] = [
+pub const GATES: [(Setting, u32); 6] = [
     (Setting::MetricChecks, 35),
     (Setting::Preflight, 35),
     (Setting::Ordered, 20),
     (Setting::Traffic, 35),
     (Setting::LateConfirmations, 50),
+    (Setting::AddOn, 35),
 ];
 
 /// The settings that only histories with [`Setting::Traffic`] have.

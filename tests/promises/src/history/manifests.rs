@@ -72,6 +72,9 @@ pub fn all(setup: &Setup, intent: &Intent) -> Vec<Value> {
             "spec": {"namespaceSelector": {"matchLabels": {"team": Team(0).to_string()}}, "allowedPriorityClasses": ["high"]},
         }));
     }
+    if setup.has(Setting::AddOn) {
+        objects.extend(super::add_on::objects());
+    }
     let before_applications = objects.len();
     if setup.has(Setting::ServicePolicies) {
         let served = intent.apps.values().filter(|one| one.app.has_service);

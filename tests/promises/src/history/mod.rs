@@ -9,6 +9,7 @@
 //! - [`coverage`]: the features and settings that a history uses
 
 pub mod accident;
+pub mod add_on;
 pub mod app;
 mod autoscaling;
 pub mod coverage;

@@ -10,21 +10,15 @@ use crate::e2e::{
 };
 
 const HELM_3: &str = "helm/helm";
-const HELM_4: &str = "helm4/helm";
+pub(super) const HELM_4: &str = "helm4/helm";
 const DEPLOYMENT: &str = "apps/v1/deployments/deployment";
 const IMAGE: &str = "/spec/template/spec/containers/0/image";
 
-/// Runs helm, and returns its error output if it fails.
-async fn run_helm(program: &str, fleet: &Fleet, arguments: &str) -> Result<(), String> {
-    let chart = sources_dir().join("release");
+/// Runs helm beside the test charts, and returns its error output if it fails.
+pub(super) async fn run_helm(program: &str, fleet: &Fleet, arguments: &str) -> Result<(), String> {
     let output = Command::new(installed_path(program))
-        .args(arguments.split(' ').map(|argument| {
-            if argument == "CHART" {
-                chart.as_os_str()
-            } else {
-                argument.as_ref()
-            }
-        }))
+        .current_dir(sources_dir())
+        .args(arguments.split(' '))
         .args(["--namespace", &fleet.members[0].namespace])
         .env("KUBECONFIG", fleet.control_plane.admin_kubeconfig())
         .env("HOME", fleet.control_plane.data_dir())
@@ -74,7 +68,7 @@ async fn lifecycle(program: &str, fleet: &Fleet, placement: &str, spec: &str, re
         assert_eq!(hub.field(DEPLOYMENT, "/status/updatedReplicas").await, 2);
         (hub.wait_for_value(DEPLOYMENT, "/status/readyReplicas", 2)).await;
     };
-    helm(fleet, "install shop CHART --wait --timeout 90s")
+    helm(fleet, "install shop ./release --wait --timeout 90s")
         .await
         .unwrap();
     assert_running("shop:1").await;
@@ -94,7 +88,7 @@ async fn lifecycle(program: &str, fleet: &Fleet, placement: &str, spec: &str, re
 
     helm(
         fleet,
-        "upgrade shop CHART --set image=shop:2 --wait --timeout 90s",
+        "upgrade shop ./release --set image=shop:2 --wait --timeout 90s",
     )
     .await
     .unwrap();
@@ -103,7 +97,7 @@ async fn lifecycle(program: &str, fleet: &Fleet, placement: &str, spec: &str, re
     assert_contains(
         &helm(
             fleet,
-            "upgrade shop CHART --set image=missing --no-hooks --wait --timeout 5s",
+            "upgrade shop ./release --set image=missing --no-hooks --wait --timeout 5s",
         )
         .await
         .unwrap_err(),
@@ -189,7 +183,6 @@ async fn a_wildcard_yields_to_a_named_kind_and_selects_only_what_its_author_may_
     let (hub, m1) = (&fleet.hub, &fleet.m[0]);
     hub.grant("alice", "edit").await;
     hub.run("create quota cap --hard=pods=2").await;
-    hub.run("create serviceaccount default").await;
     hub.apply(&policy(
         "PropagationPolicy",
         "secrets",
@@ -214,7 +207,7 @@ async fn a_wildcard_yields_to_a_named_kind_and_selects_only_what_its_author_may_
     hub.run("create configmap settings").await;
     m1.wait_for_object("v1/configmaps/settings").await;
     hub.wait_for_value(
-        "v1/secrets/token",
+        &binding("token-secret"),
         "/metadata/annotations/propagationpolicy.karmada.io~1name",
         "secrets",
     )

@@ -1,5 +1,6 @@
 //! Custom resources, Helm charts, GitOps tools and the way over from Karmada, on real members.
 
+mod add_ons;
 mod argo_cd;
 mod charts;
 mod custom_resources;

@@ -33,7 +33,6 @@ pub async fn assert_rollout_completes(control_plane: &ControlPlane, beta: &Targe
             .unwrap();
         staged
             .spec
-            .unwrap()
             .template
             .spec
             .unwrap()

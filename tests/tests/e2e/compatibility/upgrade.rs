@@ -426,7 +426,7 @@ async fn wait_for_deployments(fixture: &Fixture, member: &Target, expected: &[(&
             let path = format!("/apis/apps/v1/namespaces/shop/deployments/{name}");
             let uid = fixture.members[&member.name][&path]["metadata"]["uid"].as_str();
             assert_eq!(deployment.metadata.uid.as_deref(), uid, "{name}");
-            found.push((name, deployment.spec.as_ref().unwrap().replicas.unwrap()));
+            found.push((name, deployment.spec.replicas.unwrap()));
         }
         let matches = found == expected;
         matches.then_some(()).ok_or(format!("{found:?}"))

@@ -1,8 +1,10 @@
 //! Teams and members that do not trust each other, and the credentials and data that the control plane guards.
 
+mod admission_policies;
 mod agents;
 mod authorship;
 mod ca_rotation;
+mod confinement;
 mod encryption;
 mod gate;
 mod joining;

@@ -202,3 +202,40 @@ async fn a_static_assignment_becomes_a_resource_quota_in_its_member() {
     hub.run("delete federatedresourcequota team").await;
     m1.wait_for_deletion("v1/resourcequotas/team").await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_quota_counts_every_kind_with_pods_and_the_defaults_of_the_member() {
+    let fleet = Fleet::start(1).await;
+    let (hub, m1) = (&fleet.hub, &fleet.m[0]);
+    let kinds = "apps/v1/Deployment apps/v1/DaemonSet batch/v1/CronJob";
+    fleet.apply_policy(kinds, "m1", "", "").await;
+    hub.apply(&quota("overall: {cpu: 9, limits.cpu: 9}")).await;
+    m1.wait_for_object("/v1/namespaces/$NS").await;
+    m1.apply(
+        "{apiVersion: v1, kind: LimitRange, metadata: {name: defaults},
+        spec: {limits: [{type: Container, default: {cpu: 300m}, defaultRequest: {cpu: 50m}}]}}",
+    )
+    .await;
+    hub.run("create deployment web --image=app --replicas=2")
+        .await;
+    hub.wait_for_value(
+        QUOTA,
+        "/status/overallUsed",
+        json!({"cpu": "100m", "limits.cpu": "600m"}),
+    )
+    .await;
+
+    hub.run("delete deployment web").await;
+    hub.apply(&format!(
+        "{{apiVersion: batch/v1, kind: CronJob, metadata: {{name: report}}, spec: {{schedule: '0 0 29 2 *',
+          jobTemplate: {{spec: {{parallelism: 3, template: {{spec: {{restartPolicy: Never, {POD}}}}}}}}}}}}}"
+    )).await;
+    hub.wait_for_value(QUOTA, "/status/overallUsed/cpu", "300m")
+        .await;
+
+    hub.apply(&quota("overall: {cpu: 350m}")).await;
+    hub.apply(&workload("DaemonSet", "logs", "", POD)).await;
+    hub.wait_for_text(&binding("logs-daemonset"), "limits cpu to 350m")
+        .await;
+    assert_eq!(m1.get("apps/v1/daemonsets/logs").await, Value::Null);
+}

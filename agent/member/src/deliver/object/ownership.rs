@@ -1,5 +1,6 @@
 //! Determines who owns an object in the member, and whether a Work may apply it.
 
+use evenkeel_interpreter::builtin::default_account;
 use evenkeel_shared::{
     delivery::FORMER_UID_ANNOTATION,
     well_known::{
@@ -25,8 +26,8 @@ pub(crate) enum Ownership {
     Managed,
     /// The object is unmanaged, and the policy's conflictResolution is Overwrite.
     Adopt,
-    /// The object is an unmanaged Namespace. The manifest's fields are applied without force, and the Namespace outlives the
-    /// Work.
+    /// The object is an unmanaged Namespace, or the account `default`. The manifest's fields are applied without force, and the
+    /// object outlives the Work.
     Shared,
     /// The object is being deleted, and is recreated when the deletion completes.
     Terminating,
@@ -76,6 +77,10 @@ pub(crate) fn owning_work<'a>(live: &'a Value, namespace: &str) -> Option<&'a st
 
 /// Determines how `desired` may be applied to the `live` object.
 pub(crate) fn classify_ownership(live: Option<&Value>, desired: &Value) -> Ownership {
+    // The member creates this account in every namespace, and all pods there that name no other run as it.
+    if default_account::is(desired) && !live.is_some_and(is_managed) {
+        return Ownership::Shared;
+    }
     let Some(live) = live else {
         return Ownership::Absent;
     };

@@ -19,7 +19,10 @@ use super::{
 use crate::{
     client::RequestError,
     deliver::{
-        member::rest::{self, RestMapping, with_effective_namespace},
+        member::{
+            pod_security,
+            rest::{self, RestMapping, with_effective_namespace},
+        },
         object::{
             conflict::{Conflict, conflict},
             interpreter::{Interpretation, Rules},
@@ -131,21 +134,22 @@ impl Reconciler {
                 .objects
                 .get(key)
                 .is_none_or(|known| known.autoscaled);
-            let written = self
-                .write(
-                    super::write::Attempt {
-                        work,
-                        trusts_status,
-                        key,
-                        path: &path,
-                        manifest: &manifest,
-                        retained,
-                    },
-                    live,
-                    &claim,
-                    &mut reverted,
-                )
-                .await;
+            let attempt = super::write::Attempt {
+                work,
+                trusts_status,
+                key,
+                path: &path,
+                manifest: &manifest,
+                retained,
+            };
+            let written = match self.check_pod_security(&attempt, live).await {
+                Ok(()) => self.write(attempt, live, &claim, &mut reverted).await,
+                Err(failure) => {
+                    // The label may only have been removed, and the Namespace's Work then puts it back.
+                    reconciled.lacks_namespace = true;
+                    Err(failure)
+                }
+            };
             if live.is_none()
                 && written.is_ok()
                 && reconciled.objects.contains_key(key)
@@ -223,6 +227,31 @@ impl Reconciler {
                 }
             }
         }
+    }
+
+    /// Fails if a manifest could start new kinds of pods in a namespace that lacks its Pod Security level. What runs can still be scaled.
+    async fn check_pod_security(
+        &self,
+        attempt: &super::write::Attempt<'_>,
+        live: Option<&Value>,
+    ) -> Result<(), RequestError> {
+        let namespace = self.namespace.as_ref();
+        let Some(required) = namespace.and_then(|state| state.level_for(attempt.key)) else {
+            return Ok(());
+        };
+        let is_running = live.is_some_and(|live| {
+            let record = LastApply::new(
+                &self.cluster_uid,
+                attempt.work,
+                attempt.manifest,
+                Some(live),
+            );
+            record.only_scales(live) || LastApply::was_applied(attempt.work, attempt.manifest, live)
+        });
+        if is_running {
+            return Ok(());
+        }
+        pod_security::check(&self.member, &attempt.key.namespace, required).await
     }
 
     /// Returns whether an orphan is a workload that would not run like a new one: a Job that has finished, or one with another spec.

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
+use evenkeel_interpreter::builtin;
 use evenkeel_shared::{
     condition,
     delivery::{BEING_DELETED, DELETION_BLOCKED},
@@ -25,16 +26,19 @@ use crate::{
     client::RequestError,
     clock,
     deliver::{
+        member::default_account,
         member::{
             claims::OwnedClaims,
             finalizers,
             rest::{self, RestMapping, with_effective_namespace},
             survivors::awaited_pod,
         },
+        object::ownership::is_managed,
         object::{
             manifest::ObjectKey,
             ownership::{ANY_TEMPLATE, owning_work},
         },
+        report::namespace,
         report::{applied::AppliedObjects, status},
     },
 };
@@ -218,6 +222,14 @@ impl Reconciler {
         let Some(live) = rest::read(&self.member, &mapping, &key).await? else {
             return self.await_survivors(cause, &key, reconciled).await;
         };
+        if builtin::default_account::is(&live)
+            && !is_managed(&live)
+            && matches!(cause, RemovalCause::WorkDeleted(work) if !work.spec.preserve_resources_on_deletion)
+        {
+            let manager = namespace::shared_manager(Some(&live), &self.cluster_uid);
+            default_account::withdraw(&self.member, &manager, &mapping.path(&key), &live).await?;
+            return Ok(Removal::Skip);
+        }
         let instances = if is_crd(&key) {
             self.instances(&live, cause.has_lasted(CRD_WAIT_SECONDS))
                 .await?

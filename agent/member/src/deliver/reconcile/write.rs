@@ -16,6 +16,7 @@ use crate::{
     client::RequestError,
     deliver::{
         member::{autoscaler, rest, shrink},
+        member::{default_account, pod_security},
         object::{
             conflict::{Conflict, conflict},
             displaced, duplicate_keys, emptied,
@@ -63,15 +64,17 @@ impl Reconciler {
         } = attempt;
         if *claim == Ownership::Shared {
             let manager = namespace::shared_manager(live, &self.cluster_uid);
-            return match live
-                .filter(|live| trusts_status && work.is_applied() && has_all(manifest, live))
-            {
-                Some(live) => Ok((live.clone(), false)),
-                None => Ok((
-                    namespace::apply_shared(&self.member, &manager, path, manifest).await?,
-                    false,
-                )),
+            let manifest = &pod_security::without_weaker_level(manifest, live);
+            let stored = match live {
+                Some(live) if trusts_status && work.is_applied() && has_all(manifest, live) => {
+                    live.clone()
+                }
+                _ if key.rank() == 0 => {
+                    namespace::apply_shared(&self.member, &manager, path, manifest).await?
+                }
+                _ => default_account::apply(&self.member, &manager, path, manifest).await?,
             };
+            return Ok((stored, false));
         }
         let resolution = &manifest["metadata"]["annotations"][CONFLICT_RESOLUTION_ANNOTATION];
         let overwrite = resolution == CONFLICT_OVERWRITE;

@@ -6,6 +6,7 @@ use serde_json::Value;
 use super::status::{ApplyOutcome, ManifestResult};
 use crate::{
     client::{ApiClient, RequestError},
+    deliver::member::pod_security,
     deliver::object::{
         conflict::conflicting_fields,
         managed_fields,
@@ -24,6 +25,8 @@ pub(crate) struct NamespaceState {
     is_bare: bool,
     /// Whether the objects in it report the failure.
     is_reported: bool,
+    /// The Pod Security level without which no workload is written.
+    required_level: Option<String>,
 }
 
 impl NamespaceState {
@@ -47,6 +50,7 @@ impl NamespaceState {
             failure: failure.map(|why| format!("{key} is not applied: {why}")),
             is_bare: is_incomplete && !has_conflicts,
             is_reported: is_incomplete && !matches!(result.outcome, ApplyOutcome::Unavailable(_)),
+            required_level: pod_security::required_level(manifest).map(str::to_owned),
         })
     }
 
@@ -64,15 +68,27 @@ impl NamespaceState {
 
     /// Returns why an object may not be created.
     pub(crate) fn obstacle(&self, key: &ObjectKey) -> Option<&str> {
+        if !self.is_bare || !self.may_get_pods_from(key) {
+            return None;
+        }
+        self.failure()
+    }
+
+    /// Returns the Pod Security level that the member has to enforce before an object is written.
+    pub(crate) fn level_for(&self, key: &ObjectKey) -> Option<&str> {
+        if !self.may_get_pods_from(key) {
+            return None;
+        }
+        self.required_level.as_deref()
+    }
+
+    fn may_get_pods_from(&self, key: &ObjectKey) -> bool {
         let may_run_pods = match key.group_version().0 {
             "" => matches!(key.kind.as_str(), "Pod" | "ReplicationController"),
             "autoscaling" | "policy" => false,
             group => !group.ends_with(".k8s.io"),
         };
-        if !self.is_bare || !may_run_pods || key.namespace != self.name {
-            return None;
-        }
-        self.failure()
+        may_run_pods && key.namespace == self.name
     }
 }
 

@@ -5,6 +5,7 @@
 //! - `quotas`: what is left of the ResourceQuotas
 //! - `preemptible`: the workloads whose nodes are reported
 
+mod defaults;
 mod pools;
 mod preemptible;
 mod quotas;
@@ -29,7 +30,10 @@ use evenkeel_shared::{
 use tokio::time::Instant;
 
 pub(super) use self::preemptible::PreemptibleWorks;
-pub(crate) use self::quotas::{CapacityInputs, QuotaSink};
+pub(crate) use self::{
+    defaults::{AdditionKind, AdditionSink},
+    quotas::{CapacityInputs, QuotaSink},
+};
 use super::{
     cache::{BoundPod, NodePodCache, ResourceAmounts, UNSCHEDULED, Uid},
     items::{Phase, WorkloadId},

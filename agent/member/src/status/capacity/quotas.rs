@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use evenkeel_shared::{
-    capacity::{MAX_QUOTAS, QuotaReport, QuotaScope},
+    capacity::{CapacityReport, MAX_QUOTAS, QuotaReport, QuotaScope},
     cluster::ResourceList,
     quantity::Quantity,
     quota::requested_resource,
@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use serde::Deserialize;
 use tokio::sync::Notify;
 
+use super::defaults::PodAdditions;
 use crate::{
     client::RequestError,
     watcher::{Event, Sink},
@@ -24,18 +25,21 @@ type Quotas = BTreeMap<(String, String), QuotaReport>;
 #[derive(Default)]
 pub(crate) struct CapacityInputs {
     quotas: Mutex<Quotas>,
+    pub(super) additions: PodAdditions,
     /// Notified with each report of the Cluster's status, so that both reports describe the same moment.
     pub status_reported: Notify,
 }
 
 impl CapacityInputs {
-    pub(crate) fn quotas(&self) -> Vec<QuotaReport> {
-        self.quotas
+    pub(crate) fn add_to(&self, report: &mut CapacityReport) {
+        report.quotas = self
+            .quotas
             .lock()
             .values()
             .take(MAX_QUOTAS)
             .cloned()
-            .collect()
+            .collect();
+        self.additions.add_to(report);
     }
 }
 

@@ -81,7 +81,10 @@ fn with_field(map: &Value, name: &str, value: Value) -> ResolveResult {
     Ok(fields.into())
 }
 
-#[expect(clippy::needless_pass_by_value, reason = "the interpreter passes arguments by value")]
+#[expect(
+    clippy::needless_pass_by_value,
+    reason = "the interpreter passes arguments by value"
+)]
 fn service_account(
     This(authorizer): This<Value>,
     namespace: Arc<String>,

@@ -6,12 +6,16 @@
 //! 4. With a purge, all others are deleted.
 //! 5. An object that holds data stays, unless its policy has `failover`.
 //! 6. An object is deleted if it is available in another cluster, or becomes so within half of the removal timeout. Otherwise it stays.
-//! 7. If a workload stays, so do the objects without pods in its namespace, and those without a namespace.
+//! 7. If a workload stays, so do the objects without pods in its namespace, and those without a namespace, and the add-ons.
+//! 8. Add-ons go last, with the objects that only follow others, because a workload may need its network or its operator to end.
 
 use std::collections::BTreeSet;
 
 use evenkeel_control_plane_common::cache::fleet::{ClusterSummary, Fleet};
-use evenkeel_planner::{objects::binding, observe::data};
+use evenkeel_planner::{
+    objects::{add_on::is_add_on, binding},
+    observe::data,
+};
 use evenkeel_shared::{
     binding::ResourceBinding,
     delivery::{ORPHANED_ANNOTATION, PURGE_ANNOTATION},
@@ -49,6 +53,9 @@ pub struct Departure {
     /// The object's kind and name, if it runs pods or holds data.
     pub workload: Option<String>,
     pub namespace: String,
+    pub is_add_on: bool,
+    /// Whether it has a placement of its own, and is deleted before the add-ons.
+    pub goes_first: bool,
 }
 
 fn binding_of(work: &Work) -> Option<Key> {
@@ -160,6 +167,13 @@ pub(crate) fn decide(
         };
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
         let namespace = text(&manifest["metadata"]["namespace"]);
+        let is_add_on = binding.as_ref().is_some_and(is_add_on);
+        // A CRD waits for its custom resources, which may be add-ons.
+        let goes_first = !is_add_on
+            && manifest["kind"] != "CustomResourceDefinition"
+            && binding
+                .as_ref()
+                .is_some_and(|binding| binding.spec.placement.is_some());
         let is_workload =
             data::is_in(&work) || binding.is_some_and(|binding| binding::runs_pods(&binding.spec));
         Departure {
@@ -174,9 +188,19 @@ pub(crate) fn decide(
                 )
             }),
             namespace,
+            is_add_on,
+            goes_first,
         }
     };
     let mut all: Vec<_> = works.map(decide).collect();
+    let needs_add_ons = all.iter().any(|departure| {
+        !departure.is_add_on && departure.fate == Fate::Stay && departure.workload.is_some()
+    });
+    for departure in &mut all {
+        if departure.is_add_on && needs_add_ons {
+            departure.fate = Fate::Stay;
+        }
+    }
     let staying = all
         .iter()
         .filter(|one| one.fate == Fate::Stay && one.workload.is_some());

@@ -173,9 +173,20 @@ fn plan_deletion(state: &State) -> Vec<PlannedAction> {
                 )),
                 _ => None,
             }));
-            steps.extend(
-                is_decided.then(|| step(Action::DeleteNamespace, "the cluster is being deleted")),
-            );
+            if is_decided {
+                let earlier = if has_agent {
+                    before_add_ons(state)
+                } else {
+                    None
+                };
+                let last = || {
+                    vec![step(
+                        Action::DeleteNamespace,
+                        "the cluster is being deleted",
+                    )]
+                };
+                steps.extend(earlier.unwrap_or_else(last));
+            }
         }
         NamespaceState::Terminating => {}
         NamespaceState::Absent if state.bound => {}
@@ -192,6 +203,33 @@ fn plan_deletion(state: &State) -> Vec<PlannedAction> {
         }
     }
     steps
+}
+
+/// Returns the deletions that precede those of the add-ons, or `None` once the add-ons wait for nothing.
+fn before_add_ons(state: &State) -> Option<Vec<PlannedAction>> {
+    let departures = state.departures.as_deref().unwrap_or_default();
+    let deleted = || {
+        departures
+            .iter()
+            .filter(|departure| departure.fate != Fate::Stay)
+    };
+    if !deleted().any(|departure| departure.is_add_on) {
+        return None;
+    }
+    // Only a Work that is not being deleted yet has a departure.
+    let is_underway = state.works.len() > departures.len();
+    if !is_underway && !deleted().any(|departure| departure.goes_first) {
+        return None;
+    }
+    let first =
+        deleted().filter(|departure| departure.goes_first && departure.fate == Fate::Delete);
+    let delete = |departure: &Departure| {
+        step(
+            Action::DeleteWork(departure.work.clone()),
+            "it goes before the add-ons",
+        )
+    };
+    Some(first.map(delete).collect())
 }
 
 fn step(action: Action, reason: &'static str) -> PlannedAction {

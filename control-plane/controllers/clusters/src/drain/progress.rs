@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use evenkeel_planner::{memory::TrackedBinding, observe::policy::is_leader};
+use evenkeel_planner::{
+    memory::TrackedBinding, objects::add_on::is_add_on, observe::policy::is_leader,
+};
 use evenkeel_render::text::full_name;
 use evenkeel_shared::{
     binding::{BindingSnapshot, BindingWait, ResourceBinding},
@@ -41,6 +43,7 @@ pub enum Stage {
 }
 
 const TOLERATED: &str = "its policy tolerates the drain";
+const ADD_ON: &str = "it is an add-on";
 pub const NEEDED: &str = "a workload that stays may need it";
 
 /// Returns the namespace, if any, and the name of the binding that a Work with this metadata belongs to.
@@ -167,6 +170,7 @@ fn progress(binding: &ResourceBinding, (cluster, value): Drain<'_>) -> Option<Pr
     }
     Some(match tolerated {
         _ if has_finished => Progress::Stays("it has finished"),
+        Some(None) if is_add_on(binding) => Progress::Stays(ADD_ON),
         Some(None) => Progress::Stays(TOLERATED),
         _ if blocked_eviction.is_some() || is_unscheduled => {
             // The state says it in fewer words.
@@ -200,15 +204,34 @@ pub fn description(binding: &ResourceBinding) -> String {
 /// Returns the descriptions of the objects that stay in a cluster, because a workload that may use them tolerates its drain, or because
 /// an object that depends on them stays.
 pub fn needed(drain: Drain<'_>, bindings: &[ResourceBinding]) -> BTreeSet<String> {
-    let (mut occupied, mut staying) = (BTreeSet::new(), BTreeSet::new());
-    for one in bindings {
-        if let Some(Progress::Stays(why)) = progress(one, drain) {
-            staying.insert((one.namespace(), one.name()));
-            if why == TOLERATED && is_leader(&one.spec) {
-                occupied.extend([one.namespace(), ""]);
-            }
+    // These hold namespaces. The empty one is that of cluster-scoped objects, which any workload may use.
+    let mut occupied = BTreeSet::new();
+    let mut with_add_on = BTreeSet::new();
+    let mut with_leaver = BTreeSet::new();
+    let mut staying = BTreeSet::new();
+    let mut following = Vec::new();
+    for binding in bindings {
+        let progress = progress(binding, drain);
+        if matches!(progress, Some(Progress::Stays(_))) {
+            staying.insert((binding.namespace(), binding.name()));
         }
+        let namespaces = match progress {
+            Some(Progress::Follows) if !is_leader(&binding.spec) => {
+                following.push(binding);
+                continue;
+            }
+            _ if !is_leader(&binding.spec) => continue,
+            Some(Progress::Stays(TOLERATED)) => &mut occupied,
+            Some(Progress::Stays(ADD_ON)) => &mut with_add_on,
+            Some(Progress::Leaving(..) | Progress::Follows) => &mut with_leaver,
+            Some(Progress::Stays(_)) | None => continue,
+        };
+        namespaces.extend([binding.namespace(), ""]);
     }
+    // What still waits when all other workloads have left is used by an add-on.
+    following.retain(|binding| {
+        with_add_on.contains(binding.namespace()) && !with_leaver.contains(binding.namespace())
+    });
     let holds = |dependent: &BindingSnapshot| {
         staying.contains(&(&*dependent.namespace, &*dependent.name))
             && dependent.clusters.iter().any(|one| one.name == drain.0)
@@ -218,6 +241,7 @@ pub fn needed(drain: Drain<'_>, bindings: &[ResourceBinding]) -> BTreeSet<String
             (!is_leader(&one.spec) && occupied.contains(one.namespace()))
                 || one.spec.required_by.iter().any(holds)
         })
+        .chain(following)
         .map(description)
         .collect()
 }

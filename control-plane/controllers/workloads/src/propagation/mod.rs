@@ -11,6 +11,7 @@ pub mod eviction_gate;
 pub mod eviction_metrics;
 mod explain;
 mod gate_inputs;
+pub mod helm;
 mod inputs;
 mod left_behind;
 pub mod metrics;
@@ -94,6 +95,7 @@ pub struct Scheduler {
     repairs: repairs::RepairTracker,
     restores: restores::RestoreWatch,
     recent_writes: recent_writes::WriteLog,
+    releases: helm::Releases,
     /// Whether the informers have delivered the objects that existed at the start.
     synced: AtomicBool,
     /// Notifies the watchers of explanations when an input of the scheduler changes.
@@ -114,6 +116,7 @@ impl Scheduler {
             left_behind: LeftBehindTracker::default(),
             repairs: repairs::RepairTracker::default(),
             recent_writes: recent_writes::WriteLog::default(),
+            releases: helm::Releases::default(),
             synced: AtomicBool::default(),
             explanation_changes: Arc::default(),
             observer: std::sync::OnceLock::new(),

@@ -4,32 +4,17 @@ use std::collections::HashMap;
 
 use evenkeel_control_plane_common::clock;
 use evenkeel_planner::{input::RecentWrites, quiet::LONGEST_WAIT};
-use evenkeel_render::claim_marks;
-use evenkeel_store::{Event, EventKind, Key, Object};
+use evenkeel_store::{Event, EventKind, Key};
 use parking_lot::Mutex;
 
 /// The writes by namespace. Those of cluster-scoped policies stand under the empty name, and count in all.
 #[derive(Default)]
 pub(super) struct WriteLog(Mutex<HashMap<String, RecentWrites>>);
 
-fn claim_labels(object: &Object) -> Vec<(&str, &str)> {
-    let labels = object
-        .attributes
-        .labels
-        .iter()
-        .map(|(key, value)| (&**key, &**value));
-    labels
-        .filter(|(key, _)| claim_marks::LABELS.contains(key))
-        .collect()
-}
-
 impl WriteLog {
     /// Takes a change of a template that is no update of its status.
     pub(super) fn see_template(&self, event: &Event) {
-        // The marks of a claim are our own write, and each delivery would postpone the next.
-        let is_own = event.kind == EventKind::Modified
-            && event.previous.as_deref().map(claim_labels) != Some(claim_labels(&event.object));
-        if !is_own && event.object.key.namespace().is_some() {
+        if event.object.key.namespace().is_some() {
             self.record(&event.object.key, |_| {});
         }
     }

@@ -42,7 +42,7 @@ use super::{
     inputs::{index::TemplateKey, policy_cache::CachedPolicy, reports::news},
     queue::Cause,
 };
-use crate::history;
+use crate::templates::is_template;
 
 /// Changes of the fleet within this time are handled as one batch.
 const FLEET_DEBOUNCE: Duration = Duration::from_millis(200);
@@ -160,13 +160,15 @@ impl Scheduler {
 
     fn template_changed(&self, event: &Event) {
         let key = &event.object.key;
-        if event
-            .previous
-            .iter()
-            .chain([&event.object])
-            .all(|object| history::is_record(object))
-        {
+        let was_template = event.previous.as_deref().is_some_and(is_template);
+        let is_template_now = is_template(&event.object);
+        if !was_template && !is_template_now {
             return;
+        }
+        // A workload names the account `default` only while that is a template.
+        if key.resource.plural() == "serviceaccounts" && key.name() == "default" && self.is_synced()
+        {
+            self.enqueue_bound(key.namespace().unwrap_or_default());
         }
         let cause = if is_status_update(event) {
             Cause::Status
@@ -214,7 +216,7 @@ impl Scheduler {
                 .as_ref()
                 .is_some_and(|before| before.attributes.labels != event.object.attributes.labels)
         {
-            self.enqueue_bound(key.name());
+            self.restrictions_changed_in(key.name());
         }
     }
 
@@ -247,16 +249,7 @@ impl Scheduler {
     fn enqueue_customized(&self, event: &Event) {
         for object in event.previous.iter().chain([&event.object]) {
             if let Ok(ResourceInterpreterCustomization { spec, .. }) = decode(&object.json) {
-                let api_version = spec.target.api_version;
-                let kind = spec.target.kind;
-                self.enqueue_selected(
-                    "",
-                    &[ResourceSelector {
-                        api_version,
-                        kind,
-                        ..ResourceSelector::default()
-                    }],
-                );
+                self.enqueue_kind("", &spec.target.api_version, &spec.target.kind);
             }
         }
     }
@@ -298,7 +291,14 @@ impl Scheduler {
     }
 
     fn restriction_changed(&self, _: &Event) {
-        self.enqueue_bound("");
+        self.restrictions_changed_in("");
+        self.enqueue_namespaces();
+    }
+
+    fn restrictions_changed_in(&self, namespace: &str) {
+        self.enqueue_bound(namespace);
+        // A wildcard may select those that it had to leave out.
+        self.enqueue_kind(namespace, "rbac.authorization.k8s.io/v1", "RoleBinding");
     }
 
     fn quota_changed(&self, event: &Event) {
@@ -403,6 +403,8 @@ impl Scheduler {
                             .into()
                         }),
                 };
+                self.releases
+                    .see_binding(&self.inputs, &template, binding.as_ref());
                 self.inputs
                     .preemptions
                     .set_binding(&template, binding.as_ref());
@@ -479,12 +481,16 @@ impl Scheduler {
 
     /// Enqueues all Namespaces, because their overrides or their policy's clusters may have changed.
     fn enqueue_namespaces(&self) {
+        self.enqueue_kind("", "v1", "Namespace");
+    }
+
+    fn enqueue_kind(&self, namespace: &str, api_version: &str, kind: &str) {
         let all = ResourceSelector {
-            api_version: "v1".to_owned(),
-            kind: "Namespace".to_owned(),
+            api_version: api_version.to_owned(),
+            kind: kind.to_owned(),
             ..ResourceSelector::default()
         };
-        self.enqueue_selected("", &[all]);
+        self.enqueue_selected(namespace, &[all]);
     }
 
     fn work_changed(&self, event: &Event) {

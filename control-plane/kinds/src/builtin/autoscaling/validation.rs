@@ -28,9 +28,16 @@ pub(crate) fn autoscaler(object: &Value, old: Option<&Value>) -> Vec<FieldError>
         number(object, "/spec/maxReplicas"),
     );
     let least = min.as_i64().unwrap_or(1);
-    if least < 1 {
-        let why = "must be greater than or equal to 1";
+    if least < 0 {
+        let why = "must be greater than or equal to 0";
         errors.push(FieldError::invalid("spec.minReplicas", min, why));
+    }
+    // Without pods, only a metric from outside them can bring the workload back.
+    let is_from_outside =
+        |metric: &Value| metric["type"] == "Object" || metric["type"] == "External";
+    if least == 0 && !items(object, "/spec/metrics").iter().any(is_from_outside) {
+        let why = "must specify at least one Object or External metric to support scaling to zero replicas";
+        errors.push(FieldError::forbidden("spec.metrics", why));
     }
     if max == 0 {
         let why = "must be set and greater than 0";

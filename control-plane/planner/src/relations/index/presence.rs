@@ -8,7 +8,11 @@ use std::{
 use evenkeel_shared::{key::Key, well_known};
 use parking_lot::RwLock;
 
-use crate::{memory::TrackedBinding, objects::binding::runs_pods, observe::policy::is_leader};
+use crate::{
+    memory::TrackedBinding,
+    objects::{add_on::is_add_on, binding::runs_pods},
+    observe::policy::is_leader,
+};
 
 /// The templates of one policy in one namespace. An empty part stands for all.
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -87,6 +91,7 @@ pub(crate) enum Stay {
 pub(crate) struct Workload {
     pub binding: Box<str>,
     pub runs_pods: bool,
+    pub is_add_on: bool,
     /// They are sorted by name.
     clusters: Box<[(Arc<str>, Stay)]>,
 }
@@ -193,6 +198,7 @@ impl Inner {
         Workload {
             binding: binding.name().into(),
             runs_pods: runs_pods(&binding.spec),
+            is_add_on: is_add_on(binding),
             clusters: clusters.into_iter().collect(),
         }
     }

@@ -171,11 +171,12 @@ impl Revision<'_> {
 
     /// Judges an object that reports no status. An operator has yet to look at one whose CRD expects a status.
     fn without_status(&self) -> Option<Unmet> {
-        self.facts
-            .snapshot
-            .interpreter
-            .expects_status(self.facts.object)
-            .then_some(Unmet::NoStatus)
+        let snapshot = self.facts.snapshot;
+        if snapshot.has_unwritten_status || !snapshot.interpreter.expects_status(self.facts.object)
+        {
+            return None;
+        }
+        Some(Unmet::NoStatus)
     }
 
     fn why_not_serving(&self, cluster: &str, observed: ObservedState<'_>) -> Option<Unmet> {

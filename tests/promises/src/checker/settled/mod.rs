@@ -83,6 +83,7 @@ impl Checker {
         for app in apps {
             self.check_targets(&app);
         }
+        self.check_add_on_is_everywhere();
         self.check_writes();
     }
 }

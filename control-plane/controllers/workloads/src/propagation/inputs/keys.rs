@@ -9,10 +9,7 @@ use std::{
 };
 
 use evenkeel_api::{kind::Kind, object::encode::without_managed_fields, status::StatusError};
-use evenkeel_planner::{
-    deliver::namespaces,
-    memory::{TrackedBinding, TrackedWork},
-};
+use evenkeel_planner::memory::{TrackedBinding, TrackedWork};
 use evenkeel_render::{binding_marks::binding_annotations, template::group_of};
 use evenkeel_shared::names;
 use evenkeel_store::Key;
@@ -126,7 +123,7 @@ impl Inputs {
 
     /// Returns the key under which a namespace is reconciled, if it is propagated.
     pub(crate) fn namespace_key(&self, namespace: Option<&str>) -> Option<TemplateKey> {
-        let name = namespace.filter(|name| namespaces::is_propagated(name, &self.skipped))?;
+        let name = namespace.filter(|name| self.propagates_namespace(name))?;
         Some(Key::new(self.kinds.namespaces.resource(), None, name))
     }
 

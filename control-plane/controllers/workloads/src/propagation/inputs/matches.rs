@@ -9,7 +9,7 @@ use evenkeel_store::{ListQuery, Object, Scope};
 use serde::Deserialize;
 
 use super::{Inputs, index::TemplateKey};
-use crate::history;
+use crate::templates::is_template;
 
 #[derive(Deserialize)]
 struct Service {
@@ -53,7 +53,7 @@ impl Inputs {
             };
             let named = |object: &Object| {
                 (selector.name.is_empty() || object.key.name() == selector.name)
-                    && !history::is_record(object)
+                    && is_template(object)
             };
             let Ok(listing) = self.store.list(&scope, &ListQuery::default(), &named) else {
                 continue;

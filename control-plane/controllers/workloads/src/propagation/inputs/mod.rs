@@ -41,7 +41,7 @@ use self::{
     preemptions::Preemptions,
     rollout_index::RolloutIndex,
 };
-use super::{decode, eviction_gate::EvictionGate};
+use super::{decode, eviction_gate::EvictionGate, helm::KeptHooksCache};
 
 /// The settings of the control plane that planning depends on.
 pub struct PlanningSettings {
@@ -72,6 +72,7 @@ pub struct Inputs {
     digest_key: DigestKey,
     restrictions: Arc<RestrictionCache>,
     interpreters: Arc<Interpreters>,
+    kept_hooks: Arc<KeptHooksCache>,
     pub(super) index: Arc<Index>,
     pub(super) relations: Arc<evenkeel_planner::relations::index::Index>,
     preempts: bool,
@@ -109,6 +110,7 @@ impl Inputs {
             digest_key: settings.digest_key,
             restrictions: Arc::default(),
             interpreters: Arc::default(),
+            kept_hooks: Arc::default(),
             index: Arc::default(),
             relations: Arc::default(),
             preempts: settings.preempts,

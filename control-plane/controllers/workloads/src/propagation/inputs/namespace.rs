@@ -5,7 +5,10 @@ use std::collections::BTreeSet;
 use evenkeel_api::status::StatusError;
 use evenkeel_planner::{
     deliver::namespaces,
-    objects::binding::{self, targets},
+    objects::{
+        binding::{self, targets},
+        restriction::Restrictions,
+    },
 };
 use evenkeel_render::template::TemplateInfo;
 use evenkeel_shared::{binding::ResourceBindingSpec, names};
@@ -29,6 +32,21 @@ struct DeletionMetadata {
 }
 
 impl Inputs {
+    pub(crate) fn restrictions_of(&self, namespace: &str) -> Restrictions {
+        self.restrictions.of_namespace(&self.store, namespace)
+    }
+
+    pub(crate) fn propagates_namespace(&self, name: &str) -> bool {
+        namespaces::is_propagated(name, &self.skipped, || {
+            // A Work that has brought a level has to take it back.
+            let has_works = !self
+                .index
+                .clusters(&names::work_name("Namespace", name, ""))
+                .is_empty();
+            has_works || self.restrictions_of(name).pod_security().is_some()
+        })
+    }
+
     /// Returns whether all clusters of a binding have a Work for its Namespace. A new binding then needs no reconcile of the
     /// Namespace, which would read every other binding in it.
     pub(crate) fn has_namespace_works(&self, binding: &Object) -> bool {
@@ -47,7 +65,7 @@ impl Inputs {
         name: &str,
         mut clusters: BTreeSet<C>,
     ) -> BTreeSet<C> {
-        if clusters.is_empty() || !namespaces::is_propagated(name, &self.skipped) {
+        if clusters.is_empty() || !self.propagates_namespace(name) {
             return BTreeSet::new();
         }
         let work_name = names::work_name("Namespace", name, "");

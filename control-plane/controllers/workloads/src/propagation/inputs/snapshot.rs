@@ -20,7 +20,7 @@ use jiff::Timestamp;
 use serde_json::Value;
 
 use super::{Inputs, decode, index::TemplateKey, keys::BindingKeys, rollouts::id_of};
-use crate::history;
+use crate::templates::is_template;
 
 /// A template and the fleet at one moment. A [`Snapshot`] borrows from it.
 pub(crate) struct Subject<'a> {
@@ -148,6 +148,9 @@ impl Inputs {
             rejected: self.rejected.lock().get(key).cloned().unwrap_or_default(),
             ..Snapshot::default()
         };
+        if !quotas.is_empty() {
+            snapshot.quotas.template_defaults = quotas::container_defaults(&self.store, namespace);
+        }
         snapshot.quotas.quotas = quotas;
         // A simulation shows where an assumed template runs once it is rolled out.
         if self.assumed_template(key).is_none() {
@@ -195,15 +198,12 @@ impl Inputs {
         Ok((snapshot, context))
     }
 
-    /// Returns a template without its managedFields, or `None` if it does not exist. The records of a workload's history are no templates.
+    /// Returns a template without its managedFields, or `None` if it does not exist or is [no template](is_template).
     pub(crate) fn read_template(&self, key: &TemplateKey) -> Result<Option<Value>, StatusError> {
         if let Some(template) = self.assumed_template(key) {
             return Ok(Some(template.clone()));
         }
-        let stored = self
-            .store
-            .get(key)
-            .filter(|object| !history::is_record(object));
+        let stored = self.store.get(key).filter(|object| is_template(object));
         stored
             .map(|object| decode(&without_managed_fields(&object.json)))
             .transpose()

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use evenkeel_api::{
     authorship,
     kind::{Kind, KindScope},
-    object::encode::without_managed_fields,
+    object::encode::{self, without_managed_fields},
     status::StatusError,
 };
 use evenkeel_interpreter::Interpreter;
@@ -13,7 +13,11 @@ use evenkeel_placement::{fleet::ClusterView, selector};
 use evenkeel_planner::{
     input::rollouts::Rollout,
     memory::{ByCluster, TrackedBinding, TrackedWork},
-    objects::policies::Policy,
+    objects::{
+        exclusions,
+        hooks::{KeptHooks, ReleaseId},
+        policies::Policy,
+    },
     relations::{
         ReadError, Source,
         index::Index,
@@ -30,7 +34,7 @@ use evenkeel_shared::{
 };
 use evenkeel_store::{Key, ListQuery, Object, Resource, Scope};
 use jiff::Timestamp;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
 use memchr::memmem;
 use serde_json::Value;
 
@@ -85,6 +89,31 @@ impl Source for Inputs {
 
     fn cluster(&self, name: &str) -> Option<Arc<ClusterView>> {
         Some(Arc::clone(&self.fleet.get(name)?.view))
+    }
+
+    fn clusters(&self) -> Vec<Arc<ClusterView>> {
+        self.fleet.views().0.to_vec()
+    }
+
+    fn declares_status_field(&self, key: &Key, field: &str) -> bool {
+        let kind = self.kind_of(key);
+        let schema = kind.as_ref().and_then(|kind| kind.schema.as_ref());
+        schema.is_some_and(|schema| schema.declares(&["status", field]))
+    }
+
+    fn field_managers(&self, key: &Key) -> Vec<String> {
+        let stored = self.store.get(key);
+        let metadata = stored.and_then(|object| encode::metadata::<ObjectMeta>(&object.json));
+        let entries = metadata.and_then(|metadata| metadata.managed_fields);
+        entries
+            .into_iter()
+            .flatten()
+            .filter_map(|entry| entry.manager)
+            .collect()
+    }
+
+    fn kept_hooks(&self, release: &ReleaseId) -> Option<Arc<KeptHooks>> {
+        self.kept_hooks.get(&self.store, release)
     }
 
     fn template_kind(&self, key: &Key) -> Option<TemplateKind> {
@@ -168,14 +197,13 @@ impl Source for Inputs {
 
     fn policies_for(&self, template: &TemplateInfo) -> Vec<Arc<Policy>> {
         let policies = self.policies.in_namespace(&template.namespace);
-        if !self.is_credential(template) {
-            return policies;
-        }
-        // A credential of the control plane is selected only by its name.
-        policies
-            .iter()
-            .map(|policy| Arc::new(policy.by_name_only()))
-            .collect()
+        let is_restricted = || !self.restrictions_of(&template.namespace).0.is_empty();
+        exclusions::narrow(
+            policies,
+            template,
+            self.is_credential(template),
+            is_restricted,
+        )
     }
 
     fn binding_of(&self, key: &Key) -> Result<Option<TrackedBinding>, ReadError> {

@@ -61,7 +61,7 @@ impl Writer {
         &self,
         name: &str,
     ) -> Result<Option<std::time::Duration>, StatusError> {
-        if !namespaces::is_propagated(name, &self.inputs.skipped) {
+        if !self.inputs.propagates_namespace(name) {
             return Ok(None);
         }
         let work_name = names::work_name("Namespace", name, "");
@@ -108,7 +108,10 @@ impl Writer {
         desired: BTreeSet<String>,
         works: &BTreeMap<String, TrackedWork>,
     ) -> Result<NamespacePlan, StatusError> {
-        let namespace = self.inputs.namespace(name)?;
+        let mut namespace = self.inputs.namespace(name)?;
+        if let Some(namespace) = &mut namespace {
+            self.inputs.restrictions_of(name).confine(namespace);
+        }
         let rendering = namespace
             .as_ref()
             .map_or_default(|namespace| self.inputs.rendering(namespace, Authorship::default()));
