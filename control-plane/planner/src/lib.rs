@@ -20,6 +20,7 @@ pub mod clock_step;
 pub mod deliver;
 pub mod eviction_limiter;
 pub mod gates;
+pub mod hook_runs;
 pub mod input;
 pub mod memory;
 pub mod objects;

@@ -9,6 +9,7 @@ const LAYERS: [(&str, &[&str]); 7] = [
     (
         "planner",
         &[
+            "hook_runs",
             "relations",
             "affected",
             "clock_step",

@@ -4,10 +4,9 @@
 pub mod deleted;
 mod encode;
 mod holds;
-pub mod hooks;
 pub mod namespaces;
 pub mod removal;
-mod standalone;
+pub(crate) mod standalone;
 pub mod twins;
 pub mod unbound;
 pub mod volumes;

@@ -14,7 +14,7 @@ use serde_json::Value;
 
 use crate::memory::TrackedWork;
 
-pub(super) struct Standalone<'a> {
+pub(crate) struct Standalone<'a> {
     /// The name of the Work.
     pub name: &'a str,
     /// The text from which, with the cluster, its permanent ID is derived.
@@ -26,7 +26,7 @@ pub(super) struct Standalone<'a> {
 
 impl Standalone<'_> {
     /// Returns the Work for a manifest. It keeps the metadata that others have given to the `current` one.
-    pub(super) fn work(
+    pub(crate) fn work(
         &self,
         manifest: Value,
         applied: &AppliedOverrides,

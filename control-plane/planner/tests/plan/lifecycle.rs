@@ -269,7 +269,7 @@ fn a_dependency_follows_its_dependents() {
 
 #[test]
 fn templates_in_reserved_namespaces_are_left_alone() {
-    for namespace in ["kube-system", "karmada-cluster", "karmada-es-a"] {
+    for namespace in ["kube-public", "karmada-cluster", "karmada-es-a"] {
         let mut template = deployment(1);
         template["metadata"]["namespace"] = namespace.into();
         let mut world = World {

@@ -163,6 +163,7 @@ async fn the_default_account_shares_the_members_own() {
     let fleet = Fleet::start(1).await;
     let (hub, m1) = (&fleet.hub, &fleet.m[0]);
     fleet.apply_policy("*/*", "m1", "", "").await;
+    m1.run("create namespace $NS").await;
     hub.wait_for_object(ACCOUNT).await;
     let uid = m1.wait_for_object(ACCOUNT).await["metadata"]["uid"].clone();
     m1.run("annotate serviceaccount default identity=own").await;

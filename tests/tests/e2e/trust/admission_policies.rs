@@ -65,7 +65,7 @@ async fn the_same_policies_give_the_same_answers_as_kube_apiserver() {
     let (hub, m1) = (&fleet.hub, &fleet.m[0]);
     let cases = include_str!("admission_policies.yaml").replace("$NS", &hub.namespace);
     let cases: Vec<Value> = serde_saphyr::from_str(&cases).unwrap();
-    m1.wait_for_object("/v1/namespaces/$NS").await;
+    m1.run("create namespace $NS").await;
     for api in [hub, m1] {
         api.apply("{apiVersion: v1, kind: ConfigMap, metadata: {name: limits, labels: {role: limits}}, data: {size: large}}").await;
     }

@@ -14,8 +14,8 @@ async fn a_restricted_namespace_is_baseline_and_a_weaker_label_holds_its_workloa
     let (hub, m1) = (&fleet.hub, &fleet.m[0]);
     hub.apply(&restriction("")).await;
     fleet.apply_policy("apps/v1/Deployment", "m1", "", "").await;
-    let privileged = "containers: [{name: app, image: app, securityContext: {privileged: true}}]";
-    hub.apply(&workload("Deployment", "tool", "", privileged))
+    let on_host = format!("hostPID: true, {APP}");
+    hub.apply(&workload("Deployment", "tool", "", &on_host))
         .await;
     m1.wait_for_text("apps/v1/deployments/tool", "violates PodSecurity")
         .await;

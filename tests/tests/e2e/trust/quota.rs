@@ -210,7 +210,7 @@ async fn a_quota_counts_every_kind_with_pods_and_the_defaults_of_the_member() {
     let kinds = "apps/v1/Deployment apps/v1/DaemonSet batch/v1/CronJob";
     fleet.apply_policy(kinds, "m1", "", "").await;
     hub.apply(&quota("overall: {cpu: 9, limits.cpu: 9}")).await;
-    m1.wait_for_object("/v1/namespaces/$NS").await;
+    m1.run("create namespace $NS").await;
     m1.apply(
         "{apiVersion: v1, kind: LimitRange, metadata: {name: defaults},
         spec: {limits: [{type: Container, default: {cpu: 300m}, defaultRequest: {cpu: 50m}}]}}",

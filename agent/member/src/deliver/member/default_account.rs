@@ -2,10 +2,8 @@
 
 use serde_json::{Value, json};
 
-use crate::{
-    client::{ApiClient, RequestError},
-    deliver::report::namespace::apply_shared,
-};
+use super::rest::apply_shared;
+use crate::client::{ApiClient, RequestError};
 
 /// The pull secrets that the agent has added, as JSON. The list is atomic, so managedFields cannot tell them from the member's.
 const ADDED_ANNOTATION: &str = "work.evenkeel.io/added-pull-secrets";

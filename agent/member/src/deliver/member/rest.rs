@@ -5,7 +5,10 @@ use serde_json::{Map, Value, json};
 
 use crate::{
     client::{ApiClient, RequestError},
-    deliver::object::manifest::{ObjectKey, TRACKING_ANNOTATIONS, TRACKING_LABELS},
+    deliver::object::{
+        conflict::conflicting_fields,
+        manifest::{ObjectKey, TRACKING_ANNOTATIONS, TRACKING_LABELS},
+    },
     status::apis::{DiscoveredApis, Resource},
     watcher::{WatchTarget, escape},
 };
@@ -136,6 +139,35 @@ pub(crate) async fn find(
         Some(mapping) => read(member, &mapping, &mapping.normalize_key(key)).await,
         None => Ok(None),
     }
+}
+
+/// Applies a manifest to an object that stays the member's own. After a conflict, it applies the rest and returns that conflict.
+pub(crate) async fn apply_shared(
+    member: &ApiClient,
+    manager: &str,
+    path: &str,
+    manifest: &Value,
+) -> Result<Value, RequestError> {
+    let result = member.apply_as(manager, path, manifest, false).await;
+    if let Err(RequestError::Refused(status)) = &result {
+        let conflicts = conflicting_fields(status);
+        let mut rest = manifest.clone();
+        for field in ["labels", "annotations"] {
+            if let Some(Value::Object(entries)) = rest["metadata"].get_mut(field) {
+                entries.retain(|key, _| {
+                    conflicts
+                        .iter()
+                        .all(|(path, _)| *path != format!(".metadata.{field}.{key}"))
+                });
+            }
+        }
+        if rest != *manifest {
+            member
+                .apply_as::<_, Value>(manager, path, &rest, false)
+                .await?;
+        }
+    }
+    result
 }
 
 /// Deletes an object with a uid precondition. In the `foreground`, the object stays until its dependents are gone.

@@ -15,8 +15,7 @@ use super::reconciler::Reconciler;
 use crate::{
     client::RequestError,
     deliver::{
-        member::{autoscaler, rest, shrink},
-        member::{default_account, pod_security},
+        member::{autoscaler, default_account, pod_security, rest, shrink},
         object::{
             conflict::{Conflict, conflict},
             displaced, duplicate_keys, emptied,
@@ -70,7 +69,7 @@ impl Reconciler {
                     live.clone()
                 }
                 _ if key.rank() == 0 => {
-                    namespace::apply_shared(&self.member, &manager, path, manifest).await?
+                    rest::apply_shared(&self.member, &manager, path, manifest).await?
                 }
                 _ => default_account::apply(&self.member, &manager, path, manifest).await?,
             };

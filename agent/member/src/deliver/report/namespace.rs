@@ -5,10 +5,9 @@ use serde_json::Value;
 
 use super::status::{ApplyOutcome, ManifestResult};
 use crate::{
-    client::{ApiClient, RequestError},
+    client::RequestError,
     deliver::member::pod_security,
     deliver::object::{
-        conflict::conflicting_fields,
         managed_fields,
         manifest::{ObjectKey, without_tracking_metadata},
         ownership::is_managed,
@@ -108,35 +107,6 @@ pub(crate) fn shared_manager(live: Option<&Value>, cluster_uid: &str) -> String 
     } else {
         own
     }
-}
-
-/// Applies a manifest to a namespace that the member already had. After a conflict, it applies the rest and returns that conflict.
-pub(crate) async fn apply_shared(
-    member: &ApiClient,
-    manager: &str,
-    path: &str,
-    manifest: &Value,
-) -> Result<Value, RequestError> {
-    let result = member.apply_as(manager, path, manifest, false).await;
-    if let Err(RequestError::Refused(status)) = &result {
-        let conflicts = conflicting_fields(status);
-        let mut rest = manifest.clone();
-        for field in ["labels", "annotations"] {
-            if let Some(Value::Object(entries)) = rest["metadata"].get_mut(field) {
-                entries.retain(|key, _| {
-                    conflicts
-                        .iter()
-                        .all(|(path, _)| *path != format!(".metadata.{field}.{key}"))
-                });
-            }
-        }
-        if rest != *manifest {
-            member
-                .apply_as::<_, Value>(manager, path, &rest, false)
-                .await?;
-        }
-    }
-    result
 }
 
 /// Returns whether a request failed because its namespace does not exist.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use evenkeel_api::{kind::Kind, loopback::Preconditions, status::StatusError};
 use evenkeel_control_plane_common::{clock, event::EventRecord};
-use evenkeel_shared::{cluster::Cluster, names, well_known};
+use evenkeel_shared::{cluster::Cluster, moves::FOREGROUND_ANNOTATION, names, well_known};
 use evenkeel_store::{Key, Object};
 use k8s_openapi::api::core::v1::Taint;
 use serde_json::{Value, json};
@@ -54,21 +54,15 @@ impl Controller {
             Action::Revoke => self.revoke_overdue(cluster).await?,
             Action::PreserveWork(work) => {
                 let patch = json!({"spec": {"preserveResourcesOnDeletion": true}});
-                (self.client.patch_merge(
-                    &self.kinds.works,
-                    Some(&namespace),
-                    work,
-                    None,
-                    &patch,
-                    well_known::CONTROL_PLANE_MANAGER,
-                ))
-                .await?;
+                self.patch_work(&namespace, work, &patch).await?;
             }
             Action::DeleteWork(work) => {
-                (self
-                    .client
-                    .delete(&self.kinds.works, Some(&namespace), work, &no_preconditions))
-                .await?;
+                // What waits for this Work to go has to wait for its pods.
+                let patch = json!({"metadata": {"annotations": {FOREGROUND_ANNOTATION: "true"}}});
+                self.patch_work(&namespace, work, &patch).await?;
+                self.client
+                    .delete(&self.kinds.works, Some(&namespace), work, &no_preconditions)
+                    .await?;
             }
             Action::RemoveWorkFinalizer(work) => {
                 let kind = &self.kinds.works;
@@ -108,6 +102,26 @@ impl Controller {
                 tracing::info!(cluster = name, "cluster removed");
             }
         }
+        Ok(())
+    }
+
+    async fn patch_work(
+        &self,
+        namespace: &str,
+        name: &str,
+        patch: &Value,
+    ) -> Result<(), StatusError> {
+        let manager = well_known::CONTROL_PLANE_MANAGER;
+        self.client
+            .patch_merge(
+                &self.kinds.works,
+                Some(namespace),
+                name,
+                None,
+                patch,
+                manager,
+            )
+            .await?;
         Ok(())
     }
 

@@ -18,7 +18,7 @@ use evenkeel_api::{
 };
 use evenkeel_placement::fleet::ClusterView;
 use evenkeel_planner::{
-    deliver::hooks::{Installation, Progress},
+    hook_runs::{Installation, Progress},
     memory::TrackedWork,
     objects::{
         binding::is_placed_in,

@@ -17,8 +17,8 @@ use evenkeel_shared::{
 };
 use serde_json::Value;
 
-use super::standalone::Standalone;
 use crate::{
+    deliver::standalone::Standalone,
     memory::TrackedWork,
     objects::{
         hooks::{ClaimedHook, Hook, Phase, ReleaseId, next_due},
