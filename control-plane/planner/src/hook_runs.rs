@@ -41,6 +41,8 @@ pub struct Installation<'a> {
     pub work: &'a dyn Fn(&str) -> Option<TrackedWork>,
     /// The Works of hooks that the cluster still has.
     pub existing: &'a BTreeSet<String>,
+    /// Whether Helm is changing the release, with hooks of the same names.
+    pub is_upgrading: bool,
     /// Returns whether all objects of the release are applied in the cluster.
     pub is_applied: &'a dyn Fn() -> bool,
     pub restrictions: &'a dyn Fn(&str) -> Restrictions,
@@ -118,6 +120,10 @@ impl Installation<'_> {
                 State::Waiting => {}
             }
             break;
+        }
+        // A hook that runs may end. Then the phase gives way to Helm, and goes on with the hooks of the new revision.
+        if self.is_upgrading && (progress.to_create.is_some() || progress.failure.is_some()) {
+            return Progress::default();
         }
         progress
     }

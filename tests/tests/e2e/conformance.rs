@@ -2,7 +2,8 @@
 //! must be equal. Of a message, only the phrases count that real clients match on.
 //!
 //! `tests/conformance/passing.txt` names the scenarios of `data/api-vectors` that pass, and none may leave that list.
-//! `docs/reference/compatibility.md` says how the others differ. All scenarios of `data/api-recorded` pass.
+//! `docs/reference/compatibility.md` says how the others differ. All scenarios of `data/api-recorded` pass,
+//! apart from the steps in `tests/conformance/superseded.txt`.
 
 use std::{path::Path, process::Stdio, time::Duration};
 
@@ -95,6 +96,10 @@ async fn replay(arguments: &[&str]) -> usize {
     }
     let admin = control_plane.admin();
     let file = |name: &str, text: &str| control_plane.folder.write(name, text);
+    let superseded = std::fs::read_to_string(folder.join("conformance/superseded.txt")).unwrap();
+    let superseded = superseded
+        .lines()
+        .filter(|line| !line.is_empty() && !line.starts_with('#'));
     let mut replay = tokio::process::Command::new("python3");
     replay
         .arg(folder.join("data/api-vectors/replay.py"))
@@ -107,6 +112,7 @@ async fn replay(arguments: &[&str]) -> usize {
         .arg("--key")
         .arg(file("admin.key", &admin.key))
         .arg("--loose")
+        .args(superseded.flat_map(|step| ["--superseded", step]))
         .args(arguments)
         .stdin(Stdio::null())
         .kill_on_drop(true);

@@ -250,11 +250,9 @@ pub fn objects() -> Vec<DefaultObject> {
             ],
             WRITE,
         ))
-        .chain(rules(
-            &[("", &["pods/eviction", "serviceaccounts/token"])],
-            &["create"],
-        ))
-        .chain(rules(&[("", &["serviceaccounts"])], &["impersonate"]))
+        // Kubernetes also lets `edit` act as any account of the namespace, which a pod could do there anyway. No pod runs here, so
+        // `serviceaccounts/token` and `impersonate` would be a way to the rights of a deployer or an approver.
+        .chain(rules(&[("", &["pods/eviction"])], &["create"]))
         .collect();
     let admin = [
         rules(

@@ -3,7 +3,10 @@
 //! Helm runs a hook once, as a template, and usually deletes it then. A hook is kept as it was written, and never taken from Helm's own
 //! record, whose content has passed no authorization and no admission.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use evenkeel_interpreter::builtin;
 use evenkeel_placement::fleet::ClusterView;
@@ -14,9 +17,8 @@ use serde_json::Value;
 use super::{
     add_on,
     binding::{self, Claim},
-    policies,
+    policies::{self, Policy},
 };
-use crate::relations::Source;
 
 /// On a template: the events at which Helm creates it, separated by commas.
 pub const EVENTS_ANNOTATION: &str = "helm.sh/hook";
@@ -61,6 +63,8 @@ impl Phase {
 #[serde(rename_all = "camelCase")]
 pub struct Hook {
     pub template: Value,
+    /// The digest of the manifest in Helm's record, by which a rollback finds the hook again.
+    pub digest: u64,
     /// The phases that the hook is for, each with the clusters that have run it.
     pub ran_in: BTreeMap<Phase, BTreeSet<String>>,
 }
@@ -84,6 +88,8 @@ pub struct KeptHooks {
     pub release: ReleaseId,
     /// In the order in which Helm runs them.
     pub hooks: Vec<Hook>,
+    /// The hooks of earlier revisions, the oldest first.
+    pub former: Vec<Hook>,
     /// The clusters that have been seen with the release. One that loses it runs the hooks again when it returns.
     pub installed_in: BTreeSet<String>,
     /// By cluster, the Works that may exist for hooks.
@@ -110,11 +116,14 @@ impl ClaimedHook<'_> {
 impl KeptHooks {
     /// Returns the hooks that are meant for each of their clusters. One whose policy chooses among clusters, as for the migration of a
     /// shared database, has run once and for all.
-    pub fn claimed(&self, source: &dyn Source) -> Vec<ClaimedHook<'_>> {
+    pub fn claimed(
+        &self,
+        policies_for: impl Fn(&TemplateInfo) -> Vec<Arc<Policy>>,
+    ) -> Vec<ClaimedHook<'_>> {
         let mut claimed = Vec::new();
         for hook in &self.hooks {
             let info = TemplateInfo::of(&hook.template);
-            if let Some(claim) = policies::best_match(&source.policies_for(&info), &info)
+            if let Some(claim) = policies::best_match(&policies_for(&info), &info)
                 && add_on::duplicates_everywhere(&claim.spec.placement)
             {
                 claimed.push(ClaimedHook { hook, claim });

@@ -156,8 +156,14 @@ pub(crate) fn place(facts: Facts<'_>, intent: Intent, causes: &Causes) -> Placed
     };
     let mut quota = Admission::default();
     let mut usage = None;
-    let is_workload = is_counted || !facts.info.components.is_empty();
-    if is_workload && !has_failed_script && !facts.snapshot.quotas.quotas.is_empty() {
+    let makes_pods = || {
+        let pod_sets = facts.snapshot.interpreter.pod_sets(facts.object);
+        !pod_sets.is_ok_and(|sets| sets.is_empty())
+    };
+    if !has_failed_script
+        && !facts.snapshot.quotas.quotas.is_empty()
+        && (is_counted || makes_pods())
+    {
         let admitted = quotas::admit(&solver, &intent, causes, &mut trial);
         hold = admitted.hold;
         usage = Some(admitted.usage);

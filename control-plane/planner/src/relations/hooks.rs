@@ -19,7 +19,7 @@ pub(super) fn add_waits(subject: Subject<'_>, snapshot: &mut Snapshot<'_>) {
     let Some(kept) = release.and_then(|release| source.kept_hooks(&release)) else {
         return;
     };
-    let hooks = kept.claimed(source);
+    let hooks = kept.claimed(|info| source.policies_for(info));
     for name in binding::desired_clusters(&own.spec) {
         let Some(cluster) = source.cluster(name) else {
             continue;

@@ -18,8 +18,7 @@ use crate::{
     wait::{Hold, Purge, Wait},
 };
 
-pub(super) const RETRY_HOOK: &str =
-    "To run it again, delete its Work, which has the label helm.evenkeel.io/release";
+pub(super) const RETRY_HOOK: &str = "It runs again after `helm upgrade`, or when an administrator deletes the cluster's Works with the label helm.evenkeel.io/release";
 
 /// The waits of a thousand clusters would not fit into a binding.
 const MAX_LISTED: usize = 100;

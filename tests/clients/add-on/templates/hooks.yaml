@@ -1,5 +1,5 @@
 # Helm deletes each hook once it has succeeded.
-{{- range $name, $hook := dict "second" (list "pre-install" "2") "zeroth" (list "pre-install" "-1") "last" (list "post-install" "0") }}
+{{- range $name, $hook := dict "second" (list "pre-install" "2") "zeroth" (list "pre-install,pre-upgrade" "-1") "last" (list "post-install" "0") }}
 ---
 apiVersion: batch/v1
 kind: Job
@@ -14,5 +14,5 @@ spec:
     spec:
       restartPolicy: Never
       containers:
-        - {name: prepare, image: prepare}
+        - {name: prepare, image: "prepare:{{ $.Release.Revision }}"}
 {{- end }}

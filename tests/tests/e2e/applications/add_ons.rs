@@ -13,7 +13,7 @@ use super::{
     crd, widget,
 };
 use crate::e2e::{
-    delivery::fixture::{APP, Fleet, WEB, binding, deployment, policy},
+    delivery::fixture::{APP, Fleet, IMAGE, WEB, binding, deployment, policy},
     operations::remote,
     trust::assert_contains,
 };
@@ -100,6 +100,57 @@ async fn a_chart_reaches_a_later_cluster_with_its_hooks_and_stays_through_a_drai
         !list.to_string().contains("helm-hooks-")
     })
     .await;
+}
+
+/// Returns an OverridePolicy with which a hook fails in the second member.
+fn failing(hook: &str) -> String {
+    format!(
+        "{{apiVersion: policy.karmada.io/v1alpha1, kind: OverridePolicy, metadata: {{name: failing}}, spec: {{
+          resourceSelectors: [{{apiVersion: batch/v1, kind: Job, name: {hook}}}],
+          overrideRules: [{{targetCluster: {{clusterNames: [m2]}}, overriders: {{plaintext: [
+            {{operator: add, path: /spec/activeDeadlineSeconds, value: 1}},
+            {{operator: add, path: /spec/template/spec/nodeSelector, value: {{matches: nothing}}}}]}}}}]}}}}"
+    )
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_failed_hook_holds_its_cluster_until_an_upgrade_passes_and_a_rollback_brings_its_hooks_back()
+ {
+    const FIRST_HOOK: &str = "batch/v1/jobs/zeroth";
+    let fleet = Fleet::start(2).await;
+    let (hub, m2) = (&fleet.hub, &fleet.m[1]);
+    for member in &fleet.members {
+        member.delete_on_drop(&hub.path(IN_KUBE_SYSTEM));
+    }
+    let helm = async |arguments| run_helm(HELM_4, &fleet, arguments).await;
+    let upgrade = "upgrade --install ingress ./add-on --wait --timeout 90s";
+    hub.run("label cluster m1 add-ons=all").await;
+    hub.apply(POLICY).await;
+    for arguments in [upgrade, upgrade, "rollback ingress 1"] {
+        helm(arguments).await.unwrap();
+    }
+    hub.apply(&failing("zeroth")).await;
+    hub.run("label cluster m2 add-ons=all").await;
+    let bound = binding("controller-deployment");
+    hub.wait_for_text(&bound, "zeroth, which has failed there")
+        .await;
+    assert_eq!(m2.field(FIRST_HOOK, IMAGE).await, "prepare:1");
+
+    assert_contains(
+        &helm(upgrade).await.unwrap_err(),
+        "pre-upgrade hooks failed",
+    );
+    assert_eq!(m2.get(CONTROLLER).await, Value::Null);
+
+    hub.apply(&failing("second")).await;
+    helm(upgrade).await.unwrap();
+    hub.wait_for_text(&bound, "second, which has failed there")
+        .await;
+    assert_eq!(m2.get(CONTROLLER).await, Value::Null);
+
+    hub.run("delete overridepolicy failing").await;
+    helm(upgrade).await.unwrap();
+    m2.wait_for_object(CONTROLLER).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

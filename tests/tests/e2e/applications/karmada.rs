@@ -15,7 +15,7 @@ const ID: &str = "/metadata/labels/propagationpolicy.karmada.io~1permanent-id";
 const NAME: &str = "/metadata/annotations/propagationpolicy.karmada.io~1name";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_template_names_its_policy_and_an_exported_policy_can_be_deleted() {
+async fn a_binding_names_its_policy_and_an_exported_policy_can_be_deleted() {
     let fleet = Fleet::start(1).await;
     let (hub, m1) = (&fleet.hub, &fleet.m[0]);
     hub.apply(&deployment("", APP)).await;
@@ -25,22 +25,19 @@ async fn a_template_names_its_policy_and_an_exported_policy_can_be_deleted() {
         "name: p, finalizers: [karmada.io/propagation-policy-controller]",
     ))
     .await;
-    hub.wait_for_value(WEB, NAME, "p").await;
+    let bound = &binding("web-deployment");
+    hub.wait_for_value(bound, NAME, "p").await;
     let id = hub.field(POLICY, "/metadata/uid").await;
-    for address in [POLICY, WEB, &binding("web-deployment")] {
-        assert_eq!(hub.field(address, ID).await, id, "{address}");
+    for address in [POLICY, bound] {
+        hub.wait_for_value(address, ID, id.clone()).await;
     }
     assert_eq!(m1.wait_for_object(WEB).await.pointer(ID), None);
+    let template = hub.get(WEB).await;
+    assert_eq!(template.pointer(ID), None);
+    assert_eq!(template.pointer(NAME), None);
 
     hub.run("delete propagationpolicy p --timeout=30s").await;
-    hub.wait_for_value(WEB, NAME, Value::Null).await;
-    assert_eq!(
-        (
-            hub.field(WEB, ID).await,
-            hub.field(WEB, "/metadata/generation").await
-        ),
-        (Value::Null, json!(1))
-    );
+    hub.wait_for_value(bound, NAME, Value::Null).await;
 }
 
 async fn request(

@@ -185,6 +185,23 @@ fn without_moved_fields(recorded: &Value, current: &Value) -> Value {
             }
         });
     }
+    // Only the bindings keep the claim marks.
+    if rest["kind"] == "Deployment" {
+        let is_mark = |key: &str| key.contains("propagationpolicy.karmada.io/");
+        let metadata = rest["metadata"].as_object_mut().unwrap();
+        for field in ["labels", "annotations"] {
+            if let Some(Value::Object(mut entries)) = metadata.remove(field) {
+                entries.retain(|key, _| !is_mark(key));
+                if !entries.is_empty() {
+                    metadata.insert(field.to_owned(), entries.into());
+                }
+            }
+            assert!(
+                !is_mark(&current["metadata"][field].to_string()),
+                "{current}"
+            );
+        }
+    }
     if let Some(Value::Object(metadata)) = rest.pointer_mut("/spec/object/metadata")
         && let Some(inputs) = metadata.remove("renderInputs")
     {
@@ -220,6 +237,7 @@ fn compare(path: &str, recorded: &Value, current: &Value, differences: &mut Vec<
         "admin",
         "system:aggregate-to-view",
         "system:aggregate-to-edit",
+        "system:aggregate-to-admin",
     ]
     .iter()
     .any(|role| path.ends_with(&format!("/clusterroles/{role}.rules")));

@@ -269,7 +269,8 @@ async fn a_toleration_keeps_its_remaining_time_when_the_clock_steps() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_full_namespace_refuses_growth_and_names_its_limit() {
     let limits = [
-        "--max-objects-per-namespace=3",
+        // One of them is the account `default`.
+        "--max-objects-per-namespace=4",
         "--max-bytes-per-namespace=20000",
     ];
     let control_plane = ControlPlane::start_with(Timings::SHORT, &limits).await;

@@ -28,7 +28,7 @@ async fn each_cluster_gets_its_own_values_images_and_dependencies() {
         "spec.overrideRules[0].overriders.plaintext[0].value",
     );
     assert_contains(
-        &hub.run_with("-n kube-system create serviceaccount chart", "")
+        &hub.run_with("-n kube-public create serviceaccount chart", "")
             .await,
         "reaches no cluster",
     );

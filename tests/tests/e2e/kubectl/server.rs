@@ -32,7 +32,7 @@ pub const CASES: &[Case] = &[
                 Standard object's metadata. More info:
                 https://git.k8s.io/community/contributors/devel/sig-architecture/api-conventions.md#metadata
 
-              spec	<DeploymentSpec>
+              spec	<DeploymentSpec> -required-
                 Specification of the desired behavior of the Deployment.
 
               status	<DeploymentStatus>

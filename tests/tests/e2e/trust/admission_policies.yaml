@@ -62,6 +62,14 @@
           && sets.contains([1, 2], [1]) && cidr('10.0.0.0/8').containsIP('10.1.1.1'))
         message: all hold
   expected: all hold
+- name: text
+  policy:
+    validations:
+      - expression: "false"
+        messageExpression: >-
+          ['abc'.split(''), 'abc'.split('', 2), ''.split(''), 'a,b'.split(',', 0), 'a,b,'.split(',', -1), 'a,b,c'.split(',', 2)].map(parts, parts.join('+')).join(' ')
+          + ' ' + [string(true), string(1), string(ip('10.0.0.1')), string(duration('60s') > duration('1s'))].join(' ')
+  expected: a+b+c a+bc   a+b+ a+b,c true 1 10.0.0.1 true
 - name: authorizer
   policy:
     validations: [{expression: "!authorizer.group('').resource('secrets').namespace(request.namespace).check('get').allowed()", message: may read}]

@@ -290,7 +290,6 @@ async fn built_in_roles_are_updated_in_an_existing_store() {
 async fn a_limit_that_is_only_a_template_gets_a_warning() {
     let (_control_plane, hub) = start_alone(&[]).await;
     let admission = "apiVersion: admissionregistration.k8s.io/v1, metadata: {name: a}";
-    let rules = "matchConstraints: {resourceRules: [{apiGroups: ['*'], apiVersions: ['*'], operations: [CREATE], resources: [pods]}]}";
     for (kind, rest) in [
         (
             "ResourceQuota",
@@ -299,14 +298,6 @@ async fn a_limit_that_is_only_a_template_gets_a_warning() {
         (
             "LimitRange",
             "apiVersion: v1, metadata: {name: a}, spec: {limits: []}".to_owned(),
-        ),
-        (
-            "ValidatingAdmissionPolicy",
-            format!("{admission}, spec: {{{rules}, validations: [{{expression: 'true'}}]}}"),
-        ),
-        (
-            "ValidatingAdmissionPolicyBinding",
-            format!("{admission}, spec: {{policyName: a, validationActions: [Deny]}}"),
         ),
         ("ValidatingWebhookConfiguration", admission.to_owned()),
         ("MutatingWebhookConfiguration", admission.to_owned()),

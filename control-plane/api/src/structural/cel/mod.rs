@@ -26,5 +26,6 @@ mod precheck;
 pub(crate) mod run;
 pub(crate) mod session;
 pub(crate) mod standalone;
+mod text;
 mod types;
 mod value;

@@ -30,6 +30,7 @@ pub(super) fn context() -> Context<'static> {
     context.add_function("timestamp", timestamp);
     context.add_function(KEYS, keys);
     meter::register(&mut context);
+    super::text::register(&mut context);
     for name in TYPE_NAMES {
         context.add_variable_from_value(name, type_name(name));
     }

@@ -132,12 +132,13 @@ impl Controller {
             }
         } else {
             kept.hooks.clear();
+            kept.former.clear();
         }
         if stored.is_none() && kept.hooks.is_empty() {
             return Ok(None);
         }
         let members = releases.members(release);
-        let writes = self.plan(&mut kept, &members, status == "uninstalling");
+        let writes = self.plan(&mut kept, &members, status);
         // The record comes first. A hook's Work is the only other evidence that it has run, and no Work may exist unknown to the record.
         self.store_record(&kept, &before, stored.as_deref()).await?;
         releases.forget_sightings(&taken);
@@ -149,7 +150,7 @@ impl Controller {
     }
 
     /// Advances the hooks in each cluster that has the release or a Work of a hook.
-    fn plan(&self, kept: &mut KeptHooks, members: &Members, is_uninstalling: bool) -> Writes {
+    fn plan(&self, kept: &mut KeptHooks, members: &Members, status: &str) -> Writes {
         let inputs = &self.scheduler.inputs;
         let wanted: BTreeSet<&String> = members
             .values()
@@ -176,7 +177,7 @@ impl Controller {
         }
         kept.installed_in.extend(wanted.iter().copied().cloned());
         let before = kept.clone();
-        let hooks = before.claimed(inputs);
+        let hooks = before.claimed(|info| inputs.policies_for(info));
         let clusters: BTreeSet<&String> = before
             .works
             .keys()
@@ -196,7 +197,7 @@ impl Controller {
                 is_done: true,
                 ..Progress::default()
             };
-            if wanted.contains(name) && !is_uninstalling {
+            if wanted.contains(name) && status != "uninstalling" {
                 let installation = Installation {
                     source: inputs,
                     release: &before.release,
@@ -204,6 +205,7 @@ impl Controller {
                     cluster: &cluster,
                     work: &work,
                     existing: &existing,
+                    is_upgrading: matches!(status, "pending-upgrade" | "pending-rollback"),
                     is_applied: &|| self.is_applied(members, &cluster),
                     restrictions: &|namespace| inputs.restrictions_of(namespace),
                 };
@@ -307,7 +309,9 @@ impl Controller {
         let secrets = &self.scheduler.inputs.kinds.secrets;
         let namespace = Some(names::SYSTEM_NAMESPACE);
         match stored {
-            Some(stored) if kept.hooks.is_empty() && kept.works.is_empty() => {
+            Some(stored)
+                if kept.hooks.is_empty() && kept.former.is_empty() && kept.works.is_empty() =>
+            {
                 self.client
                     .delete(
                         secrets,

@@ -68,6 +68,10 @@ impl ListedHook {
         Phase::ALL.into_iter().filter(is_listed)
     }
 
+    pub(super) fn digest(&self) -> u64 {
+        names::fnv1a_64(self.manifest.as_bytes())
+    }
+
     /// Returns the namespace that the hook's manifest names.
     pub(super) fn namespace(&self) -> Option<String> {
         #[derive(Deserialize)]
