@@ -70,6 +70,8 @@ const LAYERS: [(&str, &[&str]); 7] = [
             "gates",
             "traffic",
             "propagation",
+            "default_accounts",
+            "templates",
             "history",
             "policy_metadata",
             "quota",

@@ -7,7 +7,7 @@ use evenkeel_store::{Body, Change, CommitError, Object, Precondition, Write};
 use http::StatusCode;
 use serde_json::{Value, value::RawValue};
 
-use super::{ObjectResponse, ResourceRequest, managed, write};
+use super::{ObjectResponse, ResourceRequest, admission, managed, write};
 use crate::{
     authorship::{self, Sent},
     clock,
@@ -178,11 +178,11 @@ pub(crate) fn prepare(
     }
     kind.strategy.prepare_create(&context, object)?;
     write::complete(object, kind);
-    write::admit(server, request, "create", None, Some(object))?;
-    write::check(request, object, None)?;
-    let mut warnings = write::warnings(server, request, object, None, options.dry_run);
+    admission::admit(server, request, "create", None, Some(object))?;
+    admission::check(request, object, None)?;
+    let mut warnings = admission::warnings(server, request, object, None, options.dry_run);
     meta::drop_empty(object);
-    warnings.extend(write::review(server, request, options, object, None)?);
+    warnings.extend(admission::review(server, request, options, object, None)?);
     Ok((sent, warnings))
 }
 

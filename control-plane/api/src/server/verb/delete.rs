@@ -7,7 +7,7 @@ use evenkeel_store::{Change, CommitError, Object, Precondition};
 use http::StatusCode;
 use serde_json::{Value, json};
 
-use super::{ObjectResponse, ResourceRequest, list, update, write};
+use super::{ObjectResponse, ResourceRequest, admission, list, update, write};
 use crate::{
     admission_policy::enforcer::Review,
     builtin, clock,
@@ -206,7 +206,7 @@ async fn try_delete(
     check_preconditions(request, options, &old)?;
     kind.strategy
         .validate_delete(&request.context(options.dry_run), &old)?;
-    write::admit(server, request, "delete", Some(&old), None)?;
+    admission::admit(server, request, "delete", Some(&old), None)?;
     let default_orphan_warning = kind
         .strategy
         .orphans_by_default()

@@ -11,6 +11,7 @@
 //! - [`managed`]: field management
 //! - [`scale`]: the scale subresource
 
+mod admission;
 pub(crate) mod create;
 pub(crate) mod delete;
 mod fast_path;

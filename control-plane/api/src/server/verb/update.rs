@@ -4,7 +4,7 @@ use evenkeel_shared::field::FieldError;
 use serde_json::{Value, json};
 
 use super::{
-    ObjectResponse, ResourceRequest,
+    ObjectResponse, ResourceRequest, admission,
     fast_path::{self, SkippedFields},
     managed,
     write::{self, AttemptResult, ObjectUpdate},
@@ -323,15 +323,15 @@ pub(super) fn prepare(
         WriteTarget::Custom | WriteTarget::Scale => {}
     }
     write::complete(new, kind);
-    write::admit(server, request, "update", Some(old), Some(new))?;
-    write::check(request, new, Some(old))?;
+    admission::admit(server, request, "update", Some(old), Some(new))?;
+    admission::check(request, new, Some(old))?;
     if kind.generation && part != WriteTarget::Status && kind.strategy.bumps_generation(new, old) {
         let generation = generation(old) + 1;
         meta::set(new, "generation", generation);
     }
     // A write to the scale updates the parent object, so that object's warnings apply.
     if matches!(part, WriteTarget::Main | WriteTarget::Scale) {
-        warnings.extend(write::warnings(
+        warnings.extend(admission::warnings(
             server,
             request,
             new,
@@ -340,7 +340,7 @@ pub(super) fn prepare(
         ));
     }
     meta::drop_empty(new);
-    warnings.extend(write::review(server, request, options, new, Some(old))?);
+    warnings.extend(admission::review(server, request, options, new, Some(old))?);
     Ok(warnings)
 }
 
