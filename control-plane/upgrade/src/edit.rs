@@ -116,12 +116,14 @@ pub fn next(object: &Value, holder: Option<(&FleetUpgrade, bool)>) -> Option<Val
     let hosted = Hosted::of(object)?;
     let mut next = if let Some(edit) = &hosted.edit {
         // After a rollback or a new pool, another step may have to go first.
+        // A failure stays with its step until it is confirmed, and no step may start before that.
+        let may_start = holder.is_some_and(|(_, may_start)| may_start);
         let is_overtaken = |upgrade| {
             let next = gate::next_step(upgrade, text(&object["metadata"]["name"]), &hosted);
             next.is_some_and(|next| {
                 (&next.pool, minor(&next.version)) != (&edit.pool, minor(&edit.version))
             }) && !hosted.has_reached(edit)
-                && hosted.failure(&edit.uid).is_none()
+                && (may_start || hosted.failure(&edit.uid).is_none())
         };
         let is_held = holder.is_some_and(|(upgrade, _)| {
             upgrade.metadata.uid.as_ref() == Some(&edit.uid) && !is_overtaken(upgrade)
