@@ -85,6 +85,7 @@ variants=(e2e::manual::commands::the_guides_run e2e::conformance::scenarios_matc
     e2e::delivery::records::an_emergency_stop_ends e2e::delivery::records::what_a_restore_of_a_member
     e2e::applications::add_ons::a_failed_hook e2e::applications::charts::helm_3_waits e2e::applications::charts::helm_waits_for_a_duplicated
     e2e::autoscaling::fleet::a_zone_spread_deployment e2e::autoscaling::fleet::metrics_reach_the_leader
+    e2e::compatibility::upgrade::from_a_backup_of_0_1 e2e::compatibility::upgrade::from_an_etcd_prefix_of_0_1
     e2e::compatibility::upgrade::from_a_backup_of_0_2 e2e::compatibility::upgrade::from_a_backup_of_0_3
     e2e::compatibility::upgrade::from_an_etcd_prefix_of_0_2 e2e::compatibility::upgrade::from_an_etcd_prefix_of_0_3
     e2e::compatibility::moves::from_a_plain_directory_of_0_3 e2e::operations::joining::rejoining_never_widens e2e::rolling::
