@@ -11,7 +11,7 @@ pub(crate) fn is_template(object: &Object) -> bool {
     let key = &object.key;
     let name = key.name();
     match (key.resource.group(), key.resource.plural()) {
-        // With these, whoever reads Secrets in a member could join clusters, or sign tokens for the control plane.
+        // With these, a user who reads Secrets in a member could join clusters, or sign tokens for the control plane.
         ("", "secrets") if key.namespace() == Some(keys::NAMESPACE) => {
             name != keys::NAME && !name.starts_with(bootstrap::SECRET_PREFIX)
         }

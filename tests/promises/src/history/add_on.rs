@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 pub const NAME: &str = "add-on";
 const NAMESPACE: &str = "platform";
 
-/// Its pod requests nothing, so it takes no room from the applications.
+/// Its pod requests nothing, so it takes no capacity from the applications.
 pub(super) fn objects() -> [Value; 3] {
     let labels = json!({"app": NAME});
     let container = json!({"name": "main", "image": format!("registry.example/{NAME}:{}", super::app::Image::default())});

@@ -4,18 +4,12 @@ fn plan_of(manifests: &[&str]) -> Plan {
     let mut objects = BTreeMap::<_, Vec<_>>::new();
     for manifest in manifests {
         let object: Value = serde_saphyr::from_str(manifest).unwrap();
-        let (api_version, kind) = (
-            text(&object["apiVersion"]).into(),
-            text(&object["kind"]).into(),
-        );
-        objects
-            .entry(Resource {
-                api_version,
-                kind,
-                plural: String::new(),
-            })
-            .or_default()
-            .push(object);
+        let resource = Resource {
+            api_version: text(&object["apiVersion"]).into(),
+            kind: text(&object["kind"]).into(),
+            plural: String::new(),
+        };
+        objects.entry(resource).or_default().push(object);
     }
     let served: Vec<_> = objects
         .keys()

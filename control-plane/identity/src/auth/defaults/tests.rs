@@ -160,7 +160,7 @@ fn default_roles_grant_the_expected_access() {
         ("a", "delete", "cluster.karmada.io/clusters", "", "x", false),
     ] {
         let user = UserInfo {
-            name: "somebody".into(),
+            name: "user".into(),
             groups: vec![group.into()],
             ..UserInfo::default()
         };

@@ -129,8 +129,8 @@ impl HelmRecord {
     }
 }
 
-/// Returns the key of our record. It is a Secret because a hook may be one, and is outside the release's namespace because whoever
-/// could write it would have its content delivered.
+/// Returns the key of our record. It is a Secret because a hook may be one, and is outside the release's namespace because a user
+/// who could write it would have its content delivered.
 pub(super) fn own_key(release: &ReleaseId) -> Key {
     let name = format!(
         "{OWN_PREFIX}{}",
