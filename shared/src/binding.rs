@@ -10,6 +10,7 @@ use serde_json::Value;
 
 use crate::{
     cluster::ResourceList,
+    job::JobPhase,
     placement::Placement,
     policy::{ConflictResolution, FailoverBehavior, PurgeMode, SuspendClusters},
     wire::{object, wire},
@@ -39,8 +40,10 @@ wire! {
         pub replica_requirements: Option<ReplicaRequirements>,
         /// The desired number of replicas of the resource template.
         pub replicas: i32,
-        /// The components of a workload that has several pod templates.
+        /// The sets of pods of a workload that is not placed by its replicas.
         pub components: Vec<Component>,
+        /// Whether the resource template is a job, which runs once. Karmada does not have this field.
+        pub runs_to_completion: bool,
         /// The scheduling result: the target clusters and their replica counts.
         pub clusters: Vec<TargetCluster>,
         /// The placement rules, copied from the policy that claimed the resource template.
@@ -93,6 +96,8 @@ wire! {
         pub namespace: String,
         /// The name of the replica's PriorityClass.
         pub priority_class_name: String,
+        /// The number of such pods, if a replica is a group of them. Karmada does not have this field.
+        pub pods_per_replica: Option<i32>,
     }
 
     /// The constraints on the nodes that a replica can run on.
@@ -208,6 +213,8 @@ wire! {
         pub aggregated_status: Vec<AggregatedStatusItem>,
         /// What the moves of the resource wait for. Karmada does not have this field.
         pub waits: Vec<BindingWait>,
+        /// How far a job is in all its clusters together. Karmada does not have this field.
+        pub job_phase: Option<JobPhase>,
     }
 
     /// One thing that a move waits for.
@@ -236,5 +243,7 @@ wire! {
         pub stale: bool,
         /// The health of the object in the cluster: `Healthy`, `Unhealthy` or `Unknown`.
         pub health: Option<Health>,
+        /// How far a job is in the cluster. Karmada does not have this field.
+        pub job_phase: Option<JobPhase>,
     }
 }

@@ -32,6 +32,10 @@ pub const MAX_QUOTAS: usize = 500;
 pub const MAX_DEFAULTED_NAMESPACES: usize = 5000;
 /// The most RuntimeClasses.
 pub const MAX_OVERHEADS: usize = 100;
+/// The most DeviceClasses.
+pub const MAX_DEVICE_CLASSES: usize = 100;
+/// Precedes the name of a DeviceClass in the name of the resource that stands for its devices.
+pub const DEVICE_CLASS_PREFIX: &str = "deviceclass.resource.kubernetes.io/";
 /// The most bytes in all `labels` and `unknownLabels` together.
 pub const MAX_LABEL_BYTES: usize = 16 << 10;
 
@@ -57,6 +61,8 @@ wire! {
         pub container_defaults: Vec<ContainerDefaults>,
         /// What each RuntimeClass adds to its pods, by the name of the class.
         pub overheads: BTreeMap<String, ResourceList>,
+        /// The DeviceClasses that have devices on nodes, each with its `extendedResourceName`, which may be empty.
+        pub device_classes: BTreeMap<String, String>,
         /// The pods that preemption can remove. They are reported only for a control plane with `--preemption`.
         pub occupants: Vec<Occupant>,
     }
@@ -214,6 +220,11 @@ pub fn validate(report: &CapacityReport) -> Vec<FieldError> {
             MAX_DEFAULTED_NAMESPACES,
         ),
         ("overheads", report.overheads.len(), MAX_OVERHEADS),
+        (
+            "deviceClasses",
+            report.device_classes.len(),
+            MAX_DEVICE_CLASSES,
+        ),
         ("occupants", report.occupants.len(), MAX_OCCUPANCIES),
         ("occupants[*].nodes", occupancies().count(), MAX_OCCUPANCIES),
     ];

@@ -41,6 +41,9 @@ wire! {
         pub status_aggregation: Option<LuaRule>,
         /// `InterpretHealth(observed)` returns whether the object in a member cluster is healthy.
         pub health_interpretation: Option<LuaRule>,
+        /// `InterpretJobPhase(observed)` makes the kind a job, and returns `Waiting`, `Running`, `Succeeded` or `Failed`. Karmada does not have
+        /// this field.
+        pub job_phase_interpretation: Option<LuaRule>,
         /// `GetDependencies(object)` returns the objects that `propagateDeps` propagates with the object.
         pub dependency_interpretation: Option<LuaRule>,
     }

@@ -1,24 +1,27 @@
-//! What the agent and the control plane both need to know about Jobs.
+//! How far a job is. A job is an object of any kind that runs until it ends.
 
-use serde_json::Value;
+use crate::wire::words;
 
-/// The labels that kube-apiserver generates for the selector and the pods of a Job without `manualSelector`.
-pub const GENERATED_LABELS: [&str; 4] = [
-    "controller-uid",
-    "job-name",
-    "batch.kubernetes.io/controller-uid",
-    "batch.kubernetes.io/job-name",
-];
+/// What an agent says of a job whose end it may have missed. No other cluster starts such a job either.
+pub const VANISHED_MESSAGE: &str = "disappeared from the member while the agent was not watching, so it may have finished and is not \
+                                    started again; delete and recreate its template to run it";
 
-/// Returns whether an object is a Kubernetes Job, and not a custom resource of the same kind name.
-pub fn is_job(object: &Value) -> bool {
-    object["apiVersion"] == "batch/v1" && object["kind"] == "Job"
+words! {
+    /// How far a job is.
+    pub enum JobPhase {
+        /// No pod has run yet, or the job is suspended.
+        Waiting = "Waiting",
+        /// Its pods run.
+        Running = "Running",
+        /// It has ended well.
+        Succeeded = "Succeeded",
+        /// It has ended, and its controller tries no more.
+        Failed = "Failed",
+    }
 }
 
-/// Returns the `Complete` or `Failed` condition of a Job's status, if the Job has finished.
-pub fn final_condition(status: &Value) -> Option<&Value> {
-    status["conditions"].as_array()?.iter().find(|condition| {
-        condition["status"] == "True"
-            && (condition["type"] == "Complete" || condition["type"] == "Failed")
-    })
+impl JobPhase {
+    pub const fn has_ended(&self) -> bool {
+        matches!(self, Self::Succeeded | Self::Failed)
+    }
 }

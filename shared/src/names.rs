@@ -4,6 +4,11 @@
 pub(crate) const EXECUTION_NAMESPACE_PREFIX: &str = "karmada-es-";
 /// The namespace of the clusters' Leases and Secrets.
 pub const CLUSTER_NAMESPACE: &str = "karmada-cluster";
+/// Returns the path below which the control plane serves a cluster's API.
+pub fn cluster_proxy_path(cluster: &str) -> String {
+    format!("/apis/cluster.karmada.io/v1alpha1/clusters/{cluster}/proxy")
+}
+
 /// The namespace of Karmada's own components. It is never propagated.
 pub const SYSTEM_NAMESPACE: &str = "karmada-system";
 

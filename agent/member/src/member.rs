@@ -20,6 +20,7 @@ use crate::{
     status::{
         cache::NodePodCache,
         capacity::{AdditionKind, AdditionSink, CapacityInputs, QuotaSink},
+        devices::DeviceCounter,
         items::PodItem,
         pod_locations::PodLocationIndex,
         report,
@@ -126,6 +127,13 @@ impl MemberRuntime {
                 AdditionSink::new(Arc::clone(&capacity), kind),
             ));
         }
+        let devices = DeviceCounter {
+            member: member.clone(),
+            metrics: metrics.clone(),
+            cache: Arc::clone(&cache),
+            capacity: Arc::clone(&capacity),
+        };
+        tasks.spawn(devices.run(served.clone()));
         tasks.spawn(run_discovery(member.clone(), sender, Arc::clone(&discover)));
         tasks.spawn(autoscaling::run(
             control.clone(),

@@ -7,11 +7,12 @@ use clap::{Args, builder::NonEmptyStringValueParser};
 use evenkeel_control_plane_identity::{
     pki::kubeconfig::ADMIN, registration::cluster_info::ClusterInfo,
 };
-use evenkeel_control_plane_proxy::{FLEET_PATH, cluster_path};
+use evenkeel_control_plane_proxy::FLEET_PATH;
 use evenkeel_control_plane_server::{
     config::value::Span,
     server::user_certificate::{CertificateOrder, UserCertificates},
 };
+use evenkeel_shared::names::cluster_proxy_path;
 use http::Method;
 use serde_json::{Value, json};
 
@@ -172,7 +173,7 @@ pub(crate) async fn run(flags: &KubeconfigFlags) -> Result<String, Box<dyn Error
         } else {
             ""
         };
-        paths.push((format!("{cluster}{suffix}"), cluster_path(cluster)));
+        paths.push((format!("{cluster}{suffix}"), cluster_proxy_path(cluster)));
     }
     let (name, user) = user(flags, &client).await?;
     let ca = match &client.config().root_cert_file {

@@ -9,10 +9,10 @@ use evenkeel_planner::{
 use evenkeel_shared::{condition, moves::MOVING, well_known::SCHEDULED};
 use evenkeel_stages::clock::Health;
 
-/// Returns whether a Work's object has a health of its own, which an upgrade could harm. A Job ends by itself.
+/// Returns whether a Work's object has a health of its own, which an upgrade could harm. A job ends by itself.
 pub fn is_workload(binding: &TrackedBinding, work: &TrackedWork) -> bool {
     let spec = &binding.spec;
-    spec.resource.kind != "Job"
+    !spec.runs_to_completion
         && spec.placement.is_some()
         && (binding::runs_pods(spec) || !CopyView::of(work, true).is_builtin)
 }

@@ -61,12 +61,6 @@ impl Topology {
         let is_reported = cell.potential == 0 && self.labels.iter().any(|known| known == label);
         !is_reported && !cell.labels.contains_key(label)
     }
-
-    /// Returns the number of pods that fit on nodes that an autoscaler could add.
-    pub(crate) fn potential(&self) -> i64 {
-        let each = self.cells.iter().map(|cell| cell.potential);
-        each.fold(0, i64::saturating_add)
-    }
 }
 
 impl Cell {

@@ -3,13 +3,14 @@
 
 use std::collections::BTreeSet;
 
+use evenkeel_interpreter::Interpreter;
 use evenkeel_placement::fleet::ClusterView;
 use evenkeel_render::{
     template::{TemplateInfo, group_of},
-    work::prune,
+    work::{job_phase, prune},
 };
 use evenkeel_shared::{
-    job::final_condition,
+    job::JobPhase,
     key::Key,
     names,
     policy::ConflictResolution,
@@ -24,7 +25,7 @@ use crate::{
         hooks::{ClaimedHook, Hook, Phase, ReleaseId, next_due},
         restriction::Restrictions,
     },
-    observe::{jobs, reports::reported_status},
+    observe::reports::reported_status,
     relations::Source,
 };
 
@@ -71,10 +72,11 @@ fn state_of(hook: &Hook, work: &TrackedWork) -> State {
         return State::Waiting;
     }
     let status = reported_status(work).unwrap_or(&Value::Null);
-    let ending = final_condition(status).map_or(&status["phase"], |condition| &condition["type"]);
-    match (work.current_condition(APPLIED), ending.as_str()) {
-        (_, Some("Complete" | "Succeeded")) if hook.runs() => State::Done,
-        (_, Some("Failed")) if hook.runs() => State::Failed("it has failed".to_owned()),
+    // A Pod has the same words for its end as a job.
+    let phase = job_phase(work).or_else(|| status["phase"].as_str().map(JobPhase::from));
+    match (work.current_condition(APPLIED), phase) {
+        (_, Some(JobPhase::Succeeded)) if hook.runs() => State::Done,
+        (_, Some(JobPhase::Failed)) if hook.runs() => State::Failed("it has failed".to_owned()),
         (Some(applied), _) if applied.status == "False" => State::Failed(applied.message.clone()),
         (Some(applied), _) if applied.status == "True" && !hook.runs() => State::Done,
         _ => State::Waiting,
@@ -168,7 +170,10 @@ impl Installation<'_> {
                 return work.map_or(State::Waiting, |work| state_of(hook, &work));
             }
             // Helm is running it.
-            Some((_, job)) if !jobs::is_finished(&job) && job["status"]["phase"] != "Failed" => {
+            Some((_, job))
+                if !Interpreter::default().has_finished(&job)
+                    && job["status"]["phase"] != "Failed" =>
+            {
                 return State::Waiting;
             }
             _ => {}

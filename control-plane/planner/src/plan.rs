@@ -161,7 +161,7 @@ fn plan_placed(facts: Facts<'_>, placed: &Placed) -> Plan {
             Plan::of(plan.steps)
         };
     };
-    if jobs::time_to_live(facts.object, now).is_some_and(|left| left <= 0) {
+    if jobs::time_to_live(facts).is_some_and(|left| left <= 0) {
         return Plan {
             expired: true,
             ..Plan::default()

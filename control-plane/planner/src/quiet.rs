@@ -37,7 +37,8 @@ pub(crate) fn remaining_seconds(snapshot: &Snapshot<'_>, now: Timestamp) -> Opti
     let is_first_delivery = snapshot.binding.is_none()
         && (snapshot.claim.is_some() || !snapshot.required_by.is_empty());
     let waits = if is_first_delivery {
-        cannot_be_corrected(template) && is_recent(created.max(writes.policy_creation))
+        (snapshot.interpreter.is_job(template) || cannot_be_corrected(template))
+            && is_recent(created.max(writes.policy_creation))
     } else {
         is_recent(writes.policy_deletion) && has_lost_policy(snapshot)
     };
@@ -50,7 +51,7 @@ pub(crate) fn remaining_seconds(snapshot: &Snapshot<'_>, now: Timestamp) -> Opti
 
 fn cannot_be_corrected(template: &Value) -> bool {
     match builtin::kind(template) {
-        Some("Job" | "Pod" | "PersistentVolumeClaim") => true,
+        Some("Pod" | "PersistentVolumeClaim") => true,
         Some("ConfigMap" | "Secret") => template["immutable"] == true,
         _ => false,
     }

@@ -20,7 +20,7 @@ use crate::{
     observe::{
         Interpreted,
         copy::CopyView,
-        desired_binding, jobs,
+        desired_binding,
         reports::{has_failing_pod, refused_by_quota},
     },
     place::{
@@ -257,7 +257,7 @@ fn reserve<K: Clone + Eq + Hash + Ord>(
 /// Returns a copy without the replicas that will not be created: those of a finished Job, those that an autoscaler in its member does
 /// not want, those that a quota there refuses, and those that a StatefulSet holds back behind a pod that fails.
 fn to_be_created<'a>(copy: ClusterReplicas<'a>, snapshot: &Snapshot<'_>) -> ClusterReplicas<'a> {
-    if snapshot.template.is_some_and(jobs::is_finished) {
+    if snapshot.has_finished() {
         return ClusterReplicas {
             replicas: copy.replicas.min(copy.seen),
             ..copy

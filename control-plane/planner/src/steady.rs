@@ -10,20 +10,20 @@ use evenkeel_render::template::TemplateInfo;
 use evenkeel_shared::{
     condition,
     delivery::IN_SYNC,
-    job,
     moves::MOVING,
     state::WorkloadState,
     well_known::{APPLIED, DEGRADED, INTERPRETED, READY, SCHEDULED},
     work::Health,
 };
 use jiff::Timestamp;
+use serde_json::Value;
 
 use crate::{
     deliver::volumes,
     input::Snapshot,
     memory::{TrackedBinding, TrackedWork},
     objects::binding,
-    observe::{Facts, data, policy::application_failover},
+    observe::{Facts, data, policy::application_failover, reports::reported_status},
     output::{Action, Plan},
     report::{Progress, conditions::Delivery},
     revise::paused,
@@ -54,7 +54,7 @@ pub fn binding_after<'a>(snapshot: &'a Snapshot<'_>, plan: &'a Plan) -> Option<&
         && rollout.dependents.is_empty()
         && !snapshot.order.has_dependents
         && snapshot.order.prerequisites.is_empty()
-        && !job::is_job(template)
+        && !binding.spec.runs_to_completion
         && !paused::is_paused(template)
         && !volumes::may_delete_claims(template, &snapshot.overrides)
         && ignores_progress(binding)
@@ -79,7 +79,11 @@ pub fn plan_reports(snapshot: &Snapshot<'_>, now: Timestamp) -> Option<Plan> {
         && current.metadata.generation == Some(status.scheduler_observed_generation)
         && snapshot.works.keys().eq(&targets)
         && snapshot.works.iter().all(|(cluster, work)| {
-            reports_only_progress(work) && data::is_remembered(template, current, cluster, work)
+            // The end of a custom resource may be the first sign that it is a job.
+            let status = reported_status(work).unwrap_or(&Value::Null);
+            reports_only_progress(work)
+                && data::is_remembered(template, current, cluster, work)
+                && snapshot.interpreter.job_phase(template, status).is_none()
         });
     if !is_unchanged {
         return None;

@@ -12,11 +12,6 @@ use http::{HeaderValue, header};
 
 use super::{Outcome, members::Members};
 
-/// Returns the path below which a cluster's API is served.
-pub fn cluster_path(cluster: &str) -> String {
-    format!("/apis/cluster.karmada.io/v1alpha1/clusters/{cluster}/proxy")
-}
-
 /// Returns a name as a header's value, unless it would arrive as another name.
 fn exact(name: &str) -> Option<HeaderValue> {
     HeaderValue::from_bytes(name.as_bytes())
@@ -35,7 +30,10 @@ pub(super) async fn forward(
         mut request,
         ..
     } = call;
-    let (cluster, prefix) = (&attributes.name, cluster_path(&attributes.name));
+    let (cluster, prefix) = (
+        &attributes.name,
+        evenkeel_shared::names::cluster_proxy_path(&attributes.name),
+    );
     let rest = request
         .uri()
         .path_and_query()

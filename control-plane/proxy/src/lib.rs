@@ -36,10 +36,10 @@ use evenkeel_store::Store;
 use futures::future::BoxFuture;
 use http::{HeaderMap, Response, StatusCode};
 
-pub use self::{cluster::cluster_path, fleet::escaped, limits::DEFAULT_STREAMS_PER_IDENTITY};
 use self::{
     fleet::FleetPods, limits::StreamLimits, members::Members, peers::Peers, tunnels::Tunnels,
 };
+pub use self::{fleet::escaped, limits::DEFAULT_STREAMS_PER_IDENTITY};
 
 pub use evenkeel_control_plane_identity::pki::kubeconfig::FLEET_PATH;
 

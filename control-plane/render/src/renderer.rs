@@ -160,10 +160,7 @@ impl<'a> Renderer<'a> {
 
     /// Returns the `completions` of the template, if it is a Job that has them.
     pub fn completions(&self) -> Option<i64> {
-        if !evenkeel_shared::job::is_job(&self.pruned) {
-            return None;
-        }
-        self.pruned["spec"]["completions"].as_i64()
+        builtin::batch_job::completions(&self.pruned)
     }
 
     pub fn has_overrides(&self) -> bool {

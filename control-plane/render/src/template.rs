@@ -32,8 +32,12 @@ pub struct TemplateInfo {
     pub requirements: Option<ReplicaRequirements>,
     /// The pod labels and constraints that topology spreading uses.
     pub pod: Option<PodTemplateInfo>,
-    /// The components of a workload with several pod templates.
+    /// The sets of pods of a workload that is not placed by its replicas.
     pub components: Vec<Component>,
+    /// Whether it runs until it ends.
+    pub is_job: bool,
+    /// Whether it is a job that only works with all its pods in one cluster.
+    pub is_whole_job: bool,
     /// The failure of a script. The workload then stays as and where it is.
     pub error: Option<ScriptError>,
 }
@@ -71,6 +75,8 @@ impl TemplateInfo {
         interpreter: &Interpreter,
         propagates_dependencies: bool,
     ) -> Result<(), ScriptError> {
+        self.is_job = interpreter.is_job(object);
+        self.is_whole_job = interpreter.is_whole_job(object);
         if let Some(replicas) = interpreter.replicas(object)? {
             (self.replicas, self.requirements) = (Some(replicas.count), replicas.requirements);
             self.pod = pod(object);
@@ -120,6 +126,8 @@ impl TemplateInfo {
             requirements: None,
             pod: None,
             components: Vec::new(),
+            is_job: false,
+            is_whole_job: false,
             error: None,
         }
     }

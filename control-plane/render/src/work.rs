@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use evenkeel_interpreter::{Interpreter, builtin};
 use evenkeel_shared::{
     delivery::AUTHORSHIP_ANNOTATION,
+    job::JobPhase,
     well_known,
     work::{ObservedContent, Work},
 };
@@ -65,6 +66,14 @@ pub fn observed(work: &Work) -> Option<&ObservedContent> {
         .first()?
         .observed
         .as_ref()
+}
+
+/// Returns how far the object of a Work is by its last report, or `None` if it is no job.
+pub fn job_phase(work: &Work) -> Option<JobPhase> {
+    let manifest = work.spec.workload.manifests.first()?;
+    let reported = work.status.as_ref();
+    let status = reported.and_then(|status| status.manifest_statuses.first()?.status.as_ref());
+    Interpreter::of_work(work).job_phase(manifest, status.unwrap_or(&Value::Null))
 }
 
 /// Removes from a template what must not reach a member.

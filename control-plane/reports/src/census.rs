@@ -16,8 +16,8 @@ use evenkeel_planner::objects::{binding, skipped::SkippedNamespaces};
 use evenkeel_render::{template::group_of, text};
 use evenkeel_runtime::off_worker_thread;
 use evenkeel_shared::{
-    binding::ResourceBinding, condition, confirmed, moves::AWAITS_FENCE, state::WorkloadState,
-    well_known,
+    binding::ResourceBinding, condition, confirmed, job::JobPhase, moves::AWAITS_FENCE,
+    state::WorkloadState, well_known,
 };
 use evenkeel_store::{ListQuery, Object, Resource, Scope, Store};
 use jiff::Timestamp;
@@ -62,6 +62,9 @@ pub struct Summary {
     /// The policy that has claimed it, as `namespace/name` or as the name of a ClusterPropagationPolicy.
     pub policy: String,
     pub state: WorkloadState,
+    /// How far it is, if it is a job.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub job_phase: Option<JobPhase>,
     pub message: String,
     /// When it entered the state.
     pub since: Option<Timestamp>,
@@ -106,6 +109,7 @@ impl Summary {
             policy: binding::claiming_policy(binding)
                 .map_or_default(|(namespace, name)| text::full_name(namespace, name)),
             state,
+            job_phase: status.and_then(|status| status.job_phase.clone()),
             message: ready.map_or_default(|ready| ready.message.clone()),
             since: since.map(|time| time.0),
             awaited: status

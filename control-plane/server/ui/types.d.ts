@@ -256,6 +256,7 @@ interface Summary {
   binding: string;
   policy: string;
   state: string;
+  jobPhase?: string;
   message: string;
   since: string | null;
   staleClusters: string[];
@@ -345,6 +346,7 @@ interface Version {
 interface ClusterReport extends Version {
   name: string;
   health: string;
+  jobPhase?: string;
   sent: Version | null;
   seenBefore: string | null;
   isUnreported: boolean;

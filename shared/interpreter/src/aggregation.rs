@@ -53,7 +53,7 @@ pub struct Aggregation {
 }
 
 impl Interpreter {
-    /// Returns the new status of a template, or `None` if it is up to date or the kind has none to aggregate.
+    /// Returns the new status of a template, or `None` if it is up to date or the kind has none to aggregate. Null removes it.
     pub fn aggregate_status(
         &self,
         template: &Value,
@@ -65,6 +65,12 @@ impl Interpreter {
             self.has_status || reports.iter().any(|report| report.item.status.is_some());
         let has_script = has_status && self.has_script(Operation::AggregateStatus);
         let has_rule = aggregate::has_rule(template);
+        let is_job = reports.iter().any(|report| report.item.job_phase.is_some());
+        if !has_script && !has_rule && (is_job || self.is_job(template)) {
+            let items: Vec<_> = reports.into_iter().map(|report| report.item).collect();
+            let status = self.job_status(template, &items);
+            return Ok(Some(status).filter(|status| *status != template["status"]));
+        }
         for report in &mut reports {
             if has_script {
                 // A script expects a status that is whole or absent.

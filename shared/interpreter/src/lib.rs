@@ -3,8 +3,8 @@
 //! [`Interpreter`] answers each question from the first source that has a rule for it:
 //!
 //! 1. the Lua [`script`] of a ResourceInterpreterCustomization, which runs in a sandbox (`lua`);
-//! 2. the [`builtin`] rules, by group and kind;
-//! 3. the `conventions` that most custom resources follow: the scale subresource, an embedded pod template, and conditions.
+//! 2. the [`builtin`] rules and the `table` of batch kinds, by group and kind;
+//! 3. the `conventions` that most custom resources follow: the scale subresource, embedded pod templates, and conditions.
 //!
 //! A script that fails is an error, and does not fall through to the next source. The control plane asks about templates
 //! (`template`) and their status (`aggregation`), and the agent about the objects in its member (`member`).
@@ -14,15 +14,20 @@
 mod aggregation;
 pub mod builtin;
 mod conventions;
+mod devices;
 pub mod drift;
+pub mod jobs;
 mod lua;
 mod member;
+mod members_fields;
 pub mod pod_sets;
 pub mod script;
+mod table;
 mod template;
 
 use std::{collections::HashMap, sync::Arc};
 
+use evenkeel_shared::work::Work;
 use jiff::Timestamp;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -31,6 +36,7 @@ use serde_json::Value;
 use self::script::{Operation, Script, ScriptError};
 pub use self::{
     aggregation::{Aggregation, Report},
+    members_fields::Written,
     template::Replicas,
 };
 
@@ -60,6 +66,11 @@ pub struct Interpreter {
     scale: Option<Scale>,
     /// Whether the kind has a status subresource.
     has_status: bool,
+    /// Whether a script sets the kind's replicas. The agent is told only this of that script.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    is_divided_by_script: bool,
+    #[serde(skip)]
+    claim_templates: Arc<devices::ClaimTemplates>,
     /// The time that scripts see.
     #[serde(skip)]
     now: Timestamp,
@@ -78,11 +89,14 @@ impl Interpreter {
         now: Timestamp,
     ) -> Self {
         Self {
+            is_divided_by_script: scripts
+                .iter()
+                .any(|script| script.operation == Operation::ReviseReplica),
             scripts,
             scale,
             has_status,
             now,
-            results: Arc::default(),
+            ..Self::default()
         }
     }
 
@@ -98,13 +112,17 @@ impl Interpreter {
             .iter()
             .filter(|script| script.operation.runs_in_agent());
         let is_custom = builtin::kind(manifest).is_none();
-        let rules = Self::new(
+        let mut rules = Self::new(
             scripts.cloned().collect(),
             self.scale.clone().filter(|_| is_custom),
             self.has_status && is_custom,
             self.now,
         );
-        let is_needed = !rules.scripts.is_empty() || rules.scale.is_some() || rules.has_status;
+        rules.is_divided_by_script = self.is_divided_by_script && is_custom && self.scale.is_none();
+        let is_needed = !rules.scripts.is_empty()
+            || rules.scale.is_some()
+            || rules.has_status
+            || rules.is_divided_by_script;
         is_needed.then(|| serde_json::json!(rules).to_string())
     }
 
@@ -115,6 +133,13 @@ impl Interpreter {
             format!("failed to decode the annotation {RULES_ANNOTATION}: {error}")
         })?;
         Ok(Self { now, ..decoded })
+    }
+
+    /// Returns the part of its kind's interpreter that a Work carries. Rules that cannot be decoded are the agent's to report.
+    pub fn of_work(work: &Work) -> Self {
+        let annotations = work.metadata.annotations.as_ref();
+        let rules = annotations.and_then(|all| all.get(RULES_ANNOTATION));
+        Self::from_agent_rules(rules.map(String::as_str), Timestamp::UNIX_EPOCH).unwrap_or_default()
     }
 
     /// Returns whether a script implements an operation.

@@ -1,6 +1,6 @@
 //! Interprets an object in a member cluster: its health, the status to report, and the values to retain.
 
-use evenkeel_shared::work::Health;
+use evenkeel_shared::{job::JobPhase, work::Health};
 use serde_json::Value;
 
 use crate::{
@@ -21,6 +21,7 @@ impl Interpreter {
             }
         };
         let is_awaited = self.has_status && !conventions::health::is_reported(live);
+        let job_phase = self.checked_job_phase(live, &live["status"])?;
         let decode =
             |results: Vec<Value>| script::result(&results, 0, "true or false").map(as_health);
         match self.run(Operation::InterpretHealth, &[live], decode).next() {
@@ -28,6 +29,8 @@ impl Interpreter {
             Some(Err(error)) if is_awaited && !error.exceeded_limit => Ok(Health::Unknown),
             Some(result) => result,
             None if is_awaited => Ok(Health::Unknown),
+            // A job that waits may be in a queue. Pods that cannot run are for the agent's diagnosis to find.
+            None if job_phase.is_some() => Ok(as_health(job_phase != Some(JobPhase::Failed))),
             None => Ok(builtin::health::is_healthy(live).map_or_else(
                 || conventions::health::health(live, self.scale.as_ref()),
                 as_health,

@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use crate::lua;
 
-/// The maximum size of a script. Three scripts must fit into the annotations of a Work, also after JSON has escaped them.
+/// The maximum size of a script. Four scripts must fit into the annotations of a Work, also after JSON has escaped them.
 const MAX_SCRIPT_BYTES: usize = 32 << 10;
 /// The maximum length of the message of a script's error.
 const MAX_MESSAGE_BYTES: usize = 1024;
@@ -26,6 +26,7 @@ pub enum Operation {
     Retain,
     ReflectStatus,
     InterpretHealth,
+    InterpretJobPhase,
 }
 
 impl Operation {
@@ -38,7 +39,7 @@ impl Operation {
     pub(crate) fn runs_in_agent(self) -> bool {
         matches!(
             self,
-            Self::Retain | Self::ReflectStatus | Self::InterpretHealth
+            Self::Retain | Self::ReflectStatus | Self::InterpretHealth | Self::InterpretJobPhase
         )
     }
 }
@@ -81,6 +82,11 @@ pub fn sources(rules: &CustomizationRules) -> impl Iterator<Item = (Operation, S
             Operation::InterpretHealth,
             "healthInterpretation",
             &rules.health_interpretation,
+        ),
+        (
+            Operation::InterpretJobPhase,
+            "jobPhaseInterpretation",
+            &rules.job_phase_interpretation,
         ),
     ];
     all.into_iter().filter_map(|(operation, field, rule)| {

@@ -1,6 +1,6 @@
-//! Interprets a resource template: its replicas, components and dependencies.
+//! Interprets a resource template: its replicas and dependencies.
 
-use evenkeel_shared::binding::{Component, ReplicaRequirements};
+use evenkeel_shared::binding::ReplicaRequirements;
 use serde_json::Value;
 
 use crate::{
@@ -8,6 +8,7 @@ use crate::{
     builtin::{self, dependencies::Dependency, replicas},
     conventions,
     script::{self, Operation, ScriptError},
+    table,
 };
 
 /// The desired replicas of a workload.
@@ -40,33 +41,61 @@ fn decode_replicas(results: &[Value]) -> Result<Replicas, String> {
 impl Interpreter {
     /// Returns the replicas of an object, or `None` if it has none or they are unknown.
     pub fn replicas(&self, object: &Value) -> Result<Option<Replicas>, ScriptError> {
-        if let Some(result) = self
-            .run(Operation::GetReplicas, &[object], |results| {
-                decode_replicas(&results)
-            })
-            .next()
-        {
-            return result.map(Some);
+        if self.is_custom_job(object) {
+            return Ok(None);
         }
-        let count = replicas::replicas(object).or_else(|| {
-            let count = object.pointer(&self.scale.as_ref()?.spec_replicas)?;
-            replicas::count(count).filter(|count| *count >= 0)
-        });
-        let requirements = || Self::pod_template(object).and_then(replicas::pod_requirements);
-        Ok(count.map(|count| Replicas {
+        if let Some(replicas) = self.scripted_replicas(object)? {
+            return Ok(Some(replicas));
+        }
+        let Some(count) = replicas::replicas(object).or_else(|| self.scaled_replicas(object))
+        else {
+            return Ok(None);
+        };
+        let requirements = |pod: &Value| {
+            let mut requirements = replicas::pod_requirements(pod);
+            self.add_devices(pod, &mut requirements);
+            requirements
+        };
+        let requirements = match table::row(object).and_then(|row| row.replica) {
+            Some(of_group) => of_group(object, &requirements),
+            None => Self::pod_template(object).and_then(requirements),
+        };
+        Ok(Some(Replicas {
             count,
-            requirements: requirements(),
+            requirements,
         }))
+    }
+
+    /// Returns whether an object is a custom resource that ends. Its scale subresource counts workers, which have to meet in one cluster.
+    fn is_custom_job(&self, object: &Value) -> bool {
+        builtin::kind(object).is_none() && self.is_job(object)
+    }
+
+    pub(crate) fn scripted_replicas(
+        &self,
+        object: &Value,
+    ) -> Result<Option<Replicas>, ScriptError> {
+        let decode = |results: Vec<Value>| decode_replicas(&results);
+        self.run(Operation::GetReplicas, &[object], decode)
+            .next()
+            .transpose()
+    }
+
+    /// Returns the count that the kind's scale subresource names.
+    pub(crate) fn scaled_replicas(&self, object: &Value) -> Option<i32> {
+        let count = object.pointer(&self.scale.as_ref()?.spec_replicas)?;
+        replicas::count(count).filter(|count| *count >= 0)
     }
 
     /// Returns what in a manifest keeps its replicas or their requests from being counted.
     pub fn uncountable(&self, manifest: &Value) -> Option<String> {
-        if let Err(error) = self
+        let sets = match self
             .replicas(manifest)
-            .and_then(|_| self.components(manifest))
+            .and_then(|_| self.pod_sets(manifest))
         {
-            return Some(error.to_string());
-        }
+            Ok(sets) => sets,
+            Err(error) => return Some(error.to_string()),
+        };
         let fields: &[&str] = match (builtin::kind(manifest), &self.scale) {
             (Some("Job"), _) => &["/spec/parallelism", "/spec/completions"],
             (Some("CronJob"), _) => &[
@@ -83,7 +112,8 @@ impl Interpreter {
                 .then(|| format!("{field} is {:.100}", value.to_string()))
         });
         count.or_else(|| {
-            let mut templates = Self::pod_templates(manifest).into_iter();
+            let built = sets.iter().filter_map(|set| set.template.as_deref());
+            let mut templates = Self::pod_templates(manifest).into_iter().chain(built);
             templates.find_map(|template| {
                 builtin::resources::pod_resources(&template["spec"]).unreadable
             })
@@ -117,19 +147,11 @@ impl Interpreter {
             .map_or_else(|| conventions::templates_in_spec(object), |only| vec![only])
     }
 
-    /// Returns the components of a workload with several pod templates. Only a script can name them.
-    pub fn components(&self, object: &Value) -> Result<Vec<Component>, ScriptError> {
-        let decode = |results: Vec<Value>| match results.first() {
-            None | Some(Value::Null) => Ok(Vec::new()),
-            Some(_) => script::list_result(&results, "a list of components or nil"),
-        };
-        self.run(Operation::GetComponents, &[object], decode)
-            .next()
-            .unwrap_or(Ok(Vec::new()))
-    }
-
     /// Returns whether the replicas of an object of this kind can be both read and set, which dividing them needs.
     pub fn can_divide(&self, object: &Value) -> bool {
+        if self.is_custom_job(object) {
+            return false;
+        }
         let has_script = self.has_script(Operation::GetReplicas);
         replicas::replicas(object).is_some()
             || if has_script {
@@ -176,8 +198,11 @@ impl Interpreter {
                 .collect();
             lists?.concat()
         } else {
-            builtin::dependencies::dependencies(object)
-                .unwrap_or_else(|| conventions::dependencies(object))
+            builtin::dependencies::dependencies(object).unwrap_or_else(|| {
+                let mut found = conventions::dependencies(object);
+                found.extend(table::row(object).map_or_default(|row| row.dependencies(object)));
+                found
+            })
         };
         all.sort_by(|a, b| {
             (&a.api_version, &a.kind, &a.namespace, &a.name).cmp(&(

@@ -75,7 +75,7 @@ fn replicas_that_a_script_counts_are_not_written_to_the_scale_subresource() {
 #[test]
 fn a_custom_kind_does_not_get_the_rules_of_its_namesake() {
     let mut job = yaml(
-        "{apiVersion: batch.volcano.sh/v1alpha1, kind: Job, spec: {parallelism: 3, ttlSecondsAfterFinished: 5}}",
+        "{apiVersion: example.com/v1, kind: Job, spec: {parallelism: 3, ttlSecondsAfterFinished: 5}}",
     );
     assert_eq!(Interpreter::default().replicas(&job), Ok(None));
     prune(&mut job);

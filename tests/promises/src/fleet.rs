@@ -42,8 +42,9 @@ pub const HELD: [&str; 14] = [
     "/apis/example.com/v1/databases",
 ];
 
-/// The collections that only the promise on traffic reads, and only in simulated members.
-pub const NETWORK: [&str; 3] = [
+/// The collections that the checker reads only in simulated members.
+pub const SIMULATED: [&str; 4] = [
+    "/apis/example.com/v1/trainings",
     "/apis/discovery.k8s.io/v1/endpointslices",
     "/apis/networking.k8s.io/v1/ingresses",
     "/apis/gateway.networking.k8s.io/v1/httproutes",

@@ -5,6 +5,7 @@ use std::{
     hash::{Hash, Hasher},
 };
 
+use evenkeel_interpreter::jobs;
 use evenkeel_shared::{
     capacity::is_unreported_label,
     cluster::ResourceList,
@@ -32,7 +33,7 @@ pub struct PodMeta {
     pub namespace: String,
     pub deletion_timestamp: Option<String>,
     pub owner_references: Option<Vec<Owner>>,
-    pub labels: Option<PodLabels>,
+    pub labels: Option<HashMap<String, String>>,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -41,14 +42,6 @@ pub struct Owner {
     pub kind: String,
     pub name: String,
     pub controller: Option<bool>,
-}
-
-/// The only pod label that is decoded. It identifies the ReplicaSet of a Deployment.
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-pub struct PodLabels {
-    #[serde(rename = "pod-template-hash")]
-    pub template_hash: Option<String>,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -97,15 +90,18 @@ impl PodItem {
     /// `pod-template-hash` resolves to its Deployment.
     pub(crate) fn subject(&self) -> WorkloadId {
         let meta = &self.metadata;
+        let label = |key: &str| meta.labels.as_ref()?.get(key).map(String::as_str);
+        // The pods of many jobs have other owners in between.
+        for key in jobs::pod_labels() {
+            if let Some(value) = label(key) {
+                return WorkloadId::new(&meta.namespace, key, value);
+            }
+        }
         let mut owners = meta.owner_references.iter().flatten();
         let Some(owner) = owners.find(|owner| owner.controller == Some(true)) else {
             return WorkloadId::new(&meta.namespace, "Pod", &meta.name);
         };
-        let hash = meta
-            .labels
-            .as_ref()
-            .and_then(|labels| labels.template_hash.as_deref());
-        let deployment = hash
+        let deployment = label("pod-template-hash")
             .filter(|_| owner.kind == "ReplicaSet")
             .and_then(|hash| owner.name.strip_suffix(hash)?.strip_suffix('-'));
         match deployment {

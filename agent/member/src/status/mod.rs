@@ -7,6 +7,7 @@ pub mod apis;
 pub mod cache;
 pub(crate) mod capacity;
 pub mod cells;
+pub(crate) mod devices;
 mod interner;
 pub mod items;
 pub(crate) mod pod_locations;

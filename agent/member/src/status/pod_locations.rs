@@ -2,11 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
+use evenkeel_interpreter::jobs;
 use evenkeel_shared::{
     topology::REPORT_CELLS_ANNOTATION,
     work::{CellPods, Work},
 };
 use parking_lot::Mutex;
+use serde_json::Value;
 
 use super::{capacity::PreemptibleWorks, items::WorkloadId};
 use crate::watcher::Event;
@@ -86,10 +88,16 @@ impl PodLocationIndex {
 pub(super) fn subject_of(work: &Work) -> Option<WorkloadId> {
     let manifest = work.spec.workload.manifests.first()?;
     let text = |field: &str| manifest["metadata"][field].as_str();
+    let reported = work.status.as_ref();
+    let status = reported.and_then(|status| status.manifest_statuses.first()?.status.as_ref());
+    let (kind, name) = match jobs::pod_label(manifest, status.unwrap_or(&Value::Null)) {
+        Some(label) => label,
+        None => (manifest["kind"].as_str()?, text("name")?),
+    };
     Some(WorkloadId::new(
         text("namespace").unwrap_or_default(),
-        manifest["kind"].as_str()?,
-        text("name")?,
+        kind,
+        name,
     ))
 }
 

@@ -15,7 +15,7 @@ use evenkeel_render::{
     overrides::qualified_kind,
     template::{group_of, is_template_kind},
 };
-use evenkeel_shared::{job, well_known};
+use evenkeel_shared::well_known;
 use serde_json::{Value, json};
 
 use super::{earlier, server::Resource};
@@ -217,12 +217,12 @@ fn clean(object: &mut Value) -> Vec<Value> {
         });
     }
     match builtin::kind(object) {
-        Some("Job") if object["spec"]["manualSelector"] != true => {
+        _ if builtin::batch_job::has_generated_selector(object) => {
             remove(object, "/spec", &["selector"]);
             remove(
                 object,
                 "/spec/template/metadata/labels",
-                &job::GENERATED_LABELS,
+                &builtin::batch_job::GENERATED_LABELS,
             );
             remove(
                 object,

@@ -20,7 +20,7 @@ use evenkeel_planner::{
     observe::copy::CopyView,
 };
 use evenkeel_render::{content::digest_in, overrides::APPLIED_ANNOTATIONS, text, work};
-use evenkeel_shared::{delivery::IN_SYNC, well_known, work::Health};
+use evenkeel_shared::{delivery::IN_SYNC, job::JobPhase, well_known, work::Health};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -34,6 +34,9 @@ pub struct ClusterReport {
     pub name: String,
     /// `Healthy`, `Unhealthy`, `Pending` until the manifest is applied, `Updating` while old pods serve, `Leaving`, or `Unknown` while the cluster is not Ready.
     pub health: String,
+    /// How far a job is in the cluster.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub job_phase: Option<JobPhase>,
     /// What the agent last saw in the member.
     #[serde(flatten)]
     pub running: Version,
@@ -149,6 +152,7 @@ fn of_work(snapshot: &Snapshot<'_>, cluster: &str, work: &TrackedWork) -> Cluste
     ClusterReport {
         name: String::new(),
         health: health.to_owned(),
+        job_phase: copy.job_phase.clone(),
         is_unreported: sent.is_some() && work::observed(work).is_none(),
         running,
         sent,
@@ -211,6 +215,16 @@ fn remark(manifest: &Value, status: &Value, copy: &CopyView) -> (i64, String) {
         ["reason", "message"]
             .map(|field| failed[field].as_str().unwrap_or_default())
             .join(": ")
+    } else if copy.job_phase == Some(JobPhase::Failed) {
+        let places = [
+            &status["message"],
+            &status["applicationState"]["errorMessage"],
+        ];
+        places
+            .into_iter()
+            .find_map(Value::as_str)
+            .unwrap_or_default()
+            .to_owned()
     } else if kind == Some("Service") && copy.health == Health::Unhealthy {
         "Its load balancer has no address.".to_owned()
     } else {

@@ -36,7 +36,7 @@ use evenkeel_planner::{
     observe::{
         capacity::with_placement,
         data::has_claims,
-        interpret, jobs,
+        interpret,
         overflow::{forget_pending, overflow},
         policy::purge_mode,
     },
@@ -192,7 +192,7 @@ impl<K: Clone + Eq + Hash + Ord> Simulator<K> {
         let template = interpret(&snapshot, self.now);
         let mut overflowing = BTreeMap::new();
         let mut nomination = None;
-        let is_finished = snapshot.template.is_some_and(jobs::is_finished);
+        let is_finished = snapshot.has_finished();
         let wanted = if snapshot.claim.is_some() {
             template.info().and_then(|info| info.replicas)
         } else {

@@ -26,6 +26,11 @@ pub fn overhead<'a>(cluster: &'a ClusterView, runtime_class: &str) -> Option<&'a
     report(cluster)?.layout.overheads.get(runtime_class)
 }
 
+/// Returns the extended resource of a DeviceClass, which may be empty, or `None` if no node of a cluster has such a device.
+pub fn device_class<'a>(cluster: &'a ClusterView, class: &str) -> Option<&'a String> {
+    report(cluster)?.layout.device_classes.get(class)
+}
+
 /// Returns the number of Ready nodes on which a DaemonSet may have a pod, or `None` if the agent reports no nodes.
 pub fn daemon_nodes(
     cluster: &ClusterView,

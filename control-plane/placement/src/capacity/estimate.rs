@@ -53,7 +53,7 @@ pub struct Estimator<'a> {
     pub(super) spec: &'a ResourceBindingSpec,
     pub(super) bounds: &'a Bounds,
     pub(super) filter: NodeFilter<'a>,
-    others: Option<&'a OtherWorkloads>,
+    pub(super) others: Option<&'a OtherWorkloads>,
 }
 
 impl<'a> Estimator<'a> {
@@ -86,18 +86,20 @@ impl<'a> Estimator<'a> {
         if self.bounds.contested.contains(name) {
             return 0;
         }
+        let pods = self.filter.pods_per_replica();
         let unreported = self.others.and_then(|others| others.unreported.get(name));
-        let seen = seen - unreported.copied().unwrap_or(0);
-        let (reserved, coming) = (self.reserved(cluster), (own - seen).max(0));
-        let topology = cluster.topology.as_ref().filter(|_| counts_potential);
-        let on_nodes = (self.on_nodes(cluster, seen, reserved) - coming)
-            .max(0)
-            .saturating_add(topology.map_or(0, |topology| topology.potential()));
+        let seen = seen.saturating_mul(pods) - unreported.copied().unwrap_or(0);
+        let reserved = self.reserved(cluster);
+        let coming = (own.saturating_mul(pods) - seen).max(0);
+        let mut on_nodes = (self.on_nodes(cluster, seen, reserved) - coming).max(0);
+        if counts_potential {
+            on_nodes = on_nodes.saturating_add(self.filter.potential(cluster));
+        }
         let admitted = self
             .quota_limit(cluster)
             .map_or(i64::MAX, |limit| limit.pods - coming);
         let kept = self.bounds.kept.get(name).filter(|_| own == 0);
-        (on_nodes.min(admitted).max(0)).saturating_add(kept.copied().unwrap_or(0))
+        (on_nodes.min(admitted).max(0) / pods).saturating_add(kept.copied().unwrap_or(0))
     }
 
     /// Returns whether no reported node can take a further replica beside the `running` ones. Pending pods do not count.
@@ -190,16 +192,24 @@ impl<'a> Estimator<'a> {
             .map(|limit| limit.pods)
     }
 
+    /// Returns whether all pods of the workload fit into a cluster that has none of them.
+    pub(crate) fn holds_all(&mut self, cluster: &ClusterView, counts_potential: bool) -> bool {
+        if !self.spec.components.is_empty() {
+            return self.holds_components(cluster, counts_potential);
+        }
+        self.additional(cluster, (0, 0), counts_potential) >= self.spec.replicas.into()
+    }
+
     /// Returns whether all components of the workload fit into a cluster together.
-    pub fn holds_components(&self, cluster: &ClusterView) -> bool {
+    pub fn holds_components(&self, cluster: &ClusterView, counts_potential: bool) -> bool {
         if self.bounds.contested.contains(&cluster.name) {
             return false;
         }
         if self.bounds.kept.contains_key(&cluster.name) {
             return true;
         }
-        let (components, reserved) = (&self.spec.components, self.reserved(cluster));
-        let whole = super::requirements_of_set(components);
+        let reserved = self.reserved(cluster);
+        let whole = super::requirements_of_set(&self.spec.components);
         let quota = member_quota::tightest(
             self.quotas(cluster),
             (&whole.resource_request, &self.bounds.pod),
@@ -212,6 +222,16 @@ impl<'a> Estimator<'a> {
         else {
             return false;
         };
+        let needs_nodes = |component: &&Component| {
+            let mut filter = NodeFilter::new(component.replica_requirements.as_ref());
+            !counts_potential || filter.potential(cluster) < component.replicas.into()
+        };
+        let components = self.spec.components.iter().filter(needs_nodes);
+        let components: &[Component] = &components.cloned().collect::<Vec<_>>();
+        if components.is_empty() {
+            return true;
+        }
+        let whole = super::requirements_of_set(components);
         let Some(nodes) = resources.reported.as_deref() else {
             let mut totals = resources.clone();
             totals.has_own_models = false;

@@ -61,9 +61,12 @@ pub fn depend_on_nodes(cluster: &ClusterView, gains: &[(&ResourceBindingSpec, i6
         }
         filters.push(filter);
     }
-    let potential = cluster.topology.as_ref().map_or(0, |one| one.potential());
-    (filters.iter_mut())
-        .map(|filter| may_overflow(filter, nodes, &sizes, potential))
+    filters
+        .iter_mut()
+        .map(|filter| {
+            let potential = filter.potential(cluster);
+            may_overflow(filter, nodes, &sizes, potential)
+        })
         .collect()
 }
 

@@ -41,6 +41,8 @@ pub(super) struct Layout {
     /// The defaults of containers by namespace, and the overheads by RuntimeClass.
     pub defaults: BTreeMap<String, Arc<ContainerDefaults>>,
     pub overheads: BTreeMap<String, ResourceList>,
+    /// The extended resource of each DeviceClass.
+    pub device_classes: BTreeMap<String, String>,
     /// The labels of all nodes.
     labels: Labels,
     unknown_labels: Vec<String>,
@@ -133,6 +135,7 @@ impl NodeCapacity {
         nodes.layout = Arc::new(Layout {
             defaults,
             overheads: report.overheads,
+            device_classes: report.device_classes,
             labels: parse_labels(&report.labels).collect(),
             resources: report.resources,
             pools,

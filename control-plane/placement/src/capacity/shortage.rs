@@ -1,6 +1,10 @@
 //! Says what limits the replicas of a workload in a cluster.
 
-use evenkeel_shared::{capacity::quantity_of, quantity::Quantity};
+use evenkeel_shared::{
+    binding::{Component, ResourceBindingSpec},
+    capacity::quantity_of,
+    quantity::Quantity,
+};
 
 use super::{
     CPU,
@@ -57,6 +61,9 @@ impl Shortage {
 impl Estimator<'_> {
     /// Returns what keeps a cluster, which has `own` replicas, from running more than it is estimated to.
     pub fn shortage(&mut self, cluster: &ClusterView, own: i64) -> Shortage {
+        if self.spec.replicas == 0 && !self.spec.components.is_empty() {
+            return self.of_components(cluster);
+        }
         let Some(resources) = cluster.resources.as_deref() else {
             return Shortage::of("no reported capacity");
         };
@@ -165,6 +172,30 @@ impl Estimator<'_> {
             );
         }
         shortage
+    }
+
+    /// Names the first pod set that does not fit into a cluster, and says why.
+    fn of_components(&self, cluster: &ClusterView) -> Shortage {
+        for component in &self.spec.components {
+            let alone = ResourceBindingSpec {
+                resource: self.spec.resource.clone(),
+                replicas: component.replicas,
+                replica_requirements: component.replica_requirements.clone(),
+                ..ResourceBindingSpec::default()
+            };
+            let mut estimator = Estimator::new(&alone, self.bounds, self.others);
+            if !estimator.holds_all(cluster, true) {
+                let mut shortage = estimator.shortage(cluster, 0);
+                let Component { name, replicas, .. } = component;
+                let pods = if *replicas == 1 { "pod" } else { "pods" };
+                shortage.cause = format!(
+                    "the pod set {name} ({replicas} {pods}) does not fit: {}",
+                    shortage.cause
+                );
+                return shortage;
+            }
+        }
+        Shortage::of("each pod set fits alone, but not beside the others")
     }
 
     /// Returns the request that the fewest nodes satisfy, and the most that is free of it where the others are satisfied.

@@ -269,7 +269,9 @@ impl CellTable {
                 Some(nodes) => node_filter.fit(nodes, Some(&cell.name), (&[], 0)),
                 None => node_filter.room_of(cell),
             };
-            free_capacities.push(u64::try_from(free_capacity).unwrap_or(0));
+            // The pods of one replica may be in several cells, so each cell's part is rounded up.
+            let pods = node_filter.pods_per_replica().unsigned_abs();
+            free_capacities.push(u64::try_from(free_capacity).unwrap_or(0).div_ceil(pods));
             self.exclusions.push(excluded);
         }
         let seen: Vec<u64> = cells.iter().map(|(_, seen)| *seen).collect();

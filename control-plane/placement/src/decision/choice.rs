@@ -31,6 +31,8 @@ pub enum AssignmentError {
     /// No replica can be placed under the topology spread constraints.
     #[error("{0}")]
     Spread(UnplacedReplicas),
+    #[error("insufficient capacity: no eligible cluster holds all pods of the job.")]
+    NoClusterHoldsAll,
 }
 
 /// Describes a failed division for the binding's status. The error's own text is Karmada's, which names no cause.
@@ -87,7 +89,9 @@ impl Bounded {
 impl AssignmentError {
     pub(super) fn limit(&self) -> Limit {
         match self {
-            Self::Groups(SelectError::TooLittleRoom { .. }) | Self::Division(_) => Limit::Capacity,
+            Self::Groups(SelectError::TooLittleRoom { .. })
+            | Self::Division(_)
+            | Self::NoClusterHoldsAll => Limit::Capacity,
             Self::Groups(_) => Limit::MinGroups,
             Self::Spread(_) => Limit::Skew,
         }
@@ -117,6 +121,13 @@ pub(super) fn choose_within(
     eligible: &[(&ClusterView, u32)],
     mut term_explanation: Option<&mut TermResult>,
 ) -> Result<Bounded, AssignmentError> {
+    if super::whole::applies(request) {
+        let clusters = super::whole::choose(request, round, eligible, term_explanation);
+        if clusters.is_empty() {
+            return Err(AssignmentError::NoClusterHoldsAll);
+        }
+        return Ok(Bounded::of(clusters));
+    }
     let selected =
         SelectedClusters::new(request, round, eligible, term_explanation.as_deref_mut())?;
     if selected.clusters.is_empty() && selected.lacks_copy {

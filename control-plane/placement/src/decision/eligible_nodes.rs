@@ -15,6 +15,9 @@ use crate::{
     topology_spread::affinity::NodeAffinity,
 };
 
+/// Of Kubernetes' own labels, only this one tells a pool from the others of its zone.
+const INSTANCE_TYPE: &str = "node.kubernetes.io/instance-type";
+
 /// The node requirements of a workload's pods.
 #[derive(Debug)]
 pub(crate) struct NodeFilter<'a> {
@@ -130,7 +133,51 @@ impl<'a> NodeFilter<'a> {
 
     /// Returns how many replicas fit in a cell: on its Ready nodes, plus on nodes that an autoscaler would add.
     pub(crate) fn room_of(&mut self, cell: &Cell) -> i64 {
-        capacity::available(Some(&cell.resources), &mut self.replica).saturating_add(cell.potential)
+        let potential = self.potential_of(cell);
+        capacity::available(Some(&cell.resources), &mut self.replica).saturating_add(potential)
+    }
+
+    pub(crate) fn pods_per_replica(&self) -> i64 {
+        let pods = self
+            .requirements
+            .and_then(|replica| replica.pods_per_replica);
+        pods.unwrap_or(1).max(1).into()
+    }
+
+    /// Returns how many pods fit on the nodes that an autoscaler would add to a pool.
+    ///
+    /// Nobody knows whether those nodes have a GPU or another extended resource. Pods that are meant for the pool show it.
+    fn potential_of(&self, pool: &Cell) -> i64 {
+        let requests = self
+            .requirements
+            .iter()
+            .flat_map(|pod| &pod.resource_request);
+        let mut extended =
+            requests.filter(|(name, amount)| name.contains('/') && amount.nanos() > 0);
+        let selects_pool = self
+            .labels
+            .iter()
+            .any(|label| pool.labels.contains_key(*label) && !label.contains("kubernetes.io/"))
+            || (self.labels.contains(&INSTANCE_TYPE) && pool.labels.contains_key(INSTANCE_TYPE));
+        let tolerates_pool = !pool.taints.is_empty() && self.taint(pool).is_none();
+        if extended.next().is_some() && !selects_pool && !tolerates_pool {
+            return 0;
+        }
+        pool.potential
+    }
+
+    /// Returns how many pods fit on the nodes that an autoscaler would add to a cluster.
+    pub(crate) fn potential(&mut self, cluster: &ClusterView) -> i64 {
+        let Some(topology) = &cluster.topology else {
+            return 0;
+        };
+        let mut pods = 0_i64;
+        for pool in topology.cells.iter().filter(|cell| cell.potential > 0) {
+            if self.taint(pool).is_none() && self.accepts(topology, pool) {
+                pods = pods.saturating_add(self.potential_of(pool));
+            }
+        }
+        pods
     }
 
     /// Returns how many replicas fit on the eligible nodes of a cluster by its totals, after subtracting the capacity that is

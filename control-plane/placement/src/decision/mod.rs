@@ -2,6 +2,7 @@
 //!
 //! - `solve`: tries the affinity terms, within the `offers` that the caller makes for each cluster
 //! - `selection`: selection among the eligible clusters; [`choice`]: replica division or topology spread
+//! - `whole`: the one cluster of a job that cannot be divided
 //! - `ties`: which of several selected clusters of equal weight get a replica
 //! - [`cells`]: topology spread constraints across clusters; [`cell_capacity`]: the cells of those clusters
 //! - `cluster_limits`: topology spread in clusters that admit fewer replicas than their nodes would
@@ -21,6 +22,7 @@ pub mod outcome;
 mod selection;
 mod solve;
 mod ties;
+mod whole;
 
 use std::{borrow::Borrow, collections::HashSet};
 
@@ -70,6 +72,8 @@ pub struct SchedulingRequest<'a> {
     pub held: ReportedPods<'a>,
     /// The workload's pod template; `None` for a resource without pods.
     pub pod: Option<&'a PodTemplateInfo>,
+    /// Whether it is a job that only works with all its pods in one cluster.
+    pub is_whole: bool,
     /// The default topology spread constraints, for workloads that have none.
     pub defaults: &'a Defaults,
     /// The reservations and affinity groups of other workloads; `None` to ignore them.
@@ -90,6 +94,7 @@ impl<'a> SchedulingRequest<'a> {
             seen: &[],
             held: &[],
             pod: None,
+            is_whole: false,
             defaults: &NONE,
             others: None,
             held_back: None,

@@ -27,7 +27,7 @@ use crate::{
 };
 
 /// The score of a cluster that already has the workload.
-const CURRENT_CLUSTER_SCORE: i64 = 100;
+pub(super) const CURRENT_CLUSTER_SCORE: i64 = 100;
 
 /// The clusters among which replicas are divided or spread.
 pub(super) struct SelectedClusters<'a> {
@@ -97,7 +97,9 @@ impl Assessor<'_> {
         match self.round.offers.fit {
             Fit::Ignored => true,
             _ if self.had.contains_key(name) => true,
-            _ if !binding.components.is_empty() => self.estimator.holds_components(one.cluster),
+            _ if !binding.components.is_empty() => {
+                self.estimator.holds_components(one.cluster, true)
+            }
             _ if one.available >= binding.replicas.into() => true,
             Fit::Part { spares_reserved } => {
                 self.round.is_last && one.available > 0 && !(spares_reserved && is_reserved())

@@ -239,7 +239,10 @@ fn divide_tier<'a>(
 }
 
 /// Returns the highest weight among the rules that match a cluster, if any does.
-fn static_weight(strategy: &ReplicaSchedulingStrategy, cluster: &ClusterView) -> Option<i64> {
+pub(crate) fn static_weight(
+    strategy: &ReplicaSchedulingStrategy,
+    cluster: &ClusterView,
+) -> Option<i64> {
     (strategy.weight_preference.iter())
         .flat_map(|preference| &preference.static_weight_list)
         .filter(|rule| affinity::matches(&rule.target_cluster, cluster))

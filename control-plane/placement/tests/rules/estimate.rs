@@ -212,7 +212,7 @@ fn components_fit_only_if_each_pod_finds_a_node() {
     ] {
         let spec: ResourceBindingSpec = from_value(json!({"components": components})).unwrap();
         let found = Estimator::new(&spec, &Bounds::default(), None)
-            .holds_components(&cluster(true, &json!([])));
+            .holds_components(&cluster(true, &json!([])), true);
         assert_eq!(found, expected, "{components}");
     }
 }

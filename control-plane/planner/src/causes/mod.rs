@@ -94,7 +94,7 @@ impl Due {
 
     /// Returns the eviction that the cause begins, unless it only changes the placement.
     pub(crate) fn eviction(&self, spec: &ResourceBindingSpec) -> Option<DueEviction> {
-        let is_job = spec.resource.kind == "Job";
+        let is_job = spec.runs_to_completion;
         let application = application_failover(spec);
         // A Job must not run beside its replacement. Even its stuck pods could still get a node.
         let is_direct = is_job || purge_mode(spec) == PurgeMode::Directly;
@@ -191,7 +191,7 @@ fn preempted(facts: Facts<'_>, binding: &TrackedBinding) -> Vec<Due> {
         return Vec::new();
     }
     // The parts of a Job cannot be divided again, so it leaves all its clusters.
-    let is_divided_job = spec.resource.kind == "Job" && binding::is_divided(spec);
+    let is_divided_job = spec.runs_to_completion && binding::is_divided(spec);
     let any = if is_divided_job {
         spec.clusters
             .iter()

@@ -6,6 +6,7 @@
 use evenkeel_render::overrides;
 use evenkeel_shared::{
     binding::{ResourceBindingSpec, TargetCluster},
+    job::JobPhase,
     placement::Rebalance,
     rollout::RolloutPhase,
 };
@@ -47,7 +48,7 @@ pub(super) fn due(
     if has_other_pods
         && !stored.is_some_and(|binding| quota::is_held(binding))
         && strategy_name(binding).is_none()
-        && binding.spec.resource.kind != "Job"
+        && !binding.spec.runs_to_completion
     {
         let unfit = overflow(facts.snapshot, stored, binding)
             .into_iter()
@@ -133,6 +134,15 @@ fn count(facts: Facts<'_>, binding: &TrackedBinding, target: &TargetCluster) -> 
     // A pod that has a node is not stuck, however long it takes to start.
     let on_nodes = located_pods(work);
     let located = on_nodes.max(ready);
+    if let Some(phase) = &copy.job_phase {
+        // A job moves as a whole, and only before it has begun.
+        let has_begun = *phase != JobPhase::Waiting || on_nodes > 0;
+        return if has_begun {
+            None
+        } else {
+            Some(target.replicas.max(1))
+        };
+    }
     let running = match resource.kind.as_str() {
         // Scaling down removes the highest ordinals, so the stuck pod has to be among them.
         "StatefulSet" => {
@@ -144,7 +154,6 @@ fn count(facts: Facts<'_>, binding: &TrackedBinding, target: &TargetCluster) -> 
             });
             ordinals.min().filter(|ordinal| *ordinal >= ready)?
         }
-        "Job" => (on_nodes + number("ready") + number("succeeded") == 0).then_some(0)?,
         // The old pods serve, and no new one has been able to.
         _ if copy.is_updating && located <= number("replicas") - number("updatedReplicas") => 0,
         _ if copy.is_updating => located.min(i64::from(target.replicas) - 1),
@@ -164,6 +173,7 @@ fn has_choice(spec: &ResourceBindingSpec) -> bool {
             .any(|term| !term.overflow_affinities.is_empty());
         placement.rebalance != Some(Rebalance::Never)
             && (is_by_capacity(spec)
+                || (spec.runs_to_completion && spec.replicas == 0 && binding::divides(placement))
                 || has_overflow
                 || !placement.spread_constraints.is_empty()
                 || placement.cluster_affinities.len() > 1)

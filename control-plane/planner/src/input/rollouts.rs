@@ -314,9 +314,9 @@ impl Rollout {
     }
 }
 
-/// Returns whether changes of a kind can be staged. A Job cannot change, and a volume cannot shrink again.
+/// Returns whether changes of a kind can be staged. A job runs only once, and a volume cannot shrink again.
 pub fn is_staged_kind(api_version: &str, kind: &str) -> bool {
-    (api_version, kind) != ("batch/v1", "Job")
+    !evenkeel_interpreter::jobs::is_job_kind(evenkeel_render::template::group_of(api_version), kind)
         && !evenkeel_render::template::is_volume(api_version, kind)
 }
 

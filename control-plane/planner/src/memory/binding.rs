@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use evenkeel_shared::cluster::ResourceList;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use super::{ByCluster, moves::MoveMemory};
 
@@ -28,7 +29,7 @@ pub struct BindingMemory {
     pub granted_usage: Option<ResourceList>,
     /// What autoscalers in the members use beyond that.
     pub autoscaled_usage: ResourceList,
-    /// How the parts of a Job have ended, until the whole Job has. A part's Work may go before then, and it must not run again.
+    /// How a job has ended in each cluster. The Work may go, and the job must not run again.
     pub finished_in: ByCluster<JobOutcome>,
     /// For a dependency: the clusters in which a released workload may still use it.
     pub preserved_in: BTreeSet<String>,
@@ -48,7 +49,7 @@ pub struct BindingMemory {
     pub history: Vec<Entry>,
 }
 
-/// How a Job ended in one cluster.
+/// How a job ended in one cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct JobOutcome {
@@ -59,6 +60,10 @@ pub struct JobOutcome {
     pub failed: i64,
     pub started: Option<String>,
     pub completed: Option<String>,
+    /// For a custom resource: when this was recorded.
+    pub recorded: Option<Timestamp>,
+    /// For a custom resource: its abridged status. Of the clusters with one result, only the first has it.
+    pub status: Option<Value>,
 }
 
 /// One change of a binding's clusters or of their replicas.

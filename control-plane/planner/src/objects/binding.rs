@@ -219,17 +219,19 @@ pub fn share(clusters: &[TargetCluster], name: &str) -> i32 {
 
 /// Returns whether a binding's template runs pods, as opposed to a Service, a ConfigMap or another object that pods may need.
 pub fn runs_pods(spec: &ResourceBindingSpec) -> bool {
-    const KINDS: [&str; 8] = [
+    const KINDS: [&str; 7] = [
         "Deployment",
         "StatefulSet",
         "DaemonSet",
         "ReplicaSet",
         "ReplicationController",
-        "Job",
         "CronJob",
         "Pod",
     ];
-    spec.replicas > 0 || !spec.components.is_empty() || KINDS.contains(&spec.resource.kind.as_str())
+    spec.replicas > 0
+        || spec.runs_to_completion
+        || !spec.components.is_empty()
+        || KINDS.contains(&spec.resource.kind.as_str())
 }
 
 /// Returns whether a binding's template is of one of Kubernetes' kinds that have no pods. It moves only with the pods that use it.

@@ -72,7 +72,7 @@ pub struct Hook {
 impl Hook {
     /// Returns whether Helm waits for the hook to end. The others, such as an account and its roles, only serve those.
     pub fn runs(&self) -> bool {
-        matches!(builtin::kind(&self.template), Some("Job" | "Pod"))
+        builtin::batch_job::is_one(&self.template) || builtin::kind(&self.template) == Some("Pod")
     }
 
     pub(crate) fn title(&self) -> String {

@@ -1,19 +1,22 @@
 //! The inputs of the capacity estimate for one workload.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use evenkeel_interpreter::{Interpreter, builtin::resources::pod_resources};
 use evenkeel_placement::{
     capacity::{
+        admission,
         estimate::{Bounds, Estimator, PodTraits},
         requirements_of_set,
     },
+    fleet::ClusterView,
     reservations::{ClusterReplicas, WorkloadPlacement},
     selector,
 };
+use evenkeel_render::template::TemplateInfo;
 use evenkeel_shared::{
     binding::{ResourceBindingSpec, TargetCluster},
-    capacity::{HOSTNAME_LABEL, QuotaReport},
+    capacity::{DEVICE_CLASS_PREFIX, HOSTNAME_LABEL, QuotaReport},
     delivery::IN_SYNC,
 };
 use serde::Deserialize;
@@ -71,6 +74,24 @@ fn exclusive_keys(pod: &Value, namespace: &str) -> Vec<String> {
     keys.sort();
     keys.dedup();
     keys
+}
+
+/// Takes out of a template's requests the devices that no cluster reports. Those of a network belong to no node, and would fit nowhere.
+pub(super) fn drop_unreported_devices(info: &mut TemplateInfo, fleet: &[Arc<ClusterView>]) {
+    let is_known = |class: &str| {
+        fleet
+            .iter()
+            .any(|view| admission::device_class(view, class).is_some())
+    };
+    let components = info.components.iter_mut();
+    let of_components = components.filter_map(|component| component.replica_requirements.as_mut());
+    for requirements in of_components.chain(&mut info.requirements) {
+        requirements.resource_request.retain(|resource, _| {
+            resource
+                .strip_prefix(DEVICE_CLASS_PREFIX)
+                .is_none_or(is_known)
+        });
+    }
 }
 
 /// Reads the inputs of the estimate that the binding does not have.
@@ -193,6 +214,9 @@ pub fn with_placement<T>(
     // All components together count as one replica.
     let set = (spec.replicas == 0 && !spec.components.is_empty())
         .then(|| requirements_of_set(&spec.components));
+    let requirements = spec.replica_requirements.as_ref();
+    let pods = requirements.and_then(|replica| replica.pods_per_replica);
+    let pods = i64::from(pods.unwrap_or(1));
     let copies: Vec<ClusterReplicas<'_>> = spec
         .clusters
         .iter()
@@ -201,16 +225,18 @@ pub fn with_placement<T>(
             let seen = created.get(target.name.as_str());
             ClusterReplicas {
                 cluster: &target.name,
-                replicas,
+                replicas: replicas * pods,
                 // An object that reports no replica count is assumed to have all of its replicas.
-                seen: seen.map_or(0, |seen| seen.unwrap_or(replicas)),
+                seen: seen
+                    .map_or(0, |seen| seen.unwrap_or(replicas))
+                    .saturating_mul(pods),
             }
         })
         .collect();
     record(&WorkloadPlacement {
         namespace: binding.namespace(),
         groups: spec.workload_affinity_groups.as_ref(),
-        requirements: set.as_ref().or(spec.replica_requirements.as_ref()),
+        requirements: set.as_ref().or(requirements),
         copies: &copies,
     })
 }

@@ -1,14 +1,16 @@
 //! The one view of a copy, which is a workload's object in one member. Moves, application failover and rollouts all read it.
 
-use evenkeel_interpreter::{Interpreter, RULES_ANNOTATION, builtin, script::Operation};
+use evenkeel_interpreter::{
+    Interpreter, RULES_ANNOTATION, builtin, jobs::asks_for_suspension, script::Operation,
+};
 use evenkeel_render::work;
 use evenkeel_shared::{
     condition,
+    job::JobPhase,
     moves::{AUTOSCALED_FIELD, DESIRED_REPLICAS_FIELD, raise_to},
     well_known,
     work::Health,
 };
-use jiff::Timestamp;
 use serde_json::Value;
 
 use super::{reports::reported_status, state::ObservedState};
@@ -47,8 +49,8 @@ pub struct CopyView {
     pub awaits_pods: bool,
     /// Whether it is a CronJob with a run that has not ended.
     has_active_jobs: bool,
-    /// The Ready pods of a Job. For an agent that does not report them, the active ones count.
-    pub job_pods: Option<i64>,
+    /// It is `None` unless the object is a job.
+    pub job_phase: Option<JobPhase>,
     /// The generation of the member's object, or 0 if it is not reported.
     pub generation: i64,
 }
@@ -101,18 +103,12 @@ fn keeps_old_pods(manifest: &Value, status: &Value) -> bool {
 
 /// Returns whether no script and no condition decides on the health of a custom resource.
 pub(super) fn is_judged_by_counters(work: &TrackedWork) -> bool {
-    let rules = work
-        .metadata
-        .annotations
-        .as_ref()
-        .and_then(|all| all.get(RULES_ANNOTATION));
     let conditions = reported_status(work).and_then(|status| status["conditions"].as_array());
     conditions
         .into_iter()
         .flatten()
         .all(|condition| condition["type"] != "Ready" && condition["type"] != "Available")
-        && Interpreter::from_agent_rules(rules.map(String::as_str), Timestamp::UNIX_EPOCH)
-            .is_ok_and(|rules| !rules.has_script(Operation::InterpretHealth))
+        && !Interpreter::of_work(work).has_script(Operation::InterpretHealth)
 }
 
 impl CopyView {
@@ -138,12 +134,13 @@ impl CopyView {
             Some("DaemonSet") => count("desiredNumberScheduled").max((!is_healthy).into()),
             _ => work::replicas(work).unwrap_or(1),
         };
-        let (counted, has_old_pods) = count_pods(kind, status, assigned);
-        let job_pods =
-            (kind == Some("Job")).then(|| status["ready"].as_i64().unwrap_or(count("active")));
-        // A Job is healthy before it has a pod.
-        let is_starting =
-            job_pods == Some(0) && count("succeeded") == 0 && manifest["spec"]["suspend"] != true;
+        let job_phase = work::job_phase(work);
+        let (counted, has_old_pods) = match job_phase {
+            Some(_) => (None, false),
+            None => count_pods(kind, status, assigned),
+        };
+        // A job is healthy before it has a pod.
+        let is_starting = job_phase == Some(JobPhase::Waiting) && !asks_for_suspension(manifest);
         let is_reported = work
             .status
             .as_ref()
@@ -167,7 +164,7 @@ impl CopyView {
             health,
             awaits_pods,
             has_active_jobs: kind == Some("CronJob") && status["active"][0].is_object(),
-            job_pods,
+            job_phase,
             generation: count("generation"),
         };
         (copy.wanted, copy.own_count) = copy.members_count(work, manifest, status, is_healthy);

@@ -54,7 +54,6 @@ pub(crate) fn is_incomplete(snapshot: &Snapshot<'_>) -> bool {
 
 fn source(facts: Facts<'_>) -> Option<Source> {
     let snapshot = facts.snapshot;
-    let object = facts.object;
     let info = facts.info;
     let bound = snapshot
         .binding
@@ -67,7 +66,7 @@ fn source(facts: Facts<'_>) -> Option<Source> {
         match (&snapshot.undecodable_policy, awaited, &snapshot.claim) {
             (Some(policy), ..) if placed.is_some() => Source::UndecodablePolicy(policy.clone()),
             (_, Some(awaited), _) => Source::Imported(awaited),
-            (.., Some(_)) if placed.is_some() && jobs::is_finished(object) => Source::Finished,
+            (.., Some(_)) if placed.is_some() && facts.has_finished() => Source::Finished,
             (.., Some(_)) => Source::Policy,
             _ if placed.is_some() => Source::Unclaimed,
             _ if snapshot.required_by.is_empty() => return None,
@@ -204,7 +203,7 @@ fn kept(facts: Facts<'_>, current: &TrackedBinding, is_claimed: bool) -> Tracked
         binding.spec.preserve_resources_on_deletion = claim.spec.preserve_resources_on_deletion;
     }
     // An edit of a finished Job's parallelism places nothing, and goes to the clusters that have the whole Job.
-    if jobs::is_finished(facts.object)
+    if facts.has_finished()
         && let Some(count) = facts.info.replicas
     {
         let before = std::mem::replace(&mut binding.spec.replicas, count);
@@ -218,7 +217,7 @@ fn kept(facts: Facts<'_>, current: &TrackedBinding, is_claimed: bool) -> Tracked
         }
     }
     // A finished Job cannot follow its group, and would keep it from moving.
-    if jobs::is_finished(facts.object) {
+    if facts.has_finished() {
         binding.spec.workload_affinity_groups = None;
     }
     binding::annotate(&mut binding, PREEMPTIBLE_ANNOTATION, None);
@@ -228,12 +227,12 @@ fn kept(facts: Facts<'_>, current: &TrackedBinding, is_claimed: bool) -> Tracked
 /// Adds what a binding has from its dependents and its Works, and its name.
 fn complete(facts: Facts<'_>, binding: &mut TrackedBinding) {
     let snapshot = facts.snapshot;
-    let object = facts.object;
+    binding.spec.runs_to_completion = facts.info.is_job;
     binding.spec.required_by.clone_from(&snapshot.required_by);
     snapshot.inherited.apply(&mut binding.spec);
     record_preserved(snapshot, binding);
     binding.memory.unneeded_since = None;
-    jobs::record(binding, object, &snapshot.works);
+    jobs::record(binding, facts);
     let resource = &binding.object.spec.resource;
     let name = || {
         snapshot

@@ -1,55 +1,77 @@
-//! Assigns the completions of a Job to clusters so that each part runs only once.
+//! Makes a job run only once, and assigns the completions of a divided Job to clusters.
 //!
-//! 1. A finished Job gets no new Work anywhere.
-//! 2. The binding records the clusters in which a Job has finished, so that the result outlives the Work and the cluster.
+//! 1. A finished job gets no new Work anywhere.
+//! 2. The binding records the clusters in which a job has finished, so that the result outlives the Work and the cluster.
 //!    Neither that cluster nor a replacement runs that part again.
 //! 3. The completions of an existing Work never change: Kubernetes rejects that. A cluster that leaves the placement hands
 //!    its unfinished share to the clusters that join. If none joins, it keeps its Work, unless it is preempted.
 //! 4. If a part finishes while it moves, its replacement is withdrawn.
-//! 5. An Indexed Job is never divided, because every part would count its indexes from zero.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{memory::is_preempted_in, tasks::has_joined};
-use crate::{
-    memory::{TrackedBinding, TrackedWork, binding::JobOutcome},
-    objects::binding::desired_clusters,
+use evenkeel_interpreter::{
+    builtin::{self, batch_job},
+    jobs::abridged_status,
 };
-use evenkeel_interpreter::builtin;
-use evenkeel_placement::{decision::Decision, division::completions};
-use evenkeel_render::work::prune;
+use evenkeel_placement::division::completions;
+use evenkeel_render::{
+    template::TemplateInfo,
+    work::{self, prune},
+};
 use evenkeel_shared::{
     binding::{AggregatedStatusItem, ResourceBindingSpec, TargetCluster},
-    job::{final_condition, is_job},
+    condition,
+    job::{JobPhase, VANISHED_MESSAGE},
     well_known,
 };
-use jiff::Timestamp;
 use serde_json::{Value, json};
+
+use super::{Facts, memory::is_preempted_in, reports::reported_status, tasks::has_joined};
+use crate::{
+    input::Snapshot,
+    memory::{ByCluster, TrackedBinding, TrackedWork, binding::JobOutcome},
+    objects::binding::{desired_clusters, is_bound_to},
+};
 
 /// More outcomes would not fit into an annotation. The Works still hold the others.
 const MAX_OUTCOMES: usize = 1000;
 
 impl JobOutcome {
     fn of(work: &TrackedWork) -> Option<Self> {
-        let status = work
-            .status
-            .as_ref()?
-            .manifest_statuses
-            .first()?
-            .status
-            .as_ref()?;
+        let condition = match work::job_phase(work)? {
+            JobPhase::Succeeded => "Complete",
+            JobPhase::Failed => "Failed",
+            _ => return None,
+        };
+        let status = reported_status(work)?;
         let text = |field: &str| status[field].as_str().map(str::to_owned);
         Some(Self {
-            condition: final_condition(status)?["type"].as_str()?.to_owned(),
+            condition: condition.to_owned(),
             share: share(work).unwrap_or_default(),
             succeeded: status["succeeded"].as_i64().unwrap_or_default(),
             failed: status["failed"].as_i64().unwrap_or_default(),
             started: text("startTime"),
             completed: text("completionTime"),
+            ..Self::default()
         })
     }
 
-    fn status(&self) -> Value {
+    fn phase(&self) -> JobPhase {
+        if self.condition == "Complete" {
+            JobPhase::Succeeded
+        } else {
+            JobPhase::Failed
+        }
+    }
+
+    /// Returns the status that the cluster has reported, as far as it is recorded among `all` outcomes.
+    fn reported_status(&self, all: &ByCluster<Self>) -> Value {
+        let mut alike = all
+            .values()
+            .filter(|other| other.condition == self.condition);
+        if let Some(status) = alike.find_map(|other| other.status.clone()) {
+            return status;
+        }
         let mut conditions = vec![json!({"type": self.condition, "status": "True"})];
         if self.condition == "Complete" {
             conditions.push(json!({"type": "SuccessCriteriaMet", "status": "True"}));
@@ -62,73 +84,97 @@ impl JobOutcome {
 fn share(work: &TrackedWork) -> Option<i64> {
     work.memory
         .completions
-        .or_else(|| completions::desired_completions(work.spec.workload.manifests.first()?).ok()?)
+        .or_else(|| batch_job::completions(work.spec.workload.manifests.first()?))
 }
 
-/// Returns whether a template is a Job that has finished, or a Pod that has succeeded.
-pub fn is_finished(template: &Value) -> bool {
-    let status = &template["status"];
-    (is_job(template) && final_condition(status).is_some())
-        || (builtin::kind(template) == Some("Pod") && status["phase"] == "Succeeded")
+fn has_vanished(work: &TrackedWork) -> bool {
+    let conditions = work.status.as_ref().map(|status| &status.conditions);
+    let applied = conditions.and_then(|all| condition::find(all, well_known::APPLIED));
+    applied.is_some_and(|applied| applied.message.contains(VANISHED_MESSAGE))
 }
 
-/// Returns whether a template is an Indexed Job.
-pub(crate) fn is_indexed(template: &Value) -> bool {
-    is_job(template) && template["spec"]["completionMode"] == "Indexed"
+/// Returns the Works of this very template. An unreachable cluster may still have that of a deleted one of the same name.
+fn own_works<'a>(
+    snapshot: &'a Snapshot<'_>,
+    info: &'a TemplateInfo,
+) -> impl Iterator<Item = (&'a String, &'a TrackedWork)> {
+    snapshot.works.iter().filter(|(_, work)| {
+        work.spec.workload.manifests.iter().any(|manifest| {
+            manifest["metadata"]["annotations"][well_known::TEMPLATE_UID_ANNOTATION] == *info.uid
+        })
+    })
 }
 
-/// Returns the seconds until `ttlSecondsAfterFinished` of a finished Job ends. The result is not positive once it has. A Job
-/// that is protected from deletion has no TTL.
-pub(crate) fn time_to_live(template: &Value, now: Timestamp) -> Option<i64> {
-    let ttl = template["spec"]["ttlSecondsAfterFinished"].as_i64();
-    let is_protected =
-        template["metadata"]["labels"][well_known::DELETION_PROTECTED_LABEL] == "Always";
-    if !is_job(template) || is_protected {
+/// Returns whether a custom resource has ended in some cluster, by a report or by the record.
+pub(super) fn has_ended_somewhere(snapshot: &Snapshot<'_>, info: &TemplateInfo) -> bool {
+    if snapshot.template.and_then(builtin::kind).is_some() {
+        return false;
+    }
+    let is_recorded = |stored: &TrackedBinding| {
+        is_bound_to(stored, info) && !stored.memory.finished_in.is_empty()
+    };
+    snapshot.binding.as_ref().is_some_and(is_recorded)
+        || own_works(snapshot, info).any(|(_, work)| JobOutcome::of(work).is_some())
+}
+
+/// Returns the seconds until a finished job is to be deleted. The result is not positive once it is. A job that is protected from
+/// deletion stays.
+pub(crate) fn time_to_live(facts: Facts<'_>) -> Option<i64> {
+    let protection = facts.info.labels.get(well_known::DELETION_PROTECTED_LABEL);
+    if !facts.info.is_job || protection.is_some_and(|value| value == "Always") {
         return None;
     }
-    let ttl = ttl?;
-    let finished = final_condition(&template["status"])?["lastTransitionTime"].as_str()?;
-    let finished: Timestamp = finished.parse().ok()?;
-    Some(ttl.saturating_sub(now.as_second() - finished.as_second()))
+    let snapshot = facts.snapshot;
+    let outcomes = snapshot.binding.as_ref()?.memory.finished_in.values();
+    let recorded = outcomes.filter_map(|outcome| outcome.recorded).max();
+    let expiry = snapshot.interpreter.expiry(facts.object, recorded)?;
+    Some(expiry.as_second() - facts.now.as_second())
 }
 
-/// Records on a Job's binding the clusters in which it has finished.
-pub(crate) fn record(
-    binding: &mut TrackedBinding,
-    template: &Value,
-    works: &BTreeMap<String, TrackedWork>,
-) {
-    if !is_job(template) {
+/// Records on a job's binding the clusters in which it has finished.
+pub(crate) fn record(binding: &mut TrackedBinding, facts: Facts<'_>) {
+    if !facts.info.is_job {
         return;
     }
     let outcomes = &mut binding.memory.finished_in;
-    // An unreachable cluster may still have the Work of a deleted Job of the same name.
-    let is_of_this_job = |work: &TrackedWork| {
-        work.spec.workload.manifests.iter().any(|manifest| {
-            manifest["metadata"]["annotations"][well_known::TEMPLATE_UID_ANNOTATION]
-                == template["metadata"]["uid"]
-        })
-    };
-    for (cluster, work) in works.iter().filter(|(_, work)| is_of_this_job(work)) {
-        if outcomes.len() < MAX_OUTCOMES
-            && let Some(outcome) = JobOutcome::of(work)
-        {
-            outcomes.entry(cluster.clone()).or_insert(outcome);
-        }
-    }
-    if is_finished(template) {
+    let is_custom = builtin::kind(facts.object).is_none();
+    // Kubernetes lets nobody change the status of its own finished Job, so that template is the record.
+    if !is_custom && facts.has_finished() {
         outcomes.clear();
+        return;
+    }
+    for (cluster, work) in own_works(facts.snapshot, facts.info) {
+        let status = reported_status(work);
+        let Some(mut outcome) = JobOutcome::of(work) else {
+            // Some operators start an ended job again, after an edit or a retry in the member.
+            if is_custom && status.is_some() && work.is_applied() {
+                outcomes.remove(cluster);
+            }
+            continue;
+        };
+        let is_alike = |known: &JobOutcome| known.condition == outcome.condition;
+        if outcomes.len() >= MAX_OUTCOMES || outcomes.get(cluster).is_some_and(is_alike) {
+            continue;
+        }
+        if is_custom {
+            let has_status = |known: &JobOutcome| is_alike(known) && known.status.is_some();
+            if !outcomes.values().any(has_status) {
+                outcome.status = status.map(abridged_status);
+            }
+            outcome.recorded = Some(facts.now);
+        }
+        outcomes.insert(cluster.clone(), outcome);
     }
 }
 
-/// Keeps the manifest of a Job's Work in two cases. A finished Job would run again under another name. And a manifest that
+/// Keeps the manifest of a job's Work in two cases. A finished job would run again under another name. And a manifest that
 /// differs only in what is pruned is not worth an apply, which could touch the immutable selector of the member's Job.
-pub(crate) fn keep_manifest(work: &mut TrackedWork, current: &TrackedWork) {
-    let desired = work.spec.workload.manifests.first_mut();
+pub(crate) fn keep_manifest(next: &mut TrackedWork, current: &TrackedWork) {
+    let desired = next.spec.workload.manifests.first_mut();
     let Some((desired, existing)) = desired.zip(current.spec.workload.manifests.first()) else {
         return;
     };
-    if !is_job(existing) {
+    if work::job_phase(current).is_none() {
         return;
     }
     let is_renamed = ["namespace", "name"]
@@ -148,25 +194,6 @@ pub(crate) fn keep_manifest(work: &mut TrackedWork, current: &TrackedWork) {
     }
     if pruned == *desired || (is_renamed && JobOutcome::of(current).is_some()) {
         desired.clone_from(existing);
-    }
-}
-
-/// Assigns all of an Indexed Job to one cluster if a decision divides it: a current target, or else the largest share.
-pub(crate) fn keep_whole(decision: &mut Decision, binding: &ResourceBindingSpec) {
-    if decision.clusters.len() < 2 || !is_divided(binding, &decision.clusters) {
-        return;
-    }
-    let is_target = |name: &str| binding.clusters.iter().any(|target| target.name == name);
-    let clusters = decision.clusters.iter();
-    let chosen = clusters.min_by_key(|target| (!is_target(&target.name), -target.replicas));
-    let whole = chosen.map(|target| TargetCluster {
-        replicas: binding.replicas,
-        ..target.clone()
-    });
-    decision.clusters = whole.into_iter().collect();
-    if decision.scheduled {
-        let placement = decision.placement();
-        decision.message = format!("{placement} An Indexed Job is not divided.");
     }
 }
 
@@ -205,16 +232,14 @@ pub(crate) fn has_finished_in(binding: &TrackedBinding, cluster: &str) -> bool {
     binding.memory.finished_in.contains_key(cluster)
 }
 
-/// Assigns the parts of a Job to clusters. `works` are the binding's, by cluster.
-pub(crate) fn assign(
-    template: &Value,
-    binding: &TrackedBinding,
-    works: &BTreeMap<String, TrackedWork>,
-) -> Assignment {
+/// Assigns the parts of a job to clusters.
+pub(crate) fn assign(facts: Facts<'_>, binding: &TrackedBinding) -> Assignment {
     let mut assignment = Assignment::default();
-    if !is_job(template) {
+    if !facts.info.is_job {
         return assignment;
     }
+    let works = &facts.snapshot.works;
+    let is_finished = facts.has_finished();
     let spec = &binding.spec;
     let outcomes = binding.memory.finished_in.clone();
     let desired = desired_clusters(spec);
@@ -223,8 +248,11 @@ pub(crate) fn assign(
         .filter(|(_, work)| work.metadata.deletion_timestamp.is_none())
         .map(|(cluster, work)| (cluster.as_str(), work))
         .collect();
-    let total = completions::desired_completions(template).ok().flatten();
-    let total = if is_indexed(template) { None } else { total };
+    let total = if facts.info.is_whole_job {
+        None
+    } else {
+        batch_job::completions(facts.object)
+    };
     if total.is_some() {
         let shares = live.iter();
         let shares = shares.filter_map(|(name, work)| Some(((*name).to_owned(), share(work)?)));
@@ -234,7 +262,7 @@ pub(crate) fn assign(
     let without_work = without_work.filter(|target| !live.contains_key(target.name.as_str()));
     let (done, mut joining): (Vec<_>, Vec<_>) = without_work
         .cloned()
-        .partition(|target| is_finished(template) || outcomes.contains_key(&target.name));
+        .partition(|target| is_finished || outcomes.contains_key(&target.name));
     assignment
         .idle
         .extend(done.into_iter().map(|target| target.name));
@@ -257,14 +285,22 @@ pub(crate) fn assign(
         .chain(outcomes.values().map(|outcome| outcome.share))
         .min();
     let was_divided = smallest.is_some() && smallest < total;
-    let Some(total) = total
-        .filter(|_| (was_divided || is_divided(spec, &spec.clusters)) && !is_finished(template))
+    let Some(total) =
+        total.filter(|_| (was_divided || is_divided(spec, &spec.clusters)) && !is_finished)
     else {
         // Each cluster runs the whole Job, so the replacement of a cluster that has finished it has nothing to do.
         let replaced = outcomes
             .keys()
             .filter(|name| !desired.contains(name.as_str()));
-        let replacements = started.chain(joining).take(replaced.count());
+        // Only its Work says that the job may have finished there, so that stays.
+        for (name, work) in &live {
+            if !desired.contains(name) && has_vanished(work) {
+                assignment.kept.insert((*name).to_owned());
+            }
+        }
+        let replacements = started
+            .chain(joining)
+            .take(replaced.count() + assignment.kept.len());
         assignment
             .idle
             .extend(replacements.map(|target| target.name));
@@ -315,15 +351,19 @@ pub(crate) fn complete_reports(
     binding: &TrackedBinding,
     is_undelivered: bool,
 ) {
-    for (cluster, outcome) in binding.memory.finished_in.clone() {
+    let outcomes = &binding.memory.finished_in;
+    for (cluster, outcome) in outcomes {
+        let phase = Some(outcome.phase());
         let is_reported = |item: &AggregatedStatusItem| {
-            item.cluster_name == cluster && item.status.as_ref().and_then(final_condition).is_some()
+            item.cluster_name == *cluster && item.job_phase == phase && item.status.is_some()
         };
         if !items.iter().any(is_reported) {
-            items.retain(|item| item.cluster_name != cluster);
+            items.retain(|item| item.cluster_name != *cluster);
             items.push(AggregatedStatusItem {
-                status: Some(outcome.status()),
-                cluster_name: cluster,
+                status: Some(outcome.reported_status(outcomes)),
+                job_phase: phase,
+                applied: true,
+                cluster_name: cluster.clone(),
                 ..AggregatedStatusItem::default()
             });
         }
@@ -331,4 +371,29 @@ pub(crate) fn complete_reports(
     if is_undelivered {
         items.push(AggregatedStatusItem::default());
     }
+}
+
+/// Returns how far a job is in all its clusters together.
+pub(crate) fn phase(facts: Facts<'_>, items: &[AggregatedStatusItem]) -> Option<JobPhase> {
+    if !facts.info.is_job {
+        return None;
+    }
+    let template = facts.object;
+    let own = facts
+        .snapshot
+        .interpreter
+        .job_phase(template, &template["status"]);
+    if own.as_ref().is_some_and(JobPhase::has_ended) {
+        return own;
+    }
+    let has_started = |item: &AggregatedStatusItem| {
+        item.job_phase
+            .as_ref()
+            .is_some_and(|phase| *phase != JobPhase::Waiting)
+    };
+    Some(if items.iter().any(has_started) {
+        JobPhase::Running
+    } else {
+        JobPhase::Waiting
+    })
 }

@@ -86,6 +86,10 @@ impl<'a> Facts<'a> {
         }
     }
 
+    pub(crate) fn has_finished(&self) -> bool {
+        self.snapshot.has_finished()
+    }
+
     /// Returns the clusters of the stored binding.
     pub(crate) fn stored_clusters(&self) -> &'a [TargetCluster] {
         self.snapshot
@@ -182,6 +186,11 @@ impl Snapshot<'_> {
         {
             info.replicas = Some(kept);
         }
+        // Some kinds show only by their end that they are jobs, and the template's status follows later.
+        if !info.is_job && jobs::has_ended_somewhere(self, &info) {
+            info.is_job = true;
+            info.is_whole_job = true;
+        }
         let stable = self.rollout.own.stable_content(&info.uid);
         if let Some(Ok(stable)) = stable.map(|content| {
             evenkeel_render::renderer::with_replicas(content, &self.interpreter, info.replicas)
@@ -192,7 +201,14 @@ impl Snapshot<'_> {
                     (stable.requirements, stable.pod, stable.components);
             }
         }
+        capacity::drop_unreported_devices(&mut info, self.fleet);
         Some(info)
+    }
+
+    /// Returns whether the template is a job that has ended, or a Pod that has succeeded.
+    pub fn has_finished(&self) -> bool {
+        self.template
+            .is_some_and(|template| self.interpreter.has_finished(template))
     }
 
     /// Returns whether the scheduler uses other requests or node constraints than those of the template, which no rollout has proven.

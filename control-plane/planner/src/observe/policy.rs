@@ -150,7 +150,7 @@ pub(crate) fn is_by_capacity(spec: &ResourceBindingSpec) -> bool {
 
 /// Returns whether a workload is of no use unless all its pods run.
 pub(crate) fn is_indivisible(spec: &ResourceBindingSpec) -> bool {
-    spec.resource.kind == "Job" || !spec.components.is_empty()
+    spec.runs_to_completion || !spec.components.is_empty()
 }
 
 /// Returns the policy's application failover, if it applies to the template. A Service without an address must not leave its pods.

@@ -100,7 +100,7 @@ pub(crate) fn awaits_workloads(work: &TrackedWork) -> bool {
 pub(crate) fn is_refused(binding: &TrackedBinding, work: &TrackedWork) -> bool {
     let resource = &binding.spec.resource;
     work.metadata.deletion_timestamp.is_some()
-        && resource.kind != "Job"
+        && !binding.spec.runs_to_completion
         && (awaits_workloads(work)
             || work
                 .current_condition(IN_SYNC)

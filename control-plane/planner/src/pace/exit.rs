@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use evenkeel_placement::fleet::ClusterView;
-use evenkeel_shared::{binding::GracefulEvictionTask, well_known, work::Health};
+use evenkeel_shared::{binding::GracefulEvictionTask, job::JobPhase, well_known, work::Health};
 
 use super::floor::{Floor, Replacements};
 use crate::{
@@ -145,7 +145,7 @@ impl Exits<'_, '_> {
             .observed
             .copy(&cluster.name)
             .is_some_and(|copy| copy.is_fresh && copy.has_count && copy.serving == 0);
-        let has_given_up = (is_preempted && self.floor.spec.resource.kind == "Job")
+        let has_given_up = (is_preempted && self.floor.spec.runs_to_completion)
             || ((is_preempted || is_idle) && self.is_late(task));
         if self.is_blocked && !has_given_up && !is_force_drained(cluster) {
             return Err(Wait::Replacement(self.floor.replacements(task).lacking));
@@ -200,9 +200,9 @@ impl Exits<'_, '_> {
             Some(_) if !cluster.ready => Some(1),
             Some(copy) if !copy.is_fresh => None,
             Some(CopyView {
-                job_pods: Some(pods),
+                job_phase: Some(phase),
                 ..
-            }) => Some((*pods).min(1)),
+            }) => Some((*phase == JobPhase::Running).into()),
             // Without a count, only Kubernetes' own kinds are known to serve nothing while they are unhealthy.
             Some(copy)
                 if copy.has_count || (copy.is_builtin && copy.health == Health::Unhealthy) =>

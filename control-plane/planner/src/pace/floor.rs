@@ -119,7 +119,7 @@ impl<'f, 'a> Floor<'f, 'a> {
     pub(crate) fn replacements(&self, task: &GracefulEvictionTask) -> Replacements {
         let spec = self.spec;
         let observed = self.observed;
-        let is_divided = binding::is_divided(spec) && spec.resource.kind != "Job";
+        let is_divided = binding::is_divided(spec) && !spec.runs_to_completion;
         let before: BTreeSet<_> = task.clusters_before_failover.iter().collect();
         let has_new = spec
             .clusters

@@ -34,7 +34,7 @@ pub(crate) fn plan(floor: &Floor<'_, '_>, rules: FailoverRules) -> Handover {
     let is_source = |target: &&TargetCluster| {
         size(target) > target.replicas.into() && size(target) > (floor.due)(target)
     };
-    if unplaced < 0 || spec.resource.kind == "Job" || purge_mode(spec) == PurgeMode::Directly {
+    if unplaced < 0 || spec.runs_to_completion || purge_mode(spec) == PurgeMode::Directly {
         return handover;
     }
     let (mut sources, others): (Vec<_>, Vec<_>) = spec.clusters.iter().partition(is_source);

@@ -374,7 +374,7 @@ fn gets_edits(revision: &Revision<'_>, task: &GracefulEvictionTask) -> bool {
     !matches!(
         task.purge_mode,
         Some(PurgeMode::Directly | PurgeMode::Never)
-    ) && revision.binding.spec.resource.kind != "Job"
+    ) && !revision.binding.spec.runs_to_completion
         && !revision.selector.is_running()
         && !revision.selector.is_behind(&task.from_cluster)
 }

@@ -21,12 +21,12 @@ pub(super) fn due<'a>(
 ) -> Cow<'a, TrackedBinding> {
     let added = inherited_surplus(&binding.spec, memory, observed);
     let mut sized = Cow::Borrowed(binding);
-    if added.is_empty() && info.kind != "Job" {
+    if added.is_empty() && !info.is_job {
         return sized;
     }
     for TargetCluster { name, replicas, .. } in &mut sized.to_mut().spec.clusters {
         let is_running = |work: &&TrackedWork| {
-            info.kind == "Job"
+            info.is_job
                 && work::template_generation(work) == Some(info.generation)
                 && !overrides::has_overrides(work)
         };
@@ -61,7 +61,7 @@ pub(super) fn adjust(
             .and_then(|count| i32::try_from(count).ok())
     };
     // A cluster that may not grow yet still gets the user's edits, at the size that it has.
-    let keeps_size = pace.awaits_purge && spec.resource.kind != "Job";
+    let keeps_size = pace.awaits_purge && !spec.runs_to_completion;
     for TargetCluster { name, replicas, .. } in &mut spec.clusters {
         let kept = pace
             .handover

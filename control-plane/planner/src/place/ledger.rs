@@ -15,7 +15,7 @@ use crate::{
     input::{Snapshot, find_cluster},
     memory::TrackedBinding,
     objects::{binding, quota},
-    observe::{Facts, copy::CopyView, jobs, tasks::inherited_surplus},
+    observe::{Facts, copy::CopyView, tasks::inherited_surplus},
 };
 
 pub(super) struct Ledger<'a> {
@@ -140,9 +140,7 @@ impl<'a> Ledger<'a> {
         spec: &ResourceBindingSpec,
         holds_content: bool,
     ) -> (ResourceList, Option<String>) {
-        let Facts {
-            snapshot, object, ..
-        } = self.facts;
+        let snapshot = self.facts.snapshot;
         let mut usage = ResourceList::new();
         let mut uncountable = None;
         let interpreter = &snapshot.interpreter;
@@ -150,7 +148,17 @@ impl<'a> Ledger<'a> {
         binding.spec.clone_from(spec);
         binding.memory.is_scaled_to_zero = self.binding.memory.is_scaled_to_zero;
         let renderers = self.deliverable(holds_content);
-        let targets = spec.clusters.iter().filter(|_| !jobs::is_finished(object));
+        if self.facts.has_finished() {
+            return (usage, None);
+        }
+        // What runs already may still move, although a later quota cannot count it.
+        let generation = Some(self.facts.info.generation);
+        let mut works = snapshot.works.values();
+        let is_admitted = (holds_content
+            || works.any(|work| work::template_generation(work) == generation))
+            && spec.clusters.len() <= self.facts.stored_clusters().len()
+            && binding::total(&spec.clusters) <= binding::total(self.facts.stored_clusters());
+        let targets = spec.clusters.iter();
         for view in targets.filter_map(|target| find_cluster(snapshot.fleet, &target.name)) {
             let mut manifests: Vec<_> = renderers
                 .iter()
@@ -186,10 +194,11 @@ impl<'a> Ledger<'a> {
             let mut largest = ResourceList::new();
             for manifest in &manifests {
                 uncountable = uncountable.or_else(|| {
-                    Some(quota::describe_uncountable(
-                        &view.name,
-                        &interpreter.uncountable(manifest)?,
-                    ))
+                    let mut why = interpreter.uncountable(manifest);
+                    if why.is_none() && !is_admitted {
+                        why = usage::unknown(snapshot, manifest);
+                    }
+                    Some(quota::describe_uncountable(&view.name, &why?))
                 });
                 quota::raise(
                     &mut largest,

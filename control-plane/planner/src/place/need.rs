@@ -143,12 +143,14 @@ fn pending_pods_fit(
     {
         return None;
     }
-    let (wanted, ready) = match spec.resource.kind.as_str() {
-        "Job" => (
+    // A whole job without a node is stuck, and is placed anew with the victims that it needs.
+    let (wanted, ready) = if spec.runs_to_completion {
+        (
             status["active"].as_i64()?,
             status["ready"].as_i64().unwrap_or(0),
-        ),
-        _ => (copy.wanted, copy.serving),
+        )
+    } else {
+        (copy.wanted, copy.serving)
     };
     // The report of a very large cluster leaves pods out.
     let reported = cluster

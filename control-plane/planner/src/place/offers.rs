@@ -46,7 +46,7 @@ pub(crate) struct Offered {
 
 /// Returns whether stuck replicas leave one by one, and not as a whole copy.
 pub(super) fn moves_in_part(spec: &ResourceBindingSpec) -> bool {
-    is_by_capacity(spec) && spec.resource.kind != "Job"
+    is_by_capacity(spec) && !spec.runs_to_completion
 }
 
 /// Names the clusters that a placed workload has or could use, and that are not Ready or that a forced drain takes from it.

@@ -107,7 +107,7 @@ fn evacuation(
         Some(facts.observed.cluster(name)?.taints.iter().any(is_drain))
     };
     // Other built-in objects follow their workloads, and a Job must not start over once more.
-    let can_return = spec.resource.kind != "Job" && !binding::only_serves_pods(spec);
+    let can_return = !spec.runs_to_completion && !binding::only_serves_pods(spec);
     let is_leaving = |name: &str| {
         facts
             .observed

@@ -29,7 +29,6 @@ use crate::{
         Facts, capacity,
         data::has_claims,
         intent::{AWAITING_OVERRIDES, AWAITING_PRIORITY},
-        jobs,
         memory::is_preempted_in,
         policy::{is_closed, schedulable_fleet},
         reports,
@@ -90,6 +89,7 @@ impl<'a> Solver<'a> {
             seen: &seen,
             held: &cells.collect::<Vec<_>>(),
             pod: pod.as_ref(),
+            is_whole: info.is_whole_job,
             defaults: &snapshot.defaults,
             others: Some(&snapshot.others),
             accounted: snapshot.explain,
@@ -117,7 +117,6 @@ impl<'a> Solver<'a> {
         is_held: bool,
     ) -> Solution {
         let snapshot = self.facts.snapshot;
-        let object = self.facts.object;
         let info = self.facts.info;
         let fleet = self.fleet(spec);
         let mut asked = Cow::Borrowed(spec);
@@ -184,9 +183,6 @@ impl<'a> Solver<'a> {
             if is_counted && decision.reason != reason::SUSPENDED {
                 scale_down(spec, &mut decision.clusters, snapshot.fleet);
             }
-        }
-        if jobs::is_indexed(object) {
-            jobs::keep_whole(decision, spec);
         }
         solution
     }

@@ -240,7 +240,7 @@ impl Trial {
             causes,
             before,
         };
-        if !trial.causes.due.is_empty() && trial.gain() == 0 && trial.spec.resource.kind != "Job" {
+        if !trial.causes.due.is_empty() && trial.gain() == 0 && !trial.spec.runs_to_completion {
             // A victim without a replacement has nothing to wait for.
             let is_new = |task: &&mut GracefulEvictionTask| {
                 task.producer == PREEMPTION_PRODUCER && has(&trial.before, &task.from_cluster)

@@ -5,7 +5,11 @@ use evenkeel_interpreter::{
     pod_sets::{PodCount, PodSet},
 };
 use evenkeel_placement::capacity::admission;
-use evenkeel_shared::{cluster::ResourceList, quota::LIMITS_PREFIX};
+use evenkeel_shared::{
+    capacity::DEVICE_CLASS_PREFIX,
+    cluster::ResourceList,
+    quota::{LIMITS_PREFIX, counted_resource},
+};
 use serde_json::Value;
 
 use crate::{
@@ -13,6 +17,9 @@ use crate::{
     objects::quota,
     observe::reports::reported_status,
 };
+
+/// Follows the name of a DeviceClass in a quota on its devices.
+const DEVICE_QUOTA_SUFFIX: &str = ".deviceclass.resource.k8s.io/devices";
 
 pub(super) fn of_manifest(
     snapshot: &Snapshot<'_>,
@@ -38,8 +45,31 @@ pub(super) fn of_replicas(
     replicas: i64,
 ) -> Option<ResourceList> {
     let sets = snapshot.interpreter.pod_sets(manifest).ok()?;
-    let each = of_pod(snapshot, cluster, manifest, sets.first()?);
-    Some(quota::usage_of_replicas(Some(&each), replicas))
+    let each = of_pod(snapshot, cluster, manifest, sets.last()?);
+    let replica = snapshot.interpreter.replicas(manifest).ok()?;
+    let pods = replica.and_then(|replica| replica.requirements?.pods_per_replica);
+    let pods = replicas.saturating_mul(pods.unwrap_or(1).into());
+    Some(quota::usage_of_replicas(Some(&each), pods))
+}
+
+/// Says which limited resource a manifest leaves unknown, and how to change that.
+pub(super) fn unknown(snapshot: &Snapshot<'_>, manifest: &Value) -> Option<String> {
+    let sets = snapshot.interpreter.pod_sets(manifest).ok()?;
+    let quotas = snapshot.quotas.quotas.iter();
+    let mut limited = quotas.flat_map(|quota| quota.spec.overall.keys());
+    limited.find_map(|name| {
+        let counted = counted_resource(name)?;
+        let resource = counted.strip_prefix(LIMITS_PREFIX).unwrap_or(counted);
+        let mut templates = sets.iter().filter_map(|set| set.template.as_deref());
+        let remedy = if resource.contains('/')
+            && templates.any(|template| snapshot.interpreter.has_unknown_devices(template))
+        {
+            "claim exact numbers of devices, with ResourceClaimTemplates that are in the control plane"
+        } else {
+            sets.iter().find_map(|set| set.remedy(resource))?
+        };
+        Some(format!("its use of {resource} is unknown; {remedy}"))
+    })
 }
 
 fn pods(snapshot: &Snapshot<'_>, cluster: &str, set: &PodSet<'_>) -> i64 {
@@ -59,6 +89,13 @@ fn pods(snapshot: &Snapshot<'_>, cluster: &str, set: &PodSet<'_>) -> i64 {
     }
 }
 
+/// Returns the extended resource that some cluster supplies with a DeviceClass.
+fn extended_resource<'a>(snapshot: &'a Snapshot<'_>, class: &str) -> Option<&'a String> {
+    let views = snapshot.fleet.iter();
+    let mut names = views.filter_map(|view| admission::device_class(view, class));
+    names.find(|name| !name.is_empty())
+}
+
 /// Returns the requests of one pod, and those of its limits that a quota names.
 fn of_pod(
     snapshot: &Snapshot<'_>,
@@ -66,7 +103,7 @@ fn of_pod(
     manifest: &Value,
     set: &PodSet<'_>,
 ) -> ResourceList {
-    let Some(template) = set.template else {
+    let Some(template) = &set.template else {
         let requirements = set.requirements.as_ref();
         return requirements.map_or_default(|given| given.resource_request.clone());
     };
@@ -84,6 +121,21 @@ fn of_pod(
         .and_then(|(view, class)| admission::overhead(view, class));
     let resources = admitted_resources(&template["spec"], defaults, overhead);
     let mut usage = resources.requests;
+    for (resource, count) in set
+        .requirements
+        .iter()
+        .flat_map(|pod| &pod.resource_request)
+    {
+        let Some(class) = resource.strip_prefix(DEVICE_CLASS_PREFIX) else {
+            continue;
+        };
+        // A device counts under each of its names, as in a ResourceQuota.
+        usage.insert(resource.clone(), *count);
+        usage.insert(format!("{class}{DEVICE_QUOTA_SUFFIX}"), *count);
+        if let Some(extended) = extended_resource(snapshot, class) {
+            *usage.entry(extended.clone()).or_default() += *count;
+        }
+    }
     for (resource, amount) in resources.limits {
         let name = format!("{LIMITS_PREFIX}{resource}");
         let mut quotas = snapshot.quotas.quotas.iter();

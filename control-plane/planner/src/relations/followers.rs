@@ -12,14 +12,14 @@ use evenkeel_shared::{
 use serde_json::Value;
 
 use super::{
-    index::presence::{Scope, Workload, can_finish},
+    index::presence::{Scope, Workload},
     subject::Subject,
 };
 use crate::{
     input::Snapshot,
     memory::TrackedBinding,
     objects::binding::{has, is_placed},
-    observe::{jobs, policy::is_leader},
+    observe::policy::is_leader,
 };
 
 /// Returns whether a binding's object has no move of its own.
@@ -116,13 +116,13 @@ impl<'a> Follower<'a> {
         let workloads = presence.workloads(&scope);
         for cluster in lacking {
             let leader = workloads.iter().find(|(key, workload)| {
-                workload.stay_in(&cluster).is_some() && !self.has_finished(key)
+                workload.stay_in(&cluster).is_some() && !self.has_finished(key, workload)
             });
             let Some((key, workload)) = leader else {
                 continue;
             };
             // No event of the index marks the end of a Job, so the planner is to look again.
-            if can_finish(key) {
+            if workload.can_finish {
                 self.needed_in.insert(cluster.to_string());
             }
             self.require(key, workload, &cluster);
@@ -139,12 +139,15 @@ impl<'a> Follower<'a> {
         })
     }
 
-    pub(super) fn has_finished(&self, workload: &Key) -> bool {
-        can_finish(workload)
-            && self
-                .subject
-                .template(workload)
-                .is_none_or(|job| jobs::is_finished(&job))
+    pub(super) fn has_finished(&self, key: &Key, workload: &Workload) -> bool {
+        if !workload.can_finish {
+            return false;
+        }
+        let Some(job) = self.subject.template(key) else {
+            return true;
+        };
+        let interpreter = self.subject.source.interpreter_of(key, &job);
+        interpreter.is_some_and(|interpreter| interpreter.has_finished(&job))
     }
 
     /// Adds a cluster to the entry of a workload in `required_by`. Entries and clusters stay sorted, so that the binding does not change

@@ -18,7 +18,6 @@ use crate::{
     input::{Lacking, Snapshot},
     memory::TrackedBinding,
     objects::binding,
-    observe::jobs,
 };
 
 /// Returns the templates that select a workload or that it names as optional, for each of its clusters that does not have them.
@@ -31,7 +30,7 @@ pub(super) fn find(
     let Some((template, own)) = snapshot.template.zip(snapshot.binding.as_ref()) else {
         return Ok(lacking);
     };
-    if !binding::runs_pods(&own.spec) || jobs::is_finished(template) {
+    if !binding::runs_pods(&own.spec) || snapshot.has_finished() {
         return Ok(lacking);
     }
     let selecting = subject

@@ -169,7 +169,7 @@ impl Follower<'_> {
                 source.has_work(key, cluster) && (view.ready || self.is_reported_in(key, cluster))
             }
         };
-        holds && !self.has_finished(key)
+        holds && !self.has_finished(key, workload)
     }
 
     fn may_be_used_by(&self, key: &Key, workload: &Workload, cluster: &str) -> bool {

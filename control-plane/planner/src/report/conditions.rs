@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use evenkeel_interpreter::Report;
+use evenkeel_interpreter::jobs::abridged_status;
 use evenkeel_placement::{decision::Decision, fleet::ClusterView};
 use evenkeel_render::{text::join_truncated, work};
 use evenkeel_shared::{
@@ -168,8 +169,13 @@ fn item(cluster: &str, work: &TrackedWork, is_outdated: bool) -> AggregatedStatu
             .filter(|status| Extent::of(status).bytes <= MAX_STATUS_BYTES)
             .cloned(),
         health: Some(Health::Unknown),
+        job_phase: work::job_phase(work),
         ..AggregatedStatusItem::default()
     };
+    // A Workflow lists every step, and its template has to show the phase all the same.
+    if item.status.is_none() && item.job_phase.is_some() {
+        item.status = reported.and_then(|reported| reported.status.as_ref().map(abridged_status));
+    }
 
     let message = match work
         .current_condition(well_known::APPLIED)

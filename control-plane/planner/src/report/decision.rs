@@ -173,9 +173,7 @@ fn describe_solution(
         "These clusters match, but are tainted:",
         tainted(snapshot, spec),
     );
-    if limit == Limit::Capacity && !spec.components.is_empty() {
-        message += " No further cluster has the capacity for all components.";
-    } else if limit == Limit::Capacity || (limit == Limit::Skew && replicas > 0) {
+    if limit == Limit::Capacity || (limit == Limit::Skew && replicas > 0) {
         let near = snapshot
             .others
             .near

@@ -28,7 +28,7 @@ pub(crate) struct Facts<'a> {
     pub problems: &'a Problems,
     pub rollout: Option<(State, String)>,
     pub held: Option<(State, String)>,
-    /// Whether the template is a Job or a Pod that has ended.
+    /// Whether the template is a job or a Pod that has ended.
     pub is_finished: bool,
     pub is_ready: &'a dyn Fn(&str) -> bool,
     /// The clusters that a suspension keeps from the latest change.

@@ -15,7 +15,6 @@ use evenkeel_shared::{
     binding::{AggregatedStatusItem, BindingWait, ResourceBindingStatus},
     condition,
     delivery::IN_SYNC,
-    job,
     moves::MoveStep,
     state::WorkloadState,
     well_known,
@@ -77,12 +76,12 @@ pub(crate) fn update(
     plan.requeue_after = plan
         .requeue_after
         .into_iter()
-        .chain(jobs::time_to_live(object, now))
+        .chain(jobs::time_to_live(facts))
         .min();
     // A Work that this plan creates is reported at once, which saves a write of the status.
-    progress.created.retain(|cluster, _| {
-        !progress.delivery.errors.contains_key(cluster) && !job::is_job(object)
-    });
+    progress
+        .created
+        .retain(|cluster, _| !progress.delivery.errors.contains_key(cluster) && !info.is_job);
     let items = items(snapshot, current, &progress);
     let (write, error) = super::template::update(facts, current, &items, &progress);
     plan.steps.extend(write);
@@ -105,6 +104,7 @@ pub(crate) fn update(
         .or_else(|| uninterpreted(snapshot, object, info, current))
         .or_else(|| super::whole_numbers::warning(facts, current));
     let mut status = conditions::render(current, decision, items, delivery, &problems, now);
+    status.job_phase = jobs::phase(facts, &status.aggregated_status);
     let standing =
         before.filter(|before| progress.is_untried && is_standing(before, current, decision));
     if let Some(before) = standing {
@@ -163,7 +163,7 @@ pub(crate) fn update(
         rejected: snapshot.rejected.get("").cloned(),
         unplaced: progress.unplaced,
         waits: progress.waits,
-        is_finished: jobs::is_finished(object),
+        is_finished: facts.has_finished(),
         is_ready: &|name| observed.is_ready(name),
         suspended: snapshot
             .works
@@ -276,6 +276,7 @@ fn uninterpreted(
         return Some(("DivisionPending", message.to_owned()));
     }
     let is_undivided = builtin::kind(object).is_none()
+        && !info.is_job
         && binding::divides(&policy.placement)
         && binding.spec.clusters.len() > 1
         && !(can_divide && info.replicas.is_some())

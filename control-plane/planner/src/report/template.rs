@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use evenkeel_interpreter::{Aggregation, builtin, script::ScriptError};
-use evenkeel_shared::{binding::AggregatedStatusItem, job, policy::StatusAggregation};
+use evenkeel_shared::{binding::AggregatedStatusItem, policy::StatusAggregation};
 use serde_json::Value;
 
 use super::{Progress, conditions, rollout::RolloutPlan};
@@ -52,7 +52,7 @@ fn aggregate(
         rollout,
         ..
     } = progress;
-    let is_job = job::is_job(object);
+    let is_job = facts.info.is_job;
     // Clusters that are being evicted from are left out, so that their replicas do not count twice.
     let leaving: Vec<_> = clusters_keeping_work(&current.spec).collect();
     let counts = |name: &String| {

@@ -276,7 +276,6 @@ pub(super) fn describe(Facts { snapshot, info, .. }: Facts<'_>, placed: &Placed)
                 .filter(|count| (1..i64::from(binding.spec.replicas)).contains(count)),
             preempted: preempted.map_or_default(|(cluster, cause)| format!("{cause} in {cluster}")),
             shortage: commonest
-                .filter(|_| binding.spec.components.is_empty())
                 .map(|(cause, names)| (cause, listed(names.iter().map(String::as_str)))),
         }
     } else {

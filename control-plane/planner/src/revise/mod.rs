@@ -65,7 +65,7 @@ impl<'a> Revision<'a> {
         let object = facts.object;
         let info = facts.info;
         let observed = facts.observed;
-        let mut job = jobs::assign(object, binding, &snapshot.works);
+        let mut job = jobs::assign(facts, binding);
         job.give_up(|name| observed.cluster(name).is_some_and(is_force_drained));
         let selector = Selector::new(snapshot, object, info, binding);
         Self {

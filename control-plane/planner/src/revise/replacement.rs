@@ -26,7 +26,7 @@ impl Revision<'_> {
     /// Returns whether a divided Job has gained no cluster for an unfinished part. The completions of a running part cannot change.
     fn has_only_running_parts(&self) -> bool {
         let spec = &self.binding.spec;
-        spec.resource.kind == "Job"
+        spec.runs_to_completion
             && binding::is_divided(spec)
             && spec.graceful_eviction_tasks.iter().all(|task| {
                 task.producer != PREEMPTION_PRODUCER

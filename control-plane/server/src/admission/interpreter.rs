@@ -135,8 +135,9 @@ impl InterpreterChecks {
             let kind = table.find_kind(group_of(&selector.api_version), &selector.kind).filter(|kind| kind.custom)?;
             let stored = json!({"apiVersion": storage_version(kind), "kind": kind.kind});
             let kind = evenkeel_control_plane_common::cache::interpreters::stored_kind(&table, kind, &stored);
-            let can_divide = self.interpreters.of(&self.store, &kind, &storage_version(&kind)).can_divide(&stored);
-            (!can_divide).then(|| format!("spec.resourceSelectors[{i}]: each chosen cluster gets the whole object, because {}", unknown_replicas(kind.kind)))
+            let interpreter = self.interpreters.of(&self.store, &kind, &storage_version(&kind));
+            // A job goes to one cluster.
+            (!interpreter.can_divide(&stored) && !interpreter.is_job(&stored)).then(|| format!("spec.resourceSelectors[{i}]: each chosen cluster gets the whole object, because {}", unknown_replicas(kind.kind)))
         });
         warnings.collect()
     }

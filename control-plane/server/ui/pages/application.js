@@ -5,7 +5,7 @@ import { compareText, count, NONE } from "../format.js";
 import { healthBadge, muted, reported } from "../widgets.js";
 import { readyReplicas } from "./copies.js";
 import { noWorkloads } from "./filter.js";
-import { shortImages, stateBadge, templateLink, urgency } from "./state.js";
+import { shortImages, stateBadge, templateBadges, templateLink, urgency } from "./state.js";
 
 /** The most columns. Clusters in which something is not healthy come first. */
 const MAX_CLUSTERS = 30;
@@ -45,7 +45,7 @@ export function applicationView(page) {
         one === template ? "tr" : "tr.used",
         { key: `${binding}/${one.kind}/${one.name}` },
         h("th", { scope: "row" }, templateLink(one), h("span.muted", ` ${one.kind}`), one === template && fold),
-        h("td", { title: one.message || undefined }, stateBadge(one.state)),
+        h("td", { title: one.message || undefined }, templateBadges(one)),
         columns.map((name) => cell(copies.get(name))),
       );
     };

@@ -6,6 +6,7 @@ import { ago, NONE } from "../format.js";
 import { Panel } from "../panel.js";
 import { healthBadge, link, reported, section, staleIf, table } from "../widgets.js";
 import { LIST_CLUSTERS } from "./fleet.js";
+import { jobBadge } from "./state.js";
 
 /** In the reason for a cluster, the member's diagnosis follows this. */
 const PROBLEM = "; pods not running: ";
@@ -50,7 +51,7 @@ export function copySections(page, query) {
     const reasons = new Map(explanation?.status.clusters?.map(({ name, reason }) => [name, reason?.split(PROBLEM)[0]]));
     const columns = table(page, "Health", copies, (copy) => copy.name, {
       Cluster: (copy) => [clusterName(page, copy.name), reasons.get(copy.name) !== "chosen" && h("small", reasons.get(copy.name))],
-      Health: (copy) => [healthBadge(copy.health), copy.message && h("small", copy.message)],
+      Health: (copy) => [(!copy.jobPhase || copy.health !== "Healthy") && healthBadge(copy.health), jobBadge(copy.jobPhase), copy.message && h("small", copy.message)],
       Ready: readyReplicas,
       Runs: runningView,
       Overrides: (copy) => copy.overrides.join(", ") || NONE,

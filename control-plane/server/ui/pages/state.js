@@ -49,6 +49,19 @@ const STATES = {
 /** @type {Record<Severity, Tone>} */
 export const SEVERITY_TONES = { Critical: "bad", Warning: "warn", Notice: "neutral", Good: "good" };
 
+/** @type {Record<string, Tone>} */
+const JOB_TONES = { Succeeded: "good", Failed: "bad" };
+
+/** Shows how far a job is. Nothing else has a phase. @param {string | undefined} phase */
+export function jobBadge(phase) {
+  return phase && badge(JOB_TONES[phase] ?? "neutral", phase);
+}
+
+/** Shows the state of a template. For a job that is in order, its phase says more. @param {{state: string, jobPhase?: string}} template */
+export function templateBadges({ state, jobPhase }) {
+  return jobPhase && state === "Healthy" ? jobBadge(jobPhase) : [stateBadge(state), jobBadge(jobPhase)];
+}
+
 /** @param {string} state */
 export function stateText(state) {
   return STATES[state]?.[1] ?? state;

@@ -13,7 +13,7 @@ import { podSections } from "./pods.js";
 import { rolloutSection } from "./rollout.js";
 import { spreadSection } from "./spread.js";
 import { trafficSection } from "./traffic.js";
-import { CLUSTER_SCOPED, stateBadge, toneOf } from "./state.js";
+import { CLUSTER_SCOPED, templateBadges, toneOf } from "./state.js";
 
 /** @typedef {import("../page.js").Page} Page */
 
@@ -82,7 +82,7 @@ export function workloadPage(page, scope, name) {
     const rollout = binding && rolloutSection(page, namespace, binding, report, query);
     const isTold = rollout && ["NeedsApproval", "RolledBack", "RolloutPaused", "RollingOut"].includes(state);
     return [
-      heading(report.name, [stateBadge(state), kind, namespace && [" in ", link(["workloads", namespace], namespace)], about], [inspect.buttons(report), actions.buttons(report)]),
+      heading(report.name, [templateBadges(report), kind, namespace && [" in ", link(["workloads", namespace], namespace)], about], [inspect.buttons(report), actions.buttons(report)]),
       actions.question(report),
       message && !isTold && notice(toneOf(state), [message, !binding && h("small", `Next: ${nextStep}`)]),
       inspect.section(report),

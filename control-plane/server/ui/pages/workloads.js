@@ -5,7 +5,7 @@ import { count, NONE } from "../format.js";
 import { address, heading, link, muted, notice, reported, select, table } from "../widgets.js";
 import { applicationView } from "./application.js";
 import { noWorkloads, searchControls } from "./filter.js";
-import { CLUSTER_SCOPED, stateBadge, TEMPLATE_STATES, templateLink } from "./state.js";
+import { CLUSTER_SCOPED, TEMPLATE_STATES, templateBadges, templateLink } from "./state.js";
 
 /** This stands in an address where a namespace would. */
 const ALL = "(all)";
@@ -20,7 +20,7 @@ function listView(page, { rows, total, coverage }, isSearch) {
       Name: templateLink,
       Namespace: ({ namespace }) => (namespace ? link(["workloads", namespace], namespace) : NONE),
       Kind: ({ kind }) => kind,
-      State: ({ state, message }) => [stateBadge(state), message && h("small", message)],
+      State: (row) => [templateBadges(row), row.message && h("small", row.message)],
       Replicas: ({ placement }) => placement?.replicas || NONE,
       "Healthy clusters": ({ placement }) => (placement ? `${placement.healthy} of ${placement.clusters}` : NONE),
     }),

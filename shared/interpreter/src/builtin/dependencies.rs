@@ -119,9 +119,15 @@ pub(crate) fn pod_dependencies(spec: &Value, namespace: &str, workload: &Value) 
         referenced.remove(&("PersistentVolumeClaim", name));
     }
     let named = referenced.into_iter().filter(|(_, name)| !name.is_empty());
-    named
-        .map(|(kind, name)| Dependency::named(kind, namespace, name))
-        .collect()
+    let mut all = Vec::new();
+    for (kind, name) in named {
+        let mut dependency = Dependency::named(kind, namespace, name);
+        if kind.starts_with("ResourceClaim") {
+            "resource.k8s.io/v1".clone_into(&mut dependency.api_version);
+        }
+        all.push(dependency);
+    }
+    all
 }
 
 /// Returns what Flux needs to install a HelmRelease: its source, its values and its service account.
@@ -168,6 +174,10 @@ fn collect_pod_references<'a>(spec: &'a Value, referenced: &mut BTreeSet<(&'stat
     }
     for secret in items(spec, "/imagePullSecrets") {
         add("Secret", secret, "/name");
+    }
+    for claim in items(spec, "/resourceClaims") {
+        add("ResourceClaim", claim, "/resourceClaimName");
+        add("ResourceClaimTemplate", claim, "/resourceClaimTemplateName");
     }
     for field in ["/initContainers", "/containers", "/ephemeralContainers"] {
         for container in items(spec, field) {

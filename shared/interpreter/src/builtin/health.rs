@@ -71,7 +71,6 @@ pub(crate) fn is_healthy(object: &Value) -> Option<bool> {
                 Some("Running") => condition_status(object, "Ready") == Some("True"),
                 _ => false,
             },
-            ("batch/v1", "Job") => condition_status(object, "Failed") != Some("True"),
             ("apiextensions.k8s.io/v1", "CustomResourceDefinition") => {
                 condition_status(object, "Established") == Some("True")
             }
@@ -104,6 +103,12 @@ pub(crate) fn is_healthy(object: &Value) -> Option<bool> {
             },
         },
     )
+}
+
+/// Returns whether a status has a condition of some type with some value.
+pub(crate) fn has_condition(status: &Value, type_: &str, value: &str) -> bool {
+    let mut conditions = status["conditions"].as_array().into_iter().flatten();
+    conditions.any(|condition| condition["type"] == type_ && condition["status"] == value)
 }
 
 /// Returns the status of the condition of this type.

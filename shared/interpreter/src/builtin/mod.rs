@@ -1,6 +1,7 @@
 //! The built-in rules: those for Kubernetes' kinds, and the health of a few custom resources whose conditions mislead.
 
 pub mod aggregate;
+pub mod batch_job;
 pub mod default_account;
 pub mod dependencies;
 pub mod health;
@@ -32,7 +33,7 @@ const KUBERNETES_GROUPS: [&str; 15] = [
 ];
 
 /// Returns the group and the kind of an object.
-fn group_kind(object: &Value) -> (&str, &str) {
+pub(crate) fn group_kind(object: &Value) -> (&str, &str) {
     let api_version = object["apiVersion"].as_str().unwrap_or_default();
     (
         api_version.split_once('/').unwrap_or_default().0,

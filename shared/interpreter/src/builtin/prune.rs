@@ -1,7 +1,10 @@
 //! Prunes a template before it goes into a Work: removes server-owned fields, and fields that each member fills in itself.
 
-use evenkeel_shared::{delivery, job::GENERATED_LABELS, well_known};
+use evenkeel_shared::{delivery, well_known};
 use serde_json::{Map, Value};
+
+use super::batch_job::GENERATED_LABELS;
+use crate::table;
 
 const METADATA: &[&str] = &[
     "creationTimestamp",
@@ -34,6 +37,12 @@ pub fn prune(object: &mut Value) {
         }
     }
     remove(object, "/metadata/annotations", ANNOTATIONS);
+    // The control plane deletes an ended job, after it has recorded the result. The member might do so before anyone has seen that.
+    for (pointer, _) in table::ending(object).map_or(&[][..], |ending| ending.time_to_live) {
+        if let Some((parent, field)) = pointer.rsplit_once('/') {
+            remove(object, parent, &[field]);
+        }
+    }
     match super::kind(object).unwrap_or_default() {
         // The member's controller fills in the rules.
         "ClusterRole" if object["aggregationRule"].is_object() => remove(object, "", &["rules"]),
@@ -68,9 +77,8 @@ pub fn prune(object: &mut Value) {
     }
 }
 
-/// A member generates its own selector. The control plane acts on the TTL, after it has recorded the Job's result.
+/// A member generates its own selector.
 fn job(object: &mut Value) {
-    remove(object, "/spec", &["ttlSecondsAfterFinished"]);
     if object.pointer("/spec/manualSelector") != Some(&Value::Bool(true)) {
         remove(object, "/spec/selector/matchLabels", &GENERATED_LABELS);
         let selector = &object["spec"]["selector"];

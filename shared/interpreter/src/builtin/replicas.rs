@@ -13,6 +13,11 @@ pub(crate) fn count(value: &Value) -> Option<i32> {
     Some(number as i32)
 }
 
+/// Reads a count that a member defaults to 1. An override may have removed it.
+pub(crate) fn count_or_one(value: &Value) -> i32 {
+    count(value).unwrap_or(1)
+}
+
 /// Returns the desired replicas of a workload, or `None` for a kind without replicas. For a Job this is `parallelism`, capped
 /// at `completions`.
 pub fn replicas(object: &Value) -> Option<i32> {

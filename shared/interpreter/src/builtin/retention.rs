@@ -5,12 +5,13 @@
 use std::borrow::Cow;
 
 use evenkeel_shared::{
-    job,
     quantity::Quantity,
     well_known::{AGENT_MANAGER, RETAIN_REPLICAS_LABEL},
 };
 use serde::Deserialize as _;
 use serde_json::Value;
+
+use super::batch_job;
 
 /// How the field manager of KEDA begins. It also scales a workload while that has no HorizontalPodAutoscaler.
 const KEDA_MANAGER: &str = "keda";
@@ -23,47 +24,49 @@ fn manager(entry: &Value) -> &str {
     entry["manager"].as_str().unwrap_or_default()
 }
 
-/// Returns the managedFields entries of other managers that own `spec.replicas`.
-fn replica_managers(live: &Value) -> impl Iterator<Item = &Value> {
-    let entries = live.pointer("/metadata/managedFields");
-    let entries = entries.and_then(Value::as_array).into_iter().flatten();
-    entries.filter(|entry| {
-        let holds = entry.pointer("/fieldsV1/f:spec/f:replicas").is_some();
-        holds && entry["manager"] != AGENT_MANAGER
-    })
+/// Returns the managedFields entries of other managers that own the field at a pointer.
+fn other_managers<'a>(live: &'a Value, pointer: &str) -> impl Iterator<Item = &'a Value> + use<'a> {
+    let field = format!("/fieldsV1{}", pointer.replace('/', "/f:"));
+    let entries = live["metadata"]["managedFields"].as_array();
+    entries
+        .into_iter()
+        .flatten()
+        .filter(move |entry| entry.pointer(&field).is_some() && entry["manager"] != AGENT_MANAGER)
 }
 
-fn has_retain_label(manifest: &Value) -> bool {
+fn replica_managers(live: &Value) -> impl Iterator<Item = &Value> {
+    other_managers(live, "/spec/replicas")
+}
+
+pub(crate) fn has_retain_label(manifest: &Value) -> bool {
     manifest["metadata"]["labels"][RETAIN_REPLICAS_LABEL] == "true"
+}
+
+/// Returns whether a controller has last set the count at a pointer, through the scale subresource.
+pub(crate) fn has_scaler_at(live: &Value, pointer: &str) -> bool {
+    other_managers(live, pointer)
+        .any(|entry| entry["subresource"] == "scale" && !crate::drift::is_person(manager(entry)))
 }
 
 /// Returns whether a scaler set the replicas last, and retention depends on it. Its entry in managedFields outlives it, so the caller has
 /// to check that it still exists. A person who scales by hand does not count.
 pub fn was_autoscaled(manifest: &Value, live: &Value) -> bool {
-    let scales =
-        |entry: &Value| entry["subresource"] == "scale" && !crate::drift::is_person(manager(entry));
-    !has_retain_label(manifest) && replica_managers(live).any(scales)
+    !has_retain_label(manifest) && has_scaler_at(live, "/spec/replicas")
 }
 
 pub fn was_scaled_by_keda(live: &Value) -> bool {
     replica_managers(live).any(|entry| manager(entry).starts_with(KEDA_MANAGER))
 }
 
-/// Returns the managedFields entries of other managers that own `spec.suspend`.
-fn suspension_managers(live: &Value) -> impl Iterator<Item = &Value> {
-    let entries = live["metadata"]["managedFields"]
-        .as_array()
-        .into_iter()
-        .flatten();
-    entries.filter(|entry| {
-        entry.pointer("/fieldsV1/f:spec/f:suspend").is_some() && entry["manager"] != AGENT_MANAGER
-    })
+/// Returns whether a queue in the member decides when a workload runs, by the field at a pointer. Reverting that would start it unadmitted,
+/// or stop it for good.
+pub(crate) fn is_queued_at(live: &Value, pointer: &str) -> bool {
+    live["metadata"]["labels"][QUEUE_LABEL].is_string()
+        || other_managers(live, pointer).any(|entry| manager(entry).starts_with(QUEUE_MANAGER))
 }
 
-/// Returns whether a queue in the member decides when a workload runs. Reverting that would start it unadmitted, or stop it for good.
 fn is_queued(live: &Value) -> bool {
-    live["metadata"]["labels"][QUEUE_LABEL].is_string()
-        || suspension_managers(live).any(|entry| manager(entry).starts_with(QUEUE_MANAGER))
+    is_queued_at(live, "/spec/suspend")
 }
 
 /// Adjusts a manifest so that applying it takes no suspension from the member. `is_ordered` says that the manifest's has just changed.
@@ -75,7 +78,7 @@ pub fn retain_suspension(manifest: &mut Value, live: &Value, is_ordered: bool) {
         return;
     };
     let current = &live["spec"]["suspend"];
-    let is_members = suspension_managers(live).next().is_some();
+    let is_members = other_managers(live, "/spec/suspend").next().is_some();
     // If the agent took over a suspension that the member has too, that would end with ours.
     let is_shared = is_members && suspend == true && current == true;
     if !is_shared && (is_ordered || !is_queued(live)) {
@@ -100,7 +103,7 @@ fn is_scaled_by_member(manifest: &Value, live: &Value) -> bool {
 /// Repeats a Job's generated selector and pod labels in its manifest if a manager owns the selector, as after a takeover or
 /// after a manifest with an empty selector. An apply without them would remove them, and they are immutable.
 pub fn retain_job_selector(manifest: &mut Value, live: &Value) {
-    let is_generated = job::is_job(manifest) && manifest["spec"]["manualSelector"] != true;
+    let is_generated = batch_job::has_generated_selector(manifest);
     let mut entries = live["metadata"]["managedFields"]
         .as_array()
         .into_iter()
@@ -119,7 +122,7 @@ pub fn retain_job_selector(manifest: &mut Value, live: &Value) {
     let generated = &live["spec"]["template"]["metadata"]["labels"];
     let labels = manifest.pointer_mut("/spec/template/metadata/labels");
     if let Some(labels) = labels.and_then(Value::as_object_mut) {
-        let present = job::GENERATED_LABELS.iter();
+        let present = batch_job::GENERATED_LABELS.iter();
         labels.extend(
             present.filter_map(|name| Some(((*name).to_owned(), generated.get(name)?.clone()))),
         );
@@ -196,16 +199,10 @@ impl GrownSize {
         let size = |object: &Value, resources: &str| {
             Quantity::deserialize(&object.pointer(resources)?["storage"]).ok()
         };
-        let (wanted, field) = (
-            size(manifest, resources)?,
-            format!("/fieldsV1{}/f:storage", resources.replace('/', "/f:")),
-        );
-        let mut entries = live["metadata"]["managedFields"]
-            .as_array()
-            .into_iter()
-            .flatten();
-        let is_members = entries
-            .any(|entry| entry["manager"] != AGENT_MANAGER && entry.pointer(&field).is_some());
+        let wanted = size(manifest, resources)?;
+        let is_members = other_managers(live, &format!("{resources}/storage"))
+            .next()
+            .is_some();
         let has_grown = is_members || size(live, "/status/capacity") >= Some(wanted);
         (has_grown && size(live, resources)? > wanted).then_some(Self {
             resources,

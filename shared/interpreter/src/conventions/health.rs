@@ -29,8 +29,8 @@ const FAILING_CONDITIONS: [&str; 6] = [
     "NotReady",
 ];
 
-const FAILED_PHASES: [&str; 4] = ["Failed", "Error", "Degraded", "Rejected"];
-const PENDING_PHASES: [&str; 6] = [
+pub(super) const FAILED_PHASES: [&str; 4] = ["Failed", "Error", "Degraded", "Rejected"];
+pub(super) const PENDING_PHASES: [&str; 6] = [
     "Pending",
     "Creating",
     "Initializing",
@@ -96,7 +96,7 @@ pub fn rejection(status: &Value) -> Option<String> {
 }
 
 /// Returns the `phase` or the `state` of a status if it is one of some words, as in `phase=Failed`.
-fn phase(status: &Value, words: &[&str]) -> Option<String> {
+pub(super) fn phase(status: &Value, words: &[&str]) -> Option<String> {
     ["phase", "state"].into_iter().find_map(|field| {
         let value = status[field].as_str()?;
         (words.iter().any(|word| value.eq_ignore_ascii_case(word)))

@@ -1,6 +1,8 @@
 //! The conventions that most custom resources follow, and that make a script unnecessary.
 
 pub(crate) mod health;
+pub(crate) mod jobs;
+pub(crate) mod pods;
 pub(crate) mod status;
 
 use serde_json::Value;
@@ -10,10 +12,7 @@ use crate::builtin::{
     dependencies::{Dependency, pod_dependencies},
 };
 
-/// How deep below `spec` a pod template is looked for. A RayService has its workers' at the fourth level.
-const MAX_TEMPLATE_DEPTH: usize = 6;
-
-/// Returns the pod templates in the spec of a custom resource. Each is an object whose `spec` has a list of `containers`.
+/// Returns the pod templates in the spec of a custom resource.
 pub(crate) fn pod_templates(object: &Value) -> Vec<&Value> {
     if builtin::follows_conventions(object) {
         templates_in_spec(object)
@@ -24,22 +23,8 @@ pub(crate) fn pod_templates(object: &Value) -> Vec<&Value> {
 
 /// Like [`pod_templates`], for any kind.
 pub(crate) fn templates_in_spec(object: &Value) -> Vec<&Value> {
-    fn collect<'a>(value: &'a Value, depth: usize, found: &mut Vec<&'a Value>) {
-        if value["spec"]["containers"].is_array() {
-            found.push(value);
-        } else if depth < MAX_TEMPLATE_DEPTH {
-            let fields = value
-                .as_object()
-                .into_iter()
-                .flat_map(|fields| fields.values());
-            for child in fields.chain(value.as_array().into_iter().flatten()) {
-                collect(child, depth + 1, found);
-            }
-        }
-    }
-    let mut found = Vec::new();
-    collect(&object["spec"], 0, &mut found);
-    found
+    let found = pods::in_spec(object).into_iter();
+    found.map(|found| found.template).collect()
 }
 
 /// Returns the dependencies of all pod templates of a namespaced custom resource.

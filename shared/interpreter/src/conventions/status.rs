@@ -40,6 +40,13 @@ pub(crate) fn aggregate(
         .chain([current])
         .find(|status| status.is_object());
     let mut status = base?.clone();
+    // The object has been created anew, and the phase is that of its predecessor.
+    if worst.applied
+        && statuses().next().is_none()
+        && let Some(fields) = status.as_object_mut()
+    {
+        fields.retain(|field, _| field != "phase" && field != "state");
+    }
 
     for pointer in counters {
         let numbers = statuses().filter_map(|status| status.pointer(pointer)?.as_i64());
@@ -83,10 +90,7 @@ pub(crate) fn aggregate(
     } else {
         generation(&current["observedGeneration"])
     };
-    set_observed_generation(&mut status, observed.unwrap_or(0));
-    for condition in conditions(&mut status) {
-        set_observed_generation(condition, observed.unwrap_or(0).max(0));
-    }
+    observe(&mut status, observed.unwrap_or(0));
     // In a healthy member object, the newest of these is its generation. A parent that lags behind stays behind.
     let newest = nested_conditions(&status)
         .filter_map(|one| generation(&one["observedGeneration"]))
@@ -99,6 +103,14 @@ pub(crate) fn aggregate(
         );
     }
     status.as_object_mut().map(std::mem::take)
+}
+
+/// Makes a status and its conditions speak of a generation of the template.
+pub(crate) fn observe(status: &mut Value, generation: i64) {
+    set_observed_generation(status, generation);
+    for condition in conditions(status) {
+        set_observed_generation(condition, generation.max(0));
+    }
 }
 
 fn conditions(status: &mut Value) -> impl Iterator<Item = &mut Value> {

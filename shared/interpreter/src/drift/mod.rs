@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use self::fields::FieldChange;
-use crate::builtin::retention;
+use crate::{Interpreter, builtin::retention};
 
 const LAST_APPLIED_ANNOTATION: &str = "kubectl.kubernetes.io/last-applied-configuration";
 const RESTART_ANNOTATION: &str = "kubectl.kubernetes.io/restartedAt";
@@ -75,6 +75,13 @@ pub fn compare(work: &Work, live: &Value) -> Option<Difference> {
         .as_array()
         .into_iter()
         .flatten();
+    // What a controller has set within a list would otherwise show as a change of the whole list.
+    let interpreter = Interpreter::of_work(work);
+    if let Some(written) = interpreter.written(&manifest) {
+        manifest = interpreter
+            .with_members_fields(&manifest, live, &written)
+            .into_owned();
+    }
     let manifest = retention::drift_checked_fields(&manifest, live).into_owned();
     let own: Vec<_> = entries
         .clone()

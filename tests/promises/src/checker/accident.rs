@@ -30,6 +30,13 @@ fn content(object: &Value) -> [&Value; 4] {
 
 impl Checker {
     pub fn begin_accident(&mut self, accident: Accident) {
+        self.trainings.may_be_forgotten = matches!(
+            accident,
+            Accident::Restore(_)
+                | Accident::Rewind(_)
+                | Accident::LostStore
+                | Accident::MembersRestored(_)
+        );
         self.note(format!("* The control plane has the accident {accident:?}"));
     }
 

@@ -35,6 +35,7 @@ mod series;
 mod service;
 mod settled;
 mod traffic;
+mod training;
 mod upgrade;
 mod violation;
 mod whole;
@@ -75,6 +76,7 @@ pub struct Checker {
     serving: BTreeMap<String, Series<u32>>,
     reported: Reported,
     traffic: traffic::Traffic,
+    trainings: training::Trainings,
     /// The times at which the placement of each application changed.
     moves: BTreeMap<String, Vec<Time>>,
     /// The replicas that each application had placed before its latest move.
@@ -104,6 +106,7 @@ impl Checker {
             serving: BTreeMap::new(),
             reported: Reported::default(),
             traffic: traffic::Traffic::default(),
+            trainings: training::Trainings::default(),
             moves: BTreeMap::new(),
             placed_before_move: BTreeMap::new(),
             changed: BTreeMap::new(),
@@ -176,7 +179,8 @@ impl Checker {
     }
 
     pub fn has_settled(&self) -> bool {
-        self.now - self.last_change() >= self.setup.quiet_period()
+        self.trainings.running.is_empty()
+            && self.now - self.last_change() >= self.setup.quiet_period()
     }
 
     fn is_at_rest(&self, app: &str) -> bool {

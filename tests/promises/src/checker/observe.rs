@@ -46,6 +46,7 @@ impl Checker {
         match (*cluster, *resource, kind) {
             (Some(cluster), _, Some(kind)) => self.observe_copy(cluster, kind, name, current),
             (Some(cluster), "pods", _) => self.observe_pod(cluster, object, *is_deleted),
+            (Some(cluster), "trainings", _) => self.observe_training(cluster, object, *is_deleted),
             (Some(cluster), "endpointslices", _) => self.observe_slice(cluster, name, current),
             (Some(cluster), "ingresses" | "httproutes", _) => {
                 self.observe_route(cluster, name, current);

@@ -162,7 +162,9 @@ impl<'a> Used<'a> {
                 Setting::Ingresses | Setting::Routes => {
                     self.step(|step| matches!(step, Action::Begin(_, Behaviour::LosesIngress)))
                 }
-                Setting::AddOn => self.has(Feature::Drains) && self.has(Feature::Outages),
+                Setting::AddOn | Setting::Trainings => {
+                    self.has(Feature::Drains) && self.has(Feature::Outages)
+                }
                 Setting::Ordered => self.app(|app| app.image.version > 0),
                 Setting::ServicePolicies => self.has(Feature::Services),
                 Setting::ReleaseSelectors => self.app(|app| app.has_service && app.config > 0),

@@ -181,6 +181,8 @@ pub enum Setting {
     LateConfirmations,
     /// A ClusterPropagationPolicy duplicates a Deployment to every cluster.
     AddOn,
+    /// Jobs of a custom kind with two pod sets run, end and delete themselves.
+    Trainings,
 }
 
 /// Each setting, with the percentage of the seeds that have it.
@@ -215,13 +217,14 @@ pub const SETTINGS: [(Setting, u32); 23] = {
 };
 
 /// The further settings, which only simulated histories have.
-pub const GATES: [(Setting, u32); 6] = [
+pub const GATES: [(Setting, u32); 7] = [
     (Setting::MetricChecks, 35),
     (Setting::Preflight, 35),
     (Setting::Ordered, 20),
     (Setting::Traffic, 35),
     (Setting::LateConfirmations, 50),
     (Setting::AddOn, 35),
+    (Setting::Trainings, 35),
 ];
 
 /// The settings that only histories with [`Setting::Traffic`] have.

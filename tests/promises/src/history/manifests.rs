@@ -75,6 +75,9 @@ pub fn all(setup: &Setup, intent: &Intent) -> Vec<Value> {
     if setup.has(Setting::AddOn) {
         objects.extend(super::add_on::objects());
     }
+    if setup.has(Setting::Trainings) {
+        objects.extend(super::training::objects());
+    }
     let before_applications = objects.len();
     if setup.has(Setting::ServicePolicies) {
         let served = intent.apps.values().filter(|one| one.app.has_service);

@@ -21,6 +21,7 @@ pub mod intent;
 pub mod manifests;
 mod settings;
 pub mod traffic;
+pub mod training;
 pub mod upgrade;
 
 use std::{collections::BTreeSet, fmt};

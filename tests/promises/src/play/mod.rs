@@ -4,7 +4,7 @@
 //! after they have ended, after a restart of all programs, and after a last step that was simulated beforehand. It may then end with an accident.
 
 mod accident;
-mod traffic;
+mod surroundings;
 mod upgrade;
 
 use std::time::Duration;
@@ -203,7 +203,7 @@ impl Player<'_> {
                 .await
         })
         .await?;
-        self.prepare_traffic().await?;
+        self.prepare_surroundings().await?;
         self.apply_manifests().await?;
         if self.setup.has(Setting::Upgrades) {
             self.prepare_upgrades().await?;

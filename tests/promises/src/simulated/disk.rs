@@ -72,10 +72,10 @@ impl Disk {
         let collections = self
             .cluster
             .map_or(&fleet::REPORTED[..], |_| &fleet::HELD[..]);
-        let network = fleet::NETWORK.iter().filter(|_| self.cluster.is_some());
+        let simulated = fleet::SIMULATED.iter().filter(|_| self.cluster.is_some());
         let mut resources = collections
             .iter()
-            .chain(network)
+            .chain(simulated)
             .copied()
             .map(fleet::plural);
         if let Some(resource) = resources.find(|resource| *resource == object.key.resource.plural())

@@ -260,7 +260,7 @@ pub(crate) fn observation_effect(
         return invalidate(placed, deleted());
     }
     if placed.projection != seen.projection {
-        // A change that a script retains is no drift.
+        // A change that an apply would retain is no drift.
         let retained = placed.rules.retained(&desired, live).ok().flatten();
         if retained
             .as_ref()

@@ -24,7 +24,9 @@ pub(crate) async fn awaited_pod(
             "Deployment" | "ReplicaSet" | "StatefulSet" | "DaemonSet" | "ReplicationController",
         ) => pod_selector(manifest),
         // The member generates the selector of a Job.
-        Some("Job") => pod_selector(manifest).or_else(|| Some(format!("job-name={}", key.name))),
+        _ if builtin::batch_job::is_one(manifest) => {
+            pod_selector(manifest).or_else(|| Some(format!("job-name={}", key.name)))
+        }
         _ => None,
     };
     let Some(selector) = selector else {

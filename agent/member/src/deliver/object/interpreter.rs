@@ -1,15 +1,20 @@
 //! Asks the resource interpreter about a Work's objects. The control plane sends the rules of their kind with the Work.
 
-use std::sync::Arc;
+use std::{borrow::Cow, sync::Arc};
 
-use evenkeel_interpreter::{Interpreter, RULES_ANNOTATION, builtin::reflect::ReflectError};
+use evenkeel_interpreter::{
+    Interpreter, RULES_ANNOTATION, Written,
+    builtin::{batch_job, reflect::ReflectError},
+};
 use evenkeel_shared::{
+    job::JobPhase,
     moves::DESIRED_REPLICAS_FIELD,
     well_known::TEMPLATE_GENERATION_ANNOTATION,
     work::{Health, ObservedContent, Work},
 };
 use serde_json::Value;
 
+use super::last_apply::LastApply;
 use crate::clock;
 
 /// The rules of a Work, as text.
@@ -92,17 +97,64 @@ impl Rules {
             );
         }
         // The interpreter leaves a zero out, and the control plane would take that for an agent that does not count Ready pods.
-        let is_unready = live["apiVersion"] == "batch/v1" && live["status"]["ready"] == 0;
+        let is_unready = batch_job::is_one(live) && live["status"]["ready"] == 0;
         if is_unready && let Some(Value::Object(status)) = result.status.as_mut() {
             status.insert("ready".to_owned(), 0.into());
         }
         Interpretation { error, ..result }
     }
 
-    /// Returns a manifest with the values that a `Retain` script takes from the live object, or `None` without such a script.
-    pub(crate) fn retained(&self, manifest: &Value, live: &Value) -> Result<Option<Value>, String> {
+    /// Returns the phase of an object with some status, or `None` if it is no job. The error is that of a script.
+    pub(crate) fn job_phase(
+        &self,
+        object: &Value,
+        status: Option<&Value>,
+    ) -> Result<Option<JobPhase>, String> {
         self.interpreter()?
-            .retained(manifest, live)
+            .checked_job_phase(object, status.unwrap_or(&Value::Null))
             .map_err(|error| error.to_string())
+    }
+
+    pub(crate) fn is_job(&self, object: &Value) -> bool {
+        self.interpreter()
+            .is_ok_and(|interpreter| interpreter.is_job(object))
+    }
+
+    /// Returns whether an object is a job, and a status shows its end.
+    pub(crate) fn has_ended(&self, object: &Value, status: Option<&Value>) -> bool {
+        matches!(self.job_phase(object, status), Ok(Some(phase)) if phase.has_ended())
+    }
+
+    pub(crate) fn written(&self, manifest: &Value) -> Option<Written> {
+        self.interpreter().ok()?.written(manifest)
+    }
+
+    /// Returns a manifest with the fields that the member has set within its lists.
+    pub(crate) fn with_members_fields<'a>(
+        &self,
+        manifest: &'a Value,
+        live: &Value,
+    ) -> Cow<'a, Value> {
+        match (
+            self.interpreter(),
+            LastApply::written_to(live, manifest, self),
+        ) {
+            (Ok(interpreter), Some(written)) => {
+                interpreter.with_members_fields(manifest, live, &written)
+            }
+            _ => Cow::Borrowed(manifest),
+        }
+    }
+
+    /// Returns a manifest with the values that are the member's, or `None` if there are none and no `Retain` script looks for any.
+    pub(crate) fn retained(&self, manifest: &Value, live: &Value) -> Result<Option<Value>, String> {
+        let completed = self.with_members_fields(manifest, live);
+        let scripted = self.interpreter()?.retained(&completed, live);
+        Ok(
+            match (scripted.map_err(|error| error.to_string())?, completed) {
+                (Some(retained), _) | (None, Cow::Owned(retained)) => Some(retained),
+                (None, Cow::Borrowed(_)) => None,
+            },
+        )
     }
 }

@@ -1,8 +1,8 @@
 //! The record of the last apply, in an annotation of the member object. With it a restart applies only what differs.
 
+use evenkeel_interpreter::{Written, builtin::batch_job};
 use evenkeel_shared::{
     delivery::APPLIED_ANNOTATION,
-    job::is_job,
     moves::SCALED_ANNOTATION,
     well_known::{APPLIED, PLACED_BY_ANNOTATION, TEMPLATE_GENERATION_ANNOTATION},
     work::Work,
@@ -34,6 +34,9 @@ pub(crate) struct LastApply {
     /// The `imagePullSecrets` of a ServiceAccount's manifest.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pull_secrets: Vec<Value>,
+    /// What the manifest of a custom resource sets within its lists.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    written: Option<Written>,
     #[serde(flatten)]
     orders: Orders,
 }
@@ -96,7 +99,8 @@ fn pull_secrets(object: &Value) -> &[Value] {
 impl LastApply {
     /// Returns the record for an apply to the `live` object.
     pub(crate) fn new(cluster: &str, work: &Work, manifest: &Value, live: Option<&Value>) -> Self {
-        let own = digest(&(manifest, Rules::of(work).text()));
+        let rules = Rules::of(work);
+        let own = digest(&(manifest, rules.text()));
         let earlier = live
             .and_then(Self::of)
             .filter(|last| last.manifest == own && last.cluster == cluster);
@@ -114,12 +118,25 @@ impl LastApply {
         Self {
             // The same manifest orders nothing anew, and an upgrade of the agent must not rewrite the record.
             orders: earlier.as_ref().map_or(orders, |last| last.orders.clone()),
+            written: match &earlier {
+                Some(last) => last.written.clone(),
+                None => rules.written(manifest),
+            },
             cluster: cluster.to_owned(),
             manifest: own,
             revision: earlier.map_or(Some(work_version(work)), |last| last.revision),
-            pods: is_job(manifest).then(|| digest(&manifest["spec"]["template"])),
+            pods: batch_job::is_one(manifest).then(|| digest(&manifest["spec"]["template"])),
             pull_secrets: pull_secrets(manifest).to_vec(),
         }
+    }
+
+    /// Returns what the last apply has set within the lists of an object. A record without that still tells if the manifest is the same.
+    pub(crate) fn written_to(live: &Value, manifest: &Value, rules: &Rules) -> Option<Written> {
+        let last = Self::of(live)?;
+        if last.written.is_none() && last.manifest == digest(&(manifest, rules.text())) {
+            return Some(rules.written(manifest).unwrap_or_default());
+        }
+        last.written
     }
 
     /// Returns whether this apply brings a count that a user has changed, or a stop. A move's share is no such order.

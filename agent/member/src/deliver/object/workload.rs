@@ -1,12 +1,13 @@
 //! Reads what differs between the kinds of workloads.
 
-use evenkeel_interpreter::builtin;
+use evenkeel_interpreter::{Interpreter, builtin, jobs};
 use serde_json::Value;
 
-use super::manifest::ObjectKey;
-
-/// Returns whether a manifest is a workload. A custom resource counts if it has replicas.
+/// Returns whether a manifest is a workload. A custom resource counts if it has replicas, or is a job.
 pub(crate) fn runs_pods(manifest: &Value) -> bool {
+    if Interpreter::default().is_job(manifest) {
+        return true;
+    }
     match builtin::kind(manifest) {
         Some(kind) => matches!(
             kind,
@@ -15,7 +16,6 @@ pub(crate) fn runs_pods(manifest: &Value) -> bool {
                 | "DaemonSet"
                 | "ReplicaSet"
                 | "ReplicationController"
-                | "Job"
                 | "CronJob"
                 | "Pod"
         ),
@@ -25,6 +25,9 @@ pub(crate) fn runs_pods(manifest: &Value) -> bool {
 
 /// Returns the selector of a workload's pods in the syntax of a query.
 pub(crate) fn pod_selector(workload: &Value) -> Option<String> {
+    if let Some((label, value)) = jobs::pod_label(workload, &workload["status"]) {
+        return Some(format!("{label}={value}"));
+    }
     let selector = &workload["spec"]["selector"];
     let labels = match workload["kind"].as_str() {
         Some("ReplicationController") => selector,
@@ -53,16 +56,6 @@ pub(crate) fn pod_selector(workload: &Value) -> Option<String> {
 
 pub(crate) fn items(list: &Value) -> impl Iterator<Item = &Value> {
     list.as_array().into_iter().flatten()
-}
-
-pub(crate) fn is_job(key: &ObjectKey) -> bool {
-    key.api_version == "batch/v1" && key.kind == "Job"
-}
-
-/// Returns whether a Job with this status is suspended.
-pub(crate) fn is_suspended(status: &Value) -> bool {
-    let mut conditions = status["conditions"].as_array().into_iter().flatten();
-    conditions.any(|condition| condition["type"] == "Suspended" && condition["status"] == "True")
 }
 
 /// Returns what becomes of the claims of a StatefulSet that shrinks.

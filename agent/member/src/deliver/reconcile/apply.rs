@@ -33,10 +33,7 @@ use crate::{
             workload,
         },
         report::{
-            applied::AppliedObject,
-            namespace,
-            redact::redact_secret_error,
-            status::{self, ApplyOutcome},
+            applied::AppliedObject, namespace, redact::redact_secret_error, status::ApplyOutcome,
         },
     },
 };
@@ -68,7 +65,8 @@ impl Reconciler {
                 }
             })?;
             let live = live.as_ref();
-            if let Some(outcome) = job::not_recreated(work, key, live, reconciled.objects.get(key))
+            if let Some(outcome) =
+                job::not_recreated(work, key, desired, live, reconciled.objects.get(key))
             {
                 return Err(outcome);
             }
@@ -106,7 +104,7 @@ impl Reconciler {
             let path = mapping.path(key);
             // A Work that has been applied comes from a restored store, and its pods have run already.
             if !work.is_applied()
-                && self.is_outdated_orphan(&path, live, desired).await
+                && self.is_outdated_orphan(&rules, &path, live, desired).await
                 && let Some(outcome) = self.replace_orphan(&path, live, desired).await
             {
                 return Err(outcome);
@@ -254,23 +252,32 @@ impl Reconciler {
         pod_security::check(&self.member, &attempt.key.namespace, required).await
     }
 
-    /// Returns whether an orphan is a workload that would not run like a new one: a Job that has finished, or one with another spec.
-    async fn is_outdated_orphan(&self, path: &str, live: Option<&Value>, manifest: &Value) -> bool {
-        let is_workload = builtin::kind(manifest).is_some() && workload::runs_pods(manifest);
-        let Some(live) = live.filter(|live| is_workload && is_replaceable(live)) else {
+    /// Returns whether an orphan is a workload that would not run like a new one: a job that has finished, or one with another spec.
+    async fn is_outdated_orphan(
+        &self,
+        rules: &Rules,
+        path: &str,
+        live: Option<&Value>,
+        manifest: &Value,
+    ) -> bool {
+        let Some(live) = live.filter(|live| is_replaceable(live)) else {
             return false;
         };
+        if rules.has_ended(live, live.get("status")) {
+            return true;
+        }
+        if builtin::kind(manifest).is_none() || !workload::runs_pods(manifest) {
+            return false;
+        }
         let spec = |object: &Value| {
             let mut spec = object["spec"].as_object().cloned().unwrap_or_default();
             spec.remove("replicas");
             spec
         };
-        (live["kind"] == "Job" && status::finished_job(&live["status"]).is_some())
-            || self
-                .member
-                .dry_run_apply(path, manifest, true)
-                .await
-                .is_ok_and(|next| spec(&next) != spec(live))
+        self.member
+            .dry_run_apply(path, manifest, true)
+            .await
+            .is_ok_and(|next| spec(&next) != spec(live))
     }
 
     /// Deletes an orphan without its pods, if the member would create its successor. Returns `None` if the object stays.

@@ -167,7 +167,7 @@ fn is_single_writer(work: &Work, manifest: &Value) -> bool {
 
 /// Returns the claims that the pods of a lasting workload name. Each run of a Job may have a name of its own, and none returns.
 fn mounted_claims(manifest: &Value) -> Vec<&str> {
-    if matches!(builtin::kind(manifest), Some("Job" | "Pod")) {
+    if builtin::kind(manifest) == Some("Pod") || Interpreter::default().is_job(manifest) {
         return Vec::new();
     }
     Interpreter::pod_templates(manifest)

@@ -119,7 +119,9 @@ impl Reconciler {
             desired["metadata"]["annotations"][TEMPLATE_GENERATION_ANNOTATION] = generation.clone();
         }
         let was_applied = LastApply::of(&live).is_some_and(|record| record.is_of(work, &desired));
-        let has_drifted = LostField::find(&drift_checked_fields(&desired, &live), &live).is_some();
+        let completed = Rules::of(work).with_members_fields(&desired, &live);
+        let has_drifted =
+            LostField::find(&drift_checked_fields(&completed, &live), &live).is_some();
         if was_applied && !has_drifted {
             Ok(Comparison::Same)
         } else {
@@ -189,9 +191,9 @@ impl Reconciler {
         else {
             return Ok(None);
         };
+        let rules = Rules::of(work);
         match rest::read(&self.member, &mapping, &key).await? {
             Some(live) if belongs_to(&live, work.namespace(), work.name()) => {
-                let rules = Rules::of(work);
                 let interpreted = rules.interpret(&live);
                 reported.status = interpreted.status;
                 reported.health = Some(interpreted.health);
@@ -199,6 +201,7 @@ impl Reconciler {
                 reported.observed = interpreted
                     .observed
                     .map(|seen| status::seen_again(&seen, last.as_ref()));
+                let completed = rules.with_members_fields(desired, &live);
                 let mut seen = AppliedObject::from_live(mapping, rules, desired, &live);
                 // What has drifted, or was never seen to be applied, is applied when dispatching resumes.
                 seen.manifest_hash = objects
@@ -207,15 +210,17 @@ impl Reconciler {
                     .map_or(0, |known| known.manifest_hash);
                 let is_other =
                     LastApply::of(&live).is_some_and(|record| !record.is_of(work, desired));
-                let lost = LostField::find(&drift_checked_fields(desired, &live), &live);
+                let lost = LostField::find(&drift_checked_fields(&completed, &live), &live);
                 let difference = (is_other || lost.is_some()).then(|| {
                     format!("{key} differs from its Work, and is updated when changes resume")
                 });
                 objects.insert(key, seen);
                 Ok(difference)
             }
-            // The status of a Job is the record that it ran.
-            None if !crate::deliver::object::workload::is_job(&key) => {
+            // The status of a job is the record that it ran.
+            None if !rules.is_job(desired)
+                && !rules.has_ended(desired, reported.status.as_ref()) =>
+            {
                 reported.status = None;
                 reported.health = Some(Health::Unknown);
                 // An empty version says that nothing runs. Without one, the agent would not have said.

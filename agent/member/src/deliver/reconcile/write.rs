@@ -1,6 +1,9 @@
 //! Writes a manifest that its Work may apply, so that the agent owns its fields and the member keeps its own.
 
-use evenkeel_interpreter::builtin::{self, retention};
+use evenkeel_interpreter::{
+    Interpreter,
+    builtin::{self, batch_job, retention},
+};
 use evenkeel_shared::{
     moves,
     well_known::{
@@ -26,7 +29,7 @@ use crate::{
             ownership::Ownership,
             tombstone,
         },
-        report::{namespace, status},
+        report::namespace,
     },
 };
 
@@ -38,7 +41,7 @@ pub(crate) struct Attempt<'a> {
     pub key: &'a ObjectKey,
     pub path: &'a str,
     pub manifest: &'a Value,
-    /// The result of a `Retain` script.
+    /// The manifest with the values that are the member's.
     pub retained: Option<Value>,
 }
 
@@ -79,7 +82,7 @@ impl Reconciler {
         let overwrite = resolution == CONFLICT_OVERWRITE;
         let mut sent = manifest.clone();
         tombstone::annotate(&mut sent, work, live);
-        let has_script = retained.is_some();
+        let has_read_live = retained.is_some();
         let retained = retained
             .filter(|retained| retained != manifest)
             .map(|mut retained| {
@@ -104,8 +107,8 @@ impl Reconciler {
             if let Some(retained) = retained {
                 retention::apply_retained(&mut sent, &retained, &inherited);
             }
-            if has_script {
-                // The values that the script has read must still be the live ones, also if it has changed nothing.
+            if has_read_live {
+                // The retained values must still be the live ones, also if a script has changed nothing.
                 sent["metadata"]["resourceVersion"] =
                     inherited["metadata"]["resourceVersion"].clone();
             }
@@ -415,16 +418,19 @@ fn settled_parts(sent: &Value, live: &Value, record: &LastApply) -> &'static [&'
         |object: &Value| object["metadata"]["annotations"][TEMPLATE_UID_ANNOTATION].clone();
     let status = &live["status"];
     let has_ended = |has_finished: bool| has_finished && template(sent) == template(live);
-    match builtin::kind(live) {
-        Some("Pod") if has_ended(status["phase"] == "Succeeded" || status["phase"] == "Failed") => {
-            &["/spec"]
-        }
-        Some("Job") if has_ended(status::finished_job(status).is_some()) => {
-            &["/spec/template", "/spec/completions"]
-        }
-        Some("Job") if LastApply::of(live).is_some_and(|earlier| earlier.pods == record.pods) => {
-            &["/spec/template"]
-        }
-        _ => &[],
+    if builtin::kind(live) == Some("Pod")
+        && has_ended(status["phase"] == "Succeeded" || status["phase"] == "Failed")
+    {
+        return &["/spec"];
     }
+    if !batch_job::is_one(live) {
+        return &[];
+    }
+    if has_ended(Interpreter::default().has_finished(live)) {
+        return &["/spec/template", "/spec/completions"];
+    }
+    if LastApply::of(live).is_some_and(|earlier| earlier.pods == record.pods) {
+        return &["/spec/template"];
+    }
+    &[]
 }

@@ -68,12 +68,13 @@ pub(crate) struct CustomResource {
 }
 
 impl CustomResource {
-    fn of(live: &Value) -> Option<Box<Self>> {
+    fn of(live: &Value, is_job: bool) -> Option<Box<Self>> {
         if evenkeel_interpreter::builtin::kind(live).is_some() {
             return None;
         }
         let mut names = finalizers::of(live).into_iter();
-        let finalizer = names.find(|name| !finalizers::is_delivered(live, name));
+        // The finalizer of a job only stops its pods.
+        let finalizer = names.find(|name| !is_job && !finalizers::is_delivered(live, name));
         Some(Box::new(Self {
             uid: live["metadata"]["uid"].as_str()?.to_owned(),
             finalizer: finalizer.map(str::to_owned),
@@ -95,6 +96,7 @@ impl AppliedObject {
             error,
             observed,
         } = rules.interpret(live);
+        let job_phase = rules.job_phase(live, live.get("status")).ok().flatten();
         let replicas = |object: &Value| object["spec"]["replicas"].as_i64();
         let differs = replicas(desired)
             .zip(replicas(live))
@@ -108,7 +110,7 @@ impl AppliedObject {
             ),
             version: version(live),
             status: CachedStatus::new(status.as_ref()),
-            needs_diagnosis: diagnosis::needs_diagnosis(live, &health),
+            needs_diagnosis: diagnosis::needs_diagnosis(live, &health, job_phase.as_ref()),
             health,
             observed,
             keeps_old_pods: pods::keeps_old_pods(live),
@@ -120,7 +122,7 @@ impl AppliedObject {
             deletion_observed: false,
             repair: None,
             additions: None,
-            custom: CustomResource::of(live),
+            custom: CustomResource::of(live, job_phase.is_some()),
         }
     }
 }

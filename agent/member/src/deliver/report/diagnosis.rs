@@ -4,8 +4,11 @@
 //! events. An unschedulable pod, an image that cannot be pulled and a crashing container show in the pods. The agent queries
 //! them only while a workload is unhealthy, so healthy workloads cause no requests.
 
-use evenkeel_interpreter::builtin;
-use evenkeel_shared::{job::final_condition, work::Health};
+use evenkeel_interpreter::{
+    builtin::{self, batch_job},
+    jobs,
+};
+use evenkeel_shared::{job::JobPhase, work::Health};
 use serde_json::Value;
 
 use super::pods;
@@ -45,15 +48,19 @@ impl Cause {
 }
 
 /// Returns whether an object has pods that may not be running. One that its controller has not seen yet has nothing to find.
-pub(crate) fn needs_diagnosis(live: &Value, health: &Health) -> bool {
+pub(crate) fn needs_diagnosis(live: &Value, health: &Health, job_phase: Option<&JobPhase>) -> bool {
     let status = &live["status"];
-    match builtin::kind(live) {
-        Some("Job") => {
-            let runs = status["ready"].as_i64() >= status["active"].as_i64() && !lacks_pods(live);
-            final_condition(status).is_none()
-                && !crate::deliver::object::workload::is_suspended(status)
-                && !runs
+    if let Some(phase) = job_phase {
+        if phase.has_ended() || jobs::is_suspended(status) {
+            return false;
         }
+        if batch_job::is_one(live) {
+            return status["ready"].as_i64() < status["active"].as_i64() || lacks_pods(live);
+        }
+        let is_seen = status.is_object();
+        return *phase == JobPhase::Waiting && is_seen && jobs::pod_label(live, status).is_some();
+    }
+    match builtin::kind(live) {
         Some("CronJob") => status["active"][0].is_object(),
         Some("Pod") => *health != Health::Healthy,
         Some(
@@ -267,7 +274,7 @@ fn lacks_pods(workload: &Value) -> bool {
         Some("DaemonSet") => {
             count("/status/currentNumberScheduled") < count("/status/desiredNumberScheduled")
         }
-        Some("Job") => {
+        _ if batch_job::is_one(workload) => {
             let left = number("/spec/completions").unwrap_or(1) - count("/status/succeeded");
             count("/status/active") < left.min(count("/spec/parallelism"))
         }

@@ -28,6 +28,10 @@ async fn is_foreign(
     pod: &Value,
     workload: &Value,
 ) -> Result<bool, RequestError> {
+    // The pods of a custom resource name it in a label, and have other owners in between.
+    if builtin::kind(workload).is_none() {
+        return Ok(false);
+    }
     let metadata = &workload["metadata"];
     let Some(owner) = controller_of(pod).filter(|owner| owner["uid"] != metadata["uid"]) else {
         return Ok(false);

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use evenkeel_shared::{
     condition,
     delivery::{DRIFT_REPAIRED, IN_SYNC},
-    job::final_condition,
     rollout::DIGEST_ANNOTATION,
     well_known::{
         APPLIED, DEGRADED, DISPATCHING, INTERPRETED, REASON_APPLIED_FAILED,
@@ -19,7 +18,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use serde_json::{Map, Value, json};
 
 use super::diagnosis::Cause;
-use crate::deliver::object::manifest::ObjectKey;
+use crate::deliver::object::{interpreter::Rules, manifest::ObjectKey};
 
 /// The maximum length of a condition message, in bytes.
 const MAX_MESSAGE_BYTES: usize = 4096;
@@ -341,12 +340,12 @@ pub(crate) fn after_apply(
                     last.map(|last| (last.status, last.health))?
                 }
                 ApplyOutcome::Unavailable(_) => (last?.status, Some(Health::Unknown)),
-                // The status of a finished Job is the record that it ran.
+                // The status of a finished job is the record that it ran.
                 ApplyOutcome::Failed(_) => {
-                    let is_final = |status: &Value| finished_job(status).is_some();
-                    let status = last?.status.filter(|object| {
-                        crate::deliver::object::workload::is_job(key) && is_final(object)
-                    });
+                    let manifest = work.spec.workload.manifests.get(result.ordinal)?;
+                    let status = last?
+                        .status
+                        .filter(|status| Rules::of(work).has_ended(manifest, Some(status)));
                     (Some(status?), Some(Health::Unknown))
                 }
             };
@@ -482,19 +481,6 @@ pub(crate) fn patch(work: &Work, desired: &WorkStatus) -> Option<Value> {
         "metadata": { "resourceVersion": work.metadata.resource_version },
         "status": status,
     }))
-}
-
-/// Returns the outcome for a Job with this status if the Job has finished.
-pub(crate) fn finished_job(status: &Value) -> Option<ApplyOutcome> {
-    let health = if final_condition(status)?["type"] == "Complete" {
-        Health::Healthy
-    } else {
-        Health::Unhealthy
-    };
-    Some(ApplyOutcome::Applied {
-        status: Some(status.clone()),
-        health,
-    })
 }
 
 #[cfg(test)]

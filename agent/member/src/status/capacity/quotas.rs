@@ -26,6 +26,8 @@ type Quotas = BTreeMap<(String, String), QuotaReport>;
 pub(crate) struct CapacityInputs {
     quotas: Mutex<Quotas>,
     pub(super) additions: PodAdditions,
+    /// The extended resource of each DeviceClass that has devices.
+    pub(in crate::status) device_classes: Mutex<BTreeMap<String, String>>,
     /// Notified with each report of the Cluster's status, so that both reports describe the same moment.
     pub status_reported: Notify,
 }
@@ -39,6 +41,9 @@ impl CapacityInputs {
             .take(MAX_QUOTAS)
             .cloned()
             .collect();
+        report
+            .device_classes
+            .clone_from(&self.device_classes.lock());
         self.additions.add_to(report);
     }
 }

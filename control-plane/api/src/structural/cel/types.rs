@@ -81,7 +81,7 @@ impl<'p> Type<'p> {
                 let found = props
                     .properties
                     .iter()
-                    .find(|(property, _)| escape(property).as_deref() == Some(name));
+                    .find(|(property, _)| is_name_of(property, name));
                 let implicit = || match name {
                     "apiVersion" | "kind" if *root == Root::Yes => Some(Self::String),
                     "metadata" if *root == Root::Yes => Some(Self::Map(Box::new(Self::String))),
@@ -139,32 +139,38 @@ impl fmt::Display for Type<'_> {
     }
 }
 
+const RESERVED: [&str; 22] = [
+    "true",
+    "false",
+    "null",
+    "in",
+    "as",
+    "break",
+    "const",
+    "continue",
+    "else",
+    "for",
+    "function",
+    "if",
+    "import",
+    "let",
+    "loop",
+    "package",
+    "namespace",
+    "return",
+    "var",
+    "void",
+    "while",
+    "__proto__",
+];
+
+/// Returns whether CEL can select a property by a name. A reserved word may also be written as it is.
+pub(super) fn is_name_of(property: &str, name: &str) -> bool {
+    (property == name && RESERVED.contains(&property)) || escape(property).as_deref() == Some(name)
+}
+
 /// Returns the escaped name of a property in CEL, or `None` if the property is not accessible there.
 pub(super) fn escape(property: &str) -> Option<String> {
-    const RESERVED: [&str; 22] = [
-        "true",
-        "false",
-        "null",
-        "in",
-        "as",
-        "break",
-        "const",
-        "continue",
-        "else",
-        "for",
-        "function",
-        "if",
-        "import",
-        "let",
-        "loop",
-        "package",
-        "namespace",
-        "return",
-        "var",
-        "void",
-        "while",
-        "__proto__",
-    ];
     if RESERVED.contains(&property) {
         return Some(format!("__{property}__"));
     }

@@ -17,7 +17,7 @@ use super::{
     check::TYPE_NAMES,
     expand::KEYS,
     meter,
-    types::{Root, Type, escape},
+    types::{Root, Type, escape, is_name_of},
 };
 
 /// Returns the root evaluation context, with all functions and type names.
@@ -131,14 +131,18 @@ pub(super) fn of(value: &Json, type_: &Type<'_>, context: &Context<'_>) -> Value
             items.collect::<Vec<_>>().into()
         }
         (type_, Json::Object(fields)) => {
-            let fields = fields
-                .iter()
-                .filter_map(|(name, value)| {
-                    let (name, type_) = member(name, type_)?;
-                    Some((Key::String(Arc::new(name)), of(value, &type_, context)))
-                })
-                .collect::<HashMap<_, _>>();
-            fields.into()
+            let mut converted = HashMap::new();
+            for (name, value) in fields {
+                let Some((selector, field_type)) = member(name, type_) else {
+                    continue;
+                };
+                let value = of(value, &field_type, context);
+                if selector != *name && is_name_of(name, name) {
+                    converted.insert(Key::String(Arc::new(name.clone())), value.clone());
+                }
+                converted.insert(Key::String(Arc::new(selector)), value);
+            }
+            converted.into()
         }
     }
 }

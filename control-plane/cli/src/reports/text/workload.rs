@@ -94,6 +94,15 @@ fn cluster_message(cluster: &ClusterReport) -> String {
     sentences.join(" ").trim().to_owned()
 }
 
+/// Returns the health in a cluster. A job is healthy in any phase but the failed one, so its phase says more.
+fn health_of(cluster: &ClusterReport) -> String {
+    match &cluster.job_phase {
+        Some(phase) if cluster.health == "Healthy" || phase.has_ended() => phase.to_string(),
+        Some(phase) if cluster.health == "Unhealthy" => format!("{phase}, unhealthy"),
+        _ => cluster.health.clone(),
+    }
+}
+
 pub(crate) fn workload(report: &WorkloadReport) -> String {
     let summary = &report.summary;
     let policy = if summary.policy.is_empty() {
@@ -108,12 +117,16 @@ pub(crate) fn workload(report: &WorkloadReport) -> String {
         summary.state,
         lasted(summary.since)
     )];
+    if let Some(phase) = &summary.job_phase {
+        let verb = if phase.has_ended() { "has" } else { "is" };
+        lines.push(format!("The job {verb} {}.", phase.as_str().to_lowercase()));
+    }
     lines.extend((!summary.message.is_empty()).then(|| summary.message.clone()));
     let row = |cluster: &ClusterReport| {
         let stale = if cluster.health == "Unknown" { "?" } else { "" };
         [
             cluster.name.clone(),
-            cluster.health.clone(),
+            health_of(cluster),
             (cluster.ready.zip(cluster.wanted))
                 .map_or_default(|(ready, wanted)| format!("{ready}{stale}/{wanted}")),
             revision_of(&cluster.running),

@@ -124,10 +124,15 @@ fn progress(binding: &ResourceBinding, (cluster, value): Drain<'_>) -> Option<Pr
         .flat_map(|status| &status.aggregated_status);
     let has_finished = reports
         .find(|item| item.cluster_name == cluster)
-        .and_then(|item| item.status.as_ref())
-        .is_some_and(|status| {
-            evenkeel_shared::job::final_condition(status).is_some()
-                || status["phase"] == "Succeeded"
+        .is_some_and(|item| match &item.job_phase {
+            Some(phase) => phase.has_ended(),
+            None => {
+                spec.resource.kind == "Pod"
+                    && item
+                        .status
+                        .iter()
+                        .any(|status| status["phase"] == "Succeeded")
+            }
         });
     let is_unscheduled = evenkeel_planner::objects::binding::claiming_policy(binding).is_none()
         || binding

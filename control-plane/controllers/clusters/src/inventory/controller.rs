@@ -10,12 +10,12 @@ use evenkeel_api::{
 };
 use evenkeel_runtime::{ReconcileResult, Runtime, WorkQueue};
 use evenkeel_shared::{cluster::Cluster, names::CLUSTER_NAMESPACE};
-use evenkeel_store::{Event, EventKind, Key, ListQuery, Object, Scope, Store};
+use evenkeel_store::{Event, EventKind, Key, ListQuery, Object, Resource, Scope, Store};
 use serde_json::Value;
 
 use super::{
     CLUSTER_SET, Inventories,
-    profile::{ProfileAction, ca_bundle, next_action, profile},
+    profile::{ProfileAction, ca_bundle, control_plane, next_action, profile},
 };
 
 /// The number of ClusterProfiles that are reconciled concurrently.
@@ -23,6 +23,14 @@ const CONCURRENCY: usize = 8;
 
 /// The namespace and name of a ClusterProfile. The name is that of its cluster.
 type ProfileKey = (Arc<str>, Arc<str>);
+
+fn cluster_info() -> Key {
+    Key::new(
+        Resource::new("", "configmaps"),
+        Some("kube-public"),
+        "cluster-info",
+    )
+}
 
 /// Reconciles ClusterProfiles.
 pub struct Controller {
@@ -70,6 +78,18 @@ impl evenkeel_runtime::Controller for Controller {
             };
             runtime.watch(kind.resource(), cluster_changed).await;
         }
+        let this = Arc::clone(self);
+        let info = cluster_info();
+        // It follows a rotation of the CA.
+        let info_changed = move |event: &Event| {
+            if event.object.key == info {
+                this.enqueue_names(
+                    &this.inventories.all(),
+                    &Scope::all(this.clusters.resource()),
+                );
+            }
+        };
+        runtime.watch(cluster_info().resource, info_changed).await;
         let this = Arc::clone(self);
         let profile_changed = move |event: &Event| {
             let key = &event.object.key;
@@ -139,10 +159,14 @@ impl Controller {
         } else {
             Scope::namespace(self.profiles.resource(), &namespace)
         };
-        let query = ListQuery::default();
-        let objects = self.store.list(&scope, &query, &|_| true);
+        self.enqueue_names(&[namespace], &scope);
+    }
+
+    /// Enqueues in some namespaces the profiles that are named like the objects of a scope.
+    fn enqueue_names(&self, namespaces: &[Arc<str>], scope: &Scope) {
+        let objects = self.store.list(scope, &ListQuery::default(), &|_| true);
         for object in objects.map_or_default(|listing| listing.objects) {
-            self.enqueue(std::slice::from_ref(&namespace), object.key.name());
+            self.enqueue(namespaces, object.key.name());
         }
     }
 
@@ -172,8 +196,12 @@ impl Controller {
         };
         let uid = current.as_ref().map(|one| meta::uid(one).to_owned());
         let (kind, namespace) = (&self.profiles, Some(namespace));
-        let desired =
-            desired.map(|cluster| profile(&cluster, self.cluster_ca(&cluster).as_deref()));
+        let info = self.store.get(&cluster_info());
+        let control_plane = info.and_then(|info| control_plane(&decode(&info).ok()?));
+        let desired = desired.map(|cluster| {
+            let ca = self.cluster_ca(&cluster);
+            profile(&cluster, ca.as_deref(), control_plane.as_ref())
+        });
         match next_action(desired, current) {
             None => Ok(()),
             Some(ProfileAction::Create(profile)) => {

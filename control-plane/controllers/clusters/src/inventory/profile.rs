@@ -2,7 +2,7 @@
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use evenkeel_api::object::meta;
-use evenkeel_shared::{cluster::Cluster, condition, well_known};
+use evenkeel_shared::{cluster::Cluster, condition, names::cluster_proxy_path, well_known};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use rustls::pki_types::{CertificateDer, pem::PemObject as _};
 use serde_json::{Map, Value, json};
@@ -19,6 +19,8 @@ const CLUSTER_ID: &str = "cluster.clusterset.k8s.io";
 /// The access provider: the Cluster Inventory API's own plugin, which reads a token from the Secret with the cluster's name in
 /// the client's namespace.
 const PROVIDER: &str = "secretreader";
+/// The access provider that leads through the control plane's proxy, and so also reaches a member behind NAT.
+const PROXY_PROVIDER: &str = "evenkeel-proxy";
 /// The kubeconfig extension whose content is passed to the plugin.
 const PLUGIN_CONFIG: &str = "client.authentication.k8s.io/exec";
 
@@ -33,8 +35,19 @@ pub(crate) fn ca_bundle(secret: &Value) -> Option<String> {
     (!certificates.is_empty()).then(|| pem::encode_many(&certificates))
 }
 
+/// Returns the control plane's address and CAs in kubeconfig format, from the ConfigMap cluster-info.
+pub(crate) fn control_plane(cluster_info: &Value) -> Option<Value> {
+    let kubeconfig: Value =
+        serde_saphyr::from_str(cluster_info["data"]["kubeconfig"].as_str()?).ok()?;
+    kubeconfig["clusters"][0].get("cluster").cloned()
+}
+
 /// Returns a cluster's ClusterProfile, without a namespace. `ca_bundle` holds its API server's CAs as PEM, if they are known.
-pub(crate) fn profile(cluster: &Cluster, ca_bundle: Option<&str>) -> Value {
+pub(crate) fn profile(
+    cluster: &Cluster,
+    ca_bundle: Option<&str>,
+    control_plane: Option<&Value>,
+) -> Value {
     let mut labels: Map<String, Value> = cluster
         .metadata
         .labels
@@ -49,16 +62,29 @@ pub(crate) fn profile(cluster: &Cluster, ca_bundle: Option<&str>) -> Value {
     json!({
         "metadata": {"name": cluster.name(), "labels": labels},
         "spec": {"displayName": cluster.name(), "clusterManager": {"name": MANAGER}},
-        "status": status(cluster, ca_bundle),
+        "status": status(cluster, ca_bundle, control_plane),
     })
 }
 
-/// Returns `status.accessProviders`: the API server's address and TLS settings, in kubeconfig format.
-fn access(cluster: &Cluster, ca_bundle: Option<&str>) -> Value {
+fn plugin_config(cluster: &Cluster) -> Value {
+    json!([{"name": PLUGIN_CONFIG, "extension": {"clusterName": cluster.name()}}])
+}
+
+fn proxied_access(cluster: &Cluster, control_plane: &Value) -> Option<Value> {
+    let server = control_plane["server"].as_str()?;
+    Some(json!({"name": PROXY_PROVIDER, "cluster": {
+        "server": format!("{server}{}", cluster_proxy_path(cluster.name())),
+        "certificate-authority-data": control_plane["certificate-authority-data"],
+        "extensions": plugin_config(cluster),
+    }}))
+}
+
+/// Returns the API server's address and TLS settings, in kubeconfig format.
+fn direct_access(cluster: &Cluster, ca_bundle: Option<&str>) -> Value {
     let spec = &cluster.spec;
     let mut kubeconfig = json!({
         "server": spec.api_endpoint,
-        "extensions": [{"name": PLUGIN_CONFIG, "extension": {"clusterName": cluster.name()}}],
+        "extensions": plugin_config(cluster),
     });
     if let Some(ca_bundle) = ca_bundle {
         kubeconfig["certificate-authority-data"] = STANDARD.encode(ca_bundle).into();
@@ -69,10 +95,10 @@ fn access(cluster: &Cluster, ca_bundle: Option<&str>) -> Value {
     if !spec.proxy_url.is_empty() {
         kubeconfig["proxy-url"] = spec.proxy_url.as_str().into();
     }
-    json!([{"name": PROVIDER, "cluster": kubeconfig}])
+    json!({"name": PROVIDER, "cluster": kubeconfig})
 }
 
-fn status(cluster: &Cluster, ca_bundle: Option<&str>) -> Value {
+fn status(cluster: &Cluster, ca_bundle: Option<&str>, control_plane: Option<&Value>) -> Value {
     let spec = &cluster.spec;
     let zones = if spec.zones.is_empty() {
         spec.zone.clone()
@@ -98,8 +124,14 @@ fn status(cluster: &Cluster, ca_bundle: Option<&str>) -> Value {
         "properties": properties,
         "conditions": conditions(cluster),
     });
+    let mut providers = Vec::new();
     if !spec.api_endpoint.is_empty() {
-        status["accessProviders"] = access(cluster, ca_bundle);
+        providers.push(direct_access(cluster, ca_bundle));
+    }
+    providers
+        .extend(control_plane.and_then(|control_plane| proxied_access(cluster, control_plane)));
+    if !providers.is_empty() {
+        status["accessProviders"] = providers.into();
     }
     status
 }
@@ -175,7 +207,7 @@ mod tests {
 
     #[test]
     fn a_profile_has_identity_location_and_access() {
-        let profile = profile(&cluster(), Some("those"));
+        let profile = profile(&cluster(), Some("those"), None);
         let expected = json!({
             "metadata": {"name": "paris-1", "labels": {
                 "tier": "gold", "x-k8s.io/cluster-manager": "evenkeel",
@@ -212,7 +244,7 @@ mod tests {
 
     #[test]
     fn a_profile_converges_to_the_desired_state() {
-        let desired = profile(&cluster(), None);
+        let desired = profile(&cluster(), None, None);
         let mut current = desired.clone();
         let next = |current: &Value| next_action(Some(desired.clone()), Some(current.clone()));
         assert_eq!(next(&current), None);

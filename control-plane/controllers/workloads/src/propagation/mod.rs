@@ -357,8 +357,7 @@ impl Controller {
             Admission::default()
         };
         if let Some(generation) = steady
-            && self
-                .aggregate_reports(kind, key, generation, &mut admission, outcome)
+            && Box::pin(self.aggregate_reports(kind, key, generation, &mut admission, outcome))
                 .await?
         {
             return Ok(None);

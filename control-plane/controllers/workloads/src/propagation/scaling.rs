@@ -8,7 +8,7 @@ use evenkeel_api::{
 };
 use evenkeel_autoscaling::{decision::Obstacle, workload::Pin};
 use evenkeel_control_plane_common::clock;
-use evenkeel_interpreter::{Interpreter, builtin};
+use evenkeel_interpreter::Interpreter;
 use evenkeel_placement::decision::{Decision, reason};
 use evenkeel_planner::{
     dry_run,
@@ -117,10 +117,10 @@ impl Scheduler {
             .map_err(|error| error.message)?
             .filter(|template| template["metadata"]["deletionTimestamp"].is_null())
             .ok_or_else(|| format!("{kind_name} {name} does not exist."))?;
-        if builtin::kind(&template) == Some("Job") {
-            return Err("A Job is divided once, and cannot be scaled.".to_owned());
-        }
         let (kind, interpreter) = self.inputs.interpreter(kind, &template);
+        if interpreter.is_job(&template) {
+            return Err("A job is placed once, and cannot be scaled.".to_owned());
+        }
         let replicas = interpreter.replicas(&template).map_err(|error| error.to_string())?
             .filter(|_| interpreter.can_divide(&template))
             .ok_or_else(|| format!(

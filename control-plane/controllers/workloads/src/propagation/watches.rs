@@ -96,6 +96,9 @@ impl Scheduler {
         }
         handlers.push((restrictions::resource(), Self::restriction_changed));
         handlers.push((quotas::resource(), Self::quota_changed));
+        handlers.push((super::inputs::snapshot::claim_templates(), |this, event| {
+            this.enqueue_bound(event.object.key.namespace().unwrap_or_default());
+        }));
         handlers.push((authorship::resource(), Self::authorship_changed));
         handlers.push((rollouts::strategies(), Self::strategy_changed));
         handlers.push((rollouts::snapshots(), Self::snapshot_changed));

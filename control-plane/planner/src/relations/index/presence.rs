@@ -75,11 +75,6 @@ impl Scope {
     }
 }
 
-/// Returns whether a template is a Job or a Pod, which count as Jobs here.
-pub(crate) fn can_finish(key: &Key) -> bool {
-    [("batch", "jobs"), ("", "pods")].contains(&(key.resource.group(), key.resource.plural()))
-}
-
 /// How the binding of a workload names a cluster.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Stay {
@@ -92,6 +87,8 @@ pub(crate) struct Workload {
     pub binding: Box<str>,
     pub runs_pods: bool,
     pub is_add_on: bool,
+    /// Whether it is a job or a Pod, which counts as a job here.
+    pub can_finish: bool,
     /// They are sorted by name.
     clusters: Box<[(Arc<str>, Stay)]>,
 }
@@ -110,6 +107,8 @@ impl Workload {
         other: Option<&'a Self>,
     ) -> impl Iterator<Item = &'a Arc<str>> {
         let names = self.clusters.iter().map(|(name, _)| name);
+        // A workload that turns out to be a job leaves one count for the other.
+        let other = other.filter(|other| other.can_finish == self.can_finish);
         names.filter(move |name| other.is_none_or(|other| other.stay_in(name).is_none()))
     }
 }
@@ -139,22 +138,22 @@ impl Members {
         let mut concerns_followers = false;
         if let Some(workload) = workload {
             for entered in workload.clusters_beyond(before.as_deref()) {
-                concerns_followers |= self.count(key, entered, 1);
+                concerns_followers |= self.count(workload, entered, 1);
             }
         }
         if let Some(before) = &before {
             for left in before.clusters_beyond(workload.map(Arc::as_ref)) {
-                concerns_followers |= self.count(key, left, -1);
+                concerns_followers |= self.count(before, left, -1);
             }
         }
         concerns_followers
     }
 
     /// Changes the count of a cluster. Returns whether it had only Jobs before, or has afterwards.
-    fn count(&mut self, key: &Key, cluster: &Arc<str>, change: i32) -> bool {
+    fn count(&mut self, workload: &Workload, cluster: &Arc<str>, change: i32) -> bool {
         let count = self.counts.entry(Arc::clone(cluster)).or_default();
         let had_only_jobs = count.others == 0;
-        if can_finish(key) {
+        if workload.can_finish {
             count.jobs = count.jobs.saturating_add_signed(change);
         } else {
             count.others = count.others.saturating_add_signed(change);
@@ -199,6 +198,7 @@ impl Inner {
             binding: binding.name().into(),
             runs_pods: runs_pods(&binding.spec),
             is_add_on: is_add_on(binding),
+            can_finish: binding.spec.runs_to_completion || binding.spec.resource.kind == "Pod",
             clusters: clusters.into_iter().collect(),
         }
     }

@@ -1,10 +1,7 @@
 //! What a policy's `dependsOn` names leaves a cluster after its dependents. An operator that went first could not clean up behind them.
 
 use evenkeel_render::template::TemplateInfo;
-use evenkeel_shared::{
-    job,
-    key::{Key, Resource},
-};
+use evenkeel_shared::key::Key;
 
 use super::policies::Dependent;
 use crate::{
@@ -135,27 +132,12 @@ fn is_deleted(subject: Subject<'_>, key: &Key) -> bool {
             .is_none_or(|binding| binding.metadata.deletion_timestamp.is_some())
 }
 
-/// Returns whether a cluster has an object, unless that is a Job which has finished there.
+/// Returns whether a cluster has an object, unless that is a job which has finished there.
 fn runs_in(subject: Subject<'_>, key: &Key, cluster: &str) -> bool {
     if !subject.source.has_work(key, cluster) {
         return false;
     }
-    if key.resource != Resource::new("batch", "jobs") {
-        return true;
-    }
-    let Some(status) = subject
-        .source
-        .work(key, cluster)
-        .and_then(|work| work.object.status)
-    else {
-        return true;
-    };
-    let mut reports = status.manifest_statuses.iter();
-    reports.all(|report| {
-        report
-            .status
-            .as_ref()
-            .and_then(job::final_condition)
-            .is_none()
-    })
+    let work = subject.source.work(key, cluster);
+    let phase = work.and_then(|work| evenkeel_render::work::job_phase(&work));
+    !phase.is_some_and(|phase| phase.has_ended())
 }

@@ -1,7 +1,8 @@
 //! What a template is, in each cluster, to those that depend on its policy.
 
+use evenkeel_interpreter::Interpreter;
 use evenkeel_placement::fleet::ClusterView;
-use evenkeel_shared::{job, rollout::ClusterRolloutState as State, work::Health};
+use evenkeel_shared::{job::JobPhase, rollout::ClusterRolloutState as State, work::Health};
 use jiff::Timestamp;
 use serde_json::Value;
 
@@ -9,9 +10,9 @@ use super::{job_results::JobResult, policies::PolicyId};
 use crate::{
     gates::with_revision,
     input::{Snapshot, depends_on::Unmet, failover::RecentlyReady, find_cluster},
-    memory::{ByCluster, TrackedBinding},
+    memory::{ByCluster, TrackedBinding, TrackedWork},
     objects::binding,
-    observe::{reports::reported_status, state::ObservedState},
+    observe::state::ObservedState,
     revise::{Revision, selection::Selection},
 };
 
@@ -65,20 +66,15 @@ pub struct Standing {
     elsewhere: Readiness,
 }
 
-fn is_complete(status: Option<&Value>) -> bool {
-    status
-        .and_then(job::final_condition)
-        .is_some_and(|condition| condition["type"] == "Complete")
+fn is_complete(work: &TrackedWork) -> bool {
+    evenkeel_render::work::job_phase(work) == Some(JobPhase::Succeeded)
 }
 
-fn job_result(template: &Value) -> Option<JobResult> {
-    let created = template["metadata"]["creationTimestamp"]
-        .as_str()?
-        .parse()
-        .ok()?;
-    job::is_job(template).then(|| JobResult {
-        created,
-        is_complete: is_complete(template.get("status")),
+fn job_result(interpreter: &Interpreter, template: &Value) -> Option<JobResult> {
+    let created = template["metadata"]["creationTimestamp"].as_str()?;
+    Some(JobResult {
+        created: created.parse().ok()?,
+        is_complete: interpreter.job_phase(template, &template["status"])? == JobPhase::Succeeded,
     })
 }
 
@@ -99,7 +95,7 @@ impl Standing {
         let claim = snapshot.claim.as_ref()?;
         let mut standing = Self {
             policy: (claim.namespace.clone(), claim.name.clone()),
-            job: job_result(template),
+            job: job_result(&snapshot.interpreter, template),
             in_clusters: ByCluster::new(),
             elsewhere: Readiness::of_both(Some(Unmet::NotCurrent)),
         };
@@ -138,9 +134,8 @@ impl Revision<'_> {
     /// Returns the readiness in the clusters that are not to have the template.
     fn readiness_elsewhere(&self) -> Readiness {
         // No move repeats a run, so the run in other clusters counts.
-        if job::is_job(self.facts.object) {
-            let current =
-                (!is_complete(self.facts.object.get("status"))).then_some(Unmet::NotComplete);
+        if let Some(result) = job_result(&self.facts.snapshot.interpreter, self.facts.object) {
+            let current = (!result.is_complete).then_some(Unmet::NotComplete);
             return Readiness {
                 is_part: true,
                 serves: None,
@@ -180,15 +175,10 @@ impl Revision<'_> {
     }
 
     fn why_not_serving(&self, cluster: &str, observed: ObservedState<'_>) -> Option<Unmet> {
-        if job::is_job(self.facts.object) {
+        if self.facts.info.is_job {
             // A content that runs already cannot have needed a Job that is complete nowhere.
-            let is_needed = observed
-                .works
-                .values()
-                .any(|work| is_complete(reported_status(work)));
-            let is_done = observed
-                .work(cluster)
-                .is_some_and(|work| is_complete(reported_status(work)));
+            let is_needed = observed.works.values().any(is_complete);
+            let is_done = observed.work(cluster).is_some_and(is_complete);
             return (is_needed && !is_done).then_some(Unmet::NotComplete);
         }
         if observed.is_applied_without_status(cluster) {
@@ -236,8 +226,8 @@ impl Revision<'_> {
             return Some(Unmet::NotCurrent);
         };
         // A Job is healthy while it runs, but what follows a migration needs its end.
-        if job::is_job(self.facts.object) {
-            return (!is_complete(reported_status(current))).then_some(Unmet::NotComplete);
+        if self.facts.info.is_job {
+            return (!is_complete(current)).then_some(Unmet::NotComplete);
         }
         if observed.is_applied_without_status(name) {
             if let Some(unmet) = self.without_status() {

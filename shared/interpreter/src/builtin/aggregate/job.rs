@@ -8,7 +8,7 @@ use super::{is_true, total, true_condition};
 
 /// Returns the type of a Job's final condition, or `None` if the Job has not finished.
 fn final_condition_type(status: &Value) -> Option<&str> {
-    evenkeel_shared::job::final_condition(status)?["type"].as_str()
+    crate::builtin::batch_job::final_condition(status)?["type"].as_str()
 }
 
 /// Aggregates a Job, which is complete when all member Jobs are and failed when one is. A finished Job is never updated.

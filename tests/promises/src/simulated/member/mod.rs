@@ -2,6 +2,7 @@
 //! CRDs. Kubernetes' controllers are modelled: they plan over a [`view`] of the store, and write to it directly.
 //!
 //! - [`deployment`], [`stateful_set`], [`daemon_set`], [`job`]: the workload controllers. A Deployment owns its pods without a ReplicaSet.
+//! - [`training`]: the operator of a custom kind that ends
 //! - [`budget`]: the status of disruption budgets
 //! - [`network`]: addresses and EndpointSlices
 //! - [`pods`]: the creation of pods within a quota, the scheduler and the kubelet
@@ -14,6 +15,7 @@ mod job;
 mod network;
 mod pods;
 mod stateful_set;
+mod training;
 mod view;
 
 use std::{sync::Arc, time::Duration};
@@ -142,6 +144,7 @@ async fn run_controllers(
         daemon_set::reconcile_all(&mut view);
         budget::reconcile_all(&mut view);
         job::reconcile_all(&mut view);
+        training::reconcile_all(&mut view);
         pods::report_quotas(&mut view);
         pods::bind_claims(&mut view);
         let has_proxies = !behaviours.borrow().contains(&Behaviour::LosesIngress);

@@ -12,7 +12,8 @@ use serde_json::{Value, json};
 
 use crate::{history::Time, kubelet::Pod};
 
-const RESOURCES: [(&str, &str); 15] = [
+const RESOURCES: [(&str, &str); 16] = [
+    ("example.com", "trainings"),
     ("discovery.k8s.io", "endpointslices"),
     ("networking.k8s.io", "ingresses"),
     ("gateway.networking.k8s.io", "gateways"),
@@ -120,7 +121,7 @@ impl<'a> View<'a> {
     /// Plans a write. Another write to the same object waits for the next pass.
     fn write(&mut self, key: &Key, precondition: Precondition, object: Option<&Value>) {
         let table = self.server.registry().table();
-        let kind = table.find_resource(&key.resource).expect("a built-in kind");
+        let kind = table.find_resource(&key.resource).expect("a served kind");
         let change = object.map_or(Change::Delete, |object| {
             Change::Put(evenkeel_api::encode(object, kind))
         });

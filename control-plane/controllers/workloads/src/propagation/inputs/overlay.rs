@@ -92,8 +92,8 @@ impl Inputs {
     ) -> Result<TemplateWorks, StatusError> {
         let has_failover = binding.spec.failover.is_some()
             || claim.is_some_and(|claim| claim.spec.failover.is_some());
-        let is_plain = builtin::kind(template)
-            .is_some_and(|kind| !["Job", "CustomResourceDefinition"].contains(&kind));
+        let is_plain = !binding.spec.runs_to_completion
+            && builtin::kind(template).is_some_and(|kind| kind != "CustomResourceDefinition");
         // Only its Work says whether the pods that a copy lacks are still to come.
         let lacks_pods = binding.status.as_ref().is_some_and(|status| {
             let created = created_replicas(&binding.spec.resource.kind, status);

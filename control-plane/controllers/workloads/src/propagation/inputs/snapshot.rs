@@ -108,9 +108,15 @@ impl Inputs {
         subject: &'a Subject<'_>,
     ) -> Result<(Snapshot<'a>, Context), StatusError> {
         let key = subject.key;
-        let template = subject.template.as_ref();
+        let mut template = subject.template.as_ref();
         let namespace = key.namespace().unwrap_or_default();
         let (keys, binding) = self.locate(&subject.kind, key)?;
+        // The template is read first. If it has been deleted since, the binding that goes with it would pass for one that is in its way.
+        let is_ending = |binding: &TrackedBinding| binding.metadata.deletion_timestamp.is_some();
+        let is_stored = || self.assumed_template(key).is_some() || self.store.get(key).is_some();
+        if binding.as_ref().is_some_and(is_ending) && !is_stored() {
+            template = None;
+        }
         let mut claimed = Claimed::of(self.related(subject), template, binding.as_ref());
         let quotas = key
             .namespace()
@@ -221,6 +227,16 @@ impl Inputs {
             &kind,
             template["apiVersion"].as_str().unwrap_or_default(),
         );
-        (kind, interpreter)
+        let read = |name: &str| {
+            let namespace = template["metadata"]["namespace"].as_str();
+            let key = TemplateKey::new(claim_templates(), namespace, name);
+            self.read_template(&key).ok().flatten()
+        };
+        (kind, interpreter.with_claim_templates(template, read))
     }
+}
+
+/// Returns the store's resource for ResourceClaimTemplates.
+pub(crate) fn claim_templates() -> evenkeel_store::Resource {
+    evenkeel_store::Resource::new("resource.k8s.io", "resourceclaimtemplates")
 }

@@ -5,6 +5,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use evenkeel_api::{kind::Kind, status::StatusError};
 use evenkeel_control_plane_common::cache::{fleet, interpreters, topology};
 use evenkeel_explain::simulation::losses::{self, Nodes};
+use evenkeel_interpreter::builtin::batch_job;
 use evenkeel_placement::fleet::ClusterView;
 use evenkeel_planner::{
     affected::{AffectedTemplates, affected_templates},
@@ -13,7 +14,6 @@ use evenkeel_planner::{
 use evenkeel_render::{overrides::Policy as OverridePolicy, template::is_template_kind};
 use evenkeel_shared::{
     cluster::Cluster,
-    job,
     simulation::{Losses, SimulatedCluster},
     topology::ClusterTopology,
 };
@@ -81,7 +81,7 @@ pub(super) fn is_supported(kind: &Kind) -> bool {
 pub(super) fn keep_job_selector(object: &mut Value, stored: &Value) {
     let template = &object["spec"]["template"];
     let is_open = |map: &Value| map.is_object() || map.is_null();
-    if !job::is_job(stored)
+    if !batch_job::is_one(stored)
         || !object["spec"]["selector"].is_null()
         || !template.is_object()
         || ![&template["metadata"], &template["metadata"]["labels"]]
@@ -91,7 +91,7 @@ pub(super) fn keep_job_selector(object: &mut Value, stored: &Value) {
         return;
     }
     object["spec"]["selector"] = stored["spec"]["selector"].clone();
-    for name in job::GENERATED_LABELS {
+    for name in batch_job::GENERATED_LABELS {
         if let Some(value) = stored["spec"]["template"]["metadata"]["labels"].get(name) {
             object["spec"]["template"]["metadata"]["labels"][name] = value.clone();
         }

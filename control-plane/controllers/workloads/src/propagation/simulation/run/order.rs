@@ -26,7 +26,7 @@ impl Run {
         let is_needed = |other: &TrackedBinding| {
             binding::claiming_policy(other) == Some((&policy.namespace, &policy.name))
                 && binding::runs_pods(&other.spec)
-                && other.spec.resource.kind != "Job"
+                && !other.spec.runs_to_completion
                 && !other.spec.clusters.is_empty()
         };
         let selected = self

@@ -1,19 +1,23 @@
-//! Sets up the zone, the ingress controllers and the Gateways of a history.
+//! Sets up the zone of a history, and what its members have from the start: ingress controllers, Gateways and CRDs.
 
 use super::Player;
-use crate::history::{Setting, Time, manifests, traffic};
+use crate::history::{Setting, Time, manifests, traffic, training};
 
 /// The time within which an agent discovers a new kind, and reports it.
 const DISCOVERY: Time = 45;
 
 impl Player<'_> {
-    pub(super) async fn prepare_traffic(&mut self) -> Result<(), String> {
+    pub(super) async fn prepare_surroundings(&mut self) -> Result<(), String> {
         for object in traffic::control_plane_objects(self.setup) {
             let path = manifests::path(&object);
             self.request(async |fleet| fleet.control_plane.apply(&path, &object).await)
                 .await?;
         }
-        for object in traffic::member_objects(self.setup) {
+        let mut member_objects = traffic::member_objects(self.setup);
+        if self.setup.has(Setting::Trainings) {
+            member_objects.push(training::crd());
+        }
+        for object in member_objects {
             let path = manifests::path(&object);
             for index in 0..self.fleet.members.len() {
                 self.request(async |fleet| {

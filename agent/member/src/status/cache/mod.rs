@@ -87,6 +87,8 @@ pub(super) const UNSCHEDULED: u32 = u32::MAX;
 
 #[derive(Clone, Copy, Debug)]
 struct Node {
+    /// The allocatable resources in its status, and the same with its devices, as ids in [`NodePodCache::amounts`].
+    own: u32,
     allocatable: u32,
     /// An id in [`NodePodCache::profiles`].
     profile: u32,
@@ -112,6 +114,8 @@ pub struct NodePodCache {
     names: Interner<str>,
     amounts: Interner<ResourceAmounts>,
     profiles: Interner<NodeProfile>,
+    /// What dynamic resource allocation supplies, by the name of the node.
+    devices: HashMap<String, ResourceList>,
     /// The node labels that are reported in addition to [`NODE_LABELS`].
     extra_labels: Vec<String>,
     pod_round: ListRound,
@@ -271,10 +275,11 @@ impl NodePodCache {
         let looks = item.looks(self.labels());
         let looks = self.profiles.intern(looks);
         let pool = self.profiles.intern(item.pool_profile());
-        let allocatable = self.amounts.intern(ResourceAmounts::from(
-            item.status.allocatable.unwrap_or_default(),
-        ));
+        let own = item.status.allocatable.unwrap_or_default();
+        let own = self.amounts.intern(ResourceAmounts::from(own));
+        let allocatable = self.with_devices(id, own);
         let node = Node {
+            own,
             allocatable,
             profile: looks,
             pool,
@@ -282,11 +287,39 @@ impl NodePodCache {
             ready,
         };
         if let Some(old) = self.nodes.insert(id, node) {
+            self.amounts.release(old.own);
             self.amounts.release(old.allocatable);
             self.profiles.release(old.profile);
             self.profiles.release(old.pool);
             self.names.release(id);
         }
+    }
+
+    /// Interns a node's own resources with its devices. Where a device plugin has a resource, the scheduler takes no other devices for it.
+    fn with_devices(&mut self, node: u32, own: u32) -> u32 {
+        let devices = self.names.get(node).and_then(|name| self.devices.get(name));
+        let mut all = devices.cloned().unwrap_or_default();
+        for (resource, amount) in self.amounts.get(own).iter().flat_map(|own| own.iter()) {
+            if !amount.is_zero() || !all.contains_key(resource) {
+                all.insert(resource.to_owned(), amount);
+            }
+        }
+        self.amounts.intern(ResourceAmounts::from(all))
+    }
+
+    /// Replaces the devices of all nodes.
+    pub(super) fn set_devices(&mut self, devices: HashMap<String, ResourceList>) {
+        let before = std::mem::replace(&mut self.devices, devices);
+        let mut nodes = std::mem::take(&mut self.nodes);
+        for (id, node) in &mut nodes {
+            let name = self.names.get(*id).unwrap_or_default();
+            if before.get(name) != self.devices.get(name) {
+                let allocatable = self.with_devices(*id, node.own);
+                self.amounts
+                    .release(std::mem::replace(&mut node.allocatable, allocatable));
+            }
+        }
+        self.nodes = nodes;
     }
 
     pub(crate) fn remove_node(&mut self, item: &NodeItem) {
@@ -297,6 +330,7 @@ impl NodePodCache {
 
     fn drop_node(&mut self, id: u32) {
         if let Some(old) = self.nodes.remove(&id) {
+            self.amounts.release(old.own);
             self.amounts.release(old.allocatable);
             self.profiles.release(old.profile);
             self.profiles.release(old.pool);
@@ -423,98 +457,4 @@ impl From<Name<'_>> for Arc<str> {
 }
 
 #[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-
-    fn pod(uid: &str, node: Option<&str>, cpu: &str, phase: &str) -> PodItem {
-        serde_json::from_value(json!({
-            "metadata": {"uid": uid, "name": uid},
-            "spec": {"nodeName": node, "containers": [{"resources": {"requests": {"cpu": cpu}}}]},
-            "status": {"phase": phase},
-        }))
-        .unwrap()
-    }
-
-    fn node(name: &str, ready: &str) -> NodeItem {
-        serde_json::from_value(json!({
-            "metadata": {"name": name, "uid": name},
-            "status": {"allocatable": {"cpu": "4"}, "conditions": [{"type": "Ready", "status": ready}]},
-        }))
-        .unwrap()
-    }
-
-    fn groups(cache: &NodePodCache) -> Vec<(bool, u32)> {
-        cache
-            .groups()
-            .map(|group| (group.node.is_some(), group.pods))
-            .collect()
-    }
-
-    #[test]
-    fn a_pod_is_32_bytes() {
-        assert_eq!(std::mem::size_of::<(Uid, Pod)>(), 32);
-    }
-
-    #[test]
-    fn pods_with_the_same_node_and_requests_form_a_group() {
-        let mut cache = NodePodCache::default();
-        for (index, (node, cpu, phase)) in [
-            (Some("n1"), "1", "Running"),
-            (Some("n1"), "1", "Pending"),
-            (Some("n1"), "1", "Succeeded"),
-            (Some("n2"), "1", "Running"),
-            (None, "1", "Pending"),
-            (None, "1000m", "Pending"),
-        ]
-        .into_iter()
-        .enumerate()
-        {
-            cache.put_pod(&pod(&format!("p{index}"), node, cpu, phase));
-        }
-        assert_eq!(groups(&cache), [(true, 2), (true, 1), (false, 2)]);
-        assert_eq!(cache.distinct(), (2, 1));
-    }
-
-    #[test]
-    fn a_relist_removes_missing_entries_and_their_interned_values() {
-        let mut cache = NodePodCache::default();
-        cache.restart_pods();
-        cache.restart_nodes();
-        assert!(!cache.is_complete());
-        for name in ["a", "b"] {
-            cache.put_pod(&pod(name, Some("n1"), "1", "Running"));
-            cache.put_node(node(name, "True"));
-        }
-        cache.pods_listed();
-        cache.nodes_listed();
-        assert!(cache.is_complete());
-        // A list is interrupted and restarts.
-        cache.restart_pods();
-        cache.put_pod(&pod("a", Some("n1"), "1", "Running"));
-        cache.restart_pods();
-        cache.put_pod(&pod("c", None, "2", "Pending"));
-        cache.pods_listed();
-        cache.restart_nodes();
-        cache.put_node(node("b", "False"));
-        cache.nodes_listed();
-        assert_eq!((cache.pod_count(), cache.node_count()), (1, 1));
-        assert!(cache.nodes().all(|node| !node.ready));
-        cache.remove_pod(&pod("c", None, "2", "Pending"));
-        cache.remove_node(&node("b", "False"));
-        cache.remove_node(&node("never there", "False"));
-        assert_eq!(cache.distinct(), (0, 0));
-    }
-
-    #[test]
-    fn a_pod_that_moves_and_finishes_is_counted_once() {
-        let mut cache = NodePodCache::default();
-        cache.put_pod(&pod("a", None, "1", "Pending"));
-        cache.put_pod(&pod("a", Some("n1"), "1", "Running"));
-        assert_eq!(groups(&cache), [(true, 1)]);
-        cache.put_pod(&pod("a", Some("n1"), "1", "Failed"));
-        assert_eq!(groups(&cache), []);
-        assert_eq!(cache.pod_count(), 1);
-    }
-}
+mod tests;
