@@ -76,7 +76,7 @@ long=(hosted::crash::every_step_of_every_operation hosted::crash::every_step_of_
     failover::spread::the_spread_is_restored_after_random_faults e2e::simulation::property::
     e2e::delivery::drift_generated:: e2e::conformance::variants_of e2e::conformance::random_requests e2e::trust::random_policies::
     e2e::capacity::accuracy::the_estimate_matches_kube_scheduler e2e::ui::scenarios::a_large_fleet e2e::ui::scenarios::in_every_state e2e::linearizable::operations_through_all
-    e2e::manual::commands::the_concept_pages ::cost:: e2e::trust::load:: hosted::load::a_hanging_cloud ::other_stores::)
+    e2e::manual::commands::the_concept_pages ::cost:: ::jobs::five_thousand e2e::trust::load:: hosted::load::a_hanging_cloud ::other_stores::)
 
 # The stage "variants" runs these. Each takes about a minute, and the stage "test" has a shorter test of the same feature.
 variants=(e2e::manual::commands::the_guides_run e2e::conformance::scenarios_match e2e::operations::charts::the_charts_install

@@ -3,8 +3,10 @@
 mod aggregation;
 mod conventions;
 mod health;
+mod jobs;
 mod karmada_scripts;
 mod member_vectors;
+mod members_fields;
 mod sandbox;
 mod template_vectors;
 

@@ -253,6 +253,10 @@ async fn cluster_profiles_and_placement_decisions_are_served() {
                 );
                 let access = &profile["status"]["accessProviders"][0]["cluster"];
                 assert!(access["server"].is_string(), "{profile}");
+                let proxied = &profile["status"]["accessProviders"][1];
+                assert_eq!(proxied["name"], "evenkeel-proxy");
+                let server = proxied["cluster"]["server"].as_str().unwrap();
+                assert!(server.ends_with("/clusters/gamma/proxy"), "{server}");
                 Ok(())
             } else {
                 Err(profile.to_string())

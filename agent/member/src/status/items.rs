@@ -241,7 +241,7 @@ mod tests {
         let pod = |owner: serde_json::Value, hash: Option<&str>| -> WorkloadId {
             let item: PodItem = serde_json::from_value(json!({
                 "metadata": {"uid": "u", "name": "p", "namespace": "n", "ownerReferences": owner,
-                    "labels": {"app": "web", "pod-template-hash": hash}},
+                    "labels": {"app": "web", "pod-template-hash": hash.unwrap_or_default()}},
             }))
             .unwrap();
             item.subject()
@@ -274,6 +274,24 @@ mod tests {
                 "{owner}"
             );
         }
+    }
+
+    #[test]
+    fn the_pod_of_a_job_set_belongs_to_that_and_not_to_its_job() {
+        let pod: PodItem = serde_json::from_value(json!({"metadata": {
+            "namespace": "n", "labels": {"jobset.sigs.k8s.io/jobset-name": "train"},
+            "ownerReferences": [{"kind": "Job", "name": "train-workers-0", "controller": true}],
+        }}))
+        .unwrap();
+        let job_set = json!({"apiVersion": "jobset.x-k8s.io/v1alpha2", "kind": "JobSet", "metadata": {"namespace": "n", "name": "train"}});
+        let work = serde_json::from_value(
+            json!({"metadata": {}, "spec": {"workload": {"manifests": [job_set]}}}),
+        )
+        .unwrap();
+        assert_eq!(
+            crate::status::pod_locations::subject_of(&work),
+            Some(pod.subject())
+        );
     }
 
     #[test]

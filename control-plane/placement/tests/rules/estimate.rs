@@ -11,7 +11,7 @@ use evenkeel_placement::{
     },
     fleet::ClusterView,
     reservations::OtherWorkloads,
-    topology::Topology,
+    topology::{Cell, Topology},
 };
 use evenkeel_shared::{binding::ResourceBindingSpec, topology::ClusterTopologySpec};
 use serde_json::{Value, from_value, json};
@@ -214,5 +214,57 @@ fn components_fit_only_if_each_pod_finds_a_node() {
         let found = Estimator::new(&spec, &Bounds::default(), None)
             .holds_components(&cluster(true, &json!([])), true);
         assert_eq!(found, expected, "{components}");
+    }
+}
+
+#[test]
+fn a_replica_of_several_pods_needs_room_for_all() {
+    let group = json!({"resourceRequest": {"example.com/gpu": "1"}, "podsPerReplica": 3});
+    let others = OtherWorkloads::default();
+    assert_eq!(
+        estimate(&cluster(true, &json!([])), "n", &group, &others),
+        1
+    );
+}
+
+#[test]
+fn an_empty_pool_has_an_extended_resource_only_for_pods_that_are_meant_for_it() {
+    let taint = json!({"key": "example.com/tpu", "effect": "NoSchedule"});
+    let tolerating = json!({"tolerations": [{"key": "example.com/tpu", "operator": "Exists"}]});
+    let zone = json!({"nodeSelector": {"topology.kubernetes.io/zone": "a"}});
+    for (taints, claim, expected) in [
+        (json!([]), json!({}), 0),
+        (json!([]), zone, 0),
+        (json!([]), tolerating.clone(), 0),
+        (json!([]), json!({"nodeSelector": {"pool": "other"}}), 0),
+        (json!([]), json!({"nodeSelector": {"pool": "tpu"}}), 110),
+        (json!([taint]), json!({"nodeSelector": {"pool": "tpu"}}), 0),
+        (json!([taint]), tolerating, 110),
+    ] {
+        let mut view = cluster(true, &json!([]));
+        let pool = Cell {
+            labels: from_value(json!({"pool": "tpu", "topology.kubernetes.io/zone": "a"})).unwrap(),
+            taints: from_value(taints).unwrap(),
+            potential: 110,
+            ..Cell::default()
+        };
+        Arc::make_mut(view.topology.as_mut().unwrap())
+            .cells
+            .push(pool);
+        let pod = json!({"resourceRequest": {"example.com/tpu": "1"}, "nodeClaim": claim});
+        let spec = json!({"replicaRequirements": pod, "components": [{"replicas": 2, "replicaRequirements": pod}]});
+        let spec = from_value(spec).unwrap();
+        let bounds = Bounds::default();
+        let mut estimator = Estimator::new(&spec, &bounds, None);
+        assert_eq!(
+            estimator.additional(&view, (0, 0), true),
+            expected,
+            "{claim}"
+        );
+        assert_eq!(
+            estimator.holds_components(&view, true),
+            expected > 0,
+            "{claim}"
+        );
     }
 }

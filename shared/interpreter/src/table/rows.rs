@@ -86,11 +86,13 @@ pub(super) static ROWS: &[Row] = &[
             failed: &[Condition("Failed"), Word("/terminalState", &["Failed"])],
             succeeded: &[
                 Condition("Completed"),
-                Word("/terminalState", &["Completed"]),
+                Condition("Complete"),
+                Word("/terminalState", &["Completed", "Complete"]),
             ],
             running: &[
                 Count("/replicatedJobsStatus/*/ready"),
                 Count("/replicatedJobsStatus/*/succeeded"),
+                Count("/replicatedJobsStatus/*/complete"),
             ],
             ..ENDING
         }),

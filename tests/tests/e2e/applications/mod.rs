@@ -6,6 +6,7 @@ mod charts;
 mod custom_resources;
 mod gitops;
 mod import;
+mod jobs;
 mod karmada;
 mod scripts;
 

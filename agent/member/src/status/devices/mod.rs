@@ -272,3 +272,33 @@ impl DeviceCounter {
         *self.capacity.device_classes.lock() = names;
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn an_allocated_device_is_left_only_for_the_resource_that_its_pod_requests() {
+        let specs = Parts::from([("gpu".to_owned(), json!({}))]);
+        let devices = json!([{"name": "a"}, {"name": "b"}, {"name": "c"}, {"name": "d", "taints": [{"effect": "NoSchedule"}]}]);
+        let slice = json!({"spec": {"driver": "x.io", "nodeName": "n", "pool": {"name": "p"}, "devices": devices}});
+        let slices = Parts::from([(
+            String::new(),
+            devices_of(&slice, &Selectors::new(specs.iter())),
+        )]);
+        let claims = [("a", "true"), ("b", "false")].map(|(device, is_extended)| {
+            let claim = json!({
+                "metadata": {"annotations": {EXTENDED_CLAIM_ANNOTATION: is_extended}},
+                "status": {"allocation": {"devices": {"results": [{"driver": "x.io", "pool": "p", "device": device}]}}},
+            });
+            (device.to_owned(), allocation_of(&claim))
+        });
+        let classes = BTreeMap::from([("gpu".to_owned(), "x.io/gpu".to_owned())]);
+        assert_eq!(
+            json!(count(&classes, &slices, &claims.into())),
+            json!({"n": {"x.io/gpu": "2", "deviceclass.resource.kubernetes.io/gpu": "1"}})
+        );
+    }
+}

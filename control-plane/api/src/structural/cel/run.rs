@@ -262,6 +262,18 @@ mod tests {
     }
 
     #[test]
+    fn a_reserved_word_names_a_field_with_and_without_its_escape() {
+        let properties = json!({"namespace": {"type": "string"}});
+        for rule in ["self.namespace == 'a'", "self.__namespace__ == 'a'"] {
+            let schema = spec(&properties, &json!([{"rule": rule}]));
+            for (value, errors) in [("a", 0), ("b", 1)] {
+                let found = error_messages(&schema, &json!({"spec": {"namespace": value}}), None);
+                assert_eq!(found.len(), errors, "{rule}: {found:?}");
+            }
+        }
+    }
+
+    #[test]
     fn violations_have_kube_apiserver_messages() {
         let schema = spec(
             &json!({
