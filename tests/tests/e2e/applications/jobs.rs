@@ -29,9 +29,11 @@ fn training(workers: u32, resources: &str) -> String {
     ))
 }
 
+/// Returns what a command prints. It fails while the workload is not healthy.
 async fn command(fleet: &Fleet, arguments: &str) -> String {
     let arguments = format!("{arguments} -n {}", fleet.members[0].namespace);
-    remote(&fleet.control_plane, &arguments).await.unwrap()
+    let (Ok(text) | Err(text)) = remote(&fleet.control_plane, &arguments).await;
+    text
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -97,7 +99,7 @@ async fn a_custom_job_is_placed_whole_and_runs_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_job_whose_end_nobody_has_seen_starts_nowhere_else() {
+async fn a_job_that_vanished_unobserved_starts_nowhere_else() {
     let mut fleet = Fleet::start(2).await;
     fleet.install_crd(&crd(STATUS)).await;
     fleet.apply_policy(WIDGETS, "m1", PACKED, "").await;
@@ -146,9 +148,10 @@ async fn a_list_keeps_the_members_fields_through_an_edit() {
     let groups = json!([{"name": "b"}, {"name": "a", "image": "two", "replicas": 5}]);
     member.wait_for_value(WIDGET, "/spec/groups", groups).await;
     set("kubectl-edit", "debug").await;
-    member
-        .wait_for_value(WIDGET, "/spec/groups/0", json!({"name": "b"}))
+    hub.apply(&widget("groups: [{name: b, image: three}]"))
         .await;
+    let groups = json!([{"name": "b", "image": "three"}]);
+    member.wait_for_value(WIDGET, "/spec/groups", groups).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
