@@ -56,7 +56,7 @@ pub use server::{
     Limits, NonResourceHandler, PriorityClassifier, PriorityLevel, ReadinessCheck, RoleFn, Server,
     ServerBuilder, VersionInfo,
 };
-pub use structural::cel::standalone::Expression;
+pub use structural::cel::{standalone::Expression, types::RESERVED as CEL_RESERVED_WORDS};
 
 /// The approximate size in bytes of the chunks of list and watch responses. A chunk fits in one HTTP/2 frame and one TLS record,
 /// and is too small for allocators to request it directly from the operating system.

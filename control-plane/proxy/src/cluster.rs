@@ -30,10 +30,8 @@ pub(super) async fn forward(
         mut request,
         ..
     } = call;
-    let (cluster, prefix) = (
-        &attributes.name,
-        evenkeel_shared::names::cluster_proxy_path(&attributes.name),
-    );
+    let cluster = &attributes.name;
+    let prefix = evenkeel_shared::names::cluster_proxy_path(cluster);
     let rest = request
         .uri()
         .path_and_query()

@@ -12,7 +12,7 @@ use serde_json::Value;
 use crate::{
     Interpreter,
     builtin::{self, retention},
-    drift::is_person,
+    drift::{fields::has_all, is_person},
     jobs,
 };
 
@@ -89,23 +89,6 @@ impl Written {
                 self.add(item, "", path, true);
             }
         }
-    }
-}
-
-/// Returns whether a live value has all that a manifest says.
-fn has_all(manifest: &Value, live: &Value) -> bool {
-    match (manifest, live) {
-        (Value::Object(fields), _) => fields
-            .iter()
-            .all(|(name, field)| has_all(field, &live[name])),
-        (Value::Array(items), Value::Array(others)) => {
-            items.len() == others.len()
-                && items
-                    .iter()
-                    .zip(others)
-                    .all(|(item, other)| has_all(item, other))
-        }
-        _ => manifest == live,
     }
 }
 

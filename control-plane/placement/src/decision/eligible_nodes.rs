@@ -146,7 +146,7 @@ impl<'a> NodeFilter<'a> {
 
     /// Returns how many pods fit on the nodes that an autoscaler would add to a pool.
     ///
-    /// Nobody knows whether those nodes have a GPU or another extended resource. Pods that are meant for the pool show it.
+    /// The pool does not say whether those nodes have a GPU or another extended resource. Pods that are meant for the pool show it.
     fn potential_of(&self, pool: &Cell) -> i64 {
         let requests = self
             .requirements

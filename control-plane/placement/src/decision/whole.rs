@@ -83,7 +83,7 @@ pub(super) fn choose(
     chosen.retain(|candidate| is_current(&candidate.cluster.name));
     if chosen.is_empty() {
         let mut estimator = Estimator::new(binding, round.bounds, request.others);
-        // Filling one cluster after the other leaves room for large jobs. Nodes that exist go before those that an autoscaler may add.
+        // Filling one cluster after the other keeps capacity free for large jobs. Nodes that exist go before those that an autoscaler may add.
         let best = [false, true].into_iter().find_map(|counts_potential| {
             open.iter()
                 .find(|candidate| estimator.holds_all(candidate.cluster, counts_potential))

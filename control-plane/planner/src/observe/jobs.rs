@@ -138,7 +138,7 @@ pub(crate) fn record(binding: &mut TrackedBinding, facts: Facts<'_>) {
     }
     let outcomes = &mut binding.memory.finished_in;
     let is_custom = builtin::kind(facts.object).is_none();
-    // Kubernetes lets nobody change the status of its own finished Job, so that template is the record.
+    // Kubernetes refuses to change the status of its own finished Job, so that template is the record.
     if !is_custom && facts.has_finished() {
         outcomes.clear();
         return;

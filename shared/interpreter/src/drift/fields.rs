@@ -21,6 +21,23 @@ pub struct FieldChange {
     pub lines: Vec<String>,
 }
 
+/// Returns whether a live object has every field of a manifest, with its value.
+pub fn has_all(manifest: &Value, live: &Value) -> bool {
+    match (manifest, live) {
+        (Value::Object(fields), _) => fields
+            .iter()
+            .all(|(name, field)| has_all(field, &live[name])),
+        (Value::Array(items), Value::Array(others)) => {
+            items.len() == others.len()
+                && items
+                    .iter()
+                    .zip(others)
+                    .all(|(item, other)| has_all(item, other))
+        }
+        _ => manifest.is_null() || manifest == live,
+    }
+}
+
 /// Returns the fields in which two objects differ. Those of a Secret have [`HIDDEN`] for their values.
 pub fn compare(before: &Value, after: &Value) -> Vec<FieldChange> {
     let mut changes = Vec::new();

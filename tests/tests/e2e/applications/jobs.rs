@@ -225,7 +225,7 @@ async fn five_thousand_finished_jobs_cost_nothing_at_rest() {
     let mut job: Value =
         serde_saphyr::from_str(&training(1, "").replace("$NS", namespace)).unwrap();
     let succeeded = json!({"status": {"phase": "Succeeded"}});
-    // The member has room for only so many at once.
+    // Only so many fit into the member at once.
     for batch in (0..JOBS).step_by(50) {
         for number in batch..batch + 50 {
             job["metadata"]["name"] = format!("job-{number}").into();

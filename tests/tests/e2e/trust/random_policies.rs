@@ -250,7 +250,7 @@ async fn a_namespace_admin_changes_nothing_outside_the_namespace_and_its_cluster
                 response.text()
             );
             accepted += usize::from(response.code == 201);
-            tokio::time::sleep(Duration::from_millis(15)).await;
+            tokio::time::sleep(Duration::from_millis(60)).await;
         }
         assert!(
             accepted > ROUNDS / 3,

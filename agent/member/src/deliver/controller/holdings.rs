@@ -9,6 +9,7 @@ use std::{
     time::Duration,
 };
 
+use evenkeel_interpreter::drift::fields::has_all;
 use evenkeel_shared::{
     holdings::{CONFIG_MAP, Holdings, KEY, Leftover},
     names::execution_namespace,
@@ -25,7 +26,6 @@ use crate::{
         member::rest::{self, RestMapping, with_effective_namespace},
         object::{
             last_apply::LastApply,
-            lost_field::has_all,
             manifest::{ObjectKey, with_tracking_metadata},
             ownership::{is_delivered, owning_work},
             tombstone,

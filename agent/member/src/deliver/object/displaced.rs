@@ -4,6 +4,7 @@
 //! entry under two keys. Kubernetes' schemas mark few unions, so the member decides: dry runs find the additions without which it
 //! accepts the manifest, and all others stay. The keys of lists come from managedFields, which the member derives from its schemas.
 
+use evenkeel_interpreter::drift::fields::has_all;
 use evenkeel_shared::well_known::AGENT_MANAGER;
 use serde_json::{Map, Value};
 
@@ -99,7 +100,7 @@ fn is_renamed(added: &Value, step: &str, sent: &Value, live: &Value) -> bool {
         let has = |entry: &Value, is_key: bool| {
             own.iter()
                 .filter(|(name, _)| keys.contains_key(*name) == is_key)
-                .all(|(name, field)| lost_field::has_all(field, &entry[name]))
+                .all(|(name, field)| has_all(field, &entry[name]))
         };
         has(added, false) && !live.iter().any(|entry| has(entry, true))
     })

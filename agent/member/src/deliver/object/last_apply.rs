@@ -1,6 +1,6 @@
 //! The record of the last apply, in an annotation of the member object. With it a restart applies only what differs.
 
-use evenkeel_interpreter::{Written, builtin::batch_job};
+use evenkeel_interpreter::{Written, builtin::batch_job, drift::fields::has_all};
 use evenkeel_shared::{
     delivery::APPLIED_ANNOTATION,
     moves::SCALED_ANNOTATION,
@@ -11,12 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
-use super::{
-    interpreter::Rules,
-    lost_field::{LostField, has_all},
-    managed_fields,
-    versions::work_version,
-};
+use super::{interpreter::Rules, lost_field::LostField, managed_fields, versions::work_version};
 
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]

@@ -2,6 +2,7 @@
 //!
 //! Such a write takes the field from the agent in managedFields. A mutating webhook does not, so its changes are no drift.
 
+use evenkeel_interpreter::drift::fields::has_all;
 use serde_json::Value;
 
 use super::managed_fields::{child, entries, is_agents_apply, is_system};
@@ -163,23 +164,6 @@ fn search(manifest: &Value, live: &Value, owned: Option<&Value>) -> Vec<LostFiel
         found.push(LostField::default());
     }
     found
-}
-
-/// Returns whether a live object has every field of a manifest, with its value.
-pub(crate) fn has_all(manifest: &Value, live: &Value) -> bool {
-    match (manifest, live) {
-        (Value::Object(fields), _) => fields
-            .iter()
-            .all(|(name, field)| has_all(field, &live[name])),
-        (Value::Array(items), Value::Array(others)) => {
-            items.len() == others.len()
-                && items
-                    .iter()
-                    .zip(others)
-                    .all(|(item, other)| has_all(item, other))
-        }
-        _ => manifest.is_null() || manifest == live,
-    }
 }
 
 #[cfg(test)]

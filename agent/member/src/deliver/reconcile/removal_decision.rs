@@ -1,6 +1,7 @@
 //! Decides what becomes of an object that is to be removed. [`decide`] is the only function that allows the deletion of a Work's
 //! object, [`is_replaceable`] that of an orphaned one, and [`is_irreparable`] that of an edited one. While the cluster is paused, none is asked.
 
+use evenkeel_interpreter::drift::fields::has_all;
 use evenkeel_shared::{
     delivery::{Authorship, ORPHANED_ANNOTATION},
     moves::{DELETION_ANNOTATION, Deletion, FOREGROUND_ANNOTATION, SERVING_ELSEWHERE_ANNOTATION},
@@ -17,7 +18,7 @@ use crate::{
         member::finalizers,
         object::{
             last_apply::LastApply,
-            lost_field::{LostField, has_all},
+            lost_field::LostField,
             manifest::with_tracking_metadata,
             ownership::{ANY_TEMPLATE, belongs_to, is_managed, other_cluster},
             tombstone,

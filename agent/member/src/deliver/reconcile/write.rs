@@ -3,6 +3,7 @@
 use evenkeel_interpreter::{
     Interpreter,
     builtin::{self, batch_job, retention},
+    drift::fields::has_all,
 };
 use evenkeel_shared::{
     moves,
@@ -23,7 +24,7 @@ use crate::{
             conflict::{Conflict, conflict},
             displaced, duplicate_keys, emptied,
             last_apply::{self, LastApply},
-            lost_field::{self, LostField, has_all},
+            lost_field::{self, LostField},
             managed_fields,
             manifest::ObjectKey,
             ownership::Ownership,

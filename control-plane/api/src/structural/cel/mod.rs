@@ -27,5 +27,5 @@ pub(crate) mod run;
 pub(crate) mod session;
 pub(crate) mod standalone;
 mod text;
-mod types;
+pub(crate) mod types;
 mod value;

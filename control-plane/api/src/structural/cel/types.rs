@@ -139,7 +139,8 @@ impl fmt::Display for Type<'_> {
     }
 }
 
-const RESERVED: [&str; 22] = [
+/// CEL's reserved words.
+pub const RESERVED: [&str; 21] = [
     "true",
     "false",
     "null",
@@ -161,7 +162,6 @@ const RESERVED: [&str; 22] = [
     "var",
     "void",
     "while",
-    "__proto__",
 ];
 
 /// Returns whether CEL can select a property by a name. A reserved word may also be written as it is.

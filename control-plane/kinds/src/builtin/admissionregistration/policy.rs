@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use evenkeel_api::CEL_RESERVED_WORDS;
 use evenkeel_shared::validate::names;
 use serde_json::Value;
 
@@ -10,31 +11,6 @@ use crate::{
     field_errors::{FieldErrors, FieldPath, each},
     json::{as_str, list, text},
 };
-
-/// CEL's reserved words, which cannot be variable names.
-const RESERVED: [&str; 21] = [
-    "true",
-    "false",
-    "null",
-    "in",
-    "as",
-    "break",
-    "const",
-    "continue",
-    "else",
-    "for",
-    "function",
-    "if",
-    "import",
-    "let",
-    "loop",
-    "package",
-    "namespace",
-    "return",
-    "var",
-    "void",
-    "while",
-];
 
 /// Validates the fields that mutating and validating policies share.
 pub(super) fn common(spec: &Value, is_mutating: bool, at: FieldPath<'_>, errors: &mut FieldErrors) {
@@ -58,7 +34,7 @@ pub(super) fn common(spec: &Value, is_mutating: bool, at: FieldPath<'_>, errors:
             && name
                 .bytes()
                 .all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
-            && !RESERVED.contains(&name);
+            && !CEL_RESERVED_WORDS.contains(&name);
         if name.trim().is_empty() {
             errors.required(field_path, "name is not specified");
         } else if !is_name {
