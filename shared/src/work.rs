@@ -1,5 +1,7 @@
 //! Work (`work.karmada.io/v1alpha1`): the manifests for one member cluster, stored in its execution namespace.
 
+use std::collections::BTreeMap;
+
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use serde_json::Value;
 
@@ -96,6 +98,8 @@ wire! {
         pub template_generation: Option<i64>,
         /// The digest of the staged revision that was last applied to it.
         pub revision_digest: String,
+        /// The pods that a custom resource asks for, by pod set. An autoscaler in the member may have raised them.
+        pub pods: BTreeMap<String, i32>,
     }
 
     /// Identifies a manifest of a Work.

@@ -24,6 +24,7 @@ const ITEM_KEYS: [&str; 3] = ["name", "groupName", "mountPath"];
 const SHARED_LISTS: [&str; 2] = ["tolerations", "schedulingGates"];
 /// The one map that the CRDs of pods make atomic, and to which a queue adds.
 const NODE_SELECTOR: &str = "nodeSelector";
+const REPLICAS: &str = "replicas";
 
 /// The fields that a manifest sets within its lists, and the values of its counts and suspensions, each as a checksum.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -78,6 +79,9 @@ impl Written {
             let path = step(path, name);
             if is_atomic {
                 self.0.insert(path);
+                if name == REPLICAS {
+                    self.0.insert(step(path, &below.to_string()));
+                }
             }
             self.add(below, name, path, is_atomic);
         }
@@ -143,6 +147,11 @@ struct Completion<'a> {
 }
 
 impl Completion<'_> {
+    /// Returns whether a count within a list is left to the member's autoscaler. One that the template has changed is applied once.
+    fn leaves_count(&self, count: &Value, path: u32) -> bool {
+        self.retains_replicas || self.written.0.contains(&step(path, &count.to_string()))
+    }
+
     /// Looks for the values that a field manager owns as a whole.
     fn search(
         &self,
@@ -188,7 +197,7 @@ impl Completion<'_> {
                 for (name, other) in live.as_object().into_iter().flatten() {
                     let path = step(path, name);
                     match fields.get_mut(name) {
-                        Some(own) if self.retains_replicas && name == "replicas" => {
+                        Some(own) if name == REPLICAS && self.leaves_count(own, path) => {
                             own.clone_from(other);
                         }
                         Some(own) => self.complete(own, other, name, path),

@@ -1,6 +1,6 @@
 //! The pods that an object asks for, whether or not its replicas can be divided.
 
-use std::borrow::Cow;
+use std::{borrow::Cow, collections::BTreeMap};
 
 use evenkeel_shared::binding::{Component, ReplicaRequirements};
 use serde_json::{Value, json};
@@ -153,6 +153,23 @@ impl Interpreter {
             }
         }
         Ok(sets)
+    }
+
+    /// Returns the count of each pod set for which a custom resource has a pod template.
+    pub fn custom_pod_counts(&self, object: &Value) -> BTreeMap<String, i32> {
+        let mut counts = BTreeMap::new();
+        if builtin::kind(object).is_some() {
+            return counts;
+        }
+        for set in self.pod_sets_without_devices(object).unwrap_or_default() {
+            if let PodCount::Fixed(pods) = set.count
+                && set.template.is_some()
+            {
+                let count: &mut i32 = counts.entry(set.name).or_default();
+                *count = count.saturating_add(pods);
+            }
+        }
+        counts
     }
 
     fn pod_sets_without_devices<'a>(

@@ -35,6 +35,20 @@ fn an_atomic_list_keeps_what_no_manifest_has_said() {
             "{name: a, replicas: 5}",
         ),
         (
+            "a count",
+            "{name: a, replicas: 1}",
+            "{name: a, replicas: 5}",
+            "{name: a, replicas: 1}",
+            "{name: a, replicas: 5}",
+        ),
+        (
+            "a new count",
+            "{name: a, replicas: 1}",
+            "{name: a, replicas: 5}",
+            "{name: a, replicas: 2}",
+            "{name: a, replicas: 2}",
+        ),
+        (
             "an edit",
             "{name: a, image: x}",
             "{name: a, image: x, replicas: 5}",

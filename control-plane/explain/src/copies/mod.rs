@@ -83,11 +83,7 @@ pub fn clusters(snapshot: &Snapshot<'_>) -> Vec<ClusterReport> {
     let names: BTreeSet<_> = with_works.chain(targets.iter().copied()).collect();
     let report = |name: &str| {
         let mut report = snapshot.works.get(name).map_or_else(
-            || ClusterReport {
-                health: "Pending".to_owned(),
-                message: "It has not been sent to the cluster.".to_owned(),
-                ..ClusterReport::default()
-            },
+            || without_work(snapshot),
             |work| of_work(snapshot, name, work),
         );
         name.clone_into(&mut report.name);
@@ -115,6 +111,19 @@ pub fn clusters(snapshot: &Snapshot<'_>) -> Vec<ClusterReport> {
         report
     };
     names.into_iter().map(report).collect()
+}
+
+fn without_work(snapshot: &Snapshot<'_>) -> ClusterReport {
+    let (health, message) = if snapshot.has_finished() {
+        ("Skipped", "It has ended, and does not run again.")
+    } else {
+        ("Pending", "It has not been sent to the cluster.")
+    };
+    ClusterReport {
+        health: health.to_owned(),
+        message: message.to_owned(),
+        ..ClusterReport::default()
+    }
 }
 
 fn of_work(snapshot: &Snapshot<'_>, cluster: &str, work: &TrackedWork) -> ClusterReport {

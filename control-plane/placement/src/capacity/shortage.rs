@@ -183,8 +183,12 @@ impl Estimator<'_> {
                 replica_requirements: component.replica_requirements.clone(),
                 ..ResourceBindingSpec::default()
             };
-            let mut estimator = Estimator::new(&alone, self.bounds, self.others);
-            if !estimator.holds_all(cluster, true) {
+            // Reservations are the cause only if the set would fit without them.
+            for others in [None, self.others] {
+                let mut estimator = Estimator::new(&alone, self.bounds, others);
+                if estimator.holds_all(cluster, true) {
+                    continue;
+                }
                 let mut shortage = estimator.shortage(cluster, 0);
                 let Component { name, replicas, .. } = component;
                 let pods = if *replicas == 1 { "pod" } else { "pods" };

@@ -98,7 +98,8 @@ pub(super) fn choose(
                 candidate.available = 0;
             }
         }
-        term_explanation.record_selection(&open, &chosen);
+        // No `spreadConstraints` leave any of them out.
+        term_explanation.record_selection(&open, &open);
     }
     chosen
         .iter()

@@ -218,7 +218,29 @@ fn components_fit_only_if_each_pod_finds_a_node() {
 }
 
 #[test]
-fn a_replica_of_several_pods_needs_room_for_all() {
+fn reservations_are_blamed_only_if_a_pod_set_would_fit_without_them() {
+    let pod = json!({"resourceRequest": {"cpu": "1"}});
+    let requirements = from_value(pod.clone()).unwrap();
+    let requests = ReplicaRequests::new(Some(&requirements));
+    let mut others = OtherWorkloads::default();
+    let taken = Arc::make_mut(&mut others.taken).entry("a".into());
+    taken.or_default().add_in("other", &requests, 32);
+    for (pods, is_blamed) in [(30, true), (50, false)] {
+        let components = json!([{"name": "workers", "replicas": pods, "replicaRequirements": pod}]);
+        let spec = from_value(json!({"components": components})).unwrap();
+        let shortage = Estimator::new(&spec, &Bounds::default(), Some(&others))
+            .shortage(&cluster(true, &json!([])), 0);
+        assert_eq!(
+            shortage.cause.contains("reserved for other"),
+            is_blamed,
+            "{}",
+            shortage.cause
+        );
+    }
+}
+
+#[test]
+fn a_replica_of_several_pods_needs_capacity_for_all() {
     let group = json!({"resourceRequest": {"example.com/gpu": "1"}, "podsPerReplica": 3});
     let others = OtherWorkloads::default();
     assert_eq!(

@@ -5,7 +5,7 @@
 //!    Neither that cluster nor a replacement runs that part again.
 //! 3. The completions of an existing Work never change: Kubernetes rejects that. A cluster that leaves the placement hands
 //!    its unfinished share to the clusters that join. If none joins, it keeps its Work, unless it is preempted.
-//! 4. If a part finishes while it moves, its replacement is withdrawn.
+//! 4. If a part finishes while it moves, its replacement is withdrawn. Until then, a replacement that fails decides nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,7 +26,12 @@ use evenkeel_shared::{
 };
 use serde_json::{Value, json};
 
-use super::{Facts, memory::is_preempted_in, reports::reported_status, tasks::has_joined};
+use super::{
+    Facts,
+    memory::is_preempted_in,
+    reports::reported_status,
+    tasks::{has_joined, is_direct},
+};
 use crate::{
     input::Snapshot,
     memory::{ByCluster, TrackedBinding, TrackedWork, binding::JobOutcome},
@@ -131,11 +136,62 @@ pub(crate) fn time_to_live(facts: Facts<'_>) -> Option<i64> {
     Some(expiry.as_second() - facts.now.as_second())
 }
 
+/// Returns the cluster of the first run that a failed replacement was to take over, if that run goes on or has succeeded.
+fn better_run<'a>(
+    facts: Facts<'_>,
+    spec: &'a ResourceBindingSpec,
+    cluster: &str,
+) -> Option<&'a str> {
+    let phase = |name: &str| {
+        facts
+            .snapshot
+            .works
+            .get(name)
+            .and_then(|work| work::job_phase(work))
+    };
+    if phase(cluster) != Some(JobPhase::Failed) {
+        return None;
+    }
+    let tasks = spec.graceful_eviction_tasks.iter();
+    tasks
+        .filter(|task| has_joined(task, cluster) && !is_direct(task))
+        .map(|task| task.from_cluster.as_str())
+        .find(|first| match phase(first) {
+            Some(JobPhase::Running) => facts.observed.is_ready(first),
+            other => other == Some(JobPhase::Succeeded),
+        })
+}
+
+/// Replaces the report of each failed replacement with that of its better first run, which is among `all` reports.
+pub(crate) fn prefer_first_runs(
+    items: &mut Vec<AggregatedStatusItem>,
+    all: &[AggregatedStatusItem],
+    facts: Facts<'_>,
+    spec: &ResourceBindingSpec,
+) {
+    let mut first_runs = BTreeSet::new();
+    items.retain(|item| {
+        let first = better_run(facts, spec, &item.cluster_name);
+        first_runs.extend(first);
+        first.is_none()
+    });
+    items.retain(|item| !first_runs.contains(item.cluster_name.as_str()));
+    let reports = all.iter();
+    items.extend(
+        reports
+            .filter(|item| first_runs.contains(item.cluster_name.as_str()))
+            .cloned(),
+    );
+}
+
 /// Records on a job's binding the clusters in which it has finished.
 pub(crate) fn record(binding: &mut TrackedBinding, facts: Facts<'_>) {
     if !facts.info.is_job {
         return;
     }
+    let decisive: Vec<_> = own_works(facts.snapshot, facts.info)
+        .filter(|(cluster, _)| better_run(facts, &binding.spec, cluster).is_none())
+        .collect();
     let outcomes = &mut binding.memory.finished_in;
     let is_custom = builtin::kind(facts.object).is_none();
     // Kubernetes refuses to change the status of its own finished Job, so that template is the record.
@@ -143,7 +199,7 @@ pub(crate) fn record(binding: &mut TrackedBinding, facts: Facts<'_>) {
         outcomes.clear();
         return;
     }
-    for (cluster, work) in own_works(facts.snapshot, facts.info) {
+    for (cluster, work) in decisive {
         let status = reported_status(work);
         let Some(mut outcome) = JobOutcome::of(work) else {
             // Some operators start an ended job again, after an edit or a retry in the member.

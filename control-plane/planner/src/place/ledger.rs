@@ -222,12 +222,18 @@ impl<'a> Ledger<'a> {
         let added_in = |TargetCluster { name, replicas, .. }: &TargetCluster| {
             let work = snapshot.works.get(name)?;
             let copy = CopyView::of(work, true);
+            let own_count = copy.own_count?;
+            if own_count == copy.assigned
+                && let Some(added) = usage::of_added_pods(snapshot, name, work, &spec.components)
+            {
+                return Some(added);
+            }
             let had = binding::share(self.facts.stored_clusters(), name);
             let has_inherited = inherited
                 .as_ref()?
                 .get(name.as_str())
                 .is_some_and(|added| copy.assigned == i64::from(had) + i64::from(*added));
-            let added = copy.own_count?
+            let added = own_count
                 - (if has_inherited {
                     had.into()
                 } else {

@@ -5,10 +5,13 @@ use evenkeel_interpreter::{
     pod_sets::{PodCount, PodSet},
 };
 use evenkeel_placement::capacity::admission;
+use evenkeel_render::work;
 use evenkeel_shared::{
+    binding::Component,
     capacity::DEVICE_CLASS_PREFIX,
     cluster::ResourceList,
     quota::{LIMITS_PREFIX, counted_resource},
+    work::Work,
 };
 use serde_json::Value;
 
@@ -50,6 +53,39 @@ pub(super) fn of_replicas(
     let pods = replica.and_then(|replica| replica.requirements?.pods_per_replica);
     let pods = replicas.saturating_mul(pods.unwrap_or(1).into());
     Some(quota::usage_of_replicas(Some(&each), pods))
+}
+
+/// Returns the usage of the pods that a custom resource asks for in a cluster beyond its manifest and the `ordered` pod sets, if any.
+pub(super) fn of_added_pods(
+    snapshot: &Snapshot<'_>,
+    cluster: &str,
+    work: &Work,
+    ordered: &[Component],
+) -> Option<ResourceList> {
+    let seen = &work::observed(work)?.pods;
+    if seen.is_empty() || !work.is_applied() || snapshot.has_finished() {
+        return None;
+    }
+    let manifest = work.spec.workload.manifests.first()?;
+    let sets = snapshot.interpreter.pod_sets(manifest).ok()?;
+    let mut usage = None;
+    for (name, sent) in snapshot.interpreter.custom_pod_counts(manifest) {
+        let component = ordered.iter().find(|component| component.name == name);
+        let granted = component.map_or(sent, |component| component.replicas.max(sent));
+        let added = seen
+            .get(&name)
+            .map_or(0, |pods| pods.saturating_sub(granted));
+        if added > 0
+            && let Some(set) = sets.iter().find(|set| set.name == name)
+        {
+            let each = of_pod(snapshot, cluster, manifest, set);
+            quota::add(
+                usage.get_or_insert_default(),
+                &quota::usage_of_replicas(Some(&each), added.into()),
+            );
+        }
+    }
+    usage
 }
 
 /// Says which limited resource a manifest leaves unknown, and how to change that.

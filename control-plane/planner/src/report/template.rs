@@ -67,6 +67,7 @@ fn aggregate(
     let has_work = |cluster: &String| items.iter().any(|item| item.cluster_name == *cluster);
     let is_purging = current.spec.graceful_eviction_tasks.iter().any(is_direct);
     if is_job {
+        jobs::prefer_first_runs(&mut staying, items, facts, &current.spec);
         jobs::complete_reports(
             &mut staying,
             current,

@@ -99,6 +99,53 @@ async fn a_custom_job_is_placed_whole_and_runs_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_replacement_that_fails_leaves_the_result_to_the_first_run() {
+    let mut fleet = Fleet::start(2).await;
+    fleet.install_crd(&crd(STATUS)).await;
+    let hub = &fleet.hub;
+    fleet.apply_policy(WIDGETS, "m1", PACKED, "").await;
+    hub.apply(&training(1, "")).await;
+    fleet.m[0].report(json!({"phase": "Running"})).await;
+    hub.wait_for_value(WIDGET, "/status/phase", "Running").await;
+    fleet.apply_policy(WIDGETS, "m2", PACKED, "").await;
+    fleet.m[1].report(json!({"phase": "Failed"})).await;
+    hub.wait_for_text(&binding(BINDING), "\"jobPhase\":\"Failed\"")
+        .await;
+    hub.wait_for_value(WIDGET, "/status/phase", "Running").await;
+    fleet.m[0].report(json!({"phase": "Succeeded"})).await;
+    fleet.m[1].wait_for_deletion(WIDGET).await;
+    hub.wait_for_value(WIDGET, "/status/phase", "Succeeded")
+        .await;
+    let report = command(&fleet, "where widget/web").await;
+    assert!(report.contains("does not run again"), "{report}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_pods_that_an_autoscaler_adds_to_a_set_stay_and_count() {
+    const QUOTA: &str = "policy.karmada.io/v1alpha1/federatedresourcequotas/q";
+    const USED: &str = "/status/overallUsed/cpu";
+    let mut fleet = Fleet::start(1).await;
+    fleet.install_crd(&crd(STATUS)).await;
+    let hub = &fleet.hub;
+    hub.apply("{apiVersion: policy.karmada.io/v1alpha1, kind: FederatedResourceQuota, metadata: {name: q}, spec: {overall: {cpu: 1}}}").await;
+    fleet.apply_policy(WIDGETS, "m1", PACKED, "").await;
+    hub.apply(&training(1, "requests: {cpu: 10m}")).await;
+    fleet.m[0].wait_for_object(WIDGET).await;
+    let patch = json!([{"op": "add", "path": "/spec/groups/0/replicas", "value": 5}]);
+    fleet.m[0]
+        .run(&format!(
+            "patch widgets.$NS.test web --field-manager=autoscaler --type json -p {patch}"
+        ))
+        .await;
+    hub.wait_for_value(QUOTA, USED, "50m").await;
+    fleet.m[0]
+        .assert_stays(WIDGET, "/spec/groups/0/replicas", 5)
+        .await;
+    hub.apply(&training(2, "requests: {cpu: 10m}")).await;
+    hub.wait_for_value(QUOTA, USED, "20m").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_job_that_vanished_unobserved_starts_nowhere_else() {
     let mut fleet = Fleet::start(2).await;
     fleet.install_crd(&crd(STATUS)).await;

@@ -1,6 +1,6 @@
 //! Asks the resource interpreter about a Work's objects. The control plane sends the rules of their kind with the Work.
 
-use std::{borrow::Cow, sync::Arc};
+use std::{borrow::Cow, collections::BTreeMap, sync::Arc};
 
 use evenkeel_interpreter::{
     Interpreter, RULES_ANNOTATION, Written,
@@ -32,7 +32,7 @@ pub(crate) struct Interpretation {
 }
 
 /// Returns the version of a live object, or `None` for one that has neither images nor generations.
-fn observe(live: &Value) -> Option<Box<ObservedContent>> {
+fn observe(live: &Value, pods: BTreeMap<String, i32>) -> Option<Box<ObservedContent>> {
     let generation = live["metadata"]["annotations"][TEMPLATE_GENERATION_ANNOTATION].as_str();
     let observed = ObservedContent {
         images: Interpreter::images(live),
@@ -40,6 +40,7 @@ fn observe(live: &Value) -> Option<Box<ObservedContent>> {
             .and_then(|text| text.parse().ok())
             .filter(|number| *number > 0),
         revision_digest: String::new(),
+        pods,
     };
     if observed == ObservedContent::default() {
         return None;
@@ -67,14 +68,18 @@ impl Rules {
 
     /// Returns the status and the health of a live object.
     pub(crate) fn interpret(&self, live: &Value) -> Interpretation {
+        let interpreter = self.interpreter();
+        let pods = interpreter
+            .as_ref()
+            .map_or_default(|interpreter| interpreter.custom_pod_counts(live));
         let mut result = Interpretation {
             status: None,
             health: Health::Unknown,
             error: None,
-            observed: observe(live),
+            observed: observe(live, pods),
         };
-        let mut attempt = || {
-            let interpreter = self.interpreter()?;
+        let attempt = || {
+            let interpreter = interpreter?;
             match interpreter.reflect_status(live) {
                 Ok(status) => result.status = status,
                 Err(ReflectError::Script(error)) => return Err(error.to_string()),

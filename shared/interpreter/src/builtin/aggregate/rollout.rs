@@ -79,17 +79,26 @@ fn progressing(items: &[AggregatedStatusItem], generation: i64) -> ConditionFiel
 /// Aggregates a Deployment's `Available` and `Progressing` conditions. Changes nothing until a member reports `Available`.
 pub(crate) fn conditions(
     status: &mut Map<String, Value>,
-    metadata: &Value,
+    template: &Value,
     items: &[AggregatedStatusItem],
     now: Timestamp,
 ) {
+    // One that has lost its last cluster would go on saying that it is available.
+    if items.is_empty() && template["spec"]["replicas"] != 0 && status.contains_key("conditions") {
+        let fields = (
+            "False",
+            "MinimumReplicasUnavailable",
+            "It is placed in no cluster.".to_owned(),
+        );
+        set_condition(status, "Available", fields, now);
+    }
     if !items
         .iter()
         .any(|item| condition_status(item, "Available").is_some())
     {
         return;
     }
-    let generation = number(metadata, "generation");
+    let generation = number(&template["metadata"], "generation");
     set_condition(status, "Available", available(items), now);
     set_condition(status, "Progressing", progressing(items, generation), now);
 }
@@ -298,6 +307,20 @@ mod tests {
                 (expected, json!("two")),
                 "{name}"
             );
+        }
+    }
+
+    #[test]
+    fn a_deployment_that_has_lost_its_last_cluster_is_not_available() {
+        for (replicas, expected) in [(2, "False"), (0, "True")] {
+            let mut status = Map::new();
+            status.insert(
+                "conditions".to_owned(),
+                json!([{"type": "Available", "status": "True"}]),
+            );
+            let template = json!({"spec": {"replicas": replicas}});
+            conditions(&mut status, &template, &[], Timestamp::UNIX_EPOCH);
+            assert_eq!(status["conditions"][0]["status"], expected);
         }
     }
 }
