@@ -90,6 +90,12 @@ variants=(e2e::manual::commands::the_guides_run e2e::conformance::scenarios_matc
     e2e::compatibility::upgrade::from_an_etcd_prefix_of_0_2 e2e::compatibility::upgrade::from_an_etcd_prefix_of_0_3
     e2e::compatibility::moves::from_a_plain_directory_of_0_3 e2e::operations::joining::rejoining_never_widens e2e::rolling::
     e2e::robustness::slow_clients e2e::faults::clock_jumps e2e::ui::scenarios::a_failed_step e2e::ui::scenarios::people_sign_in
+    e2e::ui::scenarios::a_workload_is_followed e2e::ui::scenarios::an_action_does e2e::ui::scenarios::conflicts_are_resolved
+    e2e::ui::scenarios::a_resume_lists e2e::ui::scenarios::an_upgrade_is_approved e2e::upgrades::evacuation::a_canary_holds
+    e2e::traffic::moves::a_caching_client e2e::daily::forms::answers_hide_nothing e2e::autoscaling::fleet::a_federated_autoscaler_takes_over
+    e2e::delivery::authorship::a_custom_resource_outlives e2e::delivery::finalizers::deleting_a_namespace_lets
+    e2e::capacity::preemption::nothing_is_evicted_beyond e2e::capacity::requests::requests_are_counted e2e::rollouts::history::history_and_undo_work
+    e2e::replicas::a_full_etcd e2e::conformance::validation_of_common
     etcd::large_objects_after_small_ones hosted::regressions::a_failed_operation_blocks_no_other)
 
 # nextest FLAG…: runs the tests that the user has named, or else those that no other stage has.

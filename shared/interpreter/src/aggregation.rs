@@ -48,6 +48,8 @@ pub struct Aggregation {
     pub is_held: bool,
     /// Whether the latest revision has yet to pass a stage of its rollout.
     pub is_rolling_out: bool,
+    /// Whether no cluster has the object, not even one that it is leaving.
+    pub has_no_copy: bool,
     /// Why the staged rollout of the latest revision failed.
     pub rollout_failure: Option<String>,
 }
@@ -90,6 +92,11 @@ impl Interpreter {
             let mut status = aggregate::status_with_conditions(template, &items, self.now);
             if let Some((status, message)) = status.as_mut().zip(how.rollout_failure.as_ref()) {
                 aggregate::rollout::mark_failed(status, template, message, self.now);
+            }
+            if how.has_no_copy
+                && let Some(status) = &mut status
+            {
+                aggregate::rollout::mark_without_copy(status, template, self.now);
             }
             status
         } else if has_status && builtin::follows_conventions(template) {

@@ -116,6 +116,7 @@ fn aggregate(
         }
     }
     let mut how = aggregation(object, current, mode, is_held, rollout);
+    how.has_no_copy = snapshot.works.is_empty() && delivery.targets.is_empty();
     // In a move, the count that a cluster has is not its share, so only their sum says whether replicas are missing.
     if !how.is_duplicated && !progress.moving.is_empty() {
         how.worst_of = None;
@@ -159,5 +160,6 @@ fn aggregation(
         is_held: is_held || rollout.is_unfinished,
         is_rolling_out: rollout.is_unfinished,
         rollout_failure: rollout.failure.clone(),
+        ..Aggregation::default()
     }
 }

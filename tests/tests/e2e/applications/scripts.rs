@@ -296,7 +296,7 @@ async fn components_go_only_to_a_cluster_that_holds_them_all() {
     assert_contains(
         &hub.wait_for_condition(&binding("web-widget"), "Scheduled", "False")
             .await,
-        "has the capacity for all components",
+        "the pod set worker (100000 pods) does not fit",
     );
     hub.apply(&widget("workers: 1")).await;
     fleet.m[0].wait_for_value(WIDGET, "/spec/workers", 1).await;

@@ -76,7 +76,7 @@ pub fn status(
     Some(match super::kind(template)? {
         "Deployment" => {
             let mut status = summed(template, items, DEPLOYMENT);
-            rollout::conditions(&mut status, template, items, now);
+            rollout::conditions(&mut status, &template["metadata"], items, now);
             status
         }
         "ReplicaSet" => summed(template, items, REPLICA_SET),

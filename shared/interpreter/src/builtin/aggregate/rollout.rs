@@ -79,28 +79,35 @@ fn progressing(items: &[AggregatedStatusItem], generation: i64) -> ConditionFiel
 /// Aggregates a Deployment's `Available` and `Progressing` conditions. Changes nothing until a member reports `Available`.
 pub(crate) fn conditions(
     status: &mut Map<String, Value>,
-    template: &Value,
+    metadata: &Value,
     items: &[AggregatedStatusItem],
     now: Timestamp,
 ) {
-    // One that has lost its last cluster would go on saying that it is available.
-    if items.is_empty() && template["spec"]["replicas"] != 0 && status.contains_key("conditions") {
-        let fields = (
-            "False",
-            "MinimumReplicasUnavailable",
-            "It is placed in no cluster.".to_owned(),
-        );
-        set_condition(status, "Available", fields, now);
-    }
     if !items
         .iter()
         .any(|item| condition_status(item, "Available").is_some())
     {
         return;
     }
-    let generation = number(&template["metadata"], "generation");
+    let generation = number(metadata, "generation");
     set_condition(status, "Available", available(items), now);
     set_condition(status, "Progressing", progressing(items, generation), now);
+}
+
+/// Corrects a Deployment that has lost its last copy. Without any report, it would go on saying that it is available.
+pub(crate) fn mark_without_copy(status: &mut Map<String, Value>, template: &Value, now: Timestamp) {
+    if template["kind"] == "Deployment"
+        && template["spec"]["replicas"] != 0
+        && status.contains_key("conditions")
+    {
+        let message = "It runs in no cluster.".to_owned();
+        set_condition(
+            status,
+            "Available",
+            ("False", "MinimumReplicasUnavailable", message),
+            now,
+        );
+    }
 }
 
 /// Sets a Deployment condition. Its times stay if it says the same as before.
@@ -318,8 +325,8 @@ mod tests {
                 "conditions".to_owned(),
                 json!([{"type": "Available", "status": "True"}]),
             );
-            let template = json!({"spec": {"replicas": replicas}});
-            conditions(&mut status, &template, &[], Timestamp::UNIX_EPOCH);
+            let template = json!({"kind": "Deployment", "spec": {"replicas": replicas}});
+            mark_without_copy(&mut status, &template, Timestamp::UNIX_EPOCH);
             assert_eq!(status["conditions"][0]["status"], expected);
         }
     }
