@@ -250,7 +250,11 @@ async fn a_namespace_admin_changes_nothing_outside_the_namespace_and_its_cluster
                 response.text()
             );
             accepted += usize::from(response.code == 201);
-            tokio::time::sleep(Duration::from_millis(60)).await;
+            tokio::time::sleep(Duration::from_millis(15)).await;
+            // After the deletion of a policy, nothing is planned until the writes have stopped for two seconds.
+            if round % 10 == 9 {
+                tokio::time::sleep(Duration::from_secs(3)).await;
+            }
         }
         assert!(
             accepted > ROUNDS / 3,
