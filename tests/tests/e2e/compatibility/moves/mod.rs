@@ -103,8 +103,11 @@ async fn finish(fixture: &Fixture, stored: Stored) {
     let failed_over = binding("failed-over-deployment");
     if matches!(stored, (_, Form::Backup)) {
         // A restore pauses each cluster until its agent reports, which that of a dead one never does.
-        hub.wait_for_text(&failed_over, "changes to dead are paused")
-            .await;
+        hub.wait_for_text(
+            &failed_over,
+            "In dead, it waits for its member to be compared with the restored store",
+        )
+        .await;
         let dead = "/apis/cluster.karmada.io/v1alpha1/clusters/dead";
         hub.objects.delete(dead, "Background").await.unwrap();
     }
