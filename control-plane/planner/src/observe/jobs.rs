@@ -152,11 +152,15 @@ fn better_run<'a>(
     if phase(cluster) != Some(JobPhase::Failed) {
         return None;
     }
+    let recorded = |name: &str| {
+        let stored = facts.snapshot.binding.as_ref()?;
+        stored.memory.finished_in.get(name).map(JobOutcome::phase)
+    };
     let tasks = spec.graceful_eviction_tasks.iter();
     tasks
         .filter(|task| has_joined(task, cluster) && !is_direct(task))
         .map(|task| task.from_cluster.as_str())
-        .find(|first| match phase(first) {
+        .find(|first| match phase(first).or_else(|| recorded(first)) {
             Some(JobPhase::Running) => facts.observed.is_ready(first),
             other => other == Some(JobPhase::Succeeded),
         })
@@ -169,19 +173,12 @@ pub(crate) fn prefer_first_runs(
     facts: Facts<'_>,
     spec: &ResourceBindingSpec,
 ) {
-    let mut first_runs = BTreeSet::new();
-    items.retain(|item| {
-        let first = better_run(facts, spec, &item.cluster_name);
-        first_runs.extend(first);
-        first.is_none()
-    });
-    items.retain(|item| !first_runs.contains(item.cluster_name.as_str()));
-    let reports = all.iter();
-    items.extend(
-        reports
-            .filter(|item| first_runs.contains(item.cluster_name.as_str()))
-            .cloned(),
-    );
+    let better = |item: &AggregatedStatusItem| better_run(facts, spec, &item.cluster_name);
+    let first_runs: BTreeSet<_> = items.iter().filter_map(better).collect();
+    let is_first_run =
+        |item: &AggregatedStatusItem| first_runs.contains(item.cluster_name.as_str());
+    items.retain(|item| better(item).is_none() && !is_first_run(item));
+    items.extend(all.iter().filter(|item| is_first_run(item)).cloned());
 }
 
 /// Records on a job's binding the clusters in which it has finished.
@@ -208,6 +205,14 @@ pub(crate) fn record(binding: &mut TrackedBinding, facts: Facts<'_>) {
             }
             continue;
         };
+        // The Work of a withdrawn replacement may outlast the move, and must not undo the success of the first run.
+        let is_withdrawn = work.metadata.deletion_timestamp.is_some()
+            && outcomes
+                .values()
+                .any(|known| known.phase() == JobPhase::Succeeded);
+        if is_withdrawn && outcome.phase() == JobPhase::Failed {
+            continue;
+        }
         let is_alike = |known: &JobOutcome| known.condition == outcome.condition;
         if outcomes.len() >= MAX_OUTCOMES || outcomes.get(cluster).is_some_and(is_alike) {
             continue;

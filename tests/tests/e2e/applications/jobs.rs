@@ -112,7 +112,12 @@ async fn a_replacement_that_fails_leaves_the_result_to_the_first_run() {
     hub.wait_for_text(&binding(BINDING), "\"jobPhase\":\"Failed\"")
         .await;
     hub.wait_for_value(WIDGET, "/status/phase", "Running").await;
+    // So the failed Work outlasts that of the first run.
+    fleet.agents[1].kill();
     fleet.m[0].report(json!({"phase": "Succeeded"})).await;
+    fleet.m[0].wait_for_deletion(WIDGET).await;
+    hub.assert_stays(WIDGET, "/status/phase", "Succeeded").await;
+    fleet.agents[1].restart();
     fleet.m[1].wait_for_deletion(WIDGET).await;
     hub.wait_for_value(WIDGET, "/status/phase", "Succeeded")
         .await;
