@@ -109,10 +109,7 @@ pub(crate) async fn run(
                 .map(|(key, value)| (key.to_owned(), value.into()))
                 .collect();
             let patch = json!({"metadata": {"annotations": changed}});
-            if let Err(error) = control
-                .merge::<_, serde::de::IgnoredAny>(&path, &patch)
-                .await
-            {
+            if let Err(error) = control.update(&path, &patch).await {
                 tracing::warn!(%error, "failed to annotate the Cluster, retrying");
             }
         }

@@ -32,26 +32,6 @@ use crate::{
     register::CLUSTERS_PATH,
 };
 
-/// The interval at which the full status is written even if it has not changed.
-const RESYNC_PERIOD: Duration = Duration::from_mins(5);
-
-/// The time of the last full status write.
-#[derive(Default)]
-struct LastFullWrite(Option<Instant>);
-
-impl LastFullWrite {
-    fn is_due(&self) -> bool {
-        self.0.is_none_or(|at| at.elapsed() >= RESYNC_PERIOD)
-    }
-
-    /// Records a write. A partial write does not restart the interval.
-    fn record(&mut self, full: bool) {
-        if full {
-            self.0 = Some(Instant::now());
-        }
-    }
-}
-
 /// The task that probes the member and reports its status.
 pub(crate) struct StatusCollector {
     pub control: ApiClient,
@@ -79,7 +59,6 @@ impl StatusCollector {
                 age,
             )
         };
-        let mut last_full_write = LastFullWrite::default();
         let mut pacer = StatusPacer::new(self.timings.status_frequency);
         let mut tick = tokio::time::interval(self.timings.status_frequency);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -111,16 +90,12 @@ impl StatusCollector {
             self.ready
                 .send_if_modified(|known| std::mem::replace(known, is_ready) != is_ready);
             report.ready = Some(ready);
-            let full = last_full_write.is_due();
             if pacer.is_paused() && !is_urgent(&report, &cluster_state.cluster) {
                 continue;
             }
             let started = Instant::now();
-            match self.write(&cluster_state.cluster, &report, full).await {
-                Ok(true) => {
-                    last_full_write.record(full);
-                    pacer.record(started, false);
-                }
+            match self.write(&cluster_state.cluster, &report).await {
+                Ok(true) => pacer.record(started, false),
                 Ok(false) => {}
                 Err(failure) => {
                     tracing::warn!(error = %failure, "failed to update Cluster status");
@@ -144,21 +119,16 @@ impl StatusCollector {
     }
 
     /// Patches the status, and returns whether a write was needed. A conflict is retried once, and then at the next tick.
-    async fn write(
-        &self,
-        cluster: &Cluster,
-        report: &StatusReport,
-        full: bool,
-    ) -> Result<bool, RequestError> {
+    async fn write(&self, cluster: &Cluster, report: &StatusReport) -> Result<bool, RequestError> {
         let name = cluster.name();
         let path = format!("{CLUSTERS_PATH}/{name}/status");
-        let Some(patch) = report.patch(cluster, full) else {
+        let Some(patch) = report.patch(cluster) else {
             return Ok(false);
         };
         let mut written = self.control.merge::<_, Cluster>(&path, &patch).await;
         if written.as_ref().is_err_and(RequestError::is_conflict) {
             let current: Cluster = self.control.get(&format!("{CLUSTERS_PATH}/{name}")).await?;
-            written = match report.patch(&current, full) {
+            written = match report.patch(&current) {
                 Some(patch) => self.control.merge(&path, &patch).await,
                 None => Ok(current),
             };
@@ -176,24 +146,5 @@ impl StatusCollector {
                 Err(failure)
             }
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// The full status must be written periodically even if partial writes happen every few seconds.
-    #[tokio::test(start_paused = true)]
-    async fn partial_writes_do_not_delay_the_full_write() {
-        let mut last_full_write = LastFullWrite::default();
-        let mut full = 0;
-        for _ in 0..90 {
-            let due = last_full_write.is_due();
-            full += u32::from(due);
-            last_full_write.record(due);
-            tokio::time::sleep(Duration::from_secs(10)).await;
-        }
-        assert_eq!(full, 3, "full writes in 15 minutes");
     }
 }

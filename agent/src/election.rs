@@ -4,8 +4,10 @@
 //! 2. The leader writes to the member only within [`RENEW_DEADLINE`] of its last renewal, so two replicas never do at once.
 //! 3. A leader that cannot reach the member goes on with its heartbeats, and so reports that the member is down.
 //! 4. A leader stops when it learns of a successor: from the Lease, or from the annotation that each new leader sets on the Cluster.
-//! 5. A leader that cannot reach the control plane says so on the Lease, and hands over to a standby that can.
+//! 5. A leader that cannot reach the control plane says so on the Lease, and hands over to a standby that can. One that has no
+//!    current Works either hands over to a standby that has them, as after a reboot.
 //! 6. No replica becomes the leader while a pod of the agent runs that takes no part in the election, as during an upgrade from such a one.
+//! 7. A replica [on trial](crate::upgrade) leads only if the Lease is handed to it.
 
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
@@ -27,6 +29,7 @@ use tower::BoxError;
 
 use crate::{
     annotations::annotation, contact::Contact, readiness::Readiness, register::CLUSTERS_PATH,
+    work_file::LocalWorks,
 };
 
 const LEASE: &str = "evenkeel-agent";
@@ -41,7 +44,9 @@ const UNELECTED_PODS: &str =
     "app.kubernetes.io%2Fname%3Devenkeel-agent,!agent.evenkeel.io%2Fleader-elect";
 /// On the Lease, while its holder cannot reach the control plane.
 const CUT_OFF_ANNOTATION: &str = "agent.evenkeel.io/cut-off";
-/// On the Lease: a standby that can.
+/// Its value if the holder has no current Works.
+const WITHOUT_WORKS: &str = "without-works";
+/// On the Lease: a standby that is better placed.
 const VOLUNTEER_ANNOTATION: &str = "agent.evenkeel.io/volunteer";
 /// On the Cluster: the replica that became the leader last.
 const LEADER_ANNOTATION: &str = "agent.evenkeel.io/leader";
@@ -52,16 +57,35 @@ pub(crate) struct Election {
     namespace: String,
     identity: String,
     readiness: Arc<Readiness>,
+    works: Arc<LocalWorks>,
     /// When the last renewal was sent, and the resourceVersion that it gave the Lease.
     renewed: Mutex<Option<(Instant, Value)>>,
-    successor: watch::Sender<Option<String>>,
+    successor: watch::Sender<Option<Successor>>,
+}
+
+/// The replica for which a leader stops.
+#[derive(Clone)]
+pub(crate) enum Successor {
+    /// It has taken the Lease.
+    Rival(String),
+    /// It is handed the Lease, and this replica stands by. The empty name stands for any.
+    Chosen(String),
 }
 
 fn holder(lease: &Value) -> &str {
     lease["spec"]["holderIdentity"].as_str().unwrap_or_default()
 }
 
-fn mark<'a>(lease: &'a Value, name: &str) -> Option<&'a str> {
+pub(crate) fn is_held_by(lease: &Value, identity: &str) -> bool {
+    holder(lease) == identity
+}
+
+/// Returns whether the holder of the Lease says that it cannot reach the control plane.
+pub(crate) fn is_cut_off(lease: &Value) -> bool {
+    mark(lease, CUT_OFF_ANNOTATION).is_some()
+}
+
+pub(crate) fn mark<'a>(lease: &'a Value, name: &str) -> Option<&'a str> {
     lease["metadata"]["annotations"][name]
         .as_str()
         .filter(|value| !value.is_empty())
@@ -72,6 +96,7 @@ impl Election {
         member: kube::Client,
         namespace: &str,
         readiness: Arc<Readiness>,
+        works: Arc<LocalWorks>,
     ) -> Arc<Self> {
         let pod = std::env::var("HOSTNAME").unwrap_or_default();
         Arc::new(Self {
@@ -79,9 +104,27 @@ impl Election {
             namespace: namespace.to_owned(),
             identity: format!("{pod}_{:08x}", rand::random::<u32>()),
             readiness,
+            works,
             renewed: Mutex::default(),
             successor: watch::Sender::default(),
         })
+    }
+
+    pub(crate) fn identity(&self) -> &str {
+        &self.identity
+    }
+
+    /// Sets an annotation of the Lease, if that is still as it was `read`.
+    pub(crate) async fn annotate(
+        &self,
+        read: &Value,
+        key: &str,
+        value: &str,
+    ) -> Result<(), RequestError> {
+        let version = &read["metadata"]["resourceVersion"];
+        let patch = json!({"metadata": {"resourceVersion": version, "annotations": {key: value}}});
+        let path = format!("{}/{LEASE}", self.leases());
+        self.member.merge::<_, Value>(&path, &patch).await.map(drop)
     }
 
     fn leases(&self) -> String {
@@ -92,7 +135,7 @@ impl Election {
     }
 
     /// Returns the Lease, or null if there is none.
-    async fn read(&self) -> Result<Value, RequestError> {
+    pub(crate) async fn read(&self) -> Result<Value, RequestError> {
         let lease = self
             .member
             .find(&format!("{}/{LEASE}", self.leases()))
@@ -102,7 +145,12 @@ impl Election {
 
     /// Writes a holder into the Lease if that still has `version`, or creates the Lease if `version` is null.
     async fn write(&self, holder: &str, version: &Value) -> Result<(), RequestError> {
-        let marks = json!({CUT_OFF_ANNOTATION: self.readiness.is_cut_off().then_some("true"), VOLUNTEER_ANNOTATION: null});
+        let cut_off = match (self.readiness.is_cut_off(), self.works.is_current()) {
+            (false, _) => None,
+            (true, true) => Some("true"),
+            (true, false) => Some(WITHOUT_WORKS),
+        };
+        let marks = json!({CUT_OFF_ANNOTATION: cut_off, VOLUNTEER_ANNOTATION: null});
         let lease = json!({
             "apiVersion": "coordination.k8s.io/v1", "kind": "Lease",
             "metadata": {"name": LEASE, "resourceVersion": version, "annotations": marks},
@@ -122,10 +170,12 @@ impl Election {
     }
 
     /// Waits as a standby until this replica leads.
-    pub(crate) async fn acquire(&self, mut contact: Contact) {
-        let (mut seen, mut last) = (None, None);
+    pub(crate) async fn acquire(&self, contact: &mut Contact) {
+        self.successor.send_replace(None);
+        let mut seen = None;
+        let mut last = None;
         loop {
-            let outcome = match self.try_acquire(&mut seen, &mut contact).await {
+            let outcome = match self.try_acquire(&mut seen, contact).await {
                 Ok(None) => break,
                 Ok(Some(leader)) => contact.readiness().map(|()| leader),
                 Err(error) if error.is_conflict() => {
@@ -170,19 +220,23 @@ impl Election {
             seen.take_if(|(known, _)| known != version);
             let (_, since) = seen.get_or_insert_with(|| (version.clone(), Instant::now()));
             if since.elapsed() < DURATION {
-                let is_cut_off = mark(&lease, CUT_OFF_ANNOTATION).is_some();
-                if contact.is_better_placed(is_cut_off).await
+                let is_better_placed = contact.is_better_placed(is_cut_off(&lease)).await
+                    || (mark(&lease, CUT_OFF_ANNOTATION) == Some(WITHOUT_WORKS)
+                        && self.works.could_enforce().await);
+                if is_better_placed
+                    && !self.readiness.is_on_trial()
                     && mark(&lease, VOLUNTEER_ANNOTATION).is_none()
                 {
                     let patch =
                         json!({"metadata": {"annotations": {VOLUNTEER_ANNOTATION: self.identity}}});
-                    (self
-                        .member
-                        .merge::<_, Value>(&format!("{}/{LEASE}", self.leases()), &patch))
-                    .await?;
+                    let path = format!("{}/{LEASE}", self.leases());
+                    self.member.merge::<_, Value>(&path, &patch).await?;
                 }
                 return Ok(Some(holder(&lease).to_owned()));
             }
+        }
+        if self.readiness.is_on_trial() && holder(&lease) != self.identity {
+            return Ok(Some(holder(&lease).to_owned()));
         }
         if let Some(pod) = self.unelected_pod().await? {
             contact.is_better_placed(false).await;
@@ -213,7 +267,7 @@ impl Election {
     }
 
     /// Renews the Lease until another replica leads, and returns that one.
-    pub(crate) async fn hold(&self) -> String {
+    pub(crate) async fn hold(&self) -> Successor {
         let mut successor = self.successor.subscribe();
         let renewing = async {
             let mut has_failed = false;
@@ -225,7 +279,11 @@ impl Election {
                 })
                 .await;
                 let renewed = self.renew(has_failed).await;
-                if let (Err(error), false) = (&renewed, has_failed) {
+                // A conflict only means that another replica has left a message on the Lease.
+                if let Err(error) = &renewed
+                    && !has_failed
+                    && !error.is_conflict()
+                {
                     tracing::warn!(%error, "failed to renew the leader's Lease in the member, retrying");
                 }
                 has_failed = renewed.is_err();
@@ -235,7 +293,14 @@ impl Election {
             never = renewing => never,
             _ = successor.wait_for(Option::is_some) => {}
         }
-        self.successor.borrow().clone().unwrap_or_default()
+        let successor = self.successor.borrow().clone();
+        successor.unwrap_or(Successor::Chosen(String::new()))
+    }
+
+    /// Has the leader stop and stand by. [`Self::release`] then gives the Lease to the `successor`.
+    pub(crate) fn hand_over(&self, successor: &str) {
+        self.successor
+            .send_replace(Some(Successor::Chosen(successor.to_owned())));
     }
 
     /// Renews the Lease, or records its new holder. After a failure the known version may be outdated.
@@ -250,8 +315,7 @@ impl Election {
             if let Some(volunteer) =
                 mark(&lease, VOLUNTEER_ANNOTATION).filter(|_| self.readiness.is_cut_off())
             {
-                // The Lease is released once all work has stopped.
-                self.successor.send_replace(Some(volunteer.to_owned()));
+                self.hand_over(volunteer);
                 return Ok(());
             }
             version = lease["metadata"]["resourceVersion"].take();
@@ -265,15 +329,16 @@ impl Election {
 
     fn yield_to(&self, successor: &str) {
         *self.renewed.lock() = None;
-        self.successor.send_replace(Some(successor.to_owned()));
+        self.successor
+            .send_replace(Some(Successor::Rival(successor.to_owned())));
     }
 
-    fn may_write(&self) -> bool {
+    pub(crate) fn may_write(&self) -> bool {
         (self.renewed.lock().as_ref()).is_some_and(|(sent, _)| sent.elapsed() < RENEW_DEADLINE)
     }
 
-    /// Lets a standby take over at once. The caller has stopped all work.
-    pub(crate) async fn release(&self) {
+    /// Lets a standby take over at once: the `successor`, or any if that is empty. The caller has stopped all work.
+    pub(crate) async fn release(&self, successor: &str) {
         if self.may_write() {
             // A renewal that was under way may have changed the version.
             let released = async {
@@ -281,12 +346,14 @@ impl Election {
                 if holder(&lease) != self.identity {
                     return Ok(());
                 }
-                self.write("", &lease["metadata"]["resourceVersion"]).await
+                self.write(successor, &lease["metadata"]["resourceVersion"])
+                    .await
             };
             if let Err(error) = released.await {
                 tracing::warn!(%error, "failed to release the leader's Lease, so a standby waits until it expires");
             }
         }
+        *self.renewed.lock() = None;
     }
 
     /// Returns a client of the member that only reads unless this replica has renewed the Lease in time.
@@ -321,10 +388,7 @@ impl Election {
                 was_named = true;
             } else if self.may_write() {
                 // The Lease is the authority, so the annotation is outdated.
-                if let Err(error) = control
-                    .merge::<_, serde::de::IgnoredAny>(&path, &patch)
-                    .await
-                {
+                if let Err(error) = control.update(&path, &patch).await {
                     tracing::debug!(%error, "failed to name the leader on the Cluster");
                 }
             } else if was_named && !named.is_empty() {

@@ -35,6 +35,11 @@ pub(crate) trait LeaseClient {
 
     /// Switches to another server, if one is available, because the current one does not accept renewals.
     fn switch_server(&self);
+
+    /// Returns whether a download has kept the link busy since some time, so that answers are late through no fault of the server.
+    fn is_congested_since(&self, _since: Instant) -> bool {
+        false
+    }
 }
 
 /// The member's Lease.
@@ -45,6 +50,8 @@ pub(crate) struct ClusterLease {
     /// The UID of the Cluster that owns the Lease.
     owner: String,
     duration: Duration,
+    /// Whether the last renewal has succeeded, so that the next has to send only its time.
+    is_described: AtomicBool,
 }
 
 impl ClusterLease {
@@ -61,6 +68,7 @@ impl ClusterLease {
             cluster,
             owner,
             duration,
+            is_described: AtomicBool::new(false),
         }
     }
 
@@ -87,14 +95,21 @@ impl LeaseClient for ClusterLease {
         }
     }
 
+    fn is_congested_since(&self, since: Instant) -> bool {
+        self.control.has_downloaded_since(since)
+    }
+
     async fn renew(&self, now: Timestamp) -> Result<(), RequestError> {
         let leases = format!("/apis/coordination.k8s.io/v1/namespaces/{CLUSTER_NAMESPACE}/leases");
         let path = format!("{leases}/{}", self.cluster);
         let spec = self.spec(now);
-        let renewed = self
-            .control
-            .merge::<_, Value>(&path, &json!({ "spec": spec }))
-            .await;
+        let patch = if self.is_described.swap(false, Ordering::Relaxed) {
+            json!({"spec": {"renewTime": spec["renewTime"]}})
+        } else {
+            json!({ "spec": spec })
+        };
+        let renewed = self.control.update(&path, &patch).await;
+        self.is_described.store(renewed.is_ok(), Ordering::Relaxed);
         match renewed {
             Err(failure) if failure.is_not_found() => {
                 let lease = json!({
@@ -163,6 +178,10 @@ impl<L: LeaseClient + Sync, F: Fn() + Sync> LeaseClient for OnRecovery<L, F> {
     fn switch_server(&self) {
         self.lease.switch_server();
     }
+
+    fn is_congested_since(&self, since: Instant) -> bool {
+        self.lease.is_congested_since(since)
+    }
 }
 
 /// Renews the Lease now and every `interval` until the task is aborted, and retries failures within the interval. It also renews
@@ -172,7 +191,8 @@ pub(crate) async fn run_heartbeat(lease: impl LeaseClient, interval: Duration, m
     let mut backoff = Backoff::new(INITIAL_BACKOFF.min(interval / 8), interval / 4);
     loop {
         let server = lease.server().await;
-        let next = Instant::now() + jittered(interval, JITTER);
+        let started = Instant::now();
+        let next = started + jittered(interval, JITTER);
         let result = tokio::time::timeout(interval, lease.renew(clock::now())).await;
         let failure = match result {
             Ok(Ok(())) => {
@@ -184,7 +204,7 @@ pub(crate) async fn run_heartbeat(lease: impl LeaseClient, interval: Duration, m
             }
             Ok(Err(failure)) => failure,
             Err(_) => {
-                if !server.is_cancelled() {
+                if !server.is_cancelled() && !lease.is_congested_since(started + interval / 2) {
                     lease.switch_server();
                 }
                 RequestError::Late(interval)

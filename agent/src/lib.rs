@@ -25,6 +25,8 @@ mod register;
 pub mod run;
 mod transport;
 mod tunnel;
+mod upgrade;
+mod work_file;
 
 // The fleet simulator uses the same server selection and pacing.
 pub use pacer::StatusPacer;

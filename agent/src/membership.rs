@@ -5,6 +5,7 @@ use std::{convert::Infallible, future::Future, sync::Arc, time::Duration};
 use evenkeel_member::{
     backoff::Backoff,
     client::ApiClient,
+    deliver::store::WorkStore,
     member::MemberRuntime,
     proxy::MemberProxy,
     status::watchers::ClusterState,
@@ -17,7 +18,6 @@ use crate::{
     cluster_watch::ClusterSink,
     collector::StatusCollector,
     config::{Settings, Timings},
-    election::Election,
     fleet_timings, instance, lease,
     lease::{ClusterLease, LeaseClient, OnRecovery},
     metrics::Metrics,
@@ -26,6 +26,7 @@ use crate::{
     run::{RunError, task_exited},
     transport::Channel,
     tunnel,
+    upgrade::{self, Upgrader},
 };
 
 const INITIAL_BACKOFF: Duration = Duration::from_secs(1);
@@ -43,7 +44,9 @@ pub(crate) struct Membership<'a> {
     pub(crate) control: ApiClient,
     pub(crate) member: ApiClient,
     pub(crate) proxy: Option<Arc<MemberProxy>>,
-    pub(crate) election: Option<Arc<Election>>,
+    /// It is `None` without `--leader-elect`.
+    pub(crate) upgrader: Option<Arc<Upgrader>>,
+    pub(crate) works: WorkStore,
     pub(crate) endpoint: http::Uri,
     /// Whether the member has been registered since the agent started.
     pub(crate) was_registered: bool,
@@ -83,6 +86,7 @@ impl Membership<'_> {
             };
             // The objects that were applied to the member are left in place.
             tasks.shutdown().await;
+            self.works.clear().await;
             if is_displaced {
                 let why = "another agent has the identity of this Cluster and has run longer, so this one stands by";
                 tracing::error!("{why}");
@@ -100,6 +104,9 @@ impl Membership<'_> {
     /// Returns the timings for this registration. Heartbeats must not wait for them, so after a failure the agent starts with its own.
     async fn adopt_timings(&self) -> Timings {
         let flags = &self.settings.timings;
+        if self.readiness.is_cut_off() {
+            return flags.resolve(None);
+        }
         let read = fleet_timings::read(&self.control, flags).await;
         let timings = read.unwrap_or_else(|_| flags.resolve(None));
         if let Some(channel) = &self.channel {
@@ -134,14 +141,25 @@ impl Membership<'_> {
                 };
                 let registration = Registration {
                     name: settings.cluster.clone(),
-                    id,
+                    id: id.clone(),
                     provider: settings.provider.clone(),
                     region: settings.region.clone(),
                     zones: settings.zones.clone(),
                     labels: settings.labels.clone(),
                     endpoint: self.endpoint.to_string().trim_end_matches('/').to_owned(),
                 };
-                register(control, &self.member, registration).await
+                match register(control, &self.member, registration).await {
+                    // The agent goes on as if it had never stopped. Its watch finds out if the Cluster is gone.
+                    Err(RegisterError::Control(failure))
+                        if failure.is_outage()
+                            && let Some(cluster) = self.works.last_cluster()
+                            && cluster.spec.id == id =>
+                    {
+                        tracing::warn!(error = %failure, "failed to reach the control plane, starting with the stored Cluster");
+                        Ok(cluster)
+                    }
+                    registered => registered,
+                }
             },
         )
         .await
@@ -170,7 +188,7 @@ impl Membership<'_> {
         let (ready_sender, ready) = watch::channel(false);
 
         tasks.spawn(list_and_watch::<Cluster>(
-            control.client().clone(),
+            control.clone(),
             WatchTarget {
                 path: CLUSTERS_PATH.to_owned(),
                 selector: format!("fieldSelector=metadata.name%3D{}", settings.cluster),
@@ -196,9 +214,21 @@ impl Membership<'_> {
             self.proxy.is_some(),
             timings.status_frequency,
         ));
-        if let Some(election) = self.election.clone() {
+        let progress = watch::Sender::default();
+        if let Some(upgrader) = self.upgrader.clone() {
+            let election = Arc::clone(&upgrader.election);
             let announcing = election.announce(control.clone(), cluster_state.subscribe());
             tasks.spawn(async move { match announcing.await {} });
+            tasks.spawn(upgrader.lead(
+                control.clone(),
+                cluster_state.subscribe(),
+                progress.subscribe(),
+            ));
+        } else {
+            tasks.spawn(upgrade::report_inability(
+                control.clone(),
+                cluster_state.subscribe(),
+            ));
         }
         if let Some((proxy, channel)) = self.proxy.as_ref().zip(self.channel.clone()) {
             tasks.spawn(tunnel::run(
@@ -217,6 +247,8 @@ impl Membership<'_> {
             period: timings.status_frequency,
             metrics: readiness.metrics.member.clone(),
             memory: self.memory.clone(),
+            store: self.works.clone(),
+            progress,
         };
         let status_source = runtime.open(tasks);
         let collector = StatusCollector {

@@ -81,7 +81,7 @@ pub(crate) fn is_urgent(report: &StatusReport, cluster: &Cluster) -> bool {
         });
     has_less_capacity
         || report
-            .patch(cluster, false)
+            .patch(cluster)
             .is_some_and(|patch| patch["status"].get("conditions").is_some())
 }
 

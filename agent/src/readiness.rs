@@ -23,6 +23,8 @@ struct State {
     identity: CheckState,
     /// While the replica stands by: whether it could take over.
     standby: Option<Result<(), String>>,
+    /// Why the pod must not replace an old one yet.
+    trial: Option<String>,
 }
 
 /// The readiness state and the metrics, which all tasks share.
@@ -50,6 +52,7 @@ impl Readiness {
                 expiry: None,
                 identity: CheckState::Pending,
                 standby: None,
+                trial: None,
             }),
             metrics,
         }
@@ -129,8 +132,33 @@ impl Readiness {
         self.state.lock().standby = standby;
     }
 
+    /// Returns whether the replica stands by, and has reached both the member and the control plane.
+    pub(crate) fn could_take_over(&self) -> bool {
+        self.state.lock().standby == Some(Ok(()))
+    }
+
+    /// Records why the pod must not replace an old one yet, or with `None` that it may.
+    pub(crate) fn set_trial(&self, trial: Option<&str>) {
+        self.state.lock().trial = trial.map(str::to_owned);
+    }
+
+    pub(crate) fn is_on_trial(&self) -> bool {
+        self.state.lock().trial.is_some()
+    }
+
     /// Returns the results of all readiness checks.
     pub(crate) fn checks(&self, now: Timestamp) -> Vec<Check> {
+        let mut checks = self.checks_of_role(now);
+        if let Some(why) = self.state.lock().trial.clone() {
+            checks.push(Check {
+                name: "upgrade",
+                error: Some(why),
+            });
+        }
+        checks
+    }
+
+    fn checks_of_role(&self, now: Timestamp) -> Vec<Check> {
         let state = self.state.lock();
         if let Some(standby) = &state.standby {
             return vec![Check {

@@ -3,7 +3,8 @@
 
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
-use evenkeel_member::{client::ApiClient, proxy::MemberProxy};
+use evenkeel_member::{client::ApiClient, deliver::store::WorkStore, proxy::MemberProxy};
+use evenkeel_shared::witness::Memory;
 use prometheus_client::registry::Registry;
 use tokio::{
     sync::watch,
@@ -14,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     config::{IdentityLocation, Settings},
     contact::Contact,
-    election::Election,
+    election::{Election, Successor},
     health, identity,
     identity::{Bootstrapper, IdentityError, IdentityStore, Rejoiner},
     membership::{Membership, wait_for_restore},
@@ -22,6 +23,8 @@ use crate::{
     readiness::Readiness,
     register::RegisterError,
     transport::{Channel, MemberClients, MemberError, connect_member},
+    upgrade::Upgrader,
+    work_file::LocalWorks,
 };
 
 /// The timeout of a request to the control plane.
@@ -56,6 +59,9 @@ pub enum RunError {
 pub async fn run(settings: Settings, stop: CancellationToken) -> Result<(), RunError> {
     let mut registry = Registry::default();
     let readiness = Arc::new(Readiness::new(Metrics::new(&mut registry)));
+    if settings.leader_elect {
+        readiness.set_trial(Some("not checked yet"));
+    }
     let listener = health::bind(settings.health_bind).map_err(RunError::Health)?;
     let address = listener.local_addr().unwrap_or(settings.health_bind);
     tracing::info!(%address, "serving /healthz, /readyz and /metrics");
@@ -74,7 +80,7 @@ pub async fn run(settings: Settings, stop: CancellationToken) -> Result<(), RunE
     tracing::info!("shutting down");
     tasks.shutdown().await;
     if let Some(election) = election {
-        election.release().await;
+        election.release("").await;
     }
     outcome
 }
@@ -85,7 +91,10 @@ pub async fn run_with_clients(
     settings: &Settings,
     control: kube::Client,
     member: kube::Client,
+    works: WorkStore,
+    memory: watch::Sender<Memory>,
 ) -> RunError {
+    works.compare_with(&memory.borrow());
     let mut membership = Membership {
         settings,
         readiness: Arc::new(Readiness::new(Metrics::default())),
@@ -93,10 +102,11 @@ pub async fn run_with_clients(
         control: ApiClient::new(control, CONTROL_PLANE_TIMEOUT),
         member: ApiClient::new(member, MEMBER_TIMEOUT),
         proxy: None,
-        election: None,
         endpoint: http::Uri::from_static("https://kubernetes.default.svc"),
         was_registered: false,
-        memory: watch::Sender::default(),
+        memory,
+        works,
+        upgrader: None,
     };
     let Err(error) = membership.run().await;
     error
@@ -147,27 +157,56 @@ async fn lead(
     election: &mut Option<Arc<Election>>,
 ) -> Result<Infallible, RunError> {
     let mut clients = connect_member(&settings.member)?;
-    if settings.leader_elect {
-        let member = ApiClient::new(clients.client.clone(), MEMBER_TIMEOUT);
-        let contact = Contact::new(
-            &bootstrapper(settings, readiness),
-            &identity_store(settings, &member).await?,
-        );
-        let own = Election::new(
-            clients.client,
-            &pod_namespace().await?,
-            Arc::clone(readiness),
-        );
-        election.insert(Arc::clone(&own)).acquire(contact).await;
-        clients.client = own.fenced();
+    let member = ApiClient::new(clients.client.clone(), MEMBER_TIMEOUT);
+    let identity = identity_store(settings, &member).await?;
+    let works = Arc::new(LocalWorks::new(&settings.state_dir, identity.clone()));
+    if !settings.leader_elect {
+        return Box::pin(run_agent(settings, readiness, clients, &works, None)).await;
     }
-    let running = Box::pin(run_agent(settings, readiness, clients, election.clone()));
-    let Some(election) = election else {
-        return running.await;
+    let namespace = pod_namespace().await?;
+    let own = Election::new(
+        clients.client,
+        &namespace,
+        Arc::clone(readiness),
+        Arc::clone(&works),
+    );
+    let election = election.insert(own);
+    clients.client = election.fenced();
+    let upgrader = Upgrader::new(
+        member,
+        &namespace,
+        Arc::clone(election),
+        Arc::clone(readiness),
+    );
+    let mut contact = Contact::new(&bootstrapper(settings, readiness), &identity);
+    let terms = async {
+        loop {
+            election.acquire(&mut contact).await;
+            let running = run_agent(
+                settings,
+                readiness,
+                clients.clone(),
+                &works,
+                Some(Arc::clone(&upgrader)),
+            );
+            let successor = tokio::select! {
+                ended = Box::pin(running) => return ended,
+                successor = election.hold() => successor,
+            };
+            match successor {
+                Successor::Rival(name) => return Err(RunError::Replaced(name)),
+                Successor::Chosen(name) => {
+                    tracing::info!(successor = name, "handing over to another replica");
+                    election.release(&name).await;
+                }
+            }
+        }
     };
+    // The first look at the Lease tells whether this pod may take it.
+    upgrader.supervise_once().await;
     tokio::select! {
-        ended = running => ended,
-        successor = election.hold() => Err(RunError::Replaced(successor)),
+        ended = terms => ended,
+        never = upgrader.supervise() => match never {},
     }
 }
 
@@ -176,7 +215,8 @@ async fn run_agent(
     settings: &Settings,
     readiness: &Arc<Readiness>,
     clients: MemberClients,
-    election: Option<Arc<Election>>,
+    works: &LocalWorks,
+    upgrader: Option<Arc<Upgrader>>,
 ) -> Result<Infallible, RunError> {
     let member = ApiClient::new(clients.client, MEMBER_TIMEOUT);
     if settings.serves_proxy && clients.for_proxy.is_none() {
@@ -193,6 +233,9 @@ async fn run_agent(
         identity.credentials()?,
         Arc::clone(readiness),
     );
+    let memory = store.load_memory().await;
+    let works = works.store().await;
+    works.compare_with(&memory);
     let mut membership = Membership {
         settings,
         readiness: Arc::clone(readiness),
@@ -200,10 +243,11 @@ async fn run_agent(
         channel: Some(channel.clone()),
         member,
         proxy: proxy.map(|client| Arc::new(MemberProxy::new(&settings.cluster, client))),
-        election,
+        upgrader,
+        works: works.clone(),
         endpoint: clients.url,
         was_registered: false,
-        memory: watch::Sender::new(store.load_memory().await),
+        memory: watch::Sender::new(memory),
     };
     let mut rejoiner = Rejoiner::new(bootstrapper.clone(), store.clone());
     loop {
@@ -217,7 +261,11 @@ async fn run_agent(
         ));
         let mut tasks = JoinSet::new();
         tasks.spawn(channel.clone().run_failback());
-        tasks.spawn(store.clone().keep_memory(membership.memory.subscribe()));
+        tasks.spawn(
+            store
+                .clone()
+                .keep_memory(membership.memory.subscribe(), works.clone()),
+        );
         tasks.spawn(async move { match rotation.await {} });
         let ended = tokio::select! {
             ended = membership.run() => ended,
@@ -228,6 +276,7 @@ async fn run_agent(
             Err(RunError::Register(removed @ RegisterError::Removed(_))) => removed,
             Err(error) => return Err(error),
         };
+        works.clear().await;
         // The certificate predates the removal, but the token may be newer.
         tracing::warn!(%removed, "cluster removed, checking for a new bootstrap token");
         identity = tokio::select! {

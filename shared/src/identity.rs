@@ -43,8 +43,13 @@ pub fn is_agent(user: &str, groups: &[String]) -> bool {
 }
 
 /// The path at which the control plane serves its trusted CAs, as `{"certificates": PEM}`. The first one signs new
-/// certificates.
+/// certificates. A client that sends the [`known_bundle_query`] of that PEM gets `{}`.
 pub const CA_BUNDLE_PATH: &str = "/evenkeel/ca-bundle";
+
+/// Returns the query with which an agent says that it has a CA bundle already.
+pub fn known_bundle_query(pem: &str) -> String {
+    format!("known={:016x}", crate::names::fnv1a_64(pem.as_bytes()))
+}
 
 /// On a Cluster: the fields of its spec that the agent is configured to set to other values, as a JSON object. They are the
 /// administrator's after the first registration, so the agent's values are ignored.

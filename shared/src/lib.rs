@@ -10,7 +10,9 @@
 
 #![warn(unreachable_pub)]
 
+pub mod agent_upgrade;
 pub mod autoscaling;
+pub mod backlog;
 pub mod backoff;
 pub mod binding;
 pub mod capacity;
@@ -35,6 +37,7 @@ pub mod key;
 pub mod moves;
 pub mod names;
 pub mod openapi;
+pub mod outline;
 pub mod overrides;
 pub mod pause;
 pub mod placement;

@@ -51,6 +51,8 @@ words! {
         Paused = "Paused",
         /// All stages have passed.
         Succeeded = "Succeeded",
+        /// A later AgentUpgrade for one of its clusters has taken its place.
+        Superseded = "Superseded",
     }
 
     /// The state of one cluster in an upgrade.
@@ -115,8 +117,25 @@ words! {
     pub enum ApprovedKind {
         /// The rollout of a cluster-scoped template.
         ClusterStagedRollout = "ClusterStagedRollout",
-        /// An upgrade.
+        /// An upgrade of Kubernetes.
         FleetUpgrade = "FleetUpgrade",
+        /// An upgrade of agents.
+        AgentUpgrade = "AgentUpgrade",
+    }
+}
+
+impl ApprovedKind {
+    pub fn is_upgrade(&self) -> bool {
+        matches!(self, Self::FleetUpgrade | Self::AgentUpgrade)
+    }
+}
+
+impl FleetUpgradeStatus {
+    pub fn has_ended(&self) -> bool {
+        matches!(
+            self.phase,
+            Some(UpgradePhase::Succeeded | UpgradePhase::Superseded)
+        )
     }
 }
 

@@ -9,6 +9,7 @@ use k8s_openapi::{
 use serde::{Deserialize, Serialize};
 
 use crate::{
+    backlog::{self, Backlog},
     cluster::{ClusterSpec, NodeSummary},
     condition,
     moves::{DRAINED, MAINTENANCE_ANNOTATION, TAINT_OUT_OF_SERVICE},
@@ -136,6 +137,7 @@ impl ClusterFacts {
             self.out_of_service(),
             pause.map(|pause| Verdict::of_pause(&pause, self.name())),
             self.maintenance(),
+            self.backlog(),
         ];
         let mut states = states.into_iter().flatten();
         let Some(mut verdict) = states.next() else {
@@ -198,6 +200,19 @@ impl ClusterFacts {
             .since(self.metadata.creation_timestamp.as_ref().map(|time| time.0)),
         };
         Some(verdict.next_step(format!("kubectl evenkeel doctor {}", self.name())))
+    }
+
+    /// The last report of an agent that has fallen silent says nothing about the present.
+    fn backlog(&self) -> Option<Verdict> {
+        if !self.is_ready() {
+            return None;
+        }
+        let backlog: Backlog = serde_json::from_str(self.annotation(backlog::ANNOTATION)?).ok()?;
+        let message = format!("The agent has yet to download {backlog}, before compression.");
+        let verdict = Verdict::new(Severity::Warning, "Behind", message)
+            .since(backlog.since.map(|since| since.0))
+            .next_step("Wait while that number falls. If it does not, check the cluster's link");
+        Some(verdict)
     }
 
     fn out_of_service(&self) -> Option<Verdict> {

@@ -9,7 +9,7 @@ use crate::{client::ApiClient, status::watchers::ClusterState};
 
 const WRITE_RETRY: Duration = Duration::from_secs(10);
 
-pub(crate) fn read(state: &ClusterState, key: &str) -> String {
+pub fn read(state: &ClusterState, key: &str) -> String {
     let annotations = state.cluster.metadata.annotations.as_ref();
     annotations
         .and_then(|all| all.get(key))
@@ -17,8 +17,8 @@ pub(crate) fn read(state: &ClusterState, key: &str) -> String {
         .unwrap_or_default()
 }
 
-/// Writes an annotation unless the Cluster has it, and tries again after an error that may pass.
-pub(crate) async fn write(
+/// Writes an annotation unless the Cluster has it, and tries again after an error that may pass. An empty text removes it.
+pub async fn write(
     control: &ApiClient,
     cluster: &watch::Receiver<ClusterState>,
     key: &str,
@@ -28,12 +28,10 @@ pub(crate) async fn write(
         "/apis/cluster.karmada.io/v1alpha1/clusters/{}",
         cluster.borrow().cluster.name()
     );
-    let patch = json!({"metadata": {"annotations": {key: text}}});
+    let value = if text.is_empty() { None } else { Some(text) };
+    let patch = json!({"metadata": {"annotations": {key: value}}});
     while read(&cluster.borrow(), key) != text {
-        let Err(error) = control
-            .merge::<_, serde::de::IgnoredAny>(&path, &patch)
-            .await
-        else {
+        let Err(error) = control.update(&path, &patch).await else {
             break;
         };
         tracing::debug!(%error, annotation = key, "failed to annotate the Cluster");
@@ -41,11 +39,7 @@ pub(crate) async fn write(
             // The earlier report would be believed, and a missing one is shown as such.
             let withdrawal = json!({"metadata": {"annotations": {key: null}}});
             if !read(&cluster.borrow(), key).is_empty() {
-                drop(
-                    control
-                        .merge::<_, serde::de::IgnoredAny>(&path, &withdrawal)
-                        .await,
-                );
+                drop(control.update(&path, &withdrawal).await);
             }
             break;
         }

@@ -77,7 +77,7 @@ async fn read(member: &ApiClient) -> Result<Vec<DeprecatedApi>, RequestError> {
     let response = member.client().send(request).await?;
     let code = response.status();
     if !code.is_success() {
-        let body = crate::response::read_body(response).await?;
+        let body = crate::response::read_body(response, crate::client::DEFAULT_TIMEOUT).await?;
         return Err(crate::response::status_error(code, &body, "Unknown"));
     }
     let mut body = http_body_util::BodyDataStream::new(response.into_body());

@@ -7,14 +7,14 @@
 //! - `traffic`: reports whether the sources of GlobalEndpoints can answer
 //! - [`proxy`]: the member's end of the cluster proxy
 //! - [`watcher`]: the list-and-watch loop
-//! - [`client`]: single API requests with a timeout
+//! - [`client`]: single API requests, and downloads
 //!
 //! Decision logic is in synchronous functions, and async code around it does the I/O. The caller builds the clients, and so
 //! chooses the servers and the credentials.
 
 #![warn(unreachable_pub)]
 
-mod annotations;
+pub mod annotations;
 pub mod autoscaling;
 pub mod backoff;
 pub mod client;

@@ -13,7 +13,7 @@ use tokio::{
 use crate::{
     autoscaling,
     client::ApiClient,
-    deliver::{Witness, WorkController, works_path},
+    deliver::{Progress, Witness, WorkController, report_backlog, store::WorkStore, works_path},
     deprecations, inquiries,
     metrics::Metrics,
     nodes::{self, BudgetSink, Inventory, KubeletSink},
@@ -50,6 +50,9 @@ pub struct MemberRuntime {
     pub metrics: Metrics,
     /// What the agent remembers of the control plane's store. The caller may persist it.
     pub memory: watch::Sender<Memory>,
+    pub store: WorkStore,
+    /// Announces how far the Work controller has come.
+    pub progress: watch::Sender<Progress>,
 }
 
 /// The cached nodes, pods and API discovery data from which a Cluster's status is computed.
@@ -74,6 +77,8 @@ impl MemberRuntime {
             period,
             metrics,
             memory,
+            store,
+            progress,
         } = self;
         let cache = Arc::new(Mutex::new(NodePodCache::with_labels(topology_keys)));
         let (complete, synced) = watch::channel(false);
@@ -168,7 +173,15 @@ impl MemberRuntime {
             period,
         };
         tasks.spawn(reporter.run(Arc::clone(&capacity)));
+        progress.send_replace(Progress::default());
+        tasks.spawn(report_backlog(
+            control.clone(),
+            current.clone(),
+            progress.subscribe(),
+        ));
         let engine = WorkController {
+            store,
+            progress,
             witness: Witness {
                 control: control.clone(),
                 cluster: cluster.clone(),

@@ -223,6 +223,14 @@ pub struct Flags {
         help_heading = "Member cluster"
     )]
     pub identity_secret: Option<String>,
+    /// Existing directory for the encrypted copy of the Works [default: that of --identity-dir, or in a pod /var/lib/evenkeel-agent]
+    #[arg(
+        long,
+        env = "EVENKEEL_AGENT_STATE_DIR",
+        value_name = "DIR",
+        help_heading = "Member cluster"
+    )]
+    pub state_dir: Option<PathBuf>,
     /// Whether the agent acts only while it holds the Lease evenkeel-agent in its pod's namespace, so that several replicas can run
     /// [default: false]
     #[arg(long, env = "EVENKEEL_AGENT_LEADER_ELECT", value_name = "BOOL", num_args = 0..=1, default_missing_value = "true", help_heading = "Member cluster")]
@@ -355,6 +363,7 @@ impl Flags {
             cluster_proxy,
             identity_dir,
             identity_secret,
+            state_dir,
             leader_elect,
             cluster_status_update_frequency,
             probe_timeout,

@@ -20,6 +20,9 @@ const MAX_TOPOLOGY_KEYS: usize = 8;
 /// The maximum length of a cluster name, which leaves space for the prefix of names that are derived from it.
 const MAX_CLUSTER_NAME_LENGTH: usize = 48;
 
+/// Where the manifest mounts a volume. No flag names it, so the image and the manifest may be of different releases.
+const POD_STATE_DIR: &str = "/var/lib/evenkeel-agent";
+
 /// A configuration error that prevents startup. Every message names the flag.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
@@ -94,6 +97,8 @@ pub struct Settings {
     /// Whether the agent serves the cluster proxy.
     pub serves_proxy: bool,
     pub identity: IdentityLocation,
+    /// The directory of the stored Works.
+    pub state_dir: PathBuf,
     pub leader_elect: bool,
     pub timings: TimingFlags,
     pub health_bind: SocketAddr,
@@ -219,6 +224,14 @@ impl Settings {
                 }
             },
         };
+        let state_dir = match (flags.state_dir, &identity) {
+            (Some(directory), _) if !directory.is_dir() => {
+                return invalid("state-dir", directory.display(), "is not a directory");
+            }
+            (Some(directory), _) => directory,
+            (None, IdentityLocation::Directory(directory)) => directory.clone(),
+            (None, IdentityLocation::Secret { .. }) => POD_STATE_DIR.into(),
+        };
         let servers = Servers {
             primary,
             fallback,
@@ -251,6 +264,7 @@ impl Settings {
             serves_proxy: flags.cluster_proxy.unwrap_or(true),
             leader_elect: leader_elect(flags.leader_elect, &identity)?,
             identity,
+            state_dir,
             timings,
             health_bind: flags
                 .health_bind

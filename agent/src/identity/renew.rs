@@ -3,7 +3,7 @@
 use std::{convert::Infallible, time::Duration};
 
 use evenkeel_member::{backoff::Backoff, client::ApiClient, clock};
-use evenkeel_shared::identity::CA_BUNDLE_PATH;
+use evenkeel_shared::identity::{CA_BUNDLE_PATH, known_bundle_query};
 use jiff::{SignedDuration, Timestamp};
 use rcgen::KeyPair;
 use serde_json::Value;
@@ -113,13 +113,17 @@ async fn wait_for_ca_change(
     caller: &ApiClient,
     period: Duration,
 ) -> (String, bool) {
+    let mut path = CA_BUNDLE_PATH.to_owned();
     loop {
         tokio::time::sleep(period.mul_f64(rand::random_range(0.75..1.25))).await;
         // A failure shows in the heartbeats too.
-        let Ok(response) = caller.get::<Value>(CA_BUNDLE_PATH).await else {
+        let Ok(response) = caller.get::<Value>(&path).await else {
             continue;
         };
-        let published = response["certificates"].as_str().unwrap_or_default();
+        let Some(published) = response["certificates"].as_str() else {
+            continue;
+        };
+        path = format!("{CA_BUNDLE_PATH}?{}", known_bundle_query(published));
         let needs_renewal = !ca_bundle::has_current_issuer(identity, published);
         match ca_bundle::updated(&identity.ca_pem, published) {
             Some(bundle) => return (bundle, needs_renewal),

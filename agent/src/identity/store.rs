@@ -1,4 +1,4 @@
-//! Persists the identity and the agent's [`Memory`], in files that only the agent's user can read or in a Secret in the member.
+//! Persists the identity, the agent's [`Memory`] and the key of its stored Works, in files that only the agent's user can read or in a Secret in the member.
 
 use std::{
     io,
@@ -7,7 +7,7 @@ use std::{
 };
 
 use base64::{Engine, engine::general_purpose::STANDARD};
-use evenkeel_member::client::ApiClient;
+use evenkeel_member::{client::ApiClient, deliver::store::WorkStore};
 use evenkeel_shared::witness::Memory;
 use serde_json::{Value, json};
 use tokio::sync::watch;
@@ -20,6 +20,8 @@ const CA_FILE: &str = "ca.crt";
 const CLIENT_FILE: &str = "client.pem";
 /// The file or Secret key for the [`Memory`].
 const MEMORY_FILE: &str = "memory.json";
+/// The file or Secret key for the key that encrypts the stored Works.
+const WORK_KEY_FILE: &str = "works.key";
 /// The least time between two writes of the memory. The member's objects have the revisions of what was applied in between.
 const MEMORY_PERIOD: Duration = Duration::from_secs(5);
 
@@ -70,11 +72,8 @@ impl IdentityStore {
                     .find(&path)
                     .await
                     .map_err(|failure| self.failed(&failure))?;
-                let part = |secret: &Value, key: &str| {
-                    let text = STANDARD.decode(secret["data"][key].as_str()?).ok()?;
-                    String::from_utf8(text).ok().filter(|text| !text.is_empty())
-                };
-                secret.and_then(|secret| part(&secret, CA_FILE).zip(part(&secret, CLIENT_FILE)))
+                secret
+                    .and_then(|secret| text_of(&secret, CA_FILE).zip(text_of(&secret, CLIENT_FILE)))
             }
         };
         parts
@@ -130,32 +129,34 @@ impl IdentityStore {
 }
 
 impl IdentityStore {
-    /// Returns the stored memory. Without one, the agent reads the revisions on the member's objects before it changes any.
-    pub(crate) async fn load_memory(&self) -> Memory {
-        let json = match self {
-            Self::Directory(directory) => tokio::fs::read(directory.join(MEMORY_FILE)).await.ok(),
+    /// Reads one file, or one key of the Secret.
+    async fn read(&self, part: &str) -> Result<Option<String>, IdentityError> {
+        match self {
+            Self::Directory(directory) => match read_if_exists(directory.join(part)).await {
+                Err(error) if error.kind() == io::ErrorKind::InvalidData => Ok(None),
+                read => read.map_err(|error| self.failed(&error)),
+            },
             Self::Secret {
                 member,
                 namespace,
                 name,
             } => {
                 let path = format!("/api/v1/namespaces/{namespace}/secrets/{name}");
-                let secret: Value = member.get(&path).await.unwrap_or_default();
-                secret["data"][MEMORY_FILE]
-                    .as_str()
-                    .and_then(|text| STANDARD.decode(text).ok())
+                let secret = member
+                    .get(&path)
+                    .await
+                    .map_err(|failure| self.failed(&failure))?;
+                Ok(text_of(&secret, part))
             }
-        };
-        json.and_then(|json| serde_json::from_slice(&json).ok())
-            .unwrap_or_default()
+        }
     }
 
-    async fn save_memory(&self, json: String) -> Result<(), IdentityError> {
+    async fn write(&self, part: &str, text: String) -> Result<(), IdentityError> {
         match self {
             Self::Directory(directory) => {
-                let path = directory.join(MEMORY_FILE);
+                let path = directory.join(part);
                 let write =
-                    tokio::task::spawn_blocking(move || replace_atomically(&path, json.as_bytes()));
+                    tokio::task::spawn_blocking(move || replace_atomically(&path, text.as_bytes()));
                 let written = write.await.map_err(|error| self.failed(&error))?;
                 written.map_err(|error| self.failed(&error))
             }
@@ -165,19 +166,43 @@ impl IdentityStore {
                 name,
             } => {
                 let path = format!("/api/v1/namespaces/{namespace}/secrets/{name}");
-                let patch = json!({"data": {MEMORY_FILE: STANDARD.encode(json)}});
+                let patch = json!({"data": {part: STANDARD.encode(text)}});
                 let written = member.merge::<_, Value>(&path, &patch).await;
                 written.map(drop).map_err(|failure| self.failed(&failure))
             }
         }
     }
 
+    /// Returns the key of the stored Works, and makes one if there is none.
+    pub(crate) async fn work_key(&self) -> Result<[u8; 32], IdentityError> {
+        let mut key = [0; 32];
+        let stored = self.read(WORK_KEY_FILE).await?.unwrap_or_default();
+        if hex::decode_to_slice(stored, &mut key).is_err() {
+            key = rand::random();
+            self.write(WORK_KEY_FILE, hex::encode(key)).await?;
+        }
+        Ok(key)
+    }
+
+    /// Returns the stored memory. Without one, the agent reads the revisions on the member's objects before it changes any.
+    pub(crate) async fn load_memory(&self) -> Memory {
+        let json = self
+            .read(MEMORY_FILE)
+            .await
+            .ok()
+            .flatten()
+            .unwrap_or_default();
+        serde_json::from_str(&json).unwrap_or_default()
+    }
+
     /// Saves the memory whenever it changes, until the task is aborted.
-    pub(crate) async fn keep_memory(self, mut memory: watch::Receiver<Memory>) {
+    pub(crate) async fn keep_memory(self, mut memory: watch::Receiver<Memory>, works: WorkStore) {
         let mut has_failed = false;
         while memory.changed().await.is_ok() {
-            let json = json!(*memory.borrow_and_update()).to_string();
-            let saved = self.save_memory(json).await;
+            let latest = memory.borrow_and_update().clone();
+            works.remember(&latest);
+            works.flush().await;
+            let saved = self.write(MEMORY_FILE, json!(latest).to_string()).await;
             if let Err(error) = &saved {
                 if !has_failed {
                     tracing::warn!(%error, "failed to save what the agent has seen of the control plane, retrying");
@@ -188,6 +213,14 @@ impl IdentityStore {
             tokio::time::sleep(MEMORY_PERIOD).await;
         }
     }
+}
+
+/// Returns the text under a key of a Secret, unless it is missing or empty.
+fn text_of(secret: &Value, key: &str) -> Option<String> {
+    let bytes = STANDARD.decode(secret["data"][key].as_str()?).ok()?;
+    String::from_utf8(bytes)
+        .ok()
+        .filter(|text| !text.is_empty())
 }
 
 async fn read_if_exists(path: PathBuf) -> io::Result<Option<String>> {

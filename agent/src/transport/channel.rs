@@ -32,10 +32,12 @@ use super::{
 use crate::readiness::Readiness;
 
 const TUNNEL_WRITE_BUFFER: usize = 128 << 10;
-/// The HTTP/2 keepalive interval. A connection is closed if a ping gets no response within [`PING_TIMEOUT`].
-const PING_INTERVAL: Duration = Duration::from_secs(10);
+/// The silence after which a ping is sent. The answers to heartbeats come just before it, so an idle link carries no pings. A connection
+/// is closed if a ping gets no response within [`PING_TIMEOUT`].
+const PING_INTERVAL: Duration = Duration::from_secs(11);
 const PING_TIMEOUT: Duration = Duration::from_secs(10);
-const STREAM_WINDOW: u32 = 256 * 1024;
+/// What one response may have under way. The answer to a heartbeat queues behind that, for four seconds at 64 kbit/s.
+const STREAM_WINDOW: u32 = 32 * 1024;
 const CONNECTION_WINDOW: u32 = 1024 * 1024;
 /// The timeout of the `/readyz` probe of a preferred server.
 const FAILBACK_PROBE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -279,7 +281,10 @@ impl Shared {
         &self,
         request: Request<Body>,
     ) -> Result<Response<CancellableBody>, tower::BoxError> {
-        let (parts, mut body) = request.into_parts();
+        let (mut parts, mut body) = request.into_parts();
+        parts
+            .headers
+            .insert(header::ACCEPT_ENCODING, HeaderValue::from_static("gzip"));
         let is_watch = parts
             .uri
             .query()

@@ -56,6 +56,7 @@ pub enum MemberError {
 }
 
 /// The clients of the member. They connect on the first request.
+#[derive(Clone)]
 pub(crate) struct MemberClients {
     pub client: kube::Client,
     /// The client of the cluster proxy. There is none if the kubeconfig impersonates, because callers would get its groups too.

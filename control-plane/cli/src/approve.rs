@@ -25,7 +25,7 @@ use crate::{
 
 #[derive(Debug, Args)]
 pub struct ApproveFlags {
-    /// The template, such as deploy/web, the name of its rollout, or fleetupgrade/NAME [default: the only one that waits]
+    /// The template, such as deploy/web, the name of its rollout, fleetupgrade/NAME or agentupgrade/NAME [default: the only one that waits]
     #[arg(value_name = "ROLLOUT")]
     pub rollout: Option<String>,
     /// The name, after a type alone
@@ -189,8 +189,8 @@ async fn resolve(
 
 pub(crate) async fn run(flags: &ApproveFlags, rejects: bool) -> Result<String, Box<dyn Error>> {
     let client = flags.data.open().await?;
-    if let Some(name) = flags.rollout().as_deref().and_then(approve_upgrade::named) {
-        return approve_upgrade::run(&client, name, flags, rejects).await;
+    if let Some((kind, name)) = flags.rollout().as_deref().and_then(approve_upgrade::named) {
+        return approve_upgrade::run(&client, kind, name, flags, rejects).await;
     }
     if flags.all || flags.selector.is_some() {
         return approve_release::run(&client, flags, rejects).await;

@@ -34,6 +34,7 @@ mod terminal;
 pub mod token;
 pub mod ui;
 pub mod unjoin;
+pub mod upgrade_agents;
 mod waits;
 
 use std::path::PathBuf;
@@ -120,6 +121,8 @@ pub enum Command {
     Approve(approve::ApproveFlags),
     /// Show the diff of a revision that waits for an approval, and roll it back
     Reject(approve::ApproveFlags),
+    /// Have the agents take another image, in the stages of a RolloutStrategy
+    UpgradeAgents(upgrade_agents::UpgradeAgentsFlags),
     /// Say whether the fleet survives the loss of each region, zone, provider and cluster. Fails if it does not
     Survivability(survivability::SurvivabilityFlags),
     /// Check connectivity, certificates, RBAC, clocks and versions, and say what to fix

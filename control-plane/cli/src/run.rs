@@ -50,6 +50,7 @@ async fn run_command(command: Command) -> Outcome {
         Command::Unjoin(flags) => unjoin::run(&flags).await?,
         Command::Approve(flags) => approve::run(&flags, false).await?,
         Command::Reject(flags) => approve::run(&flags, true).await?,
+        Command::UpgradeAgents(flags) => crate::upgrade_agents::run(&flags).await?,
         Command::Survivability(flags) => survivability::run(&flags).await?,
         Command::Doctor(flags) => doctor::run(&flags).await?,
         Command::Completion { shell } => {

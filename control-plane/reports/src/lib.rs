@@ -2,7 +2,7 @@
 //!
 //! - [`census`]: the state of every template, which the metrics and the policies' tables count too
 //! - [`status`]: what needs attention; `next_step`: what to do about a template
-//! - `clusters`, `hosted`, [`upgrades`]: the one state of each, with its cause
+//! - `clusters`, `hosted`, [`upgrades`], `agent_upgrades`: the one state of each, with its cause
 //! - [`workload`], [`application`], [`listing`]: what runs where, and why; `search` filters the lists
 //! - [`autoscaling`]: what the autoscalers measure and decide
 //! - [`traffic`]: where the requests go
@@ -19,6 +19,7 @@
 #![warn(unreachable_pub)]
 
 mod accidents;
+mod agent_upgrades;
 pub mod application;
 pub mod autoscaling;
 pub mod census;

@@ -73,6 +73,7 @@ pub(super) fn may_read_every_problem(reader: &Reader<'_>, namespace: &str) -> bo
     let of_fleet = [
         super::hosted::resource(),
         upgrades::resource(),
+        upgrades::agent_resource(),
         traffic::zones(),
     ];
     !namespace.is_empty()

@@ -24,7 +24,7 @@ pub(super) const MAX_PROBLEMS: usize = 500;
 const MAX_AFFECTED: usize = 50;
 const MAX_MESSAGE_CHARS: usize = 2000;
 
-/// A template, an autoscaler, a GlobalEndpoint, a Cluster, a HostedCluster, a FleetUpgrade or a certificate that needs attention.
+/// A template, an autoscaler, a GlobalEndpoint, a Cluster, a HostedCluster, an upgrade or a certificate that needs attention.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Problem {
@@ -85,6 +85,8 @@ pub struct Status {
     pub upgrades: Vec<FleetUpgrade>,
     /// Their states, in the same order.
     pub upgrade_states: Vec<Named>,
+    /// The AgentUpgrades that have not ended and need no attention.
+    pub agent_upgrades: Vec<Named>,
     pub coverage: Coverage,
     /// The first objects that deleted Works have left in the members.
     pub left_behind: Vec<super::left_behind::LeftBehind>,
@@ -138,13 +140,17 @@ pub(super) fn report(
         });
     }
     super::clusters::add_to(&mut status, reader, now);
+    super::agent_upgrades::add_to(&mut status, reader);
     let mut problems = std::mem::take(&mut status.problems);
     problems.extend(super::hosted::problems(reader, now));
     let mut affected = BTreeMap::<String, Vec<_>>::new();
     let templates = visible(reader, namespace, now);
     if templates.is_empty()
         && (!namespace.is_empty()
-            || (status.clusters.is_none() && problems.is_empty() && status.upgrades.is_empty()))
+            || (status.clusters.is_none()
+                && problems.is_empty()
+                && status.upgrades.is_empty()
+                && status.agent_upgrades.is_empty()))
     {
         require_scope(reader, namespace)?;
     }

@@ -30,11 +30,15 @@ fn of_cluster(
             .blocks
             .iter()
             .map(|block| format!(" The failed check {} is confirmed.", block.id));
+        let steps = if cluster.steps.is_empty() {
+            "its agent takes the image".to_owned()
+        } else {
+            cluster.steps.join(", ")
+        };
         return Some((
             "ClusterUpgradeStarted",
             format!(
-                "Cluster {name} starts: {}.{}",
-                cluster.steps.join(", "),
+                "Cluster {name} starts: {steps}.{}",
                 confirmed.collect::<Vec<_>>().concat()
             ),
             false,
@@ -143,6 +147,7 @@ pub fn between(before: &FleetUpgradeStatus, after: &FleetUpgradeStatus) -> Vec<U
         "Stalled" => Some(("UpgradeStalled", true)),
         "Paused" | "Failed" => Some(("UpgradePaused", true)),
         "Succeeded" => Some(("UpgradeSucceeded", false)),
+        "Superseded" => Some(("UpgradeSuperseded", false)),
         _ => (before.phase == Some(Phase::Paused)).then_some(("UpgradeResumed", false)),
     };
     if let Some((reason, is_warning)) = change {

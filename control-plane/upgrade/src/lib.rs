@@ -1,4 +1,4 @@
-//! Plans FleetUpgrades. The crate does no I/O. See docs/reference/fleetupgrade.md.
+//! Plans FleetUpgrades, and in [`agents`] AgentUpgrades. The crate does no I/O. See docs/reference/fleetupgrade.md.
 //!
 //! - [`fleet`]: what the planner reads
 //! - [`hosted`], [`steps`]: a HostedCluster's versions, and the steps that are left
@@ -13,6 +13,7 @@
 
 #![warn(unreachable_pub)]
 
+pub mod agents;
 pub mod blocks;
 mod cluster;
 pub mod edit;

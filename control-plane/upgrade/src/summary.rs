@@ -9,6 +9,7 @@ use evenkeel_stages::{
     sequence::{Staged as _, Wait, describe_window},
     strategy::Stage,
 };
+use jiff::Timestamp;
 
 use crate::{
     join_truncated,
@@ -74,10 +75,14 @@ pub fn of_plan(status: &FleetUpgradeStatus, limit: usize) -> Vec<String> {
             .into_iter()
             .flat_map(|(_, cluster)| lines_of(cluster)),
     );
-    lines.extend(
-        (more > 0).then(|| format!("The status of the FleetUpgrade has {more} more clusters.")),
-    );
     lines
+        .extend((more > 0).then(|| format!("The status of the upgrade has {more} more clusters.")));
+    lines
+}
+
+/// Names the first clusters that are in one of some states, each with its cause.
+pub fn clusters_in(status: &FleetUpgradeStatus, states: &[State]) -> Option<String> {
+    describe(status.clusters.iter().filter(|cluster| is(cluster, states)))
 }
 
 /// Returns what the deletion of an upgrade leaves behind.
@@ -108,6 +113,54 @@ pub fn of_deletion(status: &FleetUpgradeStatus) -> Vec<String> {
     warnings.into_iter().flatten().collect()
 }
 
+/// Sets the message of an upgrade, and its condition `Ready`.
+pub(crate) fn set_outcome(
+    status: &mut FleetUpgradeStatus,
+    reason: &str,
+    message: String,
+    now: Timestamp,
+) {
+    let is_ready = if reason == "Succeeded" {
+        "True"
+    } else {
+        "False"
+    };
+    let mut ready = condition::new(READY, is_ready, reason, &message, now);
+    ready.observed_generation = Some(status.observed_generation);
+    condition::set(&mut status.conditions, ready);
+    status.message = message;
+}
+
+/// The reason of an upgrade's condition `Ready`, and its message.
+pub(crate) type Outcome = (&'static str, String);
+
+pub(crate) fn await_strategy(name: &str) -> Outcome {
+    (
+        "StrategyMissing",
+        format!("Waiting for RolloutStrategy {name} to be created."),
+    )
+}
+
+pub(crate) fn await_approval(stage: &Stage) -> Outcome {
+    (
+        "NeedsApproval",
+        format!("Waiting for the approval of stage {}.", stage.name),
+    )
+}
+
+pub(crate) fn await_window(stage: &Stage, now: Timestamp) -> Outcome {
+    let will_open = stage.windows().next_opening(now).is_some();
+    let reason = if will_open {
+        "WaitingForWindow"
+    } else {
+        "Stalled"
+    };
+    (
+        reason,
+        format!("Waiting for {}.", describe_window(stage, now)),
+    )
+}
+
 impl Planner<'_> {
     /// Sets the phase, the message and the condition. `wait` is what the stages wait for, if they were looked at.
     pub(crate) fn summarize(&mut self, wait: Option<(&Stage, Wait<String>)>) {
@@ -131,16 +184,7 @@ impl Planner<'_> {
         if is_complete || !is_paused {
             status.stage = wait.map_or_default(|(stage, _)| stage.name.clone());
         }
-        let mut ready = condition::new(
-            READY,
-            if is_complete { "True" } else { "False" },
-            reason,
-            &message,
-            self.inputs.now,
-        );
-        ready.observed_generation = Some(status.observed_generation);
-        condition::set(&mut status.conditions, ready);
-        status.message = message;
+        set_outcome(status, reason, message, self.inputs.now);
     }
 
     /// Returns the reason of the condition, and the message.
@@ -175,38 +219,18 @@ impl Planner<'_> {
             return needed;
         }
         let now = self.inputs.now;
-        let window = |stage: &Stage| {
-            let reason = if stage.windows().next_opening(now).is_some() {
-                "WaitingForWindow"
-            } else {
-                "Stalled"
-            };
-            (
-                reason,
-                format!("Waiting for {}.", describe_window(stage, now)),
-            )
-        };
         match wait {
-            None if self.inputs.strategy.is_none() => (
-                "StrategyMissing",
-                format!(
-                    "Waiting for RolloutStrategy {} to be created.",
-                    spec.rollout_strategy_name
-                ),
-            ),
+            None if self.inputs.strategy.is_none() => await_strategy(&spec.rollout_strategy_name),
             None => self.explain_clusters(
                 None,
                 format!("These clusters have yet to catch up: {left}."),
             ),
-            Some((stage, Wait::Approval)) => (
-                "NeedsApproval",
-                format!("Waiting for the approval of stage {}.", stage.name),
-            ),
-            Some((stage, Wait::Window)) => window(stage),
+            Some((stage, Wait::Approval)) => await_approval(stage),
+            Some((stage, Wait::Window)) => await_window(stage, now),
             Some((stage, Wait::Clusters(_)))
                 if !stage.windows().is_open(now) && self.has_pending(stage) =>
             {
-                window(stage)
+                await_window(stage, now)
             }
             Some((stage, Wait::Clusters(why))) => self.explain_clusters(Some(stage), why.clone()),
         }

@@ -8,6 +8,7 @@ use evenkeel_stages::{
     checks::{self, Verdict},
     clock::Health,
 };
+use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use crate::{
@@ -33,6 +34,42 @@ pub(crate) fn unhealthy(cluster: &ClusterUpgrade) -> Block {
         &[],
         &message,
     )
+}
+
+/// Runs the clocks of a cluster's soak and of its deadline, which take it between Verifying, Soaking, Upgraded and Failed.
+pub(crate) fn run_clocks(
+    cluster: &mut ClusterUpgrade,
+    evidence: checks::Evidence<'_>,
+    soak: i64,
+    deadline: i64,
+    now: Timestamp,
+) {
+    let states = [
+        (State::Verifying, Clock::Updating),
+        (State::Soaking, Clock::Soaking),
+        (State::Upgraded, Clock::Updated),
+        (State::Failed, Clock::Failed),
+    ];
+    let before = states
+        .iter()
+        .find(|(state, _)| Some(state) == cluster.state.as_ref());
+    let mut clocks = ClusterRolloutStatus {
+        state: Some(before.map_or(Clock::Updating, |(_, clock)| clock.clone())),
+        message: std::mem::take(&mut cluster.message),
+        since: cluster.since.take(),
+        healthy_seconds: cluster.healthy_seconds,
+        unhealthy_seconds: cluster.unhealthy_seconds,
+        ..ClusterRolloutStatus::default()
+    };
+    checks::advance(&mut clocks, evidence, soak, deadline, now);
+    let after = states
+        .into_iter()
+        .find(|(_, clock)| Some(clock) == clocks.state.as_ref());
+    cluster.state = after.map(|(state, _)| state);
+    cluster.message = clocks.message;
+    cluster.since = clocks.since;
+    cluster.healthy_seconds = clocks.healthy_seconds;
+    cluster.unhealthy_seconds = clocks.unhealthy_seconds;
 }
 
 impl Planner<'_> {
@@ -80,23 +117,6 @@ impl Planner<'_> {
         } else {
             i64::MAX
         });
-        let states = [
-            (State::Verifying, Clock::Updating),
-            (State::Soaking, Clock::Soaking),
-            (State::Upgraded, Clock::Updated),
-            (State::Failed, Clock::Failed),
-        ];
-        let mut clocks = ClusterRolloutStatus {
-            state: (states
-                .iter()
-                .find(|(state, _)| Some(state) == cluster.state.as_ref()))
-            .map(|(_, clock)| clock.clone()),
-            message: std::mem::take(&mut cluster.message),
-            since: cluster.since.take(),
-            healthy_seconds: cluster.healthy_seconds,
-            unhealthy_seconds: cluster.unhealthy_seconds,
-            ..ClusterRolloutStatus::default()
-        };
         let verdict = checks::judge(stage.checks(), &self.status.checks, (&cluster.name, 0), now);
         let evidence = checks::Evidence {
             health: &health,
@@ -104,14 +124,7 @@ impl Planner<'_> {
             verdict: &verdict,
             silence: member.silence,
         };
-        checks::advance(&mut clocks, evidence, soak, strategy.progress_deadline, now);
-        cluster.state = (states
-            .into_iter()
-            .find(|(_, clock)| Some(clock) == clocks.state.as_ref()))
-        .map(|(state, _)| state);
-        (cluster.message, cluster.since) = (clocks.message, clocks.since);
-        (cluster.healthy_seconds, cluster.unhealthy_seconds) =
-            (clocks.healthy_seconds, clocks.unhealthy_seconds);
+        run_clocks(cluster, evidence, soak, strategy.progress_deadline, now);
         if let Health::Waiting(why) = health
             && !is(cluster, &[State::Failed])
         {

@@ -120,7 +120,10 @@ fn stage(stage: &RolloutStage, path: &str) -> Vec<FieldError> {
 
 /// Validates a RolloutApproval.
 pub fn rollout_approval(spec: &RolloutApprovalSpec) -> Vec<FieldError> {
-    let has_revisions = spec.rollout_kind != Some(ApprovedKind::FleetUpgrade);
+    let has_revisions = !spec
+        .rollout_kind
+        .as_ref()
+        .is_some_and(ApprovedKind::is_upgrade);
     let fields = [
         ("spec.rolloutName", spec.rollout_name.is_empty()),
         ("spec.revision", spec.revision == 0 && has_revisions),

@@ -5,7 +5,7 @@ use std::{ops::Deref, time::Duration};
 use evenkeel_promises::{
     Cluster, Crash, Nodes,
     fleet::Member,
-    simulated::{stores::Stores, with_fleet},
+    simulated::{Edge, stores::Stores, with_fleet},
 };
 use evenkeel_shared::well_known::{NO_EXECUTE, NO_SCHEDULE, TAINT_DRAIN, TAINT_UNSCHEDULABLE};
 pub use evenkeel_tests::harness::manifests::*;
@@ -37,6 +37,7 @@ pub fn case(size: usize, flags: &[&str], test: impl AsyncFnOnce(Fleet) + Send) {
         seed,
         &flags,
         &clusters,
+        Edge::default(),
         async |started| {
             let fleet = Fleet {
                 hub: Server::new(&started.control_plane),

@@ -4,11 +4,12 @@
 //!
 //! | Module | Job |
 //! |---|---|
-//! | [`controller`] | Watches, caches, and decides which Work is reconciled when. |
+//! | [`controller`] | Watches, downloads, and decides which Work is reconciled when. |
 //! | [`preflight`] | Makes the dry runs before a rollout. |
 //! | [`reconcile`] | Applies or removes the objects of one Work. |
 //! | [`report`] | Builds the status of a Work. |
 //! | [`member`] | Sends requests to the member. |
+//! | [`store`] | Keeps the Works on disk. |
 //! | [`object`] | Reads manifests and live objects. |
 
 mod controller;
@@ -18,9 +19,12 @@ mod offspring;
 pub(crate) mod preflight;
 mod reconcile;
 mod report;
+pub mod store;
 
-pub use self::controller::engine::works_path;
-pub(crate) use self::controller::{engine::WorkController, witness::Witness};
+pub(crate) use self::controller::{
+    engine::WorkController, progress::report_backlog, witness::Witness,
+};
+pub use self::controller::{progress::Progress, work_watch::works_path};
 pub(crate) use self::{
     member::rest::RestMapping,
     object::{manifest::ObjectKey, ownership::owning_work},

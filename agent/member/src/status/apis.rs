@@ -14,7 +14,7 @@ use http::{Request, header};
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::{client::RequestError, response::send_request};
+use crate::client::{ApiClient, RequestError};
 
 /// Requests aggregated discovery. A server that does not support it responds in the legacy format.
 const ACCEPT: &str =
@@ -275,9 +275,9 @@ async fn get(client: &kube::Client, path: &str) -> Result<Value, RequestError> {
         .header(header::ACCEPT, ACCEPT)
         .body(Vec::new())
         .map_err(|error| RequestError::Garbled(error.to_string()))?;
-    tokio::time::timeout(DISCOVERY_TIMEOUT, send_request(client, request))
+    ApiClient::new(client.clone(), DISCOVERY_TIMEOUT)
+        .request(request)
         .await
-        .map_err(|_| RequestError::Late(DISCOVERY_TIMEOUT))?
 }
 
 /// Discovers all resources that the member serves. Fails only if `/api` or `/apis` cannot be read.

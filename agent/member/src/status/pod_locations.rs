@@ -11,7 +11,6 @@ use parking_lot::Mutex;
 use serde_json::Value;
 
 use super::{capacity::PreemptibleWorks, items::WorkloadId};
-use crate::watcher::Event;
 
 /// One Work's request for pod locations.
 #[derive(Clone, Debug, PartialEq)]
@@ -32,33 +31,26 @@ pub(crate) struct PodLocationIndex {
 }
 
 impl PodLocationIndex {
-    /// Updates the index from a Work event.
-    pub(crate) fn see(&self, event: &Event<Work>) {
-        self.preemptible.lock().see(event);
-        let (mut questions, mut outdated) = (self.requests.lock(), self.outdated.lock());
-        if let Event::Listed(work) | Event::Changed(work) | Event::Deleted(work) = event {
-            outdated.remove(work.name());
+    /// Takes the latest state of a Work.
+    pub(crate) fn see(&self, work: &Work) {
+        self.preemptible.lock().see(work);
+        let mut requests = self.requests.lock();
+        let mut outdated = self.outdated.lock();
+        outdated.remove(work.name());
+        if let Some(request) = request(work) {
+            requests.insert(work.name().to_owned(), request);
+            return;
         }
-        match event {
-            Event::Restart => {
-                questions.clear();
-                outdated.clear();
-            }
-            Event::Synced => {}
-            Event::Deleted(work) => {
-                questions.remove(work.name());
-            }
-            Event::Listed(work) | Event::Changed(work) => {
-                if let Some(question) = request(work) {
-                    questions.insert(work.name().to_owned(), question);
-                } else {
-                    questions.remove(work.name());
-                    if work.status.iter().any(|status| !status.cells.is_empty()) {
-                        outdated.insert(work.name().to_owned());
-                    }
-                }
-            }
+        requests.remove(work.name());
+        if work.status.iter().any(|status| !status.cells.is_empty()) {
+            outdated.insert(work.name().to_owned());
         }
+    }
+
+    pub(crate) fn forget(&self, name: &str) {
+        self.preemptible.lock().forget(name);
+        self.requests.lock().remove(name);
+        self.outdated.lock().remove(name);
     }
 
     /// Returns a snapshot of all requests.
@@ -144,18 +136,18 @@ mod tests {
     #[test]
     fn only_annotated_works_are_indexed() {
         let index = PodLocationIndex::default();
-        index.see(&Event::Listed(work(true, 1)));
+        index.see(&work(true, 1));
         let request = index.questions().remove("w").unwrap();
         assert_eq!(request.subject, WorkloadId::new("n", "Deployment", "web"));
         assert_eq!(request.told[0].pods, 1);
         index.told("w", &[]);
         assert!(index.questions()["w"].told.is_empty());
-        index.see(&Event::Changed(work(false, 1)));
+        index.see(&work(false, 1));
         assert!(index.questions().is_empty());
         assert!(index.outdated().contains("w"));
-        index.see(&Event::Changed(work(true, 1)));
+        index.see(&work(true, 1));
         assert!(index.outdated().is_empty());
-        index.see(&Event::Deleted(work(true, 1)));
+        index.forget("w");
         assert!(index.questions().is_empty());
     }
 

@@ -43,8 +43,8 @@ pub(crate) fn complete(catalogue: &DiscoveredApis, now: Timestamp) -> Condition 
 }
 
 impl StatusReport {
-    /// Returns the merge patch for `/status`, or `None` if nothing changes. With `full`, it includes unchanged fields too.
-    pub fn patch(&self, cluster: &Cluster, full: bool) -> Option<Value> {
+    /// Returns the merge patch for `/status`, or `None` if nothing changes.
+    pub fn patch(&self, cluster: &Cluster) -> Option<Value> {
         let nothing = ClusterStatus::default();
         let current = cluster.status.as_ref().unwrap_or(&nothing);
         let mut status = Map::new();
@@ -54,18 +54,16 @@ impl StatusReport {
             changed |= condition::set(&mut conditions, desired.clone());
         }
         let mut patch = Map::new();
-        if (changed || full) && !conditions.is_empty() {
+        if changed {
             status.insert("conditions".to_owned(), json!(conditions));
             let version = &cluster.metadata.resource_version;
             patch.insert("metadata".to_owned(), json!({ "resourceVersion": version }));
         }
         let mut field = |name: &str, current: Value, desired: Option<Value>| {
             let Some(desired) = desired else { return };
-            match difference(&current, &desired) {
-                Some(difference) => status.insert(name.to_owned(), difference),
-                None if full => status.insert(name.to_owned(), desired),
-                None => None,
-            };
+            if let Some(difference) = difference(&current, &desired) {
+                status.insert(name.to_owned(), difference);
+            }
         };
         let version = self.version.as_ref().map(|version| json!(version));
         field(
@@ -156,12 +154,9 @@ mod tests {
 
     #[test]
     fn nothing_is_written_when_nothing_changed() {
-        let patch = healthy(0).patch(&cluster(&json!(null)), false).unwrap();
+        let patch = healthy(0).patch(&cluster(&json!(null))).unwrap();
         let written = cluster(&patch["status"]);
-        assert_eq!(healthy(500).patch(&written, false), None);
-        let full = healthy(500).patch(&written, true).unwrap();
-        assert_eq!(full["status"]["conditions"], patch["status"]["conditions"]);
-        assert_eq!(full["status"]["kubernetesVersion"], "v1.36.2");
+        assert_eq!(healthy(500).patch(&written), None);
     }
 
     #[test]
@@ -171,7 +166,7 @@ mod tests {
             "conditions": [{"type": "ServiceDomainNameResolutionReady", "status": "False", "reason": "x",
                             "message": "", "lastTransitionTime": "2026-01-01T00:00:00Z"}],
         }));
-        let patch = healthy(0).patch(&others, false).unwrap();
+        let patch = healthy(0).patch(&others).unwrap();
         assert_eq!(patch["status"].get("remedyActions"), None);
         assert_eq!(patch["status"]["conditions"].as_array().unwrap().len(), 2);
         assert_eq!(patch["metadata"]["resourceVersion"], "7");
@@ -184,7 +179,7 @@ mod tests {
             Some(serde_json::from_value(json!({"allocatable": {"cpu": "4"}})).unwrap());
         let old =
             cluster(&json!({"resourceSummary": {"allocatable": {"cpu": "4", "x.io/gpu": "1"}}}));
-        let patch = report.patch(&old, false).unwrap();
+        let patch = report.patch(&old).unwrap();
         assert_eq!(
             patch["status"]["resourceSummary"],
             json!({"allocatable": {"x.io/gpu": null}})
@@ -193,13 +188,13 @@ mod tests {
 
     #[test]
     fn a_patch_without_conditions_has_no_precondition() {
-        let patch = healthy(0).patch(&cluster(&json!(null)), false).unwrap();
+        let patch = healthy(0).patch(&cluster(&json!(null))).unwrap();
         let mut report = healthy(9);
         report.nodes = Some(NodeSummary {
             total_num: 4,
             ready_num: 3,
         });
-        let patch = report.patch(&cluster(&patch["status"]), false).unwrap();
+        let patch = report.patch(&cluster(&patch["status"])).unwrap();
         assert_eq!(patch, json!({"status": {"nodeSummary": {"totalNum": 4}}}));
     }
 }

@@ -108,7 +108,7 @@ impl TopologyReporter {
             for (work, cells) in changed.chain(removed.map(|work| (work, Vec::new()))) {
                 let path = format!("{}/{work}/status", self.works);
                 let patch = json!({"status": {"cells": cells}});
-                match self.control.merge::<_, IgnoredAny>(&path, &patch).await {
+                match self.control.update(&path, &patch).await {
                     Ok(_) => self.asked.told(&work, &cells),
                     // The Work was deleted meanwhile.
                     Err(failure) if failure.is_not_found() => {}
@@ -136,7 +136,7 @@ impl TopologyReporter {
         for list in ["labels", "unknownLabels", "pools", "quotas", "occupants"] {
             patch["spec"]["capacity"][list] = spec["capacity"][list].clone();
         }
-        match self.control.merge::<_, IgnoredAny>(&path, &patch).await {
+        match self.control.update(&path, &patch).await {
             Err(failure) if failure.is_not_found() => {
                 let owner = self.standing.borrow().cluster.metadata.uid.clone();
                 let topology = json!({

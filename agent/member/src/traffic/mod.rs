@@ -64,7 +64,7 @@ pub(crate) async fn run(
         };
         let is_unasked = async { cluster.wait_for(|state| !is_asked(state)).await.is_ok() };
         tokio::select! {
-            () = list_and_watch(control.client().clone(), target, watches.metrics.clone(), sink) => {}
+            () = list_and_watch(control.clone(), target, watches.metrics.clone(), sink) => {}
             true = is_unasked => {}
         }
     }

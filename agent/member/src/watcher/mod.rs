@@ -2,7 +2,7 @@
 //!
 //! Lists are paginated and decoded item by item, and watches line by line, so at most one object is held at a time. A watch that
 //! ends resumes from its last resourceVersion. After a 410 Gone the loop lists again, as it does after any interrupted watch of
-//! a member: see [`Sink::RELISTS_AFTER_INTERRUPTION`].
+//! a member: see [`Sink::RELISTS_AFTER_INTERRUPTION`]. Any other list that breaks off goes on with the page that it was in.
 
 mod items;
 mod lines;
@@ -11,10 +11,8 @@ mod tests;
 
 use std::{future::Future, time::Duration};
 
-use futures::StreamExt;
 use http::{Request, header};
 use items::ListSplitter;
-use kube::client::Body;
 use lines::LineSplitter;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::{Deserialize, de::DeserializeOwned};
@@ -23,18 +21,19 @@ use tokio::time::Instant;
 
 use crate::{
     backoff::Backoff,
-    client::RequestError,
+    client::{ApiClient, DEFAULT_TIMEOUT, RequestError},
     json::{decode, rename_reserved_keys},
     metrics::Metrics,
-    response::{MAX_RESPONSE_BYTES, read_body, status_error},
+    response::{BodyReader, MAX_RESPONSE_BYTES, read_body, status_error},
 };
 
 const PAGE_SIZE: usize = 500;
 /// The limit that stops an endless list. It allows two million objects, while the largest clusters have 150,000 pods.
 const MAX_PAGES: usize = 4000;
-/// The timeout for reading the body of one page.
+/// How long a page may be silent.
 const PAGE_TIMEOUT: Duration = Duration::from_mins(1);
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
+/// How long a watch may be silent once its server should have ended it.
+const OVERTIME: Duration = Duration::from_secs(30);
 /// The range from which each watch's `timeoutSeconds` is drawn.
 const WATCH_SECONDS: std::ops::Range<u64> = 300..600;
 const INITIAL_BACKOFF: Duration = Duration::from_millis(500);
@@ -66,6 +65,10 @@ pub trait Sink<T>: Send {
     /// Whether a watch that failed, or ended before its timeout, is followed by a list. The server's etcd may have been
     /// restored meanwhile, and kube-apiserver accepts a watch from a revision in the future and then stays silent.
     const RELISTS_AFTER_INTERRUPTION: bool = false;
+    /// The Accept header of lists.
+    const LIST_FORMAT: &'static str = "application/json";
+    /// The Accept header of watches.
+    const WATCH_FORMAT: &'static str = "application/json";
 
     fn take(&mut self, event: Event<T>) -> impl Future<Output = ()> + Send;
     /// Handles a failed list or watch. It is called once per attempt.
@@ -97,15 +100,16 @@ struct WatchEventLine<'a> {
 
 /// Lists and watches, with retries, until the task is aborted.
 pub async fn list_and_watch<T: DeserializeOwned + Send>(
-    client: kube::Client,
+    client: impl Into<ApiClient>,
     target: WatchTarget,
     metrics: Metrics,
     mut sink: impl Sink<T>,
 ) {
     let mut reflector = Reflector {
-        client,
+        client: client.into(),
         target,
         version: None,
+        next_page: None,
     };
     let mut backoff = Backoff::new(INITIAL_BACKOFF, MAX_BACKOFF);
     loop {
@@ -135,8 +139,10 @@ pub async fn list_and_watch<T: DeserializeOwned + Send>(
 }
 
 struct Reflector {
-    client: kube::Client,
+    client: ApiClient,
     target: WatchTarget,
+    /// The continue token of a list that has not ended.
+    next_page: Option<String>,
     /// The resourceVersion to resume from, or `None` if a list is needed.
     version: Option<String>,
 }
@@ -152,7 +158,13 @@ impl Reflector {
         {
             version.clone()
         } else {
-            let version = self.list(sink).await?;
+            let listed = self.list(sink).await;
+            // Only silence leaves a continue token good. A server that answers may have lost the snapshot that it names.
+            let is_silent = matches!(listed, Err(RequestError::Silent(_) | RequestError::Late(_)));
+            if !is_silent || S::RELISTS_AFTER_INTERRUPTION {
+                self.next_page = None;
+            }
+            let version = listed?;
             self.version = Some(version.clone());
             version
         };
@@ -175,43 +187,37 @@ impl Reflector {
         }
     }
 
-    async fn open(&self, uri: String) -> Result<http::Response<Body>, RequestError> {
-        let request = Request::get(uri)
-            .header(header::ACCEPT, "application/json")
-            .body(Body::empty())
+    async fn open(&self, query: &str, format: &str) -> Result<BodyReader, RequestError> {
+        let request = Request::get(self.uri(query))
+            .header(header::ACCEPT, format)
+            .body(Vec::new())
             .map_err(|error| RequestError::Garbled(error.to_string()))?;
-        let response = tokio::time::timeout(RESPONSE_TIMEOUT, self.client.send(request))
-            .await
-            .map_err(|_| RequestError::Late(RESPONSE_TIMEOUT))??;
-        if response.status().is_success() {
-            return Ok(response);
-        }
+        let response = self.client.open(request).await?;
         let code = response.status();
-        let text = tokio::time::timeout(RESPONSE_TIMEOUT, read_body(response))
-            .await
-            .map_err(|_| RequestError::Late(RESPONSE_TIMEOUT))??;
+        if code.is_success() {
+            return Ok(BodyReader::new(response));
+        }
+        let text = read_body(response, DEFAULT_TIMEOUT).await?;
         Err(status_error(code, &text, "Unknown"))
     }
 
-    /// Lists all pages, and returns the list's resourceVersion.
-    async fn list<T: DeserializeOwned + Send>(
-        &self,
-        sink: &mut impl Sink<T>,
+    /// Lists the pages that are left, and returns the list's resourceVersion.
+    async fn list<T: DeserializeOwned + Send, S: Sink<T>>(
+        &mut self,
+        sink: &mut S,
     ) -> Result<String, RequestError> {
-        sink.take(Event::Restart).await;
-        let mut more = None::<String>;
+        if self.next_page.is_none() {
+            sink.take(Event::Restart).await;
+        }
         for _ in 0..MAX_PAGES {
-            let query = match &more {
-                Some(more) => format!("limit={PAGE_SIZE}&continue={}", escape(more)),
+            let query = match &self.next_page {
+                Some(token) => format!("limit={PAGE_SIZE}&continue={}", escape(token)),
                 None => format!("limit={PAGE_SIZE}"),
             };
-            let response = self.open(self.uri(&query)).await?;
-            let page = self.read_page(response.into_body(), sink);
-            let meta = tokio::time::timeout(PAGE_TIMEOUT, page)
-                .await
-                .map_err(|_| RequestError::Late(PAGE_TIMEOUT))??;
-            more = meta.more.filter(|more| !more.is_empty());
-            if more.is_none() {
+            let body = self.open(&query, S::LIST_FORMAT).await?;
+            let meta = Self::read_page(body, sink).await?;
+            self.next_page = meta.more.filter(|more| !more.is_empty());
+            if self.next_page.is_none() {
                 sink.take(Event::Synced).await;
                 return Ok(meta.resource_version);
             }
@@ -222,14 +228,12 @@ impl Reflector {
     }
 
     async fn read_page<T: DeserializeOwned + Send>(
-        &self,
-        body: Body,
+        mut body: BodyReader,
         sink: &mut impl Sink<T>,
     ) -> Result<ListMeta, RequestError> {
         let mut items = ListSplitter::new(MAX_RESPONSE_BYTES);
-        let mut body = http_body_util::BodyDataStream::new(body);
-        while let Some(bytes) = body.next().await {
-            items.push(&bytes?).map_err(RequestError::Garbled)?;
+        while let Some(bytes) = body.next(PAGE_TIMEOUT).await? {
+            items.push(&bytes).map_err(RequestError::Garbled)?;
             while let Some(item) = items.next() {
                 sink.take(Event::Listed(decode(item)?)).await;
             }
@@ -238,31 +242,32 @@ impl Reflector {
         Ok(envelope.metadata)
     }
 
-    async fn watch<T: DeserializeOwned + Send>(
+    async fn watch<T: DeserializeOwned + Send, S: Sink<T>>(
         &mut self,
         version: &str,
         seconds: u64,
-        sink: &mut impl Sink<T>,
+        sink: &mut S,
     ) -> Result<(), RequestError> {
-        let response = self
-            .open(self.uri(&format!(
-                "watch=true&allowWatchBookmarks=true&resourceVersion={version}&timeoutSeconds={seconds}"
-            )))
-            .await?;
+        // A bookmark only serves the next watch.
+        let query = format!(
+            "watch=true&allowWatchBookmarks={}&resourceVersion={version}&timeoutSeconds={seconds}",
+            S::RESUMES
+        );
+        let mut body = self.open(&query, S::WATCH_FORMAT).await?;
         let mut lines = LineSplitter::new(MAX_RESPONSE_BYTES);
-        let mut body = http_body_util::BodyDataStream::new(response.into_body());
-        // The server should end the watch. This deadline covers a server that does not.
-        let end = Instant::now() + Duration::from_secs(seconds + 30);
-        while let Some(bytes) = match tokio::time::timeout_at(end, body.next()).await {
-            Ok(bytes) => bytes,
-            Err(_) => return Ok(()),
-        } {
-            lines.push(&bytes?).map_err(RequestError::Garbled)?;
+        let end = Instant::now() + Duration::from_secs(seconds);
+        loop {
+            let patience = end.saturating_duration_since(Instant::now()) + OVERTIME;
+            let bytes = match body.next(patience).await {
+                Ok(Some(bytes)) => bytes,
+                Ok(None) | Err(RequestError::Late(_)) => return Ok(()),
+                Err(failure) => return Err(failure),
+            };
+            lines.push(&bytes).map_err(RequestError::Garbled)?;
             while let Some(line) = lines.next() {
                 self.handle_line(line, sink).await?;
             }
         }
-        Ok(())
     }
 
     async fn handle_line<T: DeserializeOwned + Send>(

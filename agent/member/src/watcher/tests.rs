@@ -5,6 +5,7 @@ use std::{convert::Infallible, sync::Arc};
 use bytes::Bytes;
 use http::Response;
 use http_body_util::Full;
+use kube::client::Body;
 use parking_lot::Mutex;
 use serde_json::Value;
 

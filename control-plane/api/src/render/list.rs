@@ -12,6 +12,7 @@ pub(crate) struct ListEncoder {
     tail: Option<Bytes>,
     objects: std::vec::IntoIter<Handle>,
     first: bool,
+    separator: &'static [u8],
     /// The JSON prefix with `apiVersion` and `kind` for the items of a custom kind. Items of a built-in kind have neither field.
     item_head: Option<String>,
     length: u64,
@@ -54,8 +55,15 @@ impl ListEncoder {
             tail: Some(tail.into()),
             objects: page.objects.into_iter(),
             first: true,
+            separator: b",",
             item_head,
         }
+    }
+
+    /// Starts a new line for each item, before the first chunk is taken.
+    pub(crate) fn put_items_on_lines(&mut self) {
+        self.separator = b",\n";
+        self.length += self.objects.len().saturating_sub(1) as u64;
     }
 
     /// Returns the number of bytes that remain.
@@ -82,7 +90,7 @@ impl ListEncoder {
                 break;
             }
             if !self.first {
-                chunk.put_u8(b',');
+                chunk.put_slice(self.separator);
             }
             self.first = false;
             put_item(&mut chunk, &object.object(), self.item_head.as_deref());

@@ -1,11 +1,13 @@
 //! Encodes responses: objects and lists, in full, as a Table, or as PartialObjectMetadata.
 //!
 //! - `list`: lists, which copy the stored bytes
+//! - `outline`: the reduced forms for agents
 //! - `partial`: PartialObjectMetadata
 //! - `response`: the results of verbs, before they are encoded
 //! - [`table`]: the Table format
 
 pub(crate) mod list;
+pub(crate) mod outline;
 pub(crate) mod partial;
 pub(crate) mod response;
 pub mod table;
@@ -51,7 +53,16 @@ pub(crate) fn object_response(
             value(&encode::decode(object, kind), view)
         }
         (Representation::Partial(version), Payload::Stored(object)) => {
-            value(&partial::from_stored(object, version), view)
+            let served = encode::served(object, kind);
+            value(&partial::from_stored(&served, version), view)
+        }
+        (Representation::Reduced(detail), Payload::Stored(object)) => {
+            let served = encode::served(object, kind);
+            Ok(Rendered::Whole(outline::object(&served.json, detail, None)))
+        }
+        (Representation::Reduced(detail), Payload::Value(payload)) if has_kind(payload, kind) => {
+            let json = serialize(payload, Encoding::Json, false)?;
+            Ok(Rendered::Whole(outline::object(&json, detail, None)))
         }
         // A Status or a review result has no other representation.
         (Representation::Partial(version), Payload::Value(payload)) if has_kind(payload, kind) => {
@@ -122,6 +133,7 @@ pub(crate) fn page(
                 .map_err(|error| StatusError::internal(error.to_string()))?;
             value(&whole, view)
         }
+        Representation::Reduced(detail) => Ok(Rendered::Whole(outline::list(&page, detail))),
         Representation::Partial(version) => value(&partial::list(&page, version), view),
         Representation::Table(version) => {
             value(&table::list(&page, kind, version, view.include, now), view)

@@ -1,5 +1,6 @@
 //! Content negotiation: parses the Accept header.
 
+use evenkeel_shared::outline::{self, Detail};
 use http::StatusCode;
 use serde_json::json;
 
@@ -25,6 +26,8 @@ pub enum Representation {
     Table(&'static str),
     /// PartialObjectMetadata, of one object or of the items of a list.
     Partial(&'static str),
+    /// One of the forms that agents ask for.
+    Reduced(Detail),
 }
 
 /// The negotiated format of a response.
@@ -121,6 +124,13 @@ impl Accept {
                     if in_meta =>
                 {
                     Representation::Partial(version)
+                }
+                (Some(name), _)
+                    if encoding == Encoding::Json
+                        && clause.get("g") == Some(outline::GROUP)
+                        && let Some(detail) = Detail::parse(name) =>
+                {
+                    Representation::Reduced(detail)
                 }
                 _ => {
                     unsupported_conversion = true;

@@ -13,6 +13,7 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use super::{
     PriorityLevel, Server,
+    gzip::GzipStream,
     memory::{PIECE_BYTES, Unread},
     relay::Relayed,
     watch_access::WatchAccess,
@@ -32,6 +33,8 @@ pub struct Body {
     pub(super) priority_level: PriorityLevel,
     bytes_in_turn: usize,
     next_turn: Option<BoxFuture<'static, ()>>,
+    /// The compression of a list or a watch, until its last bytes are sent.
+    gzip: Option<GzipStream>,
 }
 
 enum Content {
@@ -86,7 +89,31 @@ impl Body {
             priority_level: PriorityLevel::Others,
             bytes_in_turn: 0,
             next_turn: None,
+            gzip: None,
         }
+    }
+
+    /// Compresses each line by itself while it is sent.
+    pub(super) fn compress_lines(&mut self) {
+        self.gzip = Some(GzipStream::default());
+    }
+
+    /// Returns what is sent for the next chunk of the content, or for its end.
+    fn encode(&mut self, chunk: Option<Bytes>) -> Option<Bytes> {
+        let Some(gzip) = &mut self.gzip else {
+            return chunk;
+        };
+        if let Some(chunk) = chunk {
+            return Some(gzip.push(&chunk));
+        }
+        if self.is_broken() {
+            return None;
+        }
+        // A watch that has ended must not be polled again.
+        if let Content::Watch(watch) = &mut self.content {
+            watch.events = Box::pin(futures::stream::empty());
+        }
+        self.gzip.take().map(GzipStream::finish)
     }
 
     /// Counts a large buffer or list against the memory budget until its client has read it.
@@ -225,12 +252,18 @@ impl HttpBody for Body {
         };
         if let Some(chunk) = &chunk {
             this.bytes_in_turn = this.bytes_in_turn.saturating_add(chunk.len());
+        }
+        let chunk = this.encode(chunk);
+        if let Some(chunk) = &chunk {
             this.server.metrics.sent_bytes.inc_by(chunk.len() as u64);
         }
         Poll::Ready(chunk.map(|chunk| Ok(Frame::data(chunk))))
     }
 
     fn is_end_stream(&self) -> bool {
+        if self.gzip.is_some() {
+            return false;
+        }
         match &self.content {
             Content::Whole(bytes) => bytes.is_empty(),
             Content::List(list) => list.remaining() == 0,
@@ -240,6 +273,9 @@ impl HttpBody for Body {
     }
 
     fn size_hint(&self) -> SizeHint {
+        if self.gzip.is_some() {
+            return SizeHint::new();
+        }
         match &self.content {
             Content::Whole(bytes) => SizeHint::with_exact(bytes.len() as u64),
             Content::List(list) => SizeHint::with_exact(list.remaining()),

@@ -144,9 +144,7 @@ fn send(
     let not_modified = header_text(&parts.headers, &header::IF_NONE_MATCH)
         .split(',')
         .any(|tag| tag.trim() == etag);
-    let zipped = header_text(&parts.headers, &header::ACCEPT_ENCODING)
-        .split(',')
-        .any(|coding| coding.trim().starts_with("gzip"));
+    let zipped = super::transfer::accepts_gzip(&parts.headers);
     let body = match (not_modified, zipped) {
         (true, _) => Bytes::new(),
         (false, true) => Bytes::copy_from_slice(document.body.bytes()),

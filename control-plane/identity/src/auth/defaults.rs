@@ -60,6 +60,7 @@ const FLEET: &[(&str, &[&str])] = &[
     ("policy.karmada.io", &["federatedresourcequotas"]),
     ("policy.evenkeel.io", &["placementrestrictions"]),
     (ROLLOUT_GROUP, ROLLOUTS),
+    (ROLLOUT_GROUP, &["agentupgrades"]),
 ];
 
 /// The namespaced resources that `view` may read and `edit` may write. Secrets are handled separately.
@@ -324,7 +325,13 @@ pub fn objects() -> Vec<DefaultObject> {
             &[(ROLLOUT_GROUP, &["clusterrolloutapprovals"])],
             &["create"],
         ),
-        rules(&[("hosted.evenkeel.io", &["fleetupgrades"])], READ),
+        rules(
+            &[
+                ("hosted.evenkeel.io", &["fleetupgrades"]),
+                (ROLLOUT_GROUP, &["agentupgrades"]),
+            ],
+            READ,
+        ),
     ];
     for role in [
         cluster_role("evenkeel:rollout-approver", &[], &approver.concat()),

@@ -2,21 +2,24 @@
 //! clusters, and an edited one would pass stages without their approval.
 
 use evenkeel_api::{auth::Attributes, server::Intervention, status::StatusError};
-use evenkeel_shared::{hosted, rollout::GROUP, upgrade};
+use evenkeel_shared::{agent_upgrade, hosted, rollout::GROUP, upgrade};
 
-/// Rejects every request that would change a StagedRollout, a ClusterStagedRollout, a RolloutSnapshot or the status of a FleetUpgrade.
+/// Rejects every request that would change a StagedRollout, a ClusterStagedRollout, a RolloutSnapshot or the status of an upgrade.
 pub fn filter(request: &Attributes) -> Option<Intervention> {
     if ["get", "list", "watch"].contains(&request.verb.as_str()) {
         return None;
     }
-    if request.group == hosted::GROUP
-        && request.resource == upgrade::PLURAL
-        && request.subresource == "status"
-    {
-        let why = "only the control plane writes its status; use spec.paused, spec.confirmedBlocks or an approval";
+    let resource = (request.group.as_str(), request.resource.as_str());
+    let is_upgrade = [
+        (hosted::GROUP, upgrade::PLURAL),
+        (GROUP, agent_upgrade::PLURAL),
+    ]
+    .contains(&resource);
+    if is_upgrade && request.subresource == "status" {
+        let why = "only the control plane writes its status; use its spec or an approval";
         return Some(Intervention::Reject(StatusError::forbidden(
-            hosted::GROUP,
-            upgrade::PLURAL,
+            &request.group,
+            &request.resource,
             &request.name,
             why,
         )));

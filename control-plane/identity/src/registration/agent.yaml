@@ -265,7 +265,12 @@ spec:
             - name: token
               mountPath: /etc/evenkeel
               readOnly: true
+            - name: works
+              mountPath: /var/lib/evenkeel-agent
       volumes:
+        # The encrypted copy of the Works. It outlives a restart of the container and a reboot of the node.
+        - name: works
+          emptyDir: {}
         - name: token
           secret:
             secretName: evenkeel-agent-token

@@ -1,4 +1,4 @@
-//! RolloutApproval and ClusterRolloutApproval: requests that record an approval or a rejection in a staged rollout or a FleetUpgrade.
+//! RolloutApproval and ClusterRolloutApproval: requests that record an approval or a rejection in a staged rollout or an upgrade.
 
 use std::sync::Arc;
 
@@ -110,7 +110,11 @@ impl ActionHandler for Approver {
             let spec: RolloutApprovalSpec = decode(&body["spec"])?;
             let mut attempts = 1;
             loop {
-                let recorded = if spec.rollout_kind == Some(ApprovedKind::FleetUpgrade) {
+                let recorded = if spec
+                    .rollout_kind
+                    .as_ref()
+                    .is_some_and(ApprovedKind::is_upgrade)
+                {
                     upgrade_approval::approve(&client, &context, &spec).await
                 } else {
                     this.approve(&client, &context, &spec).await

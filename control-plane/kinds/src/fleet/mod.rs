@@ -28,6 +28,7 @@ use evenkeel_api::{
     schema::TypeRef,
 };
 use evenkeel_shared::{
+    agent_upgrade::AgentUpgrade,
     autoscaling::{FederatedHPA, cron::CronFederatedHPA},
     binding::{ClusterResourceBinding, ResourceBinding},
     cluster::Cluster,
@@ -85,7 +86,7 @@ fn describe_kinds() -> Vec<Kind> {
     kinds.push(gates::providers());
     kinds.extend(traffic::kinds());
     kinds.extend(approval::kinds());
-    kinds.push(upgrade::kind());
+    kinds.extend(upgrade::kinds());
     for kind in &mut kinds {
         let shape = shape(kind.kind);
         kind.schema = shape.as_ref().map(TypeRef::structural);
@@ -124,6 +125,7 @@ fn shape(kind: &str) -> Option<Value> {
         StagedRollout::KIND => StagedRollout::shape(),
         ClusterStagedRollout::KIND => ClusterStagedRollout::shape(),
         FleetUpgrade::KIND => FleetUpgrade::shape(),
+        AgentUpgrade::KIND => AgentUpgrade::shape(),
         RolloutSnapshot::KIND => RolloutSnapshot::shape(),
         RolloutApproval::KIND => RolloutApproval::shape(),
         ClusterRolloutApproval::KIND => ClusterRolloutApproval::shape(),

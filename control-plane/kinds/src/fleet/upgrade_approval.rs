@@ -1,7 +1,8 @@
-//! Records a ClusterRolloutApproval in a FleetUpgrade.
+//! Records a ClusterRolloutApproval in a FleetUpgrade or an AgentUpgrade.
 
 use evenkeel_api::{kind::RequestContext, loopback::Client, status::StatusError};
 use evenkeel_shared::{
+    agent_upgrade::AgentUpgrade,
     condition,
     field::FieldError,
     hosted,
@@ -9,7 +10,7 @@ use evenkeel_shared::{
         ClusterRolloutApproval, GROUP, REMAINING_STAGE, RolloutApprovalSpec, RolloutStrategy,
         StageApproval,
     },
-    upgrade::{FleetUpgrade, UpgradePhase},
+    upgrade::{ApprovedKind, FleetUpgrade, FleetUpgradeStatus},
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use serde_json::json;
@@ -35,15 +36,20 @@ pub(super) async fn approve(
             &[error],
         ))
     };
+    let upgrades = if spec.rollout_kind == Some(ApprovedKind::AgentUpgrade) {
+        kind(GROUP, AgentUpgrade::KIND)?
+    } else {
+        kind(hosted::GROUP, FleetUpgrade::KIND)?
+    };
     if spec.reject {
-        return invalid(FieldError::forbidden(
-            "spec.reject",
-            "an upgrade cannot be rolled back; pause or delete the FleetUpgrade instead",
-        ));
+        let why = format!(
+            "an upgrade cannot be rolled back; pause or delete the {} instead",
+            upgrades.kind
+        );
+        return invalid(FieldError::forbidden("spec.reject", &why));
     }
-    let upgrades = kind(hosted::GROUP, FleetUpgrade::KIND)?;
-    let mut upgrade: FleetUpgrade = decode(&client.get(upgrades, None, &spec.rollout_name).await?)?;
-    let strategy: RolloutStrategy = match upgrade.spec.rollout_strategy_name.as_str() {
+    let mut upgrade = client.get(upgrades, None, &spec.rollout_name).await?;
+    let strategy: RolloutStrategy = match crate::json::text(&upgrade, "/spec/rolloutStrategyName") {
         "" => RolloutStrategy::default(),
         name => decode(
             &client
@@ -54,7 +60,7 @@ pub(super) async fn approve(
     let stages: Vec<_> = (strategy.spec.stages.iter().map(|stage| stage.name.as_str()))
         .chain([REMAINING_STAGE])
         .collect();
-    let status = upgrade.status.get_or_insert_default();
+    let mut status = decode::<Option<FleetUpgradeStatus>>(&upgrade["status"])?.unwrap_or_default();
     if status
         .approvals
         .iter()
@@ -62,7 +68,7 @@ pub(super) async fn approve(
     {
         return Ok(());
     }
-    if status.phase == Some(UpgradePhase::Succeeded) {
+    if status.has_ended() {
         return invalid(FieldError::invalid(
             "spec.rolloutName",
             &spec.rollout_name.as_str().into(),
@@ -81,10 +87,9 @@ pub(super) async fn approve(
         user: context.user.name.clone(),
         time: Some(Time(condition::whole_second(context.now))),
     });
+    upgrade["status"] = json!(status);
     if !context.dry_run {
-        client
-            .replace_status(upgrades, None, json!(upgrade))
-            .await?;
+        client.replace_status(upgrades, None, upgrade).await?;
     }
     Ok(())
 }

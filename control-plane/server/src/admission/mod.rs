@@ -1,5 +1,6 @@
 //! Admission rules that keep a user within their permissions, and one command from destroying data or from silently doing nothing.
 
+mod agent_upgrade;
 mod approvals;
 mod authorship;
 mod autoscaling;
@@ -22,6 +23,7 @@ mod upgrade;
 mod upgraded_versions;
 mod work;
 
+pub(crate) use agent_upgrade::AgentUpgradeChecks;
 pub(crate) use approvals::ApprovalGuard;
 pub(crate) use authorship::PolicyAuthorship;
 

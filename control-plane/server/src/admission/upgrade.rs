@@ -26,7 +26,7 @@ use serde_json::{Value, json};
 /// The most clusters of one upgrade, whose status has to fit into one object.
 const MAX_CLUSTERS: usize = 500;
 /// The most clusters that a dry run lists.
-const MAX_LISTED: usize = 30;
+pub(super) const MAX_LISTED: usize = 30;
 
 pub(crate) struct UpgradeChecks {
     pub store: Store,

@@ -160,6 +160,11 @@ pub(super) fn build(
             memory,
             sizes: parking_lot::Mutex::default(),
         }))
+        .admission(Arc::new(admission::AgentUpgradeChecks {
+            store: store.clone(),
+            fleet: Arc::clone(&operations.inspector.fleet),
+            authorizers: Arc::clone(&chains.authorizers),
+        }))
         .admission(Arc::new(admission::UpgradeChecks {
             store: store.clone(),
             authorizers: Arc::clone(&chains.authorizers),

@@ -199,9 +199,14 @@ impl Operation for CaRotation {
 pub(crate) struct CaBundleRoute(pub Arc<Pki>);
 
 impl NonResourceHandler for CaBundleRoute {
-    fn answer(&self, _: Arc<UserInfo>, _: Parts, _: Bytes) -> BoxFuture<'_, Response<Bytes>> {
-        Box::pin(std::future::ready(json_response(Ok(
-            json!({"certificates": self.0.ca_pem()}),
-        ))))
+    fn answer(&self, _: Arc<UserInfo>, request: Parts, _: Bytes) -> BoxFuture<'_, Response<Bytes>> {
+        let pem = self.0.ca_pem();
+        let known = evenkeel_shared::identity::known_bundle_query(&pem);
+        let bundle = if request.uri.query() == Some(&known) {
+            json!({})
+        } else {
+            json!({"certificates": pem})
+        };
+        Box::pin(std::future::ready(json_response(Ok(bundle))))
     }
 }

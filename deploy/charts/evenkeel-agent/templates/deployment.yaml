@@ -128,7 +128,11 @@ spec:
             - name: token
               mountPath: /etc/evenkeel
               readOnly: true
+            - name: works
+              mountPath: /var/lib/evenkeel-agent
       volumes:
+        - name: works
+          emptyDir: {}
         - name: token
           secret:
             secretName: {{ .Values.existingTokenSecret | default "evenkeel-agent-token" | quote }}

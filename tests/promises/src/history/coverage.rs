@@ -1,7 +1,7 @@
 //! What a set of histories leaves unused. It is read from their steps, so it also holds for one that was shrunk or written as a file.
 
 use super::{
-    Action, Behaviour, History, MemberField, Setting,
+    Action, Behaviour, History, MemberField, Program, Setting,
     accident::Accident,
     app::{App, Edit, Kind, Mode, Start, Strategy},
     features::{FEATURES, Feature, GATES, SETTINGS, TRAFFIC_SETTINGS},
@@ -164,6 +164,11 @@ impl<'a> Used<'a> {
                 }
                 Setting::AddOn | Setting::Trainings => {
                     self.has(Feature::Drains) && self.has(Feature::Outages)
+                }
+                Setting::SlowLinks => self.has(Feature::Releases),
+                Setting::OfflineRestarts => self.has(Feature::Outages),
+                Setting::LostWorks => {
+                    self.step(|step| matches!(step, Action::Crash(Program::Agent(_), _)))
                 }
                 Setting::Ordered => self.app(|app| app.image.version > 0),
                 Setting::ServicePolicies => self.has(Feature::Services),

@@ -183,6 +183,12 @@ pub enum Setting {
     AddOn,
     /// Jobs of a custom kind with two pod sets run, end and delete themselves.
     Trainings,
+    /// The agents' links are slow, and the Work of the first application is too large for the watch of Works.
+    SlowLinks,
+    /// An agent restarts while it is cut off.
+    OfflineRestarts,
+    /// An agent loses its stored Works in every other restart.
+    LostWorks,
 }
 
 /// Each setting, with the percentage of the seeds that have it.
@@ -217,7 +223,7 @@ pub const SETTINGS: [(Setting, u32); 23] = {
 };
 
 /// The further settings, which only simulated histories have.
-pub const GATES: [(Setting, u32); 7] = [
+pub const GATES: [(Setting, u32); 10] = [
     (Setting::MetricChecks, 35),
     (Setting::Preflight, 35),
     (Setting::Ordered, 20),
@@ -225,6 +231,9 @@ pub const GATES: [(Setting, u32); 7] = [
     (Setting::LateConfirmations, 50),
     (Setting::AddOn, 35),
     (Setting::Trainings, 35),
+    (Setting::SlowLinks, 25),
+    (Setting::OfflineRestarts, 40),
+    (Setting::LostWorks, 30),
 ];
 
 /// The settings that only histories with [`Setting::Traffic`] have.

@@ -19,7 +19,7 @@ use super::{
     settings::{
         declare_out_of_service, drain_for_a_moment, edit_ports, give_all_services,
         let_members_delete_claims, make_scarce, prune_all, reject_every_other_revision,
-        rotate_secrets,
+        restart_agents_while_cut_off, rotate_secrets,
     },
     upgrade,
 };
@@ -110,6 +110,9 @@ pub fn history(seed: u64, driver: Driver) -> History {
         if setup.has(Setting::Traffic) {
             give_all_services(&mut steps);
             super::traffic::draw(&mut random, &mut setup, &mut steps);
+        }
+        if setup.has(Setting::OfflineRestarts) {
+            restart_agents_while_cut_off(&mut steps);
         }
     }
     History { seed, setup, steps }

@@ -138,6 +138,11 @@ pub fn all(setup: &Setup, intent: &Intent) -> Vec<Value> {
         if object["kind"] == "StatefulSet" && setup.has(Setting::ScalingDeletesClaims) {
             object["spec"]["persistentVolumeClaimRetentionPolicy"]["whenScaled"] = "Delete".into();
         }
+        let is_first_workload =
+            object["metadata"]["name"] == "app0" && object["spec"]["template"].is_object();
+        if is_first_workload && setup.has(Setting::SlowLinks) {
+            object["metadata"]["annotations"]["example.com/padding"] = "x".repeat(20_000).into();
+        }
         if object["kind"] == "RolloutStrategy" {
             gates::extend_strategy(setup, &mut object["spec"]);
         }

@@ -2,7 +2,7 @@
 
 use rand::{RngExt as _, rngs::StdRng};
 
-use super::{Action, Cluster, MemberField, Setting, Setup, Step, Team, app::Kind};
+use super::{Action, Cluster, Crash, MemberField, Program, Setting, Setup, Step, Team, app::Kind};
 
 /// Has all members set the policy on the first StatefulSets, once those have arrived.
 pub(super) fn let_members_delete_claims(setup: &Setup, steps: &mut Vec<Step>) {
@@ -60,6 +60,20 @@ pub(super) fn declare_out_of_service(steps: &mut Vec<Step>) {
                     action: Action::OutOfService(cluster),
                 },
             );
+        }
+    }
+}
+
+/// Adds a crash of its agent to each outage of a cluster.
+pub(super) fn restart_agents_while_cut_off(steps: &mut Vec<Step>) {
+    let crash = Crash {
+        after_writes: 0,
+        downtime: 1,
+    };
+    for index in (0..steps.len()).rev() {
+        if let Action::CutOff(cluster) = steps[index].action {
+            let action = Action::Crash(Program::Agent(cluster), crash);
+            steps.insert(index + 1, Step { wait: 0, action });
         }
     }
 }

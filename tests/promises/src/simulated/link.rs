@@ -15,6 +15,10 @@ use tower::BoxError;
 use super::{fuse::Fuse, member::inquiries};
 use crate::{admission, fleet::Behaviours, history::Cluster};
 
+/// The round trip of a slow link, and the time that it needs for a byte of a response, at 256 kbit/s.
+const SLOW_ROUND_TRIP: Duration = Duration::from_millis(600);
+const SLOW_BYTE: Duration = Duration::from_micros(31);
+
 /// An API server, or `None` while it is down.
 pub type Endpoint = watch::Receiver<Option<Arc<Server>>>;
 
@@ -23,6 +27,7 @@ pub struct Link {
     pub endpoint: Endpoint,
     pub user: Arc<UserInfo>,
     pub connected: Option<watch::Receiver<bool>>,
+    pub is_slow: bool,
     /// Whether the user has authenticated with a certificate.
     pub is_certified: Option<watch::Receiver<bool>>,
     /// The behaviours of the member, if its webhook applies to this client.
@@ -53,6 +58,7 @@ impl Link {
                 ..UserInfo::default()
             }),
             connected: None,
+            is_slow: false,
             is_certified: None,
             webhook: None,
             member: None,
@@ -69,6 +75,9 @@ impl Link {
 
     async fn send(mut self, request: Request<Body>) -> Result<Response<ResponseBody>, BoxError> {
         sleep(Duration::from_millis(rand::random_range(1..20))).await;
+        if self.is_slow {
+            sleep(SLOW_ROUND_TRIP / 2).await;
+        }
         let is_write = request.method() != Method::GET;
         let is_connected = self
             .connected
@@ -97,8 +106,18 @@ impl Link {
             Arc::make_mut(&mut user).extra.insert(id, Vec::new());
         }
         let response = tokio::spawn(async move { server.answer_as(user, request).await }).await?;
+        let is_slow = self.is_slow;
+        if is_slow {
+            sleep(SLOW_ROUND_TRIP / 2).await;
+        }
         Ok(response.map(|body| {
-            let frames = BodyStream::new(body).map(|frame| frame.map_err(BoxError::from));
+            let frames = BodyStream::new(body).then(move |frame| async move {
+                let frame = frame?;
+                if is_slow && let Some(data) = frame.data_ref() {
+                    sleep(SLOW_BYTE * u32::try_from(data.len())?).await;
+                }
+                Ok(frame)
+            });
             StreamBody::new(frames.take_until(self.broken())).boxed_unsync()
         }))
     }

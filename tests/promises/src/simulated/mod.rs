@@ -1,6 +1,7 @@
 //! The simulated driver: the real control plane and the real agents in one process, on one thread and in paused time. Only the
 //! [`member`]s, their cloud and the name servers are a model. Left out are TLS, the agents' certificates and the store's files.
 
+mod agent;
 mod determinism;
 mod disk;
 mod fuse;
@@ -22,6 +23,7 @@ use tokio::{
     sync::{mpsc, watch},
 };
 
+pub use self::agent::Edge;
 use self::{
     disk::Disk,
     fuse::Fuse,
@@ -30,7 +32,7 @@ use self::{
 use crate::{
     cloud::{Cloud, Version, replace_kubelets},
     fleet::{self, Fleet, Observer},
-    history::{Cluster, Crash, History, Nodes},
+    history::{Cluster, Crash, History, Nodes, Setting},
     member_admin,
     play::{Outcome, play},
 };
@@ -50,6 +52,10 @@ pub(crate) fn run(pause: Pause, history: &History) -> Result<Outcome, String> {
         history.seed,
         &setup.control_plane_flags(),
         &clusters,
+        Edge {
+            has_slow_links: setup.has(Setting::SlowLinks),
+            loses_works: setup.has(Setting::LostWorks),
+        },
         async |fleet| play(history, fleet).await,
     )?
 }
@@ -61,6 +67,7 @@ pub fn with_fleet<T: Send>(
     seed: u64,
     flags: &[String],
     clusters: &[(Cluster, Nodes)],
+    edge: Edge,
     run: impl AsyncFnOnce(Fleet) -> T + Send,
 ) -> Result<T, String> {
     if let Ok(filter) = tracing_subscriber::EnvFilter::try_from_default_env() {
@@ -74,7 +81,7 @@ pub fn with_fleet<T: Send>(
         let runtime = runtime.map_err(|error| error.to_string())?;
         let outcome = runtime.block_on(async {
             determinism::follow_paused_clock();
-            Ok(run(start(flags, clusters, &folder).await?).await)
+            Ok(run(start(flags, clusters, edge, &folder).await?).await)
         });
         // Dropping all tasks would take a noticeable share of the time, and the process ends anyway.
         std::mem::forget(runtime);
@@ -95,6 +102,7 @@ pub fn with_fleet<T: Send>(
 async fn start(
     flags: &[String],
     clusters: &[(Cluster, Nodes)],
+    edge: Edge,
     folder: &Folder,
 ) -> Result<Fleet, String> {
     let (observer, observations) = mpsc::unbounded_channel();
@@ -123,6 +131,7 @@ async fn start(
             start_member(
                 cluster,
                 nodes,
+                edge,
                 (endpoint.clone(), stores.is_certified.subscribe()),
                 observer.clone(),
                 cloud.clone(),
@@ -171,12 +180,14 @@ async fn run_control_plane(
 async fn start_member(
     cluster: Cluster,
     nodes: Nodes,
+    edge: Edge,
     (control_plane, is_certified): (Endpoint, watch::Receiver<bool>),
     observer: Observer,
     cloud: Cloud,
 ) -> Result<fleet::Member, String> {
-    let (behaviours, connected) = (watch::Sender::default(), watch::Sender::new(true));
-    let (agent_crashes, mut crashed) = mpsc::unbounded_channel();
+    let behaviours = watch::Sender::default();
+    let connected = watch::Sender::new(true);
+    let (agent_crashes, crashed) = mpsc::unbounded_channel();
     let endpoint = member::start(
         Disk::new(Some(cluster), observer),
         behaviours.subscribe(),
@@ -212,6 +223,7 @@ async fn start_member(
         Link {
             connected: Some(connected.subscribe()),
             is_certified: Some(is_certified),
+            is_slow: edge.has_slow_links,
             ..Link::new(
                 control_plane,
                 &agent_user(&cluster.to_string()),
@@ -224,23 +236,7 @@ async fn start_member(
             ..Link::new(endpoint, member::AGENT, &[MASTERS])
         },
     ];
-    tokio::spawn(async move {
-        loop {
-            let fuse = Fuse::default();
-            let [control, member] = links.clone().map(|link| {
-                Link {
-                    fuse: fuse.clone(),
-                    ..link
-                }
-                .client()
-            });
-            let downtime = tokio::select! {
-                downtime = fuse.crash(&mut crashed) => downtime,
-                error = evenkeel_agent::run::run_with_clients(&settings, control, member) => panic!("the agent of {cluster} has ended: {error}"),
-            };
-            tokio::time::sleep(downtime).await;
-        }
-    });
+    tokio::spawn(agent::run(settings, links, edge, crashed));
     Ok(fleet::Member {
         objects,
         behaviours,

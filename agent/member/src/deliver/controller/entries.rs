@@ -1,41 +1,36 @@
-//! The Work controller's state: cached Works and their applied objects, the work queue, retry timers and drift detection.
+//! The Work controller's state: an index of the Works with their applied objects, the work queue and retry timers.
 //! Nothing in this module waits; the caller passes in the time.
 
 use std::{
     collections::{BTreeSet, HashMap, HashSet, VecDeque},
+    sync::Arc,
     time::Duration,
 };
 
-use evenkeel_interpreter::builtin::retention::drift_checked_fields;
-use evenkeel_shared::{coalesce::Coalescer, names, pause::Confirmation, work::Work};
+use evenkeel_shared::{coalesce::Coalescer, names, work::Work};
 use serde_json::Value;
 use tokio::{task::AbortHandle, time::Instant};
 
 use super::{
-    cached_work::CachedWork,
+    backlog::Backlog,
     census::Census,
     fight::Fight,
     gate::Gate,
     queue::{Item, Queue, Urgency},
+    summary::WorkSummary,
 };
 use crate::{
     backoff::Backoff,
     deliver::{
         member::{data_owners::DataOwners, rest::RestMapping},
-        object::{
-            interpreter::Rules,
-            lost_field::LostField,
-            manifest::{ObjectKey, with_tracking_metadata},
-            projection::projection,
-            versions::{version, work_version},
-        },
+        object::manifest::ObjectKey,
         report::{
-            applied::{AppliedObject, AppliedObjects, CachedStatus},
+            applied::{AppliedObject, AppliedObjects},
             namespace::NamespaceState,
         },
+        store::WorkStore,
     },
-    status::pod_locations::only_cells_changed,
-    watcher::Event,
+    status::pod_locations::PodLocationIndex,
 };
 
 const INITIAL_BACKOFF: Duration = Duration::from_millis(500);
@@ -61,9 +56,18 @@ pub(crate) enum Observation {
     Recheck,
 }
 
-/// A cached Work with its applied objects and retry state.
+/// What a reconcile of this process has yet to show for a Work.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Proof {
+    /// The Work was applied before, so only a success will do.
+    Success,
+    Attempt,
+}
+
+/// A Work with its applied objects and retry state.
 pub(crate) struct WorkEntry {
-    pub work: CachedWork,
+    pub work: WorkSummary,
+    pub owed: Option<Proof>,
     /// The applied objects, ordered by key. Most Works have one, and a map has room for several.
     objects: Box<[(ObjectKey, AppliedObject)]>,
     pub running: bool,
@@ -82,9 +86,15 @@ pub(crate) struct WorkEntry {
 }
 
 impl WorkEntry {
-    fn new(work: &Work) -> Self {
+    pub(crate) fn new(work: &Work, summary: WorkSummary) -> Self {
+        let is_applied = work.is_applied() && !summary.is_terminating;
         Self {
-            work: CachedWork::new(work),
+            work: summary,
+            owed: Some(if is_applied {
+                Proof::Success
+            } else {
+                Proof::Attempt
+            }),
             objects: Box::default(),
             running: false,
             requeue: false,
@@ -114,6 +124,19 @@ impl WorkEntry {
         self.deferred.insert(key.clone(), observation);
     }
 
+    pub(crate) fn is_scheduled(&self) -> bool {
+        self.due.is_some()
+    }
+
+    pub(crate) fn has_objects(&self) -> bool {
+        !self.objects.is_empty()
+    }
+
+    pub(crate) fn object_mut(&mut self, key: &ObjectKey) -> Option<&mut AppliedObject> {
+        let position = self.position(key)?;
+        Some(&mut self.objects[position].1)
+    }
+
     /// Returns a copy of the applied objects, for a reconcile.
     pub(crate) fn objects(&self) -> AppliedObjects {
         self.objects.iter().cloned().collect()
@@ -140,37 +163,17 @@ impl WorkEntry {
         self.objects = ordered.into();
         added
     }
-
-    /// Returns the manifest of an object in the form in which it is applied.
-    fn desired(&self, key: &ObjectKey) -> Option<Value> {
-        let work = self.work.decode();
-        let found = work.spec.workload.manifests.iter().find(|manifest| {
-            ObjectKey::of(manifest).is_ok_and(|other| {
-                other.api_version == key.api_version
-                    && other.kind == key.kind
-                    && other.name == key.name
-                    && (other.namespace == key.namespace || other.namespace.is_empty())
-            })
-        });
-        found.map(|manifest| with_tracking_metadata(manifest, &work))
-    }
-}
-
-/// The effect of an observation on the object's Work.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Effect {
-    Unchanged,
-    /// The object's status or health differs from the reported one.
-    StatusChanged,
-    /// The object was changed or deleted since it was applied. The text says how, for the case that it recurs.
-    Drift(String),
-    /// The object must be read and applied again.
-    Stale,
 }
 
 /// All Works of the cluster, with their queue and watches.
 #[derive(Default)]
 pub(crate) struct ControllerState {
+    pub store: WorkStore,
+    pub backlog: Backlog,
+    /// The index of the Works that request pod locations.
+    pub asked: Arc<PodLocationIndex>,
+    /// The number of entries that owe a [`Proof`].
+    pub unproven: usize,
     /// The entries are boxed, because up to half of a map's slots are empty.
     pub entries: HashMap<String, Box<WorkEntry>>,
     pub census: Census,
@@ -178,7 +181,7 @@ pub(crate) struct ControllerState {
     pub timers: BTreeSet<(Instant, String)>,
     /// The namespaces that have a Work, by the name of that Work.
     pub namespaces: HashMap<String, NamespaceState>,
-    /// Whether a list of Works has ever been complete. Until then, the Work of a Namespace may be unseen.
+    /// Whether a list of Works has ever been complete, or the stored ones stand in for it. Until then, the Work of a Namespace may be unseen.
     pub has_listed: bool,
     pub gate: Gate,
     /// The restore that the Cluster named when the Works were last listed.
@@ -188,8 +191,8 @@ pub(crate) struct ControllerState {
     /// Whether nothing is reconciled until the first scan has testified to the revisions on the member's objects.
     pub awaits_scan: bool,
     /// The names of the Works seen so far by the list in progress.
-    listing: Option<HashSet<String>>,
-    /// The Works whose removals are deferred until the list of Works is complete.
+    pub listing: Option<HashSet<Box<str>>>,
+    /// The Works whose removals are deferred until more is known about the other Works.
     awaiting_sync: BTreeSet<String>,
     /// The objects seen so far by each list in progress.
     pub seen: HashMap<RestMapping, HashSet<ObjectKey>>,
@@ -208,107 +211,33 @@ pub(crate) struct ControllerState {
     status_changes: Option<(Coalescer, Instant)>,
 }
 
-/// Records an observation in the cached state of an object, and returns its effect.
-pub(crate) fn observation_effect(
-    entry: &mut WorkEntry,
-    key: &ObjectKey,
-    observation: &Observation,
-) -> Effect {
-    let is_gone = matches!(observation, Observation::Deleted(_) | Observation::Missing);
-    // The Work may wait for the end of the object.
-    if entry.work.is_terminating || (entry.is_failing && entry.position(key).is_none()) {
-        return if is_gone {
-            Effect::Stale
-        } else {
-            Effect::Unchanged
-        };
-    }
-    let deleted = || Effect::Drift("it keeps being deleted".to_owned());
-    let (Some(position), Some(desired)) = (entry.position(key), entry.desired(key)) else {
-        return Effect::Unchanged;
-    };
-    let placed = &mut entry.objects[position].1;
-    let invalidate = |placed: &mut AppliedObject, observation_effect: Effect| {
-        placed.version = 0;
-        placed
-            .projection
-            .take()
-            .map_or(Effect::Unchanged, |_| observation_effect)
-    };
-    let live = match observation {
-        Observation::Deleted(last) => {
-            placed.status = CachedStatus::new(placed.rules.interpret(last).status.as_ref());
-            placed.deletion_observed = true;
-            return invalidate(placed, deleted());
-        }
-        Observation::Missing => return invalidate(placed, deleted()),
-        Observation::Recheck => return invalidate(placed, Effect::Stale),
-        Observation::Listed(live) if version(live) < placed.version => {
-            return invalidate(placed, Effect::Stale);
-        }
-        // The event is older than the response to the last apply.
-        Observation::Changed(live) if version(live) < placed.version => return Effect::Unchanged,
-        Observation::Listed(live) | Observation::Changed(live) => live,
-    };
-    let seen =
-        AppliedObject::from_live(placed.mapping.clone(), placed.rules.clone(), &desired, live);
-    placed.version = seen.version;
-    if placed.projection.is_none() {
-        return Effect::Unchanged;
-    }
-    if !live["metadata"]["deletionTimestamp"].is_null() {
-        return invalidate(placed, deleted());
-    }
-    if placed.projection != seen.projection {
-        // A change that an apply would retain is no drift.
-        let retained = placed.rules.retained(&desired, live).ok().flatten();
-        if retained
-            .as_ref()
-            .is_none_or(|retained| projection(&desired, retained) != projection(&desired, live))
-        {
-            placed.projection = None;
-            let lost = LostField::find(
-                &drift_checked_fields(retained.as_ref().unwrap_or(&desired), live),
-                live,
-            );
-            return match lost {
-                Some(field) => Effect::Drift(field.describe(live)),
-                // Another agent writes as the same field manager.
-                None if seen.record_hash != placed.record_hash => {
-                    Effect::Drift("the agent of another Cluster keeps applying it".to_owned())
-                }
-                None => Effect::Stale,
-            };
-        }
-        placed.projection = seen.projection;
-    }
-    if placed.status != seen.status
-        || placed.health != seen.health
-        || placed.script_error != seen.script_error
-        || placed.needs_diagnosis != seen.needs_diagnosis
-        || placed.custom != seen.custom
-        || placed.observed != seen.observed
-    {
-        placed.observed = seen.observed;
-        placed.keeps_old_pods = seen.keeps_old_pods;
-        placed.custom = seen.custom;
-        placed.needs_diagnosis = seen.needs_diagnosis;
-        placed.script_error = seen.script_error;
-        placed.status = seen.status;
-        placed.health = seen.health;
-        return Effect::StatusChanged;
-    }
-    Effect::Unchanged
-}
-
 impl ControllerState {
-    /// Returns whether the list of Works is complete. Until then, an object that one Work dropped may belong to an unseen Work.
+    pub(crate) fn new(store: WorkStore, asked: Arc<PodLocationIndex>) -> Self {
+        Self {
+            store,
+            asked,
+            ..Self::default()
+        }
+    }
+
+    /// Returns whether the list of Works is complete.
     pub(crate) fn is_synced(&self) -> bool {
         self.listing.is_none()
     }
 
+    /// Returns whether all deletions are known, so that they can be carried out in their order.
+    pub(crate) fn knows_all_deletions(&self) -> bool {
+        self.is_synced() && self.backlog.has_all_outlines()
+    }
+
+    /// Returns whether every Work has arrived. Until then, an object that one Work dropped may belong to another.
+    pub(crate) fn knows_all_works(&self) -> bool {
+        self.is_synced() && self.backlog.is_empty()
+    }
+
     /// Takes a new state of the Cluster. When a pause ends, every Work is reconciled, which costs no request for one that is in sync.
     pub(crate) fn set_gate(&mut self, gate: Gate) {
+        self.store.put_cluster(&gate.cluster);
         if std::mem::replace(&mut self.gate, gate).is_paused && !self.gate.is_paused {
             for name in self.entries.keys().cloned().collect::<BTreeSet<_>>() {
                 self.enqueue(&name);
@@ -316,107 +245,34 @@ impl ControllerState {
         }
     }
 
-    /// Requeues a Work with deferred removals as soon as the list of Works is complete.
-    pub(crate) fn enqueue_after_sync(&mut self, name: &str) {
-        if self.is_synced() {
-            self.enqueue(name);
-        } else {
-            self.awaiting_sync.insert(name.to_owned());
-        }
+    /// Requeues a Work with deferred removals as soon as more is known about the other Works.
+    pub(crate) fn defer_removal(&mut self, name: &str) {
+        self.awaiting_sync.insert(name.to_owned());
+        self.resume_removals();
     }
 
-    pub(crate) fn handle_work_event(&mut self, event: Event<Box<Work>>) {
-        match event {
-            Event::Restart => self.listing = Some(HashSet::new()),
-            Event::Listed(work) => {
-                if let Some(listing) = &mut self.listing {
-                    listing.insert(work.name().to_owned());
-                }
-                self.upsert(&work, true);
-            }
-            Event::Changed(work) => self.upsert(&work, false),
-            Event::Synced => {
-                let Some(listing) = self.listing.take() else {
-                    return;
-                };
-                self.needs_scan |= !self.has_listed;
-                self.has_listed = true;
-                let lost: Vec<_> = self
-                    .entries
-                    .keys()
-                    .filter(|name| !listing.contains(*name))
-                    .cloned()
-                    .collect();
-                for name in lost {
-                    // A real deletion would have waited for the agent's finalizer, so the objects were never asked to be
-                    // removed. A control plane that lost its data must not empty the member.
-                    tracing::warn!(
-                        work = name,
-                        "Work vanished from the control plane without a deletion; keeping its objects in the member cluster"
-                    );
-                    self.needs_scan = true;
-                    self.forget(&name);
-                }
-                for name in std::mem::take(&mut self.awaiting_sync) {
-                    self.enqueue(&name);
-                }
-            }
-            Event::Deleted(work) => {
-                // The agent had not finished with it, so a user has removed its finalizer.
-                let entry = self.entries.get(work.name());
-                self.needs_scan |=
-                    entry.is_some_and(|entry| !entry.running && !entry.objects.is_empty());
-                self.forget(work.name());
+    /// Enqueues the Works whose deferred removals have become possible.
+    pub(crate) fn resume_removals(&mut self) {
+        if !self.knows_all_deletions() {
+            return;
+        }
+        for name in std::mem::take(&mut self.awaiting_sync) {
+            let is_terminating = self
+                .entries
+                .get(&name)
+                .is_some_and(|entry| entry.work.is_terminating);
+            if is_terminating || self.knows_all_works() {
+                self.enqueue(&name);
+            } else {
+                self.awaiting_sync.insert(name);
             }
         }
-    }
-
-    /// Caches a Work and enqueues it if needed. A Work from a list (`listed`) replaces even a newer cached one, because the
-    /// control plane may have been restored from a backup.
-    fn upsert(&mut self, work: &Work, listed: bool) {
-        let name = work.name().to_owned();
-        let cached = self.entries.get(&name);
-        if cached.is_some_and(|entry| entry.work.uid != work.metadata.uid) {
-            self.forget(&name);
-        }
-        match self.entries.get_mut(&name) {
-            Some(entry) => {
-                if !listed && work_version(work) < entry.work.version {
-                    return;
-                }
-                let before = std::mem::replace(&mut entry.work, CachedWork::new(work)).decode();
-                if before.spec != work.spec
-                    || Rules::of(&before) != Rules::of(work)
-                    || Confirmation::of(&before) != Confirmation::of(work)
-                    || before.metadata.generation != work.metadata.generation
-                    || before.metadata.deletion_timestamp != work.metadata.deletion_timestamp
-                    || (work.metadata.deletion_timestamp.is_some()
-                        && before.metadata.annotations != work.metadata.annotations)
-                {
-                    entry.backoff.reset();
-                    entry.diagnosis_backoff.reset();
-                    entry.next_diagnosis = None;
-                } else if entry.due.is_some()
-                    || entry.running
-                    || self.queue.contains(&name)
-                    || only_cells_changed(&before, work)
-                {
-                    // Only the status or labels changed, usually by the running reconcile. A reconcile depends on neither,
-                    // and a pending retry keeps its schedule.
-                    return;
-                }
-            }
-            None => {
-                self.entries
-                    .insert(name.clone(), Box::new(WorkEntry::new(work)));
-            }
-        }
-        self.enqueue(&name);
     }
 
     pub(crate) fn forget(&mut self, name: &str) {
         if let Some(entry) = self.entries.remove(name) {
             self.census.remove(&entry.objects);
+            self.unproven -= usize::from(entry.owed.is_some());
             if let Some((due, _)) = entry.due {
                 self.timers.remove(&(due, name.to_owned()));
             }
@@ -479,7 +335,7 @@ impl ControllerState {
                 namespace: entry.work.namespace.to_string(),
                 urgency,
                 rank: entry.work.rank,
-                is_large: entry.work.is_abridged,
+                is_large: entry.work.is_large,
                 due: entry
                     .next_diagnosis
                     .filter(|_| urgency == Urgency::Diagnosis),

@@ -1,6 +1,6 @@
 //! Whether the agent may change its member, as its Cluster says.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use evenkeel_shared::{
     cluster::Cluster,
@@ -9,8 +9,9 @@ use evenkeel_shared::{
 };
 
 /// What the Work controller reads of its Cluster.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Gate {
+    pub cluster: Arc<Cluster>,
     pub uid: String,
     pub version: u64,
     pub is_paused: bool,
@@ -23,12 +24,13 @@ pub(crate) struct Gate {
 }
 
 impl Gate {
-    pub(crate) fn of(cluster: &Cluster) -> Self {
+    pub(crate) fn of(cluster: &Arc<Cluster>) -> Self {
         let metadata = &cluster.metadata;
         let none = BTreeMap::new();
         let annotations = metadata.annotations.as_ref().unwrap_or(&none);
         let version = metadata.resource_version.as_deref().unwrap_or_default();
         Self {
+            cluster: Arc::clone(cluster),
             uid: metadata.uid.clone().unwrap_or_default(),
             version: version.parse().unwrap_or(0),
             is_paused: Pause::of(annotations, &cluster.spec.taints).is_some(),
@@ -42,6 +44,10 @@ impl Gate {
     pub(crate) fn needs_testimony(&self, earlier: &Self) -> bool {
         let has_ended_restore = earlier.restored.is_some() && self.restored.is_none();
         self.stop != earlier.stop || self.keepsake != earlier.keepsake || has_ended_restore
+    }
+
+    pub(crate) fn is_same(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.cluster, &other.cluster)
     }
 
     /// Returns whether this is a later state of the Cluster than another, or another Cluster.

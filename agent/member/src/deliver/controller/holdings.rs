@@ -128,8 +128,9 @@ pub(crate) fn named(state: &ControllerState, catalogue: &DiscoveredApis) -> Vec<
         .entries
         .iter()
         .filter(|(_, entry)| entry.work.rank != 0);
-    let manifests = works.flat_map(|(name, entry)| {
-        std::iter::repeat(name).zip(entry.work.decode().spec.workload.manifests)
+    let manifests = works.flat_map(|(name, _)| {
+        let work = state.store.work(name).unwrap_or_default();
+        std::iter::repeat(name).zip(work.spec.workload.manifests)
     });
     manifests
         .filter_map(|(work, mut content)| {
@@ -216,7 +217,7 @@ impl Found {
 
     /// Returns whether the object has a manifest from after the `backup`. That counts even if it has returned to the one in `work`,
     /// because the restored store would repeat the steps in between.
-    fn is_newer(&self, work: &Work, is_abridged: bool, backup: u64) -> bool {
+    fn is_newer(&self, work: &Work, backup: u64) -> bool {
         if let Some(revision) = self.record.as_ref().and_then(|record| record.revision) {
             return revision > backup;
         }
@@ -228,8 +229,7 @@ impl Found {
             });
         // An earlier release has recorded no revision. If the Work had been applied, another manifest came later.
         let is_undated = self.record.is_some();
-        !is_same
-            && (self.object.revision > backup || (is_undated && work.is_applied() && !is_abridged))
+        !is_same && (self.object.revision > backup || (is_undated && work.is_applied()))
     }
 }
 
@@ -248,22 +248,23 @@ pub(crate) fn compare(
         let name = &object.object.work;
         let entry = state.entries.get(&object.object.work);
         let is_left = if earlier.contains(&object.object) {
-            entry.is_none_or(|entry| {
-                entry.work.is_terminating || entry.work.decode().spec.suspend_dispatching
-            })
+            let is_suspended = || {
+                state
+                    .store
+                    .work(name)
+                    .is_some_and(|work| work.spec.suspend_dispatching)
+            };
+            entry.is_none_or(|entry| entry.work.is_terminating || is_suspended())
         } else {
-            entry.is_none() && !known.contains(name)
+            entry.is_none() && !state.backlog.contains(name) && !known.contains(name)
         };
         // A Namespace is never deleted, and the next Work shares it.
         if is_left && object.object.kind != "Namespace" {
             holdings.leftovers.push(object.object.clone());
         }
-        if let Some((entry, restored)) = entry.zip(restored)
-            && object.is_newer(
-                &entry.work.decode(),
-                entry.work.is_abridged,
-                backup_revision(restored),
-            )
+        if let Some(restored) = restored
+            && let Some(work) = state.store.work(name)
+            && object.is_newer(&work, backup_revision(restored))
         {
             holdings.newer.push(name.clone());
         }

@@ -7,8 +7,9 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::{
+    effect::{Effect, observation_effect},
     engine::WorkController,
-    entries::{ControllerState, Effect, Observation, observation_effect},
+    entries::{ControllerState, Observation},
     fight::Fight,
     queue::Urgency,
 };
@@ -101,7 +102,7 @@ impl WorkController {
             entry.defer_observation(key, observation);
             return;
         }
-        match observation_effect(entry, key, &observation) {
+        match observation_effect(entry, || state.store.work(name), key, &observation) {
             Effect::Stale => state.enqueue(name),
             Effect::Unchanged => {}
             Effect::StatusChanged => {

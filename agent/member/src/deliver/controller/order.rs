@@ -26,7 +26,7 @@ pub(crate) fn awaited_workload(state: &ControllerState, work: &Work) -> Option<A
         return None;
     }
     let namespace = &state.entries.get(work.name())?.work.namespace;
-    let (_, entry) = state
+    let (name, _) = state
         .entries
         .iter()
         .filter(|(_, entry)| {
@@ -35,7 +35,7 @@ pub(crate) fn awaited_workload(state: &ControllerState, work: &Work) -> Option<A
                 && (namespace.is_empty() || entry.work.namespace == *namespace)
         })
         .min_by_key(|(name, entry)| (!entry.is_failing, *name))?;
-    let workload = entry.work.decode();
+    let workload = state.store.work(name)?;
     let mut manifests = workload.spec.workload.manifests.iter();
     Some(AwaitedWorkload {
         key: ObjectKey::of(manifests.find(|manifest| runs_pods(manifest))?).ok()?,

@@ -89,7 +89,7 @@ impl Keeper {
             listed: Records::new(),
         };
         tokio::join!(
-            list_and_watch(self.control.client().clone(), target, metrics, sink),
+            list_and_watch(self.control.clone(), target, metrics, sink),
             self.check_in_rounds(known)
         );
     }
@@ -201,6 +201,7 @@ impl Keeper {
             member: self.member.clone(),
             catalogue: Arc::clone(&self.served.borrow().catalogue),
             may_remove: true,
+            may_prune: true,
             diagnose: false,
             cluster_uid: gate.uid,
             is_paused: false,

@@ -37,6 +37,14 @@ pub(crate) struct Scanner {
     last: Holdings,
 }
 
+/// Returns whether the member can be compared with the Works. Their names tell the leftovers, but after a restore their manifests count too.
+fn is_comparable(state: &ControllerState) -> bool {
+    if state.listed_restore.is_some() {
+        return state.knows_all_works();
+    }
+    state.is_synced()
+}
+
 impl Scanner {
     pub(crate) fn new(
         member: ApiClient,
@@ -59,7 +67,7 @@ impl Scanner {
     pub(crate) fn start(&mut self, state: &mut ControllerState) {
         let is_due = self.due.take_if(|due| *due <= Instant::now()).is_some();
         let served = self.served.borrow();
-        if !self.tasks.is_empty() || !state.has_listed || !state.is_synced() || !served.known {
+        if !self.tasks.is_empty() || !state.has_listed || !is_comparable(state) || !served.known {
             state.needs_scan |= is_due;
             return;
         }
@@ -78,7 +86,12 @@ impl Scanner {
                     .any(|leftover| leftover.kind == kind.kind)
         });
         self.started_with = (
-            state.entries.keys().cloned().collect(),
+            state
+                .entries
+                .keys()
+                .chain(state.backlog.names())
+                .cloned()
+                .collect(),
             state.listed_restore.clone(),
         );
         let named = (self.is_full && state.listed_restore.is_some())
@@ -117,7 +130,7 @@ impl Scanner {
         match step {
             // The Works have changed under the scan.
             Ok(Step::Scanned(..))
-                if !state.is_synced() || state.listed_restore != self.started_with.1 =>
+                if !is_comparable(state) || state.listed_restore != self.started_with.1 =>
             {
                 state.needs_scan = true;
             }

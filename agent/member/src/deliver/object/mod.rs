@@ -2,12 +2,11 @@
 //!
 //! | Topic | Module |
 //! |---|---|
-//! | Keys, tracking metadata and kinds | [`manifest`], [`aliases`], [`workload`], [`interpreter`], [`abridged`] |
+//! | Keys, tracking metadata and kinds | [`manifest`], [`aliases`], [`workload`], [`interpreter`] |
 //! | Who owns an object or a field | [`ownership`], [`tombstone`], [`conflict`], [`managed_fields`] |
 //! | Drift | [`last_apply`], [`projection`], [`lost_field`] |
 //! | Manifests that server-side apply rejects | [`displaced`], [`duplicate_keys`], [`emptied`] |
 
-pub(crate) mod abridged;
 pub(crate) mod aliases;
 pub(crate) mod conflict;
 pub(crate) mod displaced;

@@ -41,7 +41,7 @@ pub(crate) struct ReconcileOutcome {
     pub unblocks_others: bool,
     /// Whether the Work's deletion is complete.
     pub finalized: bool,
-    /// Whether a removal is deferred until the list of Works is complete.
+    /// Whether a removal is deferred until more is known about the other Works.
     pub removal_deferred: bool,
     /// Whether the pods of a workload may not be running.
     pub needs_diagnosis: bool,
@@ -98,8 +98,10 @@ pub(crate) struct Reconciler {
     pub control: ApiClient,
     pub member: ApiClient,
     pub catalogue: Arc<DiscoveredApis>,
-    /// Whether the list of Works is complete. No object is removed until it is.
+    /// Whether all deletions of Works are known. None is carried out before.
     pub may_remove: bool,
+    /// Whether all Works have arrived. Until then, another may have taken an object that a Work has dropped.
+    pub may_prune: bool,
     /// Whether to query the member for the reason why pods are not running.
     pub diagnose: bool,
     pub cluster_uid: String,
@@ -141,7 +143,10 @@ impl Reconciler {
             "finalizers": finalizers,
         }});
         let path = work_path(work.namespace(), work.name());
-        self.control.merge(&path, &patch).await
+        let mut written = work.clone();
+        written.metadata.resource_version = self.control.update(&path, &patch).await?;
+        written.metadata.finalizers = Some(finalizers.to_vec());
+        Ok(written)
     }
 
     pub(crate) async fn write_status(
@@ -154,8 +159,14 @@ impl Reconciler {
             return;
         };
         let path = format!("{}/status", work_path(work.namespace(), work.name()));
-        match self.control.merge::<_, Work>(&path, &patch).await {
-            Ok(newer) => reconciled.work = Some(newer),
+        match self.control.update(&path, &patch).await {
+            // The patch was conditional on the resourceVersion, so nothing else has changed.
+            Ok(version) => {
+                let mut written = work.clone();
+                written.metadata.resource_version = version;
+                written.status = Some(status.clone());
+                reconciled.work = Some(written);
+            }
             Err(failure) if failure.is_not_found() => {}
             Err(failure) => {
                 reconciled.has_only_failed_report = reconciled.error.is_none();

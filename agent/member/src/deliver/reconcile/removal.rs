@@ -77,7 +77,7 @@ impl Reconciler {
         let mut obsolete = self.reported(work);
         obsolete.extend(reconciled.objects.keys().cloned());
         obsolete.retain(|key| !is_named(key));
-        if !obsolete.is_empty() && !self.may_remove {
+        if !obsolete.is_empty() && !self.may_prune {
             reconciled.removal_deferred = true;
             return;
         }

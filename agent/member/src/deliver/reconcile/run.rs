@@ -23,10 +23,8 @@ use crate::{
     deliver::{
         member::rest::{self, RestMapping, with_effective_namespace},
         object::{
-            abridged::is_abridged,
             interpreter::Rules,
             manifest::{ObjectKey, digest, with_tracking_metadata},
-            versions::work_version,
         },
         report::{
             applied::{AppliedObject, AppliedObjects},
@@ -39,34 +37,6 @@ use crate::{
 };
 
 impl Reconciler {
-    /// Reconciles a Work from the cache. An abridged one is read again, unless it is being deleted.
-    pub(crate) async fn run_cached(
-        &self,
-        work: Arc<Work>,
-        cached: AppliedObjects,
-    ) -> ReconcileOutcome {
-        if work.metadata.deletion_timestamp.is_some() || !is_abridged(&work) {
-            return self.run(work, cached).await;
-        }
-        match self.find_work(work.namespace(), work.name()).await {
-            Ok(Some(whole))
-                if whole.metadata.uid == work.metadata.uid
-                    && work_version(&whole) >= work_version(&work) =>
-            {
-                self.run(Arc::new(whole), cached).await
-            }
-            // The watch is about to report that the Work is gone, or that the control plane was restored.
-            Ok(_) => ReconcileOutcome::new(cached),
-            Err(failure) => {
-                let mut reconciled = ReconcileOutcome::new(cached);
-                reconciled.fail(format!(
-                    "failed to read Work from the control plane: {failure}"
-                ));
-                reconciled
-            }
-        }
-    }
-
     /// Reconciles the Work once. `cached` holds the objects that earlier reconciles applied.
     pub(crate) async fn run(&self, work: Arc<Work>, cached: AppliedObjects) -> ReconcileOutcome {
         let is_terminating = work.metadata.deletion_timestamp.is_some();

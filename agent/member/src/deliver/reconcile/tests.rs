@@ -77,6 +77,7 @@ impl Fixture {
             member: self.member.client(),
             catalogue: Arc::clone(&self.catalogue),
             may_remove: self.synced,
+            may_prune: self.synced,
             diagnose: false,
             cluster_uid: String::new(),
             namespace: None,

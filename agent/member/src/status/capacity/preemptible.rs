@@ -5,10 +5,7 @@ use std::{collections::HashMap, time::Duration};
 use evenkeel_shared::{capacity::PREEMPTIBLE_ANNOTATION, work::Work};
 use tokio::time::Instant;
 
-use crate::{
-    status::{items::WorkloadId, pod_locations::subject_of},
-    watcher::Event,
-};
+use crate::status::{items::WorkloadId, pod_locations::subject_of};
 
 /// For this long after its Work is gone, the pods of a workload count as leaving. The garbage collector deletes them meanwhile.
 const COLLECTION_TIME: Duration = Duration::from_mins(1);
@@ -20,31 +17,23 @@ pub(in crate::status) struct PreemptibleWorks {
 }
 
 impl PreemptibleWorks {
-    pub(crate) fn see(&mut self, event: &Event<Work>) {
-        match event {
-            Event::Restart => {
-                for (_, subject) in self.works.drain() {
-                    self.deleted.insert(subject, Instant::now());
-                }
-            }
-            Event::Synced => {}
-            Event::Deleted(work) => {
-                if let Some(subject) = self.works.remove(work.name()) {
-                    self.deleted.insert(subject, Instant::now());
-                }
-            }
-            Event::Listed(work) | Event::Changed(work) => {
-                let is_preemptible = (work.metadata.annotations.as_ref())
-                    .is_some_and(|all| all.contains_key(PREEMPTIBLE_ANNOTATION));
-                let subject = subject_of(work);
-                if let Some(subject) = &subject {
-                    self.deleted.remove(subject);
-                }
-                match subject.filter(|_| is_preemptible) {
-                    Some(subject) => self.works.insert(work.name().to_owned(), subject),
-                    None => self.works.remove(work.name()),
-                };
-            }
+    pub(crate) fn see(&mut self, work: &Work) {
+        let annotations = work.metadata.annotations.as_ref();
+        let is_preemptible =
+            annotations.is_some_and(|all| all.contains_key(PREEMPTIBLE_ANNOTATION));
+        self.works.remove(work.name());
+        let Some(subject) = subject_of(work) else {
+            return;
+        };
+        self.deleted.remove(&subject);
+        if is_preemptible {
+            self.works.insert(work.name().to_owned(), subject);
+        }
+    }
+
+    pub(crate) fn forget(&mut self, name: &str) {
+        if let Some(subject) = self.works.remove(name) {
+            self.deleted.insert(subject, Instant::now());
         }
     }
 

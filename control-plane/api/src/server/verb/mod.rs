@@ -25,6 +25,7 @@ pub(crate) mod update;
 pub(crate) mod virtual_read;
 mod virtual_watch;
 pub(crate) mod watch;
+mod watch_events;
 pub(crate) mod write;
 
 use std::sync::Arc;

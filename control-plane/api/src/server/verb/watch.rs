@@ -2,27 +2,24 @@
 
 use std::{sync::Arc, time::Duration};
 
-use bytes::{BufMut, Bytes, BytesMut};
-use evenkeel_store::{
-    Event, EventKind, Expired, Handle, Lagged, Object, Revision, Scope, Store, Watch,
-};
+use bytes::{Bytes, BytesMut};
+use evenkeel_shared::outline::Detail;
+use evenkeel_store::{Event, EventKind, Expired, Handle, Lagged, Revision, Scope, Store, Watch};
 use futures::{FutureExt as _, Stream, future::BoxFuture, stream};
-use http::StatusCode;
-use serde_json::{Value, json};
 use tokio::time::{Instant, error::Elapsed};
 use tokio_util::sync::CancellationToken;
 
-use super::{ResourceRequest, read, select::Selectors, virtual_read, virtual_watch::VirtualWatch};
+use super::{
+    ResourceRequest, read,
+    select::Selectors,
+    virtual_read,
+    virtual_watch::VirtualWatch,
+    watch_events::{EVENT_OVERHEAD_BYTES, EventEncoder},
+};
 use crate::{
-    CHUNK_SIZE, clock,
-    kind::Kind,
-    object::{encode, meta},
-    render,
-    render::{OutputFormat, partial, table},
-    request::{
-        accept::{Encoding, Representation},
-        query::ListOptions,
-    },
+    CHUNK_SIZE,
+    render::OutputFormat,
+    request::{accept::Representation, query::ListOptions},
     server::Server,
     status::StatusError,
 };
@@ -38,8 +35,9 @@ const MAX_TIMEOUT_SECONDS: u64 = 366 * 24 * 60 * 60;
 /// How long a watch waits for the store to reach its start revision. A revision that is not reached by then belongs to another
 /// store: one that was lost, and was restored or migrated from an older state.
 const START_REVISION_TIMEOUT: Duration = Duration::from_secs(10);
-/// The bytes that a watch event adds to its object.
-const EVENT_OVERHEAD_BYTES: usize = 40;
+/// A watch of outlines ends when events have been waiting for its client for this long. The client then lists the versions, which
+/// tells it what is left, and fetches the small objects first.
+const MAX_OUTLINE_LAG: Duration = Duration::from_secs(10);
 
 /// The starting point of a watch.
 #[derive(Clone, Copy)]
@@ -109,6 +107,7 @@ pub(crate) async fn watch(
         shutdown: server.drain_token(),
         replaced: request.kind.replaced.clone(),
         future_revision,
+        lagging_since: None,
     };
     Ok(stream::unfold(state, WatchStream::next_chunk))
 }
@@ -216,6 +215,8 @@ struct WatchStream {
     replaced: Option<CancellationToken>,
     /// The start revision and a future that waits for it, while the store has not reached it.
     future_revision: Option<(Revision, BoxFuture<'static, Result<(), Elapsed>>)>,
+    /// Since when there has been another event whenever the client was ready for one.
+    lagging_since: Option<Instant>,
 }
 
 impl WatchStream {
@@ -262,10 +263,18 @@ impl WatchStream {
                 }
             };
             // `Watch::next` is cancel safe.
+            let next_event = async {
+                if let Some(event) = live.watch.next().now_or_never() {
+                    self.lagging_since.get_or_insert_with(Instant::now);
+                    return event;
+                }
+                self.lagging_since = None;
+                live.watch.next().await
+            };
             let event = tokio::select! {
                 biased;
                 () = self.shutdown.cancelled() => return None,
-                event = live.watch.next() => Some(event),
+                event = next_event => Some(event),
                 // Pending events are sent before the watch of a replaced kind ends.
                 () = replaced => return None,
                 (revision, came) = future_revision => {
@@ -284,6 +293,10 @@ impl WatchStream {
             };
             match event {
                 Some(None) => return None,
+                Some(Some(_)) if self.has_fallen_behind(&live) => {
+                    EventEncoder::lagged(&mut out);
+                    return Some((out.freeze(), self));
+                }
                 Some(Some(first)) => {
                     let (events, bytes) = batch_ready_events(first, &mut live.watch);
                     if self.selection.is_empty() {
@@ -341,6 +354,13 @@ fn batch_ready_events(
 }
 
 impl WatchStream {
+    fn has_fallen_behind(&self, live: &LiveWatch) -> bool {
+        live.encoder.view.accept.shape == Representation::Reduced(Detail::Outline)
+            && self
+                .lagging_since
+                .is_some_and(|since| since.elapsed() > MAX_OUTLINE_LAG)
+    }
+
     /// Returns `false` if what the client has seen of an object depends on an earlier state that the store no longer has.
     fn can_translate(&self, live: &LiveWatch, event: &Event) -> bool {
         event.kind == EventKind::Added
@@ -383,13 +403,17 @@ impl WatchStream {
         let matches = self.selection.matches(&event.object);
         match event.kind {
             EventKind::Added if matches => encoder.event(out, "ADDED", &event.object),
-            EventKind::Deleted if matches => encoder.event(out, "DELETED", &event.object),
+            EventKind::Deleted if matches => {
+                encoder.change(out, "DELETED", &event.object, Some(&event.object));
+            }
             EventKind::Added | EventKind::Deleted => {}
             EventKind::Modified => {
                 let before = event.previous.as_deref();
                 let matched = before.map_or(matches, |before| self.selection.matches(before));
                 match (matched, matches, before) {
-                    (true, true, _) => encoder.event(out, "MODIFIED", &event.object),
+                    (true, true, _) => {
+                        encoder.change(out, "MODIFIED", &event.object, event.previous.as_ref());
+                    }
                     (false, true, _) => encoder.event(out, "ADDED", &event.object),
                     (true, false, Some(before)) => {
                         let gone = Arc::new(before.at(event.revision));
@@ -400,125 +424,4 @@ impl WatchStream {
             }
         }
     }
-}
-
-/// Encodes watch events in the negotiated representation.
-struct EventEncoder {
-    kind: Arc<Kind>,
-    head: String,
-    view: OutputFormat,
-    /// Whether nothing has been sent yet, so that a Table must include its column definitions.
-    is_first_event: bool,
-}
-
-impl EventEncoder {
-    fn new(kind: Arc<Kind>, view: OutputFormat) -> Self {
-        Self {
-            head: encode::head(&kind),
-            kind,
-            view,
-            is_first_event: true,
-        }
-    }
-
-    fn event(&mut self, out: &mut BytesMut, type_: &str, object: &Arc<Object>) {
-        match self.view.accept.shape {
-            Representation::Whole => {
-                let object = &encode::served(object, &self.kind);
-                let same = object.json.starts_with(self.head.as_bytes());
-                out.reserve(object.json.len() + EVENT_OVERHEAD_BYTES);
-                begin(out, type_);
-                if same {
-                    out.put_slice(&object.json);
-                } else {
-                    out.put_slice(self.head.as_bytes());
-                    out.put_slice(encode::tail(object));
-                }
-                out.put_slice(b"}\n");
-            }
-            Representation::Partial(version) => {
-                line(out, type_, &partial::from_stored(object, version));
-            }
-            Representation::Table(version) => {
-                let object = encode::decode(object, &self.kind);
-                self.row(out, type_, &object, version);
-            }
-        }
-    }
-
-    fn row(&mut self, out: &mut BytesMut, type_: &str, object: &Value, version: &str) {
-        let is_first_event = std::mem::take(&mut self.is_first_event);
-        let table = table::for_watch_event(
-            object,
-            &self.kind,
-            version,
-            self.view.include,
-            is_first_event,
-            clock::now(),
-        );
-        line(out, type_, &table);
-    }
-
-    /// Encodes a bookmark. `initial` marks the end of the initial events.
-    fn bookmark(&mut self, out: &mut BytesMut, revision: Revision, initial: bool) {
-        let mut object = json!({
-            "kind": self.kind.kind,
-            "apiVersion": self.kind.api_version(),
-            "metadata": {"resourceVersion": revision.to_string()},
-        });
-        if initial {
-            meta::set(
-                &mut object,
-                "annotations",
-                json!({"k8s.io/initial-events-end": "true"}),
-            );
-        }
-        match self.view.accept.shape {
-            Representation::Whole => line(out, "BOOKMARK", &object),
-            Representation::Partial(version) => {
-                line(out, "BOOKMARK", &partial::from_value(&object, version));
-            }
-            Representation::Table(version) => self.row(out, "BOOKMARK", &object, version),
-        }
-    }
-
-    /// Encodes the ERROR event that ends a watch that has missed events.
-    fn lagged(out: &mut BytesMut) {
-        let status_error = StatusError::new(
-            StatusCode::GONE,
-            "Expired",
-            "The resourceVersion for the provided watch is too old.",
-        );
-        line(out, "ERROR", &status_error.body());
-    }
-
-    fn too_old(requested: Revision, oldest: Revision) -> Bytes {
-        Self::expired(format!("too old resource version: {requested} ({oldest})"))
-    }
-
-    /// Returns the ERROR event for a revision that this store never reached, which the client must have from another store.
-    fn too_large(requested: Revision) -> Bytes {
-        Self::expired(format!("too large resource version: {requested}"))
-    }
-
-    fn expired(message: String) -> Bytes {
-        let status_error = StatusError::new(StatusCode::GONE, "Expired", message);
-        let mut out = BytesMut::new();
-        line(&mut out, "ERROR", &status_error.body());
-        out.freeze()
-    }
-}
-
-fn begin(out: &mut BytesMut, type_: &str) {
-    out.put_slice(b"{\"type\":\"");
-    out.put_slice(type_.as_bytes());
-    out.put_slice(b"\",\"object\":");
-}
-
-fn line(out: &mut BytesMut, type_: &str, object: &Value) {
-    begin(out, type_);
-    if let Ok(text) = render::serialize(object, Encoding::Json, false) {
-        out.put_slice(&text);
-    }
-    out.put_slice(b"}\n");
 }

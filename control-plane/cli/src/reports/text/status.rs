@@ -2,10 +2,10 @@
 
 use evenkeel_control_plane_reports::{
     coverage::Coverage,
-    status::{Severity, Status},
+    status::{Named, Severity, Status},
 };
 use evenkeel_render::text::full_name;
-use evenkeel_shared::upgrade::FleetUpgrade;
+use evenkeel_shared::upgrade::FleetUpgradeStatus;
 use evenkeel_upgrade::summary;
 
 use super::{join, lasted, some};
@@ -13,15 +13,9 @@ use super::{join, lasted, some};
 /// The most clusters that the plan of an upgrade lists.
 const MAX_PLANNED: usize = 50;
 
-fn upgrade_lines(upgrade: &FleetUpgrade) -> Vec<String> {
-    let title = format!(
-        "FleetUpgrade {} to {}",
-        upgrade.name(),
-        upgrade.spec.kubernetes_version
-    );
-    let plan = upgrade
-        .status
-        .iter()
+fn plan_lines(title: String, status: Option<&FleetUpgradeStatus>) -> Vec<String> {
+    let plan = status
+        .into_iter()
         .flat_map(|status| summary::of_plan(status, MAX_PLANNED));
     [title]
         .into_iter()
@@ -29,8 +23,9 @@ fn upgrade_lines(upgrade: &FleetUpgrade) -> Vec<String> {
         .collect()
 }
 
-pub(crate) fn upgrade(upgrade: &FleetUpgrade) -> String {
-    join(upgrade_lines(upgrade))
+/// Lays out the plan of a FleetUpgrade or an AgentUpgrade.
+pub(crate) fn upgrade(title: String, status: &FleetUpgradeStatus) -> String {
+    join(plan_lines(title, Some(status)))
 }
 
 fn left_behind_lines(status: &Status) -> Vec<String> {
@@ -91,20 +86,27 @@ pub(crate) fn status(status: &Status, namespace: &str) -> String {
         }
         lines.extend([format!("      Next: {}", problem.next_step), String::new()]);
     }
-    for cluster in &status.maintenance {
-        let verdict = &cluster.verdict;
-        lines.push(format!(
-            "NOTE  Cluster {}: {}{}",
-            cluster.name,
-            verdict.state,
-            lasted(verdict.since)
-        ));
-        lines.extend([format!("      {}", verdict.message), String::new()]);
+    for (kind, notes) in [
+        ("Cluster", &status.maintenance),
+        ("AgentUpgrade", &status.agent_upgrades),
+    ] {
+        for Named { name, verdict } in notes {
+            lines.push(format!(
+                "NOTE  {kind} {name}: {}{}",
+                verdict.state,
+                lasted(verdict.since)
+            ));
+            lines.extend([format!("      {}", verdict.message), String::new()]);
+        }
     }
     for (upgrade, judged) in status.upgrades.iter().zip(&status.upgrade_states) {
-        let mut plan = upgrade_lines(upgrade);
-        plan[0] = format!("{}: {}", plan[0], judged.verdict.state);
-        lines.extend(plan);
+        let title = format!(
+            "FleetUpgrade {} to {}: {}",
+            upgrade.name(),
+            upgrade.spec.kubernetes_version,
+            judged.verdict.state
+        );
+        lines.extend(plan_lines(title, upgrade.status.as_ref()));
         lines.push(String::new());
     }
     lines.extend(left_behind_lines(status));

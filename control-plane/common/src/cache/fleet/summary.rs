@@ -157,6 +157,9 @@ impl Parser {
         if let Some(resources) = view.resources.as_mut().and_then(Arc::get_mut) {
             self.intern_models(&mut resources.models);
         }
+        let mut annotations = partial.metadata.annotations.unwrap_or_default();
+        // It changes all through a download, and each change of a summary plans the cluster's workloads again.
+        annotations.remove(evenkeel_shared::backlog::ANNOTATION);
         Ok(ClusterSummary {
             uid: uid.into(),
             mode: match &cluster.spec.sync_mode {
@@ -175,7 +178,7 @@ impl Parser {
                 .iter()
                 .any(|name| name == well_known::CLUSTER_FINALIZER),
             taints: cluster.spec.taints,
-            annotations: partial.metadata.annotations.unwrap_or_default(),
+            annotations,
             view: Arc::new(view),
         })
     }

@@ -6,6 +6,7 @@ use std::{convert::Infallible, sync::Arc, time::Duration};
 use evenkeel_api::{Server, auth::UserInfo};
 use evenkeel_member::{
     client::ApiClient,
+    deliver::store::WorkStore,
     member::{MemberRuntime, StatusSource},
     metrics::Metrics,
     status::watchers::{ClusterState, update_if_newer},
@@ -55,6 +56,8 @@ impl EmbeddedAgent {
             period,
             metrics,
             memory: watch::Sender::default(),
+            store: WorkStore::default(),
+            progress: watch::Sender::default(),
         };
         let mut tasks = JoinSet::new();
         Self {

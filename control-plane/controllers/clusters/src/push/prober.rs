@@ -372,7 +372,7 @@ impl Prober {
             ready: Some(ready),
             ..report
         };
-        let Some(change) = report.patch(cluster, false) else {
+        let Some(change) = report.patch(cluster) else {
             if let Some(agent) = known {
                 agent.set_cluster(cluster.clone());
             }

@@ -2,37 +2,30 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use evenkeel_api::{kind::Kind, loopback::Client, status::StatusError};
+use evenkeel_api::{kind::Kind, loopback::Client};
 use evenkeel_control_plane_common::{
     cache::{rollouts, upgrades},
     clock,
-    event::EventRecord,
 };
 use evenkeel_runtime::{ReconcileResult, Runtime, WorkQueue, off_worker_thread};
 use evenkeel_shared::upgrade::{FleetUpgrade, FleetUpgradeStatus};
-use evenkeel_upgrade::{
-    events,
-    plan::{self, Hold, Inputs, has_succeeded},
-};
-use http::StatusCode;
-use serde_json::json;
+use evenkeel_upgrade::plan::{self, Hold, Inputs, has_succeeded};
 use tokio::time::Instant;
 
-use super::{Inspector, checks::Checks, view::View};
+use super::{Inspector, checks::Checks, status::Statuses, view::View};
 
 /// How often an upgrade that has not ended is looked at. A large one is looked at less often.
-const POLL_INTERVAL: Duration = Duration::from_secs(2);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// The controller takes at most the inverse of this share of a processor.
-const IDLE_FACTOR: u32 = 20;
+pub(super) const IDLE_FACTOR: u32 = 20;
 
 pub(super) struct Controller {
     pub checks: Arc<Checks>,
     pub inspector: Inspector,
     pub client: Client,
-    pub upgrades: Arc<Kind>,
+    pub statuses: Statuses,
     pub hosted: Arc<Kind>,
     pub clusters: Arc<Kind>,
-    pub events: Arc<Kind>,
 }
 
 /// Returns the clusters that the other upgrades hold.
@@ -76,19 +69,15 @@ impl evenkeel_runtime::Controller for Controller {
             let started = Instant::now();
             let status = off_worker_thread(|| self.next_status(&all[index], &all));
             planning += started.elapsed();
-            match self.write(&all[index], status).await {
-                Ok(written) => all[index] = written,
-                // The watch has the change. Until then, it is unknown what the upgrade holds.
-                Err(failure)
-                    if [StatusCode::CONFLICT, StatusCode::NOT_FOUND].contains(&failure.code) =>
-                {
-                    return ReconcileResult::RequeueAfter(POLL_INTERVAL);
-                }
-                Err(failure) => {
-                    tracing::warn!(upgrade = all[index].name(), error = %failure.message, "failed to write the status of a FleetUpgrade");
-                    return ReconcileResult::RequeueAfter(POLL_INTERVAL);
-                }
+            // Until a failed write has been repeated, it is unknown what the upgrade holds.
+            if !self
+                .statuses
+                .write(&all[index], all[index].status.as_ref(), &status)
+                .await
+            {
+                return ReconcileResult::RequeueAfter(POLL_INTERVAL);
             }
+            all[index].status = Some(status);
         }
         if self.actuate(&all).await || !all.iter().all(has_succeeded) {
             ReconcileResult::RequeueAfter(POLL_INTERVAL.max(planning * IDLE_FACTOR))
@@ -115,42 +104,5 @@ impl Controller {
         });
         self.checks.request(upgrade, plan.checks);
         plan.status
-    }
-
-    /// Writes a status if it has changed, records its Events, and returns the upgrade as it is stored.
-    async fn write(
-        &self,
-        upgrade: &FleetUpgrade,
-        status: FleetUpgradeStatus,
-    ) -> Result<FleetUpgrade, StatusError> {
-        let before = upgrade.status.clone().unwrap_or_default();
-        let events = events::between(&before, &status);
-        let is_changed = before != status;
-        let next = FleetUpgrade {
-            status: Some(status),
-            ..upgrade.clone()
-        };
-        if is_changed {
-            self.client
-                .replace_status(&self.upgrades, None, json!(next))
-                .await?;
-        }
-        for event in events {
-            let record = EventRecord {
-                api_version: FleetUpgrade::API_VERSION,
-                kind: FleetUpgrade::KIND,
-                name: upgrade.name(),
-                uid: upgrade.metadata.uid.as_deref().unwrap_or_default(),
-                component: "fleet-upgrade",
-                reason: event.reason,
-                message: &event.message,
-                warning: event.is_warning,
-                key: &format!("{}/{}", event.reason, event.subject),
-            };
-            if let Err(failure) = record.write(&self.client, &self.events, clock::now()).await {
-                tracing::warn!(upgrade = upgrade.name(), error = %failure.message, "failed to record an Event of a FleetUpgrade");
-            }
-        }
-        Ok(next)
     }
 }

@@ -1,15 +1,18 @@
-//! Carries out FleetUpgrades. The decisions are in `evenkeel_upgrade`. See docs/reference/fleetupgrade.md.
+//! Carries out FleetUpgrades, and in `agents` AgentUpgrades. The decisions are in `evenkeel_upgrade`. See docs/reference/fleetupgrade.md.
 //!
 //! - `view`: the fleet as the planner reads it
 //! - `inspector`: makes the checks of one cluster, and `checks` schedules and keeps them
 //! - `controller`: writes the statuses, and `actuator` then drains Clusters and edits HostedClusters as those say
 //! - `preview`: the plan of a dry run
+//! - `status`: stores a status with its Events
 
 mod actuator;
+mod agents;
 mod checks;
 mod controller;
 mod inspector;
 mod preview;
+mod status;
 mod view;
 
 use std::sync::Arc;
@@ -17,11 +20,13 @@ use std::sync::Arc;
 use evenkeel_api::loopback::Client;
 use evenkeel_runtime::Runtime;
 use evenkeel_shared::{
+    agent_upgrade::AgentUpgrade,
     hosted::{GROUP, HostedCluster},
+    rollout,
     upgrade::FleetUpgrade,
 };
 
-pub use self::{inspector::Inspector, preview::Previews, view::is_hosted};
+pub use self::{agents::agents_of, inspector::Inspector, preview::Previews, view::is_hosted};
 
 /// Starts the controllers. The error is the name of the first kind that is not served.
 pub fn start(
@@ -41,13 +46,27 @@ pub fn start(
         client: client.clone(),
         clusters: Arc::clone(&clusters),
     });
+    let statuses = |group: &str, kind: &'static str, component: &'static str| {
+        Ok::<_, &str>(status::Statuses {
+            client: client.clone(),
+            upgrades: find(group, kind)?,
+            events: find("", "Event")?,
+            component,
+        })
+    };
+    runtime.spawn(agents::Controller {
+        store: inspector.store.clone(),
+        fleet: Arc::clone(&inspector.fleet),
+        client: client.clone(),
+        clusters: Arc::clone(&clusters),
+        statuses: statuses(rollout::GROUP, AgentUpgrade::KIND, "agent-upgrade")?,
+    });
     runtime.spawn(controller::Controller {
         checks,
         inspector: inspector.clone(),
         client: client.clone(),
-        upgrades: find(GROUP, FleetUpgrade::KIND)?,
+        statuses: statuses(GROUP, FleetUpgrade::KIND, "fleet-upgrade")?,
         hosted: find(GROUP, HostedCluster::KIND)?,
-        events: find("", "Event")?,
         clusters,
     });
     Ok(())

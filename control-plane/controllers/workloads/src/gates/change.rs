@@ -7,7 +7,7 @@ use evenkeel_shared::{
     binding::ObjectReference,
     gates::{checks::CheckStatus, preflight::PreflightStatus},
     rollout::{ClusterRolloutState, StagedRollout},
-    upgrade::{FleetUpgrade, UpgradePhase, UpgradeState},
+    upgrade::{FleetUpgradeStatus, UpgradeState},
 };
 use evenkeel_stages::{checks::MAX_WATCHED, strategy::Strategy};
 use evenkeel_store::{Key, Store};
@@ -55,7 +55,7 @@ impl Change {
     /// Reads a rollout or an upgrade, if it runs and its strategy has gates.
     pub(super) fn read(store: &Store, key: &Key) -> Option<Self> {
         let object: Value = serde_json::from_slice(&store.get(key)?.json).ok()?;
-        let change = if key.resource == upgrades::resource() {
+        let change = if [upgrades::resource(), upgrades::agent_resource()].contains(&key.resource) {
             Self::of_upgrade
         } else {
             Self::of_rollout
@@ -96,11 +96,13 @@ impl Change {
     }
 
     fn of_upgrade(store: &Store, object: Value) -> Option<Self> {
-        let upgrade = FleetUpgrade::deserialize(&object).ok()?;
-        let strategy = upgrades::strategy_of(store, &upgrade)?;
-        let status = upgrade
-            .status
-            .filter(|one| one.phase != Some(UpgradePhase::Succeeded))?;
+        let strategy_name = object["spec"]["rolloutStrategyName"]
+            .as_str()
+            .unwrap_or_default();
+        let strategy = upgrades::strategy_named(store, strategy_name)?;
+        let status = FleetUpgradeStatus::deserialize(&object["status"])
+            .ok()
+            .filter(|status| !status.has_ended())?;
         let clusters = status.clusters.into_iter().map(|one| Participant {
             progress: match one.state {
                 Some(UpgradeState::Pending | UpgradeState::Blocked) => Progress::Pending(true),

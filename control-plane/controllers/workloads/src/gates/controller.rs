@@ -58,14 +58,13 @@ impl evenkeel_runtime::Controller for Controller {
     const CANCEL_ON_STOP: bool = true;
 
     async fn start(self: &Arc<Self>, runtime: &Runtime) -> WorkQueue<Key> {
-        let (queue, resources) = (
-            WorkQueue::default(),
-            [
-                rollouts::rollouts(true),
-                rollouts::rollouts(false),
-                upgrades::resource(),
-            ],
-        );
+        let queue = WorkQueue::default();
+        let resources = [
+            rollouts::rollouts(true),
+            rollouts::rollouts(false),
+            upgrades::resource(),
+            upgrades::agent_resource(),
+        ];
         for resource in resources.clone() {
             let queue = queue.clone();
             runtime

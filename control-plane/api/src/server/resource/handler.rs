@@ -1,4 +1,4 @@
-//! Resource requests: parses the options, dispatches to the verb, and renders the response in the negotiated format.
+//! Reads the options and the body of a resource request, and runs its verb.
 
 use std::{
     pin::{Pin, pin},
@@ -8,17 +8,15 @@ use std::{
 use bytes::Bytes;
 use http::{
     HeaderValue, Response, StatusCode,
-    header::{self, HeaderMap},
+    header::{self},
     request::Parts,
 };
 use serde_json::json;
 
-use super::{
+use crate::server::{
     Server,
     body::Body,
     handle,
-    handle::RequestInfo,
-    non_resource,
     priority::PriorityLevel,
     verb::{
         ObjectResponse, Payload, ResourceRequest, create, delete, delete::DeleteOptions, list,
@@ -27,191 +25,36 @@ use super::{
 };
 use crate::{
     audit::AuditContext,
-    clock,
-    kind::{
-        ConnectSubresource, Conversion, Kind, KindScope, Storage, SubresourceKind, Table,
-        VirtualResource,
-    },
+    kind::{ConnectSubresource, Conversion, Kind, Storage, SubresourceKind, VirtualResource},
     loopback::Client,
     object::{encode, meta},
-    render,
-    render::{OutputFormat, Rendered, table::IncludeObject},
+    render::OutputFormat,
     request::{
-        accept,
-        accept::{Accept, Encoding, Representation},
+        accept::{Encoding, Representation},
         body,
         body::MediaType,
-        path::ResourcePath,
         query::{ListOptions, Query, WriteOptions},
     },
     status::StatusError,
 };
 
-/// Returns whether a group has built-in kinds. kube-apiserver sends different 404 responses for such groups.
-pub(super) fn is_builtin(table: &Table, group: &str) -> bool {
-    table
-        .kinds
-        .iter()
-        .any(|kind| kind.builtin && kind.group == group)
-}
-
-/// Handles an authorized resource request.
-pub(super) async fn answer<B>(
-    server: &Arc<Server>,
-    parts: &Parts,
-    query: &Query,
-    path: ResourcePath,
-    body: B,
-    info: &mut RequestInfo,
-) -> Result<Response<Body>, StatusError>
-where
-    B: http_body::Body<Data = Bytes> + Send + Unpin,
-    B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
-{
-    let table = server.registry.table();
-    let kind = table
-        .find(&path.group, &path.version, &path.resource)
-        .filter(|_| !path.malformed)
-        .cloned();
-    let Some(kind) = kind else {
-        return if is_builtin(&table, &path.group) {
-            Err(StatusError::unknown_path())
-        } else {
-            Ok(non_resource::page_not_found(server))
-        };
-    };
-    (info.group, info.resource) = (kind.group, kind.plural);
-    let namespaced = kind.scope == KindScope::Namespaced;
-    let post_only = kind.storage.is_post_only();
-    if (path.namespace.is_some() && !namespaced)
-        || (path.name.is_some() && (post_only || (path.namespace.is_none() && namespaced)))
-    {
-        return if kind.builtin {
-            Err(StatusError::unknown_path())
-        } else {
-            Ok(non_resource::page_not_found(server))
-        };
-    }
-    if let Some(subresource) = &path.subresource
-        && kind.subresource(subresource).is_none()
-    {
-        return Err(if kind.builtin {
-            StatusError::unknown_path()
-        } else {
-            StatusError::not_found(
-                kind.group,
-                kind.plural,
-                path.name.as_deref().unwrap_or_default(),
-            )
-        });
-    }
-    let deprecation = kind.deprecation.clone();
-    let redaction = server
-        .redaction
-        .as_ref()
-        .and_then(|of| of(&info.user, &kind));
-    // A read decodes objects only to show them. A write must see them whole, so only its response is redacted.
-    let kind = match &redaction {
-        Some(redaction) if matches!(info.verb, "get" | "list" | "watch") => Arc::new(Kind {
-            conversion: Some(Arc::clone(redaction)),
-            ..Kind::clone(&kind)
-        }),
-        _ => kind,
-    };
-    let mut call = ResourceRequest {
-        user: Arc::clone(&info.user),
-        attributes: info.attributes.clone(),
-        namespace: path.namespace,
-        name: path.name.unwrap_or_default(),
-        subresource: path.subresource,
-        manager: manager(&parts.headers),
-        now: clock::now(),
-        is_external: true,
-        leader: None,
-        audit_annotations: info
-            .audit_context
-            .as_ref()
-            .map(|audit| Arc::clone(&audit.annotations)),
-        kind,
-    };
-    super::unconverted::check(server, &call, info.verb)?;
-    let accept = handle::header_text(&parts.headers, &header::ACCEPT);
-    if call.kind.builtin {
-        accept::check_media_type(accept)?;
-    }
-    let accept = Accept::parse(accept).map_err(|failure| {
-        if call.kind.builtin {
-            failure
-        } else {
-            accept::not_acceptable_error()
-        }
-    })?;
-    let source = match accept.shape {
-        _ if !matches!(info.verb, "get" | "list" | "watch") => None,
-        Representation::Table(_) => server.table_source.as_ref().and_then(|of| of(&call.kind)),
-        _ => server.views.as_ref().and_then(|of| of(&call.kind, query)),
-    };
-    if let Some(source) = source {
-        call.kind = Arc::new(Kind {
-            conversion: Some(source),
-            ..Kind::clone(&call.kind)
-        });
-    }
-    let include = query.text("includeObject");
-    let include = match IncludeObject::parse(include) {
-        None if matches!(accept.shape, Representation::Table(_)) => {
-            return Err(StatusError::bad_request(format!(
-                "Unable to convert to Table as requested: includeObject: Invalid value: {include:?}: must be 'Metadata', 'Object', 'None', or empty"
-            )));
-        }
-        include => include.unwrap_or(IncludeObject::Metadata),
-    };
-    let view = OutputFormat {
-        accept,
-        pretty: query
-            .get("pretty")
-            .is_some_and(|value| value == "true" || value == "1"),
-        include,
-    };
-    ResourceHandler {
-        server,
-        parts,
-        query,
-        call,
-        view,
-        redaction,
-        priority_level: info.priority_level,
-        audit_context: info.audit_context.as_ref(),
-    }
-    .dispatch(info.verb, body)
-    .await
-    .map_err(|failure| failure.with_warnings(deprecation.map(|text| text.as_ref().to_owned())))
-}
-
-/// Returns the default field manager: the program name in the User-Agent.
-fn manager(headers: &HeaderMap) -> String {
-    match handle::header_text(headers, &header::USER_AGENT)
-        .split('/')
-        .next()
-    {
-        None | Some("") => "unknown".to_owned(),
-        Some(program) => program.to_owned(),
-    }
-}
-
-struct ResourceHandler<'a> {
-    server: &'a Arc<Server>,
-    parts: &'a Parts,
-    query: &'a Query,
-    call: ResourceRequest,
-    view: OutputFormat,
-    redaction: Option<Arc<dyn Conversion>>,
-    priority_level: PriorityLevel,
-    audit_context: Option<&'a AuditContext>,
+pub(super) struct ResourceHandler<'a> {
+    pub server: &'a Arc<Server>,
+    pub parts: &'a Parts,
+    pub query: &'a Query,
+    pub call: ResourceRequest,
+    pub view: OutputFormat,
+    pub redaction: Option<Arc<dyn Conversion>>,
+    pub priority_level: PriorityLevel,
+    pub audit_context: Option<&'a AuditContext>,
 }
 
 impl ResourceHandler<'_> {
-    async fn dispatch<B>(self, verb: &str, body: B) -> Result<Response<Body>, StatusError>
+    pub(super) async fn dispatch<B>(
+        self,
+        verb: &str,
+        body: B,
+    ) -> Result<Response<Body>, StatusError>
     where
         B: http_body::Body<Data = Bytes> + Send + Unpin,
         B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
@@ -318,7 +161,7 @@ impl ResourceHandler<'_> {
             .kind
             .max_body
             .unwrap_or(self.server.limits.max_body);
-        let bytes = super::gate::read_at_most(self.server, self.parts, body, limit).await?;
+        let bytes = crate::server::gate::read_at_most(self.server, self.parts, body, limit).await?;
         if let Some(record) = self.audit_context {
             record.set_request_body(&bytes);
         }
@@ -458,8 +301,7 @@ impl ResourceHandler<'_> {
     async fn list_page(&self, options: &ListOptions) -> Result<Response<Body>, StatusError> {
         self.server.memory.check_reader(&self.call.user)?;
         let page = list::list(self.server, &self.call, options).await?;
-        let rendered = render::page(page, &self.call.kind, self.view, self.call.now)?;
-        Ok(self.respond(StatusCode::OK, rendered, &[]))
+        self.page_response(page, &[])
     }
 
     async fn watch(&self) -> Result<Response<Body>, StatusError> {
@@ -470,7 +312,7 @@ impl ResourceHandler<'_> {
             .map_err(|_| StatusError::busy("too many watches are open, please try again later"))?;
         self.ensure_consistent_read().await?;
         let events = watch::watch(self.server, &self.call, &options, self.view).await?;
-        let mut response = Response::new(Body::watch(
+        let mut response = self.transfer().lines(Body::watch(
             self.server,
             Arc::clone(&self.call.user),
             events,
@@ -541,8 +383,7 @@ impl ResourceHandler<'_> {
             };
             encode::serve_all(&mut page.objects, &redacted);
         }
-        let rendered = render::page(page, &self.call.kind, self.view, self.call.now)?;
-        Ok(self.respond(StatusCode::OK, rendered, &warnings))
+        self.page_response(page, &warnings)
     }
 
     /// Handles a POST to a review or an action, which stores nothing itself.
@@ -576,63 +417,6 @@ impl ResourceHandler<'_> {
             warnings,
             ..ObjectResponse::value(response)
         })
-    }
-
-    fn response_kind(&self) -> &Kind {
-        let part = self
-            .call
-            .subresource
-            .as_deref()
-            .and_then(|name| self.call.kind.subresource(name));
-        scale::table_kind(&self.call.kind, part.map(|part| &part.kind))
-    }
-
-    /// Renders the response to a write, and records it for the audit log.
-    fn write_response(&self, response: &ObjectResponse) -> Result<Response<Body>, StatusError> {
-        let redacted = self.redaction.as_ref().map(|redaction| {
-            let mut object = response.clone().into_value(&self.call.kind);
-            redaction.read(&mut object);
-            ObjectResponse {
-                payload: Payload::Value(object),
-                ..response.clone()
-            }
-        });
-        let response = redacted.as_ref().unwrap_or(response);
-        let rendered =
-            render::object_response(response, self.response_kind(), self.view, self.call.now)?;
-        if let (Some(record), Rendered::Whole(bytes)) = (self.audit_context, &rendered) {
-            record.set_response_body(bytes);
-        }
-        Ok(self.respond(response.code, rendered, &response.warnings))
-    }
-
-    fn read_response(&self, response: &ObjectResponse) -> Result<Response<Body>, StatusError> {
-        let rendered =
-            render::object_response(response, self.response_kind(), self.view, self.call.now)?;
-        Ok(self.respond(response.code, rendered, &response.warnings))
-    }
-
-    fn respond(&self, code: StatusCode, rendered: Rendered, warnings: &[String]) -> Response<Body> {
-        let body = match rendered {
-            Rendered::Whole(bytes) => Body::whole(self.server, bytes),
-            Rendered::List(list) => Body::list(self.server, list),
-        };
-        let mut response = Response::new(body);
-        *response.status_mut() = code;
-        let headers = response.headers_mut();
-        let content_type = match self.view.accept.encoding {
-            Encoding::Json => handle::JSON,
-            Encoding::Yaml => HeaderValue::from_static("application/yaml"),
-        };
-        headers.insert(header::CONTENT_TYPE, content_type);
-        headers.insert(
-            header::CACHE_CONTROL,
-            HeaderValue::from_static("no-cache, private"),
-        );
-        let deprecation = self.call.kind.deprecation.as_deref();
-        let warnings = warnings.iter().map(String::as_str);
-        handle::add_warnings(headers, deprecation.into_iter().chain(warnings));
-        response
     }
 }
 

@@ -1,12 +1,24 @@
-//! A JSON client for a Kubernetes API server, with a timeout on every request.
+//! A JSON client for a Kubernetes API server. A request fails when no bytes arrive, and never because it is large.
 
-use std::{error::Error, time::Duration};
+mod download;
 
-use http::{Method, Request, header};
-use kube::core::Status;
+use std::{error::Error, sync::Arc, time::Duration};
+
+use evenkeel_shared::{outline::Detail, well_known::AGENT_MANAGER};
+use http::{Method, Request, Response, header};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use kube::{client::Body, core::Status};
+use parking_lot::Mutex;
 use serde::{Serialize, de::DeserializeOwned};
+use tokio::time::Instant;
 
-use crate::response::send_request;
+pub(crate) use self::download::Download;
+use crate::response::read_json;
+
+/// The timeout of a client that is made from a bare [`kube::Client`].
+pub(crate) const DEFAULT_TIMEOUT: Duration = Duration::from_secs(15);
+/// Nothing arrives while a request is sent, so a large one gets a second more for each of these.
+const SLOWEST_UPLOAD_BYTES_PER_SECOND: u64 = 4096;
 
 /// The error of a request to an API server.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -50,6 +62,11 @@ impl RequestError {
 
     pub fn is_conflict(&self) -> bool {
         self.code() == Some(409)
+    }
+
+    /// Returns whether the server is out of reach, itself or behind a load balancer. One that is merely busy is not.
+    pub fn is_outage(&self) -> bool {
+        self.is_passing() && self.code() != Some(429)
     }
 
     /// Returns whether the error is transient: no response, incomplete discovery, status 429 or a 5xx status.
@@ -119,20 +136,62 @@ fn without_content(error: &(dyn Error + 'static)) -> Option<String> {
     }
 }
 
-/// A client that applies a timeout to every request.
+/// A client whose requests fail after a time of silence. Clones share their link.
 #[derive(Clone)]
 pub struct ApiClient {
     client: kube::Client,
     timeout: Duration,
+    /// When the last bytes of a [`Download`] arrived. On a thin link, all other responses queue behind those.
+    last_download: Arc<Mutex<Option<Instant>>>,
+}
+
+impl From<kube::Client> for ApiClient {
+    fn from(client: kube::Client) -> Self {
+        Self::new(client, DEFAULT_TIMEOUT)
+    }
 }
 
 impl ApiClient {
     pub fn new(client: kube::Client, timeout: Duration) -> Self {
-        Self { client, timeout }
+        Self {
+            client,
+            timeout,
+            last_download: Arc::default(),
+        }
     }
 
     pub fn client(&self) -> &kube::Client {
         &self.client
+    }
+
+    /// Returns whether bytes of a download have arrived since some time, which shows that the link and the server are alive.
+    pub fn has_downloaded_since(&self, since: Instant) -> bool {
+        self.last_download.lock().is_some_and(|last| last > since)
+    }
+
+    /// Sends a request, and waits for the head of its response.
+    pub(crate) async fn open(
+        &self,
+        request: Request<Vec<u8>>,
+    ) -> Result<Response<Body>, RequestError> {
+        let upload_seconds = request.body().len() as u64 / SLOWEST_UPLOAD_BYTES_PER_SECOND;
+        let mut patience = self.timeout + Duration::from_secs(upload_seconds);
+        let mut response = std::pin::pin!(self.client.send(request.map(Body::from)));
+        loop {
+            let since = Instant::now();
+            match tokio::time::timeout(patience, response.as_mut()).await {
+                Ok(response) => return Ok(response?),
+                Err(_) if self.has_downloaded_since(since) => patience = self.timeout,
+                Err(_) => return Err(RequestError::Late(self.timeout)),
+            }
+        }
+    }
+
+    pub(crate) async fn request<T: DeserializeOwned>(
+        &self,
+        request: Request<Vec<u8>>,
+    ) -> Result<T, RequestError> {
+        read_json(self.open(request).await?, self.timeout).await
     }
 
     async fn send<T: DeserializeOwned>(
@@ -172,9 +231,47 @@ impl ApiClient {
             .header(header::CONTENT_TYPE, content_type)
             .body(body)
             .map_err(|error| RequestError::Garbled(error.to_string()))?;
-        tokio::time::timeout(self.timeout, send_request(&self.client, request))
-            .await
-            .map_err(|_| RequestError::Late(self.timeout))?
+        self.request(request).await
+    }
+
+    /// Gets an object in a reduced form.
+    pub(crate) async fn get_reduced<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        detail: Detail,
+    ) -> Result<T, RequestError> {
+        self.send_accepting(
+            detail.accept(),
+            Method::GET,
+            path,
+            "application/json",
+            Vec::new(),
+        )
+        .await
+    }
+
+    /// Sends a merge patch to the control plane, and returns only the new resourceVersion. The object does not cross the link again.
+    pub async fn update<B: Serialize>(
+        &self,
+        path: &str,
+        body: &B,
+    ) -> Result<Option<String>, RequestError> {
+        #[derive(serde::Deserialize)]
+        struct Written {
+            metadata: ObjectMeta,
+        }
+        let path = format!("{path}?fieldManager={AGENT_MANAGER}");
+        let kind = "application/merge-patch+json";
+        let written: Written = self
+            .send_accepting(
+                Detail::Version.accept(),
+                Method::PATCH,
+                &path,
+                kind,
+                encode(body)?,
+            )
+            .await?;
+        Ok(written.metadata.resource_version)
     }
 
     pub async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, RequestError> {
@@ -212,10 +309,8 @@ impl ApiClient {
             .header("impersonate-user", user)
             .body(encode(body)?)
             .map_err(|error| RequestError::Garbled(error.to_string()))?;
-        let created = send_request::<serde::de::IgnoredAny>(&self.client, request);
-        tokio::time::timeout(self.timeout, created)
+        self.request::<serde::de::IgnoredAny>(request)
             .await
-            .map_err(|_| RequestError::Late(self.timeout))?
             .map(drop)
     }
 
@@ -225,8 +320,7 @@ impl ApiClient {
         path: &str,
         body: &B,
     ) -> Result<T, RequestError> {
-        self.merge_as(evenkeel_shared::well_known::AGENT_MANAGER, path, body)
-            .await
+        self.merge_as(AGENT_MANAGER, path, body).await
     }
 
     /// Sends a merge patch as another field manager.
@@ -268,7 +362,7 @@ impl ApiClient {
     }
 
     /// Sends a JSON patch.
-    pub(crate) async fn json_patch<B: Serialize>(
+    pub async fn json_patch<B: Serialize>(
         &self,
         path: &str,
         operations: &B,
@@ -289,13 +383,7 @@ impl ApiClient {
         body: &B,
         force: bool,
     ) -> Result<T, RequestError> {
-        self.apply_as(
-            evenkeel_shared::well_known::AGENT_MANAGER,
-            path,
-            body,
-            force,
-        )
-        .await
+        self.apply_as(AGENT_MANAGER, path, body, force).await
     }
 
     pub(crate) async fn apply_as<B: Serialize, T: DeserializeOwned>(
@@ -318,10 +406,7 @@ impl ApiClient {
         body: &B,
         force: bool,
     ) -> Result<T, RequestError> {
-        let path = format!(
-            "{path}?fieldManager={}&force={force}&dryRun=All",
-            evenkeel_shared::well_known::AGENT_MANAGER
-        );
+        let path = format!("{path}?fieldManager={AGENT_MANAGER}&force={force}&dryRun=All");
         let kind = "application/apply-patch+yaml";
         self.send(Method::PATCH, &path, kind, encode_as_yaml(body)?)
             .await
