@@ -109,3 +109,15 @@ boot_guest() {
     eventually guest true
     guest tar -xf /dev/vdb -C /root --no-overwrite-dir
 }
+
+has_booted_since() { guest "! grep -q $1 /proc/sys/kernel/random/boot_id"; }
+
+# Resets the guest without stopping any process first.
+reboot_guest() {
+    local boot
+    boot=$(guest cat /proc/sys/kernel/random/boot_id)
+    guest "sync; systemd-run --quiet --on-active=2 systemctl reboot --force --force"
+    guest -O exit
+    sleep 10
+    eventually has_booted_since "$boot"
+}

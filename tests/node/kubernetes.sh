@@ -49,6 +49,11 @@ start_kubelet() {
 
 start_node() {
     guest ctr -n k8s.io images import --base-name docker.io/library/busybox busybox.tar
+    start_services
+}
+
+# Starts the kubelet and kube-proxy, which a reboot ends.
+start_services() {
     start_kubelet 10.0.2.15
     guest systemd-run --quiet --unit kube-proxy kube-proxy --kubeconfig /root/kube-proxy.kubeconfig --hostname-override localhost \
         --conntrack-max-per-core 0

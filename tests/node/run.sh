@@ -17,6 +17,7 @@ declare -A started=()
 export HELM_CACHE_HOME=$work/helm KUBECACHEDIR=$work/kube
 source tests/node/guest.sh
 source tests/node/kubernetes.sh
+source tests/node/edge.sh
 
 finish() {
     local code=$?
@@ -167,6 +168,8 @@ guest "for image in agent.tar evenkeel-control-plane-*.oci.tar; do ctr -n k8s.io
 for program in evenkeel-agent evenkeel-control-plane; do
     guest ctr -n k8s.io images tag "docker.io/library/$program:$version" "docker.io/library/$program:next"
 done
+# The other program ends at once with the agent's flags.
+guest ctr -n k8s.io images tag "docker.io/library/evenkeel-control-plane:$version" docker.io/library/evenkeel-agent:crashes
 
 say "The control plane's chart and the generated manifest"
 family_mark=.
@@ -176,6 +179,12 @@ restart_agents apply_manifest next
 use_workload
 restart_control_plane
 eventually hub wait cluster/node --for=condition=Ready --timeout=5s
+
+say "The agent upgrades itself"
+upgrade_agents
+
+say "A reboot without the control plane"
+reboot_without_control_plane
 evenkeel unjoin node --cluster-kubeconfig "$work/member"
 member delete namespace evenkeel
 eventually member wait --for=delete namespace/evenkeel-system --timeout=5s

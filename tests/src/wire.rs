@@ -76,6 +76,8 @@ pub struct Connection {
     sender: Sender,
     authority: String,
     bearer: Option<String>,
+    /// Further headers of each request.
+    pub headers: http::HeaderMap,
     deadline: Duration,
     driver: Arc<AbortOnDropHandle<()>>,
 }
@@ -135,6 +137,7 @@ impl Endpoint {
             sender,
             authority: self.address.to_string(),
             bearer: self.bearer.clone(),
+            headers: http::HeaderMap::new(),
             deadline: self.deadline,
             driver: Arc::new(AbortOnDropHandle::new(driver)),
         })
@@ -174,6 +177,7 @@ impl Connection {
             sender: Sender::Http2(sender.clone()),
             authority: self.authority.clone(),
             bearer: self.bearer.clone(),
+            headers: http::HeaderMap::new(),
             deadline,
             driver: Arc::clone(&self.driver),
         })
@@ -251,7 +255,8 @@ impl Connection {
         if let Some(bearer) = &self.bearer {
             request = request.header(header::AUTHORIZATION, format!("Bearer {bearer}"));
         }
-        let request = request.body(Full::new(body))?;
+        let mut request = request.body(Full::new(body))?;
+        request.headers_mut().extend(self.headers.clone());
         let response = async {
             match &mut self.sender {
                 Sender::Http1(sender) => sender.send_request(request).await,

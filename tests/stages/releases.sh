@@ -36,7 +36,7 @@ stage_benchmarks() {
     build_previous release release
     [ -n "$previous" ] || return 0
     cargo build --locked --release --workspace --bin evenkeel-control-plane --bin evenkeel-agent \
-        --bin place-load --bin fleet-load --bin scale-report
+        --bin place-load --bin fleet-load --bin edge-load --bin scale-report
     ulimit -Sn hard
     "$target/release/scale-report" --baseline "$previous" "${scenarios[@]}"
 }

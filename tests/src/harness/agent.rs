@@ -3,7 +3,7 @@
 use std::{path::Path, process::Command, time::Duration};
 
 use super::{
-    ControlPlane, Folder, ServiceAccount, Target, eventually, free_port,
+    ControlPlane, Folder, ServiceAccount, Target, ThinLink, eventually, free_port,
     process::{Process, program},
 };
 use crate::ca::Identity;
@@ -37,6 +37,14 @@ impl Agent {
             control_plane,
             extra,
         )
+    }
+
+    /// Joins through a proxy.
+    pub fn join_through(link: &ThinLink, control_plane: &ControlPlane, target: &Target) -> Self {
+        let server = format!("https://{}", link.address);
+        let join =
+            control_plane.join_flags_with(&["--cluster-name", &target.name, "--server", &server]);
+        Self::start(&target.name, &join, &target.kubeconfig, control_plane, &[])
     }
 
     /// Joins with the agent of `EVENKEEL_PREVIOUS_BIN_DIR`. A restart runs this build.
@@ -124,6 +132,7 @@ impl Agent {
     /// these arguments are replaced.
     pub fn start_in_pod(
         cluster: &str,
+        pod: &str,
         arguments: &[String],
         token: &str,
         account: ServiceAccount,
@@ -139,6 +148,7 @@ impl Agent {
         assert_eq!(flags.len() + 2, arguments.len(), "{arguments:?}");
         flags.push(format!("--token-file={}", token.display()));
         flags.push(format!("--health-bind=127.0.0.1:{health}"));
+        flags.push(format!("--state-dir={}", folder.path().display()));
         flags.push("--log-level=info,evenkeel_agent=debug,evenkeel_member=debug".to_owned());
         flags.extend(control_plane.timings.agent_flags());
         Self::run(
@@ -147,7 +157,7 @@ impl Agent {
             folder,
             health,
             flags,
-            Vec::new(),
+            vec![("HOSTNAME".to_owned(), pod.to_owned())],
             Some(account),
         )
     }

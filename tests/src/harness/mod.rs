@@ -22,6 +22,7 @@ pub mod machine;
 pub mod manifests;
 pub mod server;
 pub mod target;
+pub mod thin_link;
 pub mod transcript;
 
 pub use agent::Agent;
@@ -40,4 +41,5 @@ pub use machine::Machine;
 pub use pod::ServiceAccount;
 pub use server::{Case, On, Server};
 pub use target::Target;
+pub use thin_link::{Shape, ThinLink};
 pub use wait::{eventually, throughout};

@@ -89,5 +89,5 @@ async fn a_replica_that_cannot_reach_the_control_plane_is_not_ready_and_hands_ov
         .process()
         .wait_for_log("elected as the leader")
         .await;
-    assert!(cut_off.process().log().contains("takes over"));
+    assert!(cut_off.process().log().contains("handing over"));
 }

@@ -24,7 +24,7 @@ const CRDS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
 /// A member with the manifest applied, and the agent running as in its pod.
 pub struct Installation {
     pub agent: Agent,
-    member: Target,
+    pub member: Target,
     pub objects: Objects,
     /// The arguments of the agent's container.
     arguments: Vec<String>,
@@ -86,7 +86,14 @@ impl Installation {
             "evenkeel-agent",
         )
         .await;
-        let agent = Agent::start_in_pod("alpha", &arguments, &token, account, &control_plane);
+        let agent = Agent::start_in_pod(
+            "alpha",
+            "first",
+            &arguments,
+            &token,
+            account,
+            &control_plane,
+        );
         control_plane.wait_for_full_status("alpha", JOINS).await;
         Self {
             agent,
@@ -100,6 +107,11 @@ impl Installation {
 
     /// Starts another replica, which may dial another address. It needs no token, because the replicas share their identity.
     pub async fn start_replica(&self, server: Option<&str>) -> Agent {
+        self.start_pod("replica", server).await
+    }
+
+    /// Starts a replica as the process of a pod.
+    pub async fn start_pod(&self, pod: &str, server: Option<&str>) -> Agent {
         let mut arguments = self.arguments.clone();
         if let Some(server) = server {
             arguments.retain(|argument| !argument.starts_with("--server="));
@@ -111,7 +123,7 @@ impl Installation {
             "evenkeel-agent",
         )
         .await;
-        Agent::start_in_pod("alpha", &arguments, "", account, &self.control_plane)
+        Agent::start_in_pod("alpha", pod, &arguments, "", account, &self.control_plane)
     }
 
     /// Returns the agent's certificate and key from its Secret in the member.

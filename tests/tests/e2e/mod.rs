@@ -18,6 +18,7 @@ mod crds;
 mod daily;
 mod delivery;
 mod deploy;
+mod edge;
 mod election;
 mod etcd;
 mod explanation;

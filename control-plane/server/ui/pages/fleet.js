@@ -10,7 +10,7 @@ import { severityRank, stateText, verdictBadge } from "./state.js";
 
 export const LIST_CLUSTERS = { verb: "list", group: "cluster.karmada.io", resource: "clusters" };
 const ROW_REMS = 3.25;
-const STATES = ["NotReady", "Joining", "OutOfService", "Paused", "Unreviewed", "Restored", "Terminating", "Draining", "Drained", "Cordoned", "Active"];
+const STATES = ["NotReady", "Joining", "OutOfService", "Paused", "Unreviewed", "Restored", "Terminating", "Draining", "Drained", "Cordoned", "Behind", "Active"];
 /** The rows that are rendered above and below the screen, so that the keyboard can reach the next one. */
 const SPARE_ROWS = 10;
 

@@ -31,6 +31,7 @@ const STATES = {
   InSync: ["good", "In sync"],
   WaitingForWindow: ["neutral", "Waits for a window"],
   OutOfService: ["warn", "Out of service"],
+  Behind: ["warn", "Behind"],
   DrainBlocked: ["warn", "Drain blocked"],
   CertificateExpires: ["warn", "Certificate expires"],
   CredentialsInvalid: ["bad", "No valid credential"],

@@ -110,7 +110,7 @@ const OVERLOAD_ROWS: &[(&str, &str, usize)] = &[
     ("turned_unknown", "Clusters that turned Unknown", 0),
 ];
 
-const SCENARIOS: [Scenario; 15] = [
+const SCENARIOS: [Scenario; 16] = [
     Scenario {
         name: "delivery",
         title: "1,000 Deployments to two real members",
@@ -142,6 +142,41 @@ const SCENARIOS: [Scenario; 15] = [
             "Processor time per Work, relative to 1,000 Works",
             2,
         )],
+    },
+    Scenario {
+        name: "edge",
+        title: "An agent behind a thin link",
+        command: "edge-load",
+        has_baseline: false,
+        rows: &[
+            (
+                "allowance_used",
+                "Bytes for an object, relative to 1.2 times its gzip size and 4 kB",
+                2,
+            ),
+            ("idle_megabytes", "An idle day, MB", 1),
+            (
+                "restart_percent",
+                "A restart with 10 MB of Works, % of them",
+                1,
+            ),
+            (
+                "crd_seconds",
+                "4.5 MB of CRDs at 64 kbit/s and 600 ms, cut every minute, s",
+                0,
+            ),
+            ("crd_readiness_changes", "Changes of Ready meanwhile", 0),
+            (
+                "agent_mebibytes",
+                "Peak memory with 20,000 Works of 15 kB, MiB",
+                0,
+            ),
+            (
+                "restarted_agent_mebibytes",
+                "The same after a restart, MiB",
+                0,
+            ),
+        ],
     },
     Scenario {
         name: "fan-out",

@@ -23,7 +23,7 @@ async fn the_values_that_override_a_secret_show_only_to_its_readers() {
         .wait_for_value("v1/secrets/db", "/data/password", PASSWORD[1])
         .await;
     hub.grant("editor", "edit").await;
-    hub.run("create clusterrole no-secrets --verb=get,list,patch,update --resource=overridepolicies,works,configmaps").await;
+    hub.run("create clusterrole no-secrets --verb=get,list,watch,patch,update --resource=overridepolicies,works,configmaps").await;
     hub.run("create clusterrolebinding no-secrets --clusterrole=no-secrets --user=other")
         .await;
 
@@ -46,6 +46,31 @@ async fn the_values_that_override_a_secret_show_only_to_its_readers() {
         assert!(
             printed.contains(shown) && !printed.contains(PASSWORD[1]),
             "{command}: {printed}"
+        );
+    }
+    // The last applied configuration is a part of the metadata.
+    let mut connection = fleet
+        .control_plane
+        .admin_endpoint()
+        .connect()
+        .await
+        .unwrap();
+    let only_metadata = "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1";
+    connection
+        .headers
+        .insert("accept", only_metadata.parse().unwrap());
+    connection
+        .headers
+        .insert("impersonate-user", "other".parse().unwrap());
+    let policies = hub.path("policy.karmada.io/v1alpha1/overridepolicies");
+    for path in [
+        format!("{policies}/o"),
+        format!("{policies}?watch=true&timeoutSeconds=1"),
+    ] {
+        let printed = connection.get(&path).await.unwrap().text();
+        assert!(
+            printed.contains("PartialObjectMetadata") && !printed.contains(PASSWORD[1]),
+            "{path}: {printed}"
         );
     }
     let retarget =

@@ -79,8 +79,8 @@ impl WorkController {
         let mut watched = Gate::default();
         let mut testimonies = JoinSet::new();
         let mut second_deletions = JoinSet::new();
-        // An agent without a memory has only the revisions on the member's objects, which its first scan reads.
-        state.awaits_scan = self.witness.memory.borrow().works == 0;
+        // An agent without a memory and without stored Works has only the revisions on the member's objects, which its first scan reads.
+        state.awaits_scan = self.witness.memory.borrow().works == 0 && !self.store.is_current();
         loop {
             let gate = Gate::of(&cluster.borrow_and_update().cluster);
             if !gate.is_same(&watched) {
