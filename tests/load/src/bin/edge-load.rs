@@ -31,6 +31,7 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 const CONFIG_MAPS: &str = "/api/v1/namespaces/shop/configmaps";
 const CRDS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
 const CLUSTER: &str = "/apis/cluster.karmada.io/v1alpha1/clusters/shop";
+const CRD_BYTES: usize = 4_500_000;
 const PATIENCE: Duration = Duration::from_mins(20);
 /// The time after which the agent has reported on a delivery.
 const AFTERMATH: Duration = Duration::from_secs(3);
@@ -69,14 +70,12 @@ async fn run(flags: &Flags) -> Result<MissedTargets, LoadError> {
     let mut missed = MissedTargets::new();
     if is_chosen(Part::Bytes) {
         let shop = Shop::open(Target::dedicated("shop").await).await?;
-        Box::pin(shop.count_bytes(flags.rest, &mut missed)).await?;
+        shop.count_bytes(flags.rest, &mut missed).await?;
     }
     if is_chosen(Part::Memory) {
         let member = Target::simulated("shop", "eu-west-1").await;
-        Shop::open(member)
-            .await?
-            .watch_memory(flags.works, &mut missed)
-            .await?;
+        let shop = Shop::open(member).await?;
+        Box::pin(shop.watch_memory(flags.works, &mut missed)).await?;
     }
     if is_chosen(Part::Crds) {
         let in_test_data = std::env::var_os("EVENKEEL_TEST_DATA")
@@ -117,6 +116,32 @@ fn gzip_size(object: &Value) -> f64 {
     let json = object.to_string();
     let mut encoder = GzEncoder::new(json.as_bytes(), Compression::default());
     std::io::copy(&mut encoder, &mut std::io::sink()).expect("memory can be read") as f64
+}
+
+/// Returns the CRDs of a file, again and again in further groups, until they have [`CRD_BYTES`] as compact JSON.
+fn read_crds(file: &Path) -> Result<Vec<Value>, LoadError> {
+    let lines = BufReader::new(GzDecoder::new(std::fs::File::open(file)?)).lines();
+    let lines = lines.collect::<Result<Vec<_>, _>>()?;
+    let mut crds = Vec::new();
+    let mut bytes = 0;
+    for (index, line) in lines.iter().cycle().enumerate() {
+        if bytes >= CRD_BYTES {
+            break;
+        }
+        bytes += line.len();
+        let mut crd: Value = serde_json::from_str(line)?;
+        for field in ["/metadata/name", "/spec/group"] {
+            let name = crd.pointer_mut(field).ok_or("a line is no CRD")?;
+            *name = format!(
+                "{}.copy{}",
+                name.as_str().unwrap_or_default(),
+                index / lines.len()
+            )
+            .into();
+        }
+        crds.push(crd);
+    }
+    Ok(crds)
 }
 
 struct Shop {
@@ -301,8 +326,7 @@ impl Shop {
     }
 
     async fn send_crds(self, file: &Path, missed: &mut MissedTargets) -> Result<(), LoadError> {
-        let lines = BufReader::new(GzDecoder::new(std::fs::File::open(file)?)).lines();
-        let lines = lines.collect::<Result<Vec<_>, _>>()?;
+        let crds = read_crds(file)?;
         let conditions = self.control_plane.object(CLUSTER).await?["status"]["conditions"].take();
         self.link.set(Shape {
             kilobits_per_second: Some(64),
@@ -312,10 +336,10 @@ impl Shop {
         let started = Instant::now();
         let before = self.link.bytes();
         let sending = async {
-            for line in &lines {
-                self.hub.create(CRDS, &serde_json::from_str(line)?).await?;
+            for crd in &crds {
+                self.hub.create(CRDS, crd).await?;
             }
-            self.wait_for_health(lines.len()).await;
+            self.wait_for_health(crds.len()).await;
             Ok::<_, LoadError>(())
         };
         let cutting = async {
@@ -329,7 +353,7 @@ impl Shop {
             sent = sending => sent?,
             () = cutting => {}
         }
-        println!("{} CRDs of {} bytes", lines.len(), lines.concat().len());
+        println!("{} CRDs", crds.len());
         report(
             missed,
             "crd_seconds",

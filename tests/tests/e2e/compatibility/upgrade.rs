@@ -238,6 +238,7 @@ fn compare(path: &str, recorded: &Value, current: &Value, differences: &mut Vec<
         "system:aggregate-to-view",
         "system:aggregate-to-edit",
         "system:aggregate-to-admin",
+        "evenkeel:upgrade-approver",
     ]
     .iter()
     .any(|role| path.ends_with(&format!("/clusterroles/{role}.rules")));

@@ -93,6 +93,9 @@ async fn admission_in_the_last_stage_stops_a_revision_before_the_canary() {
 
     hub.apply(&unsigned).await;
     hub.wait_for_value(ROLLOUT, "/status/phase", "Paused").await;
+    // The binding is written after the rollout.
+    hub.wait_for_text(&binding("web-deployment"), "preflight is rejected")
+        .await;
     let why = hub
         .wait_for_condition(&binding("web-deployment"), "Ready", "False")
         .await;
