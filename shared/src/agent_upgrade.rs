@@ -116,6 +116,13 @@ pub fn image_problem(image: &str) -> Option<&'static str> {
     if repository(image) == image || image.ends_with([':', '@']) {
         return Some("must have a tag or a digest");
     }
+    let is_digest = |hex: &str| hex.len() == 64 && hex.bytes().all(|byte| byte.is_ascii_hexdigit());
+    if image
+        .split_once("@sha256:")
+        .is_some_and(|(_, hex)| !is_digest(hex))
+    {
+        return Some("must have 64 hexadecimal digits after sha256:");
+    }
     None
 }
 
@@ -155,7 +162,11 @@ mod tests {
 
     #[test]
     fn an_image_names_one_version() {
-        for image in ["agent:1", "r.io:5000/a/b:v1.2-rc_1", "agent@sha256:ab"] {
+        for image in [
+            "agent:1",
+            "r.io:5000/a/b:v1.2-rc_1",
+            &format!("agent@sha256:{:064}", 0),
+        ] {
             assert_eq!(image_problem(image), None, "{image}");
         }
         for image in [
@@ -163,6 +174,7 @@ mod tests {
             "agent",
             "r.io:5000/agent",
             "agent:",
+            "agent@sha256:12",
             ":1",
             "agent:1 ",
             "https://r.io/agent:1",

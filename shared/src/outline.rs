@@ -7,17 +7,17 @@ use sha2::{Digest as _, Sha256};
 
 /// The value of the parameter `g` in the Accept header.
 pub const GROUP: &str = "evenkeel.io";
-/// An outline has a spec of at most this size. At 64 kbit/s, that keeps the events behind it waiting for two seconds.
-pub const MAX_INLINE_SPEC_BYTES: usize = 16 << 10;
+/// An outline has a `spec.workload` of at most this size. At 64 kbit/s, that keeps the events behind it waiting for two seconds.
+pub const MAX_INLINE_WORKLOAD_BYTES: usize = 16 << 10;
 
 /// How much of an object is sent. No form has `managedFields`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Detail {
     /// Only the resourceVersion. The items of a list also have their name, their `digest` and their `size`.
     Version,
-    /// The metadata, the status, `digest`, `size` and `specDigest`. The spec is left out if it is large, or if an event has not changed it.
+    /// The object with `digest`, `size` and `workloadDigest`. `spec.workload` is left out if it is large, or if an event has not changed it.
     Outline,
-    /// An outline with its spec.
+    /// An outline with its `spec.workload`.
     Complete,
 }
 
@@ -42,7 +42,7 @@ impl Detail {
     }
 }
 
-/// Returns the `specDigest` of a spec's JSON. An author must not be able to make two specs look equal.
-pub fn spec_digest(json: &str) -> String {
+/// Returns the `workloadDigest` of the JSON of a `spec.workload`. An author must not be able to make two look equal.
+pub fn workload_digest(json: &str) -> String {
     hex::encode(&Sha256::digest(json)[..16])
 }

@@ -55,6 +55,7 @@ start_node() {
 # Starts the kubelet and kube-proxy, which a reboot ends.
 start_services() {
     start_kubelet 10.0.2.15
+    guest modprobe nf_conntrack
     guest systemd-run --quiet --unit kube-proxy kube-proxy --kubeconfig /root/kube-proxy.kubeconfig --hostname-override localhost \
         --conntrack-max-per-core 0
 }

@@ -95,7 +95,7 @@ variants=(e2e::manual::commands::the_guides_run e2e::conformance::scenarios_matc
     e2e::traffic::moves::a_caching_client e2e::daily::forms::answers_hide_nothing e2e::autoscaling::fleet::a_federated_autoscaler_takes_over
     e2e::delivery::authorship::a_custom_resource_outlives e2e::delivery::finalizers::deleting_a_namespace_lets
     e2e::capacity::preemption::nothing_is_evicted_beyond e2e::capacity::requests::requests_are_counted e2e::rollouts::history::history_and_undo_work
-    e2e::edge::upgrade::an_agent_waits_for_rights e2e::replicas::a_full_etcd e2e::conformance::validation_of_common
+    e2e::edge::link::a_download_does_not_count e2e::edge::upgrade::an_agent_waits_for_rights e2e::replicas::a_full_etcd e2e::conformance::validation_of_common
     etcd::large_objects_after_small_ones hosted::regressions::a_failed_operation_blocks_no_other)
 
 # nextest FLAG…: runs the tests that the user has named, or else those that no other stage has.

@@ -85,6 +85,7 @@ impl Resources {
 
 /// A cluster, reduced to the fields that scheduling reads.
 #[derive(Clone, Debug, Default, PartialEq)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub struct ClusterView {
     /// The cluster's name.
     pub name: String,
@@ -106,6 +107,8 @@ pub struct ClusterView {
     pub removal: Removal,
     /// Why nothing may be changed in the cluster.
     pub pause: Option<evenkeel_shared::pause::Pause>,
+    /// Whether its agent reports that it has yet to download Works.
+    pub is_behind: bool,
     /// The kinds that the cluster serves.
     pub apis: Arc<Apis>,
     /// Whether `apis` is known to be complete.
@@ -165,20 +168,16 @@ impl ClusterView {
         if zones.is_empty() && !cluster.spec.zone.is_empty() {
             zones.push(cluster.spec.zone.clone());
         }
+        let none = BTreeMap::new();
+        let annotations = cluster.metadata.annotations.as_ref().unwrap_or(&none);
         Self {
             name: cluster.name().to_owned(),
             labels: cluster.metadata.labels.clone().unwrap_or_default(),
             provider: cluster.spec.provider.clone(),
             region: cluster.spec.region.clone(),
             zones,
-            pause: evenkeel_shared::pause::Pause::of(
-                cluster
-                    .metadata
-                    .annotations
-                    .as_ref()
-                    .unwrap_or(&BTreeMap::new()),
-                &taints,
-            ),
+            pause: evenkeel_shared::pause::Pause::of(annotations, &taints),
+            is_behind: annotations.contains_key(evenkeel_shared::backlog::ANNOTATION),
             taints,
             ready: ready == Some("True"),
             terminating: cluster.metadata.deletion_timestamp.is_some(),
@@ -205,6 +204,7 @@ impl ClusterView {
             terminating,
             removal,
             pause,
+            is_behind,
             apis,
             apis_complete,
             resources: _,
@@ -220,6 +220,7 @@ impl ClusterView {
             && *terminating == other.terminating
             && *removal == other.removal
             && *pause == other.pause
+            && *is_behind == other.is_behind
             && *apis_complete == other.apis_complete
             && (Arc::ptr_eq(apis, &other.apis) || *apis == other.apis)
             && match (topology, &other.topology) {

@@ -33,13 +33,14 @@ fn lines_of(cluster: &ClusterUpgrade) -> impl Iterator<Item = String> {
         ..
     } = cluster;
     let state = cluster.state.as_ref().map_or("", State::as_str);
-    let mut parts = vec![format!(
-        "Stage {stage}: {name} ({}) is {state}",
-        [&cluster.provider, version]
-            .map(String::as_str)
-            .join(" ")
-            .trim()
-    )];
+    let mut subject = name.clone();
+    if !version.is_empty() || !cluster.provider.is_empty() {
+        subject = format!(
+            "{name} ({})",
+            format!("{} {version}", cluster.provider).trim()
+        );
+    }
+    let mut parts = vec![format!("Stage {stage}: {subject} is {state}")];
     parts.extend(cluster.drained.then(|| "it is kept drained".to_owned()));
     parts.extend((!message.is_empty()).then(|| message.trim_end_matches('.').to_owned()));
     parts.extend(is_unchecked(cluster).then(|| "it has not been checked yet".to_owned()));

@@ -3,26 +3,28 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use evenkeel_shared::outline::{Detail, MAX_INLINE_SPEC_BYTES, spec_digest};
+use evenkeel_shared::outline::{Detail, MAX_INLINE_WORKLOAD_BYTES, workload_digest};
 use evenkeel_store::Object;
 use serde::{Deserialize, Serialize};
 use serde_json::{json, value::RawValue};
 
 use super::response::Page;
 
+const WORKLOAD: &str = "workload";
+
 #[derive(Default, Deserialize, Serialize)]
 #[serde(default, rename_all = "camelCase")]
 struct Outline<'a> {
     #[serde(borrow)]
     metadata: BTreeMap<String, &'a RawValue>,
-    #[serde(borrow, skip_serializing_if = "Option::is_none")]
-    spec: Option<&'a RawValue>,
+    #[serde(borrow)]
+    spec: BTreeMap<String, &'a RawValue>,
     #[serde(borrow, skip_serializing_if = "Option::is_none")]
     status: Option<&'a RawValue>,
     #[serde(skip_deserializing)]
     digest: String,
     #[serde(skip_deserializing)]
-    spec_digest: String,
+    workload_digest: String,
     #[serde(skip_deserializing)]
     size: usize,
 }
@@ -31,13 +33,19 @@ impl<'a> Outline<'a> {
     fn of(json: &'a [u8]) -> Self {
         let mut outline: Self = serde_json::from_slice(json).unwrap_or_default();
         outline.metadata.remove("managedFields");
-        // A client takes a missing spec for one that it has to fetch.
-        outline.spec = outline.spec.or(serde_json::from_str("{}").ok());
+        // A client takes a missing workload for one that it has to fetch.
+        let empty = || serde_json::from_str("{}").expect("that is JSON");
+        outline
+            .spec
+            .entry(WORKLOAD.to_owned())
+            .or_insert_with(empty);
         outline
     }
 
-    fn spec_text(&self) -> &'a str {
-        self.spec.map_or("", RawValue::get)
+    fn workload(&self) -> &'a str {
+        self.spec
+            .get(WORKLOAD)
+            .map_or("", |workload| workload.get())
     }
 }
 
@@ -47,7 +55,7 @@ fn digest(json: &[u8]) -> String {
     format!("{:08x}", crc32fast::hash(json))
 }
 
-/// Encodes one object. A watch passes the state that its client has seen before as `known`, and then an unchanged spec is left out.
+/// Encodes one object. A watch passes the state that its client has seen before as `known`, and then an unchanged workload is left out.
 pub(crate) fn object(json: &[u8], detail: Detail, known: Option<&[u8]>) -> Bytes {
     let mut outline = Outline::of(json);
     if detail == Detail::Version {
@@ -55,14 +63,14 @@ pub(crate) fn object(json: &[u8], detail: Detail, known: Option<&[u8]>) -> Bytes
         let reduced = json!({"metadata": {"resourceVersion": version}});
         return reduced.to_string().into();
     }
-    let spec = outline.spec_text();
+    let workload = outline.workload();
     outline.digest = digest(json);
-    outline.spec_digest = spec_digest(spec);
+    outline.workload_digest = workload_digest(workload);
     outline.size = json.len();
     if detail == Detail::Outline {
-        let is_known = |known| Outline::of(known).spec_text() == spec;
-        if spec.len() > MAX_INLINE_SPEC_BYTES || known.is_some_and(is_known) {
-            outline.spec = None;
+        let is_known = |known| Outline::of(known).workload() == workload;
+        if workload.len() > MAX_INLINE_WORKLOAD_BYTES || known.is_some_and(is_known) {
+            outline.spec.remove(WORKLOAD);
         }
     }
     serde_json::to_vec(&outline).unwrap_or_default().into()
@@ -102,7 +110,7 @@ mod tests {
 
     fn work(text: &str, phase: &str) -> Vec<u8> {
         let metadata = json!({"name": "w", "resourceVersion": "7", "managedFields": [{}]});
-        json!({"metadata": metadata, "spec": {"text": text}, "status": {"phase": phase}})
+        json!({"metadata": metadata, "spec": {"workload": text, "suspendDispatching": true}, "status": {"phase": phase}})
             .to_string()
             .into_bytes()
     }
@@ -112,27 +120,27 @@ mod tests {
     }
 
     #[test]
-    fn an_outline_has_only_a_small_spec_that_is_new() {
+    fn an_outline_has_only_a_small_workload_that_is_new() {
         let first = reduced(&work("a", "1"), Detail::Outline, None);
-        assert_eq!(first["spec"]["text"], "a");
+        assert_eq!(first["spec"]["workload"], "a");
         assert_eq!(
             first["metadata"],
             json!({"name": "w", "resourceVersion": "7"})
         );
 
         let echo = reduced(&work("a", "2"), Detail::Outline, Some(&work("a", "1")));
-        assert_eq!(echo.get("spec"), None);
+        assert_eq!(echo["spec"], json!({"suspendDispatching": true}));
         assert_eq!(echo["status"]["phase"], "2");
-        assert_eq!(echo["specDigest"], first["specDigest"]);
+        assert_eq!(echo["workloadDigest"], first["workloadDigest"]);
         assert_ne!(echo["digest"], first["digest"]);
 
         let edit = reduced(&work("b", "1"), Detail::Outline, Some(&work("a", "1")));
-        assert_eq!(edit["spec"]["text"], "b");
-        assert_ne!(edit["specDigest"], first["specDigest"]);
+        assert_eq!(edit["spec"]["workload"], "b");
+        assert_ne!(edit["workloadDigest"], first["workloadDigest"]);
 
-        let large = work(&"x".repeat(MAX_INLINE_SPEC_BYTES), "1");
-        assert_eq!(reduced(&large, Detail::Outline, None).get("spec"), None);
-        assert!(reduced(&large, Detail::Complete, None)["spec"].is_object());
+        let large = work(&"x".repeat(MAX_INLINE_WORKLOAD_BYTES), "1");
+        assert!(reduced(&large, Detail::Outline, None)["spec"]["workload"].is_null());
+        assert!(reduced(&large, Detail::Complete, None)["spec"]["workload"].is_string());
         assert_eq!(
             reduced(&large, Detail::Version, None),
             json!({"metadata": {"resourceVersion": "7"}})

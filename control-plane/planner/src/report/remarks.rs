@@ -22,6 +22,7 @@ impl fmt::Display for Remark<'_> {
             Self::Suspended => "dispatching is suspended",
             Self::NotReadyOrSuspended => "it is not Ready, or is suspended",
             Self::Untrusted => "the cluster's reports may be out of date",
+            Self::Downloading => "the agent is still downloading its Works",
             Self::Quota => "a quota blocks the revision",
             Self::EarlierCopy => "its earlier pods have to end first",
             Self::ScaledToZero => "the workload was scaled to zero before the revision was proven",

@@ -119,6 +119,7 @@ impl Admission for AgentUpgradeChecks {
         let strategy = &upgrade.spec.rollout_strategy_name;
         if upgrades::strategy_named(&self.store, strategy).is_none() {
             warnings.push(format!("spec.rolloutStrategyName: RolloutStrategy {strategy:?} does not exist, so nothing starts until it does"));
+            return warnings;
         }
         for other in upgrades::of_agents(&self.store) {
             if other.name() != upgrade.name() && agents::compete(&other, &upgrade, &agents) {

@@ -53,7 +53,8 @@ pub struct Inputs<'a> {
     pub agents: &'a Agents,
     /// The other AgentUpgrades that were created before this one.
     pub earlier: &'a [AgentUpgrade],
-    pub later: &'a [AgentUpgrade],
+    /// Those that were created after it, and can start.
+    pub later: &'a [&'a AgentUpgrade],
     pub now: Timestamp,
 }
 

@@ -53,7 +53,7 @@ impl Story {
         story
     }
 
-    fn plan(&self, later: &[AgentUpgrade]) -> FleetUpgradeStatus {
+    fn plan(&self, later: &[&AgentUpgrade]) -> FleetUpgradeStatus {
         plan(Inputs {
             upgrade: &self.upgrade,
             strategy: Some(&self.strategy),
@@ -232,8 +232,8 @@ fn a_later_upgrade_supersedes_one_only_if_they_share_a_cluster() {
     let mut later = upgrade("later");
     later.spec.cluster_selector =
         serde_json::from_value(json!({"matchLabels": {"stage": "b"}})).unwrap();
-    assert_eq!(story.plan(&[later]).phase, Some(Phase::Progressing));
-    story.upgrade.status = Some(story.plan(&[upgrade("later")]));
+    assert_eq!(story.plan(&[&later]).phase, Some(Phase::Progressing));
+    story.upgrade.status = Some(story.plan(&[&upgrade("later")]));
     story.pass(0);
     assert_eq!(story.reason(), "Superseded");
     assert!(story.ordered().is_empty());

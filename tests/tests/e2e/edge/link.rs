@@ -5,8 +5,10 @@ use std::time::Duration;
 use evenkeel_tests::harness::{Shape, eventually};
 use serde_json::json;
 
-use super::{config_map, deliver, noise, shop};
+use super::{DOWN, config_map, deliver, noise, shop};
 use crate::e2e::ARRIVES;
+
+const CLUSTER: &str = "/cluster.karmada.io/v1alpha1/clusters/m1";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_work_crosses_the_link_once_for_each_change_and_not_for_a_restart() {
@@ -44,10 +46,7 @@ async fn a_work_crosses_the_link_once_for_each_change_and_not_for_a_restart() {
 async fn a_large_work_survives_cuts_lets_small_ones_pass_and_shows_in_status() {
     const SIZE: u64 = 700_000;
     let (fleet, link) = shop().await;
-    link.set(Shape {
-        kilobits_per_second: Some(300),
-        ..Shape::default()
-    });
+    link.set(at_rate(300));
     let before = link.bytes();
     fleet
         .hub
@@ -94,4 +93,92 @@ async fn a_large_work_survives_cuts_lets_small_ones_pass_and_shows_in_status() {
         }
     })
     .await;
+}
+
+fn at_rate(kilobits_per_second: u32) -> Shape {
+    Shape {
+        kilobits_per_second: Some(kilobits_per_second),
+        ..Shape::default()
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_version_stays_in_force_until_the_next_has_arrived_and_a_deleted_one_is_not_fetched() {
+    const KEPT: &str = "v1/configmaps/kept";
+    let (mut fleet, link) = shop().await;
+    deliver(&fleet, "kept", "old").await;
+    link.set(at_rate(100));
+    fleet
+        .hub
+        .create("v1/configmaps", &config_map("deleted", &noise(700_000)))
+        .await;
+    fleet.hub.wait_for_text(CLUSTER, r#"works\":1"#).await;
+    fleet
+        .hub
+        .run("delete configmap deleted --timeout=20s")
+        .await;
+    fleet
+        .hub
+        .patch(KEPT, json!({"data": {"text": noise(600_000)}}))
+        .await;
+    fleet
+        .hub
+        .wait_until(CLUSTER, "only the edit is awaited", |cluster| {
+            cluster.to_string().contains(r#"bytes\":80"#)
+        })
+        .await;
+    link.set(DOWN);
+    for is_restarted in [false, true] {
+        if is_restarted {
+            fleet.agents[0].restart();
+        }
+        fleet.m[0].run("delete configmap kept --wait=false").await;
+        fleet.m[0].wait_for_value(KEPT, "/data/text", "old").await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_work_that_changes_faster_than_it_arrives_advances() {
+    const HOT: &str = "v1/configmaps/hot";
+    let (fleet, link) = shop().await;
+    deliver(&fleet, "hot", "first").await;
+    link.set(at_rate(500));
+    let editing = async {
+        loop {
+            fleet
+                .hub
+                .patch(HOT, json!({"data": {"text": noise(200_000)}}))
+                .await;
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+    };
+    tokio::select! {
+        () = editing => {}
+        _ = fleet.m[0].wait_until(HOT, "it has an edit", |object| object["data"]["text"] != "first") => {}
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_download_does_not_count_towards_the_deadline_of_a_rollout() {
+    const STAGED: &str = "v1/configmaps/staged";
+    let (fleet, link) = shop().await;
+    let stages = "stages: [{name: all, labelSelector: {}}], progressDeadline: 10s";
+    fleet.hub.apply(&format!("{{apiVersion: rollout.evenkeel.io/v1alpha1, kind: RolloutStrategy, metadata: {{name: s}}, spec: {{{stages}}}}}")).await;
+    fleet
+        .apply_policy("v1/ConfigMap", "m1", "", "rolloutStrategyName: s")
+        .await;
+    deliver(&fleet, "staged", "first").await;
+    link.set(at_rate(200));
+    let text = noise(500_000);
+    fleet
+        .hub
+        .patch(STAGED, json!({"data": {"text": text}}))
+        .await;
+    let rollout = "rollout.evenkeel.io/v1alpha1/stagedrollouts/staged-configmap";
+    fleet.hub.wait_for_text(rollout, "still downloading").await;
+    fleet
+        .hub
+        .wait_for_value(rollout, "/status/stableRevision", 2)
+        .await;
+    assert_eq!(fleet.m[0].field(STAGED, "/data/text").await, text);
 }

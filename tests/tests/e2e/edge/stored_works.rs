@@ -4,7 +4,7 @@ use evenkeel_tests::harness::{Shape, eventually};
 use serde_json::json;
 
 use super::{DOWN, deliver, noise, shop};
-use crate::e2e::ARRIVES;
+use crate::e2e::{ARRIVES, delivery::fixture::binding};
 
 const KEPT: &str = "v1/configmaps/kept";
 
@@ -57,4 +57,36 @@ async fn a_stop_holds_after_a_restart_without_the_control_plane() {
     fleet.m[0]
         .wait_for_value(KEPT, "/data/text", "declared")
         .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_job_that_ends_without_the_link_keeps_its_result_across_a_restart() {
+    const JOB: &str = "batch/v1/jobs/once";
+    let (mut fleet, link) = shop().await;
+    fleet
+        .apply_policy("batch/v1/Job v1/ConfigMap", "m1", "", "")
+        .await;
+    // The member's own controller leaves this Job to the test.
+    let pod = "{restartPolicy: Never, containers: [{name: a, image: a}]}";
+    fleet.hub.apply(&format!("{{apiVersion: batch/v1, kind: Job, metadata: {{name: once}}, spec: {{managedBy: example.com/test, template: {{spec: {pod}}}}}}}")).await;
+    fleet
+        .hub
+        .wait_for_condition(&binding("once-job"), "FullyApplied", "True")
+        .await;
+    link.set(DOWN);
+    let time = "2027-01-01T00:00:00Z";
+    let conditions =
+        ["SuccessCriteriaMet", "Complete"].map(|type_| json!({"type": type_, "status": "True"}));
+    let status = json!({"succeeded": 1, "startTime": time, "completionTime": time, "conditions": conditions});
+    fleet.m[0]
+        .patch(&format!("{JOB}/status"), json!({"status": status}))
+        .await;
+    fleet.m[0].run("delete job once").await;
+    fleet.m[0]
+        .assert_stays(JOB, "/kind", serde_json::Value::Null)
+        .await;
+    fleet.agents[0].restart();
+    link.set(Shape::default());
+    fleet.hub.wait_for_condition(JOB, "Complete", "True").await;
+    assert!(fleet.m[0].get(JOB).await.is_null());
 }

@@ -9,7 +9,7 @@ use super::{
     backlog::Lack,
     entries::{ControllerState, WorkEntry},
     summary::WorkSummary,
-    work_watch::ReceivedWork,
+    work_watch::{ReceivedWork, empty_workload},
 };
 use crate::{
     deliver::{
@@ -24,12 +24,20 @@ use crate::{
 fn is_new_order(before: &Head, after: &Head) -> bool {
     let old = &before.work.metadata;
     let new = &after.work.metadata;
-    before.spec_digest != after.spec_digest
+    before.workload_digest != after.workload_digest
         || Rules::of(&before.work) != Rules::of(&after.work)
         || Confirmation::of(&before.work) != Confirmation::of(&after.work)
         || old.generation != new.generation
         || old.deletion_timestamp != new.deletion_timestamp
         || (new.deletion_timestamp.is_some() && old.annotations != new.annotations)
+}
+
+/// Returns whether the next version of a Work asks for other objects, and not that the agent leaves the present ones alone.
+fn only_replaces_objects(stored: &Work, next: &Work) -> bool {
+    stored.metadata.uid == next.metadata.uid
+        && next.metadata.deletion_timestamp.is_none()
+        && !next.spec.suspend_dispatching
+        && Confirmation::of(next).is_none()
 }
 
 impl ControllerState {
@@ -123,22 +131,44 @@ impl ControllerState {
             return self.receive_version(&work, stored);
         }
         let size = work.size;
-        let (mut head, spec) = work.into_parts();
-        match (&stored, spec) {
-            (Some(stored), _) if stored.spec_digest == head.spec_digest => {
-                head.spec_bytes = stored.spec_bytes;
+        let (mut head, workload) = work.into_parts();
+        let is_untouched = head.work.status.is_none()
+            && stored
+                .as_ref()
+                .is_none_or(|stored| stored.workload_digest.is_empty());
+        match (&stored, workload) {
+            (Some(stored), _) if stored.workload_digest == head.workload_digest => {
+                head.workload_bytes = stored.workload_bytes;
                 self.store.put_head(&head);
             }
-            (_, Some(spec)) => self.store.put(&head, spec.get()),
-            (_, None) => {
-                self.mark_outdated(stored);
-                let version = work_version(&head.work);
-                self.backlog
-                    .insert(head.work.name(), version, size, Lack::Spec);
-                return self.resume_removals();
+            (_, Some(workload)) => self.store.put(&head, workload.get()),
+            // A Work that is deleted before it has arrived has nothing to remove.
+            (_, None) if is_untouched && head.work.metadata.deletion_timestamp.is_some() => {
+                head.workload_digest.clear();
+                self.store.put(&head, empty_workload().get());
             }
+            (_, None) => return self.await_workload(stored, &head.work, size),
         }
         self.admit(stored.as_ref(), &head);
+    }
+
+    /// Has a workload downloaded. That may take long, so the version that is in force stays so, as it would without the link.
+    fn await_workload(&mut self, stored: Option<Head>, next: &Work, size: u64) {
+        let name = next.name();
+        self.backlog
+            .insert(name, work_version(next), size, Lack::Workload);
+        match stored {
+            Some(mut head)
+                if self.entries.contains_key(name) && only_replaces_objects(&head.work, next) =>
+            {
+                if std::mem::take(&mut head.is_outdated) {
+                    self.store.put_head(&head);
+                    self.enqueue(name);
+                }
+            }
+            stored => self.mark_outdated(stored),
+        }
+        self.resume_removals();
     }
 
     fn receive_version(&mut self, listed: &ReceivedWork, stored: Option<Head>) {
@@ -149,12 +179,20 @@ impl ControllerState {
             {
                 if std::mem::take(&mut head.is_outdated) {
                     self.store.put_head(&head);
-                } else if self.entries.contains_key(name) {
+                } else if self.entries.contains_key(name) && !self.backlog.contains(name) {
                     return;
                 }
                 self.admit(None, &head);
             }
             stored => {
+                // The version that was in force before a restart stays so, once the outline of the next allows that.
+                if let Some(head) = &stored
+                    && !head.is_outdated
+                    && !self.has_listed
+                    && self.store.is_current()
+                {
+                    self.admit(None, head);
+                }
                 self.mark_outdated(stored);
                 self.backlog
                     .insert(name, listed.version(), listed.size, Lack::Outline);
@@ -162,16 +200,17 @@ impl ControllerState {
         }
     }
 
-    /// Keeps the spec of a download that a later version has overtaken. Often only the status has changed, and an outline completes it.
+    /// Takes a download that a later version has overtaken. Otherwise a Work that changes faster than the link carries it would never advance.
     pub(crate) fn receive_superseded(&mut self, work: ReceivedWork) {
         let size = work.size;
-        let (mut head, spec) = work.into_parts();
+        let (mut head, workload) = work.into_parts();
         let name = head.work.name().to_owned();
-        if let Some(spec) = spec
+        if let Some(workload) = workload
             && let Some(version) = self.backlog.version(&name)
         {
             head.is_outdated = true;
-            self.store.put(&head, spec.get());
+            self.store.put(&head, workload.get());
+            self.admit(None, &head);
             self.backlog.insert(&name, version, size, Lack::Outline);
         }
     }
@@ -210,7 +249,7 @@ impl ControllerState {
         let waiters = self.backlog.remove(name);
         if let Some(work) = self.store.work(name) {
             self.asked.see(&work);
-            let summary = WorkSummary::new(&work, head.spec_bytes);
+            let summary = WorkSummary::new(&work, head.workload_bytes);
             let before = if was_awaited { None } else { before };
             if self.index(&work, summary, before.map(|before| (before, head))) {
                 self.enqueue(name);

@@ -1,12 +1,12 @@
 //! The Works that have yet to be downloaded, and which of them is next.
 //!
-//! 1. Outlines go before specs, and small before large.
-//! 2. Large specs have a lane of their own, so nothing else waits for one.
+//! 1. Outlines go before workloads, and small before large.
+//! 2. Large workloads have a lane of their own, so nothing else waits for one.
 //! 3. Few bytes are under way at once. On a thin link, the answer to a heartbeat queues behind all of them.
 
 use std::collections::{BTreeSet, HashMap};
 
-use evenkeel_shared::outline::MAX_INLINE_SPEC_BYTES;
+use evenkeel_shared::outline::MAX_INLINE_WORKLOAD_BYTES;
 
 /// From this size on, a Work is downloaded in the lane for large ones.
 const LARGE_WORK_BYTES: u64 = 128 << 10;
@@ -17,7 +17,7 @@ const LANE_BYTES: u64 = 32 << 10;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Lack {
     Outline,
-    Spec,
+    Workload,
 }
 
 /// One request for a Work.
@@ -30,15 +30,15 @@ pub(crate) struct Fetch {
 
 impl Fetch {
     fn is_large(&self) -> bool {
-        self.lack == Lack::Spec && self.size >= LARGE_WORK_BYTES
+        self.lack == Lack::Workload && self.size >= LARGE_WORK_BYTES
     }
 
     /// Returns what it takes of the lane for small Works.
     fn lane_bytes(&self) -> u64 {
         match self.lack {
-            Lack::Outline => self.size.min(MAX_INLINE_SPEC_BYTES as u64),
-            Lack::Spec if self.is_large() => 0,
-            Lack::Spec => self.size.min(LANE_BYTES),
+            Lack::Outline => self.size.min(MAX_INLINE_WORKLOAD_BYTES as u64),
+            Lack::Workload if self.is_large() => 0,
+            Lack::Workload => self.size.min(LANE_BYTES),
         }
     }
 }
@@ -149,7 +149,7 @@ impl Backlog {
     pub(crate) fn start(&mut self) -> Option<Fetch> {
         let used: u64 = self.running.iter().map(Fetch::lane_bytes).sum();
         let first_large = Fetch {
-            lack: Lack::Spec,
+            lack: Lack::Workload,
             size: LARGE_WORK_BYTES,
             name: String::new(),
         };
@@ -180,11 +180,11 @@ mod tests {
     #[test]
     fn a_small_work_does_not_wait_for_a_large_one() {
         let mut backlog = Backlog::default();
-        backlog.insert("huge", 1, 900_000, Lack::Spec);
-        backlog.insert("large", 2, 500_000, Lack::Spec);
+        backlog.insert("huge", 1, 900_000, Lack::Workload);
+        backlog.insert("large", 2, 500_000, Lack::Workload);
         assert_eq!(started(&mut backlog), ["large"]);
 
-        backlog.insert("medium", 3, 40_000, Lack::Spec);
+        backlog.insert("medium", 3, 40_000, Lack::Workload);
         backlog.insert("small", 4, 2_000, Lack::Outline);
         assert_eq!(started(&mut backlog), ["small"]);
         assert_eq!(backlog.bytes(), 1_442_000);

@@ -33,9 +33,9 @@ pub(super) struct Downloader {
     control: ApiClient,
     works_path: String,
     pub tasks: JoinSet<Fetched>,
-    /// The running downloads of specs.
-    specs: HashMap<String, AbortHandle>,
-    /// What has arrived of the specs whose download broke off.
+    /// The running downloads of workloads.
+    workloads: HashMap<String, AbortHandle>,
+    /// What has arrived of the workloads whose download broke off.
     partial: HashMap<String, Download>,
     /// The Works that are asked for again at `retry_at`.
     failed: Vec<String>,
@@ -51,7 +51,7 @@ impl Downloader {
             control,
             works_path: works_path(cluster),
             tasks: JoinSet::new(),
-            specs: HashMap::new(),
+            workloads: HashMap::new(),
             partial: HashMap::new(),
             failed: Vec::new(),
             retry_at: None,
@@ -63,7 +63,7 @@ impl Downloader {
     /// Starts the requests that have a lane.
     pub(super) fn start(&mut self, state: &mut ControllerState) {
         // The download of a Work that was deleted would keep the link busy for minutes.
-        self.specs.retain(|name, task| {
+        self.workloads.retain(|name, task| {
             let is_awaited = state.backlog.contains(name);
             if !is_awaited {
                 task.abort();
@@ -93,7 +93,7 @@ impl Downloader {
                 }
                 let result = match lack {
                     Lack::Outline => control.get_reduced(&path, Detail::Outline).await,
-                    Lack::Spec => download.resume(&control, &path).await,
+                    Lack::Workload => download.resume(&control, &path).await,
                 };
                 Fetched {
                     name: fetched_name,
@@ -101,15 +101,15 @@ impl Downloader {
                     result,
                 }
             });
-            if lack == Lack::Spec {
-                self.specs.insert(name, task);
+            if lack == Lack::Workload {
+                self.workloads.insert(name, task);
             }
         }
     }
 
     pub(super) fn finish(&mut self, state: &mut ControllerState, fetched: Fetched) {
         let name = fetched.name;
-        self.specs.remove(&name);
+        self.workloads.remove(&name);
         state.backlog.finish(&name);
         // Meanwhile, the watch may have brought the Work, or its deletion.
         let Some(awaited) = state.backlog.version(&name) else {

@@ -33,7 +33,7 @@ fn is_observed(work: &Work) -> bool {
 impl ControllerState {
     /// Reads a Work that may be reconciled now. Any other is enqueued again by the arrival that it waits for.
     fn startable_work(&mut self, name: &str) -> Option<Work> {
-        if self.backlog.contains(name) {
+        if self.backlog.contains(name) && self.store.head(name)?.is_outdated {
             return None;
         }
         let work = self.store.work(name)?;
@@ -60,6 +60,7 @@ impl WorkController {
             fight: None,
             awaited_workload: None,
             data_owners: state.data_owners.clone(),
+            unreported: Vec::new(),
         }
     }
 
@@ -104,6 +105,7 @@ impl WorkController {
                 self.witness.see_work(entry.work.version);
             }
             reconciler.awaited_workload = order::awaited_workload(state, &work);
+            reconciler.unreported = state.store.unreported(&work);
             let store = state.store.clone();
             let task = reconciles.spawn(async move {
                 store.flush_work(work.name()).await;
@@ -157,6 +159,11 @@ impl WorkController {
         if entry.is_some_and(|entry| !entry.work.is_of(work)) {
             // The Work was deleted and recreated under the same name during the reconcile.
             return;
+        }
+        // A reconcile that has failed before its report says nothing new.
+        if entry.is_some() && (reconciled.error.is_none() || !reconciled.unreported.is_empty()) {
+            let uid = work.metadata.uid.as_deref().unwrap_or_default();
+            state.store.put_unreported(name, uid, reconciled.unreported);
         }
         if let Some(written) = reconciled.work {
             state.record_write(written);

@@ -197,6 +197,7 @@ impl Keeper {
             return Ok(());
         }
         let reconciler = Reconciler {
+            unreported: Vec::new(),
             control: self.control.clone(),
             member: self.member.clone(),
             catalogue: Arc::clone(&self.served.borrow().catalogue),

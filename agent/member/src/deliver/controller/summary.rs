@@ -5,7 +5,7 @@ use evenkeel_shared::work::Work;
 use crate::deliver::object::{manifest::ObjectKey, versions::work_version, workload::runs_pods};
 
 /// From this size on, a Work is applied while no other large one is.
-const LARGE_SPEC_BYTES: usize = 64 << 10;
+const LARGE_WORKLOAD_BYTES: usize = 64 << 10;
 
 pub(crate) struct WorkSummary {
     pub uid: Box<str>,
@@ -20,7 +20,7 @@ pub(crate) struct WorkSummary {
 }
 
 impl WorkSummary {
-    pub(crate) fn new(work: &Work, spec_bytes: usize) -> Self {
+    pub(crate) fn new(work: &Work, workload_bytes: usize) -> Self {
         let manifests = &work.spec.workload.manifests;
         let keys = manifests.iter().flat_map(ObjectKey::of);
         let namespace = match keys.clone().next() {
@@ -33,7 +33,7 @@ impl WorkSummary {
             version: work_version(work),
             runs_pods: manifests.iter().any(runs_pods),
             rank: keys.map(|key| key.rank()).min().unwrap_or(2),
-            is_large: spec_bytes >= LARGE_SPEC_BYTES,
+            is_large: workload_bytes >= LARGE_WORKLOAD_BYTES,
             namespace: namespace.into(),
             is_terminating: work.metadata.deletion_timestamp.is_some(),
         }

@@ -2,8 +2,8 @@
 
 use evenkeel_shared::{
     names::execution_namespace,
-    outline::{Detail, spec_digest},
-    work::{Work, WorkStatus},
+    outline::{Detail, workload_digest},
+    work::{Work, WorkSpec, WorkStatus, WorkloadTemplate},
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde::Deserialize;
@@ -29,11 +29,19 @@ pub fn works_path(cluster: &str) -> String {
 #[serde(default, rename_all = "camelCase")]
 pub(crate) struct ReceivedWork {
     metadata: ObjectMeta,
-    spec: Option<Box<RawValue>>,
+    spec: Option<ReceivedSpec>,
     status: Option<WorkStatus>,
     pub digest: String,
-    spec_digest: String,
+    workload_digest: String,
     pub size: u64,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct ReceivedSpec {
+    workload: Option<Box<RawValue>>,
+    suspend_dispatching: Option<bool>,
+    preserve_resources_on_deletion: Option<bool>,
 }
 
 impl ReceivedWork {
@@ -52,30 +60,44 @@ impl ReceivedWork {
 
     /// Returns whether this only names a version of a Work.
     pub(crate) fn is_version(&self) -> bool {
-        self.spec.is_none() && self.spec_digest.is_empty() && !self.digest.is_empty()
+        self.spec.is_none() && self.workload_digest.is_empty() && !self.digest.is_empty()
     }
 
-    /// Returns the head of an outline or of a whole Work, and the spec if it was sent.
+    /// Returns the head of an outline or of a whole Work, and the workload if it was sent.
     pub(crate) fn into_parts(mut self) -> (Head, Option<Box<RawValue>>) {
         self.metadata.managed_fields = None;
-        let spec = self.spec.as_deref().map_or("", RawValue::get);
+        let mut spec = self.spec.unwrap_or_default();
         // An earlier control plane sends whole Works without digests.
-        if self.spec_digest.is_empty() {
-            self.spec_digest = spec_digest(spec);
+        if self.workload_digest.is_empty() {
+            self.workload_digest =
+                workload_digest(spec.workload.get_or_insert_with(empty_workload).get());
         }
         let head = Head {
             work: Work {
                 metadata: self.metadata,
+                spec: WorkSpec {
+                    workload: WorkloadTemplate::default(),
+                    suspend_dispatching: spec.suspend_dispatching.unwrap_or_default(),
+                    preserve_resources_on_deletion: spec
+                        .preserve_resources_on_deletion
+                        .unwrap_or_default(),
+                },
                 status: self.status,
-                ..Work::default()
             },
             digest: self.digest,
-            spec_digest: self.spec_digest,
-            spec_bytes: spec.len(),
+            workload_digest: self.workload_digest,
+            workload_bytes: spec
+                .workload
+                .as_ref()
+                .map_or(0, |workload| workload.get().len()),
             is_outdated: false,
         };
-        (head, self.spec)
+        (head, spec.workload)
     }
+}
+
+pub(crate) fn empty_workload() -> Box<RawValue> {
+    RawValue::from_string("{}".to_owned()).expect("that is JSON")
 }
 
 pub(crate) enum WorkEvent {

@@ -65,9 +65,14 @@ impl Reconciler {
                 }
             })?;
             let live = live.as_ref();
-            if let Some(outcome) =
-                job::not_recreated(work, key, desired, live, reconciled.objects.get(key))
-            {
+            if let Some(outcome) = job::not_recreated(
+                work,
+                &self.unreported,
+                key,
+                desired,
+                live,
+                reconciled.objects.get(key),
+            ) {
                 return Err(outcome);
             }
             let namespace = self

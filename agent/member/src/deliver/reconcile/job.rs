@@ -4,7 +4,7 @@ use evenkeel_interpreter::jobs::is_suspended;
 use evenkeel_shared::{
     job::{JobPhase, VANISHED_MESSAGE},
     well_known::TEMPLATE_UID_ANNOTATION,
-    work::{Health, Work},
+    work::{Health, ManifestStatus, Work},
 };
 use serde_json::Value;
 
@@ -20,6 +20,7 @@ use crate::deliver::{
 /// object, and for a job that is known to be unfinished.
 pub(crate) fn not_recreated(
     work: &Work,
+    unreported: &[ManifestStatus],
     key: &ObjectKey,
     manifest: &Value,
     live: Option<&Value>,
@@ -33,11 +34,17 @@ pub(crate) fn not_recreated(
     let template =
         |object: &Value| object["metadata"]["annotations"][TEMPLATE_UID_ANNOTATION].clone();
     let live = live.filter(|live| template(manifest) == template(live));
-    let mut reports = work.status.iter().flat_map(|all| &all.manifest_statuses);
-    let reported = reports.find(|report| key_of(&report.identifier).is_same(key));
+    let is_own = |report: &&ManifestStatus| key_of(&report.identifier).is_same(key);
+    let reported = work
+        .status
+        .iter()
+        .flat_map(|all| &all.manifest_statuses)
+        .find(is_own);
+    let unreported = unreported.iter().find(is_own);
     let statuses = [
         live.and_then(|live| rules.interpret(live).status),
         cached.and_then(|cached| cached.status.decode()),
+        unreported.and_then(|report| report.status.clone()),
         reported.and_then(|report| report.status.clone()),
     ];
     for status in statuses.iter().flatten() {
@@ -57,7 +64,7 @@ pub(crate) fn not_recreated(
             health,
         });
     }
-    let was_applied = cached.is_some() || reported.is_some();
+    let was_applied = cached.is_some() || reported.is_some() || unreported.is_some();
     let deletion_seen = live.is_some() || cached.is_some_and(|cached| cached.deletion_observed);
     let mut last = statuses.into_iter().flatten().next();
     if !was_applied

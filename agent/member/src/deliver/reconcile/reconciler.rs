@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use evenkeel_shared::work::{Work, WorkStatus};
+use evenkeel_shared::work::{ManifestStatus, Work, WorkStatus};
 use serde_json::json;
 
 use crate::{
     client::{ApiClient, RequestError},
     deliver::{
         member::{data_owners::DataOwners, rest::RestMapping},
-        object::manifest::ObjectKey,
+        object::{interpreter::Rules, manifest::ObjectKey},
         report::{applied::AppliedObjects, namespace::NamespaceState, status},
     },
     status::apis::DiscoveredApis,
@@ -35,6 +35,8 @@ pub(crate) struct ReconcileOutcome {
     pub error: Option<String>,
     /// Whether that error is of the write of the status, and all else has succeeded.
     pub has_only_failed_report: bool,
+    /// The statuses of jobs that a failed report had.
+    pub unreported: Vec<ManifestStatus>,
     /// Whether a kind was missing from API discovery, which should therefore be refreshed.
     pub needs_discovery: bool,
     /// Whether a Namespace or a CRD was applied for the first time, which may unblock other Works.
@@ -114,6 +116,8 @@ pub(crate) struct Reconciler {
     pub awaited_workload: Option<AwaitedWorkload>,
     /// The objects that own claims, once those are known.
     pub data_owners: Option<DataOwners>,
+    /// What an earlier reconcile, also before a restart, has failed to report.
+    pub unreported: Vec<ManifestStatus>,
 }
 
 fn work_path(namespace: &str, name: &str) -> String {
@@ -169,6 +173,16 @@ impl Reconciler {
             }
             Err(failure) if failure.is_not_found() => {}
             Err(failure) => {
+                let rules = Rules::of(work);
+                if work
+                    .spec
+                    .workload
+                    .manifests
+                    .iter()
+                    .any(|manifest| rules.is_job(manifest))
+                {
+                    reconciled.unreported.clone_from(&status.manifest_statuses);
+                }
                 reconciled.has_only_failed_report = reconciled.error.is_none();
                 reconciled.fail(format!("failed to update Work status: {failure}"));
             }

@@ -72,6 +72,7 @@ impl Fixture {
 
     async fn reconcile(&mut self) -> ReconcileOutcome {
         let reconciler = Reconciler {
+            unreported: Vec::new(),
             is_paused: false,
             control: self.control.client(),
             member: self.member.client(),

@@ -3,7 +3,8 @@
 //! | Record | Content |
 //! |---|---|
 //! | `head/NAME` | The [`Head`] of a Work. A report of its status rewrites only this. |
-//! | `spec/NAME` | Its spec, deflated. |
+//! | `workload/NAME` | Its `spec.workload`, deflated. |
+//! | `unreported/NAME` | The statuses of its jobs, while the control plane has not taken them. |
 //! | `cluster` | The Cluster without its status. It says whether the agent is paused. |
 //! | `seen` | The part of the agent's [`Memory`] that the other records are as new as. |
 //!
@@ -17,7 +18,11 @@ mod tests;
 
 use std::{io::Read as _, sync::Arc};
 
-use evenkeel_shared::{cluster::Cluster, witness::Memory, work::Work};
+use evenkeel_shared::{
+    cluster::Cluster,
+    witness::Memory,
+    work::{ManifestStatus, Work},
+};
 use flate2::{
     Compression,
     bufread::{DeflateDecoder, DeflateEncoder},
@@ -29,22 +34,29 @@ use self::records::Records;
 pub use self::records::{Change, Disk, DiskError};
 
 const HEAD: &str = "head/";
-const SPEC: &str = "spec/";
+const WORKLOAD: &str = "workload/";
+const UNREPORTED: &str = "unreported/";
 const CLUSTER: &str = "cluster";
 const SEEN: &str = "seen";
 
-/// All of a stored Work but its spec.
+/// All of a stored Work but its workload.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(crate) struct Head {
-    /// The Work with an empty spec.
+    /// The Work with an empty workload.
     pub work: Work,
     /// The control plane's digest of the whole Work. It is empty between a write of the agent and its echo.
     pub digest: String,
-    pub spec_digest: String,
-    pub spec_bytes: usize,
-    /// Whether the control plane has another version, which has yet to arrive.
+    pub workload_digest: String,
+    pub workload_bytes: usize,
+    /// Whether this must not be enforced, because the control plane has another version that may be a hold or a deletion.
     pub is_outdated: bool,
+}
+
+#[derive(PartialEq, Serialize, Deserialize)]
+struct Unreported {
+    uid: String,
+    statuses: Vec<ManifestStatus>,
 }
 
 #[derive(Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -86,7 +98,13 @@ impl WorkStore {
                 && seen.works >= memory.works
                 && seen.cluster >= memory.cluster
         };
-        *self.current.lock() = self.read(SEEN).filter(covers);
+        let seen = self.read(SEEN);
+        if seen.as_ref().is_some_and(|seen| !covers(seen)) {
+            tracing::debug!(
+                "the stored Works are older than the agent's memory, so they wait for the control plane"
+            );
+        }
+        *self.current.lock() = seen.filter(covers);
     }
 
     /// Returns whether the Works may be enforced without the control plane.
@@ -162,38 +180,65 @@ impl WorkStore {
 
     pub(crate) fn work(&self, name: &str) -> Option<Work> {
         let mut work = self.head(name)?.work;
-        let packed = self.records.get(&format!("{SPEC}{name}"))?;
+        let packed = self.records.get(&format!("{WORKLOAD}{name}"))?;
         let mut json = Vec::new();
         DeflateDecoder::new(&packed[..])
             .read_to_end(&mut json)
             .ok()?;
-        work.spec = serde_json::from_slice(&json)
+        work.spec.workload = serde_json::from_slice(&json)
             .inspect_err(
-                |error| tracing::warn!(work = name, %error, "failed to decode the spec of a Work"),
+                |error| tracing::warn!(work = name, %error, "failed to decode the workload of a Work"),
             )
             .ok()?;
         Some(work)
     }
 
-    /// Stores a head whose spec is stored already.
+    /// Stores a head whose workload is stored already.
     pub(crate) fn put_head(&self, head: &Head) {
         self.write(format!("{HEAD}{}", head.work.name()), head);
     }
 
-    pub(crate) fn put(&self, head: &Head, spec: &str) {
+    pub(crate) fn put(&self, head: &Head, workload: &str) {
         let mut packed = Vec::new();
-        DeflateEncoder::new(spec.as_bytes(), Compression::fast())
+        DeflateEncoder::new(workload.as_bytes(), Compression::fast())
             .read_to_end(&mut packed)
             .expect("reading from memory cannot fail");
         packed.shrink_to_fit();
-        self.records
-            .put(format!("{SPEC}{}", head.work.name()), Some(packed.into()));
+        self.records.put(
+            format!("{WORKLOAD}{}", head.work.name()),
+            Some(packed.into()),
+        );
         self.put_head(head);
     }
 
     pub(crate) fn remove(&self, name: &str) {
         self.records.put(format!("{HEAD}{name}"), None);
-        self.records.put(format!("{SPEC}{name}"), None);
+        self.records.put(format!("{WORKLOAD}{name}"), None);
+        self.put_unreported(name, "", Vec::new());
+    }
+
+    /// Returns what the agent has seen of the jobs of a Work, and has failed to report.
+    pub(crate) fn unreported(&self, work: &Work) -> Vec<ManifestStatus> {
+        let stored = self.read::<Unreported>(&format!("{UNREPORTED}{}", work.name()));
+        stored
+            .filter(|stored| Some(&stored.uid) == work.metadata.uid.as_ref())
+            .map_or_default(|stored| stored.statuses)
+    }
+
+    pub(crate) fn put_unreported(&self, name: &str, uid: &str, statuses: Vec<ManifestStatus>) {
+        let key = format!("{UNREPORTED}{name}");
+        let stored = self.read::<Unreported>(&key);
+        let next = Unreported {
+            uid: uid.to_owned(),
+            statuses,
+        };
+        if next.statuses.is_empty() {
+            if stored.is_some() {
+                self.records.put(key, None);
+            }
+        } else if stored.as_ref() != Some(&next) {
+            self.write(key, &next);
+        }
     }
 
     /// Waits until all changes are on disk.

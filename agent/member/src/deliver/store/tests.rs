@@ -47,7 +47,7 @@ fn put(store: &WorkStore, name: &str) {
         work: Work::new(name, evenkeel_shared::work::WorkSpec::default()),
         ..Head::default()
     };
-    store.put(&head, r#"{"suspendDispatching":true}"#);
+    store.put(&head, r#"{"manifests":[{}]}"#);
 }
 
 fn memory(store: &str, works: u64) -> Memory {
@@ -73,7 +73,16 @@ async fn works_are_enforced_only_if_no_replica_has_acted_since() {
 
     let restarted = WorkStore::on(disk);
     assert_eq!(restarted.names(), ["kept"]);
-    assert!(restarted.work("kept").unwrap().spec.suspend_dispatching);
+    assert_eq!(
+        restarted
+            .work("kept")
+            .unwrap()
+            .spec
+            .workload
+            .manifests
+            .len(),
+        1
+    );
     for (shared, is_current) in [
         (memory("s", 6), true),
         (memory("s", 7), true),

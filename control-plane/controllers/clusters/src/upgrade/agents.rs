@@ -76,6 +76,11 @@ impl evenkeel_runtime::Controller for Controller {
             let upgrade = &all[index];
             let strategy =
                 upgrades::strategy_named(&self.store, &upgrade.spec.rollout_strategy_name);
+            // An upgrade with a mistyped strategy must not end one that is under way.
+            let has_strategy = |other: &&AgentUpgrade| {
+                upgrades::strategy_named(&self.store, &other.spec.rollout_strategy_name).is_some()
+            };
+            let later = Vec::from_iter(all[index + 1..].iter().filter(has_strategy));
             let started = Instant::now();
             let status = off_worker_thread(|| {
                 agents::plan(Inputs {
@@ -83,7 +88,7 @@ impl evenkeel_runtime::Controller for Controller {
                     strategy: strategy.as_deref(),
                     agents: &agents,
                     earlier: &all[..index],
-                    later: &all[index + 1..],
+                    later: &later,
                     now: clock::now(),
                 })
             });

@@ -162,9 +162,15 @@ impl<'a> Member<'_, 'a> {
         {
             untrusted_for = Some(AWAITED_RECHECK_SECONDS);
         }
-        let reported = self
-            .wait()
-            .map_or_else(|| self.health(), |why| Health::Waiting(why.to_string()));
+        let has_applied = self.awaited.is_none() && self.work.is_some_and(|work| work.is_applied());
+        let reported = match self.wait() {
+            Some(why) => Health::Waiting(why.to_string()),
+            // A thin link says nothing against the revision.
+            None if view.is_behind && !has_applied && self.error.is_none() => {
+                Health::Waiting(Remark::Downloading.to_string())
+            }
+            None => self.health(),
+        };
         Participant {
             view,
             is_available: view.ready
@@ -175,7 +181,7 @@ impl<'a> Member<'_, 'a> {
             is_blocked: lacks_dependency.is_some_and(|(dependency, _)| dependency.is_shared),
             has_work: self.work.is_some(),
             is_held: (self.work.is_none() || lacks_dependency.is_some()) && is_limited,
-            has_applied: self.awaited.is_none() && self.work.is_some_and(|work| work.is_applied()),
+            has_applied,
             generation: self.work.filter(|_| !self.is_outdated).and_then(|work| {
                 Some(
                     work.metadata

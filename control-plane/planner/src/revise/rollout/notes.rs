@@ -103,6 +103,7 @@ pub(crate) enum Remark<'a> {
     Suspended,
     NotReadyOrSuspended,
     Untrusted,
+    Downloading,
     Quota,
     EarlierCopy,
     ScaledToZero,
