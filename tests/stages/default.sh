@@ -96,6 +96,12 @@ variants=(e2e::manual::commands::the_guides_run e2e::conformance::scenarios_matc
     e2e::delivery::authorship::a_custom_resource_outlives e2e::delivery::finalizers::deleting_a_namespace_lets
     e2e::capacity::preemption::nothing_is_evicted_beyond e2e::capacity::requests::requests_are_counted e2e::rollouts::history::history_and_undo_work
     e2e::edge::link::a_download_does_not_count e2e::edge::upgrade::an_agent_waits_for_rights e2e::replicas::a_full_etcd e2e::conformance::validation_of_common
+    e2e::compatibility::waits::from_a_plain_directory_of_0_4 e2e::compatibility::upgrade::from_a_data_directory_of_0_2
+    e2e::upgrades::member::a_member_is_checked e2e::upgrades::clouds::a_throttled_step e2e::election::a_standby_takes_over
+    e2e::applications::charts::helm_waits_for_a_divided e2e::applications::add_ons::an_add_on_leaves_a_removed
+    e2e::rollouts::preflight::a_preflight_tries_what e2e::rollouts::releases::a_rollback_skips e2e::rollouts::kinds::a_paused_edit
+    e2e::delivery::claims::a_move_detaches e2e::delivery::refused_deletions::an_agent_that_returns e2e::delivery::policies::a_large_override
+    e2e::delivery::groups::a_workload_that_joins e2e::daily::incident::the_history_outlasts
     etcd::large_objects_after_small_ones hosted::regressions::a_failed_operation_blocks_no_other)
 
 # nextest FLAG…: runs the tests that the user has named, or else those that no other stage has.
