@@ -45,6 +45,9 @@ wire! {
         pub apply: Vec<Value>,
         /// What is assumed to be lost.
         pub without: Losses,
+        /// Whether to leave out the templates that only lose some of their copies, and get no other cluster. The verdict is the same,
+        /// and comes much sooner in a large fleet. It has no effect beside `apply`.
+        pub omit_unharmed: bool,
     }
 
     /// The parts of the fleet that stop for good.
@@ -110,6 +113,16 @@ wire! {
         pub lost: bool,
         /// By how much the requests of the cluster's pods exceed its remaining nodes.
         pub shortfall: ResourceList,
+    }
+}
+
+impl SimulatedWorkload {
+    /// Returns the replicas that a cluster has afterwards, if it has the template. `after` has to be sorted by name.
+    pub fn replicas_after(&self, cluster: &str) -> Option<i32> {
+        let found = self
+            .after
+            .binary_search_by(|target| target.name.as_str().cmp(cluster));
+        Some(self.after[found.ok()?].replicas)
     }
 }
 

@@ -129,7 +129,8 @@ async fn simulate(
         "survivability",
         PlacementSimulationSpec {
             apply: Vec::new(),
-            without
+            without,
+            omit_unharmed: true,
         }
     ));
     let mut retries = 0;

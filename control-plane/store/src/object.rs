@@ -31,6 +31,14 @@ pub struct Attributes {
     pub fields: Box<[(Box<str>, Box<str>)]>,
 }
 
+impl Attributes {
+    /// Returns the value of a label.
+    pub fn label(&self, key: &str) -> Option<&str> {
+        let found = self.labels.binary_search_by(|(name, _)| (**name).cmp(key));
+        Some(&self.labels[found.ok()?].1)
+    }
+}
+
 /// An encoded object before its commit: JSON without `metadata.resourceVersion`, which the commit assigns.
 #[derive(Clone, Debug)]
 pub struct Body {

@@ -17,7 +17,7 @@ const BINDING: &str =
     "/apis/work.karmada.io/v1alpha2/namespaces/default/resourcebindings/web-deployment";
 const WORKS: &str = "/apis/work.karmada.io/v1alpha1/works";
 
-async fn create(
+pub(super) async fn create(
     control_plane: &ControlPlane,
     path: &str,
     objects: impl IntoIterator<Item = Value>,
@@ -216,7 +216,7 @@ async fn a_manifest_is_held_once_however_many_clusters_get_it() {
 }
 
 /// The store's writes, the reconciles that schedule and render, those that only aggregate, and the objects that are decoded whole.
-async fn counts(control_plane: &ControlPlane) -> [usize; 4] {
+pub(super) async fn counts(control_plane: &ControlPlane) -> [usize; 4] {
     let read = async || {
         let response = control_plane
             .admin_endpoint()
@@ -250,7 +250,7 @@ async fn counts(control_plane: &ControlPlane) -> [usize; 4] {
 }
 
 /// Starts a control plane that delivers all Deployments to some clusters.
-async fn start_without_agents(count: usize) -> ControlPlane {
+pub(super) async fn start_without_agents(count: usize) -> ControlPlane {
     // The clusters have no agents, and stay Ready meanwhile.
     let timings = Timings {
         monitor_grace: Duration::from_mins(10),

@@ -42,6 +42,7 @@ mod operations;
 mod placement;
 mod policies;
 mod propagation;
+mod proportion;
 mod proxy;
 mod push;
 mod replicas;

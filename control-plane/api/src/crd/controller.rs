@@ -1,7 +1,7 @@
 //! The CRD controller: accepts names, registers the kinds of established CRDs, and deletes the objects of terminating CRDs.
 //!
-//! Each reconcile looks at the current state of all CRDs. Startup, a change and a retry after a failure therefore all take the
-//! same code path.
+//! Each reconcile looks at the current state of all CRDs of one API group, because their names can conflict with each other. Startup,
+//! a change and a retry after a failure therefore all take the same code path.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -10,7 +10,8 @@ use std::{
 };
 
 use evenkeel_runtime::{Controller, ReconcileResult, Runtime, WorkQueue};
-use evenkeel_store::{Key, Resource, Scope};
+use evenkeel_shared::json::parse::{EACH, Path};
+use evenkeel_store::{Key, ListQuery, Object, Resource, Scope};
 use http::StatusCode;
 use serde_json::Value;
 use tokio_util::{
@@ -34,6 +35,9 @@ const FIELD_MANAGER: &str = "kube-apiserver";
 /// The requeue delay while a CRD is still terminating or failed to reconcile.
 const REQUEUE_DELAY: Duration = Duration::from_millis(250);
 
+/// The schemas are nearly all of a CRD, and take many times their size once they are parsed. The controller leaves them as text.
+const SCHEMAS: Path = &["spec", "versions", EACH, "schema", "openAPIV3Schema"];
+
 /// A CRD whose kinds are in the registry.
 struct ServedCrd {
     resource: Resource,
@@ -53,26 +57,31 @@ pub struct CrdRegistrar {
     failures: HashMap<String, String>,
 }
 
-/// Reconciles all CRDs under one key, because their names can conflict with each other.
 struct CrdController(tokio::sync::Mutex<CrdRegistrar>);
 
 impl Controller for CrdController {
-    type Key = ();
+    /// An API group.
+    type Key = String;
     const NAME: &'static str = "crd";
     const CONCURRENCY: usize = 1;
 
-    async fn start(self: &Arc<Self>, runtime: &Runtime) -> WorkQueue<()> {
+    async fn start(self: &Arc<Self>, runtime: &Runtime) -> WorkQueue<String> {
         let queue = WorkQueue::default();
-        queue.add(());
+        // One of them may have been deleted since it was loaded.
+        for name in self.0.lock().await.served.keys() {
+            queue.add(group_of(name).to_owned());
+        }
         let changes = queue.clone();
         runtime
-            .watch(scope().resource, move |_| changes.add(()))
+            .watch(scope().resource, move |event| {
+                changes.add(group_of(event.object.key.name()).to_owned());
+            })
             .await;
         queue
     }
 
-    async fn reconcile(&self, (): ()) -> ReconcileResult {
-        if self.0.lock().await.reconcile_all().await {
+    async fn reconcile(&self, group: String) -> ReconcileResult {
+        if self.0.lock().await.reconcile_group(&group).await {
             ReconcileResult::RequeueAfter(REQUEUE_DELAY)
         } else {
             ReconcileResult::Done
@@ -96,7 +105,7 @@ impl CrdRegistrar {
             served: HashMap::new(),
             failures: HashMap::new(),
         };
-        for definition in definitions.list_crds() {
+        for definition in definitions.list_crds(&|_| true) {
             definitions.register_kinds(&definition);
         }
         Some(definitions)
@@ -112,13 +121,14 @@ impl CrdRegistrar {
         runtime.join().await;
     }
 
-    /// Lists the CRDs, oldest first.
-    fn list_crds(&self) -> Vec<Value> {
-        let (listing, _) = self.client.server().store().list_and_watch(&scope());
+    /// Lists some CRDs, oldest first, with their [`SCHEMAS`] as text.
+    fn list_crds(&self, filter: &dyn Fn(&Object) -> bool) -> Vec<Value> {
+        let store = self.client.server().store();
+        let listing = store.list(&scope(), &ListQuery::default(), filter);
         let mut definitions = listing
-            .objects
             .iter()
-            .map(|object| encode::decode(object, &self.kind))
+            .flat_map(|listing| &listing.objects)
+            .map(|object| encode::decode_sparse(object, &self.kind, &[SCHEMAS]))
             .collect::<Vec<_>>();
         definitions.sort_by_cached_key(|definition| {
             (
@@ -129,11 +139,14 @@ impl CrdRegistrar {
         definitions
     }
 
-    /// Reconciles every CRD, unregisters the deleted ones, and returns whether to requeue.
-    async fn reconcile_all(&mut self) -> bool {
-        let mut definitions = self.list_crds();
+    /// Reconciles every CRD of an API group, unregisters the deleted ones, and returns whether to requeue.
+    async fn reconcile_group(&mut self, group: &str) -> bool {
+        let mut definitions = self.list_crds(&|object| group_of(object.key.name()) == group);
         let mut requeue = false;
-        let logged = std::mem::take(&mut self.failures);
+        let logged: HashMap<_, _> = self
+            .failures
+            .extract_if(|name, _| group_of(name) == group)
+            .collect();
         for index in 0..definitions.len() {
             let outcome = if meta::is_terminating(&definitions[index]) {
                 self.finalize_crd(&definitions[index]).await
@@ -163,17 +176,12 @@ impl CrdRegistrar {
             .iter()
             .map(meta::name)
             .collect::<HashSet<&str>>();
-        let deleted = self
+        let registry = self.client.server().registry();
+        for (_, deleted) in self
             .served
-            .keys()
-            .filter(|name| !existing.contains(name.as_str()))
-            .cloned()
-            .collect::<Vec<_>>();
-        for name in deleted {
-            if let Some(served) = self.served.remove(&name) {
-                let registry = self.client.server().registry();
-                registry.replace_custom(&served.resource, []);
-            }
+            .extract_if(|name, _| group_of(name) == group && !existing.contains(name.as_str()))
+        {
+            registry.replace_custom(&deleted.resource, []);
         }
         requeue
     }
@@ -189,9 +197,10 @@ impl CrdRegistrar {
         let now = clock::format_rfc3339(clock::now());
         let status = names::status(definition, &taken, &now);
         if status != definition["status"] {
-            let mut next = definition.clone();
+            let mut next = with_parsed_schemas(definition)?;
             next["status"] = status;
-            definitions[index] = self.client.update_status(&self.kind, None, next).await?;
+            let mut updated = self.client.update_status(&self.kind, None, next).await?;
+            definitions[index]["status"] = updated["status"].take();
         }
         self.register_kinds(&definitions[index]);
         Ok(())
@@ -202,7 +211,7 @@ impl CrdRegistrar {
         let group = text(&definitions[index], "/spec/group");
         let mut taken = names::NamesInUse::default();
         for (other, definition) in definitions.iter().enumerate() {
-            if other != index && text(definition, "/spec/group") == group {
+            if other != index {
                 taken.add(definition);
             }
         }
@@ -288,7 +297,7 @@ impl CrdRegistrar {
             self.report_deletion(definition).await?;
             return Ok(false);
         }
-        let mut next = definition.clone();
+        let mut next = with_parsed_schemas(definition)?;
         let remaining = meta::finalizers(definition)
             .into_iter()
             .filter(|finalizer| *finalizer != FINALIZER)
@@ -336,11 +345,32 @@ impl CrdRegistrar {
         if conditions == items(definition, "/status/conditions") {
             return Ok(());
         }
-        let mut next = definition.clone();
+        let mut next = with_parsed_schemas(definition)?;
         next["status"]["conditions"] = conditions.into();
         self.client.update_status(&self.kind, None, next).await?;
         Ok(())
     }
+}
+
+/// Returns the API group of a CRD, whose name is always `<plural>.<group>`.
+fn group_of(name: &str) -> &str {
+    name.split_once('.').unwrap_or_default().1
+}
+
+/// Returns a listed CRD in the form that an update needs.
+fn with_parsed_schemas(definition: &Value) -> Result<Value, StatusError> {
+    let mut whole = definition.clone();
+    for version in whole["spec"]["versions"]
+        .as_array_mut()
+        .into_iter()
+        .flatten()
+    {
+        if let Some(schema) = version.pointer_mut("/schema/openAPIV3Schema") {
+            *schema = serde_json::from_str(text(schema, ""))
+                .map_err(|error| StatusError::internal(error.to_string()))?;
+        }
+    }
+    Ok(whole)
 }
 
 fn scope() -> Scope {
@@ -387,9 +417,8 @@ mod tests {
             "versions": [{"name": "v1", "served": true, "storage": true, "schema": {"openAPIV3Schema": {"type": "object"}}}]}});
         let (client, crds) = (&older.client, &older.kind);
         client.add(crds, None, manifest).await.expect("a CRD");
-        let added = client.get(crds, None, "things.example.org").await;
-        let mut stored = [added.expect("a CRD")];
-        older.reconcile_crd(&mut stored, 0).await.expect("a status");
+        assert!(!older.reconcile_group("example.org").await);
+        let mut stored = older.list_crds(&|_| true);
 
         let thing = Kind {
             scope: KindScope::Cluster,

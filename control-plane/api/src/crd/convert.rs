@@ -5,17 +5,12 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use serde_json::Value;
 
+use super::schemas::VersionSchemas;
 use crate::{
     kind::Conversion,
     schema::TypeRef,
-    structural::{Props, default, prune},
+    structural::{default, prune},
 };
-
-/// The validation schema and the merge schema of one CRD version.
-pub(super) struct VersionSchemas {
-    pub props: Arc<Props>,
-    pub schema: TypeRef,
-}
 
 /// The conversion between one served version of a CRD and its other versions.
 pub(super) struct CrdConversion {
@@ -26,7 +21,7 @@ pub(super) struct CrdConversion {
     /// The storage version of a CRD with strategy `Webhook`. `storage` then equals `served`.
     pub webhook_storage: Option<String>,
     /// The schemas of all versions, by `group/version`.
-    pub all: Arc<BTreeMap<String, VersionSchemas>>,
+    pub all: Arc<BTreeMap<String, Arc<VersionSchemas>>>,
 }
 
 impl Conversion for CrdConversion {
@@ -42,7 +37,7 @@ impl Conversion for CrdConversion {
         if self.served != self.storage
             && let Some(version) = self.all.get(&self.storage)
         {
-            prune::object(object, &version.props);
+            prune::object(object, version.props());
         }
     }
 
@@ -50,13 +45,13 @@ impl Conversion for CrdConversion {
     fn read(&self, object: &mut Value) {
         let stored_version = object["apiVersion"].as_str().unwrap_or_default().to_owned();
         if let Some(version) = self.all.get(&stored_version) {
-            prune::object(object, &version.props);
-            default::object(object, &version.props);
+            prune::object(object, version.props());
+            default::object(object, version.props());
         }
         if stored_version != self.served
             && let Some(version) = self.all.get(&self.served)
         {
-            prune::object(object, &version.props);
+            prune::object(object, version.props());
         }
     }
 
@@ -66,6 +61,6 @@ impl Conversion for CrdConversion {
 
     fn merge_schema(&self, api_version: &str) -> Option<TypeRef> {
         let version = self.all.get(api_version)?;
-        Some(version.schema.clone())
+        Some(version.merge())
     }
 }

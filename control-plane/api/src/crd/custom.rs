@@ -5,11 +5,13 @@ use std::sync::Arc;
 use evenkeel_shared::field::{FieldError, FieldErrorKind};
 use serde_json::Value;
 
+use super::schemas::VersionSchemas;
 use crate::{
     kind::{RequestContext, Strategy},
     object::meta,
+    schema::TypeRef,
     status::StatusError,
-    structural::{Props, cel::run, check, default, embedded, lists, prune},
+    structural::{cel::run, check, default, embedded, lists, prune},
 };
 
 /// The field paths of the scale subresource, as JSON pointers.
@@ -24,7 +26,7 @@ pub(super) struct ScalePaths {
 pub(super) struct CustomResourceStrategy {
     pub group: &'static str,
     pub plural: &'static str,
-    pub props: Arc<Props>,
+    pub schemas: Arc<VersionSchemas>,
     pub has_status: bool,
     pub scale: Option<ScalePaths>,
     /// Whether the CRD is being deleted, in which case creates are rejected.
@@ -46,19 +48,23 @@ fn normalize_numbers(value: &mut Value) {
 }
 
 impl Strategy for CustomResourceStrategy {
+    fn merge_schema(&self) -> Option<TypeRef> {
+        Some(self.schemas.merge())
+    }
+
     fn prune(&self, object: &mut Value) -> Vec<String> {
         normalize_numbers(object);
-        let mut unknown = prune::object(object, &self.props);
-        unknown.extend(embedded::prune(&self.props, object));
+        let mut unknown = prune::object(object, self.schemas.props());
+        unknown.extend(embedded::prune(self.schemas.props(), object));
         unknown
     }
 
     fn default(&self, object: &mut Value) {
-        default::object(object, &self.props);
+        default::object(object, self.schemas.props());
     }
 
     fn default_applied(&self, object: &mut Value) {
-        default::absent(object, &self.props);
+        default::absent(object, self.schemas.props());
     }
 
     fn prepare_create(&self, _: &RequestContext, object: &mut Value) -> Result<(), StatusError> {
@@ -74,16 +80,16 @@ impl Strategy for CustomResourceStrategy {
     }
 
     fn check(&self, new: &Value, old: Option<&Value>, errors: &mut Vec<FieldError>) {
-        errors.extend(check::object(&self.props, new, old));
+        errors.extend(check::object(self.schemas.props(), new, old));
         if let Some(scale) = self.scale {
             scale.check(new, errors);
         }
-        errors.extend(embedded::object(&self.props, new));
+        errors.extend(embedded::object(self.schemas.props(), new));
         // Ratcheting: duplicate list items are allowed if the old object already had some.
-        if old.is_none_or(|old| lists::object(&self.props, old).is_empty()) {
-            errors.extend(lists::object(&self.props, new));
+        if old.is_none_or(|old| lists::object(self.schemas.props(), old).is_empty()) {
+            errors.extend(lists::object(self.schemas.props(), new));
         }
-        if !self.props.has_rules {
+        if !self.schemas.props().has_rules {
             return;
         }
         // CEL rules assume that the object matches the schema's types and bounds.
@@ -94,7 +100,7 @@ impl Strategy for CustomResourceStrategy {
                 "some validation rules were not checked because the object was invalid; correct the existing errors to complete validation",
             ));
         } else {
-            errors.extend(run::object(&self.props, new, old));
+            errors.extend(run::object(self.schemas.props(), new, old));
         }
     }
 

@@ -4,7 +4,7 @@
 //! - `validation`: CRD validation, with `version` (columns, scale, selectable fields), `schema` (OpenAPI keywords),
 //!   `structure` (structural schema rules) and `validations` (CEL rules)
 //! - `names`: accepted names and conditions
-//! - `serve`: builds the kinds of a CRD; `custom` is their strategy and `convert` their version conversion
+//! - `serve`: builds the kinds of a CRD; `schemas` holds their schemas, `custom` is their strategy and `convert` their conversion
 //! - `shape`: schema validation for compiled-in kinds
 //! - `intern`: string interning for names
 //! - `controller`: establishes, registers and finalizes CRDs
@@ -17,6 +17,7 @@ mod intern;
 pub mod kind;
 mod names;
 mod schema;
+mod schemas;
 mod serve;
 mod shape;
 mod structure;

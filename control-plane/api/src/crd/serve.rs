@@ -8,24 +8,23 @@ use serde_json::Value;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    convert::{CrdConversion, VersionSchemas},
+    convert::CrdConversion,
     custom::{CustomResourceStrategy, ScalePaths},
     intern::{intern_name, intern_names},
-    items, text, texts,
+    items,
+    schemas::VersionSchemas,
+    text, texts,
 };
 use crate::{
     kind::{Cell, Column, Conversion, Kind, KindScope, Subresource, SubresourceKind},
     object::meta,
-    openapi::Packed,
-    schema::TypeRef,
-    structural::read,
 };
 
 /// The description of the Age column, which a CRD without `additionalPrinterColumns` gets.
 const AGE_DESCRIPTION: &str = "CreationTimestamp is a timestamp representing the server time when this object was created. It is not guaranteed to be set in happens-before order across separate operations. Clients may not set this value. It is represented in RFC3339 form and is in UTC.\n\nPopulated by the system. Read-only. Null for lists. More info: https://git.k8s.io/community/contributors/devel/sig-architecture/api-conventions.md#metadata";
 
 /// Returns the kinds of a CRD whose names were accepted, or `None` if the limit on interned names is reached.
-/// The caller cancels `replaced` when it replaces or unregisters the kinds.
+/// The CRD's schemas are JSON text. The caller cancels `replaced` when it replaces or unregisters the kinds.
 pub(super) fn build_kinds(crd: &Value, replaced: &CancellationToken) -> Option<Vec<Kind>> {
     let spec = &crd["spec"];
     let group = text(spec, "/group");
@@ -33,11 +32,10 @@ pub(super) fn build_kinds(crd: &Value, replaced: &CancellationToken) -> Option<V
     let all = versions
         .iter()
         .map(|version| {
-            let schema = &version["schema"]["openAPIV3Schema"];
-            let schemas = VersionSchemas {
-                props: Arc::new(read::read(schema)),
-                schema: TypeRef::structural(schema),
-            };
+            let schemas = Arc::new(VersionSchemas::new(text(
+                version,
+                "/schema/openAPIV3Schema",
+            )));
             (format!("{group}/{}", text(version, "/name")), schemas)
         })
         .collect::<BTreeMap<_, _>>();
@@ -76,7 +74,7 @@ pub(super) fn build_kinds(crd: &Value, replaced: &CancellationToken) -> Option<V
 fn kind(
     crd: &Value,
     version: &Value,
-    all: &BTreeMap<String, VersionSchemas>,
+    all: &BTreeMap<String, Arc<VersionSchemas>>,
     conversion: Option<CrdConversion>,
 ) -> Option<Kind> {
     let names = &crd["status"]["acceptedNames"];
@@ -102,14 +100,13 @@ fn kind(
         strategy: Arc::new(CustomResourceStrategy {
             group,
             plural,
-            props: Arc::clone(&schemas.props),
+            schemas: Arc::clone(schemas),
             has_status: version["subresources"]["status"].is_object(),
             scale,
             terminating: meta::is_terminating(crd),
         }),
         subresources,
-        schema: Some(schemas.schema.clone()),
-        openapi: Some(Packed::of_value(&version["schema"]["openAPIV3Schema"])),
+        openapi: Some(schemas.text.clone()),
         conversion: conversion.map(|versions| Arc::new(versions) as Arc<dyn Conversion>),
         deprecation: deprecation(crd, version),
         custom: true,

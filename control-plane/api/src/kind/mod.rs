@@ -97,6 +97,11 @@ pub struct RequestContext {
 /// The kind-specific behaviour, like a REST strategy in kube-apiserver. All hooks are synchronous and pure: they see only the
 /// request and the whole object (`apiVersion`, `kind`, `metadata`, …). Every hook has a default implementation.
 pub trait Strategy: Send + Sync {
+    /// Returns the merge schema of a kind that builds it only when it is needed.
+    fn merge_schema(&self) -> Option<TypeRef> {
+        None
+    }
+
     /// Returns the conditions of the object's Table row, such as `Completed`, by which clients can hide finished objects.
     fn row_conditions(&self, _object: &Value) -> Option<Value> {
         None
@@ -473,8 +478,9 @@ impl Kind {
     }
 
     /// Returns the merge schema, or an untyped one if the kind has none.
-    pub(crate) fn merge_schema(&self) -> TypeRef {
-        self.schema.clone().unwrap_or_else(TypeRef::untyped)
+    pub fn merge_schema(&self) -> TypeRef {
+        let schema = self.schema.clone().or_else(|| self.strategy.merge_schema());
+        schema.unwrap_or_else(TypeRef::untyped)
     }
 
     /// Returns the protobuf message that describes the fields of a built-in kind.

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, fmt::Write as _, sync::Arc};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use serde_json::{Map, Value, json};
+use serde_json::{Map, json};
 
 use super::{Definitions, Packed, document, hash, swagger};
 use crate::kind::{Kind, Table};
@@ -152,23 +152,14 @@ impl Cache {
 
 impl V2Document {
     fn build(table: &Table, title: (&str, &str), definitions: &Definitions) -> Self {
-        let text = definitions.text();
-        let known = document::by_name(&text);
-        let mut schemas = Map::new();
-        for kinds in kinds_by_version(table).into_values() {
-            let mut built = document::build(&kinds, title, &known);
-            if let Value::Object(found) = built["components"]["schemas"].take() {
-                schemas.extend(found);
-            }
-        }
-        let document = swagger::document(&schemas, title);
-        let packed = |text: &[u8]| Document {
-            hash: hash(text),
-            body: Packed::pack(text),
+        let built = swagger::build(table, title, definitions);
+        let with_hash = |body: Packed| Document {
+            hash: body.hash(),
+            body,
         };
         Self {
-            json: packed(document.to_string().as_bytes()),
-            protobuf: packed(&super::swagger_proto::encode(&document)),
+            json: with_hash(built.json),
+            protobuf: with_hash(built.protobuf),
         }
     }
 }

@@ -28,20 +28,44 @@ pub(super) fn build(
     title: (&str, &str),
     definitions_by_name: &HashMap<&str, &str>,
 ) -> Value {
-    let mut schemas = BTreeMap::new();
+    let schemas = schemas(kinds, definitions_by_name);
     let mut paths = Map::new();
     for kind in kinds {
-        let name = name(kind);
-        let list = format!("{name}List");
+        let [name, list] = own_names(kind);
+        paths::add(&mut paths, kind, &name, &list);
+    }
+    json!({
+        "openapi": "3.0.0",
+        "info": {"title": title.0, "version": title.1},
+        "paths": paths,
+        "components": {"schemas": schemas, "securitySchemes": {"BearerToken": {
+            "type": "apiKey", "description": "Bearer Token authentication", "name": "authorization", "in": "header"}}},
+    })
+}
+
+/// Returns the schema names of a kind and of its list.
+pub(super) fn own_names(kind: &Kind) -> [String; 2] {
+    let name = name(kind);
+    let list = format!("{name}List");
+    [name, list]
+}
+
+/// Returns the schemas of some kinds, with all that those refer to.
+pub(super) fn schemas(
+    kinds: &[&Kind],
+    definitions_by_name: &HashMap<&str, &str>,
+) -> BTreeMap<String, Value> {
+    let mut schemas = BTreeMap::new();
+    for kind in kinds {
+        let [name, list] = own_names(kind);
         let mut schema = object(kind, &name, definitions_by_name);
         schema["x-kubernetes-group-version-kind"] =
             json!([{"group": kind.group, "version": kind.version, "kind": kind.kind}]);
-        schemas.insert(list.clone(), list_of(kind, &name));
-        schemas.insert(name.clone(), schema);
+        schemas.insert(list, list_of(kind, &name));
+        schemas.insert(name, schema);
         for name in paths::definitions(kind) {
             add(&mut schemas, &name, definitions_by_name);
         }
-        paths::add(&mut paths, kind, &name, &list);
     }
     // Add all referenced schemas, transitively.
     loop {
@@ -57,13 +81,7 @@ pub(super) fn build(
             add(&mut schemas, &name, definitions_by_name);
         }
     }
-    json!({
-        "openapi": "3.0.0",
-        "info": {"title": title.0, "version": title.1},
-        "paths": paths,
-        "components": {"schemas": schemas, "securitySchemes": {"BearerToken": {
-            "type": "apiKey", "description": "Bearer Token authentication", "name": "authorization", "in": "header"}}},
-    })
+    schemas
 }
 
 fn add(
@@ -93,8 +111,7 @@ pub(super) fn name(kind: &Kind) -> String {
 
 fn object(kind: &Kind, name: &str, definitions_by_name: &HashMap<&str, &str>) -> Value {
     if let Some(packed) = &kind.openapi {
-        let schema = serde_json::from_str(&packed.text()).unwrap_or_default();
-        return structural::root(schema, kind.selectable_fields);
+        return structural::root(packed.value(), kind.selectable_fields);
     }
     definitions_by_name
         .get(name)

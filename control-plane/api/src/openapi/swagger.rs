@@ -2,23 +2,60 @@
 //! they do not find in v3 (kubectl does so before it reports that a kind is not served), and GitOps tools read merge keys
 //! from it.
 
+use std::collections::HashSet;
+
 use serde_json::{Map, Value, json};
+
+use super::{Definitions, Packed, document, swagger_proto};
+use crate::{kind::Table, packed::Packer};
 
 const V2_REF_PREFIX: &str = "#/definitions/";
 const V3_REF_PREFIX: &str = "#/components/schemas/";
 
-/// Builds the v2 document from v3 schemas.
-pub(super) fn document(schemas: &Map<String, Value>, title: (&str, &str)) -> Value {
-    let definitions = schemas
+/// The document in both encodings.
+pub(super) struct Encodings {
+    pub json: Packed,
+    pub protobuf: Packed,
+}
+
+/// Builds the document one kind at a time, because the schemas of all CRDs together would take hundreds of megabytes.
+pub(super) fn build(table: &Table, title: (&str, &str), definitions: &Definitions) -> Encodings {
+    let text = definitions.text();
+    let known = document::by_name(&text);
+    let info = json!({"title": title.0, "version": title.1});
+    let mut json = Packer::default();
+    json.add(
+        format!(r#"{{"swagger":"2.0","info":{info},"paths":{{}},"definitions":{{"#).as_bytes(),
+    );
+    let mut protobuf = Packer::default();
+    protobuf.add(&swagger_proto::head(title));
+
+    let of_kinds: HashSet<_> = table
+        .kinds
         .iter()
-        .map(|(name, schema)| (name.clone(), to_v2(schema)))
-        .collect::<Map<_, _>>();
-    json!({
-        "swagger": "2.0",
-        "info": {"title": title.0, "version": title.1},
-        "paths": {},
-        "definitions": definitions,
-    })
+        .flat_map(|kind| document::own_names(kind))
+        .collect();
+    let mut written = HashSet::new();
+    for kind in &table.kinds {
+        let own = document::own_names(kind);
+        for (name, schema) in document::schemas(&[kind], &known) {
+            // A schema has its group, version and kind only where its own kind gives it.
+            let is_of_other_kind = of_kinds.contains(&name) && !own.contains(&name);
+            if is_of_other_kind || written.contains(&name) {
+                continue;
+            }
+            let schema = to_v2(&schema);
+            let separator = if written.is_empty() { "" } else { "," };
+            json.add(format!("{separator}{}:{schema}", json!(name)).as_bytes());
+            protobuf.add(&swagger_proto::definition(&name, &schema));
+            written.insert(name);
+        }
+    }
+    json.add(b"}}");
+    Encodings {
+        json: json.finish(),
+        protobuf: protobuf.finish(),
+    }
 }
 
 /// Converts a v3 schema to v2: drops `oneOf`, `anyOf`, `not` and `nullable`, and inlines `allOf`.

@@ -125,16 +125,29 @@ struct Schema {
     extensions: Vec<NamedAny>,
 }
 
-/// Encodes a document that [`super::swagger::document`] built.
-pub(super) fn encode(json: &Value) -> Vec<u8> {
+/// Encodes a document without definitions.
+pub(super) fn head((title, version): (&str, &str)) -> Vec<u8> {
     let document = Document {
-        swagger: text(&json["swagger"]),
+        swagger: Some("2.0".to_owned()),
         info: Some(Info {
-            title: text(&json["info"]["title"]),
-            version: text(&json["info"]["version"]),
+            title: Some(title.to_owned()),
+            version: Some(version.to_owned()),
         }),
         paths: Some(()),
-        definitions: Some(named_schemas(&json["definitions"])),
+        definitions: None,
+    };
+    document.encode_to_vec()
+}
+
+/// Encodes a definition that is to follow the [`head`]. Protobuf merges messages that follow each other.
+pub(super) fn definition(name: &str, json: &Value) -> Vec<u8> {
+    let entries = vec![NamedSchema {
+        name: name.to_owned(),
+        value: Some(schema(json)),
+    }];
+    let document = Document {
+        definitions: Some(NamedSchemas { entries }),
+        ..Document::default()
     };
     document.encode_to_vec()
 }
@@ -212,12 +225,11 @@ fn any(json: &Value) -> Any {
 mod tests {
     use serde_json::json;
 
-    use super::{super::swagger::document, encode};
+    use super::*;
 
     #[test]
     fn a_document_becomes_a_message() {
-        let schemas = json!({"a.B": {"type": "object", "x-k": [1], "minimum": 2.0}});
-        let document = document(schemas.as_object().expect("an object"), ("t", "1"));
+        let given = json!({"type": "object", "x-k": [1], "minimum": 2.0});
         let schema = [
             // 9: minimum, 22: type, 31: an extension
             &[0x49, 0, 0, 0, 0, 0, 0, 0, 0x40, 0xb2, 1, 8, 10, 6][..],
@@ -239,6 +251,13 @@ mod tests {
             &schema,
         ]
         .concat();
-        assert_eq!(encode(&document), want);
+        let mut encoded = [head(("t", "1")), definition("a.B", &given)].concat();
+        assert_eq!(encoded, want);
+
+        encoded.extend(definition("a.C", &given));
+        let document = Document::decode(encoded.as_slice()).expect("a document");
+        let entries = document.definitions.expect("definitions").entries;
+        let names: Vec<_> = entries.into_iter().map(|entry| entry.name).collect();
+        assert_eq!(names, ["a.B", "a.C"]);
     }
 }

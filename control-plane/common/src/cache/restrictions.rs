@@ -3,13 +3,21 @@
 use std::collections::BTreeMap;
 
 use evenkeel_planner::objects::restriction::{Restriction, Restrictions};
-use evenkeel_store::{Key, Resource, Store};
+use evenkeel_store::{Key, Object, Resource, Store};
 
 use super::decoded::DecodedCache;
 
 /// Returns the store's resource for PlacementRestrictions.
 pub fn resource() -> Resource {
     Resource::new("policy.evenkeel.io", "placementrestrictions")
+}
+
+/// Returns the labels of a Namespace, by which restrictions select it.
+pub fn labels_of(namespace: &Object) -> BTreeMap<String, String> {
+    let labels = namespace.attributes.labels.iter();
+    labels
+        .map(|(key, value)| (key.to_string(), value.to_string()))
+        .collect()
 }
 
 /// The decoded restrictions by name.
@@ -26,10 +34,7 @@ impl RestrictionCache {
             return Restrictions::default();
         }
         let stored = store.get(&Key::new(Resource::new("", "namespaces"), None, namespace));
-        let labels = stored.iter().flat_map(|stored| &stored.attributes.labels);
-        let labels: BTreeMap<_, _> = labels
-            .map(|(key, value)| (key.to_string(), value.to_string()))
-            .collect();
+        let labels = stored.as_deref().map_or_default(labels_of);
         selecting.retain(|restriction| restriction.selects(&labels));
         Restrictions(selecting)
     }

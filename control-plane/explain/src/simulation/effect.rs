@@ -6,7 +6,7 @@ use evenkeel_placement::decision::reason;
 use evenkeel_planner::{
     input::{Snapshot, find_cluster},
     memory::TrackedBinding,
-    objects::binding::{self, has, is_divided},
+    objects::binding::{self, is_divided},
     observe::policy::{self, application_failover},
     place::Placed,
     report::shortages::describe_shortages,
@@ -166,18 +166,21 @@ impl<K> Simulator<K> {
 
         let may_fail_over = application_failover(spec).is_some();
         let may_rebalance = rebalances && policy::rebalances(spec);
-        let is_autoscaled = effect.before.iter().any(|target| {
-            let status = report(binding, &target.name).and_then(|item| item.status.as_ref());
-            spec.resource.api_version == "apps/v1"
-                && effect.after.iter().all(|kept| kept.name != target.name)
-                && status.and_then(|status| status[DESIRED_REPLICAS_FIELD].as_i64())
-                    > Some(target.replicas.into())
-        });
-        let is_moved = !effect.after.is_empty()
-            && effect
-                .before
-                .iter()
-                .any(|target| !has(&effect.after, &target.name));
+        let leaving: BTreeMap<_, _> = effect
+            .before
+            .iter()
+            .filter(|target| effect.replicas_after(&target.name).is_none())
+            .map(|target| (&target.name, i64::from(target.replicas)))
+            .collect();
+        let exceeds_share = |item: &AggregatedStatusItem| {
+            let status = item.status.as_ref();
+            let desired = status.and_then(|status| status[DESIRED_REPLICAS_FIELD].as_i64());
+            let share = leaving.get(&item.cluster_name);
+            share.is_some_and(|share| desired > Some(*share))
+        };
+        let is_autoscaled =
+            spec.resource.api_version == "apps/v1" && reports(binding).any(exceeds_share);
+        let is_moved = !effect.after.is_empty() && !leaving.is_empty();
         for (applies, caveat) in [
             (is_autoscaled && !effect.after.is_empty(), STARTS_AUTOSCALED),
             (has_claims && is_moved, LEAVES_DATA),
@@ -201,9 +204,9 @@ impl<K> Simulator<K> {
         let lost = tasks
             .filter(|task| self.lost.contains(&task.from_cluster))
             .map(|task| i64::from(task.replicas.unwrap_or(spec.replicas).max(1)));
+        let reports = self.standing_in(binding);
         let runs = |target: &TargetCluster| {
-            !self.lost.contains(&target.name)
-                && report(binding, &target.name).is_some_and(was_delivered)
+            !self.lost.contains(&target.name) && reports.get(target.name.as_str()) == Some(&true)
         };
         if is_divided(spec) {
             lost.sum()
@@ -213,6 +216,22 @@ impl<K> Simulator<K> {
             }
             lost.max().unwrap_or(0)
         }
+    }
+
+    /// Returns, for each cluster with a Work, whether its copy stands in for the lost ones: it was delivered, or none of those was.
+    fn standing_in<'a>(&self, binding: &'a TrackedBinding) -> BTreeMap<&'a str, bool> {
+        let lost: Vec<_> = reports(binding)
+            .filter(|item| self.lost.contains(&item.cluster_name))
+            .collect();
+        let needs_delivery = lost.is_empty() || lost.into_iter().any(was_delivered);
+        reports(binding)
+            .map(|item| {
+                (
+                    item.cluster_name.as_str(),
+                    was_delivered(item) || !needs_delivery,
+                )
+            })
+            .collect()
     }
 
     /// Returns how many of `wanted` replicas are in no cluster that is left. A duplicated workload needs one such cluster.
@@ -230,11 +249,12 @@ impl<K> Simulator<K> {
         {
             left.map(|target| i64::from(target.replicas)).sum()
         } else {
+            let reports = self.standing_in(binding);
             let runs = |target: &&TargetCluster| {
                 self.lost.contains(&target.name)
                     || (find_cluster(&self.fleet, &target.name)
                         .is_some_and(|cluster| cluster.ready)
-                        && report(binding, &target.name).is_none_or(was_delivered))
+                        && reports.get(target.name.as_str()) != Some(&false))
             };
             left.filter(runs)
                 .map(|target| i64::from(target.replicas))
@@ -245,9 +265,9 @@ impl<K> Simulator<K> {
     }
 }
 
-fn report<'a>(binding: &'a TrackedBinding, cluster: &str) -> Option<&'a AggregatedStatusItem> {
-    let mut items = binding.status.as_ref()?.aggregated_status.iter();
-    items.find(|item| item.cluster_name == cluster)
+fn reports(binding: &TrackedBinding) -> impl Iterator<Item = &AggregatedStatusItem> {
+    let status = binding.status.iter();
+    status.flat_map(|status| &status.aggregated_status)
 }
 
 /// Returns whether a cluster has any revision of the object.

@@ -27,10 +27,7 @@ fn is_harmed(workload: &SimulatedWorkload, status: &PlacementSimulationStatus) -
                 .clusters
                 .iter()
                 .any(|cluster| cluster.name == had.name);
-            let keeps_replicas = workload
-                .after
-                .iter()
-                .any(|has| has.name == had.name && has.replicas >= had.replicas);
+            let keeps_replicas = workload.replicas_after(&had.name) >= Some(had.replicas);
             is_affected || !keeps_replicas
         })
 }

@@ -14,9 +14,10 @@ const LOSSES_PER_STEP = 30;
 /** @type {Record<string, (cluster: Cluster) => string[]>} */
 export const DOMAINS = { region: ({ spec }) => (spec.region ? [spec.region] : []), zone: zonesOf, cluster: ({ metadata }) => [metadata.name] };
 
-/** @param {string} key @param {string} value */
-export function simulationOf(key, value) {
-  return { apiVersion: PLACEMENT_API, kind: "PlacementSimulation", spec: { without: key === "cluster" ? { clusters: [value] } : { domains: [{ key, value }] } } };
+/** @param {string} key @param {string} value @param {{omitUnharmed?: boolean}} [options] */
+export function simulationOf(key, value, options) {
+  const without = key === "cluster" ? { clusters: [value] } : { domains: [{ key, value }] };
+  return { apiVersion: PLACEMENT_API, kind: "PlacementSimulation", spec: { without, ...options } };
 }
 
 /** @param {Simulation} simulation */
@@ -36,7 +37,8 @@ export function survivabilitySection(page) {
   /** Simulates one loss at a time. Its answer renders the page, which asks for the next. @param {Loss} loss */
   async function simulate(loss) {
     isRunning = true;
-    answers.set(idOf(loss), await call(SIMULATIONS, { method: "POST", body: simulationOf(loss.key, loss.value), signal: page.signal }).catch(ApiError.from));
+    const body = simulationOf(loss.key, loss.value, { omitUnharmed: true });
+    answers.set(idOf(loss), await call(SIMULATIONS, { method: "POST", body, signal: page.signal }).catch(ApiError.from));
     isRunning = false;
     page.update(true);
   }

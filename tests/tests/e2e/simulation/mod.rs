@@ -2,6 +2,7 @@
 
 mod cases;
 mod property;
+mod unharmed;
 mod without_works;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};

@@ -194,7 +194,13 @@ async fn run(seed: u64) -> usize {
     let loss =
         json!({"without": {"domains": [{"key": "region", "value": format!("region-{region}")}]}});
     avoid_race(&fleet, &mut expected, &loss, &format!("seed {seed}")).await;
-    let status = fleet.simulate(loss).await;
+    let status = fleet.simulate(loss.clone()).await;
+    let short = json!({"without": loss["without"], "omitUnharmed": true});
+    assert_eq!(
+        fleet.simulate(short).await["causes"],
+        status["causes"],
+        "seed {seed}"
+    );
     let changes = predict(&mut expected, &status);
     fleet
         .agents

@@ -80,27 +80,24 @@ impl Selectors {
         } else {
             Value::Null
         };
-        self.labels.matches(|key| {
-            attributes
-                .labels
-                .binary_search_by(|(name, _)| name.as_ref().cmp(key))
-                .ok()
-                .map(|index| attributes.labels[index].1.as_ref())
-        }) && self.fields.terms.iter().all(|term| {
-            let path = term.path.as_str();
-            let value = match path {
-                "metadata.name" => Cow::Borrowed(object.key.name()),
-                "metadata.namespace" => Cow::Borrowed(object.key.namespace().unwrap_or_default()),
-                path if self.by_content => Cow::Owned(encode::field(&content, path)),
-                path => attributes
-                    .fields
-                    .binary_search_by(|(name, _)| name.as_ref().cmp(path))
-                    .map_or("".into(), |index| {
-                        Cow::Borrowed(attributes.fields[index].1.as_ref())
-                    }),
-            };
-            (*value == *term.value) == term.equal
-        })
+        self.labels.matches(|key| attributes.label(key))
+            && self.fields.terms.iter().all(|term| {
+                let path = term.path.as_str();
+                let value = match path {
+                    "metadata.name" => Cow::Borrowed(object.key.name()),
+                    "metadata.namespace" => {
+                        Cow::Borrowed(object.key.namespace().unwrap_or_default())
+                    }
+                    path if self.by_content => Cow::Owned(encode::field(&content, path)),
+                    path => attributes
+                        .fields
+                        .binary_search_by(|(name, _)| name.as_ref().cmp(path))
+                        .map_or("".into(), |index| {
+                            Cow::Borrowed(attributes.fields[index].1.as_ref())
+                        }),
+                };
+                (*value == *term.value) == term.equal
+            })
     }
 
     /// Returns the narrowest scope that contains all selected objects: a single object if a field selector names it.

@@ -17,6 +17,7 @@ mod left_behind;
 pub mod metrics;
 mod order;
 mod pacing;
+mod policy_watches;
 mod queue;
 mod recent_writes;
 mod repairs;

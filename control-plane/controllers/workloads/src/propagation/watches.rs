@@ -27,10 +27,10 @@ use evenkeel_planner::{
     },
 };
 use evenkeel_render::{overrides::Policy as OverridePolicy, template::is_template_kind};
-use evenkeel_runtime::{Runtime, WorkQueue};
+use evenkeel_runtime::{Runtime, WorkQueue, off_worker_thread};
 use evenkeel_shared::{
     binding::ResourceBindingSpec, customization::ResourceInterpreterCustomization,
-    policy::ResourceSelector, quota::FederatedResourceQuota, traffic,
+    policy::ResourceSelector, traffic,
 };
 use evenkeel_store::{Event, EventKind, Key, Object, Resource};
 use futures::future::join_all;
@@ -210,7 +210,7 @@ impl Scheduler {
             self.enqueue_customized(event);
         }
         if key.resource == priority_classes() {
-            self.enqueue_bound("");
+            self.priority_class_changed(key.name());
         }
         // The labels of a Namespace decide which restrictions apply to it.
         if key.resource == self.inputs.kinds.namespaces.resource()
@@ -219,7 +219,7 @@ impl Scheduler {
                 .as_ref()
                 .is_some_and(|before| before.attributes.labels != event.object.attributes.labels)
         {
-            self.restrictions_changed_in(key.name());
+            self.restrictions_changed_in(&[key.name()].into());
         }
     }
 
@@ -291,80 +291,6 @@ impl Scheduler {
             self.queue.add_all(self.inputs.staged_dependents(&template));
             self.queue.changed(&template, event, Cause::Template);
         }
-    }
-
-    fn restriction_changed(&self, _: &Event) {
-        self.restrictions_changed_in("");
-        self.enqueue_namespaces();
-    }
-
-    fn restrictions_changed_in(&self, namespace: &str) {
-        self.enqueue_bound(namespace);
-        // A wildcard may select those that it had to leave out.
-        self.enqueue_kind(namespace, "rbac.authorization.k8s.io/v1", "RoleBinding");
-    }
-
-    fn quota_changed(&self, event: &Event) {
-        let limits = |object: &Object| {
-            decode::<FederatedResourceQuota>(&object.json)
-                .ok()
-                .map(|quota| quota.spec)
-        };
-        let before = if event.kind == EventKind::Modified {
-            event.previous.as_deref()
-        } else {
-            None
-        };
-        // Most changes are updates of the status.
-        if before.is_none_or(|before| limits(before) != limits(&event.object)) {
-            let namespace = event.object.key.namespace().unwrap_or_default();
-            self.reservations.forget_unused_quota_ledger(namespace);
-            self.enqueue_bound(namespace);
-        }
-    }
-
-    fn policy_changed(&self, event: &Event) {
-        if self.is_synced() {
-            self.recent_writes.see_policy(event);
-        }
-        let is_edited = std::cell::Cell::new(false);
-        self.inputs
-            .policies
-            .apply(event, |namespace, before, after| {
-                is_edited.set(true);
-                for policy in before.into_iter().chain(after) {
-                    if policy.undecodable {
-                        // The selectors of an unreadable policy are unknown, so it may hold any template.
-                        self.enqueue_bound(namespace);
-                    }
-                    self.enqueue_selected(namespace, &policy.spec.resource_selectors);
-                }
-            });
-        self.follow_order(event, is_edited.get());
-    }
-
-    fn override_policy_changed(&self, event: &Event) {
-        if self.is_synced() {
-            self.recent_writes.see_policy(event);
-        }
-        self.inputs
-            .overrides
-            .apply(event, |namespace, before, after| {
-                self.enqueue_waiting();
-                // The policy may select a dependency.
-                self.enqueue_staged(namespace);
-                for policy in before.into_iter().chain(after) {
-                    let selectors = &policy.spec.resource_selectors;
-                    if selectors.is_empty() {
-                        self.enqueue_bound(namespace);
-                        if namespace.is_empty() {
-                            self.enqueue_namespaces();
-                        }
-                    } else {
-                        self.enqueue_selected(namespace, selectors);
-                    }
-                }
-            });
     }
 
     fn binding_changed(&self, event: &Event) {
@@ -483,11 +409,11 @@ impl Scheduler {
     }
 
     /// Enqueues all Namespaces, because their overrides or their policy's clusters may have changed.
-    fn enqueue_namespaces(&self) {
+    pub(super) fn enqueue_namespaces(&self) {
         self.enqueue_kind("", "v1", "Namespace");
     }
 
-    fn enqueue_kind(&self, namespace: &str, api_version: &str, kind: &str) {
+    pub(super) fn enqueue_kind(&self, namespace: &str, api_version: &str, kind: &str) {
         let all = ResourceSelector {
             api_version: api_version.to_owned(),
             kind: kind.to_owned(),
@@ -569,7 +495,7 @@ impl Scheduler {
         self.queue.add_background(bound);
     }
 
-    fn enqueue_waiting(&self) {
+    pub(super) fn enqueue_waiting(&self) {
         self.queue.add_all(self.reservations.waiting());
     }
 
@@ -579,8 +505,8 @@ impl Scheduler {
             .add_selected(self.inputs.selected_by(namespace, selectors));
     }
 
-    /// Watches the fleet. A change enqueues either all bound templates or only those in the changed cluster. A burst of changes
-    /// is handled as one batch.
+    /// Watches the fleet. A change enqueues the templates in the cluster, and those that it may have become eligible for. A burst
+    /// of changes is handled as one batch.
     async fn watch_fleet(self: Arc<Self>) {
         let changed = self.inputs.fleet.subscribe();
         let mut openings = HashMap::new();
@@ -597,36 +523,49 @@ impl Scheduler {
             // the rate limit requeue themselves.
             let before = std::mem::replace(&mut fleet_unhealthy, self.is_fleet_unhealthy());
             // The views do not show the annotations that a policy may substitute.
-            let mut affects_all = before != fleet_unhealthy
+            let affects_all = before != fleet_unhealthy
                 || self.inputs.overrides.any(|policy| policy.spec.substitute);
             self.queue.add_unindexed();
             let names = BTreeSet::from_iter(names);
+            let mut opened = Vec::new();
             for name in &names {
                 let opening = self.inputs.fleet.last_opening(name);
                 let seen = match opening {
                     Some(opening) => openings.insert(Arc::clone(name), opening),
                     None => openings.remove(name),
                 };
+                let templates = self.inputs.index.templates_in_cluster(name);
                 if opening.is_some() && opening != seen {
-                    affects_all = true;
+                    opened.extend(
+                        self.inputs
+                            .fleet
+                            .get(name)
+                            .map(|summary| Arc::clone(&summary.view)),
+                    );
+                    self.queue.add_background(templates);
                 } else {
-                    self.queue
-                        .add_all(self.inputs.index.templates_in_cluster(name));
+                    self.queue.add_all(templates);
                 }
             }
-            if affects_all {
-                self.queue.add_background(self.inputs.index.bound());
-                if self.inputs.overrides.any(OverridePolicy::is_for_namespaces)
-                    || self.inputs.policies.any(Policy::is_for_namespaces)
-                {
-                    self.enqueue_namespaces();
-                }
-            } else {
-                // A workload has no Work in a cluster while it waits for its stage or for a purge.
-                self.queue
-                    .add_all(self.inputs.relations.presence.placed_in(&names));
+            // A workload has no Work in a cluster while it waits for its stage or for a purge.
+            let placed = self.inputs.relations.presence.placed_in(&names);
+            if !affects_all && opened.is_empty() {
+                self.queue.add_all(placed);
                 // Spread constraints may become satisfiable when a cluster stops counting.
                 self.enqueue_waiting();
+                continue;
+            }
+            self.queue.add_background(placed);
+            self.queue.add_background(self.reservations.waiting());
+            self.queue.add_background(if affects_all {
+                self.inputs.index.bound()
+            } else {
+                off_worker_thread(|| self.inputs.open_to(&opened))
+            });
+            if self.inputs.overrides.any(OverridePolicy::is_for_namespaces)
+                || self.inputs.policies.any(Policy::is_for_namespaces)
+            {
+                self.enqueue_namespaces();
             }
         }
     }

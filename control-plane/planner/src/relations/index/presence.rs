@@ -1,7 +1,7 @@
 //! Where the workloads of each policy and namespace are, and which objects without pods follow them.
 
 use std::{
-    collections::{BTreeMap, BTreeSet, HashMap},
+    collections::{BTreeMap, BTreeSet, HashMap, HashSet},
     sync::Arc,
 };
 
@@ -10,7 +10,10 @@ use parking_lot::RwLock;
 
 use crate::{
     memory::TrackedBinding,
-    objects::{add_on::is_add_on, binding::runs_pods},
+    objects::{
+        add_on::{duplicates_everywhere, is_add_on},
+        binding::runs_pods,
+    },
     observe::policy::is_leader,
 };
 
@@ -101,6 +104,14 @@ impl Workload {
         Some(self.clusters[found.ok()?].1)
     }
 
+    fn is_in_any(&self, clusters: &BTreeSet<Arc<str>>) -> bool {
+        if clusters.len() < self.clusters.len() {
+            return clusters.iter().any(|name| self.stay_in(name).is_some());
+        }
+        let mut own = self.clusters.iter();
+        own.any(|(name, _)| clusters.contains(name))
+    }
+
     /// Returns the clusters that this state of a workload has, and another lacks.
     fn clusters_beyond<'a>(
         &'a self,
@@ -174,6 +185,8 @@ struct Inner {
     suspended: BTreeSet<Key>,
     /// The workloads whose binding is gone, and that may still have Works.
     unbound: BTreeSet<Key>,
+    /// The templates for which the loss of a cluster chooses no other.
+    without_choice: HashSet<Key>,
 }
 
 impl Inner {
@@ -210,6 +223,14 @@ fn is_suspended_somewhere(binding: &TrackedBinding) -> bool {
     })
 }
 
+/// Returns whether the loss of a cluster can make a binding choose another, or bears on a move or on a job's result.
+fn has_choice(binding: &TrackedBinding) -> bool {
+    let spec = &binding.spec;
+    spec.runs_to_completion
+        || !spec.graceful_eviction_tasks.is_empty()
+        || !spec.placement.as_ref().is_none_or(duplicates_everywhere)
+}
+
 #[derive(Default)]
 pub struct Presence(RwLock<Inner>);
 
@@ -231,6 +252,11 @@ impl Presence {
             inner.suspended.insert(key.clone());
         } else {
             inner.suspended.remove(key);
+        }
+        if binding.is_none_or(has_choice) {
+            inner.without_choice.remove(key);
+        } else {
+            inner.without_choice.insert(key.clone());
         }
 
         let own_scope = binding.map(Scope::of);
@@ -281,6 +307,11 @@ impl Presence {
             .collect()
     }
 
+    /// Returns whether a template is in every cluster that it may have, or only follows others.
+    pub fn is_without_choice(&self, key: &Key) -> bool {
+        self.0.read().without_choice.contains(key)
+    }
+
     /// Returns the workloads of a namespace whose dispatching is suspended in some cluster.
     pub fn suspended(&self, namespace: &str) -> Vec<Key> {
         let inner = self.0.read();
@@ -318,12 +349,7 @@ impl Presence {
         let inner = self.0.read();
         let workloads = inner.all().into_iter().flat_map(|all| &all.workloads);
         workloads
-            .filter(|(_, workload)| {
-                workload
-                    .clusters
-                    .iter()
-                    .any(|(name, _)| clusters.contains(name))
-            })
+            .filter(|(_, workload)| workload.is_in_any(clusters))
             .map(|(key, _)| key.clone())
             .collect()
     }

@@ -108,7 +108,7 @@ impl Inputs {
     }
 
     /// Returns the name of a template's Work in a cluster, if it has one.
-    pub(super) fn work_name_in(&self, key: &TemplateKey, cluster: &str) -> Option<String> {
+    pub(crate) fn work_name_in(&self, key: &TemplateKey, cluster: &str) -> Option<String> {
         let namespace = key.namespace().unwrap_or_default();
         let name = key.name();
         let kind = self.kind_of(key)?;

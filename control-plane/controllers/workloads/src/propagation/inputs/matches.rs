@@ -1,11 +1,18 @@
 //! Finds what selectors match: the templates of a policy, and the Services of a template's pods.
 
 use evenkeel_api::kind::KindScope;
-use evenkeel_placement::{claim::selects_kind, selector::Requirements, topology_spread::Labels};
-use evenkeel_planner::objects::binding::Claim;
+use evenkeel_placement::{
+    claim::{is_wildcard, selects_kind},
+    selector::Requirements,
+    topology_spread::Labels,
+};
+use evenkeel_planner::{
+    objects::{binding::Claim, policies::Policy},
+    relations::dependents::crds,
+};
 use evenkeel_render::template;
-use evenkeel_shared::policy::ResourceSelector;
-use evenkeel_store::{ListQuery, Object, Scope};
+use evenkeel_shared::{policy::ResourceSelector, well_known};
+use evenkeel_store::{ListQuery, Object, Resource, Scope};
 use serde::Deserialize;
 
 use super::{Inputs, index::TemplateKey};
@@ -23,8 +30,42 @@ struct ServiceSpec {
     selector: Option<Labels>,
 }
 
+/// Returns the labels that the objects of a resource need for a selector to concern them.
+fn required_labels(selector: &ResourceSelector, resource: &Resource) -> Requirements {
+    // Helm installs a chart's CRDs without labels, and they follow the wildcards of add-ons.
+    let follows_add_ons = is_wildcard(selector) && *resource == crds();
+    if follows_add_ons || !selector.name.is_empty() {
+        return Requirements::default();
+    }
+    let labels = selector.label_selector.as_ref();
+    labels.map_or_default(Requirements::of_selector)
+}
+
 impl Inputs {
-    /// Returns the templates that a policy's selectors may match, whatever their labels.
+    /// Returns the templates that a policy selects or has placed. A `Lazy` one keeps some that it no longer selects.
+    pub(crate) fn concerned_by(&self, policy: &Policy) -> Vec<TemplateKey> {
+        let (label, scopes) = if policy.namespace.is_empty() {
+            let kinds = [&self.kinds.bindings, &self.kinds.cluster_bindings];
+            let scopes = kinds.map(|kind| Scope::all(kind.resource()));
+            (well_known::CLUSTER_POLICY_ID_LABEL, scopes.to_vec())
+        } else {
+            let scope = Scope::namespace(self.kinds.bindings.resource(), &policy.namespace);
+            (well_known::POLICY_ID_LABEL, vec![scope])
+        };
+        let is_placed = |binding: &Object| binding.attributes.label(label) == Some(&policy.id);
+        let table = self.registry.table();
+        let mut keys = self.selected_by(&policy.namespace, &policy.spec.resource_selectors);
+        for scope in scopes {
+            for binding in self.list(&scope, &is_placed) {
+                keys.extend(self.index.template_of(&binding, &table));
+            }
+        }
+        keys.sort_unstable();
+        keys.dedup();
+        keys
+    }
+
+    /// Returns the templates that a policy's selectors may match.
     pub(crate) fn selected_by(
         &self,
         namespace: &str,
@@ -51,14 +92,14 @@ impl Inputs {
                 Some(namespace) => Scope::namespace(kind.resource(), namespace),
                 None => Scope::all(kind.resource()),
             };
-            let named = |object: &Object| {
+            let labels = required_labels(selector, &kind.resource());
+            let is_selected = |object: &Object| {
                 (selector.name.is_empty() || object.key.name() == selector.name)
+                    && labels.matches_by(|key| object.attributes.label(key))
                     && is_template(object)
             };
-            let Ok(listing) = self.store.list(&scope, &ListQuery::default(), &named) else {
-                continue;
-            };
-            keys.extend(listing.objects.iter().map(|object| object.key.clone()));
+            let objects = self.list(&scope, &is_selected);
+            keys.extend(objects.iter().map(|object| object.key.clone()));
         }
         keys
     }

@@ -5,6 +5,7 @@ pub(super) mod index;
 pub(super) mod keys;
 mod matches;
 mod namespace;
+mod openings;
 pub(super) mod overlay;
 pub(super) mod overridden;
 pub(super) mod policy_cache;

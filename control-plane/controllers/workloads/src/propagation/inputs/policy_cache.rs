@@ -140,6 +140,13 @@ impl<T: CachedPolicy> PolicyCache<T> {
             .collect()
     }
 
+    /// Returns the policies that satisfy the predicate.
+    pub(crate) fn matching(&self, predicate: impl Fn(&T) -> bool) -> Vec<Arc<T>> {
+        let by_namespace = self.by_namespace.read();
+        let all = by_namespace.values().flat_map(BTreeMap::values);
+        all.filter(|policy| predicate(policy)).cloned().collect()
+    }
+
     /// Returns whether any policy satisfies the predicate.
     pub(crate) fn any(&self, predicate: impl Fn(&T) -> bool) -> bool {
         let by_namespace = self.by_namespace.read();

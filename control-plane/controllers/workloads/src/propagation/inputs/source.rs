@@ -54,7 +54,7 @@ fn describe(kind: &Kind) -> TemplateKind {
 }
 
 impl Inputs {
-    fn list(
+    pub(crate) fn list(
         &self,
         scope: &Scope,
         is_wanted: &(dyn Fn(&Object) -> bool + Sync),
@@ -97,8 +97,7 @@ impl Source for Inputs {
 
     fn declares_status_field(&self, key: &Key, field: &str) -> bool {
         let kind = self.kind_of(key);
-        let schema = kind.as_ref().and_then(|kind| kind.schema.as_ref());
-        schema.is_some_and(|schema| schema.declares(&["status", field]))
+        kind.is_some_and(|kind| kind.merge_schema().declares(&["status", field]))
     }
 
     fn field_managers(&self, key: &Key) -> Vec<String> {

@@ -135,11 +135,7 @@ impl Assumptions {
                 .iter()
                 .chain([&policy])
             {
-                self.affected.extend(
-                    scheduler
-                        .inputs
-                        .selected_by(namespace, &policy.spec.resource_selectors),
-                );
+                self.affected.extend(scheduler.inputs.concerned_by(policy));
             }
         } else if OverridePolicy::resources().contains(&key.resource) {
             let policy = Arc::new(OverridePolicy::decode(namespace, key.name(), &json()));

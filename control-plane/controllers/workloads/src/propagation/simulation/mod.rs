@@ -11,6 +11,7 @@ mod manifests;
 mod outage;
 mod races;
 mod run;
+mod unharmed;
 
 use std::{
     collections::HashMap,
@@ -344,6 +345,9 @@ impl Simulations {
             }
             assumed.lose(&scheduler, &spec.without);
             assumed.include_waiting(&scheduler);
+            if spec.omit_unharmed {
+                assumed.omit_unharmed(&scheduler.inputs);
+            }
             self.status(&scheduler, &user, assumed)
         })?;
         Ok(body)

@@ -25,7 +25,9 @@ use evenkeel_planner::{
     objects::{binding::is_divided, quota},
 };
 use evenkeel_shared::{
-    binding::BindingSnapshot, cluster::ResourceList, simulation::SimulatedWorkload,
+    binding::{BindingSnapshot, TargetCluster},
+    cluster::ResourceList,
+    simulation::SimulatedWorkload,
 };
 
 use super::{Assumptions, races::Races};
@@ -90,12 +92,9 @@ impl Simulated {
             shares.max().unwrap_or(0)
         };
         let never_placed = self.wanted.unwrap_or(binding.spec.replicas.into()) - placed;
-        let only_gains = effect.before.iter().all(|had| {
-            effect
-                .after
-                .iter()
-                .any(|has| has.name == had.name && has.replicas >= had.replicas)
-        }) && effect.before != effect.after;
+        let keeps_replicas =
+            |had: &TargetCluster| effect.replicas_after(&had.name) >= Some(had.replicas);
+        let only_gains = effect.before.iter().all(keeps_replicas) && effect.before != effect.after;
         if never_placed > 0 && placed > 0 && !only_gains {
             effect.unplaced_replicas = (effect.unplaced_replicas - never_placed).max(0);
             let count = u32::try_from(effect.unplaced_replicas).unwrap_or(u32::MAX);

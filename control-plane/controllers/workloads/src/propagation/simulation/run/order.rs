@@ -29,11 +29,11 @@ impl Run {
                 && !other.spec.runs_to_completion
                 && !other.spec.clusters.is_empty()
         };
-        let selected = self
-            .inputs
-            .selected_by(&policy.namespace, &policy.spec.resource_selectors);
-        let clusters = selected
+        // An assumed template may have other labels than the stored one.
+        let concerned = self.inputs.concerned_by(&policy);
+        let clusters = concerned
             .iter()
+            .chain(self.simulated.keys())
             .filter_map(binding_of)
             .filter(is_needed)
             .map(|other| {
