@@ -10,6 +10,7 @@ mod cooldown;
 pub mod eviction_gate;
 pub mod eviction_metrics;
 mod explain;
+mod fleet_watches;
 mod gate_inputs;
 pub mod helm;
 mod inputs;

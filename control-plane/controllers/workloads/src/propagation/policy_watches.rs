@@ -4,12 +4,32 @@ use std::collections::BTreeSet;
 
 use evenkeel_control_plane_common::cache::restrictions;
 use evenkeel_planner::objects::{policies::Policy, restriction::Restriction};
-use evenkeel_shared::quota::FederatedResourceQuota;
+use evenkeel_shared::{policy::ResourceSelector, quota::FederatedResourceQuota};
 use evenkeel_store::{Event, EventKind, Key, Object, Scope};
 
 use super::{Scheduler, decode};
 
 impl Scheduler {
+    /// Enqueues the templates that a policy's selectors may match. `namespace` is the policy's namespace.
+    pub(super) fn enqueue_selected(&self, namespace: &str, selectors: &[ResourceSelector]) {
+        self.queue
+            .add_selected(self.inputs.selected_by(namespace, selectors));
+    }
+
+    /// Enqueues all Namespaces, because their overrides or their policy's clusters may have changed.
+    pub(super) fn enqueue_namespaces(&self) {
+        self.enqueue_kind("", "v1", "Namespace");
+    }
+
+    pub(super) fn enqueue_kind(&self, namespace: &str, api_version: &str, kind: &str) {
+        let all = ResourceSelector {
+            api_version: api_version.to_owned(),
+            kind: kind.to_owned(),
+            ..ResourceSelector::default()
+        };
+        self.enqueue_selected(namespace, &[all]);
+    }
+
     pub(super) fn restriction_changed(&self, event: &Event) {
         let states = event.previous.iter().chain([&event.object]);
         let states: Vec<_> = states

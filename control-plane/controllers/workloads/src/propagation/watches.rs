@@ -2,9 +2,8 @@
 
 use evenkeel_planner::relations::{Source as _, index::Edge};
 use std::{
-    collections::{BTreeSet, HashMap, HashSet},
+    collections::HashSet,
     sync::{Arc, atomic::Ordering},
-    time::Duration,
 };
 
 use evenkeel_api::{
@@ -18,7 +17,6 @@ use evenkeel_control_plane_common::{
     status_update::is_status_update,
 };
 use evenkeel_planner::{
-    input::failover::GateState,
     memory::TrackedBinding,
     objects::policies::Policy,
     relations::{
@@ -27,10 +25,9 @@ use evenkeel_planner::{
     },
 };
 use evenkeel_render::{overrides::Policy as OverridePolicy, template::is_template_kind};
-use evenkeel_runtime::{Runtime, WorkQueue, off_worker_thread};
+use evenkeel_runtime::{Runtime, WorkQueue};
 use evenkeel_shared::{
-    binding::ResourceBindingSpec, customization::ResourceInterpreterCustomization,
-    policy::ResourceSelector, traffic,
+    binding::ResourceBindingSpec, customization::ResourceInterpreterCustomization, traffic,
 };
 use evenkeel_store::{Event, EventKind, Key, Object, Resource};
 use futures::future::join_all;
@@ -43,9 +40,6 @@ use super::{
     queue::Cause,
 };
 use crate::templates::is_template;
-
-/// Changes of the fleet within this time are handled as one batch.
-const FLEET_DEBOUNCE: Duration = Duration::from_millis(200);
 
 #[derive(Deserialize)]
 struct BindingWithoutStatus {
@@ -408,20 +402,6 @@ impl Scheduler {
         }
     }
 
-    /// Enqueues all Namespaces, because their overrides or their policy's clusters may have changed.
-    pub(super) fn enqueue_namespaces(&self) {
-        self.enqueue_kind("", "v1", "Namespace");
-    }
-
-    pub(super) fn enqueue_kind(&self, namespace: &str, api_version: &str, kind: &str) {
-        let all = ResourceSelector {
-            api_version: api_version.to_owned(),
-            kind: kind.to_owned(),
-            ..ResourceSelector::default()
-        };
-        self.enqueue_selected(namespace, &[all]);
-    }
-
     fn work_changed(&self, event: &Event) {
         let change = event.kind;
         let object = &*event.object;
@@ -497,81 +477,6 @@ impl Scheduler {
 
     pub(super) fn enqueue_waiting(&self) {
         self.queue.add_all(self.reservations.waiting());
-    }
-
-    /// Enqueues the templates that a policy's selectors may match. `namespace` is the policy's namespace.
-    pub(super) fn enqueue_selected(&self, namespace: &str, selectors: &[ResourceSelector]) {
-        self.queue
-            .add_selected(self.inputs.selected_by(namespace, selectors));
-    }
-
-    /// Watches the fleet. A change enqueues the templates in the cluster, and those that it may have become eligible for. A burst
-    /// of changes is handled as one batch.
-    async fn watch_fleet(self: Arc<Self>) {
-        let changed = self.inputs.fleet.subscribe();
-        let mut openings = HashMap::new();
-        let mut fleet_unhealthy = self.is_fleet_unhealthy();
-        loop {
-            changed.wait().await;
-            tokio::time::sleep(FLEET_DEBOUNCE).await;
-            let names = changed.take();
-            if names.is_empty() {
-                continue;
-            }
-            self.explanation_changes.all_changed();
-            // Templates held by the unhealthy-fleet threshold have to be enqueued when it clears. Those held by the warm-up or
-            // the rate limit requeue themselves.
-            let before = std::mem::replace(&mut fleet_unhealthy, self.is_fleet_unhealthy());
-            // The views do not show the annotations that a policy may substitute.
-            let affects_all = before != fleet_unhealthy
-                || self.inputs.overrides.any(|policy| policy.spec.substitute);
-            self.queue.add_unindexed();
-            let names = BTreeSet::from_iter(names);
-            let mut opened = Vec::new();
-            for name in &names {
-                let opening = self.inputs.fleet.last_opening(name);
-                let seen = match opening {
-                    Some(opening) => openings.insert(Arc::clone(name), opening),
-                    None => openings.remove(name),
-                };
-                let templates = self.inputs.index.templates_in_cluster(name);
-                if opening.is_some() && opening != seen {
-                    opened.extend(
-                        self.inputs
-                            .fleet
-                            .get(name)
-                            .map(|summary| Arc::clone(&summary.view)),
-                    );
-                    self.queue.add_background(templates);
-                } else {
-                    self.queue.add_all(templates);
-                }
-            }
-            // A workload has no Work in a cluster while it waits for its stage or for a purge.
-            let placed = self.inputs.relations.presence.placed_in(&names);
-            if !affects_all && opened.is_empty() {
-                self.queue.add_all(placed);
-                // Spread constraints may become satisfiable when a cluster stops counting.
-                self.enqueue_waiting();
-                continue;
-            }
-            self.queue.add_background(placed);
-            self.queue.add_background(self.reservations.waiting());
-            self.queue.add_background(if affects_all {
-                self.inputs.index.bound()
-            } else {
-                off_worker_thread(|| self.inputs.open_to(&opened))
-            });
-            if self.inputs.overrides.any(OverridePolicy::is_for_namespaces)
-                || self.inputs.policies.any(Policy::is_for_namespaces)
-            {
-                self.enqueue_namespaces();
-            }
-        }
-    }
-
-    fn is_fleet_unhealthy(&self) -> bool {
-        self.inputs.eviction_gate.state().0.gate == GateState::FleetUnhealthy
     }
 }
 

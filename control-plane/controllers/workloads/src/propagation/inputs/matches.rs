@@ -44,13 +44,20 @@ fn required_labels(selector: &ResourceSelector, resource: &Resource) -> Requirem
 impl Inputs {
     /// Returns the templates that a policy selects or has placed. A `Lazy` one keeps some that it no longer selects.
     pub(crate) fn concerned_by(&self, policy: &Policy) -> Vec<TemplateKey> {
-        let (label, scopes) = if policy.namespace.is_empty() {
-            let kinds = [&self.kinds.bindings, &self.kinds.cluster_bindings];
-            let scopes = kinds.map(|kind| Scope::all(kind.resource()));
-            (well_known::CLUSTER_POLICY_ID_LABEL, scopes.to_vec())
+        let is_cluster_wide = policy.namespace.is_empty();
+        let label = if is_cluster_wide {
+            well_known::CLUSTER_POLICY_ID_LABEL
         } else {
-            let scope = Scope::namespace(self.kinds.bindings.resource(), &policy.namespace);
-            (well_known::POLICY_ID_LABEL, vec![scope])
+            well_known::POLICY_ID_LABEL
+        };
+        let bindings = self.kinds.bindings.resource();
+        let scopes = if is_cluster_wide {
+            vec![
+                Scope::all(bindings),
+                Scope::all(self.kinds.cluster_bindings.resource()),
+            ]
+        } else {
+            vec![Scope::namespace(bindings, &policy.namespace)]
         };
         let is_placed = |binding: &Object| binding.attributes.label(label) == Some(&policy.id);
         let table = self.registry.table();

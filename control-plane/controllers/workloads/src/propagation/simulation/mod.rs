@@ -2,13 +2,14 @@
 //! scheduler for longer than it takes to copy its reservations.
 //!
 //! `assumptions` overlays the stored state, `run` schedules the affected templates,
-//! `outage` answers FleetUpgrades, and `manifests` Preflights.
+//! `preview` answers dry runs, `outage` FleetUpgrades, and `manifests` Preflights.
 
 mod assumptions;
 mod crds;
 mod gaps;
 mod manifests;
 mod outage;
+mod preview;
 mod races;
 mod run;
 mod unharmed;
@@ -20,7 +21,7 @@ use std::{
 };
 
 use evenkeel_api::{
-    auth::{Admission, Attributes, UserInfo},
+    auth::UserInfo,
     kind::{ActionHandler, Kind, KindScope, RequestContext},
     loopback::Client,
     status::StatusError,
@@ -29,7 +30,7 @@ use evenkeel_control_plane_common::{
     cache::fleet,
     permission::{Authorizers, Permission},
 };
-use evenkeel_explain::simulation::{losses, summary, survival};
+use evenkeel_explain::simulation::{losses, survival};
 use evenkeel_runtime::off_worker_thread;
 use evenkeel_shared::{
     field::FieldError,
@@ -56,10 +57,6 @@ use super::{Scheduler, decode, encode, inputs::index::TemplateKey};
 const SIMULATION: Limits = Limits {
     templates: 20_000,
     time: Duration::from_secs(30),
-};
-const PREVIEW: Limits = Limits {
-    templates: 1000,
-    time: Duration::from_secs(1),
 };
 /// The simulations that may run or wait, for one user and for all.
 const MAX_PER_USER: usize = 2;
@@ -390,58 +387,6 @@ impl Simulations {
         survival::judge(&mut status);
         encode(&status)
     }
-
-    /// Returns the Warnings for the dry run of one object.
-    fn preview(
-        &self,
-        user: &UserInfo,
-        attributes: &Attributes,
-        object: &Value,
-    ) -> Option<Vec<String>> {
-        if !attributes.subresource.is_empty() {
-            return None;
-        }
-        let scheduler = self.scheduler()?;
-        let kind = scheduler
-            .inputs
-            .registry
-            .table()
-            .find(&attributes.group, &attributes.version, &attributes.resource)
-            .cloned();
-        let kind = kind.filter(|kind| assumptions::is_supported(kind))?;
-        // GitOps tools send a dry run of every object in every sync, and nearly all of them change nothing.
-        let key = Key::new(
-            kind.resource(),
-            object["metadata"]["namespace"].as_str(),
-            object["metadata"]["name"].as_str()?,
-        );
-        let stored = scheduler
-            .inputs
-            .store
-            .get(&key)
-            .and_then(|stored| decode::<Value>(&stored.json).ok());
-        if stored.is_some_and(|stored| {
-            evenkeel_planner::objects::lazy::digest(&stored)
-                == evenkeel_planner::objects::lazy::digest(object)
-        }) {
-            return None;
-        }
-        let Ok(_permit) = self.0.previews.try_acquire() else {
-            return Some(vec![
-                "the placements are not previewed, because other dry runs are being answered"
-                    .to_owned(),
-            ]);
-        };
-        let mut assumed = Assumptions::new(&scheduler);
-        let outcome = assumed
-            .assume(&scheduler, &kind, object.clone())
-            .map_err(Failure::Error);
-        Some(match outcome.and_then(|()| run::simulate(&scheduler, &mut assumed, PREVIEW)) {
-            Ok(effects) => summary::warnings(&self.visible(&scheduler, user, effects)),
-            Err(Failure::TooLarge(_)) => vec!["the change concerns too many templates for a preview; a PlacementSimulation shows its effect".to_owned()],
-            Err(Failure::Error(error)) => vec![format!("failed to preview the placements: {}", error.message)],
-        })
-    }
 }
 
 fn get<'a>(resource: &'a Resource, namespace: Option<&'a str>, name: &'a str) -> Permission<'a> {
@@ -478,26 +423,5 @@ impl ActionHandler for Simulations {
         body: Value,
     ) -> BoxFuture<'static, Result<Value, StatusError>> {
         Box::pin(self.clone().answer(client, context.user, body))
-    }
-}
-
-impl Admission for Simulations {
-    fn admit(
-        &self,
-        _: &UserInfo,
-        _: &Attributes,
-        _: Option<&Value>,
-        _: Option<&mut Value>,
-    ) -> Result<(), StatusError> {
-        Ok(())
-    }
-
-    fn dry_run_warnings(
-        &self,
-        user: &UserInfo,
-        attributes: &Attributes,
-        object: &Value,
-    ) -> Vec<String> {
-        off_worker_thread(|| self.preview(user, attributes, object).unwrap_or_default())
     }
 }
