@@ -27,7 +27,7 @@ source tests/stages/releases.sh
 
 # The budgets are in minutes, on two cores and from a fresh clone. Stages that run side by side share the cores.
 declare -A budgets=([tools]=6 [format]=1 [licences]=2 [scripts]=2 [manual]=1 [build]=14 [lint]=1 [test]=12 [models]=1 [promises]=3 [demo]=3
-    [unit]=3 [benchmarks]=90)
+    [unit]=3 [benchmarks]=90 [costs]=45)
 full=(real-demo argo-cd install node upgrade accuracy moto variants schedules known-violations planted-faults plain-cluster real-promises fuzz)
 for name in "${full[@]}"; do budgets[$name]=40; done
 

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# A part of run.sh: the stages that compare this source with the last release.
+# A part of run.sh: the stages that measure this source, or compare it with the last release.
 
 # The last release, and its commit.
 release=0.4.0
@@ -39,6 +39,14 @@ stage_benchmarks() {
         --bin place-load --bin fleet-load --bin edge-load --bin scale-report
     ulimit -Sn hard
     "$target/release/scale-report" --baseline "$previous" "${scenarios[@]}"
+}
+
+# Prints the cost table. EVENKEEL_ROWS has parts of the names of its rows, if not all are wanted.
+stage_costs() {
+    local rows
+    read -ra rows <<<"${EVENKEEL_ROWS:-}"
+    cargo build --locked --release --workspace --bin evenkeel-control-plane --bin evenkeel-agent --bin costs
+    "$target/release/costs" "${rows[@]}"
 }
 
 # Upgrades a running fleet, and replicas that share etcd.
