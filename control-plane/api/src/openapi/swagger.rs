@@ -28,7 +28,7 @@ pub(super) fn build(table: &Table, title: (&str, &str), definitions: &Definition
         format!(r#"{{"swagger":"2.0","info":{info},"paths":{{}},"definitions":{{"#).as_bytes(),
     );
     let mut protobuf = Packer::default();
-    protobuf.add(&swagger_proto::head(title));
+    protobuf.add(&swagger_proto::head(title.0, title.1));
 
     let of_kinds: HashSet<_> = table
         .kinds

@@ -126,7 +126,7 @@ struct Schema {
 }
 
 /// Encodes a document without definitions.
-pub(super) fn head((title, version): (&str, &str)) -> Vec<u8> {
+pub(super) fn head(title: &str, version: &str) -> Vec<u8> {
     let document = Document {
         swagger: Some("2.0".to_owned()),
         info: Some(Info {
@@ -251,7 +251,7 @@ mod tests {
             &schema,
         ]
         .concat();
-        let mut encoded = [head(("t", "1")), definition("a.B", &given)].concat();
+        let mut encoded = [head("t", "1"), definition("a.B", &given)].concat();
         assert_eq!(encoded, want);
 
         encoded.extend(definition("a.C", &given));

@@ -275,16 +275,14 @@ impl ResourceHandler<'_> {
         self.compute(&[], pin!(self.get_object())).await
     }
 
+    fn is_for_scale(&self) -> bool {
+        let name = self.call.subresource.as_deref();
+        let part = name.and_then(|name| self.call.kind.subresource(name));
+        part.is_some_and(|part| matches!(part.kind, SubresourceKind::Scale { .. }))
+    }
+
     async fn get_object(&self) -> Result<Response<Body>, StatusError> {
-        let part = self
-            .call
-            .subresource
-            .as_deref()
-            .and_then(|name| self.call.kind.subresource(name));
-        let response = if matches!(
-            part.map(|part| &part.kind),
-            Some(SubresourceKind::Scale { .. })
-        ) {
+        let response = if self.is_for_scale() {
             scale::get(self.server, &self.call)?
         } else {
             read::get(self.server, &self.call, self.query.text("resourceVersion")).await?
@@ -339,15 +337,7 @@ impl ResourceHandler<'_> {
 
     async fn update(&self, bytes: &Bytes) -> Result<Response<Body>, StatusError> {
         let options = WriteOptions::parse(self.query, "UpdateOptions", None)?;
-        let part = self
-            .call
-            .subresource
-            .as_deref()
-            .and_then(|name| self.call.kind.subresource(name));
-        let response = if matches!(
-            part.map(|part| &part.kind),
-            Some(SubresourceKind::Scale { .. })
-        ) {
+        let response = if self.is_for_scale() {
             scale::update(self.server, &self.call, &options, bytes, self.media()).await?
         } else {
             let object = body::object(bytes, self.media(), &self.call.kind)?;
